@@ -1,6 +1,6 @@
 //! Compiles the clock shim, and tells the package where it is.
 //!
-//! A build script, because that is the one place where the shim is there, and up to date, for every way to run a test.
+//! Only a build script keeps the shim up to date for every way of running a test.
 
 use std::env;
 use std::path::Path;
@@ -11,14 +11,14 @@ const SOURCE: &str = "clock_shim/shim.rs";
 fn main() {
     println!("cargo::rerun-if-changed={SOURCE}");
     println!("cargo::rerun-if-changed=build.rs");
-    // What it replaces, and how it is loaded, are Linux's.
+    // The replaced functions and the preloading are specific to Linux.
     if variable("CARGO_CFG_TARGET_OS") != "linux" {
         return;
     }
     let shim = Path::new(&variable("OUT_DIR")).join("libredlock_clock.so");
     let mut rustc = Command::new(variable("RUSTC"));
     rustc.args(["--edition", "2024", "--crate-type", "cdylib", "--crate-name", "redlock_clock"]);
-    // It has no unwinding and no standard library; dynamic also where that is not the default.
+    // The shim has no unwinding and no standard library. It is linked dynamically even where static is the default.
     rustc.args(["-C", "opt-level=2", "-C", "panic=abort", "-C", "target-feature=-crt-static"]);
     rustc.args(["--target", &variable("TARGET")]);
     if let Ok(linker) = env::var("RUSTC_LINKER") {

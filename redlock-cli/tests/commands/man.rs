@@ -1,4 +1,4 @@
-//! The manual pages and completions, as the programs that read them take them.
+//! The manual pages and completions, checked by the programs that read them.
 
 use std::fs;
 use std::io::Write as _;
@@ -27,7 +27,7 @@ fn through(program: &[&str], input: &str) -> Option<Finished> {
     command.args(&program[1..]).env("LC_ALL", "C.UTF-8").env("MANWIDTH", "100");
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = Process::try_spawn(&mut command, drop).ok()?;
-    // A program that stops reading says why when it ends.
+    // A program that stops reading reports the reason when it exits.
     let _ = child.stdin().write_all(input.as_bytes());
     child.close_stdin();
     Some(child.finish())

@@ -12,7 +12,7 @@ use rustix::termios::{Termios, Winsize, tcgetattr, tcsetwinsize};
 use crate::support::eventually;
 
 pub(crate) struct Terminal {
-    /// The side of the person.
+    /// The user's side.
     master: File,
     /// The side of the programs. It stays open until [`Terminal::finish`], so that the terminal outlives them.
     slave: Option<File>,

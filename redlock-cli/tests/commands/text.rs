@@ -1,4 +1,4 @@
-//! Names and texts of users and servers stay text: they control no terminal, and make no folder.
+//! Text from users and servers cannot control the terminal or create a folder.
 
 use std::ffi::OsStr;
 use std::fs;

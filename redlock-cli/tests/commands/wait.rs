@@ -42,7 +42,7 @@ fn starts_and_ends_a_quarantine_without_clients() {
     let fleet = quick_fleet(3);
     fleet.server(1).restart().unwrap();
     assert_eq!(states(&fleet), ["admitted", "new", "admitted"]);
-    // The other nodes tell maxExpiration.
+    // The other nodes supply maxExpiration.
     let ran = finish(listed(&fleet, &["wait", "--json"])).exits(0);
     assert!(ran.json()["waited_ms"].as_u64().unwrap() >= 4_000 && !ran.stderr.contains('\u{1b}'), "{ran}");
     assert_eq!(states(&fleet), ["admitted"; 3]);

@@ -67,7 +67,7 @@ pub(crate) fn restarts_keep_the_leader_in_containers() {
     // A quarantine would last longer than this.
     cluster.redlock(&format!("wait --timeout {PATIENCE}")).exits(0);
 
-    // A damaged log stops the node. On an empty volume it gets a quarantine, and the others go on.
+    // A damaged AOF stops the node. On an empty volume it gets a quarantine, and the others go on.
     let node = &nodes[0];
     cluster.delete(node);
     cluster.on_volume(node, "truncate --no-create --size -3 /data/*.aof /data/*/*.incr.aof");

@@ -29,7 +29,7 @@ impl Nodes {
         let configuration = object("ConfigMap", "redlock-redis-config");
         let lines = text(&configuration["data"]["redis.conf"]).lines().filter(|line| !line.starts_with('#'));
         for (name, value) in lines.map(|line| line.split_once(' ').unwrap()) {
-            // The test server has its own.
+            // The test server has its own values for these.
             if !["port", "dir", "protected-mode", "aclfile"].contains(&name) {
                 options = options.arg(format!("--{name}"), value.trim_matches('"'));
             }

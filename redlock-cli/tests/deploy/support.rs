@@ -13,7 +13,7 @@ pub(crate) use redlock_testkit::support::eventually;
 pub(crate) const REDLOCK: &str = env!("CARGO_BIN_EXE_redlock");
 /// The line that `reports.c` prints when it starts, up to its token.
 pub(crate) const WORKS: &str = "works with token ";
-/// A wait that a busy machine keeps. It is shorter than a quarantine and the TTL of the shipped files.
+/// A wait limit that suits a busy machine. It is shorter than a quarantine and the TTL of the shipped files.
 pub(crate) const PATIENCE: &str = "20s";
 
 pub(crate) fn root() -> PathBuf {

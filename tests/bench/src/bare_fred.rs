@@ -1,5 +1,5 @@
-//! fred alone, doing a lock's commands: what our library is compared with. A cycle is SET NX PX, and a script
-//! that compares and deletes. Polling and renewals use the scripts of the library, without tokens.
+//! The baseline: a lock's commands on bare fred. A cycle is SET NX PX, and a script that compares and
+//! deletes. Polling and renewals use the scripts of the library, without tokens.
 //!
 //! Settings of fred: `TCP_NODELAY`, no reconnect policy, `max_command_attempts` 1, no command timeout, no check
 //! for unresponsive connections. One connection a node.
@@ -49,7 +49,7 @@ struct Nodes {
 #[derive(Clone)]
 struct Script {
     sha: String,
-    /// What the error says when no quorum agreed.
+    /// The error message if no quorum agrees.
     refusal: &'static str,
 }
 
@@ -101,7 +101,7 @@ impl Polled<'_> {
 }
 
 impl BareFred {
-    /// Asks again and again until `name` is held, after such pauses; with the number of rounds that it took. What most libraries do.
+    /// Retries with these pauses until `name` is held, as most libraries do. Also returns the number of rounds.
     pub async fn poll(&self, name: &str, pause: impl Fn() -> Duration) -> Result<(Polled<'_>, u64)> {
         const LIMIT: Duration = Duration::from_secs(300);
         let (nodes, key, started) = (&*self.nodes, Key::from(name), Instant::now());
@@ -113,7 +113,7 @@ impl BareFred {
             match nodes.round(&nodes.acquire, &key, unfenced(token)).await {
                 Ok(()) => return Ok((Polled { nodes, key, token }, rounds)),
                 Err(error) if started.elapsed() > LIMIT => return Err(error),
-                // What a minority has granted; that no quorum had it is no news.
+                // Release the grants of a minority. This round is expected to miss a quorum.
                 Err(_) => drop(nodes.round(&nodes.release, &key, token.to_hex().into()).await),
             }
             tokio::time::sleep(pause()).await;
@@ -205,7 +205,7 @@ impl Script {
     }
 }
 
-/// A client of each node, with the settings of the yardstick.
+/// A client for each node, with the settings of the baseline.
 async fn connected(urls: &[String]) -> Result<Vec<Client>> {
     let mut clients = Vec::with_capacity(urls.len());
     for url in urls {

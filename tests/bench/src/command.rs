@@ -1,4 +1,4 @@
-//! Measures the lock and what it stands on, on real servers: `cargo bench-all`.
+//! Benchmarks of the lock and its dependencies on real servers: `cargo bench-all`.
 
 use std::path::PathBuf;
 
@@ -82,7 +82,7 @@ impl What {
     }
 }
 
-/// Every benchmark in the order in which they run, and how little of it is enough to see that it works.
+/// The benchmarks in running order, each with the minimal options for a smoke test.
 const ALL: [(&str, &str); 13] = [
     ("production", "--blocks 1 --for 50ms --tasks 2 --processes 2"),
     ("latency", "--blocks 5 --cycles 10"),
@@ -134,7 +134,7 @@ pub fn main() -> Result<()> {
         }
         let section = run(what, &peers)?;
         if section.title.is_empty() {
-            // A process that measures for another one has said what it has to say.
+            // A child process has already reported to its parent.
             return Ok(());
         }
         if machine.is_none() {

@@ -11,12 +11,12 @@ use rslock::LockManager;
 
 use super::{Result, bare_fred, place::Caller, yardstick::Entry};
 
-/// The same for all.
+/// The TTL of every contender.
 const TTL: Duration = Duration::from_secs(30);
 
 /// A connected client that can acquire and release a lock.
 pub trait Contender: Send + Sync + 'static {
-    /// Acquires and releases the lock `name` once, which nobody else wants; when it was held.
+    /// Acquires and releases the uncontended lock `name`. Returns the time at which it was held.
     fn cycle<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Result<Instant>>;
 }
 
@@ -36,7 +36,7 @@ pub const RSLOCK: &str = "rslock, current-thread";
 /// The same on a runtime with two threads.
 pub const RSLOCK_MULTI: &str = "rslock, multi-thread";
 
-/// The entry of that name, beside the library on the same runtime; those of other libraries may fail.
+/// The entry with this name, compared with the library on the same runtime. Entries of other libraries may fail.
 pub fn entry(name: &'static str) -> Entry {
     let ours = if name == RSLOCK_MULTI { OURS_MULTI } else { OURS };
     if name.starts_with("redlock, ") { start(name) } else { start(name).beside(ours) }
@@ -55,7 +55,7 @@ fn start(name: &'static str) -> Entry {
     }
 }
 
-/// The library, with the TTL of all; it does its I/O on a thread of its own, whoever calls.
+/// The library with the common TTL. It always does its I/O on its own thread.
 pub fn ours(urls: Vec<String>) -> Connecting {
     connect_ours(urls, true)
 }

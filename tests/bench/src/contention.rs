@@ -116,7 +116,7 @@ impl<'a> Stage<'a> {
             for turn in 0..self.effort.handovers as usize {
                 let (holder, waiter) = (turn % 2, (turn + 1) % 2);
                 crowd.send(waiter, &Order::Acquire { name: name.clone() })?;
-                // Long enough that it waits, and at no fixed point of its polling.
+                // The pause lets the waiter start waiting, and ends at a random phase of its polling.
                 std::thread::sleep(Duration::from_micros(random.random_range(10_000..40_000)));
                 crowd.send(holder, &Order::Release)?;
                 let released = crowd.account(holder)?.at;
@@ -161,7 +161,8 @@ impl<'a> Stage<'a> {
         Ok(())
     }
 
-    /// The counter's way up: milliseconds from the signal until all have reported, and what they reported.
+    /// Lets all tasks increment the counter. Returns the milliseconds from the order to the last report, and
+    /// the reports.
     fn count(&self, crowd: &mut Crowd, tasks: u32, random: &mut StdRng) -> Result<(f64, Vec<Account>)> {
         let counter = self.reset_counter()?;
         let name = format!("counter-{:x}", random.random::<u64>());
@@ -185,7 +186,7 @@ impl<'a> Stage<'a> {
         Ok(())
     }
 
-    /// Some that want it all the time.
+    /// Measures processes that contend continuously.
     fn always(&self, count: usize, table: &mut Table) -> Result<()> {
         let mut crowds = self.crowds(&WAYS, count)?;
         let mut sides = vec![Side::default(); crowds.len()];
@@ -215,7 +216,7 @@ impl<'a> Stage<'a> {
         Ok(())
     }
 
-    /// How many rounds an acquisition takes when so many ask at the same moment.
+    /// Measures the rounds of an acquisition for each number of simultaneous callers.
     fn rounds(&self, section: Section, table: &mut Table) -> Result<Section> {
         let mut lines = Vec::new();
         for &count in &self.effort.processes {
@@ -305,7 +306,7 @@ impl Crowd {
         Ok(Self(members))
     }
 
-    /// Has all of them do the same at once; what came of it, a member each.
+    /// Sends one order to all processes, and returns the result of each.
     pub(super) fn all(&mut self, order: &Order) -> Result<Vec<Account>> {
         self.send_all(order)?;
         self.accounts()
@@ -328,7 +329,7 @@ impl Crowd {
     }
 }
 
-/// Two figures a block of one way to wait.
+/// Two figures for each block of one waiting strategy.
 #[derive(Clone, Default)]
 struct Side {
     first: Vec<f64>,

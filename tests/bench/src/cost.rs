@@ -1,4 +1,4 @@
-//! What a lock costs a node and the client, and from that what a million a second take.
+//! The cost of a lock on a node and in the client, extrapolated to a million locks a second.
 
 use std::time::Duration;
 
@@ -26,12 +26,12 @@ pub fn run(effort: &Effort) -> Result<Section> {
     Ok(Model::measure(&runtime, effort.locks as usize)?.describe())
 }
 
-/// What one operation on a lock costs.
+/// The cost of one lock operation.
 struct Operation {
     name: &'static str,
-    /// A node.
+    /// The cost on one node.
     served: Served,
-    /// Seconds in the client.
+    /// The client's CPU time, in seconds.
     client: f64,
 }
 
@@ -70,12 +70,12 @@ impl Model {
         let start = Served::by_all(&fleet)?;
         let mut last = (start, process_cpu());
         let mut note = |name| -> Result<Served> {
-            // Replies that nobody waits for are here by then.
+            // Let the replies that nobody awaits arrive.
             std::thread::sleep(Duration::from_millis(50));
             let now = (Served::by_all(&fleet)?, process_cpu());
             let client = now.1.saturating_sub(last.1).as_secs_f64() / count as f64;
             operations.push(Operation { name, served: now.0.since(last.0, per_lock), client });
-            // What asking takes is not part of the next one.
+            // Exclude the cost of this reading from the next operation.
             last = (Served::by_all(&fleet)?, process_cpu());
             Ok(now.0)
         };
@@ -134,7 +134,7 @@ impl Model {
 
     fn million(&self) -> String {
         const LOCKS: f64 = 1e6;
-        /// Of a core; more would queue.
+        /// The usable share of a core. Requests would queue above it.
         const BUSY: f64 = 0.6;
         const RETENTION: f64 = 600.0;
         let of = |get: fn(&Operation) -> f64| -> f64 {

@@ -9,13 +9,13 @@ use super::Result;
 use super::draw;
 use super::section::Section;
 
-/// A document with marks for what is made: a chapter a benchmark, and the machine. What stands around them stays.
+/// A document with marks around its generated parts: a chapter for each benchmark, and the machine. Other text is kept.
 pub struct Document {
     path: PathBuf,
 }
 
 impl Document {
-    /// The document at `path`, which must have the marks for these benchmarks: better told before they run than after.
+    /// Opens the document, and checks its marks for these benchmarks, so that a missing one fails before they run.
     pub fn open(path: &Path, benchmarks: &[&str]) -> Result<Self> {
         let document = Self { path: path.to_owned() };
         let text = document.read()?;
@@ -30,7 +30,7 @@ impl Document {
         self.read().is_ok_and(|text| marks(benchmark).part(&text).is_ok())
     }
 
-    /// Puts what a benchmark found in the place of its chapter, and draws its pictures.
+    /// Replaces a benchmark's chapter with its results, and draws its pictures.
     pub fn write(&self, benchmark: &str, section: &Section) -> Result<()> {
         let folder = self.path.with_extension("");
         fs::create_dir_all(&folder)?;
@@ -43,7 +43,7 @@ impl Document {
         Ok(fs::write(&self.path, text)?)
     }
 
-    /// Says what all figures were measured on.
+    /// Writes the description of the machine.
     pub fn write_machine(&self, description: &str) -> Result<()> {
         Ok(fs::write(&self.path, marks("machine").replace(&self.read()?, description)?)?)
     }

@@ -10,7 +10,7 @@ use super::Result;
 use super::plot::Plot;
 use super::ticks::Ticks;
 
-/// Of the axes and what is between them.
+/// The size of the chart, including its axes.
 const CHART: (u32, u32) = (720, 470);
 const TITLE_ROOM: u32 = 44;
 /// Wide enough for a letter of the legend.
@@ -109,7 +109,7 @@ fn draw_legend(plot: &Plot, canvas: &Canvas<'_>) -> Result<()> {
     Ok(())
 }
 
-/// Where a line has its marks: lines of many points begin at different ones, so that marks do not hide each other.
+/// The points of a line that get a mark. Dense lines start at different offsets, so that their marks do not overlap.
 fn marked(places: &[(f64, f64)], index: usize) -> Vec<(f64, f64)> {
     if places.len() <= MOST_MARKS {
         return places.to_vec();
@@ -129,7 +129,7 @@ fn is_dashed(index: usize) -> bool {
     (index / COLOURS.len()) % 2 == 1
 }
 
-/// The mark of a line, around the point that it is put on: shapes take turns, so that colour alone need not tell.
+/// The mark of a line, centred on its point. Shapes rotate, so that lines differ by more than colour.
 fn mark(index: usize) -> Polygon<(i32, i32)> {
     const SHAPES: [&[(i32, i32)]; 5] = [
         &[(-3, -4), (3, -4), (4, -3), (4, 3), (3, 4), (-3, 4), (-4, 3), (-4, -3)],
@@ -171,7 +171,7 @@ impl ValueFormatter<f64> for Places {
     }
 }
 
-/// With a title for those who do not see it.
+/// Adds a title for screen readers.
 fn accessible(svg: &str, title: &str) -> String {
     let title = title.replace('&', "&amp;").replace('<', "&lt;");
     match svg.split_once("<svg") {

@@ -1,4 +1,4 @@
-//! Leader election: how long nobody leads after a resignation, a kill, a partition; and that nodes which die change nothing.
+//! The time without a leader after a resignation, a kill or a partition. Also checks that dead nodes change no leader.
 
 pub mod candidate;
 
@@ -81,7 +81,7 @@ struct Field {
     said: Sender<(usize, Event)>,
 }
 
-/// Who leads since when.
+/// A leader and the start of its term.
 #[derive(Debug, Clone, Copy)]
 struct Reign {
     candidate: usize,
@@ -105,7 +105,7 @@ impl Field {
         let (said, ttl) =
             (self.said.clone(), humantime::format_duration(self.ttl).to_string().replace(' ', ""));
         JsonProcess::start_self(&["failover-candidate", "--ttl", &ttl], &self.urls[number], move |line| {
-            // A line that was cut off by SIGKILL is none, and the field may have gone.
+            // SIGKILL may truncate a line, and the receiver may be gone.
             let _ = serde_json::from_str(&line).map(|event| said.send((number, event)));
         })
     }
@@ -120,14 +120,15 @@ impl Field {
         }
     }
 
-    /// Everything that is said for so long.
+    /// Collects all events for this time.
     fn listen(&self, length: Duration) -> Vec<(usize, Event)> {
         let end = Instant::now() + length;
         let next = || self.heard.recv_timeout(end.saturating_duration_since(Instant::now())).ok();
         std::iter::from_fn(next).collect()
     }
 
-    /// Ends one by SIGKILL, and starts another in its place once somebody else leads. When it was killed, and the new leader.
+    /// Kills a candidate with SIGKILL, and replaces it once another leads. Returns the time of the kill, and
+    /// the new leader.
     fn kill(&mut self, number: usize) -> Result<(u64, Reign)> {
         let killed = redlock::Instant::now().as_nanos();
         self.candidates[number].kill();
@@ -144,7 +145,7 @@ impl Field {
 
 /// From a resignation until somebody else leads, in milliseconds.
 fn resignations(effort: &Effort) -> Result<Vec<f64>> {
-    // Far from its end, so that nothing is lost on a busy machine.
+    // The TTL is long, so that a busy machine causes no loss.
     let ttl = Duration::from_secs(10);
     let fleet = new_fleet(ttl)?;
     let mut field = Field::start(ttl, &vec![fleet.admin_urls(); CANDIDATES])?;
@@ -166,7 +167,7 @@ fn resignations(effort: &Effort) -> Result<Vec<f64>> {
         field.candidates[leader.candidate].tell(&Order::Stand)?;
         millis.push(between(resigned, next.since));
         leader = next;
-        // By then all others wait again, as they do in life: `run` stands back for up to 100 ms after each leadership.
+        // Let all others queue again, as in production. `run` pauses for up to 100 ms after each term.
         field.listen(Duration::from_millis(150));
         progress.step();
     }
@@ -191,7 +192,7 @@ fn kills(effort: &Effort) -> Result<Vec<f64>> {
     Ok(millis)
 }
 
-/// What came of leaders that were cut off from the nodes, in milliseconds.
+/// The times measured for leaders that were cut off from the nodes, in milliseconds.
 struct Cuts {
     /// From the cut until somebody else leads.
     leaderless: Vec<f64>,

@@ -1,4 +1,4 @@
-//! What was measured, as tables, curves and ratios.
+//! Measurements as tables, curves and ratios.
 
 use std::collections::HashSet;
 
@@ -11,7 +11,7 @@ use super::yardstick::Block;
 /// All contenders, measured in the same blocks with the same number of tasks.
 pub struct Measured {
     pub(super) tasks: usize,
-    /// A block, of those that are not slower than others.
+    /// The cycles in a block. Slower contenders do fewer.
     pub(super) cycles: usize,
     pub(super) blocks: u32,
     pub(super) outcomes: Vec<Outcome>,
@@ -19,10 +19,10 @@ pub struct Measured {
 
 pub struct Outcome {
     pub(super) name: &'static str,
-    /// What is compared with it.
+    /// The contender that is compared with this one.
     pub(super) beside: Option<&'static str>,
     pub(super) blocks: Vec<Block>,
-    /// Why there are no more blocks.
+    /// The error that ended its measurement.
     pub(super) failed: Option<String>,
 }
 
@@ -39,7 +39,7 @@ pub enum Metric {
     Cpu,
 }
 
-/// A metric with its heading, and how a block tells it.
+/// A metric, its heading, and the function that reads it from a block.
 type Reading = (Metric, &'static str, fn(&Block) -> f64);
 
 impl Metric {
@@ -76,15 +76,15 @@ impl Measured {
         )
     }
 
-    /// How long the share of cycles that is given took at most, in microseconds: all blocks of each together.
+    /// The percentiles of each contender's cycle time over all blocks, in microseconds.
     pub fn percentiles(&self) -> Vec<(String, Vec<(f64, f64)>)> {
         let curve = |outcome: &Outcome| {
             let mut all = outcome.blocks.first()?.cycle.clone();
             for block in &outcome.blocks[1..] {
-                // It grows as it must.
+                // This cannot fail, because the histogram resizes itself.
                 let _ = all.add(&block.cycle);
             }
-            // Further out there are too few to tell.
+            // Higher percentiles have too few samples.
             let last = 1.0 - 10.0 / all.len().max(20) as f64;
             let steps = 60;
             let share = |step: i32| 1.0 - (1.0 - last).powf(f64::from(step) / f64::from(steps));
@@ -99,7 +99,7 @@ impl Measured {
         self.outcomes.iter().filter(|outcome| !outcome.blocks.is_empty()).map(|outcome| outcome.name)
     }
 
-    /// Who could not be measured to the end, and why; nothing if all could.
+    /// One line with the reason for each contender that failed.
     pub fn failures(&self) -> Vec<String> {
         let told = |outcome: &Outcome| {
             let why = outcome.failed.as_ref()?;
@@ -134,7 +134,7 @@ pub struct Column {
 }
 
 impl Column {
-    /// Puts what was varied before the heading.
+    /// Prefixes the heading with the varied parameter.
     #[must_use]
     pub fn of(self, varied: &str) -> Self {
         Self { heading: format!("{varied}: {}", self.heading), ..self }
@@ -147,7 +147,7 @@ impl Measured {
         self.column(Metric::ALL[metric as usize].1, |outcome| Some(format!("{:.0}", outcome.median(metric))))
     }
 
-    /// Compares with each contender the one that it stands beside.
+    /// The ratio of each contender's `beside` to that contender.
     pub fn ratios(&self, heading: &str, metric: Metric) -> Column {
         self.column(heading, |outcome| Some(self.ratio(outcome.beside?, outcome.name, metric)))
     }

@@ -1,4 +1,4 @@
-//! Acquiring while nodes stand still or are gone, and memory against a node that never replies.
+//! Acquiring while nodes hang or are dead, and memory against a node that never replies.
 
 use std::sync::Arc;
 use std::thread;
@@ -45,13 +45,13 @@ const SETTLED: Duration = Duration::from_secs(3);
 /// Tasks that acquire and release while memory is watched.
 const USERS: usize = 16;
 
-/// What happens to the nodes of one fleet.
+/// The fault of one fleet.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Fate {
     Healthy,
-    /// Stands still since the block began.
+    /// Nodes hang from the start of each block.
     JustHung(usize),
-    /// Stands still from the beginning.
+    /// Nodes hang from the start of the benchmark.
     Hung(usize),
     Dead(usize),
 }
@@ -79,7 +79,7 @@ impl Fate {
 
 struct Stage {
     fate: Fate,
-    // Before `place`: a client ends on a runtime that still runs.
+    // Declared before `place`, so that the client is dropped while its runtime still runs.
     contender: Arc<dyn Contender>,
     place: Place,
     fleet: RedisFleet,
@@ -102,7 +102,7 @@ impl Stage {
     }
 
     fn measure(&mut self, tasks: usize, cycles: usize) -> Result<()> {
-        // Connections and caches are warm, and all five well where they are not to be hung for long.
+        // Warm up connections and caches. All five nodes are healthy here, unless their fault is permanent.
         self.place.measure(&self.contender, tasks, cycles / 10)?;
         if let Fate::JustHung(nodes) = self.fate {
             first(&self.fleet, nodes).try_for_each(RedisServer::pause)?;
@@ -161,7 +161,7 @@ pub fn run(effort: &Effort) -> Result<Section> {
     watch_memory(effort.length, section.table(table))
 }
 
-/// Goes on acquiring and releasing while one node stands still, and looks at the process's memory every second.
+/// Runs cycles while one node hangs, and samples the process's memory every second.
 fn watch_memory(length: Duration, section: Section) -> Result<Section> {
     let _progress = Progress::start(format!("memory, for {length:?}"), 1_u64);
     let fleet = RedisFleet::start(5)?;

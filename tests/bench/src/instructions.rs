@@ -193,7 +193,7 @@ fn count_server(load: Load) -> Result<u64> {
         .ok_or_else(|| "callgrind has not said what it has counted".into())
 }
 
-/// The last line of what callgrind writes has the sum.
+/// The last line of callgrind's output has the sum.
 fn total(counted: &Path) -> io::Result<Option<u64>> {
     let text = fs::read_to_string(counted)?;
     Ok(text.lines().rev().find_map(|line| line.strip_prefix("totals: ")?.trim().parse().ok()))

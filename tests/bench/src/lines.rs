@@ -1,4 +1,4 @@
-//! Processes that are told what to do by lines of JSON on stdin, and reply by lines on stdout.
+//! Child processes that read orders from stdin and reply on stdout, in lines of JSON.
 
 use std::io::{self, Write};
 use std::process::{Command, Stdio};
@@ -12,7 +12,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use super::Result;
 
-/// Far longer than anything takes that is measured.
+/// Far longer than any measured operation.
 pub(super) const PATIENCE: Duration = Duration::from_secs(120);
 
 /// A process that exits at the end of its stdin.
@@ -54,7 +54,7 @@ impl Drop for JsonProcess {
     }
 }
 
-/// What such a process is told, line by line.
+/// The lines that this child process receives.
 pub(super) fn orders() -> UnboundedReceiver<String> {
     let (told, orders) = unbounded_channel();
     // The work may have ended by an error.
@@ -64,7 +64,7 @@ pub(super) fn orders() -> UnboundedReceiver<String> {
     orders
 }
 
-/// What such a process says.
+/// Sends a reply from this child process.
 pub(super) fn say(reply: &impl Serialize) -> Result<()> {
     write_line(&mut io::stdout().lock(), reply)
 }

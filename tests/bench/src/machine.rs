@@ -1,4 +1,4 @@
-//! What a figure depends on: the machine, the server and the versions.
+//! The conditions of a measurement: the machine, the server and the versions.
 
 use std::{fs, process::Command, thread, time::SystemTime};
 
@@ -7,7 +7,7 @@ use super::Result;
 /// The lock file that this binary was built with.
 const LOCK_FILE: &str = include_str!("../../../Cargo.lock");
 
-/// What to say beside any figure, a paragraph of Markdown; `peers` are other libraries that are measured.
+/// Describes those conditions in a paragraph of Markdown. `peers` names the other measured libraries.
 pub fn description(peers: &str) -> Result<String> {
     let day = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
     let lines = [

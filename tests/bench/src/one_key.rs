@@ -1,5 +1,5 @@
-//! Many tasks of one process want one lock: a line with hand-over and without, beside bare fred that polls; and what a place in
-//! the line costs.
+//! Many tasks of one process want one lock. Compares the local queue, with and without hand-over, to polling
+//! with bare fred. Also measures the cost of a waiter.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -117,7 +117,7 @@ fn figures(sides: &[Side]) -> Table {
     table
 }
 
-/// What the lock protects.
+/// The resource that the lock protects.
 #[derive(Default)]
 struct Counter {
     value: AtomicU64,
@@ -125,7 +125,7 @@ struct Counter {
 }
 
 impl Counter {
-    /// Not atomic as a whole: two holders at a time would lose one.
+    /// Not atomic, so two simultaneous holders would lose an increment.
     async fn add(&self, token: u64) -> Result<()> {
         let value = self.value.load(Ordering::Relaxed);
         let before = self.token.swap(token, Ordering::Relaxed);
@@ -155,7 +155,7 @@ async fn count(client: &Client, name: &str, tasks: u32) -> Result<(Duration, Dur
                     Client::Fred(fred) => {
                         let held = fred.poll(&name, || jittered(POLL)).await?.0;
                         waited = waiting.elapsed();
-                        // It has no tokens.
+                        // Bare fred has no fencing tokens.
                         counter.add(counter.token.load(Ordering::Relaxed) + 1).await?;
                         held.release().await?;
                     }
@@ -200,7 +200,7 @@ fn one_line(runtime: &Runtime, waiters: u32, block: u32) -> Result<[f64; 4]> {
     let entered = each(entering);
 
     let mut line: FuturesUnordered<Waiting<'_>> = line.into_iter().collect();
-    // So that all have a waker here.
+    // Poll once, so that every waiter registers its waker.
     runtime.block_on(future::poll_immediate(line.next()));
     let serving = Instant::now();
     drop(guard);
@@ -211,7 +211,7 @@ fn one_line(runtime: &Runtime, waiters: u32, block: u32) -> Result<[f64; 4]> {
                 Some(Ok(served)) if served == place => {}
                 other => return Err(format!("in place of {place} came {other:?}")),
             }
-            // After so many others get their turn, which is no cost of the line's.
+            // Stop timing at the hand-over limit. The turn of other processes is not a cost of the queue.
             if place + 1 == waiters.min(HANDED_OVER) {
                 served = serving.elapsed().as_nanos() as f64 / f64::from(place + 1);
             }
@@ -228,7 +228,7 @@ fn one_line(runtime: &Runtime, waiters: u32, block: u32) -> Result<[f64; 4]> {
     let left = each(leaving);
     drop(guard);
 
-    // The same first poll where each is alone in a line of its own.
+    // Measure the same first poll with a separate lock for each task.
     let others: Vec<Lock> = (0..waiters).map(|place| locks.lock(format!("line-{place}"))).collect();
     let mut alone: Vec<_> = others.iter().map(|lock| lock.acquire().boxed()).collect();
     let entering = Instant::now();

@@ -18,7 +18,7 @@ use super::lines::JsonProcess;
 use super::yardstick::{Block, Entry, Subject};
 
 const NAME: &str = "node-redlock";
-/// It does so many times fewer cycles in a block.
+/// The divisor for node-redlock's cycles in a block.
 const SLOWER: usize = 2;
 
 /// The path of the driver, or the reason why it is missing.
@@ -114,7 +114,7 @@ fn install_driver() -> Result<PathBuf> {
         fs::write(&driver, include_str!("peers/driver.mjs"))?;
         return Ok(driver);
     }
-    // Made elsewhere, so that what was broken off half-way is never taken for one.
+    // Install in a temporary directory, so that an interrupted install is never used.
     let unfinished = tempfile::tempdir_in(&cache)?;
     fs::write(unfinished.path().join("package.json"), PACKAGE)?;
     fs::write(unfinished.path().join("package-lock.json"), LOCK)?;

@@ -8,7 +8,7 @@ pub struct Plot {
     pub title: String,
     pub across: Axis,
     pub up: Axis,
-    /// A name and points each, in the order of the legend.
+    /// The name and the points of each line, in the order of the legend.
     pub lines: Vec<(String, Vec<(f64, f64)>)>,
 }
 
@@ -46,7 +46,7 @@ impl Axis {
 }
 
 impl Scale {
-    /// Where a value lies; NaN if nowhere.
+    /// The position of a value, or NaN if the scale cannot show it.
     pub(super) fn place(self, value: f64) -> f64 {
         match self {
             Self::Linear => value,

@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 
-/// Where stderr is no terminal, this long passes between two lines.
+/// The interval between two lines if stderr is not a terminal.
 const SELDOM: Duration = Duration::from_secs(10);
 
-/// One stretch of work of known length; what was shown is gone when it is dropped.
+/// The progress of work with a known length. Dropping it clears the display.
 pub struct Progress {
     bar: ProgressBar,
     is_terminal: bool,
@@ -21,7 +21,7 @@ impl Progress {
         let is_terminal = io::stderr().is_terminal();
         let target = if is_terminal { ProgressDrawTarget::stderr() } else { ProgressDrawTarget::hidden() };
         let bar = ProgressBar::with_draw_target(steps.try_into().ok(), target);
-        // A template of one's own that is wrong shows nothing: the default one is good enough.
+        // An invalid template falls back to the default style.
         if let Ok(style) =
             ProgressStyle::with_template("{elapsed:>4} [{bar:30}] {pos}/{len}  {prefix}  {msg}")
         {
@@ -36,7 +36,7 @@ impl Progress {
         progress
     }
 
-    /// What is being done in this step.
+    /// Shows the activity of the current step.
     pub fn doing(&self, what: impl Into<String>) {
         self.bar.set_message(what.into());
     }

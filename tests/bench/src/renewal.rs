@@ -1,4 +1,4 @@
-//! What it costs to hold many locks: renewal's CPU, memory, what the nodes get to do, and whether any lock comes near its end.
+//! The cost of holding many locks: CPU time for renewals, memory, load on the nodes, and the margin before expiry.
 
 use std::str::FromStr;
 use std::thread;
@@ -56,7 +56,7 @@ impl FromStr for Many {
     }
 }
 
-/// What one process that holds them has found.
+/// The measurements of the holding process.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 struct Found {
     /// How long it took to acquire them all, in seconds.
@@ -66,7 +66,7 @@ struct Found {
     /// Bytes of resident memory a lock, the guard included.
     memory: f64,
     lost: usize,
-    /// Of all validities that were seen, in parts of the TTL.
+    /// The lowest remaining validity seen, as a fraction of the TTL.
     least_left: f64,
     /// Renewals a second.
     rate: f64,
@@ -82,7 +82,7 @@ const AT_ONCE: usize = 64;
 pub fn run(effort: &Effort) -> Result<Section> {
     if let ([many, ..], false) = (&*effort.locks, effort.nodes.is_empty()) {
         let found = hold(*many, effort)?;
-        // For the process that started this one.
+        // Report to the parent process.
         say(&found)?;
         return Ok(Section::default());
     }
@@ -142,7 +142,7 @@ pub fn run(effort: &Effort) -> Result<Section> {
     Ok(section)
 }
 
-/// Has another process hold them, and watches the nodes meanwhile.
+/// Holds the locks in a child process, and measures the nodes meanwhile.
 fn measure(many: Many, effort: &Effort) -> Result<(Found, Served)> {
     let fleet = RedisFleet::start(5)?;
     let hung = usize::from(effort.hung);
@@ -151,7 +151,7 @@ fn measure(many: Many, effort: &Effort) -> Result<(Found, Served)> {
     let length = humantime::format_duration(effort.length).to_string();
     let words = ["renewal", "--locks", &locks, "--for", &length, "--nodes", &fleet.urls().join(",")];
     let mut holder = JsonProcess::start_self(&words, &[], drop)?;
-    // It says when it holds them all, and is told when the nodes stand still.
+    // The child reports when it holds all locks, and is notified when the nodes are paused.
     holder.reply::<()>()?;
     fleet.iter().take(hung).try_for_each(RedisServer::pause)?;
     let before = Served::by_all(running())?;
@@ -233,8 +233,8 @@ fn hold(many: Many, effort: &Effort) -> Result<Found> {
     })
 }
 
-/// Acquires and releases a lock every 20 ms; how long each took, in microseconds, how many releases nobody confirmed, and the
-/// CPU of its thread.
+/// Acquires and releases a lock every 20 ms. Returns the microseconds of each cycle, the number of
+/// unconfirmed releases, and the thread's CPU time.
 fn other_user(locks: &Locks, stop: &std::sync::atomic::AtomicBool) -> Result<(Vec<f64>, usize, Duration)> {
     let locks = locks.blocking();
     let (mut times, mut unconfirmed) = (Vec::new(), 0);
@@ -242,7 +242,7 @@ fn other_user(locks: &Locks, stop: &std::sync::atomic::AtomicBool) -> Result<(Ve
         let started = Instant::now();
         match locks.lock("another").acquire()?.release() {
             Ok(_) => times.push(started.elapsed().as_secs_f64() * 1e6),
-            // On a machine that has far too much to do. The release goes on in the background.
+            // This happens on an overloaded machine. The release continues in the background.
             Err(ReleaseError::Unconfirmed { .. }) => unconfirmed += 1,
             Err(error) => return Err(error.into()),
         }

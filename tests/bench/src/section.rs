@@ -1,11 +1,11 @@
-//! What one benchmark has found: a chapter of a document, and what it prints.
+//! The results of one benchmark, for its chapter and for stdout.
 
 use std::fmt;
 
 use super::plot::Plot;
 use super::table::Table;
 
-/// A heading, what is to be read out of the figures, and the figures.
+/// A heading, the figures, and their interpretation.
 #[derive(Default)]
 pub struct Section {
     pub title: String,

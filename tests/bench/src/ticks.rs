@@ -1,8 +1,8 @@
-//! Where an axis has its labels, and what they say.
+//! The positions and texts of an axis's labels.
 
 use super::plot::Scale;
 
-/// More labels than this on an axis are too many.
+/// The most labels on one axis.
 const MOST: f64 = 8.0;
 
 /// Where an axis begins and ends, in places of its scale, and its labels.
@@ -14,7 +14,7 @@ pub(super) struct Ticks {
 }
 
 impl Ticks {
-    /// For values on this scale. Few values that lie far enough apart are labels themselves.
+    /// The ticks for these values. A few well-separated values serve as the labels themselves.
     pub(super) fn of(scale: Scale, values: &[f64], own: bool) -> Self {
         let mut places: Vec<(f64, f64)> = values.iter().map(|&value| (scale.place(value), value)).collect();
         places.retain(|(place, _)| place.is_finite());
@@ -37,7 +37,7 @@ impl Ticks {
         }
     }
 
-    /// From zero: what does not begin there looks larger than it is.
+    /// Starts at zero, because a truncated axis exaggerates differences.
     fn linear(high: f64) -> Self {
         let rough = (high.max(f64::MIN_POSITIVE)) / (MOST - 2.0);
         let power = 10_f64.powf(rough.log10().floor());

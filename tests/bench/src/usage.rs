@@ -1,4 +1,4 @@
-//! What this process and servers have used: CPU, memory, commands and bytes.
+//! The resource usage of this process and of servers: CPU, memory, commands and bytes.
 
 use std::time::Duration;
 
@@ -22,10 +22,10 @@ fn cpu(clock: ClockId) -> Duration {
     Duration::new(time.tv_sec.unsigned_abs(), u32::try_from(time.tv_nsec).unwrap_or_default())
 }
 
-/// What a server has done so far, or several together.
+/// The usage so far of one server, or the sum of several.
 #[derive(Debug, Clone, Copy, Default)]
 pub struct Served {
-    /// Calls of scripts: what the client sent, but for its own examination of the server.
+    /// Script calls, which cover all the client's requests except its checks of the server.
     pub scripts: f64,
     /// Commands, those within scripts too.
     pub commands: f64,

@@ -34,7 +34,7 @@ pub struct Block {
 }
 
 impl Block {
-    /// Of the nanoseconds that each acquire and its release took.
+    /// Builds a block from the nanoseconds of each acquire and its release.
     pub fn of(samples: impl IntoIterator<Item = (u64, u64)>, wall: Duration, cpu: Duration) -> Result<Self> {
         let [acquire, release, cycle] = [Histogram::new(3)?, Histogram::new(3)?, Histogram::new(3)?];
         let mut block = Self { acquire, release, cycle, cycles: 0, wall, cpu };
@@ -48,7 +48,7 @@ impl Block {
     }
 }
 
-/// Something connected that can be measured again and again, and rests in between.
+/// A connected client that is measured repeatedly, and is idle in between.
 pub trait Subject {
     /// Has `tasks` concurrent tasks do `cycles` cycles altogether, each on a new name.
     fn measure(&mut self, tasks: usize, cycles: usize) -> Result<Block>;
@@ -61,14 +61,14 @@ pub struct Entry {
     name: &'static str,
     beside: Option<&'static str>,
     start: Start,
-    /// It does so many times fewer cycles a block.
+    /// The divisor for its cycles in a block.
     slower: usize,
-    /// Its failures are told, and do not end the benchmark.
+    /// Whether its failures are only reported, and do not end the benchmark.
     may_fail: bool,
 }
 
 impl Entry {
-    /// A contender of this process, called and connected where it is said.
+    /// A contender in this process. It connects and is called on the runtime of `caller`.
     pub fn here(name: &'static str, caller: Caller, connect: fn(Vec<String>) -> Connecting) -> Self {
         let start: Start = Box::new(move |urls| {
             let place = Place::new(caller)?;
@@ -78,7 +78,7 @@ impl Entry {
         Self { name, beside: None, start, slower: 1, may_fail: false }
     }
 
-    /// Another library, whose failures are its own.
+    /// Another library. Its failures do not end the benchmark.
     pub fn other(
         name: &'static str,
         slower: usize,
@@ -94,7 +94,7 @@ impl Entry {
         self
     }
 
-    /// Its failures are told, and do not end the benchmark.
+    /// Reports its failures without ending the benchmark.
     #[must_use]
     pub fn may_fail(mut self) -> Self {
         self.may_fail = true;
@@ -103,7 +103,7 @@ impl Entry {
 }
 
 struct Here {
-    // Before `place`: a client ends on a runtime that still runs.
+    // Declared before `place`, so that the client is dropped while its runtime still runs.
     contender: Arc<dyn Contender>,
     place: Place,
 }

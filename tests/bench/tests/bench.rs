@@ -1,4 +1,4 @@
-//! That the benchmark suite works: every benchmark runs on real servers, and the document is written. Nothing here asks how fast.
+//! Smoke tests: every benchmark runs on real servers and writes its chapter. No test checks a speed.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -15,7 +15,7 @@ fn bench(arguments: &[&str]) -> Finished {
     finish(Command::new(env!("CARGO_BIN_EXE_redlock-bench")).args(arguments)).exits(0)
 }
 
-/// What stands in no part that is made.
+/// The lines outside the generated parts.
 fn written_by_people(text: &str) -> Vec<&str> {
     let mut made = false;
     let outside = text.lines().filter(|line| {
@@ -58,7 +58,7 @@ fn check_chapter(benchmark: &str, texts: &[&str]) {
     assert_eq!(pictures, shown(chapter));
     for picture in pictures {
         let picture = folder.path().join("performance").join(picture);
-        // An element of SVG that a parser of XML takes.
+        // The picture must be well-formed XML with an SVG root.
         let parse = "import sys, xml.etree.ElementTree as e; print(e.parse(sys.argv[1]).getroot().tag)";
         let parsed = Command::new("python3").args(["-c", parse]).arg(&picture).output().unwrap();
         let root = String::from_utf8_lossy(&parsed.stdout);

@@ -12,7 +12,7 @@ use core::ffi::{CStr, c_char, c_int, c_long, c_void};
 use core::ptr::null_mut;
 use core::sync::atomic::{AtomicI64, AtomicPtr, AtomicU8, AtomicU32, Ordering, fence};
 
-/// Where the file is.
+/// The environment variable with the file's path.
 const VARIABLE: &CStr = c"REDLOCK_CLOCK_FILE";
 
 /// The file. All numbers are in the machine's own order of bytes.
@@ -20,7 +20,7 @@ const VARIABLE: &CStr = c"REDLOCK_CLOCK_FILE";
 struct Clock {
     /// Counts changes; its lowest bit says which reading is current. One byte, so that no write is seen half done.
     generation: AtomicU8,
-    /// Written here: the last process that uses the file.
+    /// The last process that used the file. The shim writes this field.
     user: AtomicU32,
     /// The next change is written to the one that is not current.
     readings: [Reading; 2],
@@ -85,8 +85,8 @@ static CLOCK: AtomicPtr<Clock> = AtomicPtr::new(null_mut());
 static ATTACH: extern "C" fn() = attach;
 
 extern "C" fn attach() {
-    // SAFETY: the strings end in 0, the mapping is as large as `Clock` and never undone. A file that cannot be mapped is
-    // told by `user`, which stays 0.
+    // SAFETY: the strings end in 0, the mapping is as large as `Clock` and never undone. If the file cannot
+    // be mapped, `user` stays 0.
     unsafe {
         let path = getenv(VARIABLE.as_ptr());
         if path.is_null() {

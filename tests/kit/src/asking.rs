@@ -52,7 +52,7 @@ pub fn acquire<N: Node + ?Sized>(node: &Arc<N>, lock: &str, number: u8, lasts: u
     block_on(Arc::clone(node).acquire(acquisition(lock, number, lasts)))
 }
 
-/// For a minute, and with a token, as nearly all locks are acquired.
+/// Acquires for a minute with a fencing token, as most callers do.
 pub fn fenced<N: Node + ?Sized>(node: &Arc<N>, lock: &str, number: u8, hint: u64, span: u64) -> Vote {
     let mut request = acquisition(lock, number, 60_000);
     request.fence = Some(Fence::new(hint, span, RETENTION));
@@ -77,7 +77,7 @@ pub fn release<N: Node + ?Sized>(node: &Arc<N>, lock: &str, number: u8) -> Resul
     release_behind(node, lock, number, None)
 }
 
-/// Behind requests that are unanswered, and run until then at the latest.
+/// Releases after unanswered requests, which may run until `unsettled`.
 pub fn release_behind<N: Node + ?Sized>(
     node: &Arc<N>,
     lock: &str,
@@ -95,7 +95,7 @@ pub fn is_granted(vote: &Vote) -> bool {
     matches!(vote, Ok(Reply::Granted(_)))
 }
 
-/// Where the counter stands that a grant must tell.
+/// The counter of a vote, which must be a grant.
 #[track_caller]
 pub fn counter(vote: Vote) -> u64 {
     match vote {
@@ -104,7 +104,7 @@ pub fn counter(vote: Vote) -> u64 {
     }
 }
 
-/// What is left, as a refusal for this reason says.
+/// The remaining TTL in a vote, which must be a refusal for this reason.
 #[track_caller]
 pub fn refusal(vote: Vote, reason: RefusalReason) -> Option<Duration> {
     match vote {

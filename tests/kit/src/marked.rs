@@ -1,4 +1,4 @@
-//! Parts of a document that a command makes, between two marks; the text around them is written by people.
+//! Generated parts of a document, each between two marks. The text around them is not generated.
 
 use std::io;
 
@@ -10,7 +10,7 @@ pub struct Marks {
 }
 
 impl Marks {
-    /// The marks of the part `name`, which `command` makes.
+    /// The marks of the part `name`, which `command` generates.
     pub fn new(name: &str, command: &str) -> Self {
         Self {
             begin: format!("<!-- {name}: made by `{command}` -->"),
@@ -22,7 +22,7 @@ impl Marks {
         Ok(self.split(document)?.1)
     }
 
-    /// The document with another text in the place of what is there.
+    /// Returns the document with `part` between the marks.
     pub fn replace(&self, document: &str, part: &str) -> io::Result<String> {
         let (before, _, behind) = self.split(document)?;
         Ok(format!("{before}{}\n{}\n{}{behind}", self.begin, part.trim_matches('\n'), self.end))

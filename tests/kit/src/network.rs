@@ -1,15 +1,15 @@
-//! The ways between clients and nodes: a TCP proxy each, which can be cut, slowed down, reset, led elsewhere, or made to
-//! lose or falsify a reply.
+//! A TCP proxy, called a way, between each client and each node. It can be cut, delayed, reset or redirected,
+//! and can lose or falsify a reply.
 //!
-//! What cuts a stream into messages is the [`Protocol`]. RESP (2 and 3, also inline) is understood, so that messages can be
-//! [observed](Network::observe) and exactly one reply can be lost. Of
-//! other protocols, and of what is no RESP after all (TLS, for one), whatever is read at a time is a message, and the loss of a reply is
-//! the loss of the server's next bytes and of all that follows on that connection within a moment.
+//! The [`Protocol`] splits a stream into messages. RESP (2, 3 and inline) is parsed, so messages can be
+//! [observed](Network::observe) and exactly one reply can be lost. In any other stream, such as TLS, each
+//! read is a message. Losing a reply there drops the server's next bytes, and all that follow on that
+//! connection within a moment.
 //!
-//! # What a way is not
-//! - The kernel takes connections for a way that is cut, where a partition would let `connect` hang: nothing answers on
-//!   them until the way is mended. One that its client has given up by then has never existed.
-//! - Where nobody listens at a node's address, a connection is taken and reset, not refused.
+//! # Differences from a real network
+//! - The kernel accepts connections during a cut, whereas a partition would let `connect` hang. They get no
+//!   reply until the way is mended. A connection that its client has closed by then never reaches the server.
+//! - If nothing listens at a node's address, a connection is accepted and reset instead of refused.
 //! - Replies are matched to commands by their order. Commands that have no reply (`CLIENT REPLY OFF`) or several (`MONITOR`,
 //!   and SUBSCRIBE beside others on one connection of RESP2) make [`Way::lose_reply_to`] choose another reply.
 
@@ -46,20 +46,19 @@ use route::{Route, Translator};
 
 /// The ways from every client to every node. Dropping it closes them all, and ends its thread.
 pub struct Network {
-    /// Those of the first client, then those of the second, and so on.
+    /// Ordered by client, and then by node.
     ways: Vec<Arc<Way>>,
     nodes: usize,
     /// The addresses for the configuration of each client.
     reached_at: Vec<Vec<String>>,
     observers: Arc<Observers>,
-    /// Dropped, it ends the thread.
+    /// Dropping it ends the thread.
     running: Option<oneshot::Sender<()>>,
     thread: Option<JoinHandle<()>>,
 }
 
 impl Network {
-    /// Ways from so many clients to the nodes at these addresses (`HOST:PORT`), which speak RESP, each on a port of its own of
-    /// this host.
+    /// Starts a proxy from each client to each of these RESP nodes (`HOST:PORT`). Each proxy has its own local port.
     pub fn start(addresses: &[String], clients: usize) -> io::Result<Self> {
         Self::start_for(Protocol::Resp, addresses, clients)
     }
@@ -193,10 +192,10 @@ impl Network {
     }
 }
 
-/// Serves all ways until the end is told.
+/// Runs all proxies until `ended` completes.
 fn serve(runtime: Runtime, ended: oneshot::Receiver<()>) {
     let _ = runtime.block_on(ended);
-    // Looking up a host's name may take longer, on a thread of the runtime's.
+    // A host name lookup on one of the runtime's threads may take longer.
     runtime.shutdown_timeout(Duration::from_secs(1));
 }
 
@@ -204,7 +203,7 @@ impl Drop for Network {
     fn drop(&mut self) {
         drop(self.running.take());
         if let Some(thread) = self.thread.take() {
-            // It has no panic of its own that anybody could do something about.
+            // The caller could not act on a panic of that thread.
             let _ = thread.join();
         }
     }

@@ -1,4 +1,4 @@
-//! Python with the lock libraries for it, in a virtual environment of their own.
+//! A virtual environment with the Python lock libraries.
 
 use std::fs::{self, File};
 use std::io;
@@ -7,21 +7,21 @@ use std::process::Command;
 
 use rustix::fs::{FlockOperation, flock};
 
-/// All of it is pinned, what the libraries need too.
+/// The libraries and their dependencies, all pinned.
 pub const PACKAGES: &[&str] =
     &["redlock-py==1.0.8", "pottery==3.0.1", "redis==8.1.0", "mmh3==5.3.1", "typing_extensions==4.16.0"];
 
-/// The interpreter of a virtual environment under `cache` that has [`PACKAGES`]. Made once, and kept: by its name it is another one
-/// for other packages.
+/// The interpreter of a virtual environment under `cache` that has [`PACKAGES`]. The environment is created
+/// once, and named after its packages.
 pub fn interpreter(cache: &Path) -> io::Result<PathBuf> {
     fs::create_dir_all(cache)?;
     let environment = cache.join(format!("python-{}", PACKAGES.concat().replace("==", "-")));
     let interpreter = environment.join("bin/python");
-    // Other processes want it too.
+    // Other processes may install at the same time.
     let lock = File::create(cache.join("python.lock"))?;
     flock(&lock, FlockOperation::LockExclusive)?;
     if !interpreter.exists() {
-        // Made elsewhere, so that what was broken off half-way is never taken for one.
+        // Install in a temporary directory, so that an interrupted install is never used.
         let unfinished = tempfile::tempdir_in(cache)?;
         install(unfinished.path()).map_err(|said| {
             io::Error::other(format!(
@@ -42,7 +42,7 @@ fn install(environment: &Path) -> Result<(), String> {
     succeed(Command::new(environment.join("bin/python")).args(install).args(PACKAGES))
 }
 
-/// Runs a command; what it said if it fails.
+/// Runs a command. The error contains its output.
 pub fn succeed(command: &mut Command) -> Result<(), String> {
     let said = match command.output() {
         Ok(output) if output.status.success() => return Ok(()),

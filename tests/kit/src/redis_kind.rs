@@ -24,7 +24,7 @@ use redlock::testing::servers::{RedisOptions, RedisServer};
 pub enum RedisKind {
     /// Whatever `redis-server` or `valkey-server` this machine has.
     Installed,
-    /// Has no functions, and writes SCRIPT LOAD to its log and its replicas.
+    /// Has no functions, and writes SCRIPT LOAD to its AOF and its replicas.
     Redis6_2,
     Redis8_8,
     Valkey9_1,

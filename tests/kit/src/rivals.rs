@@ -8,10 +8,10 @@ use redlock::{LockGuard, Locks, LocksBuilder};
 
 use crate::support::{patient, redis_config};
 
-/// Locks with the restart guard, whose TTLs are all as long as the quarantines, and with patience for slow servers.
+/// A builder with the restart guard and generous timeouts. `ttl` is also the length of a quarantine.
 ///
 /// # Panics
-/// If an address is none.
+/// If a URL is invalid.
 pub fn builder_of(urls: Vec<String>, ttl: Duration) -> LocksBuilder {
     urls.iter().fold(patient().ttl(ttl).max_ttl(ttl), |builder, url| builder.redis(redis_config(url)))
 }
@@ -21,11 +21,11 @@ pub fn hold(locks: &Locks) -> LockGuard {
     block_on(locks.lock("a").renew_at_most(Duration::from_nanos(1)).acquire()).unwrap()
 }
 
-/// Whether the other one acquires `a` while it is held.
+/// Whether `other` acquires `a` while `guard` is valid.
 pub fn gets_in(guard: &LockGuard, other: &Locks) -> bool {
     while guard.is_valid() {
         if let Ok(Some(rival)) = block_on(other.lock("a").try_acquire()) {
-            // It was acquired before the first of these looks, and so both hold at the time of it.
+            // The rival acquired before the first check, so both held the lock at that moment.
             if guard.is_valid() && rival.is_valid() {
                 return true;
             }

@@ -1,4 +1,4 @@
-//! What the tests on real servers share: waiting, fleets and their keys.
+//! Shared fixtures of the tests on real servers: waiting, fleets and their keys.
 //!
 //! The fixtures panic instead of returning errors. Nothing needs a runtime.
 
@@ -73,8 +73,8 @@ pub fn redis_config(url: &str) -> RedisConfig {
     RedisConfig::from_url(url).unwrap().connect_timeout(CONNECT_TIMEOUT)
 }
 
-/// Locks on these servers with a TTL that no test outlives, and patience with slow servers. Without the restart guard: its
-/// quarantines are as long as the TTL; tests of what it is for switch it on.
+/// A builder for these servers, with generous timeouts and a TTL that no test outlives. The restart guard is
+/// off, because a quarantine would last as long. Tests of the guard switch it on.
 pub fn builder(fleet: &RedisFleet) -> LocksBuilder {
     builder_with_prefix(fleet, RedisConfig::DEFAULT_PREFIX)
 }
@@ -145,7 +145,7 @@ pub fn servers_with(fleet: &RedisFleet, key: &str) -> usize {
     fleet.iter().filter(has).count()
 }
 
-/// Whether the process stands still (SIGSTOP).
+/// Whether the process is paused (SIGSTOP).
 pub fn is_paused(server: &RedisServer) -> bool {
     server.pid().and_then(crate::child::state) == Some('T')
 }
@@ -160,11 +160,11 @@ pub fn resident() -> io::Result<u64> {
 
 /// Whether the node says at once that it has no connection.
 pub fn is_disconnected(node: &Arc<dyn Node>) -> bool {
-    // An answer that is there at once: the server need not be asked.
+    // An immediate error means that no request reached the server.
     matches!(Arc::clone(node).probe().now_or_never(), Some(Err(_)))
 }
 
-/// Measures how late this process gets the CPU, for tests of what would otherwise be exact.
+/// Measures the scheduling delay of this process, for tests of exact times.
 pub struct Lateness {
     stop: Arc<AtomicBool>,
     thread: JoinHandle<Duration>,
@@ -188,7 +188,7 @@ impl Lateness {
         Self { stop, thread }
     }
 
-    /// What to allow for one thread that wakes another: little, unless the machine was starved meanwhile.
+    /// The time to allow for one thread to wake another. It is short unless the machine was starved meanwhile.
     pub fn allowance(self) -> Duration {
         self.stop.store(true, Ordering::SeqCst);
         Duration::from_millis(100) + 2 * self.thread.join().unwrap()

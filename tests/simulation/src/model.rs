@@ -1,25 +1,27 @@
-//! The protocol as a model whose every state is visited.
+//! A model of the protocol for exhaustive checking.
 //!
-//! A few clients want one name on three nodes. Within a [`Bound`] every order of events is tried: requests are late, overtake
-//! each other or are lost, replies are lost after their effect, clients stand still between their steps, give up and release
-//! late, nodes forget everything. Holders hand over, processes shut down, operators revoke, and readers share. What must hold in every state, and what must be possible in some, is in `property.rs`. Without a
-//! safeguard a counterexample comes up, a shortest one.
+//! A few clients want one name on three nodes. Within a [`Bound`] every order of events is tried: requests
+//! are late, reordered or lost, replies are lost after their effect, clients pause between steps, give up and
+//! release late, and nodes lose their data. Holders hand over, processes shut down, operators revoke, and
+//! readers share. `property.rs` has the invariants, and the states that must be reachable. Without a
+//! safeguard, the checker finds a shortest counterexample.
 //!
-//! The clients are the library's own state machine ([`Lease`](redlock::testing::lease::Lease)). The nodes are written down here, by
-//! hand.
+//! The clients are the library's own state machine ([`Lease`](redlock::testing::lease::Lease)). The nodes are
+//! modelled here.
 //!
-//! What is simplified, and so not shown:
-//! - Time comes in ticks that are the same for all. Nodes' clocks are as fast as the drift allows; one tick is the drift. Clocks
-//!   that are set, and the guard over them, are left out: so are hints and `fence_clamp`. Counters only count.
+//! The model simplifies these aspects, so it proves nothing about them:
+//! - Time advances in global ticks. Node clocks run as fast as the drift allows, and the drift is one tick.
+//!   Clock steps, the clock checks, hints and `fence_clamp` are left out. Counters only count up.
 //! - Counters never expire.
 //! - Deadlines are exact: the client's estimate of a node's time is not modelled.
-//! - A node is judged and marked by whoever sees it, in one step. A restart is the same as a flush here. What was sent to an earlier
-//!   memory is carried out by a later one if its rules allow it, which only adds behaviour.
-//! - With tokens, a majority does not forget at once without a renewal between: there the order rests on clocks. Without tokens
-//!   any nodes may forget at any time. The ceilings of the others are read when the quarantine is over; **read before, they would
-//!   miss the token of a round that counts a vote of the lost memory**, and tokens would repeat.
-//! - A release goes to each node once, and arrives at any time or never. That it is repeated until nothing is left is shown by the
-//!   properties of the session.
+//! - A client validates and marks a node in one step. A restart equals a flush. A request for an earlier
+//!   incarnation runs on a later one if its rules allow it, which only adds behaviour.
+//! - With tokens, a majority never loses its data without a renewal in between, because token order would then
+//!   rest on clocks. Without tokens, any node may lose its data at any time. The other nodes' highest counters
+//!   are read after the quarantine. **An earlier read would miss the token of a round with a vote from before
+//!   the data loss**, and tokens would repeat.
+//! - A release goes to each node once, and arrives at any time or never. The property tests of the session show
+//!   that it is repeated until nothing is left.
 //! - Delivery and hand-over are one step each, except in bounds with `lifecycle`.
 //! - Minimum hold times, takeover delays and renewal limits are left to the machine's unit tests.
 //! - A tombstone replaces a writer's key, and lasts only as long as that key would have.
@@ -72,34 +74,34 @@ impl Model for Protocol {
     }
 }
 
-/// What came of a check.
+/// The result of a check.
 #[derive(Debug, Clone)]
 pub struct Report {
     /// The bound within which every state was visited, unless a violation ended the search.
     pub bound: Bound,
     pub steps: usize,
-    /// States that were found, up to the names of nodes and clients.
+    /// The number of states found, ignoring permutations of nodes and clients.
     pub states: usize,
     pub depth: usize,
     pub elapsed: Duration,
-    /// What must not happen and did, by the fewest steps.
+    /// The violation with the fewest steps.
     pub violated: Option<Violation>,
-    /// What must be possible and was found.
+    /// The reachability properties that were satisfied.
     pub reached: Vec<&'static str>,
-    /// What must be possible and was not found. The search ends with a violation, so that this tells nothing then.
+    /// The reachability properties that were not. Meaningless after a violation, which ends the search.
     pub missed: Vec<&'static str>,
 }
 
-/// How something came about that must not happen.
+/// A counterexample.
 #[derive(Debug, Clone)]
 pub struct Violation {
     pub property: &'static str,
-    /// Who did what and when, a line a step.
+    /// One line for each step, with its actor and time.
     pub steps: Vec<String>,
 }
 
 impl Report {
-    /// Whether nothing can happen that must not, and everything that must be possible is.
+    /// Whether all invariants hold, and all required states are reachable.
     pub fn is_good(&self) -> bool {
         self.violated.is_none() && self.missed.is_empty()
     }

@@ -11,7 +11,7 @@ fn ask(fleet: &RedisFleet, nodes: &[usize], number: u64, words: &[&str]) -> Fini
     finish(quick(&urls, words).args(["--node-set", &number.to_string()]))
 }
 
-/// Refuses the logins of clients, or accepts them again. The server keeps its memory.
+/// Refuses the logins of clients, or accepts them again. The server keeps its data.
 fn set_reachable(server: &RedisServer, is_reachable: bool) {
     server.command(&["ACL", "SETUSER", "locker", if is_reachable { "on" } else { "off" }]).unwrap();
 }
@@ -117,7 +117,7 @@ fn copied_marker_is_reported_and_deleted() {
     let _running = builder.init_blocking().unwrap();
     let ask = |words: &[&str]| finish(crate::support::on(&fleet, words));
     let (original, clone) = (fleet.server(0), fleet.server(2));
-    // A client signs the log of each server when it connects.
+    // A client signs the AOF of each server when it connects.
     finish(crate::support::at(&fleet.admin_urls(), &["wait", "--trust-aof"])).exits(0);
     clone.kill();
     // Redis 6.2 has one file, and later versions have a directory.

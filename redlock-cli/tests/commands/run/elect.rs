@@ -8,7 +8,7 @@ use serde_json::Value;
 use crate::processes::{is_alive, until_gone};
 use crate::support::{Process, Sandbox, configured, eventually, finish, fleet, on, redlock};
 
-/// A command that prints the name and the epoch, and ends with 3 when stdin is closed.
+/// A command that prints the name and the epoch, and exits with 3 when stdin is closed.
 const LEAD: &[&str] = &["a", "sh", "-c", "echo $REDLOCK_NAME $REDLOCK_FENCING_TOKEN; read go; exit 3"];
 
 fn epoch(line: &str) -> u64 {

@@ -1,4 +1,4 @@
-//! Locks for several commands at a time, and for one command in a while.
+//! Semaphores and minimum hold times.
 
 use std::collections::BTreeSet;
 

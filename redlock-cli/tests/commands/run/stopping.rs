@@ -66,7 +66,7 @@ fn lease_wins_over_stop_timeout() {
     let pid = leader.number();
     leader.signal(Signal::TERM);
     fleet.iter().for_each(RedisServer::kill);
-    // It exits instead of standing again, because it was asked to stop.
+    // The candidate exits instead of campaigning again, because it was asked to stop.
     leader.finish().reports("could not be renewed");
     assert!(!is_alive(pid));
 }

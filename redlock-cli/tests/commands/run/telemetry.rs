@@ -65,7 +65,7 @@ fn text_and_json_logs_include_command_messages() {
     let mut holder = Process::start(on(&fleet, &held));
     assert_eq!(holder.line(), "held");
     fleet.server(1).kill();
-    // A name forges no field.
+    // A lock name cannot inject a log field.
     let ran = holder.finish().reports(r#"lock="q\" reason=\"x""#);
     ran.reports("WARN redlock::node: node is down node=\"");
 }

@@ -1,6 +1,6 @@
-//! A client in a process of its own: it does what it is told on stdin, and says on stdout what came of it.
+//! A client process that reads orders from stdin, and writes results to stdout.
 //!
-//! A line each way, JSON. The process is connected before it says that it is ready, so that no start is measured.
+//! Each message is a line of JSON. The process connects before it reports ready, so its start is not measured.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +26,7 @@ const PAUSE: Duration = Duration::from_millis(20);
 /// Tasks start within this time, so that they do not run in step.
 const ARRIVALS: Duration = Duration::from_millis(50);
 
-/// Who may do everything but be told; then the library polls.
+/// Creates a user who may do everything but receive notifications, so the library polls.
 pub(super) const NOT_TOLD: &[&str] = &["ACL", "SETUSER", "nottold", "on", ">pw", "~*", "+@all", "-client"];
 
 /// How a client waits.
@@ -59,7 +59,7 @@ pub struct Options {
     pub urls: Vec<String>,
 }
 
-/// What it is to do.
+/// An order for the client.
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum Order {
     /// So many tasks acquire the lock at once, and each adds 1 to the file.
@@ -85,16 +85,16 @@ pub(crate) enum Order {
     Acquire {
         name: String,
     },
-    /// Releases, and says when it began to.
+    /// Releases, and reports the start time of the release.
     Release,
 }
 
-/// What came of it.
+/// The result of an order.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Account {
     /// From the order until a task held the lock.
     pub(crate) waits_micros: Vec<u64>,
-    /// That the acquisitions took, those that needed none left out.
+    /// The rounds of each acquisition that needed any.
     pub(super) rounds: Vec<u64>,
     /// When it was acquired, the release began, or the last cycle ended: nanoseconds of the machine's clock.
     pub(crate) at: u64,
@@ -260,7 +260,7 @@ impl Client {
         Ok(Self::Ours(builder.build().await?))
     }
 
-    /// With the rounds that it took, where the library's telemetry does not tell.
+    /// Also returns the number of rounds, unless the library's telemetry reports it.
     async fn acquire(&self, name: &str) -> Result<(Held, Option<u64>)> {
         match self {
             Self::Ours(locks) => Ok((Held::Ours(locks.lock(name).acquire().await?), None)),

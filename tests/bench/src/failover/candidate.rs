@@ -1,6 +1,6 @@
 //! A candidate in a process of its own: it leads whenever it can, and says on stdout when it began and stopped.
 //!
-//! A line each way, JSON. Times are those of the machine's clock, which all processes share.
+//! Each message is a line of JSON. Times are those of the machine's clock, which all processes share.
 
 use std::ops::ControlFlow;
 use std::time::Duration;
@@ -22,18 +22,18 @@ pub struct Options {
     pub urls: Vec<String>,
 }
 
-/// What is to be led. Every fleet has only one.
+/// The name of the only election on each fleet.
 pub(super) const NAME: &str = "failover";
 
-/// What it is to do.
+/// An order for the candidate.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(super) enum Order {
-    /// Resigns, and stands back until it is told to stand again.
+    /// Resigns, and does not campaign until `Stand`.
     StandBack,
     Stand,
 }
 
-/// What it says.
+/// A report of the candidate.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
 pub(super) enum Event {
     Ready,
@@ -85,7 +85,7 @@ struct Stopped {
 
 impl Drop for Stopped {
     fn drop(&mut self) {
-        // Whoever reads has gone, or is told.
+        // The reader may be gone.
         let _ = say(&Event::Stopped { at: now(), epoch: self.epoch });
     }
 }

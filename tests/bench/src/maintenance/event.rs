@@ -21,7 +21,7 @@ pub(super) enum Event {
     Upgrade(Upgrade),
     /// A rolling restart that runs `redlock wait` before it goes on.
     Paced { command: PathBuf },
-    /// Kills one node for good, and stops another for [`OUTAGE`].
+    /// Kills one node permanently, and stops another for [`OUTAGE`].
     OneDead,
     /// Kills all nodes, and starts them after [`OUTAGE`].
     AllDown,

@@ -90,13 +90,13 @@ async fn work(name: &str, ttl: Duration, no_renewal: bool, urls: Vec<String>) ->
         (Err(RunError::Lost(_)), Some(held)) => println!("lost {now} {}", held.valid_until().as_nanos()),
         (other, _) => println!("{other:?}"),
     }
-    // Looks are answered until stdin ends, and this program with it.
+    // The reader thread replies until stdin closes, and then ends the process.
     loop {
         thread::park();
     }
 }
 
-/// Work without an end; a thread reads stdin, and looks at the lock on its own.
+/// Works endlessly. A separate thread reads stdin and checks the lock's validity.
 async fn steps(held: Held) {
     println!(
         "held {} {} {} {}",
@@ -141,7 +141,7 @@ fn count(name: &str, rounds: u32, file: &PathBuf, urls: Vec<String>) -> Result<(
         fs::write(file, (number + 1).to_string())?;
         guard.release()?;
     }
-    // The process would take along what is still to be released.
+    // Exiting without a shutdown would lose the pending releases.
     locks.shutdown(LIMIT);
     println!("done");
     Ok(())

@@ -1,6 +1,6 @@
 //! Clocks: servers whose wall clock is stepped and slewed, and clients whose machine sleeps.
 //!
-//! That no clock which goes wrong makes two holders is shown by the scenarios and the simulation.
+//! The scenarios and the simulation show that a wrong clock never causes two holders.
 
 mod machine_sleep;
 mod node_clocks;

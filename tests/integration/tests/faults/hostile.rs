@@ -1,4 +1,4 @@
-//! Input from enemies: configurations, and answers of servers that lie, break off, flood or fall silent.
+//! Hostile input: configurations, and replies that are false, truncated, endless or missing.
 //!
 //! `REDLOCK_FUZZ=n` tries n random cases in each property instead of a few; a failure prints its case.
 
@@ -32,7 +32,7 @@ use redlock_testkit::support::{CONNECT_TIMEOUT, LIMIT, eventually, redis_config}
 fn cases(default: u32) -> Config {
     let default = Config {
         cases: default,
-        // The same cases in every run, but for those that somebody asks for.
+        // Every run has the same cases, unless `REDLOCK_FUZZ` is set.
         rng_seed: RngSeed::Fixed(1),
         failure_persistence: None,
         max_shrink_iters: 200,
@@ -80,7 +80,7 @@ fn environment() -> Arc<dyn Env> {
     real_env().unwrap()
 }
 
-/// What a future comes to, which must not hang.
+/// Returns the output of a future, or panics if it hangs.
 #[track_caller]
 fn ends<T>(env: &Arc<dyn Env>, what: &str, future: impl Future<Output = T>) -> T {
     let limit = env.sleep_until(env.now().saturating_add(LIMIT));
@@ -94,7 +94,7 @@ async fn acquire(node: Arc<RedisNode>, lock: &str) -> Result<Reply, NodeError> {
     node.acquire(acquisition(lock, 1, 10_000)).await
 }
 
-/// Waits until an honest server has been found again: nothing that it did before is in the way.
+/// Waits until the node grants again, which shows that earlier false replies left no damage.
 #[track_caller]
 fn assert_heals(env: &Arc<dyn Env>, node: &Arc<RedisNode>) {
     eventually("a server that is honest again grants", || {

@@ -1,4 +1,4 @@
-//! The ways between clients and nodes, against real servers: that they change nothing by themselves, and what each fault does.
+//! Tests of the proxies between clients and real servers: they are transparent by default, and each fault works.
 
 mod cuts;
 mod lateness;
@@ -12,7 +12,7 @@ use redlock::testing::servers::RedisServer;
 use redlock_testkit::network::{Network, Way};
 use redlock_testkit::support::LIMIT;
 
-/// A server and a way to it.
+/// A server behind a proxy.
 fn server_and_way() -> (RedisServer, Network) {
     let server = RedisServer::start().unwrap();
     let network = Network::start(&[server.address()], 1).unwrap();
@@ -23,7 +23,7 @@ fn exists(server: &RedisServer, key: &str) -> bool {
     server.command(&["EXISTS", key]).unwrap().integer() == Some(1)
 }
 
-/// A connection that sends and reads what it is told.
+/// A raw connection that the test writes and reads.
 struct Raw {
     stream: TcpStream,
     replies: BufReader<TcpStream>,
@@ -68,7 +68,7 @@ impl Raw {
         bytes
     }
 
-    /// Waits until the other end closes or resets the connection; nothing comes before.
+    /// Waits until the other end closes or resets the connection. No data may arrive before that.
     fn assert_ends_without_a_word(&mut self) {
         let mut left = Vec::new();
         match self.replies.read_to_end(&mut left) {
@@ -78,7 +78,7 @@ impl Raw {
         assert_eq!(String::from_utf8_lossy(&left), "");
     }
 
-    /// Nothing has come so far.
+    /// Whether no data has arrived so far.
     fn has_nothing(&self) -> bool {
         self.stream.set_nonblocking(true).unwrap();
         let peeked = self.stream.peek(&mut [0]);

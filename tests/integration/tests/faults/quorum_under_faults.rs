@@ -1,5 +1,4 @@
-//! What callers are told on five real servers of which some are killed or hang; also where the caller's own runtime
-//! runs nothing.
+//! Results for callers when some of five real servers are killed or hang, or when the caller's runtime is blocked.
 
 mod answers;
 mod starved;
@@ -7,7 +6,7 @@ mod starved;
 use redlock::testing::servers::{RedisFleet, RedisServer};
 use redlock_testkit::support::is_paused;
 
-/// How a server fails: its process is gone, or there and silent.
+/// A server failure: the process is killed, or it hangs.
 #[derive(Debug, Clone, Copy)]
 enum Failure {
     Killed,

@@ -1,7 +1,7 @@
-//! The restart guard on real servers: what shows that a node has forgotten, what clients must agree on, and what may be trusted.
+//! The restart guard on real servers: detecting data loss, agreeing on settings, and trusting an AOF.
 //!
-//! That nodes which have forgotten grant nothing too early, give tokens that rise, and are given back what is held, is shown by the
-//! scenarios and the simulation.
+//! The scenarios and the simulation show that a node that lost its data grants nothing too early, keeps
+//! tokens rising, and gets held locks back.
 
 mod absences;
 mod aof;
@@ -28,10 +28,10 @@ use redlock::{Locks, LocksBuilder};
 use redlock_testkit::rivals::builder_of;
 use redlock_testkit::support::{LONG, eventually};
 
-/// Where a server keeps what it is to its clients.
+/// The key of a server's marker.
 const MARKER: &str = "#redlock:marker";
 
-/// Short, so that a quarantine is. A stall can fail a single attempt or end a lock with this TTL.
+/// Keeps quarantines short. A stall can fail a single attempt or end a lock with this TTL.
 const MAX_TTL: Duration = Duration::from_secs(3);
 
 fn start(count: usize) -> RedisFleet {
@@ -59,29 +59,29 @@ fn is_admitted(locks: &Locks, node: usize) -> bool {
     marker(locks, node).is_some_and(|marker| marker.floor.is_some())
 }
 
-/// What the first node's memory is known by.
+/// The incarnation of the first node.
 fn incarnation(locks: &Locks) -> Option<Incarnation> {
     Arc::clone(&locks.nodes()[0]).incarnation()
 }
 
-/// What these locks make of the first node's memory, once they have looked at it.
+/// Waits until the client has validated the first node, and returns its incarnation.
 fn judged(locks: &Locks) -> Option<Incarnation> {
     eventually("it has been judged", || {
-        // Whoever asks notices.
+        // A request makes the client notice a change.
         let _ = block_on(locks.lock("any").try_acquire());
         incarnation(locks).is_some()
     });
     incarnation(locks)
 }
 
-/// Waits until the first node has another memory than this one.
+/// Waits until the first node's incarnation differs from `earlier`.
 #[track_caller]
 fn eventually_forgotten(locks: &Locks, earlier: Option<Incarnation>) {
     assert!(earlier.is_some());
     eventually("it has another memory", || judged(locks) != earlier);
 }
 
-/// The locks of one server, with its node admitted or as it is. They are held on a busy machine too: nobody waits for a quarantine.
+/// A client of one server, which `init` admits. No test waits for its quarantine, so the TTL can suit a busy machine.
 fn locks_on(server: &RedisServer, trust_aof: bool, init: bool) -> Locks {
     let builder = builder_of(vec![server.url()], LONG).trust_aof(trust_aof);
     if init { block_on(builder.init()) } else { block_on(builder.build()) }.unwrap()

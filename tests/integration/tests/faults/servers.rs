@@ -1,4 +1,4 @@
-//! The fixture that starts real servers: everything else stands on it.
+//! Tests of the fixture that starts real servers. All other tests depend on it.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -13,7 +13,7 @@ use redlock_testkit::support::eventually;
 
 const SHORT: Duration = Duration::from_millis(100);
 
-/// What a server leaves behind if nobody ends it: a listening port, also when it is paused, and files.
+/// The remains of a leaked server: its files, and a port that listens even while it is paused.
 struct Traces {
     address: String,
     directory: PathBuf,
@@ -192,7 +192,7 @@ fn a_fixed_port_that_is_taken_is_an_error() {
 fn a_server_listens_on_the_address_that_was_asked_for() {
     let server = RedisServer::options().bind("127.0.0.1").start().unwrap();
     assert!(server.address().starts_with("127.0.0.1:"));
-    // Other loopback addresses exist without further ado on Linux alone.
+    // Only Linux has other loopback addresses by default.
     #[cfg(target_os = "linux")]
     {
         let other = RedisServer::options().bind("127.0.0.9").start().unwrap();
@@ -204,7 +204,7 @@ fn a_server_listens_on_the_address_that_was_asked_for() {
 
 #[test]
 fn a_fleet_is_made_of_independent_servers() {
-    // Others start at the same time.
+    // Several fleets start concurrently.
     let fleets = thread::scope(|scope| {
         [5, 3, 3]
             .map(|count| scope.spawn(move || RedisFleet::start(count).unwrap()))

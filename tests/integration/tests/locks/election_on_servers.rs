@@ -1,4 +1,4 @@
-//! One course of an election on every kind of node at once, all of which must agree.
+//! One election on a quorum with every kind of node, all of which must agree.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,10 +11,11 @@ use redlock::testing::servers::{MemcachedServer, RedisServer, ZooKeeperEnsemble}
 use redlock::{LeadershipState, LostReason, Observation};
 use redlock_testkit::support::{SHORT_TTL, patient};
 
-/// Sessions and leases of whole seconds come to their end within it.
+/// Long enough for sessions and leases that count whole seconds.
 const TTL: Duration = SHORT_TTL;
 
-/// Won, announced, observed, refused to others, resigned, won by the next; and lost by whoever renews no more.
+/// A candidate wins, announces itself, is observed, excludes others and resigns. The next one wins, stops
+/// renewing and loses.
 #[test]
 fn election_works_on_every_kind_of_node() {
     let (redis, memcached) = (RedisServer::start().unwrap(), MemcachedServer::start().unwrap());
@@ -67,7 +68,7 @@ fn election_works_on_every_kind_of_node() {
     let last = block_on(elections[0].campaign()).unwrap();
     assert!(last.epoch() > next.epoch());
     assert_eq!(next.state(), LeadershipState::Lost(LostReason::Expired));
-    // A loss is told a millisecond ahead.
+    // A loss is reported a millisecond early.
     assert!(last.since().saturating_add(Duration::from_millis(1)) >= next.valid_until());
     drop(next);
     assert_eq!(last.state(), LeadershipState::Leading, "what was lost takes nothing along");

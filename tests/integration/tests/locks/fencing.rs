@@ -1,6 +1,7 @@
-//! Fencing counters on Redis servers: they fail closed where somebody has damaged them, and take no memory for ever.
+//! Fencing counters on Redis: damaged ones fail closed, and unused ones expire.
 //!
-//! How they count is a matter of the conformance suite; that tokens rise whatever becomes of nodes, one of the scenarios and the simulation.
+//! The conformance suite checks the counting. The scenarios and the simulation check that tokens rise despite
+//! node failures.
 
 mod counters;
 mod memory;

@@ -1,4 +1,4 @@
-//! Locks over several groups of nodes: who has which name, and how groups change without two holders.
+//! Locks over several groups of nodes: the assignment of names, and changes of groups without two holders.
 
 mod change;
 mod choice;

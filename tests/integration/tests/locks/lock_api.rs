@@ -1,4 +1,4 @@
-//! What the lock's public API promises where real servers, threads or runtimes have a part in it.
+//! Guarantees of the public API that involve real servers, threads or runtimes.
 
 mod blocking;
 mod cancellation;

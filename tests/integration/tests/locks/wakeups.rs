@@ -1,4 +1,4 @@
-//! Who waits for a lock on real servers is told when it becomes free, whoever frees it, and polls where it cannot be told.
+//! Waiters on real servers are notified of any client's release, and poll if notifications are unavailable.
 
 mod faults;
 mod queue;

@@ -1,4 +1,4 @@
-//! Whose cryptography TLS uses: the program's. Alone in its process, since that has one choice of a provider.
+//! TLS uses the program's crypto provider. The test is isolated, because a process can install only one.
 
 use std::collections::BTreeSet;
 use std::env;
@@ -20,11 +20,11 @@ use rustls::CipherSuite;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::server::Acceptor;
 
-/// What a node offers a server to encrypt with, when it connects to a port of this machine.
+/// The cipher suites that a node offers when it connects to a local port.
 fn offered(start: impl FnOnce(u16) -> Arc<dyn Node>) -> Vec<CipherSuite> {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let node = start(listener.local_addr().unwrap().port());
-    // Some connect only when they are asked something.
+    // Some nodes connect only on their first request.
     let asking = std::thread::spawn(move || drop(futures::executor::block_on(node.probe())));
     let (mut stream, _) = listener.accept().unwrap();
     drop(listener);
@@ -77,7 +77,7 @@ fn the_program_chooses_its_provider_and_the_library_uses_that() {
             };
             assert!(suites.contains(&only) && suites.iter().find(strange).is_none(), "{suites:?}");
         }
-        // ZooKeeper's client needs an installed one, and leaves that of the program.
+        // ZooKeeper's client needs an installed provider, and must keep the program's.
         let closed = format!("127.0.0.1:{}", free_port("127.0.0.1").unwrap());
         let config = ZooKeeperConfig::new([closed]).unwrap().ca_file(files.path("ca.crt"));
         drop(ZooKeeperNode::start(config, real_env().unwrap(), Protections::default()).unwrap());

@@ -22,7 +22,7 @@ fn threads() -> Vec<String> {
         .collect()
 }
 
-/// How many others are connected to a server.
+/// The number of connections to a server, without the one that asks.
 fn clients(server: &RedisServer) -> usize {
     server.command(&["CLIENT", "LIST"]).unwrap().text().unwrap().lines().count() - 1
 }
@@ -44,7 +44,7 @@ fn last_drop_closes_connections_and_ends_threads() {
         drop((locks.clone(), other));
         eventually("those of the other have gone", || threads().len() == 3);
         drop(locks);
-        // The guards alone keep them.
+        // The guards alone keep the connections open.
         for guard in &guards {
             block_on(guard.extend()).unwrap();
         }

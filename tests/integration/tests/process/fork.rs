@@ -55,7 +55,7 @@ fn draw_in_both(env: &dyn Env) -> (Drawn, Drawn) {
 fn parent_and_child_never_draw_the_same_owner_token() {
     isolated(|| {
         let env = real_env().unwrap();
-        // Whatever is kept in memory is there before the first fork.
+        // The first draw initialises any generator state before the first fork.
         let mut seen: HashSet<Vec<u8>> = draw(&*env).chunks(OwnerToken::BYTES).map(<[u8]>::to_vec).collect();
         for _ in 0..FORKS {
             let (childs, own) = draw_in_both(&*env);
@@ -67,7 +67,7 @@ fn parent_and_child_never_draw_the_same_owner_token() {
     });
 }
 
-/// What `work` says in a forked child; nothing if it hangs there.
+/// Runs `work` in a forked child. Returns its result, or an empty text if it hangs.
 fn in_child(work: impl FnOnce() -> String) -> String {
     let (mut reader, mut writer) = pipe().unwrap();
     // SAFETY: the child allocates, which glibc and macOS allow after a fork, and otherwise does what the library promises.

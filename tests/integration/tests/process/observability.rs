@@ -1,4 +1,4 @@
-//! What the library tells operators, on real servers: metrics, events and spans, against the tables of `docs/monitoring.md`.
+//! Compares the metrics, events and spans on real servers with the tables of `docs/monitoring.md`.
 
 mod journal;
 mod once;

@@ -27,7 +27,7 @@ fn missing_default_fails_with_advice() {
         assert!(matches!(blocking::lock("a").acquire(), Err(AcquireError::NoDefault)));
         assert!(block_on(redlock::close_default(Duration::ZERO)).is_none());
         assert!(blocking::close_default(Duration::ZERO).is_none());
-        // It stays with what there was when it was made.
+        // A lock keeps the default from the time of its creation.
         redlock::set_default(in_memory());
         assert!(matches!(block_on(lock.acquire()), Err(AcquireError::NoDefault)));
     });

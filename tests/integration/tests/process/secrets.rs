@@ -1,4 +1,4 @@
-//! Owner tokens and passwords never get out: not by Debug, not by Display, not by what this library or those below it log.
+//! Owner tokens and passwords never leak through `Debug`, `Display`, or the logs of the library and its dependencies.
 
 mod captured;
 mod passwords;
@@ -10,7 +10,7 @@ use std::sync::{Mutex, PoisonError};
 
 use secret::Secret;
 
-/// What was printed, and what must not be in it.
+/// The collected output, and the secrets that it must not contain.
 #[derive(Default)]
 struct Witness {
     said: Mutex<Vec<String>>,
@@ -18,19 +18,19 @@ struct Witness {
 }
 
 impl Witness {
-    /// Has something print itself.
+    /// Records the `Debug` output.
     fn hear(&self, what: &impl Debug) {
         self.keep(format!("{what:?}"));
         self.keep(format!("{what:#?}"));
     }
 
-    /// Has an error, or whatever people read, print itself.
+    /// Records the `Debug` and `Display` output.
     fn hear_all(&self, what: &(impl Debug + Display)) {
         self.hear(what);
         self.keep(what.to_string());
     }
 
-    /// Hears why something failed.
+    /// Records and returns the error of a result.
     #[track_caller]
     fn error<T: Debug, E: Debug + Display>(&self, result: Result<T, E>) -> E {
         let error = result.unwrap_err();
@@ -46,7 +46,7 @@ impl Witness {
         self.secrets.lock().unwrap_or_else(PoisonError::into_inner).push(secret);
     }
 
-    /// Looks at all that was said and logged.
+    /// Checks all recorded output and log lines for secrets.
     fn assert_nothing_got_out(self) {
         let (said, secrets) = (self.said.into_inner().unwrap(), self.secrets.into_inner().unwrap());
         for text in said.iter().chain(&captured::lines()) {
@@ -68,7 +68,7 @@ fn client_never_prints_or_logs_a_secret() {
         let logged_by = |target: &str, level: &str| {
             lines.iter().filter(|line| line.starts_with(target) && line.contains(level)).count()
         };
-        // Otherwise this would show nothing.
+        // An empty log would prove nothing.
         assert!(logged_by("redlock", "WARN") > 0, "the library logs nothing");
         assert!(logged_by("fred", "TRACE") > 100, "fred's own log is not seen");
         let tokens = witness.secrets.lock().unwrap().len();

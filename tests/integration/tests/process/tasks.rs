@@ -52,7 +52,7 @@ fn callers_task_does_not_affect_health() {
     isolated(|| {
         let locks = block_on(patient().memory().build()).unwrap();
         locks.env().spawn(Box::pin(async { panic!("the test's task") }));
-        // This runs behind that task.
+        // This call runs after the panicking task.
         assert!(block_on(locks.readiness()).is_ready());
         assert!(locks.election("a").health().is_ok());
     });

@@ -123,7 +123,7 @@ fn the_sample_of_the_configuration_loads() {
     load(sample.split("```").next().unwrap()).unwrap();
 }
 
-/// The fewest lines of each table.
+/// A minimal configuration for each table.
 const TABLES: [&str; 7] = [
     "[lock.redlock]\nnodes = ['a']\n",
     "[lock.redis]\n",
@@ -173,7 +173,7 @@ fn every_default_is_what_the_page_says() {
             match load(&format!("{table}{line}")) {
                 Err(error) if error.kind() == ConfigErrorKind::UnknownKey => {}
                 given => {
-                    // As text, since an address may name its database or not.
+                    // Compare as text, because an address may omit its database.
                     let [given, default] =
                         [given, load(table)].map(|config| format!("{:?}", config.unwrap()));
                     assert_eq!(given, default, "{table}{line}");

@@ -1,4 +1,4 @@
-//! What the public types promise to the compiler. Most of it is checked when it is compiled.
+//! The traits of the public types. Most checks happen at compile time.
 
 use std::error::Error;
 use std::fmt::Debug;

@@ -1,4 +1,4 @@
-//! The conformance suite: nodes that keep the contract pass it, on real and on virtual time, and each clause bites.
+//! Tests of the conformance suite: correct nodes pass on real and virtual time, and each check catches a defect.
 
 mod defects;
 mod memory;

@@ -1,5 +1,5 @@
-//! The etcd node against real ensembles: what is etcd's own. What every store must do is in `conformance`, and what becomes of locks when
-//! members fail is in the scenarios.
+//! Behaviour specific to etcd, on real ensembles. `conformance` covers the common contract, and the scenarios
+//! cover locks while members fail.
 //!
 //! Every future is polled by a plain executor outside any runtime. Ensembles take a second to start: each test has one, and checks
 //! several things on it, under different names.
@@ -35,12 +35,12 @@ fn start(config: EtcdConfig) -> Arc<EtcdNode> {
     EtcdNode::start(config, real_env().unwrap(), Protections::default()).unwrap()
 }
 
-/// A node that asks these members, the first one first.
+/// A node that tries these members in order.
 fn asking_at(addresses: &[&str]) -> Arc<EtcdNode> {
     start(EtcdConfig::new(addresses).unwrap().connect_timeout(CONNECT_TIMEOUT))
 }
 
-/// An ensemble whose tokens are signed: they end after `ttl`, and with every change of anybody's rights.
+/// An ensemble with signed auth tokens. They expire after `ttl`, and at any change of permissions.
 fn start_with_signed_tokens(ttl: &str) -> EtcdEnsemble {
     let files = tempfile::tempdir().unwrap();
     let secret = files.path().join("secret");

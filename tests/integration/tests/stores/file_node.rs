@@ -1,4 +1,4 @@
-//! A directory as a node, with real files and real processes: what is its own. What every store must do is in `conformance`.
+//! Behaviour specific to a directory node, with real files and processes. `conformance` covers the common contract.
 //!
 //! Every future is polled by a plain executor outside any runtime.
 
@@ -33,13 +33,13 @@ use rustix::fs::FlockOperation::{NonBlockingLockExclusive, Unlock};
 use rustix::fs::flock;
 use tempfile::TempDir;
 
-/// A directory for locks that goes with this value.
+/// A lock directory that is removed on drop.
 struct Directory {
     parent: TempDir,
 }
 
 impl Directory {
-    /// It is not there yet.
+    /// Does not create the directory yet.
     fn new() -> Self {
         Self { parent: tempfile::tempdir().unwrap() }
     }
@@ -87,7 +87,7 @@ impl Directory {
     }
 }
 
-/// A node that has not looked at its directory yet.
+/// A node that has not opened its directory yet.
 fn begin(config: FileConfig, env: Arc<dyn Env>) -> Arc<FileNode> {
     FileNode::start(config, env, Protections::default()).unwrap()
 }
@@ -98,7 +98,7 @@ fn start(config: FileConfig, env: Arc<dyn Env>) -> Arc<FileNode> {
     node
 }
 
-/// With a token whose counter need not be kept.
+/// A fenced request whose counter has no retention.
 fn acquisition(lock: &str, number: u8, lasts: u64) -> AcquireRequest {
     let mut request = redlock_testkit::asking::acquisition(lock, number, lasts);
     // Later than any clock that a test sets ahead.
@@ -110,7 +110,7 @@ fn acquire(node: &Arc<FileNode>, lock: &str, number: u8, lasts: u64) -> Vote {
     block_on(Arc::clone(node).acquire(acquisition(lock, number, lasts)))
 }
 
-/// Acquires, and says where the counter stands.
+/// Acquires, and returns the counter.
 #[track_caller]
 fn token(node: &Arc<FileNode>, lock: &str, number: u8, lasts: u64) -> u64 {
     counter(acquire(node, lock, number, lasts))

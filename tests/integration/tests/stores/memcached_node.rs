@@ -1,5 +1,5 @@
-//! The memcached node against real servers: what is memcached's own. What every store must do is in `conformance`, and what a quorum of
-//! these servers stands in the scenarios.
+//! Behaviour specific to memcached, on real servers. `conformance` covers the common contract, and the
+//! scenarios cover a quorum under faults.
 //!
 //! Every future is polled by a plain executor outside any runtime.
 
@@ -24,7 +24,7 @@ use redlock::testing::servers::MemcachedServer;
 use redlock_testkit::asking::{acquire, extend, is_granted, look, millis, refusal, release};
 use redlock_testkit::support::{CONNECT_TIMEOUT, LIMIT, eventually, poll};
 
-/// Without the restart guard, as beside due's services.
+/// A configuration without the restart guard, as for sharing locks with due.
 fn config(server: &MemcachedServer) -> MemcachedConfig {
     MemcachedConfig::from_url(&server.url()).unwrap().restart_guard(false).connect_timeout(CONNECT_TIMEOUT)
 }
@@ -48,18 +48,18 @@ fn server() -> (MemcachedServer, Arc<MemcachedNode>) {
     (server, node)
 }
 
-/// What a server answers to one line; the answer ends with a line.
+/// Sends one line, and returns the reply up to a line ending.
 fn ask(server: &MemcachedServer, line: &str) -> String {
     server.talk(&format!("{line}\r\n"), "\r\n").unwrap()
 }
 
-/// Stores an item without an end.
+/// Stores an item without an expiry.
 fn store(server: &MemcachedServer, key: &str, value: &str) {
     let answer = ask(server, &format!("set {key} 0 0 {}\r\n{value}", value.len()));
     assert_eq!(answer, "STORED\r\n");
 }
 
-/// What an item has left, in seconds; -1: no end is set.
+/// The remaining TTL of an item in seconds, or -1 if it has no expiry.
 fn left(server: &MemcachedServer, key: &str) -> Option<i64> {
     let answer = ask(server, &format!("mg {key} t"));
     answer.trim().strip_prefix("HD t").map(|left| left.parse().unwrap())

@@ -1,4 +1,4 @@
-//! Refusals that end by themselves are outages, and no wrong settings.
+//! Transient refusals count as outages, not as wrong settings.
 
 use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};

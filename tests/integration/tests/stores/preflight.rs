@@ -14,7 +14,7 @@ use redlock::testing::servers::{RedisFleet, RedisServer};
 use redlock::{BuildError, Locks, LocksBuilder};
 use redlock_testkit::support::patient;
 
-/// Locks on these servers, with patience: a machine that is busy with other tests is slow.
+/// A builder for these servers, with timeouts that suit a busy machine.
 fn builder(urls: impl IntoIterator<Item = String>) -> LocksBuilder {
     patient()
         .restart_guard(false)
@@ -43,7 +43,7 @@ fn refused(builder: LocksBuilder) -> (Vec<Finding>, String) {
     (findings, text)
 }
 
-/// What is found on one server by locks that are built on it alone.
+/// The preflight report of a client that has only this server.
 #[track_caller]
 fn look_at(server: &RedisServer) -> Report {
     look_at_url(server.admin_url())
@@ -54,7 +54,7 @@ fn look_at_url(url: String) -> Report {
     block_on(build([url]).preflight())
 }
 
-/// The only finding that `wanted` wants; its severity must be this one.
+/// The only finding that matches `wanted`. It must have this severity.
 #[track_caller]
 fn only(report: &Report, severity: Severity, wanted: impl Fn(&FindingKind) -> bool) -> Finding {
     let found: Vec<&Finding> = report.findings().iter().filter(|finding| wanted(&finding.kind)).collect();
@@ -69,7 +69,7 @@ fn none(report: &Report, unwanted: impl Fn(&FindingKind) -> bool) {
     assert!(found.is_none(), "{found:?} in\n{report}");
 }
 
-/// What could not be read, each with the node's words.
+/// The unreadable settings, each with the node's reason.
 fn unreadable(report: &Report) -> Vec<(Vec<String>, String)> {
     let unread = report.findings().iter().filter_map(|finding| match &finding.kind {
         FindingKind::Unreadable { what, reason } => Some((what.clone(), reason.clone())),
@@ -82,7 +82,7 @@ fn set(server: &RedisServer, name: &str, value: &str) {
     server.command(&["CONFIG", "SET", name, value]).unwrap();
 }
 
-/// An ACL user with the documented rights and these besides.
+/// Creates an ACL user with the documented permissions and `more`.
 fn user(server: &RedisServer, name: &str, password: &str, more: &[&str]) -> String {
     let password_rule = format!(">{password}");
     let mut rule = vec!["ACL", "SETUSER", name, "reset", "on", &password_rule];

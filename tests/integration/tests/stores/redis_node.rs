@@ -1,4 +1,4 @@
-//! The Redis node against real servers: what is Redis' own. What every store must do is in `conformance`.
+//! Behaviour specific to Redis, on real servers. `conformance` covers the common contract.
 //!
 //! Every future is polled by a plain executor outside any runtime.
 
@@ -26,7 +26,7 @@ use redlock::testing::servers::{RedisServer, Reply};
 use redlock_testkit::asking::{acquire, extend, is_granted, look, millis, name, owner, refusal, release};
 use redlock_testkit::support::{CONNECT_TIMEOUT, redis_config};
 
-/// As a user with the documented rights. On a machine that is too busy even a server beside us takes its time.
+/// Logs in with the documented permissions, and with a timeout that suits a busy machine.
 fn config(server: &RedisServer) -> RedisConfig {
     redis_config(&server.url())
 }
@@ -57,7 +57,7 @@ fn server() -> (RedisServer, Arc<RedisNode>) {
     (server, node)
 }
 
-/// What the server answers, as text.
+/// Sends a command, and returns the reply as text.
 fn say(server: &RedisServer, command: &[&str]) -> String {
     match server.command(command).unwrap() {
         Reply::Text(text) => text,
@@ -67,7 +67,7 @@ fn say(server: &RedisServer, command: &[&str]) -> String {
     }
 }
 
-/// The connections of nodes to the server, by what it calls them.
+/// The server's ids for the connections of nodes.
 fn connections(server: &RedisServer) -> Vec<String> {
     let list = say(server, &["CLIENT", "LIST"]);
     let lines = list.lines().filter(|line| !line.contains("cmd=client"));

@@ -1,5 +1,5 @@
-//! Redis Sentinel and Redis Cluster as one node each, against real servers. A Cluster passes the conformance suite. What happens without the safeguards that are theirs
-//! is shown by the scenarios `stale-sentinel` and `moved-slot`.
+//! Redis Sentinel and Redis Cluster as one node each, against real servers. A Cluster passes the conformance
+//! suite. The scenarios `stale-sentinel` and `moved-slot` show why their safeguards are needed.
 
 mod clocks;
 mod cluster;
@@ -63,7 +63,7 @@ fn of_cluster(cluster: &RedisCluster) -> RedisConfig {
     RedisConfig::cluster(cluster.addresses()).unwrap()
 }
 
-/// A name for each master of the Cluster, which keeps its key there.
+/// For each master of the Cluster, a name whose key it stores.
 fn names(cluster: &RedisCluster) -> Vec<String> {
     let home = |name: &String| cluster.home(&format!("redlock:{name}")).unwrap();
     let all: Vec<_> =
@@ -83,14 +83,14 @@ fn acquire_eventually(node: &Arc<dyn Node>, lock: &str, number: u8) {
     eventually("it is granted", || is_granted(&acquire(node, lock, number)));
 }
 
-/// Has a sentinel name this server as the master, whatever it was before.
+/// Makes a sentinel report this server as the master, whatever its role.
 fn rename(sentinels: &RedisSentinels, index: usize, master: &RedisServer) {
     let (sentinel, port) = (sentinels.sentinel(index), master.port().to_string());
     sentinel.command(&["SENTINEL", "REMOVE", "mymaster"]).unwrap();
     sentinel.command(&["SENTINEL", "MONITOR", "mymaster", "127.0.0.1", &port, "2"]).unwrap();
 }
 
-/// Has a server know the user `locker`, who may do everything.
+/// Creates the user `locker` with all permissions.
 fn add_locker(server: &RedisServer) {
     server.command(&["ACL", "SETUSER", "locker", "on", ">pw", "~*", "&*", "+@all"]).unwrap();
 }

@@ -1,8 +1,8 @@
-//! A ZooKeeper ensemble as a node, on real servers: what is ZooKeeper's own. What every store must do is in `conformance`, and what becomes
-//! of locks when members fail or a client is cut off is in the scenarios.
+//! Behaviour specific to ZooKeeper, on real servers. `conformance` covers the common contract, and the
+//! scenarios cover failed members and disconnected clients.
 //!
-//! Every future is polled by a plain executor outside any runtime. A server takes a second to start: those of a test share one, each
-//! with a prefix of its own.
+//! Every future is polled by a plain executor outside any runtime. A server takes a second to start, so the
+//! cases of a test share one, under different prefixes.
 
 mod access;
 mod ends;
@@ -25,7 +25,7 @@ use redlock_testkit::asking::{
 };
 use redlock_testkit::support::{CONNECT_TIMEOUT, eventually};
 
-/// Of the servers' ticks of 200 ms and their `syncLimit` of 5.
+/// Follows from the servers' tick of 200 ms and their `syncLimit` of 5.
 const TOUCH_DELAY: Duration = Duration::from_millis(1_200);
 /// No test waits for a session to expire.
 const SESSION: Duration = Duration::from_secs(60);
@@ -51,7 +51,8 @@ fn connected(config: ZooKeeperConfig) -> Arc<ZooKeeperNode> {
     node
 }
 
-/// With a token, as nearly all locks are acquired, and until a deadline that is short: what is abandoned lasts for as long.
+/// Acquires with a fencing token, as most callers do. The deadline is short, because an abandoned request
+/// lasts until then.
 fn acquire(node: &Arc<ZooKeeperNode>, lock: &str, number: u8, lasts: u64) -> Result<Reply, NodeError> {
     let mut request = acquisition(lock, number, lasts);
     (request.fence, request.deadline) =
@@ -59,7 +60,7 @@ fn acquire(node: &Arc<ZooKeeperNode>, lock: &str, number: u8, lasts: u64) -> Res
     block_on(Arc::clone(node).acquire(request))
 }
 
-/// Behind requests that were all answered, or are over.
+/// Releases after all earlier requests have been answered or have expired.
 #[track_caller]
 fn release(node: &Arc<ZooKeeperNode>, lock: &str, number: u8) {
     assert!(release_behind(node, lock, number, Some(from_now(0))).unwrap().settled);

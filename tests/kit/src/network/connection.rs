@@ -72,7 +72,7 @@ async fn serve(client: Arc<TcpStream>, way: Arc<Way>, route: Arc<Route>, tap: Ta
     }
 }
 
-/// Passes on whatever comes, until the connection ends. The current server is kept where a reset finds it.
+/// Forwards traffic until the connection ends. Stores the current server in `server`, so that a reset can reach it.
 async fn carry(
     client: &TcpStream,
     way: &Arc<Way>,
@@ -92,19 +92,19 @@ async fn carry(
     }
 }
 
-/// Whether this is a connection that was begun while the way was cut, and given up before it was mended.
+/// Whether the client opened this connection during a cut, and closed it before the cut was mended.
 async fn is_stillborn(client: &TcpStream, way: &Way) -> bool {
     let mut conditions = way.watch();
     if !conditions.borrow_and_update().is_cut() {
         return false;
     }
-    // The way itself is there for as long as this is.
+    // This cannot fail, because the way outlives this call.
     let _ = conditions.wait_for(|now| !now.is_cut()).await;
     let ready = client.ready(Interest::READABLE).now_or_never();
     matches!(ready, Some(Ok(ready)) if ready.is_read_closed())
 }
 
-/// Never returns: what was read may have to wait.
+/// Never returns, because requests that were read may still be waiting.
 async fn read_requests(client: &TcpStream, way: &Way, inlet: &Inlet, is_opaque: &AtomicBool, tap: &Tap) {
     let mut scanner = Scanner::for_commands(way.protocol());
     let mut reader = Reader::new(client, way.tampering().request_lines);
@@ -197,7 +197,7 @@ async fn pass_requests(
             }
         }
     }
-    // The server may still have something to say.
+    // The server may still send replies.
     pending().await
 }
 
@@ -215,14 +215,14 @@ async fn pass_replies(mut replies: UnboundedReceiver<Part>, client: &TcpStream, 
                 if let Mark::BeginsReply(word) = mark
                     && way.takes_reply_to(word.as_deref())
                 {
-                    // The server is not to notice anything.
+                    // Keep reading, so that the server notices nothing.
                     let _ = timeout(SILENCE, async { while replies.recv().await.is_some() {} }).await;
                     return End::Reset;
                 }
                 if let Some(observed) = observed {
                     observed.forwarded();
                 }
-                // For a client that has gone the server goes on.
+                // The server keeps running the requests of a client that has gone.
                 is_there = is_there && super::leg::write(client, &bytes).await.is_ok();
             }
             Part::End => break,
@@ -240,7 +240,7 @@ async fn cross_wire(arrived: Instant, is_first: bool) -> Option<Instant> {
     is_first.then_some(arrived)
 }
 
-/// Waits until a part may pass, and says where the way leads then. Only messages that `arrived` are late.
+/// Waits until a part may pass, and returns the current destination. The delay applies only if `arrived` is set.
 async fn gate(
     way: &Way,
     conditions: &mut watch::Receiver<Conditions>,
@@ -255,7 +255,7 @@ async fn gate(
             _ => None,
         };
         let due = due.filter(|&due| due > Instant::now());
-        // The way itself is there for as long as this is, and so the senders of its conditions.
+        // The waits cannot fail, because the way and its sender outlive this call.
         if is_cut(&now) {
             let _ = conditions.changed().await;
         } else if let Some(due) = due

@@ -1,4 +1,4 @@
-//! What was taken from one end of a connection and not yet passed on to the other, bounded by back pressure.
+//! The buffer between the two ends of a connection, bounded by back pressure.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -14,14 +14,14 @@ use super::wire::Wire;
 /// limit the throughput of a way with a delay.
 const BYTES: usize = 1024 * 1024;
 
-/// What the smallest message costs of that.
+/// The minimum number of bytes that a message counts for.
 const LEAST: usize = 64;
 
-/// A part of a message, or the end of them all.
+/// A part of a message, or the end of the stream.
 pub(super) enum Part {
     Bytes {
         bytes: Vec<u8>,
-        /// Of the first part of a message.
+        /// Set on the first part of a message.
         begins: Option<Counted>,
         mark: Mark,
         /// Set on the last part of a message that observers have seen.
@@ -33,12 +33,12 @@ pub(super) enum Part {
     End,
 }
 
-/// What a part is to the message.
+/// The role of a part in its message.
 pub(super) enum Mark {
     Nothing,
-    /// A command with this word, in capitals, is complete.
+    /// Completes a command with this name, in upper case.
     EndsCommand(String, Deed),
-    /// The reply to a command with this word begins, or bytes that nobody understands.
+    /// Begins the reply to a command with this name, or opaque bytes.
     BeginsReply(Option<String>),
 }
 
@@ -73,7 +73,7 @@ pub(super) fn queue(wire: Arc<Wire>) -> (Inlet, mpsc::UnboundedReceiver<Part>) {
 }
 
 impl Inlet {
-    /// Waits for room. What comes behind the end of the connection is dropped.
+    /// Waits for room. Parts are dropped once the connection has ended.
     pub(super) async fn put(
         &self,
         bytes: Vec<u8>,
@@ -83,7 +83,7 @@ impl Inlet {
     ) {
         let arrived = self.wire.carry(bytes.len());
         let cost = u32::try_from(bytes.len().clamp(LEAST, BYTES)).unwrap_or(u32::MAX);
-        // Never closed.
+        // The semaphore is never closed.
         let Ok(room) = Arc::clone(&self.room).acquire_many_owned(cost).await else { return };
         let _ = self.parts.send(Part::Bytes { bytes, begins, mark, observed, arrived, _room: room });
     }

@@ -1,4 +1,4 @@
-//! A connection's way on to one server.
+//! The server side of a proxied connection.
 
 use std::collections::VecDeque;
 use std::io;
@@ -26,7 +26,7 @@ const BUFFER: usize = 16 * 1024;
 /// How many commands may lack their replies; more are held up.
 const UNANSWERED: usize = 10_000;
 
-/// Commands to which nothing comes that is a reply and nothing else.
+/// Commands that get no ordinary reply.
 const SUBSCRIPTIONS: [&str; 6] =
     ["SUBSCRIBE", "PSUBSCRIBE", "SSUBSCRIBE", "UNSUBSCRIBE", "PUNSUBSCRIBE", "SUNSUBSCRIBE"];
 
@@ -96,13 +96,13 @@ impl Leg {
         }
     }
 
-    /// Once the server has gone this does nothing: the end of its replies tells.
+    /// Ignores errors, because the end of the replies shows that the server has gone.
     pub(super) async fn write(&self, bytes: &[u8]) {
         let _ = write(&self.server, bytes).await;
     }
 
     pub(super) fn end(&self) {
-        // It may have gone before.
+        // The server may have disconnected already.
         if let Ok(same) = self.server.as_fd().try_clone_to_owned() {
             let _ = net::TcpStream::from(same).shutdown(net::Shutdown::Write);
         }
@@ -226,7 +226,7 @@ impl<'a> Reader<'a> {
     }
 }
 
-/// Reads what there is; nothing at the end.
+/// Reads the available bytes. Returns 0 at the end of the stream.
 async fn read(from: &TcpStream, buffer: &mut [u8]) -> io::Result<usize> {
     loop {
         from.readable().await?;

@@ -1,6 +1,6 @@
-//! What cuts a stream into messages: those of RESP, or whatever comes at a time.
+//! Splits a stream into messages: RESP frames, or one message for each read.
 //!
-//! Of a message of RESP it is known where it ends and what it is; only the start of it is kept.
+//! The scanner finds the type and the end of a RESP message, and keeps only its start.
 
 use super::resp::{Command, MAX_ITEMS, Reply, Value, split_inline};
 
@@ -13,12 +13,12 @@ const WORD: usize = 64 * 1024;
 /// The max strings that are kept of a message.
 const WORDS: usize = 64;
 
-/// What clients and nodes speak, as far as a way understands it.
+/// The protocol that a proxy parses.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Protocol {
-    /// RESP, 2 or 3. What is not RESP after all passes as [`Bytes`](Self::Bytes) do.
+    /// RESP2 or RESP3. A stream that turns out to be something else is treated as [`Bytes`](Self::Bytes).
     Resp,
-    /// Any: whatever is read at a time is a message, and nothing is known of it.
+    /// Any protocol. Each read is one opaque message.
     Bytes,
 }
 
@@ -47,7 +47,7 @@ enum Inside {
     Line,
     /// A command that is one line of words.
     Inline,
-    /// So many bytes of a text and its line end are missing.
+    /// A string that still lacks `missing` bytes, including its line ending.
     Text {
         missing: u64,
         /// The first byte of the line that announced the text.
@@ -56,9 +56,9 @@ enum Inside {
 }
 
 pub(super) struct Scanned {
-    /// So many bytes belong to one message.
+    /// The number of scanned bytes, which all belong to one message.
     pub(super) used: usize,
-    /// They are its last.
+    /// Whether they complete the message.
     pub(super) ends: bool,
 }
 
@@ -106,28 +106,28 @@ impl Scanner {
             }
         }
         if self.is_opaque {
-            // Nobody knows where it ends: here.
+            // An opaque message has no known end, so it ends with this read.
             self.missing = 0;
         }
         Scanned { used: bytes.len(), ends: self.is_opaque }
     }
 
-    /// The message is no RESP, nor is anything behind it.
+    /// Whether this message and all later ones are not RESP.
     pub(super) const fn is_opaque(&self) -> bool {
         self.is_opaque
     }
 
-    /// Nothing of the next message has been read.
+    /// Whether no byte of the next message has been read.
     pub(super) const fn is_between_messages(&self) -> bool {
         self.missing == 0
     }
 
-    /// The latest message is (or is becoming) what a server sends unasked.
+    /// Whether the latest message, complete or not, is a push.
     pub(super) const fn is_push(&self) -> bool {
         self.kind == b'>'
     }
 
-    /// The latest message is (or is becoming) a command, as clients send it.
+    /// Whether the latest message, complete or not, is a command.
     pub(super) const fn is_command(&self) -> bool {
         !self.is_opaque && (self.kind == b'*' || matches!(self.inside, Inside::Inline))
     }
@@ -184,7 +184,7 @@ impl Scanner {
         used
     }
 
-    /// What a whole line says about what comes next.
+    /// Parses a complete line, which determines what follows.
     fn announce(&mut self) {
         let number = str::from_utf8(&self.line[1..]).unwrap_or_default().trim_end();
         let count = number.parse::<u64>().ok();
@@ -205,7 +205,7 @@ impl Scanner {
                 self.missing = self.missing.saturating_add(1);
                 self.inside = Inside::Text { missing: count.saturating_add(2), kind };
             }
-            // Nothing, as RESP2 has it.
+            // The nil of RESP2.
             (b'*' | b'$', None) if number == "-1" => {
                 if self.keeps_values() {
                     self.values.push(Value::Nil);
@@ -216,7 +216,7 @@ impl Scanner {
                     self.values.push(Value::parse(kind, self.line[1..].trim_ascii_end()));
                 }
             }
-            // Of unknown length: where it ends cannot be told.
+            // The length is unknown, so the end cannot be found.
             _ => self.is_opaque = true,
         }
     }

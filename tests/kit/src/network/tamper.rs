@@ -10,25 +10,25 @@ use tokio::time::sleep;
 use super::held::{Inlet, Mark};
 use super::way::Way;
 
-/// The fate of the reply to a request.
+/// The treatment of the reply to a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Deed {
     Pass,
     Replace(Vec<u8>),
-    /// These bytes come before it: the answer to nobody.
+    /// Sends these unsolicited bytes before the reply.
     Precede(Vec<u8>),
-    /// These bytes come behind it.
+    /// Sends these bytes after the reply.
     Append(Vec<u8>),
-    /// So many bytes of it, and the connection is closed.
+    /// Sends this many bytes of the reply, and closes the connection.
     CutAfter(usize),
-    /// So many bytes of it, and then nothing any more.
+    /// Sends this many bytes of the reply, and then stays silent.
     SilentAfter(usize),
-    /// These bytes instead, and the connection is closed.
+    /// Sends these bytes instead, and closes the connection.
     ReplaceAndClose(Vec<u8>),
-    /// It is passed on late; what follows waits behind it.
+    /// Delays the reply, and all replies behind it.
     Late(Duration),
-    /// The first bytes, and then the second ones over and over again with this pause, until the client has had enough.
+    /// Sends the first bytes, and then repeats the second ones with this pause until the client disconnects.
     Endless(Vec<u8>, Vec<u8>, Duration),
 }
 

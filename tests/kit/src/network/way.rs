@@ -1,4 +1,4 @@
-//! One way, and what can be done to it.
+//! One proxy and its faults.
 
 use std::net::SocketAddr;
 use std::ops::Range;
@@ -15,7 +15,7 @@ use super::scanner::Protocol;
 use super::tamper::{Deed, Request, Rewrite, Tampering};
 use super::wire::Wire;
 
-/// Which way round.
+/// The direction of traffic.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Direction {
     Requests,
@@ -33,7 +33,7 @@ impl Direction {
     }
 }
 
-/// The way between one client and one node.
+/// The proxy between one client and one node.
 #[derive(Debug)]
 pub struct Way {
     at: SocketAddr,
@@ -50,13 +50,13 @@ pub struct Way {
     pub(super) wires: [Arc<Wire>; 2],
 }
 
-/// What the connections of a way watch.
+/// The current destination and faults, which all connections of a way watch.
 #[derive(Debug, Clone)]
 pub(super) struct Conditions {
     pub(super) leads_to: Arc<str>,
     pub(super) requests_are_cut: bool,
     pub(super) replies_are_cut: bool,
-    /// By how much every message is late.
+    /// The delay of each message.
     pub(super) delay: Option<Range<Duration>>,
     /// How often it has been reset.
     pub(super) resets: u64,
@@ -104,9 +104,8 @@ impl Way {
         self.at.to_string()
     }
 
-    /// From now on nothing passes in this direction, nor the end of a connection; new connections hang, whichever
-    /// direction it is. What is sent meanwhile is held; when too much is, senders are held up. Cutting one direction
-    /// leaves the other as it is.
+    /// Blocks data and disconnects in this direction, and leaves the other direction unchanged. New
+    /// connections hang in either case. Data is buffered meanwhile, and a full buffer blocks the sender.
     pub fn cut(&self, direction: Direction) {
         self.conditions.send_modify(|now| {
             now.requests_are_cut |= direction.has_requests();
@@ -114,14 +113,14 @@ impl Way {
         });
     }
 
-    /// What was held arrives late, in its order, on the connections that it was sent on. Requests arrive also if their client
-    /// has gone, as those do that a kernel had taken from it; replies to it do not.
+    /// Delivers the buffered data in order, on its original connections. The requests of a client that has
+    /// gone still arrive, as from a kernel's buffer, but the replies to it do not.
     pub fn mend(&self) {
         self.conditions.send_modify(|now| (now.requests_are_cut, now.replies_are_cut) = (false, false));
     }
 
-    /// From now on every message is late by a duration of this range, and their order stays: the same seed draws the same
-    /// durations. `None` ends it, also for those that are late already.
+    /// Delays each message by a duration from this range, and keeps their order. The same seed draws the same
+    /// durations. `None` ends the delay, also for waiting messages.
     pub fn delay(&self, by: Option<Range<Duration>>, seed: u64) {
         *lock(&self.lateness) = StdRng::seed_from_u64(seed);
         self.conditions.send_modify(|now| now.delay = by);
@@ -138,12 +137,12 @@ impl Way {
         *lock(&self.loss) = Some(Loss::Next);
     }
 
-    /// The same for the next reply to this command, `EVALSHA` for one; for any, if no commands are understood.
+    /// The same for the next reply to this command, such as `EVALSHA`. In an opaque stream any reply matches.
     pub fn lose_reply_to(&self, word: &str) {
         *lock(&self.loss) = Some(Loss::To(word.to_ascii_uppercase()));
     }
 
-    /// No reply will be lost, if none has been yet.
+    /// Cancels a pending loss of a reply.
     pub fn lose_no_reply(&self) {
         *lock(&self.loss) = None;
     }
@@ -153,14 +152,14 @@ impl Way {
         lock(&self.loss).is_some()
     }
 
-    /// Resets all connections (RST), at both ends; what was held is lost.
+    /// Resets all connections (RST) at both ends. Buffered data is lost.
     pub fn reset(&self) {
         self.conditions.send_modify(|now| now.resets += 1);
     }
 
-    /// Leads to another server from the next request on; clients stay connected. What their connection had agreed with the
-    /// old server (its user, RESP3, subscriptions) it has not agreed with the new one. A request goes there once the old
-    /// server has answered those before it, so that no answer of one is taken for the other's.
+    /// Redirects later requests to another server, while clients stay connected. The connection's state
+    /// (user, RESP3, subscriptions) does not carry over. A request waits until the old server has answered
+    /// all earlier ones, so replies cannot be mismatched.
     pub fn lead_to(&self, address: &str) {
         self.conditions.send_modify(|now| now.leads_to = address.into());
     }
@@ -223,13 +222,13 @@ impl Way {
         self.conditions.subscribe()
     }
 
-    /// A message that waits from now on.
+    /// Counts a message as waiting until the result is dropped.
     pub(super) fn count(&self) -> Counted {
         self.traffic.fetch_add(1, Ordering::SeqCst);
         Counted::new(&self.waiting)
     }
 
-    /// By how much this message is late.
+    /// Draws the delay of one message.
     pub(super) fn draw(&self, range: &Range<Duration>) -> Duration {
         match range.is_empty() {
             true => range.start,
@@ -237,7 +236,7 @@ impl Way {
         }
     }
 
-    /// Whether the reply to this command is the one to lose; it is lost then. `None`: opaque bytes.
+    /// Whether to lose the reply to this command, which uses up the pending loss. `None` stands for opaque bytes.
     pub(super) fn takes_reply_to(&self, word: Option<&str>) -> bool {
         let mut loss = lock(&self.loss);
         let takes = match (&*loss, word) {

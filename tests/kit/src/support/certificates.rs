@@ -9,15 +9,16 @@ use redlock::backend::redis::TlsFiles;
 use redlock::testing::servers;
 use tempfile::TempDir;
 
-/// An authority (`ca.crt`, `ca.pem`), and a certificate for a server on 127.0.0.1 (`server.crt`, `server.key`, both in `server.pem`) and
-/// one for a client (`client.*`), as PEM files in a directory that goes with this.
+/// An authority (`ca.crt`, `ca.pem`), and a certificate for a server on 127.0.0.1 (`server.crt`,
+/// `server.key`, both in `server.pem`) and one for a client (`client.*`), as PEM files in a directory that is
+/// removed on drop.
 #[derive(Debug)]
 pub struct Certificates {
     directory: TempDir,
 }
 
 impl Certificates {
-    /// Makes them anew.
+    /// Generates new certificates.
     #[allow(clippy::new_without_default, reason = "they are drawn at random")]
     pub fn new() -> Self {
         Self::for_server("127.0.0.1")
@@ -28,7 +29,7 @@ impl Certificates {
         Self::for_names(vec![name.to_owned()], None)
     }
 
-    /// The same for a server whose certificate has no names but a common one, as they were made long ago.
+    /// The same for a legacy server certificate that has only a common name.
     pub fn without_names() -> Self {
         Self::for_names(Vec::new(), None)
     }
@@ -57,7 +58,7 @@ impl Certificates {
         params.distinguished_name.push(DnType::CommonName, "test authority");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         let authority = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
-        // Java goes by the ending.
+        // Java detects the format by the file extension.
         for file in ["ca.crt", "ca.pem"] {
             fs::write(made.path(file), authority.pem()).unwrap();
         }
@@ -85,7 +86,7 @@ impl Certificates {
         self.path(file).display().to_string()
     }
 
-    /// What a server shows, and whether it asks clients for a certificate.
+    /// The TLS files of a server, and whether it requires client certificates.
     pub fn server(&self, verify_clients: bool) -> servers::TlsFiles {
         let (certificate, key) = (self.path("server.crt"), self.path("server.key"));
         servers::TlsFiles { certificate, key, authority: self.path("ca.crt"), verify_clients }
@@ -95,7 +96,7 @@ impl Certificates {
         TlsFiles::platform().ca(self.path("ca.crt"))
     }
 
-    /// A client that also shows who it is.
+    /// The TLS files of a client with its own certificate.
     pub fn mutual(&self) -> TlsFiles {
         self.trusting().cert(self.path("client.crt")).key(self.path("client.key"))
     }

@@ -1,4 +1,4 @@
-//! How far the model goes: every state within a bound is visited.
+//! The limits of the model. Every state within a bound is visited.
 
 use std::time::Duration;
 
@@ -26,14 +26,14 @@ pub struct Bound {
     /// Small enough for every run of the tests, built without optimization.
     pub small: bool,
     pub clients: u8,
-    /// Rounds of acquire that each of them may begin.
+    /// The acquire rounds that each client may begin.
     pub rounds: u8,
     pub extensions: u8,
     /// Whether extensions of a shorter TTL are among them.
     pub short: bool,
     /// How many tokens a grant takes; 0: no fencing.
     pub span: u8,
-    /// How many times a node may be told to forget everything.
+    /// The number of flushes allowed.
     pub flushes: u8,
     /// The number of clients that are readers.
     pub readers: u8,
@@ -43,7 +43,7 @@ pub struct Bound {
     pub lifecycle: bool,
     /// The last moment.
     pub horizon: Time,
-    /// How long a node keeps a key, by everybody's clock: the TTL less the drift, because nodes' clocks are as fast as they may be.
+    /// The lifetime of a key in model time: the TTL minus the drift, because node clocks run as fast as allowed.
     pub ttl: Time,
     /// How long after it was sent an acquire may still be carried out.
     pub node_timeout: Time,
@@ -67,7 +67,7 @@ impl Bound {
         (Ttl::new(ttl).expect("in range"), drift, TICK * self.node_timeout.into())
     }
 
-    /// How long a node that has forgotten grants nothing, by everybody's clock: `maxExpiration` and its drift, by a fast one.
+    /// The length of a quarantine in model time: `maxExpiration` plus its drift, measured by a fast clock.
     pub(super) fn quarantine(&self) -> Time {
         self.ttl
     }
@@ -93,7 +93,7 @@ const BASE: Bound = Bound {
 
 const LARGE: Bound = Bound { small: false, ..BASE };
 
-/// With a TTL of one tick, for what takes a quarantine.
+/// A TTL of one tick, for bounds that include a quarantine.
 const BRIEF: Bound = Bound { ttl: 1, horizon: 1, node_timeout: 0, ..BASE };
 
 pub const BOUNDS: &[Bound] = &[

@@ -1,4 +1,4 @@
-//! What a node does with a request: the rules that its scripts run, atomically.
+//! A node's handling of requests: the atomic rules of its scripts.
 
 use redlock::Protections;
 
@@ -130,12 +130,12 @@ impl Node {
         (was_held || is_over).then_some(Reply::Released)
     }
 
-    /// Forgets everything, as a server does that is told to (FLUSHALL): the process goes on.
+    /// Drops all data without a restart, as FLUSHALL does.
     pub(super) fn flush(&mut self) {
         *self = Self { key: None, readers: [None; 3], counter: 0, memory: Memory::Unmarked, ..*self };
     }
 
-    /// A client makes a marker of the new memory. The process has run for long.
+    /// Writes the marker of a new incarnation. The server's uptime is long.
     pub(super) fn mark(&mut self, now: Time, bound: &Bound, on: &Protections) {
         let is_long = on.quarantine && on.quarantine_from_marker;
         let until = if is_long { now + bound.quarantine() } else { now };

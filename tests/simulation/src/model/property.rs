@@ -1,4 +1,4 @@
-//! What must always hold, and what must be possible, so that the model is not vacuous.
+//! The invariants, and the reachability properties that keep the model from being vacuous.
 
 use stateright::Property;
 
@@ -8,7 +8,7 @@ use super::state::{Broken, Caller, Lease, Memory, QUORUM, State, What};
 
 type Properties = Vec<Property<Protocol>>;
 
-/// The properties that have a sense within the bound.
+/// The properties that apply within the bound.
 pub(super) fn properties(model: &Protocol) -> Properties {
     let bound = &model.bound;
     let (always, sometimes) = (Property::<Protocol>::always, Property::<Protocol>::sometimes);

@@ -1,4 +1,4 @@
-//! What there is at one moment: nodes, clients, and the requests on their way between them.
+//! The state of the model: nodes, clients, and requests in flight.
 
 use redlock::Protections;
 use redlock::testing::lease::{Event, Lease as Machine};
@@ -13,7 +13,7 @@ pub(super) const QUORUM: usize = 2;
 /// Ticks since the beginning.
 pub(super) type Time = u8;
 
-/// Everything, at one moment.
+/// The whole state at one moment.
 ///
 /// Two states that differ in the names of nodes and clients alone hash alike (`symmetry.rs`).
 #[derive(Debug, Clone, PartialEq)]
@@ -21,11 +21,11 @@ pub(super) struct State {
     pub(super) now: Time,
     pub(super) nodes: [Node; NODES],
     pub(super) clients: Vec<Client>,
-    /// Sorted. One that is never delivered is lost.
+    /// The requests in flight, sorted. One that is never delivered counts as lost.
     pub(super) flying: Vec<Request>,
-    /// Where a release was answered after everything of the owner had to be over; only while that still matters.
+    /// The owners and nodes with a release that was answered after all the owner's deadlines. Kept only while relevant.
     pub(super) settled: Vec<(Owner, usize)>,
-    /// How many times nodes may still be told to forget.
+    /// The number of flushes still allowed.
     pub(super) flushes: u8,
     /// How many tombstones may still be written.
     pub(super) revocations: u8,
@@ -36,14 +36,14 @@ pub(super) struct State {
     pub(super) broken: Option<Broken>,
 }
 
-/// What must not happen and did, where the state does not show it by itself.
+/// A violation that the rest of the state does not show.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Broken {
     /// A token was not above all that were handed out before.
     TokenOrder,
     /// A lock whose validity had ended became valid again.
     Revived,
-    /// A lock appeared on a node where everything of its owner was over.
+    /// A key appeared on a node where its owner was settled.
     Ghost,
     /// A lease has ended without a release for a node that may have its key.
     Leak,
@@ -60,14 +60,14 @@ pub(super) struct Node {
     pub(super) key: Option<Key>,
     /// The expiry of each client's entry as a reader.
     pub(super) readers: [Option<Time>; 3],
-    /// The fencing counter; its floor is taken into it.
+    /// The fencing counter, including its floor.
     pub(super) counter: u8,
     pub(super) memory: Memory,
     /// How many markers were made here.
     pub(super) incarnation: u8,
 }
 
-/// Who has the name on a node.
+/// The lock key on a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct Key {
     pub(super) owner: Owner,
@@ -75,17 +75,17 @@ pub(super) struct Key {
     pub(super) is_tombstone: bool,
 }
 
-/// What a node's marker says.
+/// The state of a node's marker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) enum Memory {
     Admitted,
-    /// It has forgotten, and no marker shows it yet.
+    /// The node has lost its data, and has no new marker yet.
     Unmarked,
     Quarantined {
         until: Time,
-        /// What was read of the others' counters.
+        /// The floor that was read from the other nodes' counters.
         floor: Option<u8>,
-        /// A renewal was granted there since.
+        /// Whether the node has granted a renewal in this quarantine.
         renewed: bool,
     },
 }
@@ -104,7 +104,7 @@ pub(super) struct Client {
     pub(super) draws: u8,
     pub(super) is_reader: bool,
     pub(super) is_shut_down: bool,
-    /// What it has of the lock, or asks for.
+    /// The lease that the client holds or requests.
     pub(super) lease: Option<Lease>,
 }
 
@@ -142,7 +142,7 @@ pub(super) struct Request {
     pub(super) what: What,
 }
 
-/// What is asked. Deadlines are in the node's time, which here is everybody's.
+/// The operation of a request. Deadlines are in node time, which equals model time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) enum What {
     Acquire {
@@ -163,7 +163,7 @@ pub(super) enum What {
         to: Option<u8>,
     },
     Release {
-        /// Nothing of the owner can take effect later than this.
+        /// No request of the owner can take effect later than this.
         over: Time,
     },
 }
@@ -178,7 +178,7 @@ impl What {
         }
     }
 
-    /// Whether it can give a node a key that it has not.
+    /// Whether the request can create a key.
     pub(super) fn creates(self) -> bool {
         matches!(self, Self::Acquire { .. } | Self::Extend { restore: true, .. })
     }
@@ -266,8 +266,7 @@ impl State {
         self.nodes[node].has(owner) || self.flying.iter().any(creates)
     }
 
-    /// Does what time brings by itself, and leaves out what cannot matter any more, so that states that differ in that alone
-    /// are one.
+    /// Applies expiries and drops irrelevant details, so that equivalent states become equal.
     pub(super) fn settle(&mut self, bound: &Bound, on: &Protections) {
         let now = self.now;
         for node in &mut self.nodes {

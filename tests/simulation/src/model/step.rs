@@ -1,4 +1,4 @@
-//! What can happen next, and what becomes of it.
+//! The possible steps and their effects.
 
 use redlock::testing::lease::{Event, Lease as Machine};
 use redlock::{Protections, Quorum};
@@ -14,7 +14,7 @@ pub(super) enum Step {
     Tick,
     /// A client begins a round of acquire.
     Ask(usize),
-    /// A node carries a request out; the client hears of it, or never does.
+    /// A node runs a request. The reply arrives or is lost.
     Deliver {
         request: Request,
         heard: bool,
@@ -37,11 +37,11 @@ pub(super) enum Step {
     Shutdown(usize),
     /// An operator replaces a node's key with its tombstone.
     Revoke(usize),
-    /// A node is told to forget everything.
+    /// A node is flushed.
     Flush(usize),
-    /// Somebody sees that a node has forgotten, and makes a marker.
+    /// A client detects a node's data loss, and writes a marker.
     Mark(usize),
-    /// Somebody asks the others how far their counters have come, for a node in quarantine.
+    /// A client reads the other nodes' highest counters for a node in quarantine.
     AskCeilings(usize),
     Admit(usize),
 }
@@ -113,7 +113,8 @@ impl State {
                 Memory::Admitted => {}
                 Memory::Unmarked => steps.push(Step::Mark(index)),
                 Memory::Quarantined { floor, until, .. } => {
-                    // Not before its quarantine is over: a round that counts a vote of the lost memory stores its token until then.
+                    // Wait for the end of the quarantine. Until then, a round with a vote from before the
+                    // data loss can store its token.
                     if bound.span > 0
                         && self.now >= until
                         && self.floor(index, on).is_some_and(|now| Some(now) != floor)
@@ -128,9 +129,9 @@ impl State {
         }
     }
 
-    /// Whether a node may be told to forget now. Without tokens any may at any time. With tokens a majority must not forget at
-    /// once, without a renewal between: that is what the order of tokens assumes (or it rests on clocks, which are not
-    /// modelled).
+    /// Whether a node may be flushed now, which is always so without tokens. With tokens, a majority must not
+    /// lose its data without a renewal in between. Token order would then rest on clocks, which are not
+    /// modelled.
     fn may_forget(&self, index: usize, bound: &Bound) -> bool {
         let others = || self.nodes.iter().enumerate().filter(|(other, _)| *other != index);
         let is_stored =
@@ -141,12 +142,12 @@ impl State {
             && (bound.span == 0 || others().all(|(_, node)| is_stored(node.memory)))
     }
 
-    /// Where a node's counters are to begin, if it can be said (`quorum::restart::floor`).
+    /// The floor for a node's counters, if it can be determined.
     fn floor(&self, index: usize, on: &Protections) -> Option<u8> {
         if !on.fence_floor {
             return Some(self.nodes[index].counter);
         }
-        // Of a node without a marker nobody asks for its counters.
+        // Clients do not read the counters of a node without a marker.
         let known = || self.nodes.iter().filter(|node| node.memory != Memory::Unmarked);
         known().map(|node| node.counter).max()
     }

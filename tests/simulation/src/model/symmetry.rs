@@ -1,8 +1,8 @@
-//! Names do not matter: states that differ in which node or client is which are one state.
+//! Symmetry reduction: states that differ only by a permutation of nodes or clients count as one.
 //!
-//! The checker knows a state by its hash alone. So it is enough that states of one class hash alike, and a path still tells
-//! of the very nodes and clients that it went through. A state is cut into a part for each node, which are put in order, and
-//! the rest; of all orders of the clients the least hash is taken.
+//! The checker identifies a state by its hash. So equivalent states only need equal hashes, and a path still
+//! names the actual nodes and clients. The hash covers one part for each node, sorted, and the rest of the
+//! state. The smallest hash over all orders of the clients is used.
 
 use std::hash::{Hash, Hasher};
 

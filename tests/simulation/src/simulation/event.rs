@@ -1,4 +1,4 @@
-//! What happens in a run, as invariants and situations see it.
+//! The events of a run, as invariants and situations see them.
 
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -70,7 +70,7 @@ pub(crate) enum Event<'a> {
     Acquired {
         hold: usize,
     },
-    /// A holder has let go: from now on it holds nothing, whatever becomes of its release.
+    /// A holder has begun its release. It holds nothing from now on, even if the release fails.
     LetGo {
         hold: usize,
     },
@@ -79,14 +79,14 @@ pub(crate) enum Event<'a> {
         hold: usize,
         timeout: Duration,
     },
-    /// A client was told that its list of nodes is an old one.
+    /// A client has learnt that its list of nodes is outdated.
     ShutOut,
-    /// A holder that waited for it was told of its loss.
+    /// A holder that waited for a loss was notified of it.
     Told {
         hold: usize,
         reason: LostReason,
     },
-    /// The clock of this client stood still until then; by now it must have noticed.
+    /// This client's clock was stopped until `until`. The client must have noticed by now.
     Stood {
         client: usize,
         until: Instant,
@@ -129,7 +129,7 @@ pub(crate) enum Event<'a> {
         address: usize,
         from: usize,
         to: usize,
-        /// The server has its old memory, and another one has granted locks in its place.
+        /// The server has its old data, and another one has granted locks in its place.
         is_outdated: bool,
     },
     /// All addresses are about to move to the other fleet.
@@ -190,9 +190,9 @@ pub(crate) struct Ran {
     /// In the node's time.
     pub(crate) deadline: Instant,
     pub(crate) node_time: Instant,
-    /// What an acquire's counter may not begin below; 0 if there is no such point.
+    /// The floor for an acquire's counter, or 0 if there is none.
     pub(crate) floor: u64,
-    /// How many tokens an acquire takes; 0 of everything else.
+    /// The number of tokens that an acquire takes, or 0 for other requests.
     pub(crate) span: u64,
     pub(crate) before: Inspection,
     pub(crate) after: Inspection,
@@ -206,7 +206,7 @@ impl Ran {
 }
 
 impl Event<'_> {
-    /// Takes it into the trace of the run.
+    /// Adds the event to the trace of the run.
     pub(crate) fn trace(&self, trace: &mut impl Hasher) {
         match self {
             Self::Asked(_)

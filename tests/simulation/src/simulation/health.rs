@@ -39,7 +39,7 @@ pub(crate) struct Health {
     pub(crate) congested: Vec<Instant>,
     /// By node: whether it may grant, and since when that is so.
     admitted: Vec<(bool, Instant)>,
-    /// By node: the latest time at which it lost its memory or its admission.
+    /// By node: the latest time at which it lost its data or its admission.
     pub(crate) lost: Vec<Instant>,
     /// By node: the number and stage of the node set in its latest marker.
     stages: Vec<(u64, Stage)>,

@@ -51,7 +51,7 @@ type Verdict = Result<(), String>;
 /// A rule sees every event, and may remember what it saw.
 pub(crate) type Rule = Box<dyn FnMut(&Scene, &Event<'_>) -> Verdict + Send>;
 
-/// Those that see an event before the scene has changed by it.
+/// The invariants that run before an event changes the scene.
 pub(crate) fn before() -> Vec<(&'static str, Rule)> {
     vec![
         ("exclusion", Box::new(holds::exclusion)),
@@ -98,7 +98,7 @@ pub(crate) fn before() -> Vec<(&'static str, Rule)> {
     ]
 }
 
-/// Those that look at the scene behind an event.
+/// The invariants that run after an event has changed the scene.
 pub(crate) fn behind() -> Vec<(&'static str, Rule)> {
     vec![
         ("deletion", holds::deletion()),

@@ -1,4 +1,4 @@
-//! Where everything that happens in a run is told, and judged.
+//! Records and checks all events of a run.
 
 use std::fmt::{self, Write as _};
 use std::hash::{DefaultHasher, Hash as _};
@@ -15,7 +15,7 @@ use super::outcome::Violation;
 use super::scene::Scene;
 use super::situations::Record;
 
-/// The judge of a run; its nodes and clients share it.
+/// The checker of a run, shared by its nodes and clients.
 pub(crate) struct Ledger {
     pub(crate) env: Arc<dyn Env>,
     state: Mutex<State>,

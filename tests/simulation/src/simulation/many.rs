@@ -1,4 +1,4 @@
-//! Many runs at once, and what they come to together.
+//! Runs many seeds in parallel, and sums up their results.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -13,19 +13,19 @@ use super::plans::{self, Dice};
 use super::run::run;
 use super::situations::Record;
 
-/// What a set of runs came to.
+/// The results of a set of runs.
 #[derive(Debug, Default, Clone)]
 pub struct Summary {
     pub runs: u64,
     pub acquired: u64,
-    /// The runs in which something happened that must not, by seed.
+    /// The runs with a violation, ordered by seed.
     pub bad: Vec<Outcome>,
-    /// What all of them have gone through.
+    /// The situations that the runs have reached.
     pub record: Record,
 }
 
 impl Summary {
-    /// What is wrong with this set of runs; `None` if nothing is, and every situation was reached.
+    /// Describes the failure of this set of runs. `None` if there was no violation, and every situation was reached.
     pub fn complaint(&self) -> Option<String> {
         if let Some(first) = self.bad.first() {
             let more = self.bad.len() - 1;
@@ -48,10 +48,10 @@ impl Summary {
     }
 }
 
-/// More seeds than these that are bad say nothing new: the rest is not run.
+/// The remaining seeds are skipped after this many failures.
 const MOST_BAD: usize = 20;
 
-/// Runs all these seeds on so many threads, calls `progress` with the number of runs after each, and stops early when many are bad.
+/// Runs these seeds on `threads` threads, and stops early if many fail. Calls `progress` with the count after each run.
 pub fn run_many(
     seeds: Range<u64>,
     protections: Protections,
@@ -61,7 +61,7 @@ pub fn run_many(
     run_seeds(seeds, &|seed| seed, protections, threads, progress)
 }
 
-/// The same with so many seeds of one plan, by its name.
+/// The same for a number of seeds of the named plan.
 ///
 /// # Panics
 /// If there is no such plan.
@@ -109,7 +109,7 @@ fn run_seeds(
     summary
 }
 
-/// The first seed below `limit` in which something happens that must not, and what.
+/// The first seed below `limit` with a violation, and its description.
 pub fn first_violation(protections: Protections, limit: u64) -> Option<(u64, String)> {
     (0..limit).find_map(|seed| violation_of(seed, protections))
 }

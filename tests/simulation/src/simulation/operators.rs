@@ -40,7 +40,7 @@ pub(crate) enum Chore {
     ChangeSet,
     /// A second operator has a different, stale or repeated plan.
     Rival,
-    /// The node that is down is declared gone for good. It returns empty.
+    /// The node that is down is declared permanently gone. It returns empty.
     Gone,
     /// The list of a client is edited by hand.
     EditList,

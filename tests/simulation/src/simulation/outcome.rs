@@ -1,4 +1,4 @@
-//! What one run came to.
+//! The result of one run.
 
 use std::fmt;
 use std::time::Duration;
@@ -12,29 +12,29 @@ pub struct Run {
     pub record: Record,
 }
 
-/// What one run came to.
+/// The result of one run.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Outcome {
     pub seed: u64,
     pub plan: &'static str,
     pub acquired: u64,
-    /// What happened that must not, the first few of it, in order.
+    /// The first few violations, in order.
     pub violations: Vec<Violation>,
-    /// A hash of all that happened: a seed repeats itself.
+    /// A hash of all events. Equal seeds give equal hashes.
     pub trace: u64,
 }
 
-/// Something that must not happen.
+/// A broken invariant.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
     pub invariant: &'static str,
-    /// When, in virtual time since the beginning.
+    /// The virtual time since the start of the run.
     pub at: Duration,
     pub what: String,
 }
 
 impl Outcome {
-    /// What went wrong first, with the command that shows it again; `None` if all is well.
+    /// The first violation, with the command that replays it. `None` if the run passed.
     pub fn complaint(&self) -> Option<String> {
         let first = self.violations.first()?;
         let (plan, again) = (self.plan, command(self.seed));

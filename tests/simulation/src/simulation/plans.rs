@@ -82,7 +82,7 @@ pub(crate) fn seeds_of(plan: &str) -> impl Fn(u64) -> u64 + Sync + use<> {
     move |number| number / first.len() as u64 * CYCLE + first[number as usize % first.len()]
 }
 
-/// The course of most plans: troubles and chores, as the setting lists them.
+/// The script of most plans: the faults and operator actions that the setting lists.
 fn troubles(world: Arc<World>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         select(pin!(world.trouble()), pin!(world.operate())).await;
@@ -128,7 +128,7 @@ impl Dice<'_> {
     }
 }
 
-/// A world without troubles, from which plans depart.
+/// A setting without faults, which plans modify.
 fn quiet(dice: &Dice<'_>, nodes: usize, longest_ttl: Duration, clients: Vec<Profile>) -> Setting {
     Setting {
         nodes,

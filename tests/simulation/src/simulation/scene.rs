@@ -60,11 +60,11 @@ pub(crate) struct Scene {
     nodes: Vec<Arc<MemoryNode>>,
     pub(crate) promises: Vec<BTreeMap<LockName, Vec<Promise>>>,
     pub(crate) counters: Vec<BTreeMap<LockName, u64>>,
-    /// The latest loss of memory.
+    /// The latest data loss.
     pub(crate) forgot: Vec<Option<Instant>>,
     /// The same, or the latest time at which the node took the place of another. No excuse resets it.
     pub(crate) emptied: Vec<Option<Instant>>,
-    /// The memory that the node had when its address returned to it.
+    /// The incarnation that the node had when its address returned to it.
     outdated: Vec<Option<Incarnation>>,
     /// Whether the server evicts keys, and since when that is so.
     eviction: Vec<(bool, Instant)>,

@@ -1,4 +1,4 @@
-//! What plans with a script of their own let clients do.
+//! Client actions for scripted plans.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,11 +9,11 @@ use super::call::{Kind, Request, Target};
 use super::workload::Holder;
 use super::world::World;
 
-/// Longer than nodes take to be admitted, one retry after the other.
+/// Enough retries to outlast the admission of nodes.
 const PATIENCE: usize = 200;
 
 impl World {
-    /// Lets a client acquire a name, as it does by habit; `None` if it does not get it.
+    /// Lets a client acquire a name with the settings of its profile. Returns `None` on failure.
     pub(crate) async fn take(self: &Arc<Self>, client: usize, name: usize) -> Option<(Holder, LockGuard)> {
         let process = self.first_processes().get(client)?.upgrade()?;
         let profile = &self.setting.clients[client];
@@ -22,7 +22,7 @@ impl World {
         self.clients[client].env.run(async move { process.take(request).await.ok() }).await.flatten()
     }
 
-    /// Lets a client release what it has.
+    /// Lets a client release its lock.
     pub(crate) async fn give_back(&self, client: usize, (holder, guard): (Holder, LockGuard)) {
         let released = self.clients[client].env.run(async move {
             drop(holder);

@@ -1,4 +1,4 @@
-//! What a run begins with: its nodes, its clients and their configurations.
+//! The initial state of a run: its nodes, its clients and their configurations.
 
 use std::fmt;
 use std::ops::Range;
@@ -12,7 +12,7 @@ use super::workload::{Feature, Operation, Traffic};
 #[derive(Debug, Clone)]
 pub(crate) struct Setting {
     pub(crate) nodes: usize,
-    /// So many more are there, which no client has in its list until the set changes.
+    /// The number of extra servers, which are in no client's list until the set changes.
     pub(crate) spare: usize,
     pub(crate) chores: Vec<Chore>,
     /// If not empty, only the clocks of these nodes are set: ahead for an even node, and back for an odd one.
@@ -27,29 +27,29 @@ pub(crate) struct Setting {
     pub(crate) old_group: &'static str,
     /// Whether [`super::health`] knows all faults of the plan. Otherwise no node counts as healthy.
     pub(crate) tracks_health: bool,
-    /// The longest TTL, which quarantines last.
+    /// The longest TTL, which is also the length of a quarantine.
     pub(crate) longest_ttl: Duration,
-    /// The operator says that nobody holds a lock, so that nobody waits at the start.
+    /// Whether the run starts with `init`, which skips the first quarantine.
     pub(crate) init: bool,
-    /// Nodes lose nothing and nobody sets their clocks.
+    /// Whether nodes keep all their data, and their clocks are never set.
     pub(crate) nodes_keep: bool,
-    /// Nodes tell when a lock becomes free; otherwise waiters poll.
+    /// Whether nodes notify waiters of a release. Otherwise waiters poll.
     pub(crate) tells: bool,
-    /// By how much the clocks of nodes run fast, in parts per million; empty: by nothing.
+    /// The rate error of each node's clock, in parts per million. Empty if all are exact.
     pub(crate) node_rates: Vec<i32>,
     /// The requests a second that each node can run; empty: any number.
     pub(crate) capacities: Vec<u32>,
     pub(crate) clients: Vec<Profile>,
-    /// So many clients, the last ones, join late.
+    /// The number of clients that join late. They are the last in the list.
     pub(crate) late: usize,
     pub(crate) network: Network,
     /// A node that is down until the faults end.
     pub(crate) dead_node: Option<usize>,
-    /// What goes wrong besides single messages, by weight.
+    /// The faults other than those of single messages, with their weights.
     pub(crate) troubles: Vec<(u64, Trouble)>,
-    /// So often something goes wrong.
+    /// The number of such faults in a run.
     pub(crate) steps: usize,
-    /// So long after the repairs everybody must be able to acquire.
+    /// The time after the repairs by which every client must be able to acquire.
     pub(crate) recovery: Duration,
 }
 
@@ -124,13 +124,13 @@ pub(crate) enum Lifetime {
     OneOperation,
 }
 
-/// What becomes of single messages.
+/// The faults of single messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Network {
     Slow,
     /// Now and then a reply is lost, too.
     Forgetful,
-    /// They are lost, refused, late and doubled.
+    /// Messages are lost, refused, delayed and duplicated.
     Bad,
 }
 
@@ -143,7 +143,7 @@ pub(crate) struct Profile {
     pub(crate) fencing: bool,
     pub(crate) wait_queue: bool,
     pub(crate) rate_ppm: i32,
-    /// So many tasks of it want locks at the same time.
+    /// The number of concurrent tasks.
     pub(crate) tasks: usize,
     /// The most rounds that it has in flight; `None` for the default.
     pub(crate) max_rounds: Option<usize>,
@@ -154,7 +154,7 @@ pub(crate) struct Profile {
     pub(crate) acquire_interval: Duration,
     pub(crate) retries: Option<u32>,
     pub(crate) renew_limit: Option<Duration>,
-    /// How many times a lease may go from hand to hand.
+    /// The most handoffs of one lease.
     pub(crate) handoff: u32,
     /// The one name that it asks for; `None`: mostly the first one.
     pub(crate) name: Option<usize>,
@@ -162,7 +162,7 @@ pub(crate) struct Profile {
     pub(crate) ttl: Range<u64>,
     /// How long it waits for a lock, in milliseconds.
     pub(crate) wait: Range<u64>,
-    /// How long it mostly holds a lock at most, and how long now and then, in milliseconds.
+    /// The usual and the occasional limit of the hold time, in milliseconds.
     pub(crate) hold: (u64, u64),
     /// The longest pause between two operations, in milliseconds.
     pub(crate) think: u64,

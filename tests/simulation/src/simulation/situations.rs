@@ -1,4 +1,4 @@
-//! Situations that a set of runs must have come to: what needs them was not tested otherwise.
+//! The situations that a set of runs must reach. Otherwise the code for them is untested.
 
 use std::collections::BTreeMap;
 
@@ -102,7 +102,7 @@ const ALL: &[&str] = &[
 pub struct Record(BTreeMap<&'static str, u64>);
 
 impl Record {
-    /// Notes the situation that an event is, before the scene has changed by it.
+    /// Counts the situation of an event, before the event changes the scene.
     pub(super) fn see(&mut self, scene: &Scene, event: &Event<'_>) {
         if let Some(situation) = situation(scene, event) {
             self.count(situation);
@@ -113,7 +113,7 @@ impl Record {
         *self.0.entry(situation).or_default() += 1;
     }
 
-    /// Takes in what another run has come to.
+    /// Adds the counts of another run.
     pub(super) fn add(&mut self, other: &Self) {
         other.0.iter().for_each(|(situation, count)| *self.0.entry(situation).or_default() += count);
     }
@@ -129,7 +129,7 @@ fn situation(scene: &Scene, event: &Event<'_>) -> Option<&'static str> {
         Event::Ran(ran) => return of_request(scene, ran),
         Event::Heard(asked, Err(_)) if asked.op == Op::Extend => "an extension fails",
         Event::Marked { node, mark, was_admitted, is_admitted, .. } => match mark {
-            // Nobody else marks a node that is in good order.
+            // Only a clock jump puts an admitted node in quarantine.
             Mark::Quarantine { .. } if *was_admitted => "clock of a node moved",
             Mark::Admit { .. } if *is_admitted && !was_admitted => "admission with a floor from others",
             Mark::AdmitProvisionally { .. } if *is_admitted && !was_admitted => {
@@ -263,7 +263,7 @@ fn of_request(scene: &Scene, ran: &Ran) -> Option<&'static str> {
     }
 }
 
-/// Whether a quorum of nodes has the name for somebody, and nobody has a quorum.
+/// Whether a quorum of nodes has the key, but no single owner has a quorum.
 fn is_split(scene: &Scene, ran: &Ran) -> bool {
     let others = (0..scene.promises.len()).filter(|&node| node != ran.node);
     let others = others.filter_map(|node| Some(scene.promised(node, &ran.name).next()?.owner));

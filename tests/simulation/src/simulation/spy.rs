@@ -73,7 +73,7 @@ pub(crate) struct Spy {
     forgets_marker: bool,
 }
 
-/// The time in which the library has read one admitted memory at this address.
+/// The time in which the library has read one admitted incarnation at this address.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Sighting {
     pub(crate) incarnation: Incarnation,

@@ -1,4 +1,4 @@
-//! What goes wrong besides single messages, each by its name: a plan says which, and how often.
+//! The faults other than those of single messages. A plan chooses their kinds and frequency.
 
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use super::operators::Chore;
 use super::sets::{Change, List};
 use super::world::World;
 
-/// Something that goes wrong.
+/// A kind of fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Trouble {
     /// A process gets no CPU for a while.
@@ -19,19 +19,19 @@ pub(crate) enum Trouble {
     PauseRenewing,
     /// A server stops, as by SIGSTOP: its requests queue up.
     Hang,
-    /// A client's connection to a node breaks; what is sent from now on may overtake what was sent.
+    /// A client's connection to a node breaks. Later requests may overtake earlier ones.
     Break,
-    /// Some clients and some nodes do not hear of each other any more, in one direction or both.
+    /// Some clients are partitioned from some nodes, in one direction or both.
     Partition,
     /// A node is down for a while, and restarts with all its data.
     Outage,
-    /// All that hangs, is parted or is down is mended.
+    /// All hangs, partitions and outages end.
     Mend,
-    /// A node loses its memory: it was restarted, or told to forget.
+    /// A node loses its data by a restart or a flush.
     Forget,
-    /// The same, while a quorum of others is in order.
+    /// The same, while a quorum of other nodes is healthy.
     ForgetOne,
-    /// A machine of a client stands still, and its clock with it.
+    /// A client's machine is suspended, and its clock stops too.
     StandStill,
     /// The clock of a node is set ahead.
     SetAhead,
@@ -45,14 +45,14 @@ pub(crate) enum Trouble {
     SlewWrongClock,
     /// A quorum of clocks is set at once.
     SetMost,
-    /// A client is killed for good, once in a run. A holder is preferred.
+    /// A client is killed permanently, once in a run. A holder is preferred.
     Crash,
 }
 
-/// What has been done.
+/// The clock changes so far.
 #[derive(Default)]
 pub(crate) struct Dials {
-    /// How far each is ahead, in microseconds.
+    /// The lead of each node's clock, in microseconds.
     ahead: Vec<i64>,
     set: Vec<Option<Instant>>,
 }
@@ -105,7 +105,7 @@ impl World {
                 self.turn(dials, node, -1_000 * (50 + self.below(4_000) as i64));
             }
             Trouble::Slew => {
-                // As fast as chrony may: for half a second.
+                // Slew at chrony's highest rate for half a second.
                 let step = 1 + self.below(3) as i64;
                 for _ in 0..25 {
                     if !self.set_ahead(dials, node, step) {
@@ -120,7 +120,7 @@ impl World {
                 let first = self.any_node();
                 let count = self.nodes.len();
                 (0..self.quorum()).for_each(|next| self.turn(dials, (first + next) % count, 1_000 * millis));
-                // So that what a minority does next is not taken for a part of it.
+                // Pause, so that a later step of a minority does not look like part of this one.
                 self.sim.sleep(Duration::from_millis(1_500)).await;
             }
             Trouble::Crash => self.crash(client),
@@ -162,7 +162,7 @@ impl World {
         }
     }
 
-    /// Parts a group of clients from a group of nodes.
+    /// Partitions a group of clients from a group of nodes.
     fn part(&self) {
         let (clients, nodes) = (self.below(1 << self.clients.len()), self.below(1 << self.nodes.len()));
         let cuts = [Cut::RepliesLost, Cut::RequestsLost, Cut::Refused];
@@ -174,7 +174,7 @@ impl World {
         }
     }
 
-    /// Whether the promises still hold if this node loses its memory now.
+    /// Whether the promises still hold if this node loses its data now.
     pub(crate) fn may_lose(&self, node: usize) -> bool {
         let scene = &self.ledger.now().scene;
         let next = scene.sets.proposed_from(scene.sets.latest()).map(Change::to);
@@ -225,17 +225,17 @@ impl World {
     }
 
     async fn stand_still(&self, client: usize) {
-        // Often so short that the locks are still there.
+        // The suspend is often too short for the locks to expire.
         let longest = if self.below(2) == 0 { 300 } else { 1_500 };
         let until = self.in_less_than(longest).saturating_add(Duration::from_millis(100));
         self.stop(client, until);
-        // Long enough for what its own clock may still grant it.
+        // Wait until any validity has ended by the client's own clock.
         self.sim.sleep(until.saturating_since(self.sim.now())).await;
         self.sim.sleep(self.setting.longest_ttl + Duration::from_millis(100)).await;
         self.ledger.tell(&Event::Stood { client, until });
     }
 
-    /// Sets a clock ahead, away from those of the others: a client that has just begun takes one that agrees with them for good.
+    /// Sets a clock ahead, but only away from the others. A new client would trust a clock that agrees with them.
     fn set_ahead(&self, dials: &mut Dials, node: usize, millis: i64) -> bool {
         let mut sorted = dials.ahead.clone();
         sorted.sort_unstable();

@@ -20,7 +20,7 @@ use super::workload::is_traffic;
 
 const SIGN_INTERVAL_MICROS: u64 = 250_000;
 
-/// A node of the world; it tells the ledger what it has run.
+/// A node that reports each request to the ledger.
 #[derive(Debug)]
 pub(crate) struct Watched {
     pub(crate) node: Arc<MemoryNode>,
@@ -97,7 +97,7 @@ impl Watched {
         Arc::clone(&self.node).inspect(name.clone()).await
     }
 
-    /// Lets the node run a request, and tells what came of it.
+    /// Runs a request on the node, and reports the result.
     fn run(self: Arc<Self>, about: About, call: NodeFuture<Reply>) -> NodeFuture<Reply> {
         if is_traffic(&about.name) {
             return call;

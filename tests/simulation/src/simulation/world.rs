@@ -1,4 +1,4 @@
-//! The nodes, the clients and the ways between them.
+//! The nodes, the clients and the links between them.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
@@ -40,9 +40,9 @@ pub(crate) struct World {
     pub(crate) console: Console,
     /// The nodes of all processes of clients.
     spies: Mutex<Vec<Weak<Spy>>>,
-    /// Of those clients that were there at the beginning, for plans with a script.
+    /// The processes of the initial clients, for scripted plans.
     first_processes: Mutex<Vec<Weak<Process>>>,
-    /// Clocks of nodes need not be turned any longer.
+    /// Set when the node clocks need no more adjustment.
     over: Arc<AtomicBool>,
     calm: AtomicBool,
 }
@@ -65,7 +65,7 @@ pub(crate) struct Client {
 const EAGER_ONE_IN: u64 = 4;
 /// No workload needs more requests a second of a node.
 pub(crate) const AMPLE_CAPACITY: u32 = 20_000;
-/// The clocks of nodes are turned this often, by little, to run at other rates.
+/// The interval of the small steps that give node clocks their rates.
 const TURN: Duration = Duration::from_millis(100);
 
 impl World {
@@ -209,7 +209,7 @@ impl World {
         env.sleep_until(env.now() + time)
     }
 
-    /// A process stands still; its clock goes on.
+    /// Pauses a process. Its clock keeps running.
     pub(crate) fn pause(&self, client: usize, until: Instant) {
         let time = until.saturating_since(self.sim.now());
         self.ledger.tell(&Event::Fault(format_args!("client {client} is paused for {time:.1?}")));
@@ -217,7 +217,7 @@ impl World {
         self.ledger.now().scene.paused(client, until);
     }
 
-    /// A client's machine stands still, its clock too.
+    /// Suspends a client's machine, including its clock.
     pub(crate) fn stop(&self, client: usize, until: Instant) {
         self.pause(client, until);
         self.clients[client].env.stop_clock_until(until);
@@ -234,14 +234,14 @@ impl World {
         self.clients.iter().for_each(|client| client.env.resume());
         self.console.hide(None);
         if let Some(gone) = self.setting.dead_node.filter(|_| self.setting.has_chore(Chore::Gone)) {
-            // A node that is gone for good never returns with its data.
+            // A node that is permanently gone never returns with its data.
             self.flush(gone);
         }
         self.heal();
     }
 
-    /// Brings the clocks of nodes together if two are further apart than tokens allow for: all to the latest, since what a clock that is set
-    /// back keeps, it keeps for longer.
+    /// Aligns the node clocks if two differ by more than tokens allow. All move to the latest time, because
+    /// setting a clock back would prolong its keys.
     fn synchronise(&self) {
         let times: Vec<i64> =
             self.nodes.iter().map(|node| (time_of(&node.node).as_nanos() / 1_000) as i64).collect();

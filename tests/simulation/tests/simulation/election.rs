@@ -1,6 +1,6 @@
-//! Leader election: what candidates, leaders and observers are told, on virtual time.
+//! Leader election on virtual time, as candidates, leaders and observers see it.
 //!
-//! That nobody leads beside another one, and that epochs rise, is shown by the scenarios and the simulation.
+//! The scenarios and the simulation show that leaders never overlap, and that epochs rise.
 
 mod campaigns;
 mod failover;

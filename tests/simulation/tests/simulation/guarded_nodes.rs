@@ -1,5 +1,5 @@
-//! Nodes that forget and whose clocks are wrong, and locks that are given back to them: single cases on virtual time, beside what the
-//! simulation draws at random and `restart_guard` and `clocks` show on real servers.
+//! Data loss, wrong clocks and restored locks, as single cases on virtual time. The simulation draws such
+//! cases at random, and `restart_guard` and `clocks` use real servers.
 
 mod clocks;
 mod connecting;

@@ -1,6 +1,6 @@
-//! What callers of a lock are promised, on virtual time: every wait is exact, and nothing sleeps.
+//! The guarantees for callers, on virtual time. Every wait is exact, and nothing sleeps.
 //!
-//! That nobody holds what somebody else holds, whatever happens, is shown by the simulation.
+//! The simulation shows mutual exclusion under faults.
 
 mod answers;
 mod handoff;

@@ -1,4 +1,4 @@
-//! The model of the protocol: nothing bad within the small bounds, and a counterexample without a safeguard.
+//! The model has no violation within the small bounds, and a counterexample for each missing safeguard.
 
 use redlock::Protections;
 use redlock_simulation::model::{BOUNDS, Bound, check};

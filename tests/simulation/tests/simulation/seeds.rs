@@ -1,4 +1,4 @@
-//! The simulation, over many seeds: nothing goes wrong, and what the safeguards are for is found.
+//! Runs many seeds. They pass with all safeguards, and fail without one.
 //!
 //! `REDLOCK_SEEDS=20000 cargo test --release -p redlock-simulation --test simulation` runs more of them,
 //! `REDLOCK_SEED=n cargo test -p redlock-simulation --test simulation one_seed -- --nocapture` one alone.

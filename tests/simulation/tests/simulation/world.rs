@@ -92,7 +92,7 @@ impl World {
         self.client_with(|builder| builder)
     }
 
-    /// What `future` returns; it must do so within `limit` of virtual time.
+    /// Returns the output of `future`, which must complete within `limit` of virtual time.
     pub(crate) fn within<T>(&self, limit: Duration, future: impl Future<Output = T>) -> T {
         self.sim.block_on(async {
             match select(std::pin::pin!(future), self.sim.sleep(limit)).await {
@@ -107,7 +107,7 @@ impl World {
         self.within(SECOND, client.locks.lock(name).ttl(ttl).acquire()).unwrap()
     }
 
-    /// Has somebody else take the lock `a` on one node.
+    /// Gives the lock `a` on one node to another owner.
     pub(crate) fn occupy(&self, node: usize, ttl: Duration) {
         let owner = OwnerToken::from_bytes([0xee; OwnerToken::BYTES]);
         let (name, ttl) = (LockName::new("a").unwrap(), Ttl::new(ttl).unwrap());
@@ -142,7 +142,7 @@ impl Client {
         self.links.iter().flat_map(|link| link.log()).filter(|event| !about_nodes.contains(&event.op)).count()
     }
 
-    /// Whatever it sends from now on meets this.
+    /// Applies this fault to all later requests of the client.
     pub(crate) fn meets(&self, fault: &Fault) {
         self.links.iter().for_each(|link| link.set(fault.clone()));
     }

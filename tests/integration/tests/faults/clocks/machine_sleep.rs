@@ -1,6 +1,6 @@
-//! A machine sleeps while it holds a lock, on virtual time: its tasks stand still, the others go on.
+//! A machine is suspended while it holds a lock, on virtual time. Its tasks pause, and the others continue.
 //!
-//! What it believes when it wakes hangs on its clock. `CLOCK_BOOTTIME` counts the sleep, `CLOCK_MONOTONIC` does not.
+//! Its view after the suspend depends on its clock. `CLOCK_BOOTTIME` counts the suspend, `CLOCK_MONOTONIC` does not.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -32,7 +32,8 @@ impl World {
         Self { sim, nodes }
     }
 
-    /// Without the restart guard, which would see that all nodes' clocks are ahead after a sleep that a clock has not counted.
+    /// A client without the restart guard. The guard would detect an uncounted suspend, because all nodes'
+    /// clocks would be ahead.
     fn machine(&self) -> Machine {
         let env = self.sim.client(ClientClock::default());
         let builder = Locks::builder().env(Arc::clone(&env) as Arc<dyn Env>).restart_guard(false).ttl(TTL);
@@ -57,7 +58,7 @@ fn is_valid_is_exact_right_after_a_suspend() {
         let (sleeper, other) = (world.machine(), world.machine());
         let guard = world.try_acquire(&sleeper).unwrap();
         let valid_until = guard.valid_until();
-        // The first look comes before any task has run; those go on a nanosecond later.
+        // The first check comes before any task has run. The tasks resume a nanosecond later.
         sleeper.env.pause_until(world.sim.now().saturating_add(sleep + NANO));
         world.sim.advance(sleep);
         assert!(sleeper.env.is_paused());
@@ -67,15 +68,15 @@ fn is_valid_is_exact_right_after_a_suspend() {
         let others = world.try_acquire(&other);
         assert!(others.is_none() || !guard.is_valid(), "two holders after {sleep:?}");
 
-        // The tasks change nothing about it, except that they give the lock up a moment before its end.
+        // The tasks do not change the result, except that they give the lock up just before its expiry.
         world.sim.advance(2 * NANO);
         assert!(!sleeper.env.is_paused());
         assert_eq!(guard.is_valid(), sleep + MILLI < validity, "after {sleep:?} of {validity:?}");
     }
 }
 
-/// Work under a lock that takes a step every 100 ms, on a machine that oversleeps: how it ended, how long after the machine woke, and
-/// the steps that it took by then.
+/// Runs work with a step every 100 ms, and suspends the machine beyond the validity. Returns the reason of
+/// the loss, its delay after the wake-up, and the number of late steps.
 fn work_over_a_sleep(counts_sleep: bool) -> (Option<LostReason>, Duration, usize) {
     let world = World::new();
     let sleeper = world.machine();
@@ -114,7 +115,7 @@ fn work_over_a_sleep(counts_sleep: bool) -> (Option<LostReason>, Duration, usize
 
 #[test]
 fn work_stops_after_a_suspend_beyond_the_validity() {
-    // A timer that came due in the sleep rings when the machine wakes: the loss is told then, before any work goes on.
+    // An overdue timer fires at the wake-up, so the loss is reported before the work continues.
     assert_eq!(work_over_a_sleep(true), (Some(LostReason::Expired), Duration::ZERO, 0));
     let (_, _, late_steps) = work_over_a_sleep(false);
     assert!(late_steps > 0, "this is what the suspend-aware clock is for");

@@ -1,4 +1,5 @@
-//! Nodes whose clocks are set or slewed: their votes do not count for a while, callers are told why, and holders are not disturbed.
+//! Nodes whose clocks are stepped or slewed. Their votes are ignored for a while, callers get the reason, and
+//! holders are unaffected.
 
 use std::thread;
 use std::time::Duration;
@@ -12,7 +13,7 @@ use redlock_testkit::rivals::builder_of;
 use redlock_testkit::support::{LIMIT, eventually};
 
 const MINUTE: Duration = Duration::from_secs(60);
-/// Short, since clocks are watched for as long.
+/// Short, because a client observes a clock for one TTL.
 const TTL: Duration = Duration::from_secs(1);
 
 fn start(count: usize) -> RedisFleet {
@@ -44,7 +45,7 @@ fn a_vote_that_does_not_count_says_why() {
     let builder = || builder_of(fleet.urls(), TTL);
     drop(block_on(builder().init()).unwrap());
     let goes_wrong = || {
-        // So long are clocks watched before one of them is compared with what it was.
+        // A client needs this much history before it compares a clock with its earlier readings.
         thread::sleep(TTL + TTL / 4);
         fleet.server(2).kill();
         step(fleet.server(1), ClockStep::Forward(MINUTE));
@@ -52,11 +53,11 @@ fn a_vote_that_does_not_count_says_why() {
     let moved = format!("{address}: its clock has moved and is 60.0s ahead of what it was");
     eventually_refused(builder(), goes_wrong, &[&moved]);
 
-    // Who has just begun compares clocks with each other.
+    // A new client compares the clocks with each other.
     let fleet = start(5);
     fleet.iter().take(2).for_each(|server| step(server, ClockStep::Forward(MINUTE)));
     let builder = || {
-        // For clocks that stay further apart than tokens allow for.
+        // These clocks stay further apart than fencing tokens allow.
         builder_of(fleet.urls(), TTL).protections(Protections::without("near_clocks").unwrap())
     };
     drop(block_on(builder().init()).unwrap());

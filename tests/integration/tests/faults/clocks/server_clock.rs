@@ -1,6 +1,6 @@
-//! The fixture itself: a server's wall clock goes where a test wants it.
+//! Tests of the fixture that sets a server's wall clock.
 //!
-//! Nothing here is timed: what a server shows is compared with what the machine's clocks showed before and after.
+//! No test depends on timing. Each compares a server's time with the machine's time before and after the reading.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -24,7 +24,7 @@ fn micros(duration: Duration) -> i64 {
     i64::try_from(duration.as_micros()).unwrap()
 }
 
-/// By how many microseconds the server is ahead of the machine, at least and at most.
+/// The lower and upper bound of the server's lead over the machine, in microseconds.
 fn ahead(server: &RedisServer) -> [i64; 2] {
     let machine = || micros(SystemTime::now().duration_since(UNIX_EPOCH).unwrap());
     let before = machine();
@@ -117,7 +117,7 @@ fn slew_continues_across_a_step() {
         eventually("time passes", || begun[1].elapsed() >= Duration::from_millis(300));
         server.step_clock(ClockStep::Back(MINUTE)).unwrap();
         let ended = slew(0);
-        // What was gained stays; nothing is gained any more.
+        // The offset stays, and stops growing.
         let after = ahead(&server);
         let gain = |time: Duration| micros(time) * 8 / 100;
         let (least, most) = (gain(ended[0] - begun[1]), gain(ended[1] - begun[0]) + 1);
@@ -128,7 +128,7 @@ fn slew_continues_across_a_step() {
     }
 }
 
-/// Asks for TIME so often in a row, one answer right behind the other.
+/// Sends `count` pipelined TIME commands, and returns the times.
 fn times_in_a_row(server: &RedisServer, count: usize) -> Vec<i64> {
     let mut stream = TcpStream::connect(server.address()).unwrap();
     stream.write_all("TIME\r\n".repeat(count).as_bytes()).unwrap();

@@ -1,6 +1,6 @@
-//! A holder process that stands still (SIGSTOP) beyond its validity, on the real clock: what it knows when it goes on.
+//! A holder process is paused (SIGSTOP) beyond its validity, on the real clock.
 //!
-//! This is as near to a machine's sleep as a test can come: the timers run out while nothing of the process runs.
+//! This is the closest imitation of a suspend: the timers expire while the process does not run.
 
 use std::process::Command;
 use std::time::Duration;
@@ -22,11 +22,11 @@ fn start(ttl: Duration, fleet: &RedisFleet) -> Process {
     holder
 }
 
-/// Asks for a step and sees it taken.
+/// Requests one step of the work, and waits for it.
 fn take_step(holder: &mut Process) {
     holder.say("go");
     let mut lines = [holder.line(), holder.line()];
-    // Whoever looks and whoever works are two threads.
+    // The check and the work run on different threads.
     lines.sort_unstable();
     assert!(lines[0].starts_with("look true ") && lines[1] == "step", "{lines:?}");
 }
@@ -37,14 +37,14 @@ fn holder_stops_after_a_pause_beyond_its_validity() {
     let locks = connect(&fleet);
     let mut holder = start(SHORT_TTL, &fleet);
     take_step(&mut holder);
-    // In the middle of nothing: a step that has begun goes on after any stop, which is what fencing is for.
+    // Pause between steps. A step in progress would continue after any pause, which is why fencing exists.
     holder.wait_until_idle();
     holder.signal(Signal::STOP);
     let stopped = Instant::now();
     let guard = block_on(locks.lock("a").wait_at_most(LIMIT).acquire()).unwrap();
     eventually("its validity has ended", || Instant::now() >= stopped.saturating_add(SHORT_TTL));
 
-    // There is work to do when it goes on.
+    // Work is pending when the holder resumes.
     (0..3).for_each(|_| holder.say("go"));
     let resumed = Instant::now().as_nanos();
     holder.signal(Signal::CONT);

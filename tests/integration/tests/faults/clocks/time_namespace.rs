@@ -1,6 +1,6 @@
 //! A holder in a time namespace, where `CLOCK_BOOTTIME` and `CLOCK_MONOTONIC` are as far apart as after a long sleep.
 //!
-//! The library must read the first, arm its timers on it, and mix in nothing of the second. The servers are outside.
+//! The library must use only the first, for readings and timers. The servers run outside the namespace.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -14,13 +14,13 @@ use redlock_testkit::support::{SHORT_TTL, connect, eventually, in_time_namespace
 const FAR: i64 = 1_000_000;
 const SECOND: u64 = 1_000_000_000;
 
-/// What the machine's `CLOCK_BOOTTIME` shows, in whole seconds.
+/// The machine's `CLOCK_BOOTTIME`, in whole seconds.
 fn uptime() -> i64 {
     let text = fs::read_to_string("/proc/uptime").unwrap();
     text.split('.').next().unwrap().parse().unwrap()
 }
 
-/// The numbers in a line of the holder's that begins with this word.
+/// Parses the numbers after `word` in a line of the holder's output.
 fn numbers(line: &str, word: &str) -> Vec<u64> {
     let rest = line.strip_prefix(word).unwrap_or_else(|| panic!("{word}: {line}"));
     rest.split_whitespace().map(|number| number.parse().unwrap()).collect()
@@ -40,7 +40,7 @@ fn everything_works_with(boottime: i64, monotonic: i64) {
     let apart = (boottime - monotonic).unsigned_abs() * SECOND;
     assert!(now.abs_diff(monotonic_now) > apart / 2, "the clocks must differ for this to show: {held:?}");
 
-    // It is renewed in time, over and over.
+    // Each renewal comes in time.
     let started = Instant::now();
     eventually("more than a TTL has passed", || {
         assert!(block_on(locks.lock("a").try_acquire()).unwrap().is_none(), "it is held");
@@ -53,8 +53,8 @@ fn everything_works_with(boottime: i64, monotonic: i64) {
     let looked = numbers(&lines[0], "look true");
     assert!(looked[0] >= now + SHORT_TTL.as_nanos() as u64, "{looked:?}");
 
-    // No renewal gets through any more: the timer rings at the end of the validity, and not before. On the
-    // wrong clock it would be off by days.
+    // Renewals now fail. The timer must fire at the end of the validity, and no earlier. On the wrong clock
+    // it would be off by days.
     fleet.iter().take(2).for_each(|server| server.pause().unwrap());
     let lost = numbers(&holder.line(), "lost");
     let [lost_at, valid_until] = lost[..] else { panic!("{lost:?}") };
@@ -75,6 +75,6 @@ fn a_holder_works_where_the_monotonic_clock_is_far_ahead() {
 
 #[test]
 fn a_holder_works_where_the_machine_has_just_been_started() {
-    // Its clock begins at less than a TTL, so that points in time before its origin come up in reckoning.
+    // The clock starts below one TTL, so calculations reach instants before its origin.
     everything_works_with(-uptime(), FAR);
 }

@@ -1,4 +1,4 @@
-//! One node whose answers are falsified: every operation ends, nothing but a grant is one, and an honest server is found again.
+//! One node with falsified replies. Every operation ends, only a valid grant counts, and the node recovers afterwards.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use redlock_testkit::support::eventually;
 use crate::hostile::catalogue::{lies, silences};
 use crate::hostile::{assert_heals, assert_no_panic, cases, ends, environment, start};
 
-/// What came of an operation, as far as it is the holder's business.
+/// The result of an operation, as far as it matters to a holder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Came {
     Granted,
@@ -31,7 +31,7 @@ enum Came {
 
 type Operation = fn(Arc<RedisNode>) -> BoxFuture<'static, Came>;
 
-/// What a node can be asked to do; the first six run a script.
+/// The operations of a node. The first six run a script.
 const OPERATIONS: [(&str, Operation); 9] = [
     ("acquire", |node| node.acquire(acquisition("a", 1, 10_000)).map(vote).boxed()),
     ("acquire with a fence", |node| {
@@ -62,7 +62,7 @@ fn answered<T>(result: Result<T, NodeError>) -> Came {
     result.map_or(Came::Failed, |_| Came::Answered)
 }
 
-/// A connected node behind a server that lies from now on about what scripts say.
+/// A node that has connected while the server was honest.
 fn connected(server: &HostileServer, env: &Arc<dyn Env>) -> Arc<RedisNode> {
     server.be_honest();
     let node = start(server, env);
@@ -74,7 +74,7 @@ fn connected(server: &HostileServer, env: &Arc<dyn Env>) -> Arc<RedisNode> {
 fn malformed_replies_never_grant_hang_or_leak() {
     let (real, env) = (RedisServer::start().unwrap(), environment());
     let server = HostileServer::before(&real);
-    // Each lie for a third of the operations, in turn.
+    // Each false reply is tried on a third of the operations, in rotation.
     for (index, lie) in lies().into_iter().enumerate() {
         for (what, run) in OPERATIONS.into_iter().skip(index % 3).step_by(3) {
             let node = connected(&server, &env);
@@ -96,7 +96,7 @@ fn malformed_replies_never_grant_hang_or_leak() {
 #[test]
 fn endless_reply_fails_and_the_client_reconnects() {
     let (real, env) = (RedisServer::start().unwrap(), environment());
-    // All at once, since each takes as long as the node's patience with silence.
+    // The cases run concurrently, because each waits for the node's timeout.
     let nodes: Vec<_> = silences()
         .into_iter()
         .flat_map(|deed| [0, 2, 4].map(|operation| (deed.clone(), OPERATIONS[operation])))
@@ -139,7 +139,7 @@ fn truncated_reply_fails_the_request() {
             let node = connected(&server, &env);
             server.on("EVALSHA", Deed::CutAfter(count));
             if ends(&env, what, run(node)) != Came::Failed {
-                // All of it had come.
+                // The whole reply has arrived.
                 assert!(count >= 16, "{what} took {count} bytes for an answer");
                 break;
             }
@@ -155,7 +155,7 @@ fn unsolicited_replies_never_grant() {
     let (real, env) = (RedisServer::start().unwrap(), environment());
     let server = HostileServer::before(&real);
     for lie in lies() {
-        // Behind an answer it comes to nobody, or to the next request.
+        // An extra reply matches either no request or the next one.
         for deed in [Deed::Append(lie.clone()), Deed::Precede(lie.clone())] {
             let node = connected(&server, &env);
             real.command(&["SET", "redlock:a", "theirs", "PX", "60000"]).unwrap();
@@ -168,7 +168,7 @@ fn unsolicited_replies_never_grant() {
     }
 }
 
-/// A frame of RESP2 or RESP3, well-formed as such.
+/// A well-formed frame of RESP2 or RESP3.
 fn frame() -> impl Strategy<Value = Vec<u8>> {
     let number = prop_oneof![
         Just(0_i64),
@@ -224,7 +224,7 @@ fn damaged() -> impl Strategy<Value = Vec<u8>> {
         })
 }
 
-/// Whether these bytes begin with an answer that grants, read by the book: a clock since 2001, or an array of two or three integers,
+/// Whether these bytes begin with a valid grant: a clock since 2001, or an array of two or three integers,
 /// the first of them 0, a clock and perhaps a counter within their ranges.
 fn is_grant(bytes: &[u8]) -> bool {
     let mut lines = bytes.split(|&byte| byte == b'\n').map(|line| line.strip_suffix(b"\r"));
@@ -255,7 +255,7 @@ fn random_reply_grants_only_if_it_is_a_valid_grant() {
     let operation = prop::sample::select(OPERATIONS.to_vec());
     let run = TestRunner::new(cases(150)).run(&(operation, answer), |((what, run), answer)| {
         let node = connected(&server, &env);
-        // What is no whole frame ends with the connection, so that nobody waits for the rest.
+        // Closing the connection ends the wait for the rest of an incomplete frame.
         server.on("EVALSHA", Deed::ReplaceAndClose(answer.clone()));
         let came = ends(&env, what, run(node));
         prop_assert!(came != Came::Granted || is_grant(&answer), "{} was granted", what);

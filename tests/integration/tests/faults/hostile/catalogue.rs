@@ -1,16 +1,15 @@
-//! Chosen lies: whatever kind of broken or hostile answer there is, at least once.
+//! A catalogue with each kind of malformed or hostile reply.
 
 use std::time::Duration;
 
 use redlock_testkit::hostile::Deed;
 
-/// Kinds of answers that are no grant and no other answer that a request of ours could get. Two spaces are between them, and `¶` ends a
-/// line.
+/// Replies that are invalid for every request of ours. Two spaces separate them, and `¶` ends a line.
 const LIES: &[&str] = &[
     // Other types.
     "+OK¶  -ERR¶  -¶  :0¶  $-1¶  $0¶¶  *-1¶  *0¶  _¶  #t¶  ,nan¶  ,inf¶  (99999999999999999999999999¶",
     "%1¶:0¶:1700000000000000¶  ~2¶:0¶:1700000000000000¶  =7¶txt:abc¶  !5¶ERR x¶",
-    // Numbers that are none of ours.
+    // Numbers that our scripts never return.
     "*2¶:0¶:-1¶  *2¶:0¶:0¶  *2¶:0¶:9223372036854775807¶  *2¶:0¶:-9223372036854775808¶",
     "*2¶:0¶:99999999999999999999¶  *2¶:0¶,1.7e15¶  *2¶,0¶,nan¶  *2¶$1¶0¶$16¶1700000000000000¶",
     "*3¶:0¶:1700000000000000¶:0¶  *3¶:0¶:1700000000000000¶:-7¶",
@@ -19,15 +18,15 @@ const LIES: &[&str] = &[
     // Too few, too many, nested. A grant that is nested only once is the true reply to a batch of one.
     "*1¶:0¶  *5¶:0¶:1700000000000000¶:1¶:1¶:1¶  *1¶*1¶*2¶:0¶:1700000000000000¶",
     "*2¶*1¶:0¶*1¶:1700000000000000¶",
-    // Directions to elsewhere.
+    // Redirects and other errors.
     "-MOVED 0 127.0.0.1:1¶  -MOVED¶  -MOVED 99999999 :::::¶  -ASK 0 127.0.0.1:1¶  -NOSCRIPT¶  -READONLY¶",
     "-NOAUTH Authentication required.¶  -WRONGPASS¶  -LOADING¶",
     // Pub/sub and pushes.
     "*3¶$7¶message¶$1¶a¶$1¶b¶  *3¶$9¶subscribe¶$1¶a¶:1¶  *3¶$7¶message¶*0¶*-1¶",
     ">2¶$10¶invalidate¶*1¶$1¶a¶  >0¶  >1¶$10¶invalidate¶  |1¶+a¶+b¶",
-    // No frames.
+    // Invalid frames.
     "HTTP/1.1 400 Bad Request¶¶  ¶  *¶  $¶  *-2¶  $-2¶  *x¶  :¶  *2¶:x¶:y¶  $3¶abcdef¶",
-    // Streams of RESP3 that never were.
+    // Bogus RESP3 streams.
     "*?¶:0¶.¶  $?¶;0¶  .¶  %?¶+a¶.¶  *?¶*?¶",
 ];
 
@@ -47,7 +46,7 @@ pub(crate) fn lies() -> Vec<Vec<u8>> {
 /// A true reply that a client may accept or give up on, depending on when it gets the CPU.
 pub(crate) const LATE: Deed = Deed::Late(Duration::from_secs(2));
 
-/// Answers that never come to their end.
+/// Replies that never complete.
 pub(crate) fn silences() -> Vec<Deed> {
     let unfinished = [
         "$1000000000000\r\n",
@@ -65,7 +64,7 @@ pub(crate) fn silences() -> Vec<Deed> {
     unfinished.into_iter().chain(endless).chain(silent).collect()
 }
 
-/// Arrays in arrays, so many.
+/// Arrays nested to this depth.
 pub(crate) fn nested(levels: usize) -> Vec<u8> {
     format!("{}:0\r\n", "*1\r\n".repeat(levels)).into_bytes()
 }

@@ -1,4 +1,4 @@
-//! Configuration files: whatever is in them, an answer that names the file, and never a secret in it.
+//! Any configuration file either loads, or gives an error that names the file and shows no secret.
 
 use std::fs;
 use std::io::Write as _;
@@ -25,7 +25,7 @@ fn one_of(words: &'static str) -> impl Strategy<Value = &'static str> {
     prop::sample::select(words.split(' ').collect::<Vec<_>>())
 }
 
-/// A value as it stands behind `key =`; may be no TOML.
+/// The text after `key =`, which may be invalid TOML.
 fn value() -> impl Strategy<Value = String> {
     let text = prop_oneof![
         prop::sample::select(vec![
@@ -114,13 +114,13 @@ fn file() -> impl Strategy<Value = String> {
     (default, vec(table(), 0..3)).prop_map(|(default, tables)| default + &tables.concat())
 }
 
-/// A file that would be good, with one line too many.
+/// A valid file with one random line added.
 fn almost() -> impl Strategy<Value = (String, String)> {
     let lines = format!("[lock.redlock]\nnodes = [\"redis://u:{SECRET}@h1\"]\npassword = \"{SECRET}\"\n");
     (key(), value()).prop_map(move |(key, value)| (format!("{lines}{key} = {value}\n"), key))
 }
 
-/// Whether the file has what is secret elsewhere as something that is not: a prefix, a user, a path.
+/// Whether the secret's text also appears as a public value, such as a prefix, user or path.
 fn is_said_openly(text: &str) -> bool {
     const SECRETS: [&str; 4] = ["nodes", "addrs", "password", "sentinelPassword"];
     let openly = |line: &str| {
@@ -130,7 +130,7 @@ fn is_said_openly(text: &str) -> bool {
     text.lines().any(openly)
 }
 
-/// Reads it; an error names the file and repeats no secret, and its line is one of the file's.
+/// Parses the text. An error must name the file and one of its lines, and show no secret.
 fn read(text: &str) -> Result<Result<Config, redlock::config::ConfigError>, TestCaseError> {
     let read = Config::from_toml_str(text, Path::new(FILE));
     match &read {
@@ -195,7 +195,7 @@ fn files_that_are_not_text_are_refused_by_their_name() {
 fn read_size_is_bounded_for_any_path() {
     let directory = tempfile::tempdir().unwrap();
     let long = directory.path().join("long.toml");
-    // A comment without end would be good TOML.
+    // An endless comment would be valid TOML.
     fs::write(&long, "[lock.memory]\n#".to_owned() + &"-".repeat(4 << 20)).unwrap();
     for path in [Path::new("/dev/zero"), &long, directory.path()] {
         let error = Config::from_file(path).unwrap_err();

@@ -1,4 +1,4 @@
-//! Answers that are too deep or too long. In a process of their own, which may fall.
+//! Replies that are too deep or too long. These tests have their own process, because it could crash.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use redlock_testkit::support::eventually;
 use crate::hostile::catalogue::nested;
 use crate::hostile::{acquire, assert_heals, assert_no_panic, ends, environment, name, start};
 
-/// How deep an answer may be for the client to refuse it as any other nonsense. Our own are one level deep.
+/// A nesting depth that the client must refuse like any malformed reply. Our own replies are one level deep.
 const SURVIVED: usize = 1_000;
 
 #[test]
@@ -51,10 +51,10 @@ fn ends_floods(idle: bool) {
     let node = start(&server, &env);
     ends(&env, "connecting", Arc::clone(&node).probe()).unwrap();
     let heads = [("$1000000000000\r\n", "x"), ("*1000000000\r\n", ":0\r\n"), ("+", "x"), ("", ":0\r\n")];
-    // What nobody has asked for is found by a look at an idle connection, which comes seldom.
+    // Only the infrequent check of an idle connection finds unsolicited data, so one case must do.
     for (head, again) in heads.into_iter().take(if idle { 1 } else { 4 }) {
         assert_heals(&env, &node);
-        // An answer to nobody comes behind a true one.
+        // The unsolicited data follows a valid reply.
         let truth = if idle { "*4\r\n:2\r\n:1700000000000000\r\n:-2\r\n:0\r\n" } else { "" };
         let head = format!("{truth}{head}");
         let chunk = again.repeat(100_000 / again.len());

@@ -1,4 +1,4 @@
-//! Servers that lie while they are being connected to, or examined.
+//! Servers that send false replies during the handshake or preflight.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use redlock_testkit::support::eventually;
 use crate::hostile::catalogue::{LATE, lies, silences};
 use crate::hostile::{assert_heals, assert_no_panic, ends, environment, start, start_within};
 
-/// What a node asks while it connects; those that it does not ask do no harm here.
+/// The commands of a handshake. Listing one that the node does not send is harmless.
 const COMMANDS: [&str; 10] = [
     "AUTH",
     "CLIENT",
@@ -36,14 +36,14 @@ fn bad_handshake_is_reported_and_the_client_recovers() {
     let url = real.url();
     let password = url.split([':', '@']).nth(2).unwrap();
     for command in COMMANDS {
-        // All at once: what the client does not take for an answer costs its whole patience.
+        // The cases run concurrently, because an unrecognised reply costs a whole timeout.
         let starting = |lie| {
             let server = HostileServer::before(&real);
             server.on(command, Deed::Replace(lie));
             (start_within(TIMEOUT, &server, &env), server)
         };
         for (node, _server) in lies().into_iter().map(starting).collect::<Vec<_>>() {
-            // It may be taken for honest where it says the same thing, or says it to nobody.
+            // The probe may succeed if the false reply equals the true one, or is never read.
             if let Err(error) = ends(&env, command, Arc::clone(&node).probe()) {
                 assert!(!format!("{error} {error:?}").contains(password), "{command}");
             }
@@ -87,7 +87,7 @@ fn malformed_preflight_replies_become_findings() {
     let (real, env) = (RedisServer::start().unwrap(), environment());
     let server = HostileServer::before(&real);
     for (index, command) in ["CONFIG GET", "INFO", "ACL", "TIME"].into_iter().enumerate() {
-        // Each lie for half of the commands, in turn.
+        // Each false reply is tried on half of the commands, in rotation.
         for lie in lies().into_iter().skip(index % 2).step_by(2) {
             server.be_honest();
             let node = start(&server, &env);

@@ -13,7 +13,7 @@ use crate::hostile::catalogue::{LATE, lies, silences};
 use crate::hostile::{assert_no_panic, count_panics, ends, environment};
 
 const NODES: usize = 5;
-/// Short: what a server says of a request that it has run all the same ("not done", "not here") leaves a key until it expires.
+/// Short, because a server that runs a request but denies it leaves a key until the expiry.
 const TTL: Duration = Duration::from_secs(10);
 
 /// Five real servers, the first of them behind hostile ones.
@@ -24,7 +24,7 @@ struct Besieged {
 }
 
 impl Besieged {
-    /// Honest servers have to answer within `patience`; a hostile majority is waited for as long.
+    /// `patience` is the timeout for honest servers, and so also the wait for a hostile majority.
     fn start(hostile: usize, patience: Duration) -> Self {
         count_panics();
         let fleet = RedisFleet::start(NODES).unwrap();
@@ -42,7 +42,7 @@ impl Besieged {
         }
     }
 
-    /// Ends everything: nothing may be left.
+    /// Shuts down, and checks that no key or connection is left.
     fn end(self) {
         let env = environment();
         for server in &self.hostile {

@@ -1,4 +1,4 @@
-//! URLs of nodes: whatever they are, an answer, and never the password in it.
+//! Any node URL either parses or fails, and the result never shows the password.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -33,13 +33,13 @@ fn url() -> impl Strategy<Value = String> {
 fn no_url_panics_or_leaks_its_password() {
     let run = TestRunner::new(cases(2_000)).run(&url(), |url| {
         let read = RedisConfig::from_url(&url);
-        // What stands where a host stands is none.
+        // Text in the position of the host is not a password.
         let shown = match &read {
             Ok(config) => format!("{config:?}"),
             Err(error) => format!("{error} {error:?}"),
         };
         let is_host = read.is_ok_and(|config| config.address().contains(&SECRET.to_lowercase()));
-        // Nor is a user's name.
+        // A user name is not a password either.
         let is_user = url
             .split("//")
             .nth(1)

@@ -1,4 +1,4 @@
-//! The connection on which a server tells what changes: lies there cost time, never a lock.
+//! False replies on the notification connection cost time, but never a lock.
 
 use std::sync::Arc;
 use std::thread;
@@ -25,7 +25,7 @@ fn waiter_acquires_despite_malformed_notifications() {
     let deeds: Vec<_> = replaced.chain(appended).chain(silences()).chain([LATE]).collect();
     let server = HostileServer::before(&real);
     for command in ["PTTL", "CLIENT TRACKING", "HELLO"] {
-        // A `Locks` for each command: wake-ups that have failed are tried again after a while alone.
+        // Each command gets a new `Locks`, because failed wake-ups are retried only after a delay.
         let [holder, locks] = [real.url(), server.url()].map(|url| {
             let config = redis_config(&url);
             block_on(patient().restart_guard(false).ttl(LONG).redis(config).build()).unwrap()
@@ -35,7 +35,7 @@ fn waiter_acquires_despite_malformed_notifications() {
             server.on(command, deed.clone());
             let waiting = locks.lock("a");
             let waiter = thread::spawn(move || block_on(waiting.wait_at_most(LIMIT).acquire()));
-            // A moment for the waiter to look; whether it has is not of the essence.
+            // Give the waiter time to inspect the key. The test passes either way.
             thread::sleep(Duration::from_millis(5));
             block_on(guard.release()).unwrap();
             let guard = waiter.join().unwrap().unwrap();

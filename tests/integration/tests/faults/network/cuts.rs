@@ -1,4 +1,4 @@
-//! Ways that are cut, and mended.
+//! Links that are cut and mended.
 
 use std::io::{ErrorKind, Write as _};
 use std::time::Duration;
@@ -72,7 +72,7 @@ fn new_connection_hangs_until_the_cut_is_mended() {
     patient.stream.set_read_timeout(None).unwrap();
     way.mend();
     assert_eq!(patient.line(), "+OK");
-    // It was begun first.
+    // The abandoned connection was opened first, so its command would have run by now.
     assert!(!exists(&server, "never"));
 }
 
@@ -85,7 +85,7 @@ fn buffer_is_bounded() {
     assert_eq!(client.ask(&["PING"]), "+PONG");
     way.cut(Direction::Requests);
     client.stream.set_write_timeout(Some(Duration::from_millis(500))).unwrap();
-    // A value without end.
+    // An endless value.
     client.write(b"*2\r\n$4\r\nECHO\r\n$9223372036854775807\r\n");
     let (chunk, mut written) = (vec![b'x'; 64 * 1024], 0);
     let stopped = loop {

@@ -1,4 +1,4 @@
-//! Ways on which everything is late.
+//! Links with a delay.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! Without faults a way is as good as none.
+//! A proxy without faults is transparent.
 
 use std::io::{Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -32,7 +32,7 @@ fn pipelined_commands_are_answered_in_order() {
     writing.join().unwrap();
 }
 
-/// The address of what sends every eight bytes back, on one connection.
+/// Starts a server that echoes blocks of eight bytes on one connection. Returns its address and thread.
 fn echo() -> (String, JoinHandle<()>) {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = listener.local_addr().unwrap().to_string();
@@ -51,12 +51,12 @@ fn non_resp_bytes_pass_unchanged() {
     let (address, echoing) = echo();
     let network = Network::start(&[address], 1).unwrap();
     let mut client = Raw::connect(network.way(0, 0));
-    // As TLS begins, with what would be RESP behind it.
+    // The start of a TLS handshake, followed by bytes that look like RESP.
     for bytes in [b"\x16\x03\x01*9\r\n$", b"*1\r\n$4\r\n", b"\xff\0$-9\r\n*"] {
         client.write(bytes);
         assert_eq!(client.bytes(8), bytes);
     }
-    // The loss of a reply is that of the next bytes.
+    // Losing a reply here means losing the next bytes.
     network.way(0, 0).lose_reply_to("EVALSHA");
     client.write(b"\x17\x03\x01lost!");
     client.assert_ends_without_a_word();
@@ -68,7 +68,7 @@ fn byte_protocol_is_not_parsed_as_resp() {
     let (address, echoing) = echo();
     let network = Network::start_for(Protocol::Bytes, &[address], 1).unwrap();
     let mut client = Raw::connect(network.way(0, 0));
-    // In RESP this would be the beginning of a long message, and what follows its rest.
+    // In RESP this would start a long message that includes the following bytes.
     let begun = b"*9\r\n$90\r";
     client.write(&begun[..8]);
     assert_eq!(client.bytes(8), begun[..8]);

@@ -1,4 +1,4 @@
-//! Replies that are lost, and ways that lead elsewhere.
+//! Lost replies, and links that are redirected.
 
 use redlock::testing::servers::RedisServer;
 use redlock_testkit::support::eventually;
@@ -33,7 +33,7 @@ fn push_message_is_not_a_reply() {
     server.command(&["SET", "a", "1"]).unwrap();
     let push: Vec<_> = (0..6).map(|_| client.line()).collect();
     assert_eq!(push, [">2", "$10", "invalidate", "*1", "$1", "a"]);
-    // Behind the push, replies still belong to their commands.
+    // Replies still match their commands after the push.
     assert_eq!(client.ask(&["ECHO", "b"]), "$1");
     assert_eq!(client.line(), "b");
     // The reply to a subscription comes as a push too.
@@ -53,7 +53,7 @@ fn redirect_applies_from_the_next_request() {
     let way = network.way(0, 0);
     let mut client = Raw::connect(way);
     assert_eq!(client.ask(&["SET", "a", "1"]), "+OK");
-    // What was asked before is answered by the one that was asked.
+    // The old server replies to the request that was sent before the redirect.
     client.send(&["BRPOPLPUSH", "from", "to", "0"]);
     eventually("it has arrived, and waits for an element", || {
         let clients = server.command(&["INFO", "clients"]).unwrap();

@@ -1,4 +1,4 @@
-//! A minority that does not answer is not missed, a majority is told, and both vote again when they are back.
+//! A silent minority does no harm, and a silent majority is reported. Both vote again after their return.
 
 use futures::executor::block_on;
 use redlock::testing::servers::RedisFleet;
@@ -97,7 +97,7 @@ fn nodes_that_come_back_vote_again() {
         failure.strike(&back);
         meanwhile(&locks);
         failure.heal(&back);
-        // Without those that are back there is no quorum.
+        // The quorum now needs the returned nodes.
         let others: Vec<_> = fleet.iter().skip(3).collect();
         failure.strike(&others);
         let guard = block_on(locks.lock("b").wait_at_most(LIMIT).acquire()).unwrap();

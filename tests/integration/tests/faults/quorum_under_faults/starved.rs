@@ -1,4 +1,4 @@
-//! The caller's runtime runs nothing: the lock is renewed all the same, and a loss is reported to whoever can hear of it.
+//! The caller's runtime is blocked. The lock is still renewed, and a loss is reported to watchers on other threads.
 
 use std::sync::mpsc::{self, Sender};
 use std::sync::{Arc, Mutex};
@@ -17,7 +17,7 @@ use crate::quorum_under_faults::{Failure, first};
 /// A runtime all of whose threads are blocked, until [`Starved::go_on`].
 struct Starved {
     runtime: Handle,
-    /// Dropping it lets the tasks go on that block.
+    /// Dropping it unblocks the tasks.
     block: Option<Sender<()>>,
     /// Dropping it ends the runtime.
     end: Option<oneshot::Sender<()>>,
@@ -33,7 +33,7 @@ impl Starved {
             let (unblocked, begun) = (Arc::clone(&unblocked), begun.clone());
             runtime.spawn(async move {
                 begun.send(()).unwrap();
-                // As no task should. All but one wait for the mutex.
+                // The task blocks its thread on purpose. All tasks but one wait for the mutex.
                 let _ = unblocked.lock().unwrap().recv();
             });
         }
@@ -58,7 +58,7 @@ impl Drop for Starved {
     }
 }
 
-/// Waits for a loss on a thread of its own; says by how much it was told later than the end of the validity.
+/// Waits for a loss on a new thread. Returns the delay from the end of the validity to the notification.
 fn told(lost: impl FnOnce() -> (Option<LostReason>, Instant) + Send + 'static) -> JoinHandle<Duration> {
     thread::spawn(move || {
         let (reason, valid_until) = lost();

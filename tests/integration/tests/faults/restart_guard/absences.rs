@@ -1,4 +1,4 @@
-//! Clients of an earlier version beside a node that was admitted although others are away.
+//! Older clients beside a node that was admitted while others were down.
 
 use futures::executor::block_on;
 use redlock::Locks;
@@ -49,7 +49,7 @@ fn node_quarantined_by_an_older_client_is_admitted() {
     drop(connect(&fleet));
     fleet.server(0).kill();
     let mut marker_of_one = fields(fleet.server(1));
-    // Another memory, no floor, and a quarantine that ended a minute ago.
+    // A new incarnation, no floor, and a quarantine that ended a minute ago.
     let minute_ago = marker_of_one[7].parse::<u64>().unwrap() - 60_000_000;
     marker_of_one[1] = "00000000000000ab".to_owned();
     marker_of_one[7] = (minute_ago - MAX_TTL.as_micros() as u64).to_string();

@@ -1,4 +1,5 @@
-//! `trustAof`: a restart forgets nothing where every write was on disk before it was answered, on both sides of the restart.
+//! `trustAof`: a restart loses no data if the server syncs each write before its reply, both before and after
+//! the restart.
 
 use std::fs;
 use std::sync::Arc;
@@ -17,12 +18,12 @@ use redlock_testkit::support::{LIMIT, LONG, eventually, redis_config};
 
 use super::{MARKER, MAX_TTL, eventually_forgotten, incarnation, judged, locks_on};
 
-/// A server that writes through to disk, and may be asked whether it does.
+/// A server that syncs every write, and lets clients read that setting.
 pub(super) fn durable(redis: RedisKind) -> RedisOptions {
     redis.options().persistent()
 }
 
-/// Admits the server, and returns once the client that signed its log has disconnected.
+/// Admits the server, and returns once the client that signed its AOF has disconnected.
 pub(super) fn init_and_leave(server: &RedisServer) -> Option<Incarnation> {
     let earlier = judged(&locks_on(server, true, true));
     await_no_client(server);
@@ -82,7 +83,7 @@ fn server_that_stops_syncing_loses_trust() {
         !is_noted(&server)
     });
     assert_eq!(incarnation(&locks), earlier, "nothing has been forgotten yet");
-    // It comes back with the policy of its command line.
+    // The server restarts with the policy of its command line.
     server.restart().unwrap();
     eventually_forgotten(&locks, earlier);
 }
@@ -96,7 +97,7 @@ fn server_without_sync_during_saves_is_untrusted(redis: RedisKind) {
     assert_ne!(judged(&locks_on(&server, true, false)), earlier);
 }
 
-/// Its log has the marker. After a restart no id shows any more that it was a replica.
+/// The replica's AOF has the marker. After a restart, no id shows that it was a replica.
 fn a_replica_that_was_promoted_is_not_trusted(redis: RedisKind) {
     let master = durable(redis).arg("--repl-diskless-sync-delay", "0").start().unwrap();
     let earlier = incarnation(&locks_on(&master, true, true));
@@ -127,7 +128,7 @@ fn unreadable_aof_settings_are_an_error() {
         assert!(text.contains(expected), "{text} lacks {expected}");
     }
     assert!(!text.contains("secret-of-the-test"));
-    // Without trust nobody asks.
+    // Without `trustAof` the client does not need these settings.
     block_on(builder().build()).unwrap();
 }
 
@@ -167,7 +168,7 @@ fn lost_signing_script_is_loaded_only_after_reading_the_ids() {
     drop(block_on(builder_of(vec![server.url()], MAX_TTL).trust_aof(true).init()).unwrap());
     await_no_client(&server);
     let (proxy, (sender, requests)) = (HostileServer::before(&server), std::sync::mpsc::channel());
-    // A node alone calls no other script.
+    // A node without a `Locks` calls no other script.
     let config = redis_config(&proxy.url()).restart_guard(true).trust_aof(true);
     let node = RedisNode::start(config, real_env().unwrap(), Default::default()).unwrap();
     block_on(Arc::clone(&node).probe()).unwrap();

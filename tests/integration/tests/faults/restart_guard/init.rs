@@ -89,7 +89,7 @@ fn every_fleet_size_and_quorum_recovers_from_a_restart() {
         };
         let before = token();
         fleet.server(0).restart().unwrap();
-        // Without it there is no quorum.
+        // The quorum now needs the restarted node.
         fleet.iter().skip(quorum).for_each(|server| server.kill());
         assert!(token() > before, "{quorum} of {nodes}");
     }

@@ -53,7 +53,7 @@ fn later_marker_version_fails_and_is_left_alone() {
     let BuildError::Misconfigured { nodes } = &refused else { panic!("{refused}") };
     assert_eq!(nodes.len(), 2);
     assert!(refused.to_string().contains("a later version of this library"), "{refused}");
-    // Whoever was connected grants nothing there either.
+    // A client that was already connected gets no lock either.
     for _ in 0..20 {
         assert!(!matches!(block_on(locks.lock("a").try_acquire()), Ok(Some(_))));
     }

@@ -1,4 +1,4 @@
-//! `trustAof` skips a quarantine only if the server has replayed its whole log.
+//! `trustAof` skips a quarantine only if the server has replayed its whole AOF.
 
 use std::fs;
 use std::path::PathBuf;

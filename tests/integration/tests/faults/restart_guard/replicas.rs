@@ -1,4 +1,5 @@
-//! A replica that comes and goes leaves its master's memory as it is. A spell as a replica replaces it. Both change `master_replid`.
+//! A master keeps its data when a replica attaches and leaves, but loses it when it becomes a replica itself.
+//! Both change `master_replid`.
 
 use std::process::Command;
 
@@ -19,7 +20,7 @@ on_every_redis!(
     forgotten_time_as_a_replica_means_data_loss,
 );
 
-/// A server that may be asked for its settings: Redis 6.2 shows only there for how long it remembers a spell as a replica.
+/// A server with readable settings. On Redis 6.2, only they show how long it remembers having been a replica.
 fn options(redis: RedisKind) -> RedisOptions {
     let rights = RedisConfig::new("localhost").restart_guard(true).acl_rule();
     redis.options().rights(format!("{rights} +config|get")).arg("--repl-diskless-sync-delay", "0")
@@ -37,7 +38,7 @@ fn back_up(server: &RedisServer) {
     finish(Command::new("redis-cli").args(arguments)).exits(0);
 }
 
-/// Clients go on afterwards, those who knew the server before and new ones.
+/// Both running and new clients keep working.
 fn backup_and_temporary_replica_are_no_data_loss(redis: RedisKind) {
     let comes_and_goes = |server: &RedisServer| drop(server.start_replica().unwrap());
     for happens in [&back_up as &dyn Fn(&RedisServer), &comes_and_goes] {
@@ -52,7 +53,7 @@ fn backup_and_temporary_replica_are_no_data_loss(redis: RedisKind) {
         assert!(block_on(new.lock("new").try_acquire()).unwrap().is_some(), "at once");
         assert!(block_on(new.lock("held").try_acquire()).unwrap().is_none());
         assert_eq!(incarnation(&new), earlier);
-        // Earlier versions of the library take the server's id for its memory.
+        // Earlier versions of the library identify the server's data by its replication id.
         let marker = server.command(&["GET", MARKER]).unwrap();
         assert!(marker.text().unwrap().ends_with(&replication(&server, "master_replid")), "{marker:?}");
 
@@ -62,7 +63,7 @@ fn backup_and_temporary_replica_are_no_data_loss(redis: RedisKind) {
     }
 }
 
-/// Has the server take over the data of another one, which has its marker. Returns the incarnation of before. No client is there to see it.
+/// Makes the server replicate another one that has its marker, while no client runs. Returns the earlier incarnation.
 fn follow_for_a_while(server: &RedisServer) -> Option<Incarnation> {
     let earlier = incarnation(&locks_on(server, false, true));
     assert!(earlier.is_some());
@@ -90,7 +91,7 @@ fn forgotten_time_as_a_replica_means_data_loss(redis: RedisKind) {
     assert_ne!(judged(&locks_on(&server, false, false)), earlier);
 }
 
-/// Nothing else shows there that the server was no replica.
+/// On this version, only the settings can show that the server was never a replica.
 mod backup_with_hidden_settings_costs_a_quarantine {
     use super::*;
 

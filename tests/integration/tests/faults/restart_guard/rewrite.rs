@@ -1,4 +1,4 @@
-//! `trustAof`: a rewrite of the log drops its signature, until a client signs again.
+//! `trustAof`: a rewrite of the AOF drops its signature, until a client signs again.
 
 use std::fs;
 use std::path::Path;

@@ -12,8 +12,8 @@ use super::incarnation;
 
 on_every_redis!(promoted_replica_does_not_grant_a_lock_it_missed);
 
-/// Clients may be disconnected, as by a failover of an address, or not, as behind a proxy. A replica of Redis 6.2 knows the scripts that its
-/// master was given, so that no answer shows them the change.
+/// A failover of an address disconnects clients, but one behind a proxy does not. A replica of Redis 6.2 has
+/// its master's scripts, so no reply reveals the change.
 fn promoted_replica_does_not_grant_a_lock_it_missed(redis: RedisKind) {
     for disconnects in [true, false] {
         assert_one_holder_after_failover(redis, disconnects);
@@ -35,7 +35,7 @@ fn assert_one_holder_after_failover(redis: RedisKind, disconnects: bool) {
     let guard = hold(&holder);
     eventually("the lock is everywhere", || fleet.iter().all(has_lock) && has_lock(&replica));
     replica.promote().unwrap();
-    // The lock was on its way still, and one node did not vote.
+    // Imitate a lock that was not replicated yet, and that one node did not grant.
     for server in [&replica, fleet.server(2)] {
         server.command(&["DEL", "redlock:a"]).unwrap();
     }

@@ -55,7 +55,7 @@ fn a_file_of_due_locks_as_due_does() {
     assert_eq!(server.command(&["TYPE", "due:lock:order:7"]).unwrap().text(), Some("string"));
     let left = server.command(&["PTTL", "due:lock:order:7"]).unwrap().integer().unwrap();
     assert!((30_000..=60_000).contains(&left), "{left}");
-    // What due would do: it finds the lock held.
+    // The command that due would send finds the lock held.
     let set = ["SET", "due:lock:order:7", "theirs", "NX", "PX", "3000"];
     assert_eq!(server.command(&set).unwrap(), redlock::testing::servers::Reply::Nil);
     block_on(guard.release()).unwrap();

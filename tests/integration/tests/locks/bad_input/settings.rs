@@ -88,14 +88,14 @@ fn invalid_settings_are_refused() {
         let error = refused(nodes().drift_factor(factor));
         assert!(matches!(error, BuildError::DriftFactor(_)), "{error}");
     }
-    // They would be busy loops.
+    // These values would cause busy loops.
     for pause in [Duration::ZERO, Duration::from_micros(999)] {
         let error = refused(nodes().acquire_interval(pause));
         assert!(matches!(error, BuildError::TooShort { key: "acquireInterval", .. }), "{error}");
         let error = refused(nodes().node_timeout(pause));
         assert!(matches!(error, BuildError::TooShort { key: "nodeTimeout", .. }), "{error}");
     }
-    // Others would be kept out.
+    // So many handoffs would starve other processes.
     for handoff in [257, u32::MAX] {
         let error = refused(nodes().handoff(handoff));
         assert!(matches!(error, BuildError::HandoffTooLarge { most: 256, .. }), "{error}");

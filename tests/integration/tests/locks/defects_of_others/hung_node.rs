@@ -9,9 +9,9 @@ use redlock_testkit::support::{assert_no_key_is_left, builder, resident};
 
 const TASKS: usize = 8;
 const CYCLES: usize = 12_000;
-/// What may be waiting for the hung server at any time: some thousands of requests, and what is owed for each.
+/// The memory limit for the hung server's backlog: some thousands of requests and their pending releases.
 const MOST_KIB: u64 = 192 * 1_024;
-/// Once that much waits, further cycles add nothing; their requests alone would take more than this.
+/// The growth limit once the backlog is full. Keeping the requests of the later cycles would exceed it.
 const MOST_LATER_KIB: u64 = 8 * 1_024;
 
 /// In a process of its own: the memory of other tests would be counted too.

@@ -1,4 +1,4 @@
-//! Settings that cannot be meant: errors, never a quiet guess.
+//! Implausible settings are errors. The library never guesses their meaning.
 
 use std::fs;
 use std::path::Path;
@@ -17,7 +17,7 @@ fn invalid_duration_is_refused_in_every_key() {
     for key in
         ["expiration", "maxExpiration", "nodeTimeout", "acquireInterval", "acquireTimeout", "renewLimit"]
     {
-        // Of these two a zero has a meaning.
+        // Zero is valid for these two keys.
         let too_short = too_short.iter().filter(|_| !["acquireTimeout", "renewLimit"].contains(&key));
         for value in wrong.iter().chain(too_short) {
             let text = format!("[lock.redis]\n{key} = {value}");
@@ -53,7 +53,7 @@ fn unusable_tls_files_fail_without_a_plain_text_fallback() {
         ("caFile = 'ca.crt'\ncertFile = 'client.crt'\nkeyFile = 'empty.crt'", "empty.crt"),
         ("certFile = 'client.crt'", "keyFile is not"),
         ("caFile = 'ca.crt'\nkeyFile = 'client.key'", "certFile is not"),
-        // These are complete. The server, which does not speak TLS, is none of ours.
+        // These settings are valid, but the server has no TLS and must be refused.
         ("caFile = 'ca.crt'", "TLS"),
         ("certFile = 'client.crt'\nkeyFile = 'client.key'", "TLS"),
     ] {

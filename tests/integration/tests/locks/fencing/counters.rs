@@ -1,4 +1,4 @@
-//! Counters that are damaged, at their end, kept for long, or not wanted.
+//! Counters that are damaged, exhausted, retained for long, or disabled.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use redlock::testing::servers::{RedisFleet, RedisServer};
 use redlock::{AcquireError, FencingToken, Instant, LockName, OwnerToken, Protections, Ttl};
 use redlock_testkit::support::{builder, connect, eventually, redis_config, servers_with};
 
-/// Where a node keeps the counter of the lock `a` under the default prefix, and the lock itself.
+/// The keys of the lock `a` and of its counter, under the default prefix.
 const COUNTER: &str = "#redlock:aux:{redlock:a}";
 const LOCK: &str = "redlock:a";
 
@@ -59,7 +59,7 @@ impl Single {
         assert!(block_on(Arc::clone(&self.node).release(request)).unwrap().was_held);
     }
 
-    /// What is left of a key, in milliseconds.
+    /// The remaining TTL of a key, in milliseconds.
     fn left(&self, key: &str) -> i64 {
         self.server.command(&["PTTL", key]).unwrap().integer().unwrap()
     }
@@ -84,7 +84,7 @@ fn granted(reply: Result<Reply, NodeError>) {
     assert!(matches!(reply, Ok(Reply::Granted(_))), "{reply:?}");
 }
 
-/// What stands where a counter should.
+/// Invalid values of a counter.
 const NO_COUNTERS: [&str; 14] = [
     "",
     "abc",
@@ -120,7 +120,7 @@ fn damaged_counter_refuses_acquires_and_extensions() {
         assert_eq!(look.unwrap_err().kind, NodeErrorKind::WrongType, "{damage:?}");
         assert_eq!(command(&["EXISTS", LOCK]).integer(), Some(0), "{damage:?}");
 
-        // The same under a lock, which can be released all the same.
+        // Damage the counter of a held lock. The release must still work.
         command(&["DEL", COUNTER]);
         granted(single.acquire(RETENTION));
         command(&["DEL", COUNTER]);
@@ -139,11 +139,11 @@ fn damaged_counter_refuses_acquires_and_extensions() {
 
 #[test]
 fn counter_lasts_ttl_plus_retention_after_its_last_use() {
-    /// Beyond all else: a hint may be a second late, and a counter is taken for a second ahead.
+    /// Extra lifetime: a hint may be a second late, and a counter is assumed to be a second ahead.
     const SLACK: i64 = 2_001;
     let single = Single::start();
     let is_about = |expected: i64| {
-        // The server may have been slow between a command and the look.
+        // Time may pass between the command and this check.
         let left = single.left(COUNTER);
         assert!((expected - 30_000..=expected + SLACK).contains(&left), "{left} instead of {expected}");
     };
@@ -153,7 +153,7 @@ fn counter_lasts_ttl_plus_retention_after_its_last_use() {
     is_about(1_260_000);
     granted(single.raise(RETENTION * 3));
     is_about(1_860_000);
-    // One without end leaves no lock that nobody knows of.
+    // An unlimited retention must leave no orphaned lock.
     granted(single.extend(Duration::MAX));
     single.release();
     granted(single.acquire(Duration::MAX));

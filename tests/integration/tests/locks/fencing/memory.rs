@@ -1,4 +1,4 @@
-//! Names that are never used again take no memory for ever.
+//! The memory of unused names is freed.
 
 use futures::executor::block_on;
 use futures::future::try_join_all;
@@ -8,7 +8,7 @@ use redlock_testkit::support::{LIMIT, LONG, builder, eventually};
 
 const NAMES: usize = 6_000;
 
-/// What a server may keep for itself: buffers, and tables that shrink late.
+/// The server's own overhead: buffers, and tables that shrink late.
 const ALLOWANCE: u64 = 512 * 1_024;
 
 fn keys(server: &RedisServer) -> i64 {

@@ -1,4 +1,4 @@
-//! Groups change while clients contend: with the documented steps nothing is lost, without them it is.
+//! Groups change while clients contend. Updates are lost only if the documented steps are skipped.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use crate::groups::world::{Client, Sets, World};
 const CLIENTS: u32 = 4;
 const STEP: Duration = Duration::from_millis(60);
 
-/// What a client runs with, and until when.
+/// The phases of a client: its groups in each, and the end time.
 type Course<'a> = Vec<(&'a LockGroups, Duration)>;
 
 /// Whether a client that has come to the end of a phase waits until all have left the phase before.
@@ -31,7 +31,7 @@ struct Scene<'a> {
 }
 
 impl Scene<'_> {
-    /// Locks the name again and again, with these groups one after the other.
+    /// Locks the name repeatedly, with the groups of each phase in turn.
     async fn work(&self, course: Course<'_>) {
         for (groups, until) in course {
             while self.client.env.now() < self.start.saturating_add(until) {
@@ -39,7 +39,7 @@ impl Scene<'_> {
             }
             if let Some(gate) = self.gate {
                 gate.wait().await;
-                // So that some are still in this phase when others are in the next one.
+                // Extra turns keep some clients in this phase while others are in the next.
                 for _ in 0..3 {
                     self.turn(groups).await;
                 }
@@ -56,7 +56,7 @@ impl Scene<'_> {
     }
 }
 
-/// Runs clients on these courses; each is given its number.
+/// Runs the clients. `course` gets a client's number, and returns its phases.
 fn run(world: &World, sets: &Sets, waiting: Waiting, course: impl Fn(u32, &Client) -> Course<'_>) -> Ledger {
     let clients: Vec<_> = (0..CLIENTS).map(|_| world.client(sets)).collect();
     let (ledger, gate) = (Ledger::default(), Barrier::new(clients.len()));
@@ -74,13 +74,13 @@ fn adding_and_removing_a_group_keeps_exclusion_and_token_order() {
     for (seed, sets) in (0..).zip(&Sets::both()) {
         let world = World::with_clocks_an_hour_apart(seed);
         let ledger = run(&world, sets, Waiting::ForAll, |number, client| {
-            // One after the other.
+            // The clients switch one after the other.
             let phase = |phase: u32| STEP * CLIENTS * phase + STEP * number;
             vec![
                 (&client.old, phase(1)),
                 (&client.changing, phase(2)),
                 (&client.new, phase(3)),
-                // And back.
+                // Undo the change.
                 (&client.changing, phase(4)),
                 (&client.old, phase(5)),
             ]
@@ -89,7 +89,7 @@ fn adding_and_removing_a_group_keeps_exclusion_and_token_order() {
     }
 }
 
-/// Whether two hold a lock where nobody waits for the others, and each goes through the phase in between for so long.
+/// Whether two holders occur if clients do not wait for each other, and the middle phase lasts `in_between`.
 fn two_hold(sets: &Sets, in_between: Duration) -> bool {
     (1..=20).any(|seed| {
         let world = World::new(seed);

@@ -1,4 +1,4 @@
-//! What cannot be used together, and the end.
+//! Incompatible groups, and shutdown.
 
 use std::time::Duration;
 

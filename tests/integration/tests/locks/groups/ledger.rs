@@ -1,4 +1,4 @@
-//! What is protected by nothing but the lock, and notes what goes wrong.
+//! A resource that only the lock protects. It records violations.
 
 use std::sync::{Mutex, MutexGuard};
 
@@ -15,10 +15,10 @@ pub(crate) struct State {
     pub(crate) number: u64,
     pub(crate) turns: u64,
     inside: u32,
-    /// How many came while somebody was there.
+    /// The number of holders that entered while another was inside.
     pub(crate) overlaps: u32,
     last_token: u64,
-    /// How many had a token that was not above the one before.
+    /// The number of tokens that did not exceed the previous one.
     pub(crate) fallen: u32,
 }
 
@@ -49,7 +49,7 @@ impl Ledger {
         self.state().clone()
     }
 
-    /// Nobody overlapped, nothing was lost, tokens rose.
+    /// Checks that no holds overlapped, no update was lost, and tokens rose.
     #[track_caller]
     pub(crate) fn assert_exact(&self) {
         let state = self.so_far();

@@ -98,7 +98,7 @@ fn partial_acquire_is_rolled_back() {
             let limit = Duration::from_millis(400);
             let error = world.sim.block_on(lock.clone().wait_at_most(limit).acquire()).unwrap_err();
             assert!(matches!(error, AcquireError::Busy { .. }), "{error}");
-            // Behind the limit there is one look at who has it.
+            // One query for the holder follows the limit.
             let took = world.sim.now().saturating_since(started);
             assert!(took >= limit && took < limit + limit / 10, "one limit for both: {took:?}");
 

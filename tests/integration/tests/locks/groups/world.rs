@@ -10,14 +10,14 @@ use redlock::testing::faulty::{Fault, FaultyNode};
 use redlock::testing::virtual_env::{ClientClock, VirtualEnv};
 use redlock::{LockGroups, Locks};
 
-/// A name that moves when the group [`Sets::added`] comes to the group `m`.
+/// A name that moves when the group [`Sets::added`] joins the group `m`.
 pub(crate) struct Sets {
     pub(crate) added: &'static str,
     pub(crate) name: String,
 }
 
 impl Sets {
-    /// The group that comes has a name that sorts before the old one's, or behind it.
+    /// Two cases: the added group's name sorts before the old one's, or after it.
     pub(crate) fn both() -> [Self; 2] {
         ["a", "z"].map(|added| {
             let locks = || futures::executor::block_on(Locks::builder().memory().build()).unwrap();
@@ -34,7 +34,7 @@ pub(crate) struct World {
     pub(crate) added: Vec<Arc<MemoryNode>>,
 }
 
-/// The same groups as one client has them, before a change, during it and after it.
+/// One client's groups before, during and after a change.
 pub(crate) struct Client {
     pub(crate) old: LockGroups,
     pub(crate) changing: LockGroups,
@@ -53,7 +53,7 @@ impl World {
         Self { old: nodes("old"), added: nodes("added"), sim }
     }
 
-    /// The clocks of the old group's nodes are an hour ahead of those that come.
+    /// The clocks of the old group are an hour ahead of those of the added group.
     pub(crate) fn with_clocks_an_hour_apart(seed: u64) -> Self {
         let world = Self::new(seed);
         world.old.iter().for_each(|node| node.step_clock(3_600_000_000));

@@ -24,8 +24,8 @@ fn times() -> u64 {
     text.parse().unwrap_or_else(|_| panic!("REDLOCK_INTEROP_TIMES={text} is not a number"))
 }
 
-/// How many of ours there are and how many turns each takes, and the same of theirs. Ours and those for Python are processes of their
-/// own; those of rslock are threads of this one.
+/// Takes the number of clients and of turns for each library. Our clients and Python's are child processes,
+/// and rslock's are threads.
 fn contend(ours: (usize, u64), theirs: &[(Library, usize, u64)]) {
     let fleet = RedisFleet::start(5).unwrap();
     let directory = tempfile::tempdir().unwrap();
@@ -75,7 +75,7 @@ fn contend(ours: (usize, u64), theirs: &[(Library, usize, u64)]) {
     }
 }
 
-/// Takes turns under the lock; says how often it was refused.
+/// Takes turns under the lock. Returns the number of refusals.
 fn contend_with_rslock(manager: &rslock::LockManager, file: &Path, turns: u64) -> u64 {
     let runtime = runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
@@ -93,7 +93,7 @@ fn contend_with_rslock(manager: &rslock::LockManager, file: &Path, turns: u64) -
             };
             let number = read(file);
             thread::yield_now();
-            // Nothing renews it; a machine that stands still must not be taken for a defect.
+            // The lock is not renewed, so a stall of the machine would look like a defect.
             assert!(started.elapsed() < TTL / 2, "the machine is too slow for this test");
             fs::write(file, (number + 1).to_string()).unwrap();
             manager.unlock(&lock).await;

@@ -1,4 +1,4 @@
-//! Whoever holds a lock keeps the others out, whatever library they use, until it is released or has expired.
+//! A holder excludes the clients of every library until its lock is released or expires.
 
 use std::time::Duration;
 
@@ -43,7 +43,7 @@ fn expired_holder_spares_its_successor(library: Library) {
     let locks = connect(&fleet);
     let mut rival = library.lock(&fleet, library.name_of("redlock:a"), LONG);
 
-    // Theirs has expired, ours is there.
+    // Their lock expires, and we take over.
     assert!(rival.try_acquire());
     eventually("all servers have their key", || servers_with(&fleet, "redlock:a") == 5);
     for server in fleet.iter() {
@@ -52,12 +52,12 @@ fn expired_holder_spares_its_successor(library: Library) {
     let ours = block_on(locks.lock("a").wait_at_most(LIMIT).acquire()).unwrap();
     assert!(!rival.extend(), "{library:?} extends what it holds no longer");
     rival.release();
-    // Not on all of them: theirs need not have expired everywhere at the same moment.
+    // A majority is enough, because their keys may have expired at different moments.
     assert!(servers_with(&fleet, "redlock:a") >= 3, "{library:?} released what is ours");
     block_on(ours.extend()).unwrap();
     block_on(ours.release()).unwrap();
 
-    // Ours has expired, theirs is there.
+    // Our lock expires, and they take over.
     let lock = locks.lock("b").ttl(SHORT).renew_at_most(Duration::from_nanos(1));
     let ours = block_on(lock.acquire()).unwrap();
     assert_eq!(block_on(ours.lost()), Some(LostReason::RenewLimit));
@@ -67,7 +67,7 @@ fn expired_holder_spares_its_successor(library: Library) {
     let has_it = servers_with(&fleet, "redlock:b");
     assert!(block_on(ours.extend()).is_err());
     assert!(matches!(block_on(ours.release()), Err(ReleaseError::NotHeld { .. })));
-    // More than before where their library did not wait for all servers.
+    // The count can grow if their library did not wait for all servers.
     assert!(servers_with(&fleet, "redlock:b") >= has_it, "we released what is theirs");
     assert!(block_on(locks.lock("b").try_acquire()).unwrap().is_none());
 }

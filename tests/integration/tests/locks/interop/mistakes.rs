@@ -1,4 +1,4 @@
-//! What to avoid when locks are shared: each gives two holders, or none.
+//! Mistakes in sharing locks with other libraries. Each gives two holders, or none.
 
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ const LONG: Duration = Duration::from_secs(300);
 fn the_same_name_is_not_the_same_key() {
     let fleet = RedisFleet::start(3).unwrap();
     let _ours = block_on(connect(&fleet).lock("a").acquire()).unwrap();
-    // Their names that look right, and are not: rslock and redlock-py put nothing in front of them, pottery always something.
+    // These names look right but give other keys: rslock and redlock-py add no prefix, and pottery always adds one.
     let wrong = [(Library::Rslock, "a"), (Library::RedlockPy, "a"), (Library::Pottery, "redlock:a")];
     let mut rivals = wrong.map(|(library, name)| library.lock(&fleet, name, LONG));
     for (rival, (library, name)) in rivals.iter_mut().zip(wrong) {
@@ -24,7 +24,7 @@ fn the_same_name_is_not_the_same_key() {
     }
     let keys = ["a", "redlock:a", "redlock:redlock:a"];
     let has = |key: &&str| fleet.server(0).command(&["EXISTS", key]).unwrap().integer() == Some(1);
-    // A majority was enough for each; this server may have been the last to hear of it.
+    // Each client waited only for a majority, so this server may lag.
     eventually("every lock has a key of its own", || keys.iter().all(has));
 }
 

@@ -9,7 +9,7 @@ use redlock_testkit::python;
 
 const CLIENT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/locks/interop/client.py");
 
-/// Starts the client: `what` as it is described there, with the servers behind it.
+/// Starts the Python client with the arguments `what`, followed by the servers. The script describes them.
 pub(crate) fn start(what: &[&str], fleet: &RedisFleet) -> Process {
     let interpreter = python::interpreter(Path::new(env!("CARGO_TARGET_TMPDIR")));
     let interpreter = interpreter.unwrap_or_else(|error| panic!("{error}"));

@@ -1,4 +1,4 @@
-//! The other libraries, one as the other.
+//! One interface for the other libraries.
 
 use std::time::Duration;
 
@@ -16,16 +16,16 @@ pub(crate) enum Library {
 }
 
 impl Library {
-    /// What it calls a lock whose key on the servers is this.
+    /// The name that this library maps to `key`.
     pub(crate) fn name_of(self, key: &str) -> &str {
         match self {
             Self::Rslock | Self::RedlockPy => key,
-            // It puts this in front of every name.
+            // Pottery prefixes every name with this.
             Self::Pottery => key.strip_prefix("redlock:").unwrap(),
         }
     }
 
-    /// What the Python client calls it.
+    /// The library's name in the Python client.
     pub(crate) fn in_python(self) -> &'static str {
         match self {
             Self::Rslock => panic!("rslock is no library for Python"),
@@ -48,7 +48,7 @@ impl Library {
 pub(crate) trait Rival {
     /// Tries once.
     fn try_acquire(&mut self) -> bool;
-    /// Whether it could; some libraries cannot at all.
+    /// Returns whether the lock was extended. Some libraries cannot extend.
     fn extend(&mut self) -> bool;
     fn release(&mut self);
 }
@@ -95,7 +95,7 @@ impl Rslock {
     }
 }
 
-/// One that tries once.
+/// A manager that makes one attempt.
 pub(crate) fn rslock_manager(fleet: &RedisFleet) -> rslock::LockManager {
     let mut manager = rslock::LockManager::new(fleet.admin_urls());
     manager.set_retry(1, Duration::from_millis(1));

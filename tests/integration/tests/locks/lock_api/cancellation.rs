@@ -1,4 +1,4 @@
-//! Futures that are dropped at random points leave nothing behind, on a node that is silent meanwhile neither.
+//! Futures that are dropped at random points leave no keys, even on a node that is silent meanwhile.
 
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ fn random_cancellation_leaves_no_keys() {
     }
     assert!(dropped > 0);
     assert_no_key_is_left(&fleet);
-    // What was dropped blocks nobody, and nothing comes later.
+    // Dropped calls block nobody, and create no key later.
     drop(block_on(locks.lock("lock-0").try_acquire()).unwrap().unwrap());
     let report = block_on(locks.shutdown(LIMIT));
     assert_eq!((report.open_guards, report.unsettled), (0, 0));

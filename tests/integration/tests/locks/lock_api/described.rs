@@ -1,4 +1,4 @@
-//! Who holds a lock, as others are told.
+//! The description of a holder, as other clients see it.
 
 use std::time::Duration;
 
@@ -74,7 +74,7 @@ fn description_can_change_during_a_hold() {
         block_on(guard.describe(text)).unwrap();
         assert_eq!(text_of(&other, "a").as_deref(), Some(text));
         assert!(!holder_of(&other, "a").unwrap().to_string().contains(char::is_control));
-        // A renewal says it again.
+        // A renewal keeps the description.
         block_on(guard.extend()).unwrap();
         assert_eq!(text_of(&other, "a").as_deref(), Some(text));
     }
@@ -93,7 +93,7 @@ fn description_can_change_during_a_hold() {
 fn describe_does_not_touch_the_lock_key() {
     let fleet = RedisFleet::start(3).unwrap();
     let (locks, other) = (connect(&fleet), connect(&fleet));
-    // Far from its first renewal.
+    // The first renewal is far away.
     let guard = block_on(locks.lock("a").acquire()).unwrap();
     let before = guard.valid_until();
     let was_prolonged = |server: &RedisServer| {
@@ -132,7 +132,7 @@ fn next_local_holder_is_shown_after_its_first_renewal() {
     let first = block_on(locks.lock("a").description("the first").acquire()).unwrap();
     let waiting = locks.lock("a").description("the second");
     let waiter = std::thread::spawn(move || block_on(waiting.acquire()).unwrap());
-    // It waits, or comes a moment later: either way the text is its own in the end.
+    // The second caller may or may not be waiting yet. Either way its own description is shown in the end.
     block_on(first.release()).unwrap();
     let second = waiter.join().unwrap();
     block_on(second.extend()).unwrap();

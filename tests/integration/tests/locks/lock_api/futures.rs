@@ -67,7 +67,7 @@ async fn election_and_query_futures_outlive_temporaries() {
     assert!(readiness.is_ready() && report.readiness().is_ready());
 }
 
-/// A trait of somebody else, whose future borrows.
+/// An application's trait whose future borrows.
 trait Guards {
     fn guard(&self) -> BoxFuture<'_, Result<LockGuard, AcquireError>>;
 }

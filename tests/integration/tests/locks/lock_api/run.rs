@@ -1,4 +1,4 @@
-//! `run`: work under a lock, which goes with it.
+//! `run` holds a lock for the duration of some work.
 
 use std::cell::Cell;
 use std::future::{pending, ready};
@@ -14,7 +14,7 @@ fn is_free(lock: &Lock) -> bool {
     block_on(lock.try_acquire()).unwrap().is_some()
 }
 
-/// Whoever does not wait for the release leaves it to the background.
+/// Waits for a release that runs in the background.
 fn eventually_free(lock: &Lock) {
     eventually("it is released", || is_free(lock));
 }

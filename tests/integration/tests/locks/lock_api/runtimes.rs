@@ -26,7 +26,7 @@ fn a_guard_outlives_the_runtime_and_the_locks_that_made_it() {
         assert!(guard.is_valid());
         Instant::now() > end
     });
-    // On another thread it is as good.
+    // The guard also works on another thread.
     thread::spawn(move || {
         let before = guard.valid_until();
         assert!(block_on(guard.extend()).unwrap() > before);
@@ -44,7 +44,7 @@ fn many_blocking_calls_inside_a_runtime_complete() {
     let builder = builder(&fleet);
     thread::spawn(move || {
         runtime(1).block_on(async {
-            // All of it within one step of the task, as tokio sees it.
+            // All these calls happen within one poll of the tokio task.
             let locks = builder.build_blocking().unwrap();
             for _ in 0..50 {
                 locks.lock("a").acquire().unwrap().release().unwrap();

@@ -1,4 +1,4 @@
-//! Servers that cannot tell, or do so no longer: waiters poll, and are told again when it is possible again.
+//! Waiters poll while a server cannot notify them, and are notified again once it can.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -12,7 +12,7 @@ use crate::wakeups::watched::{
     calls, client, eventually_watched, free, info, listeners, occupy, reset_calls, waiter,
 };
 
-/// A client of the ACL user `locker`, who may do everything but this.
+/// A client of the ACL user `locker`, who has every permission except `right`.
 fn without_right(fleet: &RedisFleet, right: &str) -> Locks {
     for server in fleet {
         let rights = ["on", ">pw", "~*", "+@all", &format!("-{right}")];
@@ -36,13 +36,13 @@ fn waiter_polls_until_tracking_is_permitted() {
     fleet.iter().for_each(free);
     block_on(first.join().unwrap().release()).unwrap();
     fleet.iter().for_each(occupy);
-    // What a user may do is looked at anew with a new connection.
+    // A new connection checks the permissions again.
     for server in &fleet {
         server.command(&["ACL", "SETUSER", "locker", "+client|tracking"]).unwrap();
         server.command(&["CLIENT", "KILL", "USER", "locker"]).unwrap();
     }
     let second = waiter(&locks);
-    // That is enough: where a quorum tells, the others are not asked again soon.
+    // Once a quorum notifies, the client does not retry the other nodes soon.
     eventually("a quorum tells", || fleet.iter().filter(|server| listeners(server) == 1).count() >= 2);
     fleet.iter().for_each(free);
     drop(second.join().unwrap());
@@ -54,13 +54,13 @@ fn denied_tracking_causes_no_reconnect_loop() {
     let locks = without_right(&fleet, "client");
     let connections = || info(fleet.server(0), "stats", "total_connections_received");
     let before = connections();
-    // Where a server is down, there are many attempts in that time.
+    // A server that is down would get many connection attempts in this time.
     let until = Instant::now() + Duration::from_millis(500);
     while Instant::now() < until {
         let watch = Arc::clone(&locks.nodes()[0]).watch(LockName::new("a").unwrap());
         assert!(block_on(watch).is_err());
     }
-    // The one that was refused, and the one that asks for the number.
+    // One connection was refused, and one reads the count.
     assert!(connections() - before <= 2);
 }
 

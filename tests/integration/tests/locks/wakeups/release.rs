@@ -1,4 +1,4 @@
-//! How a lock becomes free, and who is told.
+//! Notifications for each way in which a lock becomes free.
 
 use std::sync::Arc;
 use std::thread;
@@ -37,7 +37,7 @@ fn waiter_needs_a_free_quorum() {
     eventually_watched(&fleet);
     fleet.iter().for_each(reset_calls);
     fleet.iter().take(2).for_each(free);
-    // It is told, and waits for a third; the others it looks at from time to time.
+    // The waiter is notified, but needs a third node. It inspects the other nodes periodically.
     eventually("it has read the two free keys", || {
         fleet.iter().take(2).all(|server| calls(server, "pttl") > 0)
     });
@@ -77,7 +77,7 @@ fn a_waiter_that_gives_up_leaves_nothing_behind() {
     let error = block_on(locks.lock("a").wait_at_most(NODE_TIMEOUT).acquire()).unwrap_err();
     assert!(matches!(error, redlock::AcquireError::Busy { .. }), "{error}");
     fleet.iter().for_each(|server| assert_eq!(lock_keys(server), [KEY]));
-    // Nobody waits any more: some time later the second connections are closed, and with them goes what servers remember.
+    // Without waiters, the notification connections close after a while. That frees the servers' tracking state.
     eventually("no connection listens", || fleet.iter().all(|server| listeners(server) == 0));
     assert!(block_on(locks.lock("b").acquire()).unwrap().is_valid(), "the first connection is still there");
 }
@@ -90,12 +90,12 @@ fn renewal_triggers_no_attempt_by_waiters() {
     let held = block_on(holder.lock("a").ttl(Duration::from_secs(1)).acquire()).unwrap();
     let waiter = waiter(&client(&fleet));
     eventually_watched(&fleet);
-    // Each prolongs the key, and prolongs or stores its counter.
+    // Each renewal prolongs the key, and prolongs or stores its counter.
     let renewals = |server| (calls(server, "pexpire") + calls(server, "set")) / 2;
     fleet.iter().for_each(reset_calls);
     eventually("it was renewed again", || fleet.iter().all(|server| renewals(server) >= 5));
     for server in &fleet {
-        // Every renewal is a script; none may run between two of these looks.
+        // Every renewal is a script, and none may run between these readings.
         eventually("nothing runs for a moment", || {
             let scripts = calls(server, "evalsha");
             let renewals = renewals(server);

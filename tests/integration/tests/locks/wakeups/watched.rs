@@ -11,8 +11,8 @@ use redlock_testkit::support::{LONG, builder, eventually};
 /// The key of the lock `a`.
 pub(crate) const KEY: &str = "redlock:a";
 
-/// A client that asks by itself once in an hour or so: what brings its waiters on is that they are told.
-/// It does not queue, since a refresh of its entry would hide a lost notification.
+/// A client that polls about once an hour, so only notifications wake its waiters. It does not queue, since a
+/// refresh of its entry would hide a lost notification.
 pub(crate) fn client(fleet: &RedisFleet) -> Locks {
     block_on(builder(fleet).acquire_interval(Duration::from_secs(3_600)).wait_queue(false).init()).unwrap()
 }
@@ -23,13 +23,13 @@ pub(crate) fn waiter(locks: &Locks) -> JoinHandle<LockGuard> {
     thread::spawn(move || block_on(lock.acquire()).unwrap())
 }
 
-/// Somebody else, who knows nothing of this library, takes the lock `a`.
+/// Takes the lock `a` as a foreign client.
 pub(crate) fn occupy(server: &RedisServer) {
     let millis = LONG.as_millis().to_string();
     server.command(&["SET", KEY, "stranger", "NX", "PX", &millis]).unwrap();
 }
 
-/// The same one gives it back.
+/// Releases the lock of the foreign client.
 pub(crate) fn free(server: &RedisServer) {
     server.command(&["DEL", KEY]).unwrap();
 }
@@ -49,7 +49,7 @@ pub(crate) fn calls(server: &RedisServer, command: &str) -> u64 {
     info(server, "commandstats", &format!("cmdstat_{command}"))
 }
 
-/// How many connections have the server tell them of changes.
+/// The number of connections with tracking.
 pub(crate) fn listeners(server: &RedisServer) -> u64 {
     info(server, "clients", "tracking_clients")
 }
@@ -61,7 +61,7 @@ pub(crate) fn reset_calls(server: &RedisServer) {
 /// Waits until somebody has been refused and watches the key.
 pub(crate) fn eventually_watched<'a>(servers: impl IntoIterator<Item = &'a RedisServer>) {
     for server in servers {
-        // The script that refuses reads the TTL once, who watches does it again.
+        // The refusing script reads the TTL once, and the watcher reads it again.
         eventually("a waiter watches", || listeners(server) > 0 && calls(server, "pttl") >= 2);
     }
 }

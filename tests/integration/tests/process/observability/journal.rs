@@ -39,7 +39,7 @@ impl Line {
     }
 }
 
-/// What has been said so far; begins to listen with the first call.
+/// The log so far. The first call installs the subscriber.
 pub(crate) fn journal() -> &'static Journal {
     static LISTENING: OnceLock<()> = OnceLock::new();
     LISTENING.get_or_init(|| {
@@ -66,7 +66,7 @@ impl Journal {
         self.lines().len()
     }
 
-    /// Everything that was said later than the first so many lines.
+    /// The log without its first `lines` lines.
     pub(crate) fn since(&self, lines: usize) -> Vec<Line> {
         self.lines()[lines..].to_vec()
     }

@@ -1,4 +1,4 @@
-//! What is said and counted no more than it should be. That a change of state is said once is looked at in the scenarios.
+//! Nothing is logged or counted too often. The scenarios check that each change of state is logged once.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +23,7 @@ fn handoffs_cause_no_self_wait_warning() {
     let locks = stage.build(support::builder(&fleet));
     let lock = locks.lock(stage.name("brisk")).ttl(Duration::from_millis(600));
     let started = std::time::Instant::now();
-    // The one that waits longest is behind many short holds.
+    // The last waiter queues behind many short holds.
     std::thread::scope(|scope| {
         for _ in 0..24 {
             scope.spawn(|| {
@@ -51,7 +51,7 @@ fn clock_jump_is_logged_once() {
     let builder = Locks::builder().env(sim.env()).ttl(TTL).max_ttl(TTL);
     let builder = links.iter().fold(builder, |builder, link| builder.node(Arc::clone(link) as Arc<dyn Node>));
     let _locks = metrics::with_local_recorder(&stage.recorder, || sim.block_on(builder.init())).unwrap();
-    // So long are clocks watched.
+    // The client needs this time to observe the clocks.
     sim.advance(2 * TTL);
     let looks = || links[0].log().iter().filter(|event| event.op == Op::Probe).count();
     let before = looks();
@@ -86,7 +86,7 @@ fn each_acquisition_records_one_span_and_one_sample() {
     let locks = stage.build(support::builder(&fleet));
     let guard = block_on(locks.lock(stage.name("spanned")).acquire()).unwrap();
     let waited = Duration::from_millis(100);
-    // Another client: who waits for a holder of its own asks nobody.
+    // This needs another client, because a waiter behind a local holder sends no request.
     let other = stage.build(support::builder(&fleet));
     assert!(block_on(other.lock(stage.name("spanned")).wait_at_most(waited).acquire()).is_err());
     assert_eq!(stage.recorder.value("redlock_locks_held", &[]), 1.0);

@@ -9,7 +9,7 @@ const PAGE: &str = include_str!("../../../../../docs/monitoring.md");
 pub(crate) struct MetricRow {
     pub(crate) kind: String,
     pub(crate) unit: String,
-    /// Each label with its words; none for `node`, which has addresses.
+    /// Each label with its values. `node` lists none, because its values are addresses.
     pub(crate) labels: BTreeMap<String, BTreeSet<String>>,
     pub(crate) says: String,
 }
@@ -58,7 +58,7 @@ pub(crate) fn spans() -> BTreeSet<EventRow> {
     .collect()
 }
 
-/// The rows of the table whose head begins so.
+/// The rows of the table whose header starts with `head`.
 fn table(head: &str) -> Vec<Vec<String>> {
     let lines = PAGE.lines().skip_while(|line| !line.starts_with(head)).skip(2);
     let rows: Vec<Vec<String>> = lines

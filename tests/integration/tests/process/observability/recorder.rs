@@ -38,11 +38,11 @@ struct Cell(Mutex<Values>);
 
 #[derive(Default, Clone)]
 struct Values {
-    /// Of a counter or gauge.
+    /// The value of a counter or gauge, or the sum of a histogram.
     value: f64,
     /// How many times it was changed.
     changes: u64,
-    /// Of a histogram: the largest and the sum.
+    /// The largest value of a histogram.
     largest: f64,
 }
 

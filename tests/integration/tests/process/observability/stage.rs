@@ -1,4 +1,4 @@
-//! Where a scenario takes place: its own recorder, and the part of the journal that is later than its beginning.
+//! The fixture of a scenario: its own recorder, and the log since its start.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -52,7 +52,7 @@ impl Stage {
         format!("{name}-{}", self.number)
     }
 
-    /// Everything that was said since the stage was set, by whomever.
+    /// All log lines of the process since this stage was created.
     pub(crate) fn lines(&self) -> Vec<Line> {
         journal().since(self.from)
     }
@@ -63,7 +63,7 @@ impl Stage {
         lines.filter(|line| !line.is_span && line.text == text && line.field(field) == value).collect()
     }
 
-    /// How often this was said of a node or lock.
+    /// The number of events with this text for a node or lock.
     pub(crate) fn said(&self, text: &str, field: &str, value: &str) -> usize {
         self.events(text, field, value).len()
     }

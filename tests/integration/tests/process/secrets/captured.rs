@@ -1,4 +1,4 @@
-//! Everything that is logged in this process, by whomever, at every level.
+//! Captures the log of the whole process, at every level.
 
 use std::fmt;
 use std::sync::{Mutex, PoisonError};

@@ -1,4 +1,4 @@
-//! A client's life with most of what can go wrong in it.
+//! Takes a client through most of its failure cases.
 
 use std::fs;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ const KEY: &str = "c2VjcmV0LWtleS1vZi1hLWNsaWVudA";
 
 const SHORT: Duration = Duration::from_millis(300);
 
-/// Has this variable in the process that reads its environment.
+/// Set in the child process that reads its configuration from the environment.
 const CHILD: &str = "REDLOCK_TEST_CHILD";
 
 pub(crate) fn run(witness: &Witness) {
@@ -125,7 +125,7 @@ fn configuration(witness: &Witness, fleet: &RedisFleet) {
     environment(witness, &url);
 }
 
-/// What a process says that reads them from its environment.
+/// Records the output of a process that reads passwords from its environment.
 fn environment(witness: &Witness, url: &str) {
     for nodes in
         [format!("{url},{url}"), format!("{url}/x"), format!("redis://keeper:{PASSWORD}"), url.to_owned()]
@@ -150,7 +150,7 @@ pub(crate) fn read_the_environment() {
     }
 }
 
-/// Passwords that are wrong, users that are unknown, servers that have forgotten a right.
+/// Wrong passwords, unknown users, and withdrawn permissions.
 fn access(witness: &Witness, fleet: &RedisFleet) {
     witness.hear(&builder(fleet, PASSWORD));
     witness.error(block_on(builder(fleet, WRONG).build()));
@@ -244,7 +244,7 @@ fn losses(witness: &Witness, fleet: &RedisFleet) {
     witness.error(lost);
 }
 
-/// Servers that die, stand still, and come back without their memory.
+/// Servers that die, hang, and return without their data.
 fn nodes_that_are_away(witness: &Witness, fleet: &RedisFleet) {
     let locks = block_on(builder(fleet, PASSWORD).init()).unwrap();
     let guard = acquire(witness, &locks, fleet, "restart");
@@ -263,11 +263,11 @@ fn nodes_that_are_away(witness: &Witness, fleet: &RedisFleet) {
     witness.error(block_on(locks.lock("silent").wait_at_most(SHORT).acquire()));
     fleet.server(2).resume().unwrap();
     fleet.iter().take(2).for_each(|server| server.restart().unwrap());
-    // They have lost their memory, and wait.
+    // The restarted nodes have lost their data, and are in quarantine.
     drop(acquire(witness, &locks, fleet, "again"));
 }
 
-/// What a node is asked and answers.
+/// The requests and replies of one node.
 fn one_node(witness: &Witness, server: &RedisServer) {
     // An owner token of our own, as text.
     let secret = "a".repeat(OwnerToken::BYTES);

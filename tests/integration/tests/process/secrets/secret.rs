@@ -1,8 +1,8 @@
-//! A secret in the forms in which it could get out.
+//! The encodings in which a secret could leak.
 
-/// What must be found nowhere.
+/// A value that no output may contain.
 pub(crate) struct Secret {
-    /// What it is, for a failure.
+    /// The secret's name in a failure message.
     what: String,
     forms: Vec<String>,
 }
@@ -24,7 +24,7 @@ impl Secret {
         Self { what: what.into(), forms }
     }
 
-    /// An owner token, as it stands on a server: its bytes are as secret as their digits.
+    /// Takes an owner token as a server stores it. Both its hex digits and its bytes are secret.
     pub(crate) fn token(digits: &str) -> [Self; 2] {
         let byte = |at: usize| u8::from_str_radix(&digits[at..at + 2], 16).unwrap();
         let bytes: Vec<u8> = (0..digits.len()).step_by(2).map(byte).collect();
@@ -42,7 +42,7 @@ impl Secret {
     }
 }
 
-/// All that is not a letter or a digit, as in a URL.
+/// Percent-encodes everything but letters and digits.
 pub(crate) fn percent_encoded(bytes: &[u8], sign: &str) -> String {
     let encode = |byte: &u8| match byte.is_ascii_alphanumeric() {
         true => char::from(*byte).to_string(),
@@ -55,7 +55,7 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// As far as whole groups of three bytes reach, so that it is found whatever follows.
+/// Encodes only whole groups of three bytes, so that the result matches whatever follows the secret.
 fn base64(bytes: &[u8]) -> String {
     const DIGITS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     let group = |group: &[u8]| {
@@ -72,7 +72,7 @@ fn a_secret_is_found_in_every_form() {
         "x p/w d+1 x".to_owned(),
         "redis://u:p%2Fw%20d%2B1@h".to_owned(),
         "p%2fw%20d%2b1".to_owned(),
-        // Of "p/w d+1": cG93... begins alike however it ends.
+        // The Base64 of "p/w d+1" has this prefix, whatever follows.
         format!("Basic {}==", "cC93IGQr"),
         "702f7720642b31".to_owned(),
         format!("{:?}", "p/w d+1".as_bytes()),

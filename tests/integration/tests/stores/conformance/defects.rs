@@ -1,4 +1,4 @@
-//! What each check is for: a node with a defect that it finds.
+//! A defective node for each check.
 
 use std::collections::BTreeSet;
 use std::future::{pending, ready};
@@ -29,17 +29,17 @@ struct Defect {
     is_in_the_client: bool,
 }
 
-/// All clients of the store meet the defect, each over a link of its own.
+/// A defect in the store. Each client reaches it over its own link.
 fn store(what: &'static str, checks: &'static [&'static str], wrong: Wrong) -> Defect {
     Defect { what, checks, wrong, is_in_the_client: false }
 }
 
-/// Every client has it, before the link to the store.
+/// A defect in each client, in front of its link to the store.
 fn client(what: &'static str, checks: &'static [&'static str], wrong: Wrong) -> Defect {
     Defect { is_in_the_client: true, ..store(what, checks, wrong) }
 }
 
-/// A table: where the defect is, what it is, which checks find it, and how it comes about.
+/// Each row has a defect's location, its description, the checks that find it, and its implementation.
 macro_rules! defects {
     ($($place:ident $what:literal finds [$($check:ident)+] $wrong:expr;)+) => {
         vec![$($place($what, &[$(stringify!($check)),+], $wrong)),+]
@@ -90,13 +90,13 @@ fn refusals(change: fn(&mut Refusal)) -> impl Fn(&mut Reply) {
     }
 }
 
-/// Somebody takes the name for a second.
+/// Acquires the name for another owner, for a second.
 async fn take(at: &Place, name: &LockName) -> Result<(), NodeError> {
     let request = AcquireRequest::new(name.clone(), NOBODY, ttl(SECOND), at.env.now());
     request.ask(Arc::clone(&at.node)).await.map(drop)
 }
 
-/// Goes its own way from the first poll on, and is there `millis` later.
+/// Detaches the request at its first poll, and delivers it `millis` later.
 fn later(at: Place, request: AcquireRequest, millis: u64) -> NodeFuture<Reply> {
     Box::pin(async move {
         let (answer, answered) = oneshot::channel();

@@ -1,4 +1,4 @@
-//! A table in memory, and the wrappers around it.
+//! The memory node and its wrappers.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
@@ -51,7 +51,7 @@ impl Tables {
         self.tables.lock().unwrap().values().for_each(|table| act(table));
     }
 
-    /// Every hook that there is.
+    /// Adds all hooks to the subject.
     pub(crate) fn hooked(self: &Arc<Self>, subject: Subject) -> Subject {
         let [pause, resume, forget, restart] = [(); 4].map(|()| Arc::clone(self));
         subject
@@ -79,7 +79,7 @@ fn memory_node_conforms_on_real_time() {
 #[test]
 fn memory_node_conforms_on_virtual_time_for_every_client() {
     type Reach = fn(&VirtualEnv, &Tables, &str) -> Arc<dyn Node>;
-    // The suite's own time is the true one: the last client's clock differs, and does not run away.
+    // The suite uses the true time. The last client has its own clock, which does not drift.
     let kinds: [Reach; 3] = [
         |_, tables, at| tables.table(at),
         |_, tables, at| tables.link(tables.table(at)),

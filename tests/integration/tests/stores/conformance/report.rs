@@ -1,4 +1,4 @@
-//! What people and programs get to see.
+//! The report of the conformance suite.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use redlock::testing::virtual_env::VirtualEnv;
 fn subject() -> Subject {
     let simulation = Arc::new(VirtualEnv::new(1));
     let node = MemoryNode::new("memory", simulation.env());
-    // One table whatever the namespace: that is not allowed.
+    // All namespaces share one table, which breaks the contract.
     Subject::on_virtual_time(simulation, move |_| node.clone())
 }
 

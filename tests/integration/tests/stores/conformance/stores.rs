@@ -1,4 +1,4 @@
-//! Every store of ours, on real servers: it keeps the contract, and without a safeguard of its own a check misses that.
+//! Each of our stores keeps the contract on real servers, and fails a check if one of its safeguards is off.
 
 use std::sync::{Arc, Mutex};
 use std::thread;
@@ -23,7 +23,7 @@ use redlock_testkit::on_every_redis;
 use redlock_testkit::redis_kind::RedisKind;
 use redlock_testkit::support::{CONNECT_TIMEOUT, LIMIT, redis_config, steady_cluster};
 
-/// What a store enforces itself, and a check that misses it.
+/// The safeguards that a store enforces itself, each with a check that fails without it.
 const SAFEGUARDS: [(&str, &str); 7] = [
     ("release_owner_check", "nobody_releases_what_another_has"),
     ("extend_owner_check", "nobody_prolongs_what_another_has"),
@@ -34,7 +34,7 @@ const SAFEGUARDS: [(&str, &str); 7] = [
     ("marker_check", "a_node_that_forgot_grants_nothing"),
 ];
 
-/// The other checks that miss the deadline of a request on a server.
+/// Further checks that fail if a server ignores deadlines.
 const OF_DEADLINES: [(&str, &str); 3] = [
     ("stale_deadline", "a_late_extension_is_refused"),
     ("stale_deadline", "a_late_raise_is_refused"),
@@ -44,7 +44,7 @@ const OF_DEADLINES: [(&str, &str); 3] = [
 /// The same for stores that can revoke.
 const OF_REVOCATIONS: (&str, &str) = ("revoke_seen", "another_owner_is_not_revoked");
 
-/// A store whose clients `open` makes keeps the contract; without any of these safeguards it does not.
+/// Checks that the nodes from `open` keep the contract, and break it if any of these safeguards is off.
 fn keeps_the_contract(
     safeguards: &[(&str, &str)],
     open: impl Fn(&str, Arc<dyn Env>, Protections) -> Arc<dyn Node> + Send + Sync + 'static,
@@ -101,7 +101,7 @@ fn a_redis_without_a_marker() {
     redis(RedisKind::Installed, false);
 }
 
-/// Requests go alone as long as few are under way; those of callers who do not look after them are so for ever.
+/// Requests are sent singly while few are in flight. Unpolled requests stay in flight, so they force batches.
 #[test]
 fn a_redis_with_only_batched_requests() {
     let server = RedisServer::start().unwrap();
@@ -222,7 +222,7 @@ fn a_directory() {
         move |namespace, env, protections| {
             FileNode::start(FileConfig::new(&path).prefix(namespace), env, protections).unwrap()
         },
-        // There is no process that could be restarted: what is on disk is all that there is.
+        // A directory has no process to restart. All its state is on disk.
         |subject| subject.restarting(|| {}),
     );
 }

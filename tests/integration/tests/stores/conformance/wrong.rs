@@ -1,4 +1,4 @@
-//! A node with one defect, over one that has none.
+//! A wrapper that adds one defect to a correct node.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -14,7 +14,7 @@ use redlock::node::{
     QueuePlace, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest, Watch,
 };
 
-/// What a defect works with.
+/// The context of a defect.
 #[derive(Clone)]
 pub(crate) struct Place {
     /// The node without the defect.
@@ -53,7 +53,7 @@ pub(crate) struct Wait(pub(crate) LockName);
 
 macro_rules! requests {
     ($($operation:ident($($given:ident: $type:ty)?) -> $answer:ty, $request:ty: $made:expr, $send:expr;)+) => {
-        /// What is wrong: what is not set passes through.
+        /// The defects of a node. Operations without one pass through.
         #[derive(Clone, Default)]
         pub(crate) struct Wrong {
             $($operation: OnceLock<Defect<$request>>,)+
@@ -127,7 +127,7 @@ requests! {
 }
 
 impl Wrong {
-    /// Such requests are answered so.
+    /// Replaces the handler for requests of this type.
     pub(crate) fn on<Q: Ask, F>(self, defect: impl Fn(Place, Q) -> F + Send + Sync + 'static) -> Self
     where
         F: Future<Output = Result<Q::Answer, NodeError>> + Send + 'static,
@@ -137,7 +137,7 @@ impl Wrong {
         self
     }
 
-    /// Such requests are changed on their way.
+    /// Modifies requests of this type.
     pub(crate) fn asks<Q: Ask>(self, change: impl Fn(&mut Q) + Send + Sync + 'static) -> Self {
         self.on(move |at, mut request: Q| {
             change(&mut request);
@@ -145,7 +145,7 @@ impl Wrong {
         })
     }
 
-    /// The answers to such requests are changed on their way back.
+    /// Modifies the replies to requests of this type.
     pub(crate) fn says<Q: Ask>(self, change: impl Fn(&mut Q::Answer) + Send + Sync + 'static) -> Self {
         let change = Arc::new(change);
         self.on(move |at, request: Q| {

@@ -1,4 +1,4 @@
-//! Who is let in: users, certificates, and what is said to those who are not.
+//! Users, certificates, and the errors for denied access.
 
 use redlock::backend::etcd::{EtcdConfigError, TlsFiles};
 use redlock::node::{NodeError, NodeErrorKind};
@@ -35,7 +35,7 @@ fn documented_permissions_suffice_and_missing_ones_are_named() {
     let findings = block_on(elsewhere.examine()).unwrap().findings;
     assert!(findings.iter().any(|finding| finding.to_string().contains("billing:")), "{findings:?}");
 
-    // With the server its tokens are gone: the user logs in again.
+    // A restart invalidates the auth tokens, so the user logs in again.
     ensemble.member(0).kill();
     ensemble.member(0).restart().unwrap();
     eventually("it has logged in again", || fenced(&node, "b", 1, 0, 1).is_ok());
@@ -62,7 +62,7 @@ fn with_tls_both_sides_must_trust_each_other() {
     let plain = denied(EtcdConfig::new(ensemble.addresses()).unwrap());
     assert!(plain.detail.contains("TLS"), "{plain}");
 
-    // What is wrong with the files is said before anything connects.
+    // Invalid files are reported before any connection.
     let refused = |tls: TlsFiles| {
         EtcdNode::start(config.clone().tls(tls), real_env().unwrap(), Protections::default()).unwrap_err()
     };

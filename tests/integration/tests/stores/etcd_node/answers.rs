@@ -1,4 +1,4 @@
-//! What etcd's errors mean: which are one member's own, and which come for a request that was carried out all the same.
+//! The errors of etcd. Some concern one member only, and some follow a request that took effect.
 
 use redlock::node::{Description, Effect, NodeErrorKind};
 use redlock_testkit::asking::extension;
@@ -19,7 +19,7 @@ fn unavailable_member_is_skipped() {
         }
         assert!((1..20).contains(&relay.given()), "{error}: it was asked {} times", relay.given());
 
-        // Without another one it is said why, and the member is asked again.
+        // Without another member the error is returned, and the next request tries the same member.
         let alone = asking_at(&[&relay.address]);
         for _ in 0..3 {
             let failure = acquire(&alone, "a", 1, 60_000).unwrap_err();
@@ -43,13 +43,13 @@ fn applied_extension_with_an_error_reply_keeps_the_lock() {
     {
         assert!(is_granted(&acquire(&node, "a", 1, 60_000)));
         relay.answers(Some(Answer { to: "Txn", error, carried_out: true }));
-        // With a description there is nothing to be read before.
+        // An extension with a description needs no read first.
         let mut request = extension("a", 1, 60_000);
         request.description = Some(Description::new("web-3"));
         let failure = block_on(Arc::clone(&node).extend(request)).unwrap_err();
         assert_eq!(failure.effect, Effect::Unknown, "{failure}");
         relay.answers(None);
-        // The holder counts on the end that it was told of before. What is revoked is revoked at once.
+        // The holder relies on the earlier expiry. A wrongly revoked lease would show at once.
         for _ in 0..50 {
             assert!(look(&node, "a").held, "{error}");
         }
@@ -58,7 +58,7 @@ fn applied_extension_with_an_error_reply_keeps_the_lock() {
     }
     assert_no_lease_is_left(&ensemble);
 
-    // Another member is asked, and finds what the first one has done.
+    // The retry on another member finds the effect of the first attempt.
     let node = asking_at(&[&relay.address, &good]);
     relay.answers(Some(Answer { to: "Txn", error: "etcdserver: server stopped", carried_out: true }));
     assert!(is_granted(&acquire(&node, "b", 1, 60_000)));
@@ -74,7 +74,7 @@ fn permission_change_fails_no_request() {
     let node = start(config(&ensemble));
     block_on(Arc::clone(&node).probe()).unwrap();
     for number in 0..5 {
-        // All tokens are of an older revision from now on.
+        // This outdates the revision of all auth tokens.
         ensemble.ask("auth/role/add", &format!(r#"{{"name":"role-{number}"}}"#)).unwrap();
         assert!(is_granted(&acquire(&node, "a", number, 60_000)));
         ensemble.ask("auth/role/delete", &format!(r#"{{"role":"role-{number}"}}"#)).unwrap();

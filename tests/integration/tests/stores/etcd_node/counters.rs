@@ -57,18 +57,18 @@ fn counters_rise_despite_clocks_and_restarts() {
     // The clock of the next holder's client is behind by an hour.
     let second = turn(&off_by(-3_600), 2);
     assert!(second >= first + 5, "{second} after {first}");
-    // One that is ahead by an hour takes the counter there, and it is kept until others have come there too.
+    // A clock that is an hour ahead advances the counter, which is then kept until other clocks catch up.
     let third = turn(&off_by(3_600), 3);
     assert!(third > second + 3_000_000_000 && ceiling() >= third);
     let fourth = counter(fenced(&node, "a", 4, 0, 1));
     assert_eq!(fourth, third + 1);
-    // A renewal that knows a lower token does not let it go sooner.
+    // A renewal with a lower token does not shorten the counter's retention.
     assert_eq!(counter(raise(&node, "a", 4, first)), fourth);
     assert!(kept(&ensemble, "a") >= 3_600 + 660 - 60, "{}", kept(&ensemble, "a"));
     release(&node, "a", 4).unwrap();
     assert!(counter(fenced(&node, "b", 1, 0, 1)) < third, "each name has a counter of its own");
 
-    // In disorder nothing is granted.
+    // An exhausted or damaged counter prevents any grant.
     let odd = "#redlock:aux:redlock:odd";
     ensemble.put(odd, &format!("{:016}", FencingToken::MAX)).unwrap();
     refusal(fenced(&node, "odd", 1, 0, 1), RefusalReason::Exhausted);

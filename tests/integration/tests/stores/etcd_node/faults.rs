@@ -1,4 +1,4 @@
-//! What a request comes to when members hang, or are too few.
+//! The results of requests when members hang, or too few are left.
 
 use redlock::node::NodeErrorKind;
 
@@ -13,7 +13,7 @@ fn hung_member_is_skipped_and_lost_quorum_is_reported() {
     let addresses = [follower, leader, third].map(|member| member.address());
     let addresses = addresses.each_ref().map(String::as_str);
 
-    // Its members are one store, and no quorum.
+    // The members of an ensemble are one store, and cannot form a quorum.
     let urls = addresses.map(|address| format!("etcd://{address}"));
     let error = block_on(patient().nodes(urls).build()).unwrap_err().to_string();
     assert!(error.contains("the same server"), "{error}");

@@ -1,4 +1,4 @@
-//! A way to a member that answers chosen requests itself: with an error that this member cannot be brought to at will.
+//! A proxy for one member. It injects errors that a real member cannot produce on demand.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -11,17 +11,17 @@ use h2::{RecvStream, SendStream};
 use http::{Request, Response};
 use tokio::net::{TcpListener, TcpStream};
 
-/// What is answered instead of what the member says.
+/// An error that replaces the member's reply.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Answer {
-    /// The end of the method's path: `Txn`; empty: of all.
+    /// The suffix of the method's path, such as `Txn`. An empty suffix matches all methods.
     pub(crate) to: &'static str,
     pub(crate) error: &'static str,
-    /// Whether the member carries the request out before.
+    /// Whether the member runs the request first.
     pub(crate) carried_out: bool,
 }
 
-/// Passes on whatever comes, and what comes back.
+/// Forwards requests and replies.
 pub(crate) struct Relay {
     /// `127.0.0.1:PORT`
     pub(crate) address: String,
@@ -31,7 +31,7 @@ pub(crate) struct Relay {
 struct Shared {
     member: String,
     answer: Mutex<Option<Answer>>,
-    /// How often that was given.
+    /// The number of injected errors so far.
     given: AtomicUsize,
 }
 
@@ -47,7 +47,7 @@ impl Relay {
             runtime.block_on(async move {
                 let listener = TcpListener::from_std(listener).unwrap();
                 while let Ok((stream, _)) = listener.accept().await {
-                    // The other side may end it at any time.
+                    // The peer may close the connection at any time.
                     tokio::spawn(connection(stream, Arc::clone(&serving)));
                 }
             });
@@ -107,7 +107,7 @@ async fn exchange(
     shared.given.fetch_add(1, Ordering::SeqCst);
     let response = Response::builder()
         .header("content-type", "application/grpc")
-        // Unavailable; what counts is the text.
+        // Status 14 is `Unavailable`. Only the message matters.
         .header("grpc-status", "14")
         .header("grpc-message", answer.error);
     respond.send_response(response.body(()).unwrap(), true).map(drop)

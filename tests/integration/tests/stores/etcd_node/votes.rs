@@ -1,4 +1,4 @@
-//! What the operations do to keys and leases.
+//! The effects of operations on keys and leases.
 
 use redlock::node::Released;
 
@@ -11,20 +11,20 @@ fn extension_moves_the_key_to_a_new_lease() {
     assert!(is_granted(&acquire(&node, "a", 0xab, 60_000)));
     assert_eq!(ensemble.value("redlock:a").unwrap(), Some("ab".repeat(20)));
     assert_eq!(ensemble.lock_keys().unwrap(), ["redlock:a"]);
-    // What stands in our way without a lease has no end.
+    // A foreign key without a lease never expires.
     ensemble.put("redlock:for-ever", "theirs").unwrap();
     assert_eq!(refusal(acquire(&node, "for-ever", 1, 1_000), RefusalReason::Held), None);
     assert_eq!(release(&node, "for-ever", 1).unwrap(), Released::new(false, true));
     assert!(look(&node, "for-ever").held);
 
-    // The end of the old lease takes nothing with it.
+    // Revoking the old lease deletes no key.
     let old = lease_of(&ensemble, "redlock:a");
     assert!(is_granted(&extend(&node, "a", 0xab, 120_000)));
     assert_ne!(old, lease_of(&ensemble, "redlock:a"));
     eventually("the old lease is revoked", || !ensemble.leases().unwrap().contains(&old));
     let is_long = || look(&node, "a").remaining.is_some_and(|left| left > millis(60_000));
     assert!(is_long());
-    // Nothing is shortened by who remembers nothing of the lease, nor by who remembers one that has changed meanwhile.
+    // An extension never shortens the lock, even from a client that knows no lease or an outdated one.
     assert!(is_granted(&extend(&another, "a", 0xab, 1_000)) && is_long());
     assert!(is_granted(&extend(&node, "a", 0xab, 1_000)) && is_long());
     assert!(release(&node, "a", 0xab).unwrap().was_held);

@@ -1,4 +1,4 @@
-//! Who waits is told when a lock becomes free, whatever becomes of the stream that tells.
+//! Waiters are notified of a release despite failures of the watch stream.
 
 use std::thread;
 
@@ -7,7 +7,7 @@ use redlock::node::Watch;
 
 use super::*;
 
-/// A watch that stands.
+/// Returns an established watch.
 fn watch(node: &Arc<EtcdNode>, lock: &str) -> Watch {
     block_on(Arc::clone(node).watch(name(lock))).unwrap()
 }

@@ -1,4 +1,4 @@
-//! What becomes of locks and counters when the machine is started again, or loses its power.
+//! Locks and counters after a reboot or a power failure.
 
 use redlock::node::NodeErrorKind;
 
@@ -32,7 +32,7 @@ fn tokens_rise_after_a_power_failure() {
     let directory = Directory::new();
     let env = MovedEnv::new();
     let before = on_boot(&directory, "first", &env);
-    // What is on disk by now, at the latest, is what was synced before the first request.
+    // At worst, the disk has only the data that was synced before the first request.
     let mark = fs::read(directory.path().join("mark")).unwrap();
     let first = (0..20).map(|round| {
         env.pass(millis(500));

@@ -1,4 +1,4 @@
-//! Directories that somebody clears while locks are held: a user's at logout, a cleaner's, or an operator's mistake.
+//! Directories that are cleared while locks are held: at logout, by a cleaner, or by mistake.
 
 use std::fs::File;
 
@@ -6,7 +6,7 @@ use redlock::node::FindingKind;
 
 use super::*;
 
-/// What can become of the directory at its path.
+/// One way to lose the directory.
 type Loss = fn(&Directory);
 
 const LOSSES: [(&str, Loss); 4] = [
@@ -33,7 +33,7 @@ fn deleted_directory_loses_the_lock_at_renewal() {
         let before = token(&first, "a", 1, 60_000);
         assert!(is_granted(&extend(&first, "a", 1, 60_000)));
         lose(&directory);
-        // Whoever comes now finds no lock, as do those who had the directory open.
+        // Neither new clients nor those that had the directory open find the old lock.
         let after = token(&directory.node(), "a", 2, 60_000);
         assert!(after > before, "{loss}: {after} after {before}");
         refusal(extend(&first, "a", 1, 60_000), RefusalReason::Held);
@@ -60,7 +60,7 @@ fn tokens_rise_after_the_directory_is_deleted() {
 fn directory_in_use_is_locked_against_cleaners() {
     let directory = Directory::new();
     let node = directory.node();
-    // systemd-tmpfiles asks for this, and leaves alone what it does not get.
+    // systemd-tmpfiles skips a directory if it cannot get this lock.
     let cleaner = File::open(directory.path()).unwrap();
     assert!(flock(&cleaner, NonBlockingLockExclusive).is_err());
     drop(node);

@@ -47,11 +47,11 @@ fn first_opener_chooses_the_folder_for_its_clock() {
     let machine = start("machine", 1).unwrap();
     refusal(acquire(&machine, "a", 2, 60_000), RefusalReason::Held);
     drop(container);
-    // The machine stays where it is, and another container comes to it.
+    // The host keeps its folder, and another container joins it there.
     refusal(acquire(&start("another", 1).unwrap(), "a", 3, 60_000), RefusalReason::Held);
     assert_eq!(start("machine", 2).unwrap_err().kind, NodeErrorKind::Foreign, "that is another clock");
     drop(machine);
     directory.wait_until_unused();
-    // Nobody is left: the next one may be of another boot.
+    // No user is left, so the next one may be from another boot.
     assert!(token(&start("machine", 1).unwrap(), "a", 2, 60_000) > first);
 }

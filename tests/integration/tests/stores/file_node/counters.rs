@@ -1,4 +1,4 @@
-//! Fencing counters: they rise whatever the wall clock does, and are forgotten without beginning again below.
+//! Fencing counters rise despite changes of the wall clock, and despite their own removal.
 
 use redlock::FencingToken;
 use redlock_testkit::asking::raise;
@@ -45,7 +45,7 @@ fn unused_files_are_swept_without_lowering_counters() {
     assert!(is_granted(&block_on(Arc::clone(&node).acquire(kept))));
     for round in 0..300 {
         token(&node, &format!("used once {round}"), 1, 20);
-        // Longer than their counters are kept.
+        // This exceeds the retention of the counters.
         env.pass(3 * SECOND);
     }
     let files = directory.files();
@@ -53,7 +53,7 @@ fn unused_files_are_swept_without_lowering_counters() {
     assert!(!files.iter().any(|path| path.ends_with("first")));
     assert!(files.iter().any(|path| path.ends_with("kept")), "for as long as it was asked for");
     refusal(acquire(&node, "held", 2, 20), RefusalReason::Held);
-    // The wall clock alone would make it smaller.
+    // The wall clock alone would give a smaller token.
     env.set_wall(-HOUR);
     assert!(token(&node, "first", 2, 20) > first);
 }

@@ -1,4 +1,4 @@
-//! What somebody else has done to the files: never a free lock.
+//! A damaged file never counts as a free lock.
 
 use std::os::unix::fs::symlink;
 
@@ -29,7 +29,7 @@ fn damaged_record_never_counts_as_free() {
         }
         assert!(release(&node, "a", 1).is_err());
         assert!(block_on(Arc::clone(&node).inspect(name("a"))).is_err());
-        // Other locks are not concerned.
+        // Other locks are unaffected.
         assert!(is_granted(&acquire(&node, "b", 1, 60_000)));
     }
     fs::write(&file, &good).unwrap();

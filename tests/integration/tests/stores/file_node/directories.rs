@@ -1,4 +1,4 @@
-//! Where the locks may be, who may use them, and what the errors say.
+//! Valid directories, their permissions, and the errors.
 
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, symlink};
 use std::os::unix::process::CommandExt as _;
@@ -41,12 +41,12 @@ fn files_get_the_permissions_of_the_directory() {
 fn denied_access_comes_with_advice() {
     let directory = Directory::new();
     token(&directory.node(), "a", 1, 60_000);
-    // The way there is open.
+    // Make the parent directory accessible.
     fs::set_permissions(directory.parent.path(), fs::Permissions::from_mode(0o755)).unwrap();
     let mut command = Command::new(env!("CARGO_BIN_EXE_holder"));
     command.args(["hold", "a", "10000", &directory.url()]).stdin(Stdio::null());
     if fs::metadata("/proc/self").unwrap().uid() == 0 {
-        // Root may everything: another user then. It need not be able to read where the program lies.
+        // Root bypasses permissions, so run as another user. That user needs a readable copy of the program.
         let copy = directory.parent.path().join("holder");
         // The child of another test could inherit a file that this process writes. It could then not be executed.
         finish(Command::new("cp").arg(env!("CARGO_BIN_EXE_holder")).arg(&copy)).exits(0);
@@ -95,7 +95,7 @@ fn files_of_a_killed_process_are_removed() {
     token(&node, "a", 1, 60_000);
     let file = directory.file();
     let new = file.parent().unwrap().with_file_name("new");
-    // Killed after its record had got its name: the file has two.
+    // A process that is killed just after linking its record leaves a file with two names.
     fs::hard_link(&file, new.join("1-0")).unwrap();
     fs::write(new.join("1-1"), "half a rec").unwrap();
     let other = directory.node();

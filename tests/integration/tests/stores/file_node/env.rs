@@ -27,7 +27,7 @@ impl MovedEnv {
         })
     }
 
-    /// So much time has passed, by both clocks.
+    /// Advances both clocks.
     pub(crate) fn pass(&self, time: Duration) {
         self.ahead.fetch_add(u64::try_from(time.as_nanos()).unwrap(), Ordering::SeqCst);
         self.set_wall(i64::try_from(time.as_micros()).unwrap());
@@ -38,7 +38,7 @@ impl MovedEnv {
         self.stopped_at.set(time).unwrap();
     }
 
-    /// The wall clock is set, by so many microseconds.
+    /// Steps the wall clock by this many microseconds.
     pub(crate) fn set_wall(&self, micros: i64) {
         self.wall.fetch_add(micros, Ordering::SeqCst);
     }

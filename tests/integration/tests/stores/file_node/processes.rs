@@ -1,4 +1,4 @@
-//! Several processes on one directory. What becomes of a holder that is killed or stands still is in the scenarios.
+//! Several processes on one directory. The scenarios cover holders that are killed or paused.
 
 use std::process::Command;
 
@@ -31,7 +31,7 @@ fn paused_process_with_a_file_lock_hangs_nobody() {
     let directory = Directory::new();
     let node = directory.node();
     token(&node, "a", 1, 60_000);
-    // As if it had been stopped in the middle of a look at the file.
+    // Imitate a process that was paused while it read the file.
     let file = fs::File::open(directory.file()).unwrap();
     file.lock().unwrap();
     let mut request = acquisition("a", 2, 60_000);
@@ -40,7 +40,7 @@ fn paused_process_with_a_file_lock_hangs_nobody() {
     assert!(refused.detail.contains("is one of them stopped?"), "{refused}");
     assert!(is_granted(&acquire(&node, "b", 1, 60_000)), "other locks are not concerned");
 
-    // Requests about one name come in the order of their first polls, and those that were abandoned not at all.
+    // Requests for one name run in the order of their first polls. Dropped requests do not run.
     let mut abandoned = Arc::clone(&node).acquire(acquisition("a", 3, 60_000));
     let mut releasing = Arc::clone(&node).release(ReleaseRequest::new(name("a"), owner(1), None));
     let mut acquiring = Arc::clone(&node).acquire(acquisition("a", 4, 60_000));
@@ -63,7 +63,7 @@ fn killed_process_leaves_an_intact_record() {
         if round % 2 == 0 {
             assert_eq!(process.line(), "held");
         }
-        // Otherwise as soon as it has begun, and a little later each time.
+        // The other rounds kill the process just after its start, a little later each time.
         std::thread::sleep(millis(round * 2));
         process.kill();
         eventually("the lock is free again", || is_granted(&Ok(acquire(&node, &lock, 1, 60_000).unwrap())));

@@ -1,4 +1,4 @@
-//! Requests that are begun and then not looked after: they take effect, and hold up nobody.
+//! Requests that are polled only once take effect, and block nobody.
 
 use std::fs::File;
 use std::sync::mpsc;
@@ -15,7 +15,7 @@ fn begun<T>(mut request: NodeFuture<T>) -> NodeFuture<T> {
     request
 }
 
-/// What `work` comes to, which must not wait for ever.
+/// Returns the result of `work`, or panics if it hangs.
 fn in_time<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     let (done, outcome) = mpsc::channel();
     thread::spawn(move || done.send(work()));

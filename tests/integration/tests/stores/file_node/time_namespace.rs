@@ -20,7 +20,7 @@ fn other_time_namespace_cannot_share_the_directory() {
     let mut command: Command = elsewhere();
     let refused = finish(command.args(["hold", "a", "10000", &directory.url()]).stdin(Stdio::null()));
     assert_ne!(refused.reports("another clock").code, Some(0));
-    // When the last of us has gone, it may; and then we may not.
+    // The other namespace can use the directory after our last node is gone. It then excludes us.
     drop(node);
     directory.wait_until_unused();
     let mut holder = Process::start(elsewhere().args(["hold", "a", "10000"]).arg(directory.url()));

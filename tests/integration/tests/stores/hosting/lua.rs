@@ -110,7 +110,7 @@ fn run_rare_paths(imitation: &Imitation) {
     for (setting, value) in [("appendonly", "yes"), ("appendfsync", "always")] {
         imitation.server().command(&["CONFIG", "SET", setting, value]).unwrap();
     }
-    // Signs the log.
+    // Signs the AOF.
     connect(imitation.config().trust_aof(true));
 }
 

@@ -22,7 +22,7 @@ fn missed_counter_write_never_reuses_the_previous_token() {
     let (server, node) = server();
     let before = counter(fenced(&node, "a", 1, stat(&server, "time") * 1_000_000, 1));
     assert!(release(&node, "a", 1).unwrap().was_held);
-    // The next owner's client was cut off between the two.
+    // The next owner stored its lock, and was disconnected before it stored the counter.
     ask(&server, &format!("add redlock:a 0 60 40\r\n{}", owner(2).to_hex()));
     assert!(counter(fenced(&node, "a", 2, 0, 1)) > before);
 }

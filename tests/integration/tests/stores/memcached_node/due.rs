@@ -46,7 +46,7 @@ fn locks_of_due_and_ours_exclude_each_other() {
     assert!(release(&node, "a", 1).unwrap().was_held);
     assert!(due.acquire("due:lock:a"));
 
-    // Nothing else is there: no marker, which due knows nothing of.
+    // No other key is written, because due knows no marker.
     for key in ["#redlock:marker", "#redlock:id", "#redlock:top"] {
         assert_eq!(left(&server, key), None, "{key}");
     }
@@ -86,7 +86,7 @@ fn several_servers_share_locks_as_due_shares_them() {
     }
     assert!(used.iter().all(|&used| used > 0), "{used:?}");
 
-    // It is as good as its worst server: the others go on, but it is not in order.
+    // One dead server makes the node unhealthy, although the other servers still work.
     servers[0].kill();
     eventually("it says so", || block_on(Arc::clone(&node).probe()).is_err());
     let lock = (0..)

@@ -8,7 +8,7 @@ use super::*;
 fn fill(server: &MemcachedServer) {
     let items: String =
         (0..30_000).map(|n| format!("set fill{n:05} 0 0 40 noreply\r\n{}\r\n", "x".repeat(40))).collect();
-    // Errors are told all the same; the last answer is that of `mn`.
+    // `noreply` does not suppress errors, so read up to the reply to `mn`.
     server.talk(&format!("{items}mn\r\n"), "MN\r\n").unwrap();
 }
 
@@ -28,7 +28,7 @@ fn full_server_refuses_acquires_and_keeps_held_locks() {
     assert_eq!(error.kind, NodeErrorKind::ReadOnly, "{error}");
     assert!(look(&node, "a").held);
     assert!(release(&node, "a", 1).unwrap().was_held);
-    // The trap itself, so that it is noticed should it go away: then meta commands can store, too.
+    // Confirm that the server has this flaw. Once it is fixed, meta commands can store locks too.
     ask(&server, "delete fill00000");
     ask(&server, "delete fill00001");
     assert!(is_granted(&acquire(&node, "a", 1, 600_000)));

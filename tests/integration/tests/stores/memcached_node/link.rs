@@ -1,4 +1,4 @@
-//! The connection: who is let in, what breaks it, and what is left of it.
+//! The connection: authentication, failures and cleanup.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -93,7 +93,7 @@ fn non_memcached_server_is_reported() {
     assert!(error.to_string().contains("no-such-host.invalid"), "{error}");
 }
 
-/// Passes for a memcached until a lock is asked for.
+/// Imitates memcached until a lock is requested, and then sends `answer`.
 fn betray(stream: TcpStream, answer: &[u8]) {
     let mut writer = stream.try_clone().unwrap();
     for line in BufReader::new(stream).lines().map_while(Result::ok) {
@@ -123,7 +123,7 @@ fn malformed_or_missing_reply_has_an_unknown_effect() {
         b"STORED\r\nVA 40 c1 t9\r\n",
         b"",
     ];
-    // All at once, since some take as long as the node's patience with silence.
+    // The cases run concurrently, because some wait for the node's timeout.
     thread::scope(|scope| {
         for answer in answers {
             scope.spawn(move || {
@@ -142,7 +142,7 @@ fn clock_reading_has_correct_bounds() {
     assert!(reading.most - reading.least >= 1_000_000);
     let wall = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_micros() as i64;
     let ours = (redlock::Instant::now().as_nanos() / 1_000) as i64;
-    // It keeps the wall clock's seconds, give or take one at either end.
+    // The server follows the wall clock in whole seconds, with an error of one second at either end.
     let off = wall - ours;
     assert!(reading.least - 2_000_000 <= off && off <= reading.most + 2_000_000, "{reading:?} {off}");
 }

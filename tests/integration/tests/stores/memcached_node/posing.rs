@@ -1,4 +1,4 @@
-//! What other versions and services do otherwise, shown by the installed server behind a relay that changes single lines.
+//! Other versions and services, imitated by a proxy that rewrites single lines.
 
 use redlock::node::{Effect, Incarnation, Mark, MemoryStatus, NodeErrorKind};
 use redlock_testkit::network::{Network, Protocol, Rewrite};
@@ -30,7 +30,7 @@ fn says(line: &str, version: &str) -> Option<String> {
 
 /// From this version on `flush_all` may spare what was just read.
 const NEW: Rewrite = |line| says(line, "1.6.38");
-/// Its `flush_all` takes everything: its clients look at the marker alone.
+/// In this version `flush_all` removes everything, so clients check only the marker.
 const OLD: Rewrite = |line| says(line, "1.6.24");
 
 /// Flushes, and leaves the marker as it was.
@@ -54,10 +54,10 @@ fn a_flush_that_spares_the_marker_is_seen() {
     assert_eq!((error.kind, error.effect), (NodeErrorKind::NotReady, Effect::None), "{error}");
     assert!(!look(&node, "a").held, "it was taken back");
     eventually("it is judged anew", || matches!(node.standing(), MemoryStatus::Unmarked(Some(_))));
-    // Who comes later sees it as well.
+    // A new client also detects the flush.
     assert!(matches!(connected(config(port)).standing(), MemoryStatus::Unmarked(Some(_))));
 
-    // A new memory begins, for clients that know of no canary too.
+    // A new incarnation begins, also for clients that do not know the canary.
     let old = connected(config(relay(&server, AS_IT_IS, OLD)));
     assert!(matches!(old.standing(), MemoryStatus::Marked(_)));
     assert!(

@@ -1,4 +1,4 @@
-//! Servers that are stopped (SIGSTOP), and run what has queued up when they go on.
+//! Paused servers (SIGSTOP) run their queued requests when they resume.
 
 use futures::FutureExt as _;
 use redlock::node::Effect;
@@ -11,7 +11,7 @@ fn unanswered_request_settles_only_when_its_lock_would_expire() {
     let (server, node) = server();
     let deadline = from_now(30_000);
     server.pause().unwrap();
-    // Of owners of their own: what is remembered is remembered by owners.
+    // Each request has its own owner, because unanswered requests are tracked by owner.
     let lost = [("long", 1, 60_000), ("short", 2, 10)].map(|(lock, number, lasts)| {
         let mut request = acquisition(lock, number, lasts);
         request.deadline = deadline;

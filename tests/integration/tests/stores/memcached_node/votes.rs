@@ -1,4 +1,4 @@
-//! How locks are stored, how long they live by a clock of whole seconds, and what becomes of that of others.
+//! The stored format of locks, their lifetime on a clock of whole seconds, and foreign values.
 
 use redlock::Instant;
 use redlock::node::NodeErrorKind;
@@ -52,7 +52,7 @@ fn a_ttl_that_memcached_cannot_keep_is_refused() {
         assert_eq!(error.kind, NodeErrorKind::Unsupported);
         assert!(error.to_string().contains("30 days"), "{error}");
     }
-    // What is longer would be taken for a time of day, long past.
+    // memcached would read a longer TTL as a timestamp in the past.
     assert!(is_granted(&acquire(&node, "a", 1, days(30))));
     assert!(left(&server, "redlock:a").unwrap() > 29 * 86_400);
 }

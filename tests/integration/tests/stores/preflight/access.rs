@@ -1,4 +1,4 @@
-//! Who gets in, what we may do, and what is not known because we may not read it.
+//! Findings about authentication, permissions, and unreadable settings.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use crate::preflight::{
     build, builder, good_fleet, look_at, look_at_url, none, only, refused, unreadable, user,
 };
 
-/// An address of this machine that is not known to be one: all but the way to the server is as over a network.
+/// A local address that preflight treats as remote.
 fn as_if_remote(url: &str) -> String {
     url.replace("127.0.0.1", "0.0.0.0")
 }
@@ -31,7 +31,7 @@ on_every_redis!(
 fn unreadable_settings_are_unknown(redis: RedisKind) {
     let fleet = RedisFleet::start_with(3, &redis.options().persistent()).unwrap();
     let urls = urls(&fleet, |server| user(server, "locker", "pw", &[]));
-    // In strict mode too: unknown is no warning.
+    // This also holds in strict mode, because an unknown setting is not a warning.
     let locks = block_on(builder(urls).strict(true).build()).unwrap();
     let report = block_on(locks.preflight());
     assert_eq!(report.worst(), Severity::Unknown, "{report}");
@@ -45,7 +45,7 @@ fn unreadable_settings_are_unknown(redis: RedisKind) {
         assert_eq!(text.contains("the permissions of user locker"), cannot_tell, "{report}");
         assert_eq!(text.contains("+config|get"), !cannot_tell, "{report}");
     }
-    // What INFO says is known all the same.
+    // The facts from INFO are still known.
     assert_eq!(
         report.of(Severity::Good).filter(|found| matches!(found.kind, FindingKind::NeverEvicts)).count(),
         3
@@ -53,10 +53,10 @@ fn unreadable_settings_are_unknown(redis: RedisKind) {
     assert!(block_on(locks.lock("a").try_acquire()).unwrap().is_some());
 }
 
-/// Security alarms look there.
+/// Security alerts watch the ACL log.
 fn preflight_and_locks_leave_nothing_in_the_acl_log(redis: RedisKind) {
     let server = redis.options().start().unwrap();
-    // Not known to be this machine, so that the default user is asked for, where that is allowed.
+    // With a remote address, preflight inspects the default user if it has the permission.
     let locks = block_on(builder([as_if_remote(&server.url())]).restart_guard(true).init()).unwrap();
     let guard = block_on(locks.lock("a").acquire()).unwrap();
     let other = block_on(builder([server.url()]).restart_guard(true).build()).unwrap();
@@ -81,7 +81,7 @@ fn unneeded_password_warns_without_being_printed(redis: RedisKind) {
 
 #[test]
 fn missing_command_makes_a_setting_unknown() {
-    // As managed services have it.
+    // Managed services disable these commands.
     let options = RedisServer::options().persistent();
     let options = ["CONFIG", "ACL"]
         .into_iter()
@@ -91,7 +91,7 @@ fn missing_command_makes_a_setting_unknown() {
     let [config] = unread.as_slice() else { panic!("{report}") };
     assert_eq!(config.0.join(" "), "appendfsync timeout", "{report}");
     assert!(config.1.contains("unknown command"), "{report}");
-    // A script may ask for its rights all the same.
+    // A script can still check its own permissions.
     only(&report, Severity::Good, |kind| matches!(kind, FindingKind::Permitted));
 }
 
@@ -134,7 +134,7 @@ fn keys_that_are_not_allowed_are_named() {
     let (findings, text) = refused(builder([url]));
     let FindingKind::NotPermitted { missing, .. } = &findings[0].kind else { panic!("{text}") };
     assert_eq!(missing[..], ["SET on keys #redlock:aux:*", "GET on keys #redlock:aux:*"]);
-    // Under another prefix, those of the locks.
+    // With another prefix, the lock keys are the denied ones.
     let url = user(&server, "locker", "pw", &[]);
     let (_, text) = refused(builder([url]).prefix("billing"));
     assert!(text.contains("SET on keys billing:*") && !text.contains("#redlock"), "{text}");
@@ -163,7 +163,7 @@ fn tls_gets_no_plain_text_warning() {
     let report = block_on(locks.preflight());
     only(&report, Severity::Good, |kind| matches!(kind, FindingKind::Encrypted));
     none(&report, |kind| matches!(kind, FindingKind::PlainText));
-    // It lets everybody in all the same.
+    // The server still needs no password.
     only(&report, Severity::Warning, |kind| matches!(kind, FindingKind::NoPassword));
 }
 

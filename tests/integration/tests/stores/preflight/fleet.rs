@@ -1,4 +1,4 @@
-//! The nodes together, and nodes that do not answer.
+//! Findings about the whole fleet, and about silent nodes.
 
 use std::sync::Arc;
 
@@ -90,7 +90,7 @@ fn dead_minority_warns_and_dead_majority_fails() {
     let report = block_on(locks.preflight());
     let finding = only(&report, Severity::Warning, |kind| matches!(kind, FindingKind::Unreachable { .. }));
     assert_eq!(finding.node.as_deref(), Some(&*fleet.server(1).address()));
-    // It has answered before: nobody need be asked whether it is a Redis.
+    // The server has replied before, so the finding must not suggest a protocol mismatch.
     assert!(finding.to_string().contains("no reply") && !finding.to_string().contains("TLS"), "{finding}");
     none(&report, |kind| matches!(kind, FindingKind::NoQuorum { .. }));
 

@@ -1,4 +1,4 @@
-//! What is found on a server that is set up in some way, and what a build does with it.
+//! The finding for each server setting, and its effect on a build.
 
 use std::fs;
 
@@ -10,7 +10,7 @@ use redlock_testkit::support::eventually;
 
 use crate::preflight::{build, builder, good_fleet, look_at, none, only, refused, set, unreadable, user};
 
-/// What is set, and the only finding of its kind then.
+/// The settings to apply, and the one finding of its kind that they cause.
 type Case<'a> = (&'a [(&'a str, &'a str)], Severity, &'a dyn Fn(&FindingKind) -> bool);
 
 #[test]
@@ -26,7 +26,7 @@ fn each_setting_has_its_finding() {
     let logs = |fsync: &str| Persistence::AppendOnly { fsync: fsync.to_owned() };
     let server = RedisServer::start().unwrap();
     let locks = build([server.admin_url()]);
-    // What is set stays for those that follow. The last one lets nobody else in.
+    // Settings carry over to later cases. The last case blocks new connections.
     let cases: [Case<'_>; 13] = [
         (&[], Good, &|kind| matches!(kind, FindingKind::IndependentMaster)),
         (&[], Good, &|kind| matches!(kind, FindingKind::Version { version } if version.contains('.'))),
@@ -80,7 +80,7 @@ fn a_server_that_evicts_is_refused_whatever_its_policy() {
             assert!(text.contains("set maxmemory-policy to noeviction"), "{text}");
         }
     }
-    // Where there is no quorum too.
+    // The build is also refused without a quorum.
     fleet.server(0).kill();
     fleet.server(2).kill();
     refused(builder(fleet.admin_urls()).start_without_quorum());
@@ -110,7 +110,7 @@ fn failed_snapshot_blocks_locks_and_warns() {
         let info = server.command(&["INFO", "persistence"]).unwrap();
         info.text().unwrap().contains("rdb_last_bgsave_status:err")
     });
-    // It stops only where snapshots are wanted.
+    // The server stops writes only if snapshots are configured.
     assert!(block_on(locks.lock("a").try_acquire()).is_ok());
     none(&block_on(locks.preflight()), disk_fails);
 
@@ -122,7 +122,7 @@ fn failed_snapshot_blocks_locks_and_warns() {
     none(&block_on(locks.preflight()), disk_fails);
     assert!(block_on(locks.lock("b").try_acquire()).is_ok());
 
-    // Where it cannot be read whether it stops, it is not said that it does.
+    // Preflight does not claim that writes stop if it cannot read that setting.
     let report = block_on(build([reader]).preflight());
     none(&report, disk_fails);
     let unread = unreadable(&report);
@@ -138,7 +138,7 @@ fn server_that_is_no_independent_master_is_reported() {
     let master = fleet.server(0);
     let locks = build(fleet.admin_urls());
     fleet.server(2).command(&["REPLICAOF", "127.0.0.1", &master.port().to_string()]).unwrap();
-    // By the next look at a node that has become one later.
+    // The next preflight detects a node that became a replica after the build.
     let unusable = |kind: &FindingKind| matches!(kind, FindingKind::Unusable { .. });
     let finding = only(&block_on(locks.preflight()), Severity::Error, unusable);
     assert_eq!(finding.node.as_deref(), Some(&*fleet.server(2).address()));

@@ -17,7 +17,7 @@ fn refuses_writes(kind: &FindingKind) -> bool {
     matches!(kind, FindingKind::RefusesWrites { .. })
 }
 
-/// Also where the configuration may not be read.
+/// This works even without the permission to read the configuration.
 fn missing_replicas_fail_with_the_name_of_the_setting(redis: RedisKind) {
     let fleet = RedisFleet::start_with(3, &redis.options().persistent()).unwrap();
     let urls = || fleet.iter().map(|server| user(server, "locker", "pw", &[]));

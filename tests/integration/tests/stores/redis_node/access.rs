@@ -1,4 +1,4 @@
-//! Who a server is, and where locks lie on it.
+//! The identity of a server, and the location of its keys.
 
 use redlock::backend::redis::RedisConfigError;
 use redlock::testing::servers::RedisServer;

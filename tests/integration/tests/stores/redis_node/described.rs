@@ -1,4 +1,4 @@
-//! What an owner says of itself, beside the counter of its name.
+//! The holder's description, which is stored with the counter.
 
 use redlock::FencingToken;
 use redlock::node::{Description, Fence, Raise};
@@ -44,7 +44,7 @@ fn description_does_not_affect_the_counter() {
     let (server, node) = server();
     let stored = || say(&server, &["GET", COUNTER]);
     let store = |text: &str| drop(server.command(&["SET", COUNTER, text]).unwrap());
-    // As an earlier version has left it, and a second ahead of every hint.
+    // A counter in the format of an earlier version, and ahead of every hint.
     let ahead = acquire(&node, 9, u64::MAX, None) + 3_600_000_000;
     release(&node, "a", 9).unwrap();
     for earlier in
@@ -60,7 +60,7 @@ fn description_does_not_affect_the_counter() {
         assert_eq!(stored(), (ahead + 6).to_string());
         release(&node, "a", 2).unwrap();
     }
-    // Of fewer digits than any that a clock gives, and with more than a space behind them.
+    // Counters with fewer digits than any timestamp, followed by other text.
     for odd in ["7 01010101 short", "12345678901234 5 x", "9007199254740 "] {
         store(odd);
         assert!(acquire(&node, 1, 0, said("one")) > ahead - 4_000_000_000, "{odd:?}");

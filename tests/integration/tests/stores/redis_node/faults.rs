@@ -1,4 +1,4 @@
-//! Servers that forget, stop, hang and come back.
+//! Servers that lose their scripts, stop, hang and return.
 
 use futures::FutureExt;
 use redlock::node::{Effect, NodeErrorKind};

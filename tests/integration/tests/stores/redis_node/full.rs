@@ -1,4 +1,4 @@
-//! A server whose memory is full: nobody gets a new lock there, and who has one keeps it and gives it back.
+//! A server whose memory is full grants no new lock, but holders can renew and release.
 
 use redlock::FencingToken;
 use redlock::node::{Effect, MemoryStatus, NodeErrorKind, Raise};
@@ -24,7 +24,7 @@ fn fill(server: &RedisServer) {
     server.command(&["CONFIG", "SET", "maxmemory", "1"]).unwrap();
 }
 
-/// Has the node connect anew, and does with its lock what a holder does.
+/// Forces a reconnect, and then renews and releases the node's lock.
 fn renew_and_release(server: &RedisServer, node: &Arc<RedisNode>) {
     let before = server.command(&["CLIENT", "ID"]).unwrap().integer();
     server.command(&["CLIENT", "KILL", "TYPE", "normal"]).unwrap();
@@ -56,7 +56,7 @@ fn locks_are_renewed_and_released_over_a_new_connection(redis: RedisKind) {
     renew_and_release(&server, &node);
 }
 
-/// A way to a server that refuses SCRIPT LOAD from now on, as Valkey does after 9.1 when its memory is full.
+/// Makes the proxy refuse SCRIPT LOAD, as Valkey after 9.1 does when its memory is full.
 fn takes_no_scripts(server: &RedisServer, way: &HostileServer) {
     server.command(&["ACL", "SETUSER", "locker", "-script"]).unwrap();
     let refusal = "-OOM command not allowed when used memory > 'maxmemory'.\r\n";
@@ -89,14 +89,14 @@ fn refused_script_load_is_reported(redis: RedisKind) {
     );
     let found = block_on(Arc::clone(&node).examine()).unwrap().findings;
     assert!(found.iter().any(|kind| matches!(kind, FindingKind::RefusesWrites { .. })), "{found:?}");
-    // As soon as there is room.
+    // The node grants as soon as memory is available.
     server.command(&["CONFIG", "SET", "maxmemory", "0"]).unwrap();
     server.command(&["ACL", "SETUSER", "locker", "+script|load"]).unwrap();
     way.be_honest();
     eventually("it grants", || is_granted(&fenced(&node, "a", 1, 1, 1)));
 }
 
-/// Nothing would be prolonged there after a change of the server's ids, as a backup makes it.
+/// Otherwise no lock could be renewed there after a backup has changed the server's ids.
 fn its_marker_can_be_changed(redis: RedisKind) {
     let server = redis.options().start().unwrap();
     let node = connected(config(&server).restart_guard(true));

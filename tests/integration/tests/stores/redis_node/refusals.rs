@@ -1,4 +1,4 @@
-//! What servers refuse, in the words of each version: told for what it is, at once, and with what to do.
+//! The refusals of each server version are classified at once, and reported with advice.
 
 use redlock::node::{Effect, Incarnation, Mark, MarkRequest, MemoryStatus, NodeErrorKind, NodeSetConfig};
 use redlock_testkit::asking::acquisition;
@@ -18,7 +18,7 @@ on_every_redis!(
     permanent_errors_are_reported_on_connect,
 );
 
-/// Of one request that is sent alone, and of others that are sent in one call.
+/// The errors of one single request and of a batch.
 fn errors(node: &Arc<RedisNode>, lock: &str) -> Vec<NodeError> {
     let alone = acquire(node, lock, 1, 60_000).unwrap_err();
     let _crowd = crowd(node);
@@ -50,7 +50,7 @@ fn denied_keys_show_the_acl_rule(redis: RedisKind) {
 fn wrong_key_type_is_a_permanent_error(redis: RedisKind) {
     let server = redis.options().start().unwrap();
     let node = connected(config(&server));
-    // Its name is no reason to set the connection up anew.
+    // Error codes in a lock's name must not cause a reconnect.
     let lock = "READONLY: OOM";
     server.command(&["RPUSH", &format!("redlock:{lock}"), "x"]).unwrap();
     for error in errors(&node, lock) {
@@ -64,7 +64,7 @@ fn missing_replicas_fail_every_vote(redis: RedisKind) {
     let node = connected(config(&server));
     server.command(&["CONFIG", "SET", "min-replicas-to-write", "1"]).unwrap();
     if redis == RedisKind::Redis6_2 {
-        // Its scripts write all the same.
+        // Scripts on this version write despite missing replicas.
         assert!(is_granted(&acquire(&node, "a", 1, 60_000)));
         return;
     }
@@ -77,7 +77,7 @@ fn missing_replicas_fail_every_vote(redis: RedisKind) {
 fn a_new_server_whose_marker_cannot_be_written_says_why(redis: RedisKind) {
     let server = redis.options().start().unwrap();
     let node = connected(config(&server).restart_guard(true));
-    // Those of Redis 6.2 write without replicas.
+    // Scripts on Redis 6.2 write despite missing replicas.
     let refuse = ["ACL", "SETUSER", "locker", "-set"];
     let (change, kind, word) = match redis {
         RedisKind::Redis6_2 => (&refuse[..], NodeErrorKind::Denied, "+set"),
@@ -98,7 +98,7 @@ fn a_new_server_whose_marker_cannot_be_written_says_why(redis: RedisKind) {
     eventually("it grants", || is_granted(&acquire(&node, "a", 1, 60_000)));
 }
 
-/// Admits it at once.
+/// Admits the node at once.
 pub(crate) fn mark(node: &Arc<RedisNode>) -> Result<MemoryStatus, NodeError> {
     let mark = Mark::Init { incarnation: Incarnation::new(7), floor: 1 };
     let charter = NodeSetConfig::new(1, 0, 1, 1, millis(60_000));

@@ -1,4 +1,4 @@
-//! The least rights of the ACL user: what is documented is enough, nothing of it can be left out, and the documents say it.
+//! The documented ACL permissions are sufficient and minimal, and the manual lists them.
 
 use std::path::Path;
 
@@ -16,7 +16,7 @@ fn plain() -> RedisConfig {
     RedisConfig::new("127.0.0.1")
 }
 
-/// The settings that need different rights.
+/// The settings that need different permissions.
 fn settings() -> Vec<RedisConfig> {
     vec![
         plain(),
@@ -37,11 +37,11 @@ fn allow<'a>(server: &RedisServer, rights: impl IntoIterator<Item = &'a str>) {
 
 fn as_user(config: &RedisConfig, server: &RedisServer) -> Arc<RedisNode> {
     let config = config.clone().port(server.port()).username("lock-user").password("pw");
-    // On a machine that is too busy even a server beside us takes its time.
+    // Even a local server can be slow on a busy machine.
     start(config.connect_timeout(CONNECT_TIMEOUT))
 }
 
-/// All that a node ever does for locks, up to the first error.
+/// Runs every lock operation of a node, up to the first error.
 fn use_everything(node: &Arc<RedisNode>) -> Result<(), NodeError> {
     block_on(Arc::clone(node).probe())?;
     if node.standing() != MemoryStatus::Unguarded {
@@ -50,7 +50,7 @@ fn use_everything(node: &Arc<RedisNode>) -> Result<(), NodeError> {
     }
     fenced(node, "a", 1, 1, 1)?;
     block_on(Arc::clone(node).extend(extension("a", 1, 90_000)))?;
-    // So far ahead of the server's time that it notes it.
+    // The token is so far ahead of the server's time that the server records it.
     block_on(Arc::clone(node).raise(raising("a", 1, FencingToken::MAX / 2)))?;
     block_on(Arc::clone(node).inspect(name("a")))?;
     drop(block_on(Arc::clone(node).watch(name("a")))?);
@@ -58,7 +58,7 @@ fn use_everything(node: &Arc<RedisNode>) -> Result<(), NodeError> {
     Ok(())
 }
 
-/// What preflight finds missing.
+/// The permissions that preflight reports as missing.
 fn missing(node: &Arc<RedisNode>) -> Result<Vec<String>, NodeError> {
     block_on(Arc::clone(node).probe())?;
     let found = block_on(Arc::clone(node).examine())?.findings;
@@ -69,7 +69,7 @@ fn missing(node: &Arc<RedisNode>) -> Result<Vec<String>, NodeError> {
     Ok(missing.unwrap_or_default())
 }
 
-/// How preflight calls a right.
+/// Preflight's name for a permission.
 fn in_preflights_words(right: &str) -> String {
     match right.split_at(1) {
         ("~", pattern) => format!(" on keys {pattern}"),
@@ -77,7 +77,7 @@ fn in_preflights_words(right: &str) -> String {
     }
 }
 
-/// Without it locks work as well.
+/// Locks work without this permission.
 const FOR_THE_LOG: &str = "+client|id";
 /// `hosting::redis_6_0` shows that it is needed.
 const FOR_REDIS_6_0: &str = "+hello";
@@ -131,7 +131,7 @@ fn preflight_names_only_the_missing_permission(redis: RedisKind) {
         {
             allow(&server, rule.split(' ').filter(|other| *other != right));
             match missing(&as_user(&config, &server)) {
-                // It cannot tell.
+                // Redis 6.2 cannot report missing permissions.
                 Ok(missing) if redis == RedisKind::Redis6_2 && missing.is_empty() => {}
                 Ok(missing) => {
                     let wanted = in_preflights_words(right);
@@ -141,7 +141,7 @@ fn preflight_names_only_the_missing_permission(redis: RedisKind) {
                         "without {right}: {missing:?}"
                     );
                 }
-                // It does not even get as far.
+                // The node fails before preflight can check the permission.
                 Err(error) => {
                     let name = right.trim_start_matches(['~', '+']);
                     assert_eq!(error.kind, NodeErrorKind::Denied, "without {right}: {error}");
@@ -152,14 +152,14 @@ fn preflight_names_only_the_missing_permission(redis: RedisKind) {
     }
 }
 
-/// The words for rights in a text.
+/// The ACL permissions that a text names.
 fn rights_in(text: &str) -> Vec<String> {
     let text = text.replace("\\|", "|");
     let words = text.split(|c: char| c.is_whitespace() || c == '`');
     words.filter(|word| word.starts_with(['~', '+'])).map(str::to_owned).collect()
 }
 
-/// What a rule has that another has not.
+/// The permissions that `with` needs beyond those of `without`.
 fn added(with: &RedisConfig, without: &RedisConfig) -> Vec<String> {
     let (with, without) = (with.acl_rule(), without.acl_rule());
     with.split(' ')

@@ -1,4 +1,4 @@
-//! Servers that are not what they should be. Lies of every kind are in `hostile`.
+//! Servers that are not the expected Redis. `hostile` covers all kinds of false replies.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -55,7 +55,7 @@ fn malformed_reply_has_an_unknown_effect() {
         way.be_honest();
         eventually("the connection is replaced", || acquire(&node, "a", 1, 1_000).is_ok());
     }
-    // What answers one operation need not answer another: a release is never stale.
+    // A reply that is valid for one operation can be invalid for another: a release is never stale.
     way.on("EVALSHA", Deed::Replace(b"*2\r\n:3\r\n:1700000000000000\r\n".to_vec()));
     assert_eq!(release(&node, "a", 1).unwrap_err().kind, NodeErrorKind::Protocol);
 }
@@ -72,7 +72,7 @@ fn listen(serve: fn(TcpStream)) -> RedisConfig {
     RedisConfig::new("127.0.0.1").port(port)
 }
 
-/// Answers whatever comes with the same.
+/// Sends the same reply to every request.
 fn repeat(mut stream: TcpStream, answer: &str) {
     while stream.read(&mut [0; 4_096]).is_ok_and(|read| read > 0) {
         if stream.write_all(answer.as_bytes()).is_err() {

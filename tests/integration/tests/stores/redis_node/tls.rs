@@ -30,11 +30,11 @@ fn tls_works_only_with_trusted_servers() {
     }
 
     let error = probe(config).unwrap_err();
-    // It closes the connection without a word, as a dying server does.
+    // The server closes the connection without a reply, as if it had died.
     assert_eq!(error.kind, NodeErrorKind::Unreachable, "{error}");
     assert!(error.to_string().contains("do both sides agree on TLS?"), "{error}");
     let error = probe(admin(&server).tls(files.trusting())).unwrap_err();
-    // It waits for the end of what it takes for a command.
+    // The server reads the handshake as a command, and waits for its end.
     assert_eq!(error.kind, NodeErrorKind::Unreachable, "{error}");
     assert!(error.to_string().contains("does the server speak TLS?"), "{error}");
 }

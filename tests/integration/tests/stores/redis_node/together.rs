@@ -21,7 +21,7 @@ pub(crate) fn together<T>(futures: impl IntoIterator<Item = BoxFuture<'static, T
     polled.into_iter().map(|(future, early)| early.unwrap_or_else(|| block_on(future))).collect()
 }
 
-/// Takes all requests that go alone for somebody who does not look after them: all further ones go in batches.
+/// Fills all places for single requests with unpolled ones, so that later requests are batched.
 pub(crate) fn crowd(node: &Arc<RedisNode>) -> Vec<NodeFuture<Reply>> {
     let starved = (0..8).map(|number| {
         let mut reply = Arc::clone(node).acquire(acquisition(format!("starved-{number}"), 99, 60_000));
@@ -72,7 +72,7 @@ fn unpolled_and_dropped_requests_block_no_other() {
     for number in 0..20 {
         assert!(is_granted(&acquire(&node, "a", number, 60_000)));
         let released = Arc::clone(&node).release(ReleaseRequest::new(name("a"), owner(number), None));
-        // It is collected, and sent all the same.
+        // The request joins a batch, and is sent although its future is dropped.
         let _ = released.now_or_never();
         eventually("it is released", || !server.keys().unwrap().contains(&"redlock:a".to_owned()));
     }

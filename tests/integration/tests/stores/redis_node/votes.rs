@@ -1,4 +1,4 @@
-//! What stands on the server, and what becomes of that of others.
+//! The stored keys, and the treatment of foreign ones.
 
 use std::time::Duration;
 
@@ -20,7 +20,7 @@ fn key_is_a_hex_owner_string_with_a_ttl() {
     assert_eq!(say(&server, &["GET", "redlock:a"]), "ab".repeat(20));
     assert!((10_000..=60_000).contains(&pttl(&server, "redlock:a")));
     assert_eq!(server.keys().unwrap(), ["redlock:a"], "nothing else is written");
-    // What somebody has given no end keeps none.
+    // An extension gives no expiry to a key that has none.
     server.command(&["PERSIST", "redlock:a"]).unwrap();
     assert!(is_granted(&extend(&node, "a", 0xab, 1_000)));
     assert_eq!(pttl(&server, "redlock:a"), -1);
@@ -60,7 +60,7 @@ fn key_of_another_type_fails_and_is_left_alone() {
 #[test]
 fn release_settles_only_requests_that_cannot_run() {
     let (_server, node) = server();
-    // A deadline must have been stated before.
+    // The node must have sent a deadline before.
     assert!(is_granted(&acquire(&node, "a", 1, 60_000)));
     let is_settled = |deadline| release_behind(&node, "a", 1, Some(deadline)).unwrap().settled;
     assert!(!is_settled(from_now(60_000)));

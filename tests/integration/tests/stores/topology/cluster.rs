@@ -1,4 +1,4 @@
-//! A Cluster as one node: where a lock lies, and members that die.
+//! A Cluster as one node: the routing of locks, and dead members.
 
 use futures::FutureExt as _;
 use redlock_testkit::on_every_redis;
@@ -31,7 +31,7 @@ fn names_route_by_slot_and_probes_list_all_masters() {
     assert_eq!(probe(of_cluster(&cluster)).unwrap().instance, Some(instance));
 }
 
-/// They are in other slots: no server runs them in one call.
+/// The names are in different slots, so no server can run them in one call.
 fn concurrent_requests_are_granted(redis: RedisKind) {
     let cluster = RedisCluster::start_with(1, &redis.options()).unwrap();
     let node = connected(of_cluster(&cluster));
@@ -47,7 +47,7 @@ fn concurrent_requests_are_granted(redis: RedisKind) {
     }
 }
 
-/// Members that clients are to know by names, and that have none.
+/// The members prefer host names as endpoints, but have none.
 #[test]
 fn members_without_a_name_are_found_at_their_ip_addresses() {
     let options = RedisServer::options().arg("--cluster-preferred-endpoint-type", "hostname");
@@ -120,7 +120,7 @@ fn a_user_with_the_documented_rights_can_lock() {
     }
 }
 
-/// What was sent to one master is not settled by another's word.
+/// One master's reply cannot settle a request that was sent to another.
 #[test]
 fn successor_does_not_settle_requests_to_a_dead_master() {
     let cluster = steady_cluster(RedisCluster::start_with_replica(3).unwrap());

@@ -7,7 +7,7 @@ fn moved_request_is_resent_to_the_new_master() {
     let cluster = steady_cluster(RedisCluster::start(3).unwrap());
     let lock = &names(&cluster)[0];
     let slot = cluster.slot(&format!("redlock:{lock}")).unwrap();
-    // A node each, so that none of them has heard of the move.
+    // Each operation gets its own node, which has not seen the move.
     let nodes: Vec<_> = (0..4).map(|_| connected(of_cluster(&cluster))).collect();
     cluster.begin_migration(slot, 0, 2).unwrap();
     cluster.finish_migration(slot, 0, 2).unwrap();
@@ -34,7 +34,7 @@ fn migrating_slot_refuses_free_names_without_effect() {
     }
     assert_eq!(cluster.lock_keys().unwrap(), vec![Vec::<String>::new(); 3]);
     cluster.finish_migration(slot, 0, 1).unwrap();
-    // The last refusal has started a look at the slots, which may still name the old master.
+    // The last refusal has started a refresh of the slots, which may still name the old master.
     acquire_eventually(&node, &other, 1);
     assert_eq!(cluster.master(1).lock_keys().unwrap(), [format!("redlock:{other}")]);
 }

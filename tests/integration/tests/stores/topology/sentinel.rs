@@ -1,4 +1,4 @@
-//! A master that sentinels name, and what follows when they name another.
+//! A master behind sentinels, and its failover.
 
 use std::sync::Mutex;
 
@@ -94,7 +94,7 @@ fn idle_connection_closes_when_the_master_changes() {
     for index in 0..3 {
         rename(&sentinels, index, &other);
     }
-    // The former master runs and answers: nothing but the sentinels tells.
+    // The former master still replies, so only the sentinels reveal the change.
     eventually("its successor is used", || {
         let _ = acquire(&node, "a", 1);
         other.lock_keys().unwrap() == ["redlock:a"]
@@ -193,7 +193,7 @@ fn failover_loses_an_unreplicated_lock_and_notifies_the_holder() {
     let [holder, other] = [(); 2].map(|()| locks(by_sentinels(&sentinels)));
     let guard = block_on(holder.lock("a").acquire()).unwrap();
     eventually("the replicas know it", || is_replicated(&sentinels));
-    // As if it had not come to them before the master died.
+    // Imitate a lock that was not replicated before the master died.
     for replica in sentinels.servers().skip(1) {
         replica.command(&["CONFIG", "SET", "replica-read-only", "no"]).unwrap();
         replica.command(&["DEL", "redlock:a"]).unwrap();

@@ -58,7 +58,7 @@ fn a_replica_that_is_named_as_the_master_is_not_used() {
     let sentinels = steady_sentinels(RedisSentinels::start().unwrap());
     (0..3).for_each(|index| rename(&sentinels, index, sentinels.server(1)));
     let error = probe(by_sentinels(&sentinels)).unwrap_err();
-    // A sentinel that has seen what the replica says of itself goes back to naming its master.
+    // A sentinel names the real master again once it has read the replica's role.
     assert_eq!(error.kind, NodeErrorKind::ReadOnly, "{error}");
     assert!(error.to_string().contains(&sentinels.server(1).address()), "{error}");
 }

@@ -1,4 +1,4 @@
-//! Servers that answer nothing, or too much is asked of.
+//! Silent servers, and limits on repeated queries.
 
 use std::io::Read as _;
 use std::net::TcpListener;
@@ -8,7 +8,7 @@ use redlock_testkit::support::LIMIT;
 
 use super::*;
 
-/// To ask for the master, and for the slots.
+/// A Sentinel configuration, which asks for the master, and a Cluster one, which asks for the slots.
 const KINDS: [fn(&str) -> RedisConfig; 2] = [
     |address| RedisConfig::sentinel("mymaster", [address]).unwrap(),
     |address| RedisConfig::cluster([address]).unwrap(),

@@ -40,7 +40,7 @@ fn every_cluster_master_uses_tls() {
     assert_eq!(error.kind, NodeErrorKind::Tls, "nobody trusts the members: {error}");
 }
 
-/// Sentinels tell IP addresses, which are in no certificate here.
+/// Sentinels report IP addresses, which no certificate here contains.
 #[test]
 fn master_certificate_may_name_a_configured_host() {
     let files = Certificates::for_server("localhost");
@@ -60,7 +60,7 @@ fn member_certificate_may_name_its_announced_host() {
     let cluster = steady_cluster(
         RedisCluster::start_with(3, &RedisServer::options().tls(files.server(false))).unwrap(),
     );
-    // It is for `locker`.
+    // This certificate is for the name `locker`.
     let (cert, key) = (files.text("client.crt"), files.text("client.key"));
     let change = ["CONFIG", "SET", "tls-cert-file", &cert, "tls-key-file", &key];
     cluster.masters().skip(1).for_each(|master| drop(master.command(&change).unwrap()));

@@ -1,4 +1,4 @@
-//! Who gets in: digest authentication, TLS, and the words for those who do not.
+//! Digest authentication, TLS, and the errors for denied access.
 
 use redlock::backend::zookeeper::ZooKeeperConfigError;
 use redlock::node::{FindingKind, NodeErrorKind};

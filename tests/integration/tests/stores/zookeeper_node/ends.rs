@@ -1,4 +1,4 @@
-//! How locks end that nobody releases, and what is left of them.
+//! The expiry and cleanup of locks that nobody releases.
 
 use futures::FutureExt as _;
 
@@ -7,11 +7,11 @@ use super::*;
 #[test]
 fn unrenewed_lock_expires_and_leaves_nothing() {
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();
-    // Its sessions end by themselves far later than anything is waited for here.
+    // These sessions outlast every wait of the test.
     let long = || config(&ensemble, "ends");
     let [one, two] = [(); 2].map(|()| connected(long()));
 
-    // Abandoned before they were answered.
+    // Drop requests before their replies.
     for number in 0..20 {
         let mut request = acquisition(format!("gone-{number}"), number, 200);
         request.deadline = from_now(300);
@@ -19,13 +19,13 @@ fn unrenewed_lock_expires_and_leaves_nothing() {
     }
     eventually("nothing is left", || locked(&ensemble, "/ends") == 0);
 
-    // Granted at a second try, since what all of them write to had changed meanwhile.
+    // These requests conflict on a shared znode, so they are granted on a retry.
     let moving = |number: u8| {
         let node = if number.is_multiple_of(2) { &one } else { &two };
         let mut request = acquisition(format!("moved-{number}"), number, 200);
-        // A deadline that nothing here outlasts: what ended only behind it would be seen.
+        // The deadline outlasts the test, so a lock that stayed until then would be detected.
         request.deadline = from_now(120_000);
-        // So many tokens at once that each of them moves what is noted as the highest counter.
+        // The span is so large that each request raises the stored highest counter.
         request.fence = Some(Fence::new(0, 40_000_000 * (u64::from(number) + 1), Duration::ZERO));
         Arc::clone(node).acquire(request)
     };

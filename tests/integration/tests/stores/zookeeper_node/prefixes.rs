@@ -1,10 +1,10 @@
-//! Prefixes that go on where another one has a name.
+//! Nested prefixes, where a part of one prefix is a lock name under another.
 
 use redlock::node::NodeErrorKind;
 
 use super::*;
 
-/// What an acquisition is refused with for good.
+/// Checks that an acquire failed permanently because of a clash at `path`.
 #[track_caller]
 fn clash(reply: Result<Reply, NodeError>, path: &str) {
     let error = reply.unwrap_err();
@@ -22,12 +22,12 @@ fn name_that_clashes_with_an_outer_prefix_is_refused() {
     for name in ["lock", "wait-0000000007"] {
         clash(acquire(&inner, name, 2, 40_000), &format!("/app/jobs/{name}"));
     }
-    // Other names are no matter, and the first application goes on.
+    // Other names do not clash, and the first application keeps working.
     for name in ["locks", "wait-for-it", "a"] {
         counter(acquire(&inner, name, 2, 40_000));
     }
     assert!(counter(acquire(&outer, "jobs", 1, 40_000)) > first);
-    // Nor can it be a folder.
+    // The clashing path cannot be a prefix either.
     let folder = start(config(&ensemble, "app/jobs/lock"));
     let error = block_on(Arc::clone(&folder).probe()).unwrap_err();
     assert_eq!(error.kind, NodeErrorKind::Unsupported, "{error}");

@@ -1,4 +1,4 @@
-//! Waiting without a herd.
+//! Waiting without a thundering herd.
 
 use futures::FutureExt;
 use redlock::node::Watch;
@@ -39,15 +39,16 @@ fn release_wakes_one_waiter_at_a_time() {
         counter(acquire(&clients[holder.0], "a", holder.1, 40_000));
         woken_in_all += woken.len();
     }
-    // Whoever was told too much would be found here.
+    // A surplus notification would show here.
     eventually("those who were woken have left", || waiters() == 20 - woken_in_all);
     std::thread::sleep(millis(700));
     let told = watches.iter_mut().filter_map(|(_, watch)| watch.as_mut()?.now_or_never()).count();
     assert_eq!(told, 0, "nobody is told while it is held");
-    // A machine that is busy lets a moment pass before the one that was woken has asked: then the next one is told too. A herd would be all.
+    // On a busy machine a woken waiter may acquire late, so the next one is notified too. A thundering herd
+    // would wake all of them.
     assert!((4..=12).contains(&woken_in_all), "{woken_in_all} were told of 4 releases");
 
-    // Those who do not wait any more leave the queue, also from its head.
+    // Dropped waiters leave the queue, even at its head.
     for (index, (_, watch)) in watches.iter_mut().enumerate() {
         if index % 6 != 5 {
             *watch = None;
@@ -56,7 +57,7 @@ fn release_wakes_one_waiter_at_a_time() {
     let left = watches.iter().filter(|(_, watch)| watch.is_some()).count();
     eventually("those have left the queue", || waiters() == left);
     release(&clients[holder.0], "a", holder.1);
-    // Nobody asks for it: one after the other is told.
+    // Nobody acquires the lock, so the waiters are notified one after the other.
     for (_, watch) in &mut watches {
         if let Some(watch) = watch {
             block_on(watch).unwrap();
@@ -64,7 +65,7 @@ fn release_wakes_one_waiter_at_a_time() {
     }
     eventually("the queue is empty", || waiters() == 0);
 
-    // A free name is told at once, and a client that is gone takes its places with it.
+    // A watch on a free name completes at once. A dropped client loses its places in the queue.
     block_on(block_on(Arc::clone(&clients[0]).watch(name("free"))).unwrap()).unwrap();
     counter(acquire(&clients[0], "a", 50, 40_000));
     let mut last = block_on(Arc::clone(&clients[1]).watch(name("a"))).unwrap();

@@ -1,4 +1,4 @@
-//! Sessions: how long a lock may last, who may go on with one, and what late requests leave.
+//! Sessions: the longest TTL, a lock's move between clients, and the effects of late requests.
 
 use redlock::node::{Effect, NodeErrorKind};
 use redlock_testkit::network::{Direction, Network};
@@ -48,7 +48,7 @@ fn timed_out_acquire_leaves_no_lock_without_a_release() {
 #[ignore = "second tier: needs real time"]
 fn renewed_lock_outlasts_the_session_timeout() {
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();
-    // For longer than the first proof that its session lives would carry it.
+    // Hold the lock for longer than the session's first heartbeat covers.
     let steady = config(&ensemble, "steady").touch_delay(millis(500)).session_timeout(millis(3_600));
     let (steady, began) = (start(steady), Instant::now());
     counter(acquire(&steady, "s", 1, 2_000));

@@ -48,7 +48,8 @@ pub(super) fn nothing_left(scene: &Scene, event: &Event<'_>) -> Verdict {
     Ok(())
 }
 
-/// Whether a release ends the key for good. An address may have left the node, and a wrong clock accepts late requests.
+/// Whether a release ends the key permanently. An address may have left the node, and a wrong clock accepts
+/// late requests.
 fn is_within_reach(scene: &Scene, node: usize, lease: &Lease) -> bool {
     scene.has_right_clock(node) && scene.moved < Some(lease.sent)
 }

@@ -1,4 +1,4 @@
-//! What holders are promised.
+//! The guarantees for holders.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -68,7 +68,7 @@ pub(super) fn tokens() -> Rule {
         if let Event::Switched = event {
             of_old_fleet = std::mem::take(&mut largest);
         }
-        // Whoever was held up until its validity had ended is not a holder any more.
+        // A caller that was delayed beyond its validity is no longer a holder.
         let holds = |hold: &Hold| hold.held.is_valid() && !scene.is_excused(hold);
         let Some((_, hold)) = begun(scene, event).filter(|(_, hold)| holds(hold)) else { return Ok(()) };
         let (client, name) = (hold.client, &hold.name);
@@ -94,10 +94,10 @@ pub(super) fn tokens() -> Rule {
     })
 }
 
-/// A lock is valid at the moment at which its caller gets it: no time passes between the look at the clock and the return.
+/// A lock is valid when its caller gets it. No time passes between the clock reading and the return.
 pub(super) fn validity(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Some((_, hold)) = begun(scene, event) else { return Ok(()) };
-    // That the clock has moved, another task may have found out in the same moment.
+    // Another task may have detected a clock jump at the same instant.
     let is_valid = hold.held.is_valid() || hold.held.state() == LockState::Lost(LostReason::ClockMoved);
     forbid(!is_valid, || {
         format!("client {} was handed {:?}, which is {:?}", hold.client, hold.name, hold.held.state())
@@ -122,7 +122,7 @@ pub(super) fn return_of_the_lost() -> Rule {
     })
 }
 
-/// Whoever waits for the loss is told before the validity has ended; a process that got no CPU then, when it goes on.
+/// A holder that waits for a loss is notified before the validity ends. A paused process is notified when it resumes.
 pub(super) fn told_in_time(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Event::Told { hold, reason: LostReason::Expired | LostReason::RenewLimit } = event else {
         return Ok(());
@@ -134,7 +134,7 @@ pub(super) fn told_in_time(scene: &Scene, event: &Event<'_>) -> Verdict {
     })
 }
 
-/// Says which of these holds is still believed in behind its time.
+/// Fails if one of these holds is still valid after its deadline.
 fn overdue(scene: &Scene, must_end: &[(Instant, usize)], why: &str) -> Verdict {
     let mut past = must_end.iter().filter(|(by, _)| *by < scene.now).map(|(_, hold)| &scene.holds[*hold]);
     match past.find(|hold| hold.held.is_valid()) {
@@ -143,7 +143,7 @@ fn overdue(scene: &Scene, must_end: &[(Instant, usize)], why: &str) -> Verdict {
     }
 }
 
-/// A holder that was told by a majority that the lock is not its own ends it at once.
+/// A holder ends its lock at once when a majority replies that it is not the owner.
 pub(super) fn heard() -> Rule {
     let round = |asked: &Asked| (asked.client, asked.sent, *asked.owner.as_bytes());
     let (mut sent, mut refused) = (BTreeMap::<_, Vec<usize>>::new(), BTreeMap::<_, BTreeSet<usize>>::new());
@@ -178,8 +178,8 @@ pub(super) fn heard() -> Rule {
     })
 }
 
-/// A lock whose keys were deleted on a majority has ended within its TTL. Nodes that keep their memory give nothing back, so that no
-/// renewal begun later can succeed.
+/// A lock whose keys were deleted on a majority ends within its TTL. Keys are not restored on nodes that kept
+/// their data, so no later renewal can succeed.
 pub(super) fn deletion() -> Rule {
     let mut must_end = Vec::new();
     Box::new(move |scene, event| {
@@ -197,7 +197,7 @@ pub(super) fn deletion() -> Rule {
     })
 }
 
-/// A holder whose clock stood still gives up what it held.
+/// A holder whose clock was stopped gives up its locks.
 pub(super) fn standstill(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Event::Stood { client, until } = event else { return Ok(()) };
     let had = |hold: &Hold| hold.client == *client && hold.acquired < *until;
@@ -205,7 +205,7 @@ pub(super) fn standstill(scene: &Scene, event: &Event<'_>) -> Verdict {
     forbid(keeps, || format!("client {client} believes in a lock long after its clock had stood still"))
 }
 
-/// Whoever was revoked has until the end of its validity to stop.
+/// A revoked holder has until the end of its validity to stop.
 pub(super) fn revoked(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Some((_, new)) = successor(scene, event) else { return Ok(()) };
     let is_stopping = |old: &Hold| {
@@ -222,7 +222,7 @@ pub(super) fn revoked(scene: &Scene, event: &Event<'_>) -> Verdict {
     }
 }
 
-/// Nobody gets a lock before the least time of its holder before has passed, however early that one has let go.
+/// Nobody gets a lock within the previous holder's minimum hold time, however early that holder released it.
 pub(super) fn least_time(scene: &Scene, event: &Event<'_>) -> Verdict {
     successions(scene, event).try_for_each(|(old, new)| {
         let (least, apart) =
@@ -265,7 +265,7 @@ fn successions<'a>(scene: &'a Scene, event: &Event<'_>) -> impl Iterator<Item = 
     })
 }
 
-/// A holder that has let go does not hold, whoever has the lease now.
+/// A released hold is invalid, even if another holder now has its lease.
 pub(super) fn former(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Event::Tick = event else { return Ok(()) };
     match scene.open_holds().find(|(_, hold)| hold.let_go.is_some() && hold.held.is_valid()) {

@@ -1,4 +1,4 @@
-//! What nodes promise, and store.
+//! Invariants for the replies and the stored keys of nodes.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use super::{Verdict, forbid};
 use crate::simulation::event::{Event, Ran};
 use crate::simulation::scene::{Hold, Promise, Scene};
 
-/// A node that has lost its memory grants nothing new until everything that it may have forgotten has ended.
+/// A node that has lost its data grants nothing new until all locks that it may have lost have expired.
 pub(super) fn quarantine(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Event::Ran(ran) = event else { return Ok(()) };
     let Some(forgot) = scene.forgot[ran.node] else { return Ok(()) };
@@ -19,7 +19,7 @@ pub(super) fn quarantine(scene: &Scene, event: &Event<'_>) -> Verdict {
     })
 }
 
-/// What a node promises to clients, request by request.
+/// Each request respects the node's promises to its clients.
 pub(super) fn promises(scene: &Scene, event: &Event<'_>) -> Verdict {
     match event {
         Event::Ran(ran) if ran.granted() => granted(ran, scene),
@@ -53,7 +53,7 @@ fn granted(ran: &Ran, scene: &Scene) -> Verdict {
     match ran.op {
         Op::Extend => {
             wrong(promise.is_some() && ran.after.remaining < ran.before.remaining, "and shortened it")?;
-            // Of those who had the lease one after the other the last one counts.
+            // The last holder of the lease counts.
             let own = scene.open.iter().rev().find(|&&hold| scene.holds[hold].owner == ran.owner);
             // The token of a lock in two groups was raised later, so an extension in flight may lack it.
             let own = own.filter(|&&hold| scene.holds[hold].owners.len() == 1);
@@ -71,7 +71,7 @@ fn granted(ran: &Ran, scene: &Scene) -> Verdict {
     }
 }
 
-/// What is held is stored on a quorum of nodes, where nodes keep what they have.
+/// A held lock is stored on a quorum, in runs without data loss.
 pub(super) fn stored(scene: &Scene, event: &Event<'_>) -> Verdict {
     let changes =
         matches!(event, Event::Released { was_held: true, .. } | Event::Acquired { .. } | Event::Tick);
@@ -94,8 +94,8 @@ pub(super) fn stored(scene: &Scene, event: &Event<'_>) -> Verdict {
     }
 }
 
-/// A holder's fencing token is stored on a quorum when it gets it, where nodes keep what they have; also one out of the middle of a
-/// span.
+/// A fencing token is stored on a quorum when its holder gets it, in runs without data loss. This includes
+/// tokens within a span.
 pub(super) fn stored_tokens(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Event::Acquired { hold } = event else { return Ok(()) };
     let hold = &scene.holds[*hold];

@@ -57,7 +57,7 @@ impl World {
         self.bind(address, home, keeps_data);
     }
 
-    /// Whether a process has had the time to notice the present memories of both servers at its address.
+    /// Whether a process has had the time to notice the current incarnations of both servers at its address.
     fn saw(&self, spy: &Arc<Spy>, nodes: [usize; 2]) -> bool {
         let scene = &self.ledger.now().scene;
         let Some(client) = spy.process().map(|process| scene.processes[process].client) else { return false };

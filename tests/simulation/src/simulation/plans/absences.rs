@@ -1,4 +1,4 @@
-//! A node forgets while another one is away: those that are left give locks again, and tokens rise.
+//! A node loses its data while another is down. The remaining nodes grant again, and tokens rise.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use crate::simulation::world::World;
 
 pub(super) const PLAN: Plan = Plan { name: "absences", setting, course };
 
-/// Longer than the second that counters may be ahead of the time by themselves.
+/// Longer than the one second by which counters can normally lead the clock.
 const TTL: u64 = 3_000;
 
 fn setting(dice: &Dice<'_>) -> Setting {
@@ -30,7 +30,7 @@ fn course(world: Arc<World>) -> BoxFuture<'static, ()> {
         let first = world.any_node();
         let [forgets, stays, away] = [0, 1, 2].map(|next| (first + next) % 3);
         match world.below(3) {
-            // Tokens are ahead of the time by less than two of the longest TTL.
+            // Tokens lead the clock by less than twice the longest TTL.
             0 => {
                 let ahead = 1_000 * (TTL + 1_500 + world.below(TTL - 1_800)) as i64;
                 world.set_all(ahead).await;
@@ -39,7 +39,7 @@ fn course(world: Arc<World>) -> BoxFuture<'static, ()> {
                 world.nodes.iter().for_each(|node| node.node.step_clock(-ahead));
                 world.ledger.now().scene.excuse();
             }
-            // They are far ahead; but nobody asks before the node that knows them was back.
+            // Tokens are far ahead, but nobody acquires until the node that stores them has returned.
             1 => {
                 let ahead = 10_000_000 + world.below(60_000_000) as i64;
                 world.set_all(ahead).await;
@@ -53,7 +53,7 @@ fn course(world: Arc<World>) -> BoxFuture<'static, ()> {
                 world.show(&[forgets, stays]);
                 return world.must_hold().await;
             }
-            // The clock of the node that will be away is wrong, and nobody has set it right.
+            // The node that will be down has a wrong clock, which stays uncorrected.
             _ => {
                 let ahead = 1_000 * (3 * TTL + world.below(60_000)) as i64;
                 world.nodes[away].node.step_clock(ahead);
@@ -68,12 +68,12 @@ fn course(world: Arc<World>) -> BoxFuture<'static, ()> {
 }
 
 impl World {
-    /// From now on clients see these nodes alone.
+    /// Lets all clients reach only these nodes.
     fn show(&self, nodes: &[usize]) {
         (0..self.clients.len()).for_each(|client| self.see(client, nodes));
     }
 
-    /// The lock is held for a moment on these nodes alone, if that can be.
+    /// Tries to hold the lock briefly on only these nodes.
     async fn hold_on(self: &Arc<Self>, nodes: &[usize]) {
         self.show(nodes);
         if let Some(guard) = self.take(0, 0).await {
@@ -82,7 +82,7 @@ impl World {
         self.show(&[0, 1, 2]);
     }
 
-    /// A majority is up: a free lock is had.
+    /// Requires that a free lock is granted, because a majority is up.
     async fn must_hold(self: &Arc<Self>) {
         match self.take(1, 0).await {
             Some(guard) => self.give_back(1, guard).await,

@@ -6,11 +6,12 @@ use super::{Dice, Plan, quiet, troubles};
 use crate::simulation::setting::{Network, Profile, Setting};
 use crate::simulation::troubles::Trouble;
 
-/// Clocks of nodes are set and slew, machines of clients stand still; now and then a node loses its memory.
+/// Node clocks are stepped and slewed, and client machines are suspended. Sometimes a node loses its data.
 pub(super) const JUMPS: Plan = Plan { name: "clocks", setting: clocks, course: troubles };
 
 fn clocks(dice: &Dice<'_>) -> Setting {
-    // All alike: a client that sets more aside for drift than another would trust clocks too long for that one's locks.
+    // All clients are alike. One with a larger drift allowance would trust clocks for too long to protect the
+    // others' locks.
     let clients = dice.alike(4, &Profile::new(500..1_000));
     let mut setting = quiet(dice, 5, Duration::from_secs(1), clients);
     setting.init = dice.below(3) > 0;
@@ -31,8 +32,7 @@ fn clocks(dice: &Dice<'_>) -> Setting {
     setting
 }
 
-/// Clocks of clients and nodes that run as differently as is allowed, and locks that are long beside every delay: whoever waits
-/// acquires at the very end.
+/// Clock rates differ as much as allowed, and TTLs far exceed all delays. So waiters acquire right at the expiry.
 pub(super) const RATES: Plan = Plan { name: "rates", setting: rates, course: troubles };
 
 /// Two such clocks differ by a little less than the drift factor.

@@ -27,10 +27,10 @@ fn course(world: Arc<World>) -> BoxFuture<'static, ()> {
     Box::pin(async move {
         for _ in 0..3 {
             let Some(guard) = world.take(0, 0).await else { continue };
-            // By then it knows of every node that it has the lock there: one that never voted may be given it again.
+            // Wait until the holder has every node's vote. It could restore the key on a node that never voted.
             world.sim.sleep(Duration::from_millis(20) + world.millis(TTL)).await;
             let first = world.any_node();
-            // What it holds is not its own any more, through no fault of anybody's.
+            // The holder loses its lock through no fault of the library.
             world.ledger.now().scene.excuse();
             for next in 0..world.quorum() {
                 let node = (first + next) % world.nodes.len();

@@ -1,5 +1,4 @@
-//! Nodes lose their memory one after the other, each when the one before is in order again: a lock that is renewed outlives all
-//! of it.
+//! Nodes lose their data in turn, each after the previous one has recovered. A renewed lock survives that.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,7 +32,7 @@ fn course(world: Arc<World>) -> BoxFuture<'static, ()> {
             let node = nodes.swap_remove(world.below(left) as usize);
             world.forget(node);
             world.all_admitted().await;
-            // Renewed since, twice at least.
+            // Wait for at least two renewals.
             world.sim.sleep(Duration::from_millis(TTL) + world.millis(TTL)).await;
             if !guard.is_valid() {
                 let what =
@@ -41,7 +40,7 @@ fn course(world: Arc<World>) -> BoxFuture<'static, ()> {
                 world.ledger.violate("erosion", what);
                 break;
             }
-            // Others ask, in vain.
+            // Another client tries the lock, and fails.
             drop(world.take(1, 0).await);
         }
         world.give_back(0, (holder, guard)).await;

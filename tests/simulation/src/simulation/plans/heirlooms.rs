@@ -1,5 +1,4 @@
-//! Nodes lose their memory one after the other while a lease goes from hand to hand: it is given back to them with all of its
-//! tokens.
+//! Nodes lose their data in turn while a lease is handed over. The lease is restored on them with all its tokens.
 
 use std::sync::Arc;
 use std::time::Duration;

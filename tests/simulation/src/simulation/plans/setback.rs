@@ -1,4 +1,5 @@
-//! All clocks were ahead for a while, and fencing counters with them; then they are set right, and nodes forget one by one.
+//! All clocks run ahead for a while, and fencing counters follow. Then the clocks are corrected, and nodes
+//! lose their data in turn.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! Two changes of the node set in a row, whose first and last list have majorities without a common node. One client sees that of
-//! the first list alone and is not restarted, another one that of the last list.
+//! Two consecutive changes of the node set, whose first and last lists have disjoint majorities. One client
+//! is not restarted, and reaches only the first majority. Another client reaches the last one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::simulation::world::World;
 
 pub(super) const PLAN: Plan = Plan { name: "swaps", setting, course };
 
-/// The client that is not restarted, and the one that is first.
+/// The client that is not restarted, and the one that is restarted first.
 const OLD: usize = 0;
 const NEW: usize = 1;
 
@@ -21,10 +21,10 @@ fn setting(dice: &Dice<'_>) -> Setting {
     let longest = 500 + 100 * dice.below(4);
     let ttl = longest * 6 / 10..longest;
     let base = Profile { usual_ttl: Duration::from_millis(longest), rounds: 1_000, ..Profile::new(ttl) };
-    // It holds most of the time; the other one asks again and again.
+    // The old client holds the lock most of the time, and the new one keeps trying.
     let old = Profile { name: Some(0), hold: (300, 2_000), ..base.clone() };
     let new = Profile { name: Some(0), wait: 20..200, hold: (20, 300), ..base.clone() };
-    // It sees all nodes, and to quarantines; what it locks concerns nobody, or everybody.
+    // The third client reaches all nodes and ends quarantines. It locks either a separate name or the contended one.
     let name = Some(1).filter(|_| dice.below(4) > 0);
     let third = Profile { name, wait: 10..500, hold: (100, 1_000), ..base };
     let clients = [old, new, third].iter().flat_map(|one| dice.alike(1, one)).collect();
@@ -37,7 +37,7 @@ fn setting(dice: &Dice<'_>) -> Setting {
     setting
 }
 
-/// What is changed, and who sees what.
+/// The nodes to change, and the nodes that each client reaches.
 struct Sides {
     changed: [usize; 2],
     /// A majority of the first list, and one of the last.
@@ -52,7 +52,7 @@ impl Sides {
         let one = world.below(count as u64) as usize;
         let other = (one + 1 + world.below(count as u64 - 1) as usize) % count;
         let changed = match world.below(4) {
-            // One is replaced, the new one last or first.
+            // One node is replaced. The new one is added last or first.
             0 => [one, spare],
             1 => [spare, one],
             // Two are removed.
@@ -76,7 +76,7 @@ fn course(world: Arc<World>) -> BoxFuture<'static, ()> {
         let sides = Sides::draw(&world);
         world.see(OLD, &sides.old);
         if world.below(2) == 0 {
-            // Fencing tokens get ahead of the time, on the nodes that the first one sees.
+            // Advance the fencing tokens beyond the clock on the nodes that the old client reaches.
             world.see(NEW, &[]);
             let ahead = 2_000_000 + world.below(60_000_000) as i64;
             world.set_all(ahead).await;
@@ -85,7 +85,7 @@ fn course(world: Arc<World>) -> BoxFuture<'static, ()> {
         }
         world.see(NEW, &sides.new);
         let removed = sides.changed.into_iter().find(|&node| node < world.setting.nodes);
-        // For clients it is there all the time.
+        // The node is hidden only from operators. Clients always reach it.
         let hidden = removed.filter(|_| world.below(2) == 0);
         world.sim.sleep(world.millis(1_500)).await;
         join(world.trouble(), world.change_both(sides.changed, hidden)).await;

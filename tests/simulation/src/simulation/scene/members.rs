@@ -44,7 +44,7 @@ impl Scene {
         self.resolver.nodes_of(self.list_of(process))
     }
 
-    /// The servers whose address has returned to them, and that still have the memory from before.
+    /// The servers whose address has returned to them, and that still have their earlier data.
     pub(crate) fn returned_nodes(&self) -> impl Iterator<Item = usize> {
         self.nodes().filter(|&node| self.has_returned(node))
     }

@@ -122,7 +122,7 @@ impl Process {
                 return None;
             }
             Err(error) => {
-                // A node that had not replied may have lost its memory unnoticed.
+                // A node that had not replied may have lost its data unnoticed.
                 let has_all_replies = error.readiness().is_some_and(|readiness| readiness.pending.is_empty());
                 caller.promise(error.retry_after().filter(|_| error.is_unavailable() && has_all_replies));
                 caller.end(&self.result_of(&error));

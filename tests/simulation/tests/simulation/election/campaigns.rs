@@ -1,4 +1,4 @@
-//! Campaigns and what comes of them.
+//! Campaigns and their results.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -32,8 +32,8 @@ fn waiting_candidate_leads_right_after_the_release() {
         assert_eq!((&leader.candidate, leader.epoch), (election.candidate(), leadership.epoch()));
         leadership
     };
-    // An ordinary lock of the same process first, then its leadership: what is handed over in the process would leave the nodes with
-    // the name of the one before.
+    // The predecessor is an ordinary lock of the same process, and then a leadership. A local handoff would
+    // leave the predecessor's name on the nodes.
     let mut guard = Some(world.sim.block_on(process.locks.lock(NAME).acquire()).unwrap());
     let mut leadership = follows(&process.election, &mut || {
         let guard = guard.take().unwrap();
@@ -104,7 +104,7 @@ fn ineligible_candidate_waits_and_ineligible_leader_is_notified() {
     let world = World::new(5);
     let (process, other) = (world.process(), world.process());
     let election = &process.election;
-    // Also when it becomes so while it waits for somebody else.
+    // A candidate can also become ineligible while it waits.
     let mut theirs = world.campaign(&other);
     let mut campaign = Box::pin(election.campaign());
     assert!((&mut campaign).now_or_never().is_none());
@@ -170,7 +170,7 @@ fn overdue_leader_and_stalled_renewal_are_unhealthy() {
         world.sim.advance(TTL / 7);
         assert!(matches!(health(), Health::Leading { .. }));
     }
-    // Its tasks stand still, and the scheduler of renewals is one of them.
+    // Pause all tasks of the process, including the renewal scheduler.
     process.env.pause_until(redlock::Instant::from_nanos(u64::MAX));
     world.sim.advance(leadership.remaining() - SECOND / 2);
     assert_eq!(leadership.state(), LeadershipState::Leading);
@@ -206,7 +206,7 @@ fn takeover_delay_applies_unless_the_leader_resigned() {
     world.sim.block_on(leadership.resign()).unwrap();
     assert!(followed_after() < 20 * MS);
 
-    // What was lost may be worked on, until it is dropped.
+    // Work may continue under a lost leadership until that is dropped.
     let lose = || {
         let leadership = world.campaign(&one);
         one.cut_off();
@@ -234,7 +234,7 @@ fn only_a_leadership_kept_after_its_end_overruns() {
         noted.lock().unwrap().push((overrun.epoch, overrun.reason, clock.now()));
     };
     let process: Process = world.process_with(|builder| builder, |election| election.on_overrun(note));
-    // Resigned in time.
+    // This leader resigns in time.
     let mut leadership = world.campaign(&process);
     process.cut_off();
     world.sim.block_on(leadership.stop_requested());
@@ -248,7 +248,7 @@ fn only_a_leadership_kept_after_its_end_overruns() {
     world.sim.advance(2 * TTL);
     let [(epoch, LostReason::Expired, at)] = overruns.lock().unwrap()[..] else { panic!("{overruns:?}") };
     assert_eq!(epoch, leadership.epoch());
-    // At the end, and before any other can lead.
+    // The callback runs at the end of the validity, before another candidate can lead.
     assert!(at.saturating_since(leadership.valid_until()) < MS, "{at:?}");
     drop(leadership);
     process.reconnect();

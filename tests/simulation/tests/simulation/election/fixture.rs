@@ -14,7 +14,7 @@ pub(crate) const TTL: Duration = Duration::from_secs(4);
 /// The election of all these tests.
 pub(crate) const NAME: &str = "chief";
 
-/// A process: its environment, its ways to the nodes, and its candidate.
+/// A process: its environment, its links to the nodes, and its candidate.
 pub(crate) struct Process {
     pub(crate) env: Arc<ClientEnv>,
     pub(crate) links: Vec<Arc<FaultyNode>>,
@@ -27,7 +27,7 @@ impl World {
         self.process_with(|builder| builder, |election| election)
     }
 
-    /// A round trip of 2 ms away from every node.
+    /// A process with a round trip of 2 ms to every node.
     pub(crate) fn process_with(
         &self,
         locks: impl FnOnce(LocksBuilder) -> LocksBuilder,

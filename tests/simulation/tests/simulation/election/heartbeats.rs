@@ -1,4 +1,4 @@
-//! A leader whose work sends no heartbeats makes way.
+//! A leader whose work sends no heartbeats steps down.
 
 use std::future::pending;
 use std::ops::ControlFlow;

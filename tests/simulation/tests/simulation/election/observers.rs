@@ -1,4 +1,4 @@
-//! Who leads, and what those see who watch.
+//! Queries for the leader, and observers.
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ fn next(world: &World, observer: &mut Observer) -> Observation {
     world.sim.block_on(observer.next())
 }
 
-/// Nothing is observed for so long.
+/// Checks that the observer reports nothing for this time.
 fn quiet(world: &World, observer: &mut Observer, time: Duration) {
     let observing = Box::pin(observer.next());
     if let Either::Left((seen, _)) = world.sim.block_on(select(observing, world.sim.sleep(time))) {
@@ -100,7 +100,7 @@ fn observer_does_not_await_an_irrelevant_hung_node() {
     world.sim.block_on(leadership.resign()).unwrap();
     assert!(matches!(next(&world, &mut observer), Observation::NoLeader));
     assert_eq!(world.sim.block_on(other.election.leader()).unwrap(), None);
-    // Each look takes a round trip, and a few more where it falls into a change.
+    // Each query takes one round trip, or a few if it overlaps a change.
     assert!(world.sim.now().saturating_since(since) < 150 * MS);
 }
 

@@ -13,7 +13,7 @@ use redlock::{AcquireError, CampaignError, Health, Instant, StopReason, Term};
 use super::fixture::{NAME, Process, TTL};
 use crate::world::{MS, SECOND, World};
 
-/// What happened to the work of a leader, and when.
+/// The events of a leader's work, with their times.
 #[derive(Default)]
 struct Diary(Mutex<Vec<(&'static str, Instant)>>);
 
@@ -36,7 +36,7 @@ impl Drop for Ended<'_> {
     }
 }
 
-/// Work that takes so long to stop after it was told to.
+/// Work that stops `patience` after the request to stop.
 async fn stops_after(term: Term, world: &World, diary: &Diary, patience: Duration) -> ControlFlow<()> {
     diary.note("began", world.sim.now());
     let _ended = Ended(diary, world);

@@ -1,4 +1,4 @@
-//! Clocks of nodes that are wrong, and our own.
+//! Wrong clocks of nodes and of the client.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ fn new_client_trusts_offset_clocks_after_max_ttl() {
         for (node, ahead) in world.nodes.iter().zip(0..) {
             node.step_clock(ahead * SECOND);
         }
-        // The first client sees them move; this one has never seen them otherwise.
+        // The first client sees the clocks jump. The new client sees only their offsets.
         world.sim.advance(TTL * 4);
         let fresh = world.member();
         assert!(world.try_acquire(&fresh).is_err());
@@ -82,7 +82,7 @@ fn failed_quarantine_of_a_wrong_clock_is_retried() {
     assert!(!world.is_admitted(0), "it may have let go of what is held");
 }
 
-/// The raise that it waits for takes long; meanwhile the machine stands still and another acquisition shows it.
+/// The machine is suspended while an acquisition waits for a slow raise. Another acquisition detects the suspend.
 #[test]
 fn wrong_own_clock_voids_a_pending_acquisition() {
     let (world, client) = World::initialised(3);

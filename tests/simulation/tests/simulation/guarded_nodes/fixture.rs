@@ -8,7 +8,7 @@ use redlock::{AcquireError, LockGuard, LockName, OwnerToken};
 
 use crate::world::{Client, World, millis};
 
-/// The TTL of every lock, and the longest that there is.
+/// The TTL of every lock, and also `max_ttl`.
 pub(crate) const TTL: Duration = Duration::from_secs(10);
 pub(crate) const NAME: &str = "a";
 
@@ -48,7 +48,7 @@ impl World {
         self.sim.block_on(client.locks.lock(NAME).try_acquire())
     }
 
-    /// Acquires, waiting for so long.
+    /// Acquires with this wait limit.
     pub(crate) fn wait_for_lock(
         &self,
         client: &Client,
@@ -68,7 +68,7 @@ impl World {
 }
 
 impl Client {
-    /// Nothing that it sends to this node arrives any more.
+    /// Drops all later requests to this node.
     pub(crate) fn cut(&self, node: usize) {
         self.links[node].set(Fault::refuse());
     }

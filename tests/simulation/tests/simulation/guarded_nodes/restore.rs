@@ -1,4 +1,4 @@
-//! An extension that gives the lock back, and what becomes of it.
+//! Extensions that restore a lock on a node.
 
 use std::sync::Arc;
 use std::time::Duration;

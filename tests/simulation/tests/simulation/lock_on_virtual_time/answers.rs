@@ -1,4 +1,4 @@
-//! What errors say when a limit is reached.
+//! The errors when a limit is reached.
 
 use std::sync::{Arc, mpsc};
 use std::thread;
@@ -21,7 +21,7 @@ fn held_lock_is_busy_at_any_wait_limit() {
         let error = world.sim.block_on(waiter.locks.lock("a").wait_at_most(limit).acquire()).unwrap_err();
         let AcquireError::Busy { holder: Some(_), nodes, .. } = &error else { panic!("{limit:?}: {error}") };
         assert_eq!(nodes.len(), 3);
-        // Behind the limit there is one look at who has it.
+        // One query for the holder follows the limit.
         assert!((limit..=limit + 10 * MS).contains(&world.since(started)), "{limit:?}");
     }
     drop(guard);

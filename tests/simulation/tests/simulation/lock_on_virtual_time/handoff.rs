@@ -12,7 +12,7 @@ use crate::world::{Client, MS, SECOND, World};
 
 type Acquire = BoxFuture<'static, Result<LockGuard, AcquireError>>;
 
-/// Begins to wait, in line behind all who have begun before.
+/// Starts an acquire, which queues behind all earlier ones.
 fn waiter(lock: Lock) -> Acquire {
     let mut acquire: Acquire = async move { lock.acquire().await }.boxed();
     assert!(acquire.as_mut().now_or_never().is_none());
@@ -44,7 +44,7 @@ fn handoffs_are_ordered_and_local_with_rising_tokens() {
             assert_eq!(guard.fencing_token().map(|token| token.get()), before.map(|token| token + 1));
         }
         assert_eq!((world.sim.now(), client.requests()), (began, requests));
-        // Who waits for long sends nothing either.
+        // A long wait sends no request either.
         let _waiter = waiter(client.locks.lock("a"));
         world.sim.advance(4 * SECOND);
         assert_eq!(client.requests(), requests);
@@ -89,7 +89,7 @@ fn unpolled_waiter_keeps_the_lock_for_a_limited_time() {
     drop(guard);
     let other = world.client();
     drop(world.within(4 * SECOND, other.locks.lock("a").acquire()).unwrap());
-    // And that one is served when it runs again.
+    // The stuck waiter is served when it is polled again.
     assert!(world.sim.block_on(stuck).unwrap().is_valid());
 }
 
@@ -108,7 +108,7 @@ fn try_can_give_but_not_receive_a_handoff() {
 
 #[test]
 fn handoff_limits_give_another_process_its_turn() {
-    // 100 ms are the longest: the sixth holder for 20 ms is the last who gets it within them.
+    // Handoffs stop after 100 ms. With holds of 20 ms, the sixth holder is the last within that time.
     for (handoff, hold, expected) in [(3, MS, 4..=4), (256, 20 * MS, 5..=6)] {
         let world = World::new(3);
         let [client, other] = [(), ()].map(|()| {
@@ -123,7 +123,7 @@ fn handoff_limits_give_another_process_its_turn() {
             world.sim.sleep(hold).await;
             drop(guard);
         };
-        // All of them are there before the other process is.
+        // All local waiters arrive before the other process.
         let first = world.acquire(&client, "a", 30 * SECOND);
         let line: Vec<_> = (0..40).map(|_| waiter(client.locks.lock("a"))).collect();
         let line = join_all([async { Ok(first) }.boxed()].into_iter().chain(line).map(work));

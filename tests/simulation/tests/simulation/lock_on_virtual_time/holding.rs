@@ -9,7 +9,7 @@ use redlock::{AcquireError, ExtendError, LockState, LostReason, ReleaseError, Ru
 
 use crate::world::{MS, SECOND, World};
 
-/// A loss by expiry may be told this much before the validity ends, so that it is never told after it.
+/// An expiry may be reported this long before the validity ends, so that the report is never late.
 const MOST_AHEAD: Duration = Duration::from_millis(5);
 
 #[test]
@@ -19,7 +19,7 @@ fn lock_is_renewed_only_while_held() {
     let lock = |name: &str| client.locks.lock(name).ttl(SECOND);
     let acquired = world.within(SECOND, lock("a").acquire()).unwrap();
     let tried = world.within(SECOND, lock("b").try_acquire()).unwrap().unwrap();
-    // Work under a lock takes as long as it takes.
+    // Work under a lock has no time limit.
     world.sim.block_on(lock("c").run(|_| world.sim.sleep(100 * SECOND))).unwrap();
     assert_eq!([acquired.state(), tried.state()], [LockState::Held; 2]);
     world.within(SECOND, acquired.release()).unwrap();
@@ -104,7 +104,7 @@ fn a_forgotten_guard_ends_at_its_renew_limit() {
     world.sim.advance(10 * SECOND);
     assert!(held.is_valid());
     assert_eq!(world.within(SECOND, held.lost()), Some(LostReason::RenewLimit));
-    // It keeps neither the line of its process nor others for longer.
+    // The forgotten guard no longer blocks its own process or others.
     drop(world.within(2 * SECOND, lock.acquire()).unwrap());
     drop(world.acquire(&world.client(), "a", SECOND));
 }
@@ -160,7 +160,7 @@ fn shutdown_refuses_acquires_and_keeps_held_locks() {
         assert!(matches!(world.within(MS, locks.lock("a").acquire()), Err(AcquireError::ShutDown)));
         assert!(matches!(world.within(MS, locks.lock("a").try_acquire()), Err(AcquireError::ShutDown)));
     }
-    // It is renewed no longer.
+    // The open guard is no longer renewed.
     assert_eq!(open.state(), LockState::Held);
     let valid_until = open.valid_until();
     assert_eq!(world.within(3 * SECOND, open.lost()), Some(LostReason::Expired));
@@ -182,7 +182,7 @@ fn many_locks_outlast_a_short_outage() {
     client.links.iter().take(3).for_each(|link| link.hang());
     world.sim.advance(2 * SECOND);
     assert!(guards.iter().all(|guard| matches!(guard.state(), LockState::Suspect { .. })));
-    // They have a second left when a quorum answers again.
+    // The locks have a second left when a quorum replies again.
     client.links.iter().take(3).for_each(|link| link.resume());
     world.sim.advance(900 * MS);
     let left = guards.iter().map(|guard| guard.remaining()).min().unwrap();

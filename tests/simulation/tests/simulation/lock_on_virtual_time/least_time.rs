@@ -1,4 +1,4 @@
-//! Locks that nobody else gets for a while, however early they are released.
+//! Minimum hold times, which keep others out even after an early release.
 
 use std::time::Duration;
 
@@ -44,7 +44,7 @@ fn minimum_hold_time_survives_a_drop_and_blocks_local_waiters() {
     drop(world.within(SECOND, lock.acquire()).unwrap());
     let next = world.within(20 * SECOND, lock.acquire()).unwrap();
     assert!(world.since(started) >= 10 * SECOND);
-    // Work that takes longer than the least time is renewed, and released at its end.
+    // Work that takes longer than the minimum hold time is renewed, and released at its end.
     world.sim.advance(25 * SECOND);
     assert_eq!(next.state(), LockState::Held);
     world.within(SECOND, next.release()).unwrap();

@@ -1,4 +1,4 @@
-//! Holders that are told to stop.
+//! The revocation of holders.
 
 use futures::FutureExt as _;
 use futures::future::{join, join3};

@@ -25,7 +25,7 @@ fn guards_follow_argument_or_name_order() {
         assert_eq!(names(&[from, to]), ["account:9", "account:10"]);
         assert_eq!(names(&Lock::acquire_each(wanted(&["c", "a", "b"])).await.unwrap()), ["c", "a", "b"]);
         let [] = Lock::acquire_each([]).await.unwrap();
-        // Where one is given twice it is taken once.
+        // A duplicate name is acquired once.
         assert_eq!(names(&Lock::acquire_all(wanted(&["b", "a", "b"])).await.unwrap()), ["a", "b"]);
     });
 }

@@ -87,7 +87,7 @@ fn nodes_without_notifications_are_polled_only_if_needed() {
     let holder = world.client();
     let _held = world.acquire(&holder, "a", 30 * SECOND);
     for (silent, polls) in [(2, false), (3, true)] {
-        // Two that begin at the same moment.
+        // Two waiters start at the same moment.
         let waiting = [world.client(), world.client()];
         for way in waiting.iter().flat_map(|client| client.links.iter().take(silent)) {
             way.set_for(Op::Watch, Fault::refuse());
@@ -112,7 +112,7 @@ fn nodes_without_notifications_are_polled_only_if_needed() {
 #[test]
 fn cancelled_waiter_passes_its_wake_up_on() {
     let world = World::new(3);
-    // Only a wake-up brings a waiter on in time.
+    // The waiter can succeed in time only by a wake-up.
     let client = world.client_with(|builder| builder.acquire_interval(HOUR));
     for gives_up_first in [true, false] {
         let held = world.acquire(&client, "a", 30 * SECOND);
@@ -174,7 +174,7 @@ fn without_the_queue_woken_waiters_take_turns() {
     };
     world.within(3 * SECOND, join(join_all(clients.iter().map(turn)), release));
     let asked: usize = clients.iter().map(|client| client.arrivals(Op::Acquire).len() / 5).sum();
-    // Those who all ask whenever they are told need twice as many.
+    // If every waiter tried on every notification, they would need twice as many rounds.
     assert!(asked < 10 * CLIENTS, "{asked} rounds");
 }
 

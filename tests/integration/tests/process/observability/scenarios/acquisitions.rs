@@ -52,7 +52,7 @@ pub(super) fn a_client_is_overloaded(stage: &Stage) {
     assert_eq!(stage.recorder.value("redlock_throttled_waiters", &[]), 0.0);
 }
 
-/// No quorum of nodes answers, also for longer than a TTL; then nothing can be acquired any more.
+/// No quorum replies, even for longer than a TTL. Nothing can be acquired then.
 pub(super) fn nobody_can_have_it(stage: &Stage) {
     let fleet = fleet(3);
     let locks = stage.build(support::builder(&fleet));
@@ -80,7 +80,7 @@ pub(super) fn counters_are_behind(stage: &Stage) {
     drop(block_on(locks.lock(stage.name("behind")).acquire()).unwrap());
 }
 
-/// Whoever waits on a node may not be told there when the lock becomes free.
+/// The user lacks the permission to be notified of a release.
 pub(super) fn node_sends_no_notifications(stage: &Stage) {
     let fleet = fleet(1);
     let server = fleet.server(0);
@@ -102,7 +102,7 @@ pub(super) fn node_sends_no_notifications(stage: &Stage) {
     eventually("it is said", || (&mut waiting).now_or_never().is_none() && said() == 1);
 }
 
-/// From one task to the next one of the same client.
+/// A lock passes between two tasks of one client.
 pub(super) fn a_lock_is_handed_over(stage: &Stage) {
     let fleet = fleet(3);
     // The lock never gets too old for a hand-over.
@@ -117,7 +117,7 @@ pub(super) fn a_lock_is_handed_over(stage: &Stage) {
     assert_eq!(stage.recorder.value("redlock_handovers_total", &[]), 1.0);
 }
 
-/// By the task that waits for it.
+/// A task waits for a lock that it holds itself.
 pub(super) fn holder_acquires_its_own_lock(stage: &Stage) {
     let fleet = fleet(3);
     let locks = stage.build(support::builder(&fleet));
@@ -129,7 +129,7 @@ pub(super) fn holder_acquires_its_own_lock(stage: &Stage) {
     assert_eq!(stage.only(said, "lock", &stage.name("again")).level, "WARN");
 }
 
-/// Where it belongs, nothing is said; in the task itself it is said once.
+/// A blocking call in an async task logs one warning. Calls where blocking is allowed log none.
 pub(super) fn a_blocking_call_is_made_in_an_async_task(stage: &Stage) {
     let fleet = fleet(1);
     let locks = stage.build(support::builder(&fleet)).blocking();

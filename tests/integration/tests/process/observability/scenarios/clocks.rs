@@ -17,7 +17,7 @@ fn fleet_with_clocks() -> RedisFleet {
     RedisFleet::start_with(3, &RedisServer::options().clock_shim(clock_shim())).unwrap()
 }
 
-/// Forward by an hour, on one node of three.
+/// One of three clocks jumps forward by an hour.
 pub(super) fn the_clock_of_a_node_jumps(stage: &Stage) {
     let fleet = fleet_with_clocks();
     let links: Vec<_> = fleet.iter().map(|server| faulty(server, true)).collect();
@@ -40,7 +40,7 @@ pub(super) fn the_clock_of_a_node_jumps(stage: &Stage) {
     });
 }
 
-/// All nodes' clocks jump together: it is ours that stood still.
+/// All nodes' clocks jump together, which means that the client's clock has stopped.
 pub(super) fn our_clock_jumps(stage: &Stage) {
     let fleet = fleet_with_clocks();
     let locks = stage.init(guarded(&fleet).ttl(LONG).max_ttl(LONG));

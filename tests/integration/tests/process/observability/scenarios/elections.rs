@@ -12,7 +12,7 @@ use redlock_testkit::support::{self, eventually};
 
 use super::{MAX_TTL, Stage, await_key, faulty, first, fleet};
 
-/// Won, refused to another, resigned, lost, held on to; and campaigns that come to nothing.
+/// A leadership is won, refused to a rival, resigned, lost and kept too long. Other campaigns fail.
 pub(super) fn leaders_come_and_go(stage: &Stage) {
     let fleet = fleet(3);
     let locks = stage.connect(support::builder(&fleet));

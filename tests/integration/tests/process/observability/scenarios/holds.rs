@@ -34,7 +34,7 @@ pub(super) fn renewal_fails_for_a_while(stage: &Stage) {
     assert_eq!(stage.recorder.count("redlock_renewal_seconds", &[("outcome", "extended")]), 1);
 }
 
-/// Asks the nodes until they have said that the lock is lost: one that is slow says nothing in time.
+/// Extends until the nodes report the loss. One attempt may miss the reply of a slow node.
 fn extended_in_vain(guard: &LockGuard) {
     eventually("the nodes say that it is lost", || {
         matches!(block_on(guard.extend()), Err(ExtendError::Lost(_)))
@@ -66,7 +66,7 @@ pub(super) fn somebody_else_has_it(stage: &Stage) {
     assert_eq!(guard.state(), LockState::Lost(LostReason::Superseded));
 }
 
-/// An operator has told its holder to stop.
+/// An operator revokes the lock.
 pub(super) fn somebody_revokes_it(stage: &Stage) {
     let fleet = fleet(3);
     let locks = stage.build(support::builder(&fleet));
@@ -76,7 +76,7 @@ pub(super) fn somebody_revokes_it(stage: &Stage) {
     assert_eq!(guard.state(), LockState::Lost(LostReason::Revoked));
 }
 
-/// Nobody can renew it.
+/// Every renewal fails.
 pub(super) fn validity_ends(stage: &Stage) {
     let fleet = fleet(3);
     let locks = stage.build(support::builder(&fleet));
@@ -94,7 +94,7 @@ pub(super) fn validity_ends(stage: &Stage) {
     assert_eq!(stage.recorder.value("redlock_locks_held", &[]), 0.0);
 }
 
-/// The work is done, and nobody is to do it again because of what became of its lock.
+/// Finished work must not be repeated just because its lock was lost.
 pub(super) fn work_finishes_under_a_lost_lock(stage: &Stage) {
     let fleet = fleet(3);
     let locks = stage.build(support::builder(&fleet));
@@ -113,7 +113,7 @@ pub(super) fn work_finishes_under_a_lost_lock(stage: &Stage) {
     assert_eq!(stage.only(said, "lock", &stage.name("done")).level, "INFO");
 }
 
-/// It is not to be renewed any more.
+/// The lock reaches its renewal limit.
 pub(super) fn renewal_is_limited(stage: &Stage) {
     let fleet = fleet(3);
     let locks = stage.build(support::builder(&fleet));
@@ -123,7 +123,7 @@ pub(super) fn renewal_is_limited(stage: &Stage) {
     assert_eq!(block_on(guard.lost()), Some(LostReason::RenewLimit));
 }
 
-/// Nobody has noticed that they were deleted.
+/// The keys were deleted without the holder noticing.
 pub(super) fn keys_are_gone_at_release(stage: &Stage) {
     let fleet = fleet(3);
     let locks = stage.connect(support::builder(&fleet));
@@ -134,7 +134,7 @@ pub(super) fn keys_are_gone_at_release(stage: &Stage) {
     assert!(matches!(block_on(guard.release()), Err(ReleaseError::NotHeld { reason: None, .. })));
 }
 
-/// A majority has gone.
+/// A majority is down.
 pub(super) fn a_release_is_not_confirmed(stage: &Stage) {
     let fleet = fleet(3);
     let locks = stage.build(support::builder(&fleet));

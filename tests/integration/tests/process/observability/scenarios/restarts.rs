@@ -18,7 +18,7 @@ pub(super) fn a_node_goes_and_comes_back(stage: &Stage) {
     let node = server.address();
     server.kill();
     eventually("several attempts have failed", || {
-        // A lock is used meanwhile: nobody says more for that.
+        // Using a lock meanwhile must add no log lines.
         drop(block_on(locks.lock(stage.name("without one")).try_acquire()).unwrap());
         stage.said("connection attempt failed", "node", &node) >= 3
     });
@@ -32,7 +32,7 @@ pub(super) fn a_node_goes_and_comes_back(stage: &Stage) {
     assert_eq!(stage.said("node is up again", "node", &node), 1);
 }
 
-/// Its nodes are in quarantine once.
+/// The nodes of a new fleet have one quarantine.
 pub(super) fn a_new_fleet(stage: &Stage) {
     let fleet = fleet(3);
     let locks = stage.build(guarded(&fleet));
@@ -51,7 +51,7 @@ pub(super) fn a_new_fleet(stage: &Stage) {
     }
 }
 
-/// A node is away for a while, comes back without its memory, and is given the lock again.
+/// A node is down for a while, returns without its data, and gets the lock restored.
 pub(super) fn node_loses_data(stage: &Stage) {
     let fleet = fleet(3);
     let ttl = OUTLASTS_STALL;
@@ -69,7 +69,7 @@ pub(super) fn node_loses_data(stage: &Stage) {
     });
 }
 
-/// One node is dead, and another one loses its memory.
+/// One node is dead, and another one loses its data.
 pub(super) fn node_loses_data_while_another_is_down(stage: &Stage) {
     let fleet = fleet(3);
     let locks = stage.init(guarded(&fleet));

@@ -29,7 +29,7 @@ pub(super) fn a_node_becomes_foreign(stage: &Stage) {
         let _ = block_on(locks.lock(stage.name("foreign")).try_acquire());
         stage.recorder.value("redlock_votes_total", &[("node", &node), ("vote", "foreign")]) > 3.0
     });
-    // While the others change, the reason may.
+    // The reason may change while the other nodes are initialised.
     let said = stage.events("node cannot be used", "node", &node);
     let reasons: Vec<&str> = said.iter().map(|line| line.field("reason")).collect();
     let different: BTreeSet<&str> = reasons.iter().copied().collect();
@@ -37,7 +37,7 @@ pub(super) fn a_node_becomes_foreign(stage: &Stage) {
     assert!(reasons[reasons.len() - 1].contains("maxExpiration"), "{reasons:?}");
 }
 
-/// It hangs when the client starts, and would lose locks.
+/// A node that would evict locks hangs while the client starts.
 pub(super) fn late_node_is_unsupported(stage: &Stage) {
     let fleet = fleet(3);
     let late = fleet.server(2);
@@ -53,7 +53,7 @@ pub(super) fn late_node_is_unsupported(stage: &Stage) {
     assert!(said.field("reason").contains("noeviction"), "{said:?}");
 }
 
-/// They hang when the client starts, so that nobody sees it.
+/// The server hangs while the client starts, so the start misses the duplicate.
 pub(super) fn two_latecomers_are_one_server(stage: &Stage) {
     let fleet = fleet(4);
     let late = fleet.server(3);
@@ -132,7 +132,7 @@ pub(super) fn cluster_is_unreachable(stage: &Stage) {
     eventually("it is said", || stage.said("slots of Cluster are not known", "node", &node) > 0);
 }
 
-/// Nodes without anything on disk are named together.
+/// One warning names all nodes without persistence.
 pub(super) fn nodes_are_misconfigured(stage: &Stage) {
     let fleet = fleet(3);
     let _locks = stage.init(support::builder(&fleet));
