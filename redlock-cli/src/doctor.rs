@@ -90,7 +90,7 @@ enum Verdict {
     Misconfigured,
 }
 
-async fn examine(builder: &LocksBuilder) -> Result<(Report, Readiness), CliError> {
+async fn examine(builder: &LocksBuilder, is_json: bool) -> Result<(Report, Readiness), CliError> {
     let nodes = builder.look().await?;
     let mut report = builder.preflight(&nodes).await?;
     let readiness = report.readiness();
@@ -101,7 +101,9 @@ async fn examine(builder: &LocksBuilder) -> Result<(Report, Readiness), CliError
             .iter()
             .any(|found| found.node == *node && matches!(found.kind, FindingKind::Unusable { .. }))
     };
-    let mut findings = memory::findings(&nodes);
+    // A fault may concern the fleet of a node, so the text then names it.
+    let is_normal = !memory::has_markers(&nodes) || readiness.is_ready() && readiness.obstacles.is_empty();
+    let mut findings = memory::findings(&nodes, is_normal && !is_json);
     findings.retain(|finding| finding.severity() == Severity::Good || !is_unusable(&finding.node));
     findings.extend(readiness.obstacles.iter().filter_map(|obstacle| lost_vote(obstacle, &report)));
     if has_none_to_spare(&readiness) {
@@ -128,11 +130,11 @@ impl Args {
     async fn run(&self) -> Result<ExitCode, CliError> {
         variables::skip_warning();
         let builder = self.source.builder()?;
-        let (mut report, mut readiness) = examine(&builder).await?;
+        let (mut report, mut readiness) = examine(&builder, self.json).await?;
         let attempt = if self.tries { Some(Attempt::make(builder.clone(), &report).await) } else { None };
         // The trial's client may have created a directory, or ended a quarantine.
         if !readiness.is_ready() && attempt.as_ref().is_some_and(|attempt| attempt.error().is_none()) {
-            (report, readiness) = examine(&builder).await?;
+            (report, readiness) = examine(&builder, self.json).await?;
         }
         attempt.iter().flat_map(Attempt::findings).for_each(|finding| report.add(finding));
         variables::ignored().into_iter().for_each(|what| report.add(warning(what, variables::ADVICE)));
@@ -141,12 +143,12 @@ impl Args {
         if self.json {
             output::line(format_args!("{:#}", to_json(&report, &readiness, verdict, attempt.as_ref())));
         } else {
-            let (colours, width) = (Colours::of(&out), terminal::width(&out));
+            let (colours, width) = (Colours::of(&out), Some(text::width(&out)));
             let report_text = text::report(&report, colours, width);
             let summary = text::summary(&report, &readiness, attempt.as_ref(), colours, width);
             let attempt =
-                attempt.as_ref().map(|attempt| terminal::wrap(&attempt.sentence(), width, "") + "\n");
-            output::print(format_args!("{report_text}\n{summary}\n{}", attempt.unwrap_or_default()));
+                attempt.as_ref().map(|attempt| terminal::wrap(&attempt.sentence(), width, "       ") + "\n");
+            output::print(format_args!("{report_text}\n{}{summary}\n", attempt.unwrap_or_default()));
         }
         if let Some(error) = attempt.as_ref().and_then(Attempt::error) {
             return Ok(error.exit_code());

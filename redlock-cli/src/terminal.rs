@@ -82,7 +82,9 @@ pub(crate) fn wrap(line: &str, width: Option<usize>, indent: &str) -> String {
     while rest.chars().count() > width {
         let room = rest.char_indices().nth(width + 1).map_or(rest.len(), |(index, _)| index);
         // A gap inside the indent would not shorten the line, and the loop would never end.
-        let gap = rest.get(..room).and_then(|start| start.rfind(' ')).filter(|gap| *gap > indent.len());
+        let gaps = || rest.match_indices(' ').map(|(gap, _)| gap).filter(|gap| *gap > indent.len());
+        // A word that is too long gets a line of its own.
+        let gap = gaps().rfind(|gap| *gap < room).or_else(|| gaps().next());
         let Some((start, behind)) = gap.and_then(|gap| rest.split_at_checked(gap)) else { break };
         done += start;
         done.push('\n');
@@ -108,6 +110,7 @@ mod tests {
         }
         let long = "a".repeat(100);
         assert_eq!(wrap(&long, Some(40), text), long);
+        assert_eq!(wrap(&format!("{long} b"), Some(40), text), format!("{long}\n{text}b"));
         assert_eq!(wrap(&advice, None, text), advice);
     }
 }

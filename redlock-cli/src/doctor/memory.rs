@@ -1,26 +1,42 @@
-//! Findings about the nodes' memory: which fleet they belong to, and which of them grant no new locks yet.
+//! Findings about the nodes' markers: which fleet they belong to, and which of them grant no new locks yet.
 
 use std::sync::Arc;
 
-use redlock::node::{MemoryStatus, Node};
+use redlock::node::{MemoryStatus, Node, Stage};
 use redlock::preflight::{Finding, FindingKind, Severity};
 
 use crate::nodes::listing;
 
-/// A finding for each node that has a marker of its memory, or should have one.
-pub(super) fn findings(nodes: &[Arc<dyn Node>]) -> Vec<Finding> {
-    let has_markers = nodes.iter().any(|node| was_used(node.standing()));
+/// A finding for each node that has a marker, or should have one. `is_brief` leaves out the details of normal states.
+pub(super) fn findings(nodes: &[Arc<dyn Node>], is_brief: bool) -> Vec<Finding> {
+    let has_markers = has_markers(nodes);
     let finding = |node: &Arc<dyn Node>| {
         let (severity, advice) = judge(node.standing(), has_markers)?;
-        let what = listing::describe(node.standing(), node.clock());
+        let what = match brief(node.standing(), has_markers) {
+            Some(words) if is_brief => words.to_owned(),
+            _ => listing::describe(node.standing(), node.clock()),
+        };
         let advice = advice.map(str::to_owned);
         Some(Finding::new(Some(node.address().into()), FindingKind::Other { severity, what, advice }))
     };
     nodes.iter().filter_map(finding).collect()
 }
 
-fn was_used(memory: MemoryStatus) -> bool {
-    matches!(memory, MemoryStatus::Marked(_) | MemoryStatus::Unmarked(Some(_)))
+fn brief(memory: MemoryStatus, has_markers: bool) -> Option<&'static str> {
+    match memory {
+        MemoryStatus::Unmarked(None) if !has_markers => Some("is new, and grants no locks yet"),
+        MemoryStatus::Marked(marker) if marker.floor.is_some() && !marker.provisional => {
+            (marker.charter.stage == Stage::Settled).then_some("ready to grant locks")
+        }
+        _ => None,
+    }
+}
+
+/// Whether a client has used any of the nodes.
+pub(super) fn has_markers(nodes: &[Arc<dyn Node>]) -> bool {
+    nodes
+        .iter()
+        .any(|node| matches!(node.standing(), MemoryStatus::Marked(_) | MemoryStatus::Unmarked(Some(_))))
 }
 
 fn judge(memory: MemoryStatus, has_markers: bool) -> Option<(Severity, Option<&'static str>)> {

@@ -37,12 +37,15 @@ pub(super) fn text(report: &Report) -> String {
             RestartEffect::LostLocks => "can grant a held lock again after a restart".to_owned(),
             _ => "cannot be used".to_owned(),
         };
-        text += &format!("\nrestart  {whom}\n         {effect}: {}\n", cost.reason);
+        text += &format!("restart  {whom}\n         {effect}: {}\n", cost.reason);
         text.extend(cost.advice.iter().map(|advice| format!("         -> {advice}\n")));
     }
-    text.extend(Quarantines::of(report).map(|all| format!("\nrestart  {}\n", all.sentence(report))));
+    // The figures of the fleet assume that all other nodes vote.
+    let all = Quarantines::of(report).filter(|_| costs.iter().all(is_known));
+    text.extend(all.map(|all| format!("restart  {}\n", all.sentence(report))));
     if forgets_periods(report) {
-        text += "\nrestart  Jobs of --once-per can run again after all nodes have restarted, even one at a time.\n";
+        text +=
+            "restart  Jobs of --once-per can run again after all nodes have restarted, even one at a time.\n";
         text += "         -> use servers with `appendonly yes`\n";
     }
     text
@@ -66,14 +69,16 @@ pub(super) fn json(report: &Report) -> Value {
         })
     };
     let all = Quarantines::of(report).unwrap_or_default();
-    let is_known =
-        |cost: &RestartCost| !matches!(cost.effect, RestartEffect::Unknown | RestartEffect::Unusable);
     let known = |time| report.restart_costs().iter().all(is_known).then(|| millis(time));
     json!({
         "outage_ms": known(all.outage(report)),
         "paced_ms": known(all.sum),
         "nodes": report.restart_costs().iter().map(node).collect::<Vec<_>>(),
     })
+}
+
+fn is_known(cost: &RestartCost) -> bool {
+    !matches!(cost.effect, RestartEffect::Unknown | RestartEffect::Unusable)
 }
 
 /// Whether every node may restart empty. Holders restore their locks then, but nobody restores a period.
@@ -92,7 +97,7 @@ fn forgets_periods(report: &Report) -> bool {
 struct Quarantines {
     count: usize,
     each: Duration,
-    /// The length of each while too few other nodes reply.
+    /// The length of a quarantine while too few other nodes reply.
     at_most: Duration,
     sum: Duration,
 }

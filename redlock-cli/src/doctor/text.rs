@@ -1,20 +1,35 @@
 //! The report for people.
 
+use std::{env, io};
+
 use redlock::Readiness;
 use redlock::preflight::{Report, Severity};
 
 use super::attempt::{self, Attempt};
 use super::restart;
 use crate::readiness;
-use crate::terminal::{Colours, Tone, wrap};
+use crate::terminal::{self, Colours, Tone, wrap};
 
 /// Continued lines are indented to the text behind the severity, and continued advice to the text behind its arrow.
 const INDENT: &str = "         ";
 const ADVICE_INDENT: &str = "            ";
 
+/// The width of the terminal. Other output has `COLUMNS` or 100 columns, as `--help` has.
+pub(super) fn width(out: &io::Stdout) -> usize {
+    let variable = || env::var("COLUMNS").ok()?.parse().ok().filter(|columns| *columns > 0);
+    terminal::width(out).or_else(variable).unwrap_or(100)
+}
+
 /// The library's text and the cost of a restart, wrapped to the terminal and with coloured severities.
 pub(super) fn report(report: &Report, colours: Colours, width: Option<usize>) -> String {
     let text = report.to_string() + &restart::text(report);
+    // Below the heading, only problems are set apart by blank lines.
+    let text = match text.split_once("\n\n") {
+        Some((heading, rest)) => {
+            format!("{heading}\n\n{}", rest.replace("\n\nnote", "\nnote").replace("\n\npassed", "\npassed"))
+        }
+        None => text,
+    };
     let wrapped = text.lines().map(|line| {
         let is_advice = line.trim_start().starts_with("->");
         wrap(line, width, if is_advice { ADVICE_INDENT } else { INDENT }) + "\n"

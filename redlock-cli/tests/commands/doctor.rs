@@ -55,7 +55,7 @@ impl Fleet {
 fn healthy_new_servers_pass_without_writes() {
     let fleet = Fleet::new(3);
     let ran = fleet.examine(&[]).exits(0).prints("redlock wait");
-    assert!(ran.stdout.starts_with("preflight of 3 nodes, 2 must grant: all good\n"), "{ran}");
+    assert!(ran.stdout.starts_with("Checked 3 nodes, of which 2 must grant: all good\n"), "{ran}");
     assert!(ran.stdout.ends_with("\nAll checks passed.\n"), "{ran}");
     assert!(fleet.servers.all_keys().unwrap().iter().all(Vec::is_empty));
 }

@@ -6,6 +6,7 @@ mod cold_start;
 mod demo;
 mod demo_view;
 mod doctor;
+mod doctor_screen;
 mod doctor_try;
 mod init;
 mod json;

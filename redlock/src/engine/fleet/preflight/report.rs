@@ -1,6 +1,7 @@
 //! The result of preflight, and how it is printed.
 
 use std::fmt;
+use std::mem::discriminant;
 use std::sync::Arc;
 
 use super::{Finding, FindingKind, NodeReply, RestartCost, Severity};
@@ -164,6 +165,32 @@ impl Report {
         }
     }
 
+    /// The good findings, grouped by the nodes that have them. The worst measured value stands for all.
+    fn passed(&self) -> Vec<(String, Vec<String>)> {
+        let measured = |kind: &FindingKind| match kind {
+            FindingKind::ClockAgrees { off: time } | FindingKind::Prompt { median: time } => Some(*time),
+            _ => None,
+        };
+        let worst = |found: &Finding| {
+            let kinds = self.of(Severity::Good).map(|other| &other.kind);
+            let same = kinds.filter(|kind| discriminant(*kind) == discriminant(&found.kind));
+            let worst = measured(&found.kind).and(same.max_by_key(|kind| measured(kind)));
+            Finding::new(found.node.clone(), worst.unwrap_or(&found.kind).clone())
+        };
+        let good: Vec<_> = self.of(Severity::Good).filter(|found| found.node.is_some()).map(worst).collect();
+        let mut groups: Vec<(String, Vec<String>)> = Vec::new();
+        for Paragraph { text, mut nodes, .. } in paragraphs(good.iter()) {
+            // The servers of one node can have equal findings.
+            nodes.dedup();
+            let nodes = join(&nodes);
+            match groups.iter_mut().find(|(known, _)| *known == nodes) {
+                Some((_, texts)) => texts.push(text),
+                None => groups.push((nodes, vec![text])),
+            }
+        }
+        groups
+    }
+
     /// The nodes that a paragraph is about; `None` if it is about all of them together.
     fn whom(&self, nodes: &[&Arc<str>]) -> Option<String> {
         match nodes {
@@ -235,7 +262,7 @@ impl fmt::Display for Report {
         const COLUMN: usize = 9;
         let (nodes, size) = (self.nodes.len(), self.quorum.size());
         let s = if nodes == 1 { "" } else { "s" };
-        write!(f, "preflight of {nodes} node{s}, {size} must grant: ")?;
+        write!(f, "Checked {nodes} node{s}, of which {size} must grant: ")?;
         let counts = Severity::WORST_FIRST.map(|severity| (severity, paragraphs(self.of(severity)).len()));
         let bad = counts.iter().filter(|(severity, count)| *severity > Severity::Note && *count > 0);
         let bad: Vec<String> = bad.map(|&(severity, count)| counted(severity, count)).collect();
@@ -253,13 +280,9 @@ impl fmt::Display for Report {
             }
         }
         let mut lead = "\n";
-        for node in &self.nodes {
-            let good = self.of(Severity::Good).filter(|finding| finding.node.as_ref() == Some(node));
-            let good: Vec<String> = good.map(|finding| finding.kind.to_string()).collect();
-            if !good.is_empty() {
-                writeln!(f, "{lead}{:COLUMN$}{node}: {}", "passed", good.join(", "))?;
-                lead = "";
-            }
+        for (nodes, texts) in self.passed() {
+            writeln!(f, "{lead}{:COLUMN$}{nodes}\n{:COLUMN$}{}", "passed", "", texts.join(", "))?;
+            lead = "";
         }
         Ok(())
     }

@@ -121,8 +121,8 @@ fn with_guard(seen: &Examination, criteria: Criteria) -> Prediction {
         }
         None => {
             let reason = format!(
-                "trustAof trusts its append only file, if it is without clients for less than about {max_ttl:?} \
-                 (maxExpiration){}",
+                "it reloads its locks from disk (trustAof). After about {max_ttl:?} without any client, a restart \
+                 still costs a wait{}",
                 replay_condition(aof)
             );
             return (RestartEffect::Nothing, reason, None);
@@ -134,7 +134,7 @@ fn with_guard(seen: &Examination, criteria: Criteria) -> Prediction {
 /// The end of a reason, if the prediction rests on permissions that are not known.
 fn replay_condition(aof: &AofSetup) -> &'static str {
     match aof.is_replay_unchecked {
-        true => ". This assumes that its default user has `~* +@all`; the check of that needs `+acl|getuser`",
+        true => ". Its default user must have `~* +@all`, which only a user with `+acl|getuser` can check",
         false => "",
     }
 }

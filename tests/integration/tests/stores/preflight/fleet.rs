@@ -70,7 +70,7 @@ fn report_is_sorted_by_severity_and_gives_advice() {
     assert_eq!(report.worst(), Severity::Error);
     let text = report.to_string();
     let lines: Vec<&str> = text.lines().collect();
-    assert_eq!(lines[0], "preflight of 3 nodes, 2 must grant: 1 error, 1 warning");
+    assert_eq!(lines[0], "Checked 3 nodes, of which 2 must grant: 1 error, 1 warning");
     assert_eq!(lines[2], format!("error    {}", first.address()));
     assert_eq!(
         lines[3].trim(),
@@ -78,7 +78,10 @@ fn report_is_sorted_by_severity_and_gives_advice() {
     );
     assert!(lines[4].trim().starts_with("-> set maxmemory-policy to noeviction there"), "{}", lines[4]);
     assert_eq!(lines[6], format!("warning  each of {}, {}", second.address(), third.address()));
-    assert!(lines.iter().any(|line| line.starts_with(&format!("passed   {}: ", second.address()))), "{text}");
+    assert!(
+        lines.iter().any(|line| line.starts_with("passed ") && line.contains(&second.address())),
+        "{text}"
+    );
     assert!(lines.iter().all(|line| line.trim_end() == *line && line.chars().count() <= 160), "{text}");
 }
 
@@ -114,7 +117,7 @@ fn memory_node_has_only_good_findings() {
     assert_eq!(report.worst(), Severity::Good, "{report}");
     assert_eq!(
         report.to_string(),
-        "preflight of 1 node, 1 must grant: all good\n\npassed   memory-0: in this process\n"
+        "Checked 1 node, of which 1 must grant: all good\n\npassed   memory-0\n         in this process\n"
     );
     assert_eq!(locks.blocking().preflight().worst(), Severity::Good);
 }
