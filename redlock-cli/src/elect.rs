@@ -141,7 +141,7 @@ impl Args {
     }
 
     async fn elect(&self, name: &LockName, keeper: &mut Keeper) -> Result<ExitCode, CliError> {
-        // To give up without a quorum would bring back no node, and a service manager would only start the candidate again.
+        // A candidate waits for a quorum. If it exited, a service manager would only start it again.
         let builder = self.source.builder()?.start_without_quorum().holder_pid(keeper.front_pid());
         let locks = keeper.unless_interrupted(|| builder.clone().build()).await??;
         let margins = self.source.margins(&locks, self.grace)?;
@@ -237,7 +237,7 @@ impl Args {
         // The file must not name this leader once the next one can begin.
         reporter.flush().await;
         let resigned = unless_client_fails(election, leadership.resign()).await?;
-        if self.verbose {
+        if self.verbose && !matches!(resigned, Err(ReleaseError::Unconfirmed { .. })) {
             keeper.say(resigned.as_ref().map_or_else(ToString::to_string, |()| "resigned".to_owned()));
         }
         keeper.warn_if_unconfirmed(&resigned);
@@ -319,7 +319,7 @@ async fn unless_client_fails<T>(
     }
 }
 
-/// Whether the next campaign may succeed without a change by people.
+/// Whether the next campaign may succeed without an operator.
 fn is_temporary(error: &CampaignError) -> bool {
     let CampaignError::Acquire(error) = error else { return false };
     let needs_people = error.readiness().is_some_and(|readiness| readiness.needs_people());

@@ -205,6 +205,8 @@ impl Args {
         // Nodes may have granted the lock too late, or not have confirmed its release. This releases it there.
         if locks.shutdown(Duration::from_secs(1)).await.unsettled > 0 {
             keeper.warn_if_unconfirmed(&released);
+        } else if self.verbose && matches!(released, Err(ReleaseError::Unconfirmed { .. })) {
+            keeper.say("released");
         }
         result
     }
@@ -278,12 +280,12 @@ impl Args {
         self.retry.give_back_if_failed(&guard, &outcome, keeper, self.verbose).await;
         let outcome = outcome?;
         let released = guard.release().await;
-        if self.verbose {
+        if self.verbose && released.is_ok() {
             let whom = if self.shared { "writers" } else { "others" };
             let kept =
                 self.at_least.map(|time| format!("; {whom} are kept out until {time:?} after the start"));
             let kept = kept.unwrap_or_default();
-            keeper.say(released.as_ref().map_or_else(ToString::to_string, |()| format!("released{kept}")));
+            keeper.say(format!("released{kept}"));
         }
         let code = match (outcome.reason, &released) {
             // Another holder may have had the lock while the command still ran.

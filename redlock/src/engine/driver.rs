@@ -199,7 +199,14 @@ impl Driver {
                 .fold(vote, |vote, health| health.explain(index, &self.addresses[index], vote));
             let quarantine = vote.is_quarantined().then(|| self.quarantine(index)).flatten();
             let node = Arc::clone(&self.addresses[index]);
-            NodeReport { node, vote, quorum: self.quorum, quarantine, outlook: outlook.clone() }
+            NodeReport {
+                node,
+                vote,
+                quorum: self.quorum,
+                quarantine,
+                outlook: outlook.clone(),
+                is_release: false,
+            }
         };
         votes.into_iter().enumerate().map(report).collect()
     }

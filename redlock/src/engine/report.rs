@@ -22,6 +22,8 @@ pub struct NodeReport {
     pub(crate) quarantine: Option<ObstacleKind>,
     /// The state of all nodes, if one of them refused because of its quarantine.
     pub(crate) outlook: Option<Arc<Outlook>>,
+    /// Whether the request was a release.
+    pub(crate) is_release: bool,
 }
 
 /// The vote of a node, with its reason.
@@ -55,6 +57,9 @@ impl NodeVote {
 impl fmt::Display for NodeReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.vote {
+            NodeVote::Granted if self.is_release => write!(f, "{}: released", self.node),
+            // This includes a node that was not asked, because it never got the lock.
+            NodeVote::Refused(_) if self.is_release => write!(f, "{}: did not have the lock", self.node),
             NodeVote::Granted => write!(f, "{}: granted", self.node),
             NodeVote::Refused(refusal) => {
                 if let Some(kind) = &self.quarantine {
@@ -143,8 +148,10 @@ pub(crate) fn had_no_time(reports: &[NodeReport]) -> bool {
 fn a_node_that_has_not_replied_does_not_count_as_granting() {
     let quarantined = NodeVote::Refused(Refusal::new(RefusalReason::Quarantined, None));
     let quorum = Quorum::majority(3).unwrap();
-    let reports = [("a", quarantined.clone()), ("b", quarantined), ("c", NodeVote::Pending)]
-        .map(|(node, vote)| NodeReport { node: node.into(), vote, quorum, quarantine: None, outlook: None });
+    let reports =
+        [("a", quarantined.clone()), ("b", quarantined), ("c", NodeVote::Pending)].map(|(node, vote)| {
+            NodeReport { node: node.into(), vote, quorum, quarantine: None, outlook: None, is_release: false }
+        });
     let readiness = readiness_of(&reports).unwrap();
     assert_eq!((readiness.granting(), readiness.pending.len()), (0, 1));
     assert!(

@@ -92,3 +92,22 @@ fn unconfirmed_release_gets_one_line() {
         assert_eq!(ran.stderr.matches("may stay until it expires").count(), lines, "{ran}");
     }
 }
+
+#[test]
+fn unconfirmed_release_describes_each_node_once() {
+    for subcommand in ["run", "elect"] {
+        let fleet = fleet(3);
+        fleet.server(0).kill();
+        let arguments = [subcommand, "-v", "--ttl", "30", "a", "sh", "-c", "echo held; read go"];
+        let mut job = Process::start(on(&fleet, &arguments));
+        assert_eq!(job.line(), "held");
+        fleet.server(1).kill();
+        job.say("go");
+        let ran =
+            job.finish().exits(0).reports(&format!("{}: did not have the lock", fleet.server(0).address()));
+        assert_eq!(ran.stderr.matches("the release of").count(), 1, "{ran}");
+        // The result can be certain before the last node replies.
+        let says = |state| ran.stderr.contains(&format!("{}: {state}", fleet.server(2).address()));
+        assert!(says("released") || says("no reply yet"), "{ran}");
+    }
+}

@@ -71,7 +71,8 @@ impl Lease {
             }
         }
         drop(inner);
-        let nodes = self.driver.report(votes);
+        let mut nodes = self.driver.report(votes);
+        nodes.iter_mut().for_each(|node| node.is_release = true);
         if self.may_log(LockEvent::Unconfirmed) {
             events::release_unconfirmed(&self.name, Nodes(&nodes));
         }

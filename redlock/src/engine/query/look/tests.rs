@@ -59,6 +59,7 @@ fn node_that_was_not_awaited_is_not_blamed_for_an_outage() {
         quorum: view.quorum,
         quarantine: None,
         outlook: None,
+        is_release: false,
     };
     assert!(matches!(view.nodes[0].vote_after(&round), NodeVote::Failed(_)));
     view.nodes[0].is_awaited = false;
