@@ -54,7 +54,10 @@ async fn embedded_clients() -> Result<(Locks, Locks), BuildError> {
         let locks = Locks::builder().memory().memory().memory().build().await?;
         return Ok((locks.clone(), locks));
     }
-    let node = |number| FileConfig::new(env::temp_dir().join(format!("redlock-quick-start-{number}")));
+    // The directories are private, so each user of the machine needs other names.
+    let home = env::home_dir().unwrap_or_default();
+    let user = home.file_name().unwrap_or_default().display();
+    let node = |number| FileConfig::new(env::temp_dir().join(format!("redlock-quick-start-{user}-{number}")));
     let connect = || Locks::builder().file(node(1)).file(node(2)).file(node(3)).build();
     Ok((connect().await?, connect().await?))
 }

@@ -354,6 +354,15 @@ fn quick_start_takes_turns_without_a_server() {
 }
 
 #[test]
+fn quick_start_has_directories_for_each_user() {
+    let directory = tempfile::tempdir().unwrap();
+    let mut command = Command::new("sh");
+    let script = r#"HOME=/home/ann "$0" & HOME=/home/ben "$0" && wait $!"#;
+    succeed(command.args(["-c", script, env!("CARGO_BIN_EXE_quick_start")]).env("TMPDIR", directory.path()));
+    assert_eq!(directory.path().read_dir().unwrap().count(), 6);
+}
+
+#[test]
 fn quick_start_runs_on_a_quorum() {
     let fleet = RedisFleet::start(3).unwrap();
     drop(client(&fleet.urls()).init_blocking().unwrap());
