@@ -26,7 +26,7 @@ const PAUSE: Duration = Duration::from_millis(500);
 /// wait too, once. This command ends the wait. Use it in development, and to change maxExpiration or the list of nodes while all clients
 /// are stopped. In production and in deploy scripts, use `redlock wait`: it admits new and restarted nodes safely.
 ///
-/// The command changes nothing beside a lock that it can see. It waits up to maxExpiration for such locks to end, and then fails.
+/// The command changes nothing while it sees a held lock. It waits up to maxExpiration for such locks to end, and then fails.
 /// It cannot see locks that all nodes have forgotten, those of other prefixes, or any on memcached or without the Redis permission +scan.
 /// A second client can get such a lock.
 ///
@@ -147,7 +147,7 @@ async fn are_admitted(builder: &LocksBuilder, nodes: &[Arc<dyn Node>]) -> Result
         && !report.findings().iter().any(|found| matches!(found.kind, FindingKind::Unusable { .. })))
 }
 
-/// An error if no node keeps a marker of its memory.
+/// An error if no node keeps a marker.
 fn check_guarded(nodes: &[Arc<dyn Node>]) -> Result<(), CliError> {
     if nodes.iter().any(|node| node.standing() != MemoryStatus::Unguarded) {
         return Ok(());

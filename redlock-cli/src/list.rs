@@ -19,7 +19,7 @@ use crate::status::table::{align, readable};
 /// changed, and no lock is taken. A lock that is taken or released meanwhile may be missing, or shown.
 /// A shared lock has one line for each reader. A second table shows the jobs of --once-per that are not due.
 ///
-/// On Redis the ACL user needs the permission +scan, which nothing else needs. memcached cannot list its locks. With an empty prefix, Redis and etcd
+/// On Redis the ACL user needs the permission +scan, which locking does not need. memcached cannot list its locks. With an empty prefix, Redis and etcd
 /// list only locks with fencing tokens.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\

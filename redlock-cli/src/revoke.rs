@@ -16,7 +16,7 @@ use crate::{output, permits};
 /// Tell the holder of a lock to stop, and wait until the lock has ended
 ///
 /// Use it for a holder that hangs, if you cannot log in to its machine. It loses the lock at its next renewal: `redlock run` then ends its command,
-/// and a program that uses the library is told so. Nobody else gets the lock before the time that the holder was promised has passed, so this
+/// and a program that uses the library is told so. Nobody else gets the lock before the holder's validity has ended, so this
 /// takes up to a TTL. If more than a minute and more than three times --ttl is left, the holder is told, but the command does not wait.
 ///
 /// On a shared lock, all current readers are revoked. New readers can still join.
@@ -45,7 +45,7 @@ pub(crate) struct Args {
     name: OsString,
 }
 
-/// Revokes, and says what came of it.
+/// Revokes the lock, and prints the result.
 pub(crate) fn run(args: Args) -> ExitCode {
     exit::block_on(args.run())
 }

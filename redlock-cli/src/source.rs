@@ -193,7 +193,7 @@ impl LockSource {
         })
     }
 
-    /// Allows locks that others are kept out of for this time at least. Local locks have no other clients to agree with on
+    /// Allows this minimum hold time. Local locks have no other clients to agree with on
     /// the longest TTL.
     pub(crate) fn keeping_out(&self, builder: LocksBuilder, time: Duration) -> LocksBuilder {
         let longest = self.ttl.unwrap_or_default().max(time);

@@ -21,7 +21,7 @@ const TICK: Duration = Duration::from_millis(100);
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Plan {
     pub(super) contenders: u32,
-    /// Increments of each of them.
+    /// Increments of each contender.
     pub(super) rounds: u32,
     /// Increments of all contenders together.
     pub(super) increments: u64,

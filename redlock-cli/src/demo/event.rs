@@ -15,9 +15,9 @@ pub(super) enum Event {
     Ready,
     /// A contender has the lock from now on.
     Holding {
-        /// From 1.
+        /// The contender's number, from 1.
         contender: u32,
-        /// 0 without a lock.
+        /// The fencing token, or 0 without a lock.
         token: u64,
     },
     /// A contender has made an increment and released the lock.
@@ -33,7 +33,7 @@ pub(super) enum Event {
 /// The time for which a contender had the lock. All processes of a machine share the clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Hold {
-    /// From 1.
+    /// The contender's number, from 1.
     pub(super) contender: u32,
     /// The time between the request and the grant.
     pub(super) waited: Duration,
@@ -41,7 +41,7 @@ pub(super) struct Hold {
     pub(super) start: Instant,
     /// Read right before the release.
     pub(super) end: Instant,
-    /// 0 without a lock.
+    /// The fencing token, or 0 without a lock.
     pub(super) token: u64,
 }
 

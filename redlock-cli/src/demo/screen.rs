@@ -27,7 +27,7 @@ pub(super) struct Screen {
     /// Whether a view is redrawn in place.
     has_view: bool,
     live: Option<Live>,
-    /// Without a view, a line is printed after every quarter of the run. So many were printed.
+    /// The number of progress lines so far. Without a view, each quarter of the run gets one.
     quarters: u64,
 }
 

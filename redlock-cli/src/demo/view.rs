@@ -16,9 +16,9 @@ const LABEL: usize = 12;
 #[derive(Debug, Clone)]
 pub(super) struct View {
     pub(super) elapsed: Duration,
-    /// Those that were made, and all.
+    /// The increments so far, and their total.
     pub(super) increments: (u64, u64),
-    /// Those that have finished, and all.
+    /// The finished contenders, and their total.
     pub(super) contenders: (u64, u64),
     /// The holder and its fencing token. The token is 0 without a lock.
     pub(super) holder: Option<(String, u64)>,

@@ -72,7 +72,7 @@ impl Reporter {
         self.wanted.send_modify(|status| status.used_priority = priority);
     }
 
-    /// Sets the state, unless a failed check is reported: that says more.
+    /// Sets the state, but keeps the report of a failed check.
     pub(super) fn set_unless_stalled(&self, state: State) {
         if !self.is_stalled() {
             self.set(state);

@@ -18,7 +18,7 @@ const INSPECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The locks that any node shows.
 pub(super) struct Traces<'a> {
-    /// Each with one node that has it.
+    /// The held locks, each with one node that has it.
     held: BTreeMap<LockName, &'a Arc<dyn Node>>,
     /// The errors of used nodes that have not listed their locks.
     unlisted: Vec<NodeError>,
@@ -30,7 +30,7 @@ impl<'a> Traces<'a> {
         for (node, list) in nodes.iter().zip(builder.held_locks(nodes).await?) {
             match list {
                 Ok(names) => traces.held.extend(names.into_iter().map(|name| (name, node))),
-                // A new node may lack the means to list. A missing reply can hide a restored lock.
+                // A new node that cannot list is harmless. One that does not reply may have a restored lock.
                 Err(error)
                     if !error.kind.is_transient() && node.standing() == MemoryStatus::Unmarked(None) => {}
                 Err(error) => traces.unlisted.push(error),

@@ -100,7 +100,7 @@ mod tests {
         let rows: Vec<Vec<&str>> =
             rows.map(|line| line.trim_matches(['|', ' ']).split(" | ").collect()).collect();
         let redlock = crate::man::redlock();
-        // Whether the demo is built in decides on its codes.
+        // The demo's exit codes depend on whether it is built in.
         let described =
             super::super::page::visible_subcommands(&redlock).filter(|sub| sub.get_name() != "demo");
         for command in described {

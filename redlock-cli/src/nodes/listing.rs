@@ -1,4 +1,4 @@
-//! Nodes and the state of their memory, in words.
+//! Describes nodes and their markers.
 
 use std::sync::Arc;
 

@@ -54,12 +54,12 @@ impl Replacement {
         match removal.progress().await {
             Ok(Progress::Done) => self.addition,
             Err(NodeSetError::OtherSet { found, .. }) if found > removal.number() => self.addition,
-            // Another plan is no obstacle here, and `abandon` reports the failures that are.
+            // A conflicting plan can be abandoned too. `abandon` itself reports other failures.
             _ => removal,
         }
     }
 
-    /// Finds the half that is under way.
+    /// Finds out whether the removal or the addition is under way.
     pub(super) async fn position(self) -> Result<Position, CliError> {
         let Self { removal, addition } = self;
         let later = addition.progress().await;

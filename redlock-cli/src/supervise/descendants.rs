@@ -79,7 +79,7 @@ pub(super) fn signal_all(signal: Signal) -> Delivery {
 /// Kills the processes below this one, in repeated attempts.
 #[derive(Debug, Default)]
 pub(super) struct Killer {
-    /// The first of the latest attempts that found nothing, although a child was left.
+    /// The time since which every attempt has missed a remaining child.
     blind_since: Option<Instant>,
 }
 

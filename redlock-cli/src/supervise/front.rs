@@ -74,7 +74,7 @@ async fn run(keeper: &str, stop_timeout: Option<Duration>) -> Result<ExitCode, C
     let mut signals = Signals::catch_handled()?;
     let mut children = signal(SignalKind::child())?;
     let mut front = Front::start(keeper, stop_timeout)?;
-    // The keeper and the command inherit what is ignored, so this comes after the start.
+    // The keeper and the command must inherit the ignored signals, so handlers are installed after the start.
     signals.catch_ignored()?;
     loop {
         front.reap();
@@ -102,7 +102,7 @@ struct Front {
     keeper_status: Option<WaitStatus>,
     /// The command must have ended by then. `None`: nothing runs under a lock.
     until: Option<Instant>,
-    /// How many checks in a row found that time over.
+    /// The number of checks in a row that found `until` in the past.
     overdue_checks: u32,
     /// When this process was last seen to run.
     ran_at: Instant,

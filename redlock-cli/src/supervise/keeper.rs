@@ -162,7 +162,7 @@ impl Keeper {
         self.report_until();
     }
 
-    /// A stopped front reads nothing. It is told the latest time alone, once it reads again.
+    /// A stopped front reads nothing. It gets only the latest deadline when it reads again.
     fn report_until(&mut self) {
         if let Some(until) = self.until
             && self.reported != self.until
@@ -179,7 +179,7 @@ impl Keeper {
         self.send(&ToFront::Free);
     }
 
-    /// Has the front print this.
+    /// Asks the front to print a message.
     pub(crate) fn say(&mut self, text: impl Into<String>) {
         self.send(&ToFront::Say(text.into()));
     }

@@ -81,7 +81,7 @@ impl<'a> Search<'a> {
 /// The children of a script that count as its steps.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reach {
-    /// Those that it evidently waits for. A script may stop its background jobs itself.
+    /// The script's foreground children. A script may stop its background jobs itself.
     Foreground,
     All,
 }

@@ -20,7 +20,7 @@ pub(crate) struct Signals {
 }
 
 impl Signals {
-    /// Catches these signals, but for those that are ignored. `nohup` and shells have background commands ignore signals, and processes
+    /// Catches these signals, except the ignored ones. `nohup` and shells have background commands ignore signals, and processes
     /// that are started from here must inherit that.
     pub(crate) fn catch(wanted: &[Signal]) -> io::Result<Self> {
         // Nothing is known on other systems than Linux.

@@ -27,7 +27,7 @@ use super::signals::SignalSet;
 use super::stop::{Cause, Stage, Stop};
 use crate::exit;
 
-/// How a command has ended. Nothing that it has started runs any more, except survivors.
+/// How a command has ended. All its processes have exited, except those that cannot be killed.
 #[derive(Debug)]
 pub(crate) struct Outcome {
     /// The command's own exit code; 128 + N if signal N has ended it, and 124 if it has run for too long. It is

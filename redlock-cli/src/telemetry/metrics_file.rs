@@ -16,7 +16,7 @@ use crate::atomic_file;
 
 /// Upper bounds in seconds, as in docs/monitoring.md.
 const BUCKETS: [f64; 11] = [0.0005, 0.001, 0.002, 0.005, 0.01, 0.05, 0.1, 0.5, 1.0, 5.0, 30.0];
-/// A killed command leaves its gauges in the file. The alarms ignore them once this one stands still.
+/// A killed command leaves its gauges in the file. Alerts ignore them when this timestamp stops changing.
 const TIMESTAMP: &str = "redlock_file_timestamp_seconds";
 
 pub(super) struct MetricsFile {
@@ -75,7 +75,7 @@ struct Families(BTreeMap<String, Family>);
 struct Family {
     help: String,
     kind: String,
-    /// Names with labels, and values. Their order is kept, since buckets must come in theirs.
+    /// Names with labels, and values. Their order is kept, because histogram buckets must ascend.
     samples: Vec<(String, f64)>,
 }
 

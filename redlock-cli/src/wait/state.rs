@@ -69,7 +69,7 @@ impl FleetState {
                 (Some(finding), ..) => (Phase::Unusable, finding.to_string()),
                 (_, Some(obstacle), ..) => describe(obstacle),
                 (.., Some(error), _) => (Phase::Degraded, format!("{address}: {}", error.detail)),
-                // Only the end of a change makes a floor final.
+                // During a node change, a counter floor stays provisional until the change ends.
                 (.., MemoryStatus::Marked(marker)) if marker.provisional && !is_changing => {
                     (Phase::Provisional, format!("{address} needs the fencing counters of more nodes"))
                 }

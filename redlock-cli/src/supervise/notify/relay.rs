@@ -41,11 +41,11 @@ pub(super) fn start(queue: SyncSender<String>, phase: Option<Arc<Mutex<Phase>>>)
     Ok(name)
 }
 
-/// Waits for a message. `None` if a stranger has sent it.
+/// Waits for a message. `None` if an unrelated process has sent it.
 fn receive(socket: &UnixDatagram) -> Result<Option<String>, Errno> {
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmCredentials(1))];
     let mut ancillary = RecvAncillaryBuffer::new(&mut space);
-    // systemd accepts no longer message.
+    // This is the largest message that systemd accepts.
     let mut bytes = [0; 4_096];
     let received =
         recvmsg(socket, &mut [IoSliceMut::new(&mut bytes)], &mut ancillary, RecvFlags::CMSG_CLOEXEC)?;

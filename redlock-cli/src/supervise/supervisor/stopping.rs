@@ -94,7 +94,7 @@ impl<L: Lease> Supervisor<'_, L> {
         self.terminated.iter().any(|known| known.is(process))
     }
 
-    /// Sends SIGTERM to those that have not got it yet, and returns their names. A second one aborts many a clean-up.
+    /// Sends SIGTERM to those that have not got it yet, and returns their names. A second SIGTERM often aborts a clean-up.
     fn terminate<'p>(&mut self, processes: impl IntoIterator<Item = &'p Process>) -> Vec<String> {
         let mut names = Vec::new();
         for process in processes {
