@@ -1,7 +1,7 @@
-# Alarms on the metrics of the library, which docs/monitoring.md lists. `promtool test rules prometheus-rules.test.yaml` tests them.
+# Alerts on the metrics of the library, which docs/monitoring.md lists. `promtool test rules prometheus-rules.test.yaml` tests them.
 #
-# The severity `page` wakes somebody, and `ticket` can wait for the morning. docs/operations.md says what to do about each alarm.
-# Where `for` is longer than the range of the expression, one short fault raises no alarm.
+# The severity `page` wakes somebody, and `ticket` can wait for the morning. docs/operations.md says what to do about each alert.
+# Where `for` is longer than the range of the expression, one short fault raises no alert.
 groups:
   - name: redlock-locks
     rules:
@@ -70,7 +70,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot use {{ $value }} of its nodes: no quorum"
       - alert: RedlockNoNodeToSpare
-        # There is an alarm for each missing node, so the times of a rolling restart do not add up.
+        # There is an alert for each missing node, so the times of a rolling restart do not add up.
         expr: >-
           (redlock_connections == 0 or (redlock_connections and ignoring (reason) redlock_node_faults > 0))
           and on (job, instance, lock) (
@@ -82,7 +82,7 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot use {{ $labels.node }}: one more failure, and nothing can be locked"
       - alert: RedlockOnlyTwoNodes
-        # The replacement of one node in three passes through such a list.
+        # Clients have two nodes for a while when one of three is replaced.
         expr: count by (job, instance, lock) (redlock_node_faults{reason="unreachable"}) == 2
         for: 1h
         labels: {severity: ticket}
@@ -147,8 +147,8 @@ groups:
   - name: redlock-elections
     rules:
       - alert: RedlockNoLeader
-        # Candidates that are down report nothing, so an election counts for a day after its last report. Silence the alarm for an
-        # election that you retire. A killed `elect --metrics-file` leaves its gauges behind, so a file that stands still does not count.
+        # Candidates that are down report nothing, so an election counts for a day after its last report. Silence the alert for an
+        # election that you retire. A killed `elect --metrics-file` leaves its gauges behind, so a file that no longer changes is ignored.
         expr: >-
           max by (job, election) (max_over_time(redlock_election_leading[1d]))
           unless sum by (job, election) (
@@ -160,7 +160,7 @@ groups:
         annotations:
           summary: "Nobody leads {{ $labels.election }}"
       - alert: RedlockSeveralLeaders
-        # This is longer than two scrapes, because processes are scraped at different times. A file counts only if it still changes.
+        # `for` is longer than two scrapes, because processes are scraped at different times. A file counts only if it still changes.
         expr: >-
           sum by (job, election) (
             redlock_election_leading

@@ -73,7 +73,7 @@ metadata:
 spec:
   # Each server has a name of its own, because clients must reach every one of them.
   clusterIP: None
-  # Clients must find a server before it is ready. Its readiness probe says why.
+  # Clients must find a restarted server at once, but its readiness probe is delayed on purpose.
   publishNotReadyAddresses: true
   selector: {app.kubernetes.io/name: redlock-redis}
   ports:

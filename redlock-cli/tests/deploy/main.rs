@@ -22,7 +22,7 @@ use std::collections::BTreeSet;
 use support::{deploy, files_in};
 
 /// The test that runs each file.
-const TESTS: [(&str, fn()); 10] = [
+const TESTS: [(&str, fn()); 11] = [
     // `.ci/image` builds the whole Dockerfile, from the context of the ignore file, and then runs this test.
     ("Dockerfile", image::proposed_command_leads_in_containers),
     ("Dockerfile.dockerignore", image::proposed_command_leads_in_containers),
@@ -33,6 +33,7 @@ const TESTS: [(&str, fn()); 10] = [
     ("kubernetes/secret.yaml", kubernetes::restarts_keep_the_leader_in_containers),
     ("prometheus-rules.test.yaml", alarms::rules_pass_their_tests_with_promtool),
     ("prometheus-rules.yaml", alarms::rules_pass_their_tests_with_promtool),
+    ("redlock.conf", setup::leader_survives_maintenance_in_pid_namespace),
     ("reports.service", unit::stubborn_service_is_stopped_in_time),
 ];
 

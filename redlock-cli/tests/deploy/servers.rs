@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 use crate::manifests::{install, object, recipe, text, user};
 use crate::page;
-use crate::support::{PATIENCE, Process, REDLOCK, command, finish, shell, words};
+use crate::support::{PATIENCE, Process, REDLOCK, command, deploy, finish, read, shell, words};
 
 /// Three servers after `redlock init`.
 pub(crate) struct Nodes {
@@ -38,7 +38,7 @@ impl Nodes {
         let sample = page::block("operations.md", "[lock.redlock]");
         // The addresses and passwords of the test servers replace those of the sample.
         let is_login =
-            |line: &&str| ["nodes", "username", "password"].iter().any(|key| line.starts_with(key));
+            |line: &&str| ["nodes", "username", "password", "caFile"].iter().any(|key| line.starts_with(key));
         let sample: Vec<&str> = sample.lines().filter(|line| !is_login(line)).collect();
         // The limits are wide, so that a busy machine is no finding.
         let limits = "expiration = '30s'\nnodeTimeout = '20s'\nconnectTimeout = '20s'\ndriftFactor = 0.1";
@@ -109,12 +109,15 @@ fn restart_loop_stops_at_a_wrong_acl() {
 }
 
 #[test]
-fn manual_has_the_settings_of_the_manifest() {
+fn included_file_has_the_settings_of_the_manifest() {
     let configuration = object("ConfigMap", "redlock-redis-config");
     let users = object("Secret", "redlock-redis-users");
     let shipped =
         [&configuration["data"]["redis.conf"], &users["stringData"]["users.acl"]].map(text).concat();
-    for line in page::block("operations.md", "maxmemory-policy").lines() {
+    let is_common = |line: &&str| {
+        !line.is_empty() && !["#", "bind", "port", "tls-"].iter().any(|start| line.starts_with(start))
+    };
+    for line in read(&deploy("redlock.conf")).lines().filter(is_common) {
         assert!(shipped.lines().any(|shipped| shipped == line), "the manifest lacks {line}");
     }
 }

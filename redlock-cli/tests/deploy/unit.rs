@@ -26,7 +26,7 @@ fn unit() -> String {
     read(&deploy("reports.service"))
 }
 
-/// The settings, with the optional credential.
+/// The settings, with the optional credentials.
 fn settings() -> Vec<(String, String)> {
     let unit = unit().replace("#LoadCredential", "LoadCredential").replace("\\\n", " ");
     let lines = unit.lines().filter(|line| !line.starts_with('#')).filter_map(|line| line.split_once('='));
@@ -41,6 +41,8 @@ fn values(name: &str) -> Vec<String> {
 fn exec_start(nodes: &Nodes, service: &Path) -> Command {
     let credentials = nodes.folder().join("credentials");
     if fs::create_dir(&credentials).is_ok() {
+        // These servers have no TLS, so nothing reads the file.
+        fs::write(nodes.folder().join("ca.crt"), "").unwrap();
         for credential in values("LoadCredential") {
             let (name, source) = credential.split_once(':').unwrap();
             let source = nodes.folder().join(source.strip_prefix("/etc/redlock/").unwrap());
