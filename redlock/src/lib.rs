@@ -216,12 +216,12 @@ pub use api::{blocking, preflight};
 pub use backend::common::credentials::Credentials;
 pub use backend::common::tls_files::TlsFiles;
 pub use engine::fleet::readiness::{Obstacle, ObstacleKind, Readiness};
+pub use engine::fleet::report::{NodeReport, NodeVote};
 pub use engine::hold::error::{ExtendError, ReleaseError};
 pub use engine::hold::holder::Holder;
 pub use engine::hold::lease::LockState;
 pub use engine::period::{Period, PeriodError};
 pub use engine::query::look::{FleetView, Holding, ListError, LockView, NodeState, NodeView, Occupancy};
-pub use engine::report::{NodeReport, NodeVote};
 pub use id::{
     FencingToken, Instant, InvalidName, InvalidToken, InvalidTtl, LockName, OwnerToken, Readable, Ttl,
 };

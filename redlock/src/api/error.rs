@@ -11,9 +11,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::engine::fleet::readiness::Readiness;
+use crate::engine::fleet::report::{NodeReport, NodeVote, Nodes, readiness_of};
 use crate::engine::period::Period;
 use crate::engine::query::look::Holding;
-use crate::engine::report::{NodeReport, NodeVote, Nodes, readiness_of};
 use crate::env::RandomError;
 use crate::id::{InvalidName, InvalidTtl, LockName, slot};
 use crate::node::RefusalReason;

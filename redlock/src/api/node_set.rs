@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::api::builder::LocksBuilder;
-use crate::engine::fleet::node_set::Change;
+use crate::engine::node_set::Change;
 use crate::engine::period::PeriodError;
 use crate::node::Node;
 use crate::protocol::Progress;

@@ -4,5 +4,5 @@
 //! lost. [`Locks::preflight`](crate::Locks::preflight) checks at any time. A setting that could not be read
 //! is reported as *unknown*, never as good. The page `docs/configuration.md` lists all checks.
 
-pub use crate::engine::fleet::preflight::{Report, RestartCost, RestartEffect};
+pub use crate::engine::fleet::voting::preflight::{Report, RestartCost, RestartEffect};
 pub use crate::node::{Finding, FindingKind, Persistence, Severity};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::api::holding::Seconds;
-use crate::engine::query::look::in_one_line;
+use crate::engine::fleet::report::in_one_line;
 use crate::engine::revoke::Failure;
 use crate::id::{InvalidName, LockName};
 use crate::node::NodeError;

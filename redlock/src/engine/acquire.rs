@@ -1,7 +1,5 @@
 //! Runs one acquisition: carries out the steps that [`Waiter`] decides.
 
-pub(crate) mod hot_names;
-pub(crate) mod line;
 mod local;
 mod overload;
 mod pauses;
@@ -9,7 +7,6 @@ mod request;
 mod round;
 pub(crate) mod sequence;
 mod turn;
-pub(crate) mod wait_queue;
 mod watching;
 
 use std::sync::Arc;
@@ -17,18 +14,18 @@ use std::time::Duration;
 
 use crate::engine::core::Core;
 use crate::engine::deadline::before;
+use crate::engine::fleet::report::readiness_of;
 use crate::engine::hold::lease::{Hold, RoundError};
 use crate::engine::hold::lease_guard::LeaseGuard;
+use crate::engine::hold::line::{LockKind, Place};
+use crate::engine::hold::wait_queue::Enqueued;
 use crate::engine::query::{SlotView, Survey};
-use crate::engine::report::readiness_of;
 use crate::env::{Env, RandomError};
 use crate::id::{Instant, OwnerToken};
 use crate::node::{OwnerId, QueuePlace};
 use crate::protocol::{Ballot, FailedRound, RoundFailure, SlotState, Step, WaitPolicy, Waiter};
 use crate::telemetry::{AcquisitionSpan, events};
-use line::{LockKind, Place};
 pub(crate) use request::{Position, Request};
-use wait_queue::Enqueued;
 use watching::Watching;
 
 /// A lease and its first hold, before the caller has them.

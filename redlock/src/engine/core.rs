@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, watch};
 
-use crate::engine::acquire::hot_names::HotNames;
-use crate::engine::acquire::line::Lines;
 use crate::engine::deadline::before;
-use crate::engine::driver::Driver;
+use crate::engine::fleet::Driver;
 use crate::engine::fleet::monitor::NodeMonitor;
 use crate::engine::hold::holder::HolderInfo;
+use crate::engine::hold::hot_names::HotNames;
+use crate::engine::hold::line::Lines;
 use crate::engine::hold::open_leases::OpenLeases;
 use crate::engine::hold::renewal::Renewal;
 use crate::engine::query::Queries;

@@ -1,11 +1,24 @@
-//! Watches and changes the nodes themselves: their identities, settings, markers, clocks and membership.
+//! The nodes of one `Locks`: which of them may vote, and the upkeep of their markers.
+//!
+//! - [`driver`] has the nodes, and all that is known about them.
+//! - [`voting`] decides whether a server may vote, and whether a reply counts.
+//! - [`monitor`] writes markers and [`roster`]s. It begins and ends quarantines, and watches the clocks.
+//! - [`start`] and [`connecting`] wait for nodes. [`requests`] asks them outside of rounds.
+//! - [`report`], [`readiness`] and [`status_log`] explain why nodes do not grant.
+//!
+//! This layer may use `dispatch`. It knows no single lease or caller: it can only renew or end all leases.
 
-pub(crate) mod health;
+mod connecting;
+mod driver;
 pub(crate) mod monitor;
-pub(crate) mod node_set;
-pub(crate) mod preflight;
 pub(crate) mod readiness;
-pub(crate) mod reporting;
-mod roster;
+pub(crate) mod report;
+mod requests;
+pub(super) mod roster;
 pub(crate) mod start;
-pub(crate) mod vetting;
+pub(crate) mod status_log;
+pub(crate) mod voting;
+
+pub(crate) use driver::{Driver, IndexedReply, vote_of};
+pub(crate) use voting::checked_processes::{CheckState, Probed};
+pub(crate) use voting::replies::{Doubt, Inquiry};

@@ -7,9 +7,9 @@ mod slots;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::acquire::line::LineKey;
-use crate::engine::driver::{CheckState, Driver};
-use crate::engine::fleet::preflight::{self, Criteria, Report};
+use crate::engine::fleet::Driver;
+use crate::engine::fleet::voting::preflight::{self, Criteria, Report};
+use crate::engine::hold::line::LineKey;
 use crate::engine::period::{self, Period, PeriodError};
 use crate::id::LockName;
 use crate::node::NodeError;
@@ -87,36 +87,8 @@ impl Queries {
     }
 
     pub(crate) async fn preflight(&self, criteria: Criteria) -> Report {
-        self.preflights.run((), move |driver| async move { examine(&driver, criteria).await }).await
+        self.preflights
+            .run((), move |driver| async move { preflight::run_on_driver(&driver, criteria).await })
+            .await
     }
-}
-
-/// Runs the preflight checks, and adds the known state of the nodes.
-pub(crate) async fn examine(driver: &Driver, criteria: Criteria) -> Report {
-    let (env, nodes) = (&driver.env, driver.nodes());
-    let mut probes = driver.survey(0..nodes.len(), criteria.timeout()).await;
-    probes.sort_by_key(|&(node, _)| node);
-    let probes = probes.into_iter().map(|(_, reply)| reply).collect();
-    let mut report = preflight::run_on_probed(env, nodes, probes, criteria).await;
-    // The probes may have shown new servers. One that has an obstacle anyway is not waited for.
-    let obstacles = report.readiness().obstacles;
-    let is_healthy =
-        |&node: &usize| obstacles.iter().all(|obstacle| *obstacle.node != *nodes[node].address());
-    let healthy: Vec<_> = (0..nodes.len()).filter(is_healthy).collect();
-    let deadline = env.now().saturating_add(criteria.timeout());
-    for &node in &healthy {
-        driver.checks.request(node);
-        driver.await_vetting(&[node], 1, deadline).await;
-    }
-    if let Some(health) = &driver.health {
-        report = report.hindered_by(health.assess(&**env, nodes).await);
-    }
-    let is_quarantined =
-        |node: usize| nodes[node].standing().marker().is_some_and(|marker| marker.floor.is_none());
-    for node in (0..nodes.len()).filter(|node| healthy.contains(node) || is_quarantined(*node)) {
-        if let CheckState::Unfit(error) = driver.checks.state(node) {
-            report.add_unfit(&error);
-        }
-    }
-    report
 }

@@ -83,16 +83,16 @@
 //! | `api/lock/request.rs` | No TTL, delay or hold time exceeds `maxExpiration`. Every quarantine depends on that | |
 //! | `api/guard.rs`, `api/lock/both.rs`, `api/lock/several.rs`, `api/groups.rs`, `api/groups/rendezvous.rs`, `engine/acquire/sequence.rs` | A guard reads its own hold. A lock in two groups is valid only in both, with one token | |
 //! | `engine/hold/lease.rs`, `engine/hold/lease` | A round reads the clock before it sends, a step under the mutex. Replies become events | |
-//! | `engine/fleet/monitor.rs`, `engine/fleet/monitor/clocks.rs`, `engine/driver/judging.rs`, `engine/fleet/health.rs`, `engine/hold/renewal.rs`, `engine/hold/lease_guard.rs` | A wrong own clock, a short quarantine or another fleet ends every lease, also a new one | |
+//! | `engine/fleet/monitor.rs`, `engine/fleet/monitor/clocks.rs`, `engine/fleet/voting/verdicts.rs`, `engine/fleet/voting/health.rs`, `engine/hold/renewal.rs`, `engine/hold/lease_guard.rs` | A wrong own clock, a short quarantine or another fleet ends every lease, also a new one | |
 //! | `engine/acquire/round.rs` | Each round has a new owner token | `fresh_owner` |
-//! | `engine/acquire/local.rs`, `engine/acquire/line.rs`, `engine/acquire/line/handoff.rs` | An offered lease reaches one waiter for the same lock | |
-//! | `engine/driver.rs`, `engine/dispatch.rs`, `engine/dispatch/submit.rs`, `engine/driver/survey.rs` | A reply keeps its node's index, a timeout has an unknown effect, and a skipped request has none | |
-//! | `engine/driver/validation.rs`, `engine/fleet/health/votes.rs`, `engine/fleet/health/members.rs` | Every vote passes `admit`, with the facts of its own server | |
-//! | `engine/fleet/monitor/memories.rs`, `engine/fleet/monitor/init.rs` | The roster precedes the marker, and the quarantine precedes the floor. Only `init` and `trustAof` skip it | |
-//! | `engine/fleet/node_set.rs`, `engine/fleet/node_set/admission.rs`, `engine/fleet/node_set/lists.rs`, `api/builder/node_set.rs` | The order is plan, list, marker, wait | |
+//! | `engine/acquire/local.rs`, `engine/hold/line.rs`, `engine/hold/line/handoff.rs` | An offered lease reaches one waiter for the same lock | |
+//! | `engine/fleet/driver.rs`, `engine/dispatch.rs`, `engine/dispatch/submit.rs`, `engine/fleet/requests.rs` | A reply keeps its node's index, a timeout has an unknown effect, and a skipped request has none | |
+//! | `engine/fleet/voting/replies.rs`, `engine/fleet/voting/health/evidence.rs`, `engine/fleet/voting/health/probes.rs` | Every vote passes `admit`, with the facts of its own server | |
+//! | `engine/fleet/monitor/quarantine.rs`, `engine/fleet/monitor/init.rs` | The roster precedes the marker, and the quarantine precedes the floor. Only `init` and `trustAof` skip it | |
+//! | `engine/node_set.rs`, `engine/node_set/admission.rs`, `engine/node_set/lists.rs`, `api/builder/node_set.rs` | The order is plan, list, marker, wait | |
 //! | `engine/query/look.rs`, `engine/query/look/list.rs`, `engine/revoke.rs` | Replies become a `Snapshot` | |
 //! | `engine/period.rs`, `engine/period`, `api/lock/period.rs` | A failed start is taken back. A change of the node set copies all records | `period_rollback`, `copy_all_periods` |
-//! | `api/builder/connect.rs`, `engine/fleet/health/mismatches.rs`, `engine/fleet/vetting.rs`, `engine/driver/checks.rs`, `engine/fleet/preflight.rs`, `engine/fleet/preflight/fleet.rs`, `engine/fleet/preflight/report.rs`, `node/finding.rs` | No node votes before the preflight checks | `preflight` |
+//! | `api/builder/connect.rs`, `engine/fleet/voting/health/mismatches.rs`, `engine/fleet/voting/vetting.rs`, `engine/fleet/voting/checked_processes.rs`, `engine/fleet/voting/preflight.rs`, `engine/fleet/voting/preflight/findings.rs`, `engine/fleet/voting/preflight/report.rs`, `node/finding.rs` | No node votes before the preflight checks | `preflight` |
 //! | `api/election.rs`, `api/election/run.rs`, `api/election/term.rs`, `api/election/leadership.rs` | A leader's work lies within its lease | `campaign_recheck`, `await_work`, `stop_in_time` |
 //! | `env/clock.rs`, `env/timer.rs`, `env/real.rs`, `env.rs`, `env/process.rs` | The clock and the timers count suspend time. Owner tokens are random. A forked child holds nothing | |
 //!

@@ -10,11 +10,11 @@ use super::{BuildError, LocksBuilder, NodeConfig, Source};
 use crate::api::blocking::thread::block_on;
 use crate::api::locks::Locks;
 use crate::backend::common::failure::lack_of_descriptors;
-use crate::engine::driver::{Driver, Probed};
-use crate::engine::fleet::health::NodeHealth;
 use crate::engine::fleet::monitor::NodeMonitor;
-use crate::engine::fleet::preflight::{self, Criteria};
-use crate::engine::fleet::{reporting, start, vetting};
+use crate::engine::fleet::voting::health::NodeHealth;
+use crate::engine::fleet::voting::preflight::{self, Criteria};
+use crate::engine::fleet::voting::vetting;
+use crate::engine::fleet::{Driver, Probed, start, status_log};
 use crate::engine::settings::Settings;
 use crate::env::{Env, RealEnv, Supervisor};
 use crate::id::Ttl;
@@ -67,7 +67,7 @@ impl LocksBuilder {
         let examines = self.protections.preflight() && !settings.only_looks;
         vetting::start(&driver, examines.then(|| Criteria::new(driver.quorum, &settings)), self.strict);
         if examines && self.node_configs().any(|node| node.needs_regular_checks()) {
-            reporting::start(&driver, Criteria::new(driver.quorum, &settings));
+            status_log::start(&driver, Criteria::new(driver.quorum, &settings));
         }
         Locks::start(driver, settings)
     }

@@ -15,7 +15,8 @@ use crate::backend::memcached::MemcachedConfigError;
 use crate::backend::redis::RedisConfigError;
 #[cfg(feature = "zookeeper")]
 use crate::backend::zookeeper::ZooKeeperConfigError;
-use crate::engine::fleet::{preflight, start};
+use crate::engine::fleet::start;
+use crate::engine::fleet::voting::preflight;
 use crate::id::InvalidTtl;
 use crate::node::{Finding, NodeError};
 use crate::protocol::{InvalidDriftFactor, InvalidQuorum, Quorum};

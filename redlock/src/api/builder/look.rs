@@ -7,10 +7,9 @@ use futures::StreamExt as _;
 
 use super::{BuildError, LocksBuilder, Source, WaitFor, refuse_duplicates};
 use crate::api::inspector::Inspector;
-use crate::engine::driver::Driver;
-use crate::engine::fleet::health::NodeHealth;
-use crate::engine::fleet::preflight::{self, Criteria, Report};
-use crate::engine::fleet::start;
+use crate::engine::fleet::voting::health::NodeHealth;
+use crate::engine::fleet::voting::preflight::{self, Criteria, Report};
+use crate::engine::fleet::{Driver, start};
 use crate::engine::period;
 use crate::engine::query::look::{self, FleetView, NodeState};
 use crate::engine::settings::Settings;
@@ -141,8 +140,10 @@ impl LocksBuilder {
         let locks =
             futures::stream::iter(names.to_vec()).map(|name| look::look_at_all(&driver, name, timeout));
         let locks: Vec<_> = locks.buffered(MAX_LOOKS).collect().await;
-        if let Some(health) = &driver.health {
-            health.usage.observe_locks(&locks);
+        if let Some(health) = &driver.health
+            && locks.iter().any(look::LockView::shows_use)
+        {
+            health.usage.note_use();
         }
         let has_periods = driver.nodes().iter().all(|node| node.has_periods());
         let jobs = names.iter().filter(|name| has_periods && name.permit().is_none()).cloned().collect();

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use super::{BuildError, LocksBuilder, NodeConfig, Source, refuse_duplicates};
 use crate::api::node_set::{NodeChange, NodeSetChange, NodeSetError};
-use crate::engine::fleet::node_set::Change;
 use crate::engine::fleet::start;
+use crate::engine::node_set::Change;
 use crate::protocol::Quorum;
 use crate::protocol::safety::membership::change::{Plan, Role};
 use crate::protocol::safety::restart::RestartGuard;

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::{AcquireError, RunError};
-use crate::engine::report::{NodeReport, NodeVote};
+use crate::engine::fleet::report::{NodeReport, NodeVote};
 use crate::id::LockName;
 use crate::node::RefusalReason;
 

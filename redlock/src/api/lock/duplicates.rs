@@ -5,8 +5,8 @@ use std::sync::Arc;
 use super::Lock;
 use crate::api::error::AcquireError;
 use crate::api::guard::LockGuard;
-use crate::engine::acquire::line::LockKind;
 use crate::engine::core::Core;
+use crate::engine::hold::line::LockKind;
 use crate::engine::query::look::look;
 use crate::id::{LockName, OwnerToken};
 

@@ -1,14 +1,14 @@
 //! Turns a failed acquisition into an error that says who holds the lock, or which nodes are at fault.
 
 use crate::api::error::AcquireError;
-use crate::engine::acquire::line::LockKind;
 use crate::engine::acquire::{Acquisition, NotAcquired};
-use crate::engine::driver::Driver;
+use crate::engine::fleet::Driver;
 use crate::engine::fleet::readiness::Usage;
+use crate::engine::fleet::report::{NodeReport, NodeVote, had_no_time, readiness_of};
 use crate::engine::hold::lease::RoundError;
+use crate::engine::hold::line::LockKind;
 use crate::engine::query::SlotView;
 use crate::engine::query::look::Holding;
-use crate::engine::report::{NodeReport, NodeVote, had_no_time, readiness_of};
 use crate::id::Instant;
 use crate::protocol::RoundFailure;
 use crate::telemetry::Outcome;
@@ -103,8 +103,9 @@ async fn with_earlier_use(acquisition: &mut Acquisition<'_>, nodes: Vec<NodeRepo
     else {
         return nodes;
     };
-    let views: Vec<_> = acquisition.diagnose().await.iter().map(|slot| slot.view.clone()).collect();
-    health.usage.observe_locks(&views);
+    if acquisition.diagnose().await.iter().any(|slot| slot.view.shows_use()) {
+        health.usage.note_use();
+    }
     driver.report(nodes.into_iter().map(|node| node.vote))
 }
 
@@ -119,7 +120,9 @@ fn completed(
     let round = if round.is_empty() { &not_asked } else { round };
     driver.report(round.iter().enumerate().map(|(node, report)| match slot {
         Some(slot) => slot.view.nodes[node].vote_after(report),
-        None if report.is_silent() => driver.dispatcher.presumed_vote(node, since),
+        None if report.is_silent() => {
+            driver.dispatcher.presumed_error(node, since).map_or(NodeVote::Pending, NodeVote::Failed)
+        }
         None => report.vote.clone(),
     }))
 }

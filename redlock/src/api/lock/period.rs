@@ -8,10 +8,10 @@ use crate::api::error::AcquireError;
 use crate::api::guard::LockGuard;
 use crate::api::holding::Seconds;
 use crate::engine::acquire::Position;
-use crate::engine::acquire::line::LockKind;
 use crate::engine::core::Core;
 use crate::engine::hold::holder::HolderInfo;
 use crate::engine::hold::lease::Hold;
+use crate::engine::hold::line::LockKind;
 use crate::engine::period::{self, LockedRegister, NoQuorum, Period, PeriodFailure, Register};
 use crate::id::{Instant, Ttl};
 

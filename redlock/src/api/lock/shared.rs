@@ -1,7 +1,7 @@
 //! The shared mode of a lock.
 
 use super::Lock;
-use crate::engine::acquire::line::LockKind;
+use crate::engine::hold::line::LockKind;
 
 impl Lock {
     /// Takes the lock as a reader: together with other readers, but never with a writer. A writer is any client

@@ -8,11 +8,11 @@ use std::sync::Arc;
 use futures::future::{BoxFuture, select_all};
 
 use super::{Acquired, Acquisition, NotAcquired, interruptible};
-use crate::engine::acquire::line::{HeadView, LaneKind, LineKey, LockKind, Place};
 use crate::engine::deadline::{before, reached};
+use crate::engine::fleet::report::NodeVote;
 use crate::engine::hold::lease::{Lease, RoundError};
 use crate::engine::hold::lease_guard::LeaseGuard;
-use crate::engine::report::NodeVote;
+use crate::engine::hold::line::{HeadView, LaneKind, LineKey, LockKind, Place};
 use crate::id::Instant;
 use crate::node::OwnerId;
 use crate::protocol::{RoundFailure, Step};

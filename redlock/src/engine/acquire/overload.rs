@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use super::line::Place;
 use super::{Acquisition, NotAcquired, interruptible};
 use crate::engine::dispatch::{Permit, Rank, is_skipped};
+use crate::engine::fleet::report::{NodeReport, NodeVote, had_no_time};
 use crate::engine::hold::lease::RoundError;
-use crate::engine::report::{NodeReport, NodeVote, had_no_time};
+use crate::engine::hold::line::Place;
 use crate::id::Instant;
 use crate::protocol::{CROWD, RoundFailure};
 

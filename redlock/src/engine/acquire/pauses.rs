@@ -4,9 +4,9 @@ use futures::future::{BoxFuture, OptionFuture, select_all};
 
 use super::Acquisition;
 use super::watching::Watching;
-use crate::engine::acquire::line::{LaneKind, Place};
 use crate::engine::deadline::before;
 use crate::engine::hold::lease::RoundError;
+use crate::engine::hold::line::{LaneKind, Place};
 use crate::id::Instant;
 use crate::protocol::{RoundFailure, Step};
 

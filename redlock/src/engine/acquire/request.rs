@@ -1,7 +1,7 @@
 //! The validated input of an acquisition.
 
-use crate::engine::acquire::line::{LineKey, LockKind};
 use crate::engine::hold::lease::HoldOptions;
+use crate::engine::hold::line::{LineKey, LockKind};
 use crate::id::{Instant, LockName};
 use crate::protocol::Budget;
 

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use super::line::{LaneKind, LockKind, Place, Try};
 use super::{Acquired, Acquisition, NotAcquired, Progress};
 use crate::engine::dispatch::Permit;
 use crate::engine::hold::lease::{Claim, Lease, RoundError, RoundOutcome};
 use crate::engine::hold::lease_guard::LeaseGuard;
+use crate::engine::hold::line::{LaneKind, LockKind, Place, Try};
 use crate::engine::hold::open_leases::OpenLease;
 use crate::env::fresh_owner;
 use crate::protocol::{RoundFailure, Step};

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::FutureExt;
 
-use crate::engine::driver::Driver;
+use crate::engine::fleet::Driver;
 use crate::id::{Instant, LockName};
 use crate::node::{Blocker, LockMode, NodeError, NodeFuture, QueuePlace, Watch};
 

@@ -1,7 +1,6 @@
 //! Tells an outage from an overload by the requests of other callers. A request of its own would add to the load.
 
 use super::{Dispatcher, TICK};
-use crate::engine::report::NodeVote;
 use crate::id::Instant;
 use crate::node::{NodeError, NodeErrorKind};
 use crate::protocol::Link;
@@ -19,22 +18,22 @@ impl Dispatcher {
         }
     }
 
-    /// The vote that stands for a node that a caller has not heard. It is a failure if the node owes a reply and has
+    /// The error that stands for a node that a caller has not heard. There is one if the node owes a reply and has
     /// sent none since then, or has stalled for most of that time.
-    pub(crate) fn presumed_vote(&self, node: usize, since: Instant) -> NodeVote {
+    pub(crate) fn presumed_error(&self, node: usize, since: Instant) -> Option<NodeError> {
         let (waited, state) = (self.env.now().saturating_since(since), self.state());
         let stalled = state.flow.stalled_since(node, since);
         let silence = match &state.errors[node] {
-            Some(error) if state.flow.link(node) != Link::Replying => return NodeVote::Failed(error.clone()),
+            Some(error) if state.flow.link(node) != Link::Replying => return Some(error.clone()),
             _ if stalled > waited - waited / 4 => stalled,
             _ if state.flow.has_replied_since(node, since) || state.flow.has_outage() => {
-                return NodeVote::Pending;
+                return None;
             }
-            _ if !state.flow.owes_reply(node, since.saturating_add(waited / 4)) => return NodeVote::Pending,
+            _ if !state.flow.owes_reply(node, since.saturating_add(waited / 4)) => return None,
             _ => waited,
         };
         let detail = format!("no reply within {silence:.1?}");
-        NodeVote::Failed(NodeError::without_effect(&self.addresses[node], NodeErrorKind::Timeout, detail))
+        Some(NodeError::without_effect(&self.addresses[node], NodeErrorKind::Timeout, detail))
     }
 
     /// Whether the node's latest request has failed, or it has stopped replying.

@@ -5,15 +5,15 @@
 
 mod clocks;
 mod init;
-mod memories;
+mod quarantine;
 mod roster;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use crate::engine::driver::Driver;
-use crate::engine::fleet::health::{NodeHealth, known_states};
+use crate::engine::fleet::Driver;
+use crate::engine::fleet::voting::health::{NodeHealth, known_states};
 use crate::env::random_number;
 use crate::id::{Incarnation, Instant, MemoryStatus};
 use crate::protocol::LostReason;
@@ -169,6 +169,6 @@ impl<'a> NodeMonitor<'a> {
     }
 }
 
-pub(super) fn new_incarnation(driver: &Driver) -> Incarnation {
+pub(crate) fn new_incarnation(driver: &Driver) -> Incarnation {
     Incarnation::new(random_number(&*driver.env))
 }

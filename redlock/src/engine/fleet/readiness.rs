@@ -4,7 +4,7 @@
 //! Errors, events, `redlock status`, `doctor` and `run -v` all use this judgement. It is pure code; callers
 //! provide what is known of the nodes.
 
-mod outlook;
+mod prediction;
 mod words;
 
 #[cfg(test)]
@@ -13,10 +13,10 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::driver::objection::same_server;
+use crate::engine::fleet::voting::objection::same_server;
 use crate::node::{Finding, FindingKind, MemoryStatus, NodeError, NodeErrorKind};
 use crate::protocol::Quorum;
-pub(crate) use outlook::{NodeOutlook, Outlook, Usage};
+pub(crate) use prediction::{NodeOutlook, Outlook, Usage};
 
 /// Whether a quorum of nodes would grant a lock that nobody holds.
 ///

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::engine::dispatch::reply_within;
-use crate::engine::driver::Driver;
+use crate::engine::fleet::Driver;
 use crate::id::Roster;
 use crate::node::{NodeError, NodeErrorKind};
 use crate::protocol::safety::membership::RosterCopy;

@@ -1,6 +1,6 @@
 //! Errors of extending and releasing a held lock.
 
-use crate::engine::report::{NodeReport, Nodes};
+use crate::engine::fleet::report::{NodeReport, Nodes};
 use crate::id::LockName;
 use crate::protocol::LostReason;
 use crate::telemetry::{ReleaseEnd, RenewalEnd};

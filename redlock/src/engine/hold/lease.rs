@@ -16,11 +16,11 @@ use std::time::Duration;
 use smallvec::SmallVec;
 use tokio::sync::Notify;
 
-use crate::engine::acquire::line::ReaderSlot;
-use crate::engine::acquire::wait_queue::QueueEntries;
-use crate::engine::driver::Driver;
+use crate::engine::fleet::Driver;
+use crate::engine::fleet::report::NodeReport;
 use crate::engine::hold::holder::HolderInfo;
-use crate::engine::report::NodeReport;
+use crate::engine::hold::line::ReaderSlot;
+use crate::engine::hold::wait_queue::QueueEntries;
 use crate::env::{Env, lock};
 use crate::id::{Instant, LockName, OwnerToken};
 use crate::node::LockMode;

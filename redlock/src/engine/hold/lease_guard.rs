@@ -5,13 +5,13 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::acquire::line::{LineKey, LockKind};
-use crate::engine::acquire::wait_queue::Enqueued;
 use crate::engine::core::Core;
 use crate::engine::hold::error::ReleaseError;
 use crate::engine::hold::lease::{Hold, Lease};
+use crate::engine::hold::line::{LineKey, LockKind};
 use crate::engine::hold::open_leases::OpenLease;
 use crate::engine::hold::renewal::RenewalTicket;
+use crate::engine::hold::wait_queue::Enqueued;
 use crate::env::Env;
 use crate::id::Instant;
 use crate::protocol::LostReason;

@@ -17,7 +17,7 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::sync::Notify;
 
-use crate::engine::driver::Driver;
+use crate::engine::fleet::Driver;
 use crate::engine::hold::error::ExtendError;
 use crate::engine::hold::lease::Lease;
 use crate::env::lock;

@@ -12,7 +12,7 @@ use futures::future::join_all;
 use super::query::{MAX_READS, names_on};
 use super::register::Scope;
 use super::{PeriodError, Register};
-use crate::engine::driver::Driver;
+use crate::engine::fleet::Driver;
 use crate::id::LockName;
 use crate::protocol::Quorum;
 

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::engine::dispatch::Rank;
-use crate::engine::driver::{Driver, IndexedReply};
-use crate::engine::report::{NodeReport, NodeVote};
+use crate::engine::fleet::report::{NodeReport, NodeVote};
+use crate::engine::fleet::{Driver, IndexedReply};
 use crate::id::{LockName, PeriodRecord};
 use crate::node::{NodeError, NodeErrorKind, PeriodRequest, PeriodWrite};
 use crate::protocol::RequestKind;

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::engine::dispatch::{Rank, is_skipped};
-use crate::engine::driver::{Doubt, Driver, IndexedReply, Inquiry};
-use crate::engine::report::{NodeReport, NodeVote};
+use crate::engine::fleet::report::{NodeReport, NodeVote};
+use crate::engine::fleet::{Doubt, Driver, IndexedReply, Inquiry};
 use crate::id::LockName;
 use crate::node::{
     Inspection, MemoryStatus, Node, NodeError, NodeErrorKind, OwnerId, ReaderEntry, Refusal, RefusalReason,
@@ -81,11 +81,6 @@ pub enum Occupancy {
     Unknown,
 }
 
-/// The errors of some nodes, for a message.
-pub(crate) fn in_one_line(errors: &[NodeError]) -> String {
-    errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
-}
-
 impl LockView {
     /// Whether somebody holds the lock. Missing replies never count as "no".
     pub fn occupancy(&self) -> Occupancy {
@@ -94,6 +89,12 @@ impl LockView {
             None if self.is_held_by_nobody() => Occupancy::Vacant,
             None => Occupancy::Unknown,
         }
+    }
+
+    /// Whether a node that keeps markers has a holder or a fencing counter of this name.
+    pub(crate) fn shows_use(&self) -> bool {
+        let guarded = self.nodes.iter().filter(|node| node.standing != MemoryStatus::Unguarded);
+        guarded.flat_map(|node| &node.answer).any(|found| found.held || found.counter.is_some())
     }
 
     /// The nodes that cannot rule out a holder, with the reasons. They have not replied, have lost their data, or

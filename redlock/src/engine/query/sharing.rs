@@ -10,7 +10,7 @@ use std::time::Duration;
 use futures::future::{BoxFuture, FutureExt as _};
 use tokio::sync::oneshot;
 
-use crate::engine::driver::Driver;
+use crate::engine::fleet::Driver;
 use crate::env::lock;
 
 /// One kind of query. `K` is its input, and `V` its result.

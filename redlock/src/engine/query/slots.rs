@@ -7,7 +7,7 @@ use futures::future::join_all;
 
 use super::look::{Holding, LockView, look_as};
 use crate::engine::dispatch::Rank;
-use crate::engine::driver::Driver;
+use crate::engine::fleet::Driver;
 use crate::id::LockName;
 
 /// Comparing more readers than this keeps the I/O thread busy.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{NodeMonitor, new_incarnation};
-use crate::engine::fleet::health::Shift;
+use crate::engine::fleet::voting::health::Shift;
 use crate::id::{Instant, MemoryStatus};
 use crate::node::MarkRequest;
 use crate::protocol::LostReason;

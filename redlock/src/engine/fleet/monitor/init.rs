@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::{NodeMonitor, new_incarnation};
-use crate::engine::driver::Driver;
+use crate::engine::fleet::Driver;
 use crate::id::{Incarnation, Members, MemoryStatus, NodeSetConfig, Roster};
 use crate::node::{Mark, MarkRequest, NodeError, NodeErrorKind};
 use crate::protocol::safety::restart::most_frequent;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::future::{Either, join_all, select};
 
-use crate::engine::driver::Driver;
+use crate::engine::fleet::Driver;
 use crate::env::Env;
 use crate::id::{LockName, MemoryStatus};
 use crate::node::{Node, NodeError, NodeErrorKind};

@@ -9,8 +9,8 @@ use std::sync::Arc;
 use super::Lease;
 use super::subscription::Topic;
 use crate::engine::dispatch::submit;
-use crate::engine::driver::vote_of;
-use crate::engine::report::NodeVote;
+use crate::engine::fleet::report::NodeVote;
+use crate::engine::fleet::vote_of;
 use crate::id::{Instant, OwnerToken};
 use crate::node::{
     Effect, NodeError, NodeRequest, Raise, RaiseRequest, ReleaseRequest, Released, Reply, ReplyTo,

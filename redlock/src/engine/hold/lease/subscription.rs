@@ -6,7 +6,7 @@ use std::task::{Poll, Waker};
 use smallvec::SmallVec;
 
 use super::{Inner, Lease};
-use crate::engine::report::NodeVote;
+use crate::engine::fleet::report::NodeVote;
 use crate::id::Instant;
 use crate::protocol::safety::lease::{Event, Outcome};
 use crate::protocol::safety::session::{Conclusion, RoundId};

@@ -7,8 +7,9 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 
-use super::{LockView, Occupancy, RETRY_PAUSES, in_one_line, look_with_retries};
-use crate::engine::driver::Driver;
+use super::{LockView, Occupancy, RETRY_PAUSES, look_with_retries};
+use crate::engine::fleet::Driver;
+use crate::engine::fleet::report::in_one_line;
 use crate::id::LockName;
 use crate::node::{NodeError, NodeErrorKind};
 use crate::protocol::safety::admit::Purpose;

@@ -1,4 +1,4 @@
-//! Records which server processes have passed the preflight checks. `engine::fleet::vetting` runs the checks.
+//! Records which server processes have passed the preflight checks. `engine::fleet::voting::vetting` runs the checks.
 
 use std::sync::Mutex;
 
@@ -56,7 +56,7 @@ pub(crate) struct Checks {
 }
 
 impl Checks {
-    pub(super) fn new(nodes: usize, on: Protections) -> Self {
+    pub(crate) fn new(nodes: usize, on: Protections) -> Self {
         Self {
             on,
             records: Mutex::new((0..nodes).map(|_| Record::default()).collect()),

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::{NodeHealth, known_states};
-use crate::engine::driver::objection;
-use crate::engine::report::NodeVote;
+use crate::engine::fleet::report::NodeVote;
+use crate::engine::fleet::voting::objection;
 use crate::node::{Node, NodeError, NodeErrorKind, RefusalReason};
 use crate::protocol::safety::restart::ConfigMismatch;
 

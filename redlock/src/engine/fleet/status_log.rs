@@ -5,10 +5,9 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::driver::Driver;
-use crate::engine::fleet::preflight::Criteria;
+use crate::engine::fleet::Driver;
 use crate::engine::fleet::readiness::ObstacleKind;
-use crate::engine::query::examine;
+use crate::engine::fleet::voting::preflight::{self, Criteria};
 use crate::node::{MemoryStatus, NodeErrorKind};
 use crate::telemetry::{NodeFault, NodeStatus};
 
@@ -33,7 +32,7 @@ async fn keep_reporting(driver: &Driver, criteria: Criteria, mut statuses: Vec<N
     let mut pause = INTERVAL;
     loop {
         driver.env.sleep_until(driver.env.now().saturating_add(pause)).await;
-        let obstacles = Box::pin(examine(driver, criteria)).await.readiness().obstacles;
+        let obstacles = Box::pin(preflight::run_on_driver(driver, criteria)).await.readiness().obstacles;
         for (node, status) in driver.nodes().iter().zip(&mut statuses) {
             match obstacles.iter().find(|obstacle| *obstacle.node == *node.address()).map(|found| &found.kind)
             {

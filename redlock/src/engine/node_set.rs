@@ -7,7 +7,7 @@ mod lists;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::driver::Driver;
+use crate::engine::fleet::Driver;
 use crate::engine::fleet::monitor::new_incarnation;
 use crate::engine::period::{self, PeriodError};
 use crate::id::{MarkRequest, MemoryStatus, Stage};

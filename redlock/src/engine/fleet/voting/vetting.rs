@@ -7,10 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::engine::deadline::before;
-use crate::engine::driver::objection;
-use crate::engine::driver::{CheckState, Driver, Probed};
-use crate::engine::fleet::preflight::{self, Criteria, OneLine, Report};
 use crate::engine::fleet::start::only_costs_a_vote;
+use crate::engine::fleet::voting::objection;
+use crate::engine::fleet::voting::preflight::{self, Criteria, OneLine, Report};
+use crate::engine::fleet::{CheckState, Driver, Probed};
 use crate::node::{FindingKind, Identity, MemoryStatus, NodeError, NodeErrorKind};
 use crate::protocol::safety::membership::same_server;
 use crate::telemetry::events;

@@ -79,6 +79,11 @@ impl fmt::Display for NodeReport {
     }
 }
 
+/// The errors of some nodes, for a message.
+pub(crate) fn in_one_line(errors: &[NodeError]) -> String {
+    errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
+}
+
 /// Formats the votes of all nodes.
 pub(crate) struct Nodes<'a>(pub(crate) &'a [NodeReport]);
 

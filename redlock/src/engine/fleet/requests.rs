@@ -7,8 +7,8 @@ use std::time::Duration;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 
-use super::{Driver, IndexedReply};
 use crate::engine::dispatch::{Rank, reply_within};
+use crate::engine::fleet::{Driver, IndexedReply};
 use crate::id::LockName;
 use crate::node::{
     Identity, Inspection, MarkRequest, NamePage, NodeError, NodeErrorKind, NodeFuture, Reply, RevokeRequest,

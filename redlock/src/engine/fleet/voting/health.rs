@@ -2,12 +2,12 @@
 //!
 //! This module sends nothing. The monitor inspects the nodes, and records its results here.
 
-mod members;
+mod evidence;
 mod mismatches;
-mod outlook;
+mod obstacles;
+mod probes;
 mod shift;
 mod usage;
-mod votes;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
@@ -22,7 +22,7 @@ use crate::protections::Protections;
 use crate::protocol::safety::restart::{ConfigMismatch, RestartGuard, ShortQuarantines};
 use crate::protocol::safety::verdict::Verdicts;
 use crate::protocol::{Clocks, LostReason, Quorum};
-pub(crate) use members::known_states;
+pub(crate) use probes::known_states;
 pub(crate) use shift::Shift;
 use usage::UsageRecord;
 

@@ -1,11 +1,4 @@
-//! The nodes of one `Locks`, and whether their replies count.
-
-mod checks;
-mod connecting;
-mod judging;
-pub(crate) mod objection;
-mod survey;
-mod validation;
+//! The nodes of one `Locks`, and the state that all requests to them share.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
@@ -13,22 +6,19 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
+use super::connecting::Outages;
+use super::voting::checked_processes::Checks;
+use super::voting::replies::Duplicates;
 use crate::engine::dispatch::Dispatcher;
-use crate::engine::fleet::health::NodeHealth;
 use crate::engine::fleet::readiness::ObstacleKind;
+use crate::engine::fleet::report::{NodeReport, NodeVote};
+use crate::engine::fleet::voting::health::NodeHealth;
 use crate::engine::hold::renewal::Renewal;
-use crate::engine::report::{NodeReport, NodeVote};
 use crate::env::{Env, Process, Supervisor, wait_for};
 use crate::node::{Node, NodeError, RefusalReason, Reply};
 use crate::protections::Protections;
 use crate::protocol::{DriftFactor, Quorum, Vote};
 use crate::telemetry::{LockLog, Meters};
-
-use checks::Checks;
-pub(crate) use checks::{CheckState, Probed};
-use connecting::Outages;
-use validation::Duplicates;
-pub(crate) use validation::{Doubt, Inquiry};
 
 #[derive(Debug)]
 pub(crate) struct Driver {
@@ -41,17 +31,17 @@ pub(crate) struct Driver {
     /// The longest node timeout, for requests that concern no lock.
     pub(crate) node_timeout: Duration,
     pub(crate) protections: Protections,
-    nodes: Vec<Arc<dyn Node>>,
+    pub(super) nodes: Vec<Arc<dyn Node>>,
     /// The nodes' addresses, shared with every report.
-    addresses: Arc<[Arc<str>]>,
+    pub(super) addresses: Arc<[Arc<str>]>,
     /// `None` without the restart guard.
     pub(crate) health: Option<NodeHealth>,
     pub(crate) checks: Checks,
     pub(crate) dispatcher: Arc<Dispatcher>,
     /// The schedule of all leases, once the client has started.
     pub(crate) renewal: OnceLock<Weak<Renewal>>,
-    outages: Outages,
-    duplicates: Duplicates,
+    pub(super) outages: Outages,
+    pub(super) duplicates: Duplicates,
     pub(crate) meters: Meters,
     pub(crate) lock_log: LockLog,
     /// Leases that are being released, and may have left something.
@@ -183,7 +173,7 @@ impl Driver {
         self.health.as_ref().map_or(0, NodeHealth::total_losses)
     }
 
-    fn renewal(&self) -> Option<Arc<Renewal>> {
+    pub(super) fn renewal(&self) -> Option<Arc<Renewal>> {
         self.renewal.get()?.upgrade()
     }
 

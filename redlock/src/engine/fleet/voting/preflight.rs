@@ -1,6 +1,6 @@
 //! Asks the nodes how they are configured, and reports what could lose a lock.
 
-mod fleet;
+mod findings;
 mod report;
 mod restart;
 
@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures::future::join_all;
 
 use crate::engine::dispatch::reply_within;
+use crate::engine::fleet::{CheckState, Driver};
 use crate::engine::settings::Settings;
 use crate::env::Env;
 use crate::id::Ttl;
@@ -127,6 +128,36 @@ pub(crate) async fn run_for_client(
     report(&looked, costs, criteria)
 }
 
+/// Runs the preflight checks for a running client, and adds the known state of the nodes.
+pub(crate) async fn run_on_driver(driver: &Driver, criteria: Criteria) -> Report {
+    let (env, nodes) = (&driver.env, driver.nodes());
+    let mut probes = driver.survey(0..nodes.len(), criteria.timeout()).await;
+    probes.sort_by_key(|&(node, _)| node);
+    let probes = probes.into_iter().map(|(_, reply)| reply).collect();
+    let mut report = run_on_probed(env, nodes, probes, criteria).await;
+    // The probes may have shown new servers. One that has an obstacle anyway is not waited for.
+    let obstacles = report.readiness().obstacles;
+    let is_healthy =
+        |&node: &usize| obstacles.iter().all(|obstacle| *obstacle.node != *nodes[node].address());
+    let healthy: Vec<_> = (0..nodes.len()).filter(is_healthy).collect();
+    let deadline = env.now().saturating_add(criteria.timeout());
+    for &node in &healthy {
+        driver.checks.request(node);
+        driver.await_vetting(&[node], 1, deadline).await;
+    }
+    if let Some(health) = &driver.health {
+        report = report.hindered_by(health.assess(&**env, nodes).await);
+    }
+    let is_quarantined =
+        |node: usize| nodes[node].standing().marker().is_some_and(|marker| marker.floor.is_none());
+    for node in (0..nodes.len()).filter(|node| healthy.contains(node) || is_quarantined(*node)) {
+        if let CheckState::Unfit(error) = driver.checks.state(node) {
+            report.add_unfit(&error);
+        }
+    }
+    report
+}
+
 async fn examine(
     env: &Arc<dyn Env>,
     nodes: &[Arc<dyn Node>],
@@ -152,7 +183,7 @@ async fn examine(
 }
 
 fn report(looked: &[NodeReply], costs: Vec<RestartCost>, criteria: Criteria) -> Report {
-    Report::new(criteria.quorum, looked, fleet::judge(looked, criteria)).with_restart_costs(costs)
+    Report::new(criteria.quorum, looked, findings::judge(looked, criteria)).with_restart_costs(costs)
 }
 
 async fn in_time<T>(

@@ -5,9 +5,9 @@ use std::collections::hash_map::Entry;
 use std::sync::{Arc, Weak};
 
 use super::{Lane, LaneKind, LineKey, Lines, Place, Rule, State};
-use crate::engine::acquire::wait_queue::QueueEntries;
 use crate::engine::hold::lease::Lease;
 use crate::engine::hold::lease_guard::LeaseGuard;
+use crate::engine::hold::wait_queue::QueueEntries;
 use crate::env::Env;
 use crate::id::{Instant, LockName};
 

@@ -10,7 +10,6 @@ use futures::future::join_all;
 
 use crate::engine::deadline::before;
 use crate::engine::fleet::readiness::Usage;
-use crate::engine::query::look::LockView;
 use crate::env::Env;
 use crate::id::MemoryStatus;
 use crate::node::{NamePage, Node, NodeFuture};
@@ -56,15 +55,6 @@ impl UsageRecord {
         // The client that has begun a quarantine may hold locks that the nodes have forgotten.
         if is_unmarked && !is_quarantined {
             self.was_empty.store(true, Ordering::Relaxed);
-        }
-    }
-
-    /// Records a holder or a fencing counter of these names, on a node that keeps markers.
-    pub(crate) fn observe_locks(&self, views: &[LockView]) {
-        let guarded =
-            views.iter().flat_map(|view| &view.nodes).filter(|node| node.standing != MemoryStatus::Unguarded);
-        if guarded.flat_map(|node| &node.answer).any(|found| found.held || found.counter.is_some()) {
-            self.note_use();
         }
     }
 

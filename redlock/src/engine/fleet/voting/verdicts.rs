@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{CheckState, Driver};
 use crate::engine::deadline::before;
-use crate::engine::driver::objection;
-use crate::engine::fleet::health::known_states;
-use crate::engine::report::{NodeReport, NodeVote};
+use crate::engine::fleet::report::{NodeReport, NodeVote};
+use crate::engine::fleet::voting::health::known_states;
+use crate::engine::fleet::voting::objection;
+use crate::engine::fleet::{CheckState, Driver};
 use crate::id::Instant;
 use crate::node::{Identity, NodeError};
 use crate::protocol::LostReason;
@@ -20,7 +20,7 @@ const MIN_PAUSE: Duration = Duration::from_millis(2);
 
 impl Driver {
     /// Probes a node, and judges the server that replies.
-    pub(super) async fn probe(&self, node: usize) -> Result<Identity, NodeError> {
+    pub(crate) async fn probe(&self, node: usize) -> Result<Identity, NodeError> {
         let store = &self.nodes[node];
         let (status, sent) = (store.standing(), self.env.now());
         let identity = Arc::clone(store).probe().await?;

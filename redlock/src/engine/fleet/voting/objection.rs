@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use crate::engine::fleet::health::{NodeHealth, Shift};
+use crate::engine::fleet::voting::health::{NodeHealth, Shift};
 use crate::node::{Effect, Node, NodeError, NodeErrorKind};
 use crate::protocol::safety::admit::{Objection, Purpose};
 use crate::protocol::safety::restart::ConfigMismatch;

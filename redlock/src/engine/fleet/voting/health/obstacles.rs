@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::NodeHealth;
-use crate::engine::driver::objection;
 use crate::engine::fleet::readiness::{NodeOutlook, Obstacle, ObstacleKind, Outlook, Usage};
+use crate::engine::fleet::voting::objection;
 use crate::env::Env;
 use crate::id::{Instant, MemoryStatus};
 use crate::node::{Grant, Node, NodeError, NodeErrorKind};

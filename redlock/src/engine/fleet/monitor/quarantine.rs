@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{NodeMonitor, new_incarnation};
-use crate::engine::fleet::health::LoggedState;
+use crate::engine::fleet::voting::health::LoggedState;
 use crate::id::{Instant, Mark, MarkRequest, MemoryStatus};
 use crate::protocol::Trust;
 use crate::protocol::safety::membership;

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use crate::engine::dispatch::is_skipped;
-use crate::engine::driver::Driver;
+use crate::engine::fleet::Driver;
 use crate::env::lock;
 use crate::id::{Instant, OwnerToken};
 use crate::node::{Effect, NodeError, NodeErrorKind, QueuePlace, RefusalReason, Reply, Ticket};

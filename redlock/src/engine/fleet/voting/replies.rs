@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use futures::FutureExt;
 
-use super::{CheckState, Driver, IndexedReply, vote_of};
-use crate::engine::driver::objection;
-use crate::engine::fleet::health::{NodeHealth, known_states};
+use crate::engine::fleet::voting::health::{NodeHealth, known_states};
+use crate::engine::fleet::voting::objection;
+use crate::engine::fleet::{CheckState, Driver, IndexedReply, vote_of};
 use crate::env::lock;
 use crate::id::{Incarnation, Instant, MemoryStatus};
 use crate::node::{Grant, NodeError, NodeErrorKind, Refusal, RefusalReason, Reply};
@@ -27,14 +27,14 @@ const REREAD_PAUSES: [Duration; 3] =
 
 /// The state for reporting each server with two addresses once.
 #[derive(Debug)]
-pub(super) struct Duplicates {
+pub(crate) struct Duplicates {
     /// For each node, the server of its latest vote.
     latest: Box<[AtomicU64]>,
     reported: Mutex<BTreeSet<Incarnation>>,
 }
 
 impl Duplicates {
-    pub(super) fn new(nodes: usize) -> Self {
+    pub(crate) fn new(nodes: usize) -> Self {
         Self { latest: (0..nodes).map(|_| AtomicU64::new(0)).collect(), reported: Mutex::default() }
     }
 

@@ -7,8 +7,8 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 
-use super::Driver;
-use crate::engine::report::{NodeReport, NodeVote};
+use crate::engine::fleet::Driver;
+use crate::engine::fleet::report::{NodeReport, NodeVote};
 use crate::id::{Instant, MemoryStatus};
 use crate::node::{Identity, NodeError, NodeErrorKind, NodeFuture, RefusalReason};
 use crate::protocol::Quorum;

@@ -1,0 +1,21 @@
+//! Decides whether a server may vote, and whether a reply counts.
+//!
+//! The rules are in `protocol::safety`. This folder gathers their evidence and keeps their results. It writes no marker.
+//!
+//! | a grant counts only if | evidence | rule |
+//! |---|---|---|
+//! | the server process has safe settings | [`preflight`] examines it, [`checked_processes`] records that | `process` |
+//! | its marker shows a member of this fleet | [`verdicts`] probes it, [`health`] records that | `verdict` |
+//! | its clock is trusted | [`health`] | `clocks` |
+//! | no other address has counted the same server | [`replies`] | `admit` |
+//!
+//! [`replies`] applies all four to each grant, and [`objection`] words the error. [`vetting`] checks the first two in
+//! the background whenever a reply shows a new server. A node in quarantine refuses new locks by itself.
+
+pub(super) mod checked_processes;
+pub(crate) mod health;
+pub(super) mod objection;
+pub(crate) mod preflight;
+pub(super) mod replies;
+mod verdicts;
+pub(crate) mod vetting;
