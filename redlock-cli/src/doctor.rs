@@ -80,7 +80,7 @@ pub(crate) fn run(args: Args) -> ExitCode {
 
 /// The result of the examination.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Verdict {
+enum Diagnosis {
     Good,
     /// There are findings that count as a failure.
     Bad,
@@ -138,10 +138,10 @@ impl Args {
         }
         attempt.iter().flat_map(Attempt::findings).for_each(|finding| report.add(finding));
         variables::ignored().into_iter().for_each(|what| report.add(warning(what, variables::ADVICE)));
-        let verdict = verdict(&report, &readiness, self.fail_on.into());
+        let diagnosis = diagnose(&report, &readiness, self.fail_on.into());
         let out = io::stdout();
         if self.json {
-            output::line(format_args!("{:#}", to_json(&report, &readiness, verdict, attempt.as_ref())));
+            output::line(format_args!("{:#}", to_json(&report, &readiness, diagnosis, attempt.as_ref())));
         } else {
             let (colours, width) = (Colours::of(&out), Some(text::width(&out)));
             let report_text = text::report(&report, colours, width);
@@ -153,11 +153,11 @@ impl Args {
         if let Some(error) = attempt.as_ref().and_then(Attempt::error) {
             return Ok(error.exit_code());
         }
-        Ok(match verdict {
-            Verdict::Good => ExitCode::SUCCESS,
-            Verdict::Bad => ExitCode::FAILURE,
-            Verdict::Unreachable => exit::UNAVAILABLE.into(),
-            Verdict::Misconfigured => exit::CONFIGURATION.into(),
+        Ok(match diagnosis {
+            Diagnosis::Good => ExitCode::SUCCESS,
+            Diagnosis::Bad => ExitCode::FAILURE,
+            Diagnosis::Unreachable => exit::UNAVAILABLE.into(),
+            Diagnosis::Misconfigured => exit::CONFIGURATION.into(),
         })
     }
 }
@@ -183,21 +183,21 @@ fn lost_vote(obstacle: &Obstacle, report: &Report) -> Option<Finding> {
     Some(Finding::new(Some(Arc::clone(&obstacle.node)), kind))
 }
 
-fn verdict(report: &Report, readiness: &Readiness, threshold: Severity) -> Verdict {
+fn diagnose(report: &Report, readiness: &Readiness, threshold: Severity) -> Diagnosis {
     let has =
         |wanted: fn(&FindingKind) -> bool| report.findings().iter().any(|finding| wanted(&finding.kind));
     let no_quorum = has(|kind| matches!(kind, FindingKind::NoQuorum { .. }));
     match no_quorum {
-        true if has(|kind| matches!(kind, FindingKind::Unreachable { .. })) => Verdict::Unreachable,
-        true => Verdict::Misconfigured,
-        false if report.worst() >= threshold => Verdict::Bad,
+        true if has(|kind| matches!(kind, FindingKind::Unreachable { .. })) => Diagnosis::Unreachable,
+        true => Diagnosis::Misconfigured,
+        false if report.worst() >= threshold => Diagnosis::Bad,
         // New nodes are not ready either, but nothing is wrong with them.
-        false if !readiness.is_ready() && !readiness.is_new() => Verdict::Bad,
-        false => Verdict::Good,
+        false if !readiness.is_ready() && !readiness.is_new() => Diagnosis::Bad,
+        false => Diagnosis::Good,
     }
 }
 
-fn to_json(report: &Report, readiness: &Readiness, verdict: Verdict, attempt: Option<&Attempt>) -> Value {
+fn to_json(report: &Report, readiness: &Readiness, diagnosis: Diagnosis, attempt: Option<&Attempt>) -> Value {
     let quorum = report.quorum();
     let finding = |finding: &Finding| {
         json!({
@@ -208,7 +208,7 @@ fn to_json(report: &Report, readiness: &Readiness, verdict: Verdict, attempt: Op
         })
     };
     json!({
-        "ok": verdict == Verdict::Good && attempt.and_then(Attempt::error).is_none(),
+        "ok": diagnosis == Diagnosis::Good && attempt.and_then(Attempt::error).is_none(),
         "nodes": quorum.nodes(),
         "quorum": quorum.size(),
         "worst": report.worst().to_string(),

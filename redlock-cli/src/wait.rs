@@ -16,7 +16,7 @@ use crate::exit::{self, CliError};
 use crate::output;
 use crate::source::Source;
 use crate::status::table::readable;
-use progress::Progress;
+use progress::ProgressDisplay;
 use state::{FleetState, NodeState};
 use watcher::Watcher;
 
@@ -68,7 +68,7 @@ impl Args {
     async fn run(&self) -> Result<ExitCode, CliError> {
         let started = Instant::now();
         let mut watcher = Watcher::new(self.source.builder()?, self.source.reads_max_ttl());
-        let mut progress = Progress::new();
+        let mut progress = ProgressDisplay::new();
         // The first check is never cut short, so that every node has a reason.
         let mut fleet = watcher.check().await?;
         let limit = loop {

@@ -17,7 +17,7 @@ pub use safety::membership::change::Progress;
 pub use safety::quorum::{DriftFactor, Quorum};
 pub(crate) use safety::quorum::{Fencing, ReleaseOutcome, Vote, VoteTally};
 pub(crate) use waiting::backoff::Backoff;
-pub(crate) use waiting::failure::{Ballot, RoundFailure, classify_failure};
+pub(crate) use waiting::failure::{AcquireVote, RoundFailure, classify_failure};
 pub(crate) use waiting::flow::{
     Budget, CROWD, Departures, Envelope, Flow, Link, RequestEnd, RequestKind, Sent,
 };

@@ -43,7 +43,7 @@ pub(super) struct Contest {
     /// How many nodes were killed. They are killed in their order.
     pub(super) killed: usize,
     pub(super) problems: usize,
-    clients: Vec<Progress>,
+    clients: Vec<ClientState>,
     /// Increments by contender.
     made_by: Vec<u32>,
     last_holder: Option<LastHolder>,
@@ -60,7 +60,7 @@ struct LastHolder {
 
 /// How far a client is.
 #[derive(Debug, Clone, Copy, Default)]
-struct Progress {
+struct ClientState {
     ready: bool,
     /// The client has finished and has sent its votes.
     done: bool,
@@ -77,7 +77,7 @@ impl Contest {
             votes: vec![Votes::default(); nodes],
             killed: 0,
             problems: 0,
-            clients: vec![Progress::default(); clients],
+            clients: vec![ClientState::default(); clients],
             made_by: vec![0; plan.contenders as usize],
             last_holder: None,
         }
@@ -217,7 +217,7 @@ impl Contest {
     fn time_is_up(&mut self, clients: &Clients, screen: &mut Screen) {
         let limit = self.plan.limit.as_secs();
         for client in 0..self.clients.len() {
-            let Progress { ended, increments, .. } = self.clients[client];
+            let ClientState { ended, increments, .. } = self.clients[client];
             if !ended {
                 let made = count(increments, "increment");
                 let name = clients.name(client);

@@ -43,13 +43,13 @@ impl Report {
         self.print_votes(screen);
         let faults = self.faults();
         if faults.is_empty() {
-            let verdict = format!(
+            let summary = format!(
                 "OK: the counter is exact, no two holders overlapped, tokens rose, {} of {} {} on the way",
                 self.contest.killed,
                 count(self.addresses.len(), "node"),
                 self.killed_state
             );
-            screen.line(screen.paint(Tone::Good, verdict));
+            screen.line(screen.paint(Tone::Good, summary));
         } else {
             screen.line(screen.paint(Tone::Bad, format!("FAILED: {}", faults.join(", "))));
         }

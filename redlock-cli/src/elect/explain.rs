@@ -16,8 +16,8 @@ pub(super) async fn report_outages(locks: &Locks, election: &Election) -> Infall
     let mut is_start = true;
     loop {
         sleep(INTERVAL).await;
-        let is_in_doubt = std::mem::take(&mut is_start) || !has_quorum(locks);
-        if !is_in_doubt || election.health() != Health::Standby {
+        let needs_check = std::mem::take(&mut is_start) || !has_quorum(locks);
+        if !needs_check || election.health() != Health::Standby {
             continue;
         }
         let readiness = locks.readiness().await;

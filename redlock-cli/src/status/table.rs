@@ -86,7 +86,7 @@ fn clock_difference(ahead: i64) -> String {
 }
 
 fn lock_section(lock: &LockView, view: &FleetView) -> String {
-    let mut text = verdict(lock, &view.locks);
+    let mut text = summary(lock, &view.locks);
     if let Some(period) = view.periods.iter().flatten().find(|period| period.name == lock.name) {
         text += &format!("  its job is due in {}\n", readable(period.remaining));
     }
@@ -116,7 +116,7 @@ fn lock_section(lock: &LockView, view: &FleetView) -> String {
     text
 }
 
-fn verdict(lock: &LockView, all: &[LockView]) -> String {
+fn summary(lock: &LockView, all: &[LockView]) -> String {
     let (nodes, name) = (lock.quorum.nodes(), readable_name(&lock.name));
     if let Some(holding) = lock.holder() {
         if holding.is_revoked {
@@ -138,8 +138,8 @@ fn verdict(lock: &LockView, all: &[LockView]) -> String {
         return format!("{name}: held by {holder}\n  {}\n", figures.join(", "));
     }
     if !lock.is_held_by_nobody() {
-        let doubts: String = lock.doubts().iter().map(|doubt| format!("  {doubt}\n")).collect();
-        return format!("{name}: unknown, somebody may hold it\n{doubts}");
+        let reasons: String = lock.doubts().iter().map(|error| format!("  {error}\n")).collect();
+        return format!("{name}: unknown, somebody may hold it\n{reasons}");
     }
     if lock.is_free() {
         let is_its_permit = |other: &&LockView| other.name.permit().is_some_and(|(of, _)| of == lock.name);

@@ -30,7 +30,7 @@ pub(super) enum Alive {
 pub(super) enum Stage {
     Running,
     /// The command has exited by itself. The processes that it left have until then to do the same.
-    Leftovers(Instant),
+    Orphans(Instant),
     /// The service was asked to stop.
     Asked,
     /// The steps of scripts got SIGTERM. A shell runs its trap only when its current step has ended.
@@ -44,7 +44,7 @@ pub(super) enum Action {
     TerminateSteps,
     TerminateAll,
     /// As `TerminateAll`, although nobody has asked for a stop.
-    TerminateLeftovers,
+    TerminateOrphans,
     /// This limit has expired.
     Kill(Limit),
 }
@@ -112,7 +112,7 @@ impl Stop {
         let action = match (self.stage, alive, due) {
             (_, _, Some(kill @ Action::Kill(_))) => kill,
             (Stage::Running, Alive::Others, _) => {
-                self.stage = Stage::Leftovers(now.saturating_add(self.grace));
+                self.stage = Stage::Orphans(now.saturating_add(self.grace));
                 return None;
             }
             (Stage::Asked | Stage::StepsTerminated, Alive::Others, _) => Action::TerminateAll,
@@ -120,7 +120,7 @@ impl Stop {
         };
         self.stage = match action {
             Action::TerminateSteps => Stage::StepsTerminated,
-            Action::TerminateAll | Action::TerminateLeftovers => Stage::AllTerminated,
+            Action::TerminateAll | Action::TerminateOrphans => Stage::AllTerminated,
             Action::Kill(_) => Stage::Killed,
         };
         if self.limit.is_none() {
@@ -141,7 +141,7 @@ impl Stop {
         let all = self.limit.map(|limit| (limit.end.saturating_sub(limit.last_part()), Action::TerminateAll));
         let kill = self.limit.map(|limit| (limit.end, Action::Kill(limit)));
         let actions = match self.stage {
-            Stage::Leftovers(until) => [Some((until, Action::TerminateLeftovers)), all, kill],
+            Stage::Orphans(until) => [Some((until, Action::TerminateOrphans)), all, kill],
             Stage::Asked => [steps, all, kill],
             Stage::StepsTerminated => [None, all, kill],
             Stage::AllTerminated => [None, None, kill],
@@ -176,7 +176,7 @@ mod tests {
             let name =
                 match stop.step(if now < service_exits { Alive::Service } else { Alive::Others }, at(now))? {
                     Action::TerminateSteps => "steps",
-                    Action::TerminateAll | Action::TerminateLeftovers => "all",
+                    Action::TerminateAll | Action::TerminateOrphans => "all",
                     Action::Kill(_) => "kill",
                 };
             assert!(stop.deadline().is_none_or(|next| next > at(now)));

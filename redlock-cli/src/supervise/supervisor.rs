@@ -214,7 +214,7 @@ impl<L: Lease> Supervisor<'_, L> {
 
     fn command_stopped(&mut self, number: i32) {
         if !self.stop.is_up_to_service() || self.reason != EndReason::Normal {
-            // A stopped process cannot react to SIGTERM. Leftovers that keep asking for the terminal would be continued in a loop.
+            // A stopped process cannot react to SIGTERM. Orphans that keep asking for the terminal would be continued in a loop.
             if self.exit_code.is_none() {
                 self.signal_group(Signal::CONT);
             }

@@ -8,7 +8,7 @@ use crate::exit;
 use crate::status::table::readable;
 use crate::terminal::{self, Colours, Tone};
 
-pub(super) struct Progress {
+pub(super) struct ProgressDisplay {
     display: Display,
     warned: Vec<String>,
 }
@@ -20,7 +20,7 @@ enum Display {
     Log { phases: Vec<Phase> },
 }
 
-impl Progress {
+impl ProgressDisplay {
     pub(super) fn new() -> Self {
         let is_live = io::stderr().is_terminal() && !terminal::is_dumb();
         let display = if is_live { Display::Live { lines: 0 } } else { Display::Log { phases: Vec::new() } };
@@ -62,7 +62,7 @@ impl Progress {
     }
 }
 
-impl Drop for Progress {
+impl Drop for ProgressDisplay {
     fn drop(&mut self) {
         self.draw("");
     }

@@ -155,8 +155,8 @@ fn edited_address_never_becomes_ready() {
 #[test]
 fn wrong_node_list_ends_the_wait() {
     let (ours, theirs) = (fleet(3), fleet(3));
-    let (stranger, twin) = (theirs.server(0), ours.server(0));
-    for (late, reason) in [(stranger, "another set of nodes"), (twin, "same server")] {
+    let (stranger, duplicate) = (theirs.server(0), ours.server(0));
+    for (late, reason) in [(stranger, "another set of nodes"), (duplicate, "same server")] {
         let mut nodes = ours.admin_urls();
         nodes[2] = format!("redis://late:pw@localhost:{}", late.port());
         let waiting = Process::start(at(&nodes, &["wait", "--timeout", "1h"]));

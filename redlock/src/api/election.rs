@@ -9,10 +9,10 @@ mod health;
 mod heartbeat;
 mod leadership;
 mod observe;
-mod office;
 mod priority;
 mod record;
 mod run;
+mod shared;
 mod term;
 mod view;
 
@@ -28,15 +28,15 @@ pub use error::{CampaignError, ProclaimError};
 pub use health::Health;
 pub use leadership::Leadership;
 pub use observe::{LeaderError, Observation, Observer};
-pub use office::Overrun;
+pub use shared::Overrun;
 pub use term::{LeadershipState, StopReason, Term};
 pub use view::{Disconnected, Leader};
 
 pub(crate) use record::describe_candidate;
 
 use eligibility::{Candidacy, Eligibility};
-use office::{ElectionState, OnOverrun};
 use record::CandidateText;
+use shared::{ElectionState, OnOverrun};
 
 /// About how often an observer looks at the nodes.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
@@ -125,7 +125,7 @@ pub struct Election {
     candidate: Candidate,
     description: CandidateText,
     eligibility: Eligibility,
-    office: Arc<ElectionState>,
+    shared: Arc<ElectionState>,
 }
 
 impl Election {
@@ -147,7 +147,7 @@ impl Election {
             candidate,
             description: CandidateText::new(""),
             eligibility: Eligibility::new(),
-            office: ElectionState::new(ElectionMeters::new(&label)),
+            shared: ElectionState::new(ElectionMeters::new(&label)),
         }
         .description("")
     }
@@ -282,12 +282,12 @@ impl Election {
     async fn acquire(&self, waited: Duration) -> Result<LockGuard, AcquireError> {
         let lock = self.ranked_lock().having_waited(waited);
         let mut acquiring = std::pin::pin!(lock.acquire());
-        if self.office.refusal().is_some() {
+        if self.shared.refusal().is_some() {
             let env = self.locks.env();
             tokio::select! {
                 biased;
                 result = &mut acquiring => return result,
-                () = env.sleep_until(env.now().saturating_add(REFUSED_WITHIN)) => *self.office.refusal() = None,
+                () = env.sleep_until(env.now().saturating_add(REFUSED_WITHIN)) => *self.shared.refusal() = None,
             }
         }
         acquiring.await
@@ -311,7 +311,7 @@ impl Election {
 
     /// As [`campaign`](Election::campaign), with a choice of when the win is announced.
     async fn win(&self, announcement: Announcement) -> Result<Leadership, CampaignError> {
-        let _campaigning = self.office.activity.begin(None);
+        let _campaigning = self.shared.activity.begin(None);
         // A win that is lost before it is returned does not restart the wait limit.
         let mut waited = Duration::ZERO;
         loop {
@@ -324,7 +324,7 @@ impl Election {
                 }
                 () = self.locks.closed() => return Err(self.failed(AcquireError::ShutDown)),
             }
-            if let Some(heartbeat) = self.office.stuck() {
+            if let Some(heartbeat) = self.shared.stuck() {
                 tokio::select! {
                     biased;
                     _ = self.eligibility.until_not_eligible() => continue,
@@ -361,17 +361,17 @@ impl Election {
     }
 
     async fn try_to_win(&self) -> Result<Option<Leadership>, CampaignError> {
-        let _campaigning = self.office.activity.begin(None);
+        let _campaigning = self.shared.activity.begin(None);
         match self.eligibility.get() {
             Candidacy::Retired => return Err(CampaignError::Retired),
             Candidacy::Ineligible => return Ok(None),
-            Candidacy::Eligible if self.office.stuck().is_some() => return Ok(None),
+            Candidacy::Eligible if self.shared.stuck().is_some() => return Ok(None),
             Candidacy::Eligible => {}
         }
         match self.lock.try_acquire().await.map_err(|error| self.failed(error))? {
             Some(guard) => Box::pin(self.begin_leadership(guard, Announcement::First)).await,
             None => {
-                *self.office.refusal() = None;
+                *self.shared.refusal() = None;
                 Ok(None)
             }
         }
@@ -385,10 +385,10 @@ impl Election {
     ) -> Result<Option<Leadership>, CampaignError> {
         let held = guard.held();
         let Some(epoch) = guard.fencing_token() else {
-            self.office.meters.failed(CampaignFailure::Invalid);
+            self.shared.meters.failed(CampaignFailure::Invalid);
             return Err(self.note_refusal(CampaignError::NoFencing));
         };
-        *self.office.refusal() = None;
+        *self.shared.refusal() = None;
         let ttl = guard.ttl().get();
         let mut term = Term {
             held,
@@ -398,7 +398,7 @@ impl Election {
             eligibility: self.eligibility.clone(),
             shutdown: self.locks.watch_shutdown(),
             stop_margin: self.stop_margin.unwrap_or(ttl / 4),
-            office: Arc::clone(&self.office),
+            shared: Arc::clone(&self.shared),
             revision: Arc::default(),
             heartbeat: None,
             in_use: None,
@@ -415,16 +415,16 @@ impl Election {
             }
         }
         if has_stalled || (self.locks.protections().campaign_recheck() && !guard.is_valid()) {
-            self.office.meters.failed(CampaignFailure::Late);
+            self.shared.meters.failed(CampaignFailure::Late);
             events::won_too_late(guard.name(), epoch);
             return Ok(None);
         }
-        if !self.is_eligible() || self.office.stuck().is_some() {
+        if !self.is_eligible() || self.shared.stuck().is_some() {
             return Ok(None);
         }
         term.heartbeat =
-            self.heartbeat_timeout.map(|timeout| self.office.next_heartbeat(timeout, self.locks.env()));
-        self.office.began(&term, self.locks.supervised_env(), self.on_overrun.clone());
+            self.heartbeat_timeout.map(|timeout| self.shared.next_heartbeat(timeout, self.locks.env()));
+        self.shared.began(&term, self.locks.supervised_env(), self.on_overrun.clone());
         if announcement == Announcement::Meanwhile {
             let winner = term.clone();
             self.locks.env().spawn(Box::pin(async move { winner.announce_win().await }));
@@ -434,7 +434,7 @@ impl Election {
     }
 
     fn failed(&self, error: AcquireError) -> CampaignError {
-        self.office.meters.failed(match error {
+        self.shared.meters.failed(match error {
             AcquireError::Busy { .. } => CampaignFailure::Busy,
             AcquireError::Unavailable { .. } => CampaignFailure::Unavailable,
             _ => CampaignFailure::Invalid,
@@ -447,7 +447,7 @@ impl Election {
         // Locks also close without a request, when a default is replaced.
         let is_requested =
             matches!(error, CampaignError::Acquire(AcquireError::ShutDown)) && self.is_shut_down();
-        *self.office.refusal() = (error.needs_people() && !is_requested).then(|| format!("{error:#}"));
+        *self.shared.refusal() = (error.needs_people() && !is_requested).then(|| format!("{error:#}"));
         error
     }
 }

@@ -334,10 +334,10 @@ impl Node for FileNode {
             let Some(place) = self.opening.for_query().await.map_err(failed)? else {
                 return Ok(Identity::default());
             };
-            let ceiling = place.read_mark().map_err(failed)?;
+            let counter_bound = place.read_mark().map_err(failed)?;
             Ok(Identity {
                 instance: Some(format!("directory {}", place.instance)),
-                ceiling: Some(ceiling),
+                ceiling: Some(counter_bound),
                 ..Identity::default()
             })
         })

@@ -335,7 +335,7 @@ impl Node for MemoryNode {
         Box::pin(async move {
             let roster = self.guarded.then(|| lock(&self.table).roster.clone());
             let processes = Vec::from_iter(self.guarded.then(|| lock(&self.table).memory.process()));
-            Ok(Identity { ceiling: Some(self.ceiling()), roster, processes, ..Identity::default() })
+            Ok(Identity { ceiling: Some(self.counter_bound()), roster, processes, ..Identity::default() })
         })
     }
 

@@ -203,7 +203,7 @@ impl Node for RedisNode {
             let asked = self.core.env.now();
             let session = self.core.state.first().await.map_err(|failure| failure.to_error(&self.address))?;
             match &session.first_probe {
-                // A floor relies on the ceiling, so no result may be older than its call.
+                // A floor relies on the counter bound, so no result may be older than its call.
                 Some((sent, identity)) if *sent > asked => Ok(identity.clone()),
                 _ => self.look(&session).await,
             }

@@ -199,13 +199,13 @@ impl Node for ZooKeeperNode {
     fn probe(self: Arc<Self>) -> NodeFuture<Identity> {
         self.run(None, None, |core| async move {
             core.session().await?;
-            let ceiling = Some(core.ceiling().await?);
+            let counter_bound = Some(core.counter_bound().await?);
             let mut identity = core.identity();
             if identity.version.is_none() {
                 identity.version = four_letter_words::version(&core).await.ok();
                 core.saw_identity(identity.clone());
             }
-            Ok(Identity { ceiling, ..identity })
+            Ok(Identity { ceiling: counter_bound, ..identity })
         })
     }
 

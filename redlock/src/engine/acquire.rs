@@ -23,7 +23,7 @@ use crate::engine::query::{SlotView, Survey};
 use crate::env::{Env, RandomError};
 use crate::id::{Instant, OwnerToken};
 use crate::node::{OwnerId, QueuePlace};
-use crate::protocol::{Ballot, FailedRound, RoundFailure, SlotState, Step, WaitPolicy, Waiter};
+use crate::protocol::{AcquireVote, FailedRound, RoundFailure, SlotState, Step, WaitPolicy, Waiter};
 use crate::telemetry::{AcquisitionSpan, events};
 pub(crate) use request::{Position, Request};
 use watching::Watching;
@@ -49,7 +49,7 @@ pub(crate) enum NotAcquired {
 }
 
 /// The result of one step.
-enum Progress {
+enum StepResult {
     Next(Step),
     Done(Acquired),
 }
@@ -78,7 +78,7 @@ pub(crate) struct Acquisition<'a> {
     waiter: Waiter<OwnerId>,
     /// The place at the head of the line. Readers, and acquisitions with a priority or a limit of retries, have none.
     head: Option<Place<'a>>,
-    /// The place in the lane of readers.
+    /// The place in the queue of readers.
     reader: Option<Place<'a>>,
     /// The time spent waiting for room on the nodes.
     throttled: Duration,
@@ -130,8 +130,8 @@ impl<'a> Acquisition<'a> {
         let mut step = Step::Attempt;
         let result = loop {
             match self.carry_out(step).await {
-                Ok(Progress::Next(next)) => step = next,
-                Ok(Progress::Done(acquired)) => break Ok(acquired),
+                Ok(StepResult::Next(next)) => step = next,
+                Ok(StepResult::Done(acquired)) => break Ok(acquired),
                 Err(reason) => break Err(reason),
             }
         };
@@ -148,7 +148,7 @@ impl<'a> Acquisition<'a> {
         self.room = None;
     }
 
-    async fn carry_out(&mut self, step: Step) -> Result<Progress, NotAcquired> {
+    async fn carry_out(&mut self, step: Step) -> Result<StepResult, NotAcquired> {
         if self.core.is_closed() {
             return Err(NotAcquired::ShutDown);
         }
@@ -168,29 +168,29 @@ impl<'a> Acquisition<'a> {
             Step::AwaitRoom { poll_at } => Box::pin(self.await_room(poll_at)),
             Step::Watch { poll_at } => Box::pin(self.watch(poll_at)),
         };
-        interruptible(core, deadline, wait).await.map(Progress::Next)
+        interruptible(core, deadline, wait).await.map(StepResult::Next)
     }
 
-    async fn begin_attempt(&mut self) -> Result<Progress, NotAcquired> {
+    async fn begin_attempt(&mut self) -> Result<StepResult, NotAcquired> {
         let core = self.core;
         if self.request.key.kind == LockKind::Shared && self.request.max_retries.is_none() {
             interruptible(core, self.request.deadline, self.wait_for_readers()).await?;
         } else if self.request.queues_locally() {
             let handed_over = interruptible(core, self.request.deadline, self.wait_for_turn());
             if let Some(acquired) = handed_over.await? {
-                return Ok(Progress::Done(acquired));
+                return Ok(StepResult::Done(acquired));
             }
         }
         if let Some((ours, theirs)) = core.driver.health.as_ref().and_then(|health| health.replaced()) {
             return Err(NotAcquired::NodeSetChanged { ours, theirs });
         }
         let is_held_here = |slot: usize| core.lines.holder(&self.request.names()[slot]).is_some();
-        Ok(Progress::Next(self.waiter.begin_attempt(is_held_here, self.env().jitter())))
+        Ok(StepResult::Next(self.waiter.begin_attempt(is_held_here, self.env().jitter())))
     }
 
     fn on_failure(&mut self, failure: RoundError) -> Step {
         let round = FailedRound {
-            ballots: &failure.ballots(),
+            votes: &failure.votes(),
             started: failure.started,
             ended: self.env().now(),
             is_permanent: failure.is_permanent(),
@@ -203,9 +203,9 @@ impl<'a> Acquisition<'a> {
         }
         let step = self.waiter.on_failure(&round, self.env().jitter());
         let step = if step == Step::GiveUp { step } else { self.requeue_reader(&failure).unwrap_or(step) };
-        self.has_met_others |= round.ballots.iter().any(|ballot| match ballot {
-            Ballot::Held { owner, .. } => !self.own_owners().any(|own| Some(own) == *owner),
-            ballot => matches!(ballot, Ballot::Queued),
+        self.has_met_others |= round.votes.iter().any(|vote| match vote {
+            AcquireVote::Held { owner, .. } => !self.own_owners().any(|own| Some(own) == *owner),
+            vote => matches!(vote, AcquireVote::Queued),
         });
         self.throttled_since = None;
         // A round that ran out of time says less about the nodes than the one before it.

@@ -20,7 +20,7 @@ use crate::node::{NodeError, NodeErrorKind};
 use crate::protocol::{Departures, Envelope, Flow, Link, NodeMask, Quorum, RequestEnd, Sent};
 use crate::telemetry::{Meters, events};
 use gate::Gate;
-pub(crate) use gate::{Permit, Rank};
+pub(crate) use gate::{Rank, Reservation};
 pub(crate) use submit::{reply_within, submit};
 
 /// The longest pause of the background task.

@@ -21,4 +21,4 @@ pub(crate) mod voting;
 
 pub(crate) use driver::{Driver, IndexedReply, vote_of};
 pub(crate) use voting::checked_processes::{CheckState, Probed};
-pub(crate) use voting::replies::{Doubt, Inquiry};
+pub(crate) use voting::replies::{QueryValidator, RejectedReply};

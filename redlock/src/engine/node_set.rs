@@ -121,7 +121,7 @@ impl<'a> Call<'a> {
             match self.progress_of(&view)? {
                 Progress::NotBegun | Progress::Opening => return Err(Refusal::NotOpen),
                 // Only nodes that were unreachable still need the new marker.
-                Progress::Done => return self.write_stage(&view, Stage::Settled, view.ceiling()).await,
+                Progress::Done => return self.write_stage(&view, Stage::Settled, view.counter_bound()).await,
                 // Fail before anybody is shut out.
                 Progress::Open | Progress::Closing => view.validate_presence()?,
             }
@@ -164,16 +164,16 @@ impl<'a> Call<'a> {
                 role: plan.role(index),
                 is_given_up: gone.contains(&index),
                 status: MemoryStatus::Unknown,
-                ceiling: None,
+                counter_bound: None,
                 copy: RosterCopy::Unread,
                 instance: None,
             };
             match reply {
                 Ok(identity) => {
                     let status = driver.nodes()[index].standing();
-                    // The ceiling is valid only if the marker has not changed meanwhile.
+                    // The counter bound is valid only if the marker has not changed meanwhile.
                     if status == before[index] && (identity.ceiling.is_some() || status.marker().is_none()) {
-                        (node.status, node.ceiling) = (status, identity.ceiling);
+                        (node.status, node.counter_bound) = (status, identity.ceiling);
                     } else {
                         is_fresh = false;
                     }

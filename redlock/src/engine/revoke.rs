@@ -12,7 +12,7 @@ use crate::engine::settings::DEFAULT_FENCING_RETENTION;
 use crate::id::{Instant, LockName, Ttl};
 use crate::node::{Description, Effect, LockMode, NodeError, Reply, RevokeRequest};
 use crate::protocol::safety::query::Snapshot;
-use crate::protocol::safety::revoke::{self, Revocation, Targets, Verdict};
+use crate::protocol::safety::revoke::{self, Revocation, RevocationState, Targets};
 
 /// The number of looks without progress that end a revocation.
 const MAX_STALLS: usize = 8;
@@ -93,16 +93,16 @@ impl Revoker<'_> {
         let mut has_written = false;
         loop {
             let (snapshot, max_ttl) = (view.snapshot(), self.core.settings.max_ttl.get());
-            let mut verdicts = Vec::new();
+            let mut states = Vec::new();
             open.retain_mut(|target| {
-                let verdict = target.revocation.observe(&snapshot, env.now(), max_ttl);
-                verdicts.extend((verdict != Verdict::Ended).then_some(verdict));
-                verdict != Verdict::Ended
+                let state = target.revocation.observe(&snapshot, env.now(), max_ttl);
+                states.extend((state != RevocationState::Ended).then_some(state));
+                state != RevocationState::Ended
             });
             if open.is_empty() {
                 return Ok(());
             }
-            let active = open.iter_mut().zip(verdicts).filter(|(_, verdict)| *verdict == Verdict::Open);
+            let active = open.iter_mut().zip(states).filter(|(_, state)| *state == RevocationState::Open);
             let steps: Vec<_> = active.map(|(target, _)| self.step(target, &view, &snapshot)).collect();
             let pauses = join_all(steps).await.into_iter().collect::<Result<Vec<_>, _>>();
             has_written |= open.iter().any(|target| target.effect == Effect::Unknown);

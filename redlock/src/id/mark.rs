@@ -18,7 +18,7 @@ pub struct MarkRequest {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Mark {
-    /// The node's memory is new or in doubt. It must not grant new locks for this time, measured by its own
+    /// The node's memory is new or not trusted. It must not grant new locks for this time, measured by its own
     /// clock from the creation of the marker.
     Quarantine {
         /// The incarnation of the new memory.

@@ -182,8 +182,8 @@ mod tests {
 
     #[test]
     fn remaining_wait_counts_to_quarantine_end_then_latest_admission() {
-        let charter = NodeSetConfig::new(1, 1, 3, 2, Duration::from_secs(30));
-        let marker = Marker::new(Incarnation::new(1), charter, 100_000_000, None);
+        let config = NodeSetConfig::new(1, 1, 3, 2, Duration::from_secs(30));
+        let marker = Marker::new(Incarnation::new(1), config, 100_000_000, None);
         let left = |marker: Marker, seconds: u64| {
             marker.grants_nothing_for(seconds * 1_000_000).map(|left| left.as_secs())
         };
@@ -191,7 +191,7 @@ mod tests {
             [90, 100, 129, 130, 500].map(|now| left(marker, now)),
             [Some(10), Some(30), Some(1), None, None]
         );
-        let changing = Marker { charter: charter.at(Stage::Closed), ..marker };
+        let changing = Marker { charter: config.at(Stage::Closed), ..marker };
         assert_eq!([90, 100].map(|now| left(changing, now)), [Some(10), Some(30)]);
         assert_eq!(left(Marker { floor: Some(1), ..marker }, 90), None, "it is admitted");
     }

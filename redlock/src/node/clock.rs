@@ -81,11 +81,11 @@ impl NodeClock {
             taken: received,
         };
         let keep = self.sample.is_some_and(|old| {
-            let doubt = old.round_trip.saturating_add(received.saturating_since(old.taken) / AGEING);
+            let uncertainty = old.round_trip.saturating_add(received.saturating_since(old.taken) / AGEING);
             // If the round trips do not explain the difference, the node's clock was set.
-            let spread = doubt.max(new.round_trip).as_micros();
+            let spread = uncertainty.max(new.round_trip).as_micros();
             let agrees = u128::from(old.offset.abs_diff(new.offset)) <= spread + 1_000;
-            agrees && doubt <= new.round_trip
+            agrees && uncertainty <= new.round_trip
         });
         if !keep {
             self.sample = Some(new);

@@ -183,7 +183,7 @@ pub struct Identity {
     pub instance: Option<String>,
     /// The version that the store reports.
     pub version: Option<String>,
-    /// No fencing counter on the node exceeds this value.
+    /// The counter bound: no fencing counter on the node exceeds this value.
     pub ceiling: Option<u64>,
     /// The stored roster, in which clients record the addresses of the members. The node does not interpret it.
     /// Empty if none is stored, and `None` if the node [keeps none](super::Node::swap_roster).

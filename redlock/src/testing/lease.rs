@@ -7,7 +7,7 @@ use super::session::Request;
 use crate::id::{FencingToken, Incarnation, Instant, Ttl};
 use crate::protections::Protections;
 use crate::protocol::safety::lease::{self, LeaseMachine, Length, Outcome, Terms};
-use crate::protocol::safety::session::{Conclusion, Leftover, RoundId, VoteReply};
+use crate::protocol::safety::session::{Conclusion, KeyEffect, RoundId, VoteEvent};
 use crate::protocol::{DriftFactor, LostReason, Quorum, Vote};
 
 /// One owner token, from its first request until no caller has it.
@@ -87,16 +87,16 @@ impl Lease {
 
     /// Applies an event. Returns whether it was accepted, and the requests to send.
     pub fn step(&mut self, event: Event, now: Instant) -> (bool, Vec<Request>) {
-        let vote = |round: usize, node, vote, counter, leftover| {
-            lease::Event::Vote(VoteReply { round: self.rounds[round], node, vote, counter, leftover })
+        let vote = |round: usize, node, vote, counter, key_effect| {
+            lease::Event::Vote(VoteEvent { round: self.rounds[round], node, vote, counter, key_effect })
         };
         let event = match event {
             Event::Granted { round, node, counter, created_in } => {
-                let key = created_in.map(|memory| Leftover::Key(Some(Incarnation::new(memory))));
+                let key = created_in.map(|memory| KeyEffect::Key(Some(Incarnation::new(memory))));
                 vote(round, node, Vote::Granted, Some(counter), key)
             }
             Event::TimedOut { round, node, deadline } => {
-                vote(round, node, Vote::Unknown, None, Some(Leftover::Unknown { until: deadline }))
+                vote(round, node, Vote::Unknown, None, Some(KeyEffect::Unknown { until: deadline }))
             }
             Event::Raised { node, counter } => {
                 lease::Event::Raised { round: self.rounds[0], node, counter: Some(counter) }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::id::Instant;
 use crate::protections::Protections;
 use crate::protocol::safety::session::{
-    Conclusion, Leftover, LockSession, NextRequest, ReleaseReply, RoundId, RoundRequest,
+    Conclusion, KeyEffect, LockSession, NextRequest, ReleaseReply, RoundId, RoundRequest,
 };
 use crate::protocol::{Quorum, ReleaseOutcome, Vote};
 
@@ -45,7 +45,7 @@ pub fn confirmed_release(quorum: Quorum) -> bool {
 
 fn released(quorum: Quorum) -> LockSession {
     let (mut session, _) = asked(quorum);
-    (0..quorum.nodes()).for_each(|node| session.record_leftover(node, Leftover::Key(None)));
+    (0..quorum.nodes()).for_each(|node| session.record_key_effect(node, KeyEffect::Key(None)));
     session.release(NOW);
     for due in session.next_requests(NOW) {
         if let NextRequest::Release { node, .. } = due {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::id::{Incarnation, Instant};
 use crate::protections::Protections;
 use crate::protocol::safety::session::{
-    Conclusion, Leftover, LockSession, NextRequest, RoundId, RoundRequest,
+    Conclusion, KeyEffect, LockSession, NextRequest, RoundId, RoundRequest,
 };
 use crate::protocol::{Quorum, Vote};
 
@@ -80,10 +80,10 @@ impl Session {
     /// was lost (`None`).
     pub fn left(&mut self, node: usize, granted_in: Option<u64>, deadline: u64) {
         let left = match granted_in {
-            Some(memory) => Leftover::Key(Some(Incarnation::new(memory))),
-            None => Leftover::Unknown { until: at(deadline) },
+            Some(memory) => KeyEffect::Key(Some(Incarnation::new(memory))),
+            None => KeyEffect::Unknown { until: at(deadline) },
         };
-        self.session.record_leftover(node, left);
+        self.session.record_key_effect(node, left);
     }
 
     /// A node has granted in the round with this number, counted from 0. Its fencing counter has this value.

@@ -51,11 +51,11 @@ pub fn evaluate(history: &History) -> Verdict {
     violations.extend(form::violations(history));
     violations.extend(check::violations(history));
     violations.extend(period::violations(&history.run, &indexed));
-    let is_doubtful = |violation: &mut Violation| starvation::explains(&history.run, &indexed, violation);
-    let doubtful: Vec<_> = violations.extract_if(.., is_doubtful).collect();
+    let is_uncertain = |violation: &mut Violation| starvation::explains(&history.run, &indexed, violation);
+    let uncertain: Vec<_> = violations.extract_if(.., is_uncertain).collect();
     let figures = figures::figures(history, &indexed);
     let rules = evidence::rules(&history.run, &indexed, &figures, &violations);
-    let missing_evidence = doubtful
+    let missing_evidence = uncertain
         .first()
         .map(starvation::reason)
         .or_else(|| inconclusive::reason(&history.run, &indexed, &figures));

@@ -220,6 +220,6 @@ fn shut_down(
         left.unsettled += report.unsettled;
     }
     drop(locks);
-    try_eventually(END, || sampler.look_for_leftovers(fleet, &mut left).map(|()| left.is_nothing()))?;
+    try_eventually(END, || sampler.look_for_remaining_keys(fleet, &mut left).map(|()| left.is_nothing()))?;
     Ok(left)
 }

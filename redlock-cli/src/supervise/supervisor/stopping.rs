@@ -26,7 +26,7 @@ impl<L: Lease> Supervisor<'_, L> {
                 self.service.extend(steps);
             }
             Some(Action::TerminateAll) => drop(self.terminate_all()),
-            Some(Action::TerminateLeftovers) => {
+            Some(Action::TerminateOrphans) => {
                 let left = self.terminate_all().join(", ");
                 if !left.is_empty() {
                     self.keeper.warn(format!(

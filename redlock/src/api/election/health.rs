@@ -85,7 +85,7 @@ impl Election {
     /// back. See [`Health`].
     pub fn health(&self) -> Health {
         let now = self.locks.env().now();
-        let health = match self.office.health(now) {
+        let health = match self.shared.health(now) {
             Health::Standby => self.obstacle().map_or(Health::Standby, |(health, _)| health),
             health => health,
         };
@@ -98,7 +98,7 @@ impl Election {
 
     /// The latest stall of work that stalls in every term, unless the candidate has left the election.
     fn repeated_stall(&self) -> Option<Instant> {
-        self.office.repeated_stall().filter(|_| self.is_eligible() && !self.is_shut_down())
+        self.shared.repeated_stall().filter(|_| self.is_eligible() && !self.is_shut_down())
     }
 
     /// Why this candidate cannot win until somebody acts. Contacts no node.
@@ -110,7 +110,7 @@ impl Election {
     /// * Its work is [stuck](Election::heartbeat_timeout), or stalls in every term that it wins.
     /// * A background task of the client has panicked.
     pub fn why_cannot_win(&self) -> Option<String> {
-        match self.office.stuck() {
+        match self.shared.stuck() {
             Some(heartbeat) => {
                 Some(format!("the work of the leader has sent no heartbeat within {:?}", heartbeat.timeout))
             }
@@ -123,7 +123,7 @@ impl Election {
 
     /// The fault of a candidate that does not lead, and its description.
     fn obstacle(&self) -> Option<(Health, String)> {
-        match self.office.activity.interruption() {
+        match self.shared.activity.interruption() {
             Some(panic @ Interruption::Panicked(_)) => Some((Health::Panicked, panic.to_string())),
             Some(cancelled) if self.is_eligible() && !self.is_shut_down() => {
                 Some((Health::Cancelled, cancelled.to_string()))
@@ -132,7 +132,7 @@ impl Election {
                 if let Some(why) = self.locks.lost_task() {
                     return Some((Health::Panicked, why.to_owned()));
                 }
-                let refusal = self.office.refusal().clone();
+                let refusal = self.shared.refusal().clone();
                 let why =
                     refusal.or_else(|| self.locks.settings_conflict().map(|conflict| conflict.to_string()));
                 why.map(|why| (Health::CannotWin, why))

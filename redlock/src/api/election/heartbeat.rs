@@ -13,7 +13,7 @@ const RECOVERY: u32 = 3;
 
 /// The progress of a term's work. Pure: the time is an argument.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Progress {
+enum WorkState {
     /// The next heartbeat must come before this time.
     Due(Instant),
     /// No heartbeat came by this time.
@@ -24,7 +24,7 @@ enum Progress {
     Ended,
 }
 
-impl Progress {
+impl WorkState {
     fn at(self, now: Instant) -> Self {
         match self {
             Self::Due(due) if now >= due => Self::Stalled(due),
@@ -55,7 +55,7 @@ pub(super) struct Heartbeat {
     pub(super) timeout: Duration,
     env: Arc<dyn Env>,
     /// The clock is read under this lock, so no heartbeat undoes a stall that somebody has seen.
-    progress: watch::Sender<Progress>,
+    progress: watch::Sender<WorkState>,
     users: watch::Sender<()>,
     started: Instant,
     /// The stalls of the two terms before this one, latest first.
@@ -66,7 +66,7 @@ impl Heartbeat {
     /// The start of the term counts as the first heartbeat.
     pub(super) fn start(timeout: Duration, env: &Arc<dyn Env>, previous: Option<&Self>) -> Arc<Self> {
         let started = env.now();
-        let progress = watch::Sender::new(Progress::Due(started.saturating_add(timeout)));
+        let progress = watch::Sender::new(WorkState::Due(started.saturating_add(timeout)));
         let earlier = previous.map_or([None; 2], |previous| [previous.stalled_at(), previous.earlier[0]]);
         Arc::new(Self {
             timeout,
@@ -82,7 +82,7 @@ impl Heartbeat {
         self.users.subscribe()
     }
 
-    fn progress(&self) -> Progress {
+    fn progress(&self) -> WorkState {
         let progress = self.progress.borrow();
         progress.at(self.env.now())
     }
@@ -91,7 +91,7 @@ impl Heartbeat {
         self.progress.send_if_modified(|progress| {
             *progress = progress.beat(self.env.now(), self.timeout);
             // A heartbeat in time wakes nobody.
-            matches!(progress, Progress::Resumed(_))
+            matches!(progress, WorkState::Resumed(_))
         });
     }
 
@@ -103,8 +103,8 @@ impl Heartbeat {
     /// When the term has stalled, if it has.
     pub(super) fn stalled_at(&self) -> Option<Instant> {
         match self.progress() {
-            Progress::Stalled(since) | Progress::Resumed(since) => Some(since),
-            Progress::Due(_) | Progress::Ended => None,
+            WorkState::Stalled(since) | WorkState::Resumed(since) => Some(since),
+            WorkState::Due(_) | WorkState::Ended => None,
         }
     }
 
@@ -112,8 +112,8 @@ impl Heartbeat {
     pub(super) fn repeated_stall(&self) -> Option<Instant> {
         let is_young = self.env.now().saturating_since(self.started) < self.timeout.saturating_mul(RECOVERY);
         match (self.progress(), self.earlier) {
-            (Progress::Stalled(at) | Progress::Resumed(at), [Some(_), _]) => Some(at),
-            (Progress::Due(_), [Some(at), Some(_)]) if is_young => Some(at),
+            (WorkState::Stalled(at) | WorkState::Resumed(at), [Some(_), _]) => Some(at),
+            (WorkState::Due(_), [Some(at), Some(_)]) if is_young => Some(at),
             _ => None,
         }
     }
@@ -122,16 +122,16 @@ impl Heartbeat {
     pub(super) async fn stalled(&self) {
         loop {
             match self.progress() {
-                Progress::Due(due) => self.env.sleep_until(due).await,
-                Progress::Stalled(_) | Progress::Resumed(_) => return,
-                Progress::Ended => std::future::pending().await,
+                WorkState::Due(due) => self.env.sleep_until(due).await,
+                WorkState::Stalled(_) | WorkState::Resumed(_) => return,
+                WorkState::Ended => std::future::pending().await,
             }
         }
     }
 
     /// Whether the work has stalled, and has neither ended nor moved since.
     pub(super) fn is_stuck(&self) -> bool {
-        matches!(self.progress(), Progress::Stalled(_)) && !self.users.is_closed()
+        matches!(self.progress(), WorkState::Stalled(_)) && !self.users.is_closed()
     }
 
     /// Completes when the work is not stuck. Cancel safe and level-triggered.
@@ -177,7 +177,7 @@ pub(super) async fn stalls_during(
 
 #[cfg(test)]
 mod tests {
-    use super::Progress::{Due, Ended, Resumed, Stalled};
+    use super::WorkState::{Due, Ended, Resumed, Stalled};
     use super::*;
 
     const TIMEOUT: Duration = Duration::from_nanos(10);

@@ -68,10 +68,10 @@ impl Drop for Leadership {
     fn drop(&mut self) {
         if std::thread::panicking() && self.term.state() != LeadershipState::Resigned {
             events::work_panicked(self.term.name(), self.term.epoch);
-            self.term.office.activity.interrupt(Interruption::Panicked(None));
+            self.term.shared.activity.interrupt(Interruption::Panicked(None));
         }
         self.term.end_work(false);
-        self.term.office.ended(&self.term);
+        self.term.shared.ended(&self.term);
     }
 }
 

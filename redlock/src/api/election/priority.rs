@@ -49,6 +49,6 @@ impl Election {
     /// The lock, with the priority for the next campaign.
     pub(super) fn ranked_lock(&self) -> Lock {
         let lock = self.lock.clone();
-        if self.office.is_demoted() { lock.priority(0) } else { lock }
+        if self.shared.is_demoted() { lock.priority(0) } else { lock }
     }
 }

@@ -85,7 +85,7 @@ impl Election {
     {
         let election = self.clone();
         async move {
-            let campaigning = election.office.activity.begin(Some(Interruption::Cancelled));
+            let campaigning = election.shared.activity.begin(Some(Interruption::Cancelled));
             // Nothing uses the work after its panic.
             let result = AssertUnwindSafe(election.lead_each_term(&mut work)).catch_unwind().await;
             campaigning.end(result.as_ref().err().map(|panic| Interruption::of_panic(&**panic)));

@@ -109,7 +109,7 @@ pub struct Term {
     pub(super) eligibility: Eligibility,
     pub(super) shutdown: watch::Receiver<bool>,
     pub(super) stop_margin: Duration,
-    pub(super) office: Arc<super::ElectionState>,
+    pub(super) shared: Arc<super::ElectionState>,
     /// How many values were proclaimed. Locked during each announcement, so that they are stored in order.
     pub(super) revision: Arc<Mutex<u64>>,
     /// `None` without a heartbeat timeout.
@@ -221,7 +221,7 @@ impl Term {
         let has_failed = !self.is_valid() || self.has_stalled() || std::thread::panicking();
         let is_voluntary = is_handover && self.remaining() > self.stop_margin;
         if !has_failed && (is_voluntary || self.eligibility.get() != Candidacy::Eligible) {
-            self.office.restore_priority();
+            self.shared.restore_priority();
         }
     }
 

@@ -12,7 +12,7 @@ const fn secs(seconds: u64) -> Duration {
 fn nodes(votes: [NodeVote; 3]) -> Vec<NodeReport> {
     let report = |(index, vote)| {
         let (node, quorum) = (format!("10.0.0.{index}").into(), Quorum::majority(3).unwrap());
-        NodeReport { node, vote, quorum, quarantine: None, outlook: None, is_release: false }
+        NodeReport { node, vote, quorum, quarantine: None, snapshot: None, is_release: false }
     };
     votes.into_iter().enumerate().map(report).collect()
 }

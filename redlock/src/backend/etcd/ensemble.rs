@@ -161,9 +161,9 @@ impl Ensemble {
                         pending.has_ended = true;
                         self.replied(index, took);
                         // Another copy of the request may still run.
-                        let doubt = !attempts.is_empty()
+                        let may_have_run = !attempts.is_empty()
                             || worst.is_some_and(|worst| worst.effect == Effect::Unknown);
-                        let effect = if doubt { Effect::Unknown } else { failure.effect };
+                        let effect = if may_have_run { Effect::Unknown } else { failure.effect };
                         return Err(Failure { effect, ..failure });
                     }
                     if let Some(member) = self.members.get(index) {

@@ -28,9 +28,9 @@ impl Core {
         let status = self.status(until).await?;
         let version = status.map(|status| supported(status.version())).transpose()?;
         let top = self.ensemble.call(until, read_top).await.map_err(Failure::harmless)?;
-        let ceiling = top.kvs().first().map(|key| txn::number(key.value())).transpose()?.unwrap_or(0);
+        let counter_bound = top.kvs().first().map(|key| txn::number(key.value())).transpose()?.unwrap_or(0);
         let instance = top.header().map(|header| format!("{:016x}", header.cluster_id()));
-        Ok(Identity { instance, version, ceiling: Some(ceiling), ..Identity::default() })
+        Ok(Identity { instance, version, ceiling: Some(counter_bound), ..Identity::default() })
     }
 
     /// Returns `None` if the user may not read the status. Many versions require the root role for it.

@@ -9,7 +9,7 @@ use crate::id::LockName;
 const AUXILIARY: &[u8] = b"#redlock:aux:";
 pub(super) const PERIOD: &[u8] = b"#redlock:period:";
 const SAID: &[u8] = b"#redlock:said:";
-/// The key of the common ceiling, which no fencing counter exceeds.
+/// The key of the common counter bound, which no fencing counter exceeds.
 pub(super) const TOP: &str = "#redlock:top";
 
 /// The keys of one name.

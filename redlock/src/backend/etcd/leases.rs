@@ -79,7 +79,7 @@ impl Leases {
     }
 
     /// The lock is not on the lease that was current.
-    pub(super) fn doubt(&self, holder: &Holder) {
+    pub(super) fn unset_current(&self, holder: &Holder) {
         if let Some(owned) = lock(&self.table).owners.get_mut(holder) {
             owned.others.extend(owned.current.take());
         }
@@ -87,7 +87,7 @@ impl Leases {
 
     /// All leases of an owner that has released.
     pub(super) fn released(&self, holder: &Holder) -> Vec<i64> {
-        self.doubt(holder);
+        self.unset_current(holder);
         let table = lock(&self.table);
         let owned = table.owners.get(holder);
         owned.map(|owned| owned.others.iter().map(|other| other.id).collect()).unwrap_or_default()

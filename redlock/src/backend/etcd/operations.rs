@@ -280,7 +280,7 @@ impl LockRequest {
                 Ok(Changed::Not(lock)) => {
                     made.keep = false;
                     // The next try looks for the lock.
-                    core.leases.doubt(holder);
+                    core.leases.unset_current(holder);
                     match lock {
                         Some(lock) if !lock.is_of(&holder.owner) => {
                             let reply = self.held(&lock).await;

@@ -13,7 +13,7 @@ use super::keys::{Keys, TOP};
 use crate::id::{FencingToken, OwnerToken};
 use crate::node::{Description, NodeErrorKind};
 
-/// The common ceiling is set this far above a counter, in microseconds, so that not every lock has to write
+/// The common counter bound is set this far above a counter, in microseconds, so that not every lock has to write
 /// it.
 const STEP: u64 = 10_000_000;
 
@@ -109,11 +109,11 @@ fn is_above(key: impl Into<Vec<u8>>, counter: u64) -> Compare {
     Compare::value(key, CompareOp::Greater, digits(counter))
 }
 
-/// Keeps the common ceiling above every counter.
+/// Keeps the common counter bound above every counter.
 fn raise_top(counter: u64) -> TxnOp {
-    let ceiling = digits(counter.saturating_add(STEP).min(FencingToken::MAX));
+    let counter_bound = digits(counter.saturating_add(STEP).min(FencingToken::MAX));
     let is_enough = is_above(TOP, counter.saturating_sub(1));
-    TxnOp::txn(Txn::new().when([is_enough]).or_else([TxnOp::put(TOP, ceiling, None)]))
+    TxnOp::txn(Txn::new().when([is_enough]).or_else([TxnOp::put(TOP, counter_bound, None)]))
 }
 
 /// Reads a name. The read is linearizable: a majority has agreed to what it shows.

@@ -115,7 +115,7 @@ impl Count {
 
 /// No counter is above this value. `shown` is the server's time in seconds, and `noted` the highest counter
 /// that was noted.
-pub(super) fn ceiling(shown: u64, noted: u64, floor: u64) -> u64 {
+pub(super) fn counter_bound(shown: u64, noted: u64, floor: u64) -> u64 {
     let unnoted = shown.saturating_mul(1_000_000).saturating_add(UNNOTED_LEAD);
     unnoted.max(noted).max(floor).min(FencingToken::MAX)
 }

@@ -30,12 +30,12 @@ impl Shard {
         };
         let shown = number(stats, "time").ok_or_else(|| self.unexpected(session))?;
         self.note_time(shown, &exchange);
-        let ceiling = match (session.marker.stored(), rest) {
+        let counter_bound = match (session.marker.stored(), rest) {
             (None, _) => None,
             (Some(known), [_, marker, top, canary @ ..])
                 if marker.stored() == *known && are_items(canary) =>
             {
-                Some(counter::ceiling(shown, counter::noted(top), session.floor()))
+                Some(counter::counter_bound(shown, counter::noted(top), session.floor()))
             }
             _ => {
                 session.connection.control.ask(ControlRequest::SetUp);
@@ -45,7 +45,7 @@ impl Shard {
         let roster = rest.first().map(|roster| roster.stored().unwrap_or_default());
         Ok(Identity {
             version: Some(session.version.clone()),
-            ceiling,
+            ceiling: counter_bound,
             instance: session.id.clone(),
             roster,
             processes: vec![session.process_at_address],

@@ -133,7 +133,7 @@ impl MemoryNode {
     }
 
     /// No fencing counter is above this.
-    pub(super) fn ceiling(&self) -> u64 {
+    pub(super) fn counter_bound(&self) -> u64 {
         let table = lock(&self.table);
         let counters = table.records.values().map(|record| record.counter);
         // Forgotten counters were not further ahead of the node's time than this.

@@ -176,8 +176,11 @@ fn names_that_expire_do_not_fill_the_memory() {
 fn identity_and_debug_omit_the_table() {
     let bench = bench();
     assert_eq!(bench.node.address(), "memory");
-    let ceiling = Some(bench.now().as_nanos() / 1_000 + 1_000_000);
-    assert_eq!(at_once(bench.node.clone().probe()), Identity { ceiling, ..Identity::default() });
+    let counter_bound = Some(bench.now().as_nanos() / 1_000 + 1_000_000);
+    assert_eq!(
+        at_once(bench.node.clone().probe()),
+        Identity { ceiling: counter_bound, ..Identity::default() }
+    );
     bench.acquire(A);
     assert_eq!(format!("{:?}", bench.node), "MemoryNode { address: \"memory\", .. }");
 }

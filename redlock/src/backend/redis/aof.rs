@@ -140,12 +140,12 @@ pub(super) fn judge_restart(
     mode: AofMode,
     replay: Replay,
 ) -> AofVerdict {
-    let (Replay { roster, signature, info, now }, charter) = (replay, earlier.marker.charter);
-    let roster = roster.and_then(|text| Roster::parse(&text)).filter(|roster| roster.fleet == charter.fleet);
+    let (Replay { roster, signature, info, now }, config) = (replay, earlier.marker.charter);
+    let roster = roster.and_then(|text| Roster::parse(&text)).filter(|roster| roster.fleet == config.fleet);
     let evidence = AofEvidence {
         earlier_process: &earlier.process,
         was_synced: earlier.durable,
-        max_ttl: charter.max_ttl,
+        max_ttl: config.max_ttl,
         mode,
         was_promoted: server.was_promoted,
         is_outside_roster: roster.is_some_and(|roster| roster.excludes(&core.config.address())),

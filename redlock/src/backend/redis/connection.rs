@@ -236,7 +236,7 @@ impl Connection {
             ScriptReply::Returned(returned) if returned.is_unmarked() => {
                 self.control.ask(ControlRequest::SetUp)
             }
-            // A reply that does not fit puts all later ones in doubt.
+            // After an unexpected reply, no later one can be matched to its request.
             ScriptReply::ProtocolError(_) => self.control.ask(ControlRequest::Close),
             ScriptReply::Returned(_) | ScriptReply::Refused(_) => {}
         }

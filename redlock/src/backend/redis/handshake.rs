@@ -164,7 +164,11 @@ async fn probe(connection: &Arc<Connection>, facts: &Facts, hashes: &Hashes) -> 
     let look = connection.command("EVALSHA", marking::look_arguments(hashes));
     let (looked, roster) = join(look, roster::read(connection)).await;
     let ScriptReply::Returned(returned) = ScriptReply::of_one(&looked.ok()?) else { return None };
-    Some(Identity { ceiling: returned.ceiling().ok()?, roster: roster.ok()?, ..facts.server.identity() })
+    Some(Identity {
+        ceiling: returned.counter_bound().ok()?,
+        roster: roster.ok()?,
+        ..facts.server.identity()
+    })
 }
 
 /// Reads keys of several slots, so that the connection learns of a sharding proxy before a lock is refused.

@@ -37,7 +37,7 @@ fn page(node: Arc<RedisNode>, session: Arc<Session>, listed: Listed, cursor: Val
     Box::pin(async move {
         let scanned = scan(&node.core.config, &session.connection, listed, cursor).await;
         let (names, next) = scanned.map_err(|failure| failure.to_error(&node.address))?;
-        // SCAN does not show a flush. A probe returns no ceiling if the marker has changed.
+        // SCAN does not show a flush. A probe returns no counter bound if the marker has changed.
         if next.is_none() && session.marker.stored().is_some() && node.look(&session).await?.ceiling.is_none()
         {
             return Err(node.unmarked());

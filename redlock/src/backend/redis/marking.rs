@@ -29,12 +29,14 @@ impl RedisNode {
             return join(clock, self.judge_again(session, None)).await.1;
         }
         let looked =
-            self.call_script(session, Script::Look, look_arguments(&session.hashes), Returned::ceiling);
+            self.call_script(session, Script::Look, look_arguments(&session.hashes), Returned::counter_bound);
         let (looked, roster) = join(looked, roster::read(&session.connection)).await;
         let is_recent = self.core.last_judged() < JUDGE_EVERY;
         let identity = match looked {
-            Ok((ceiling, _)) if is_recent => Identity { ceiling, ..session.server.identity() },
-            Ok((ceiling, _)) => self.judge_again(session, ceiling).await?,
+            Ok((counter_bound, _)) if is_recent => {
+                Identity { ceiling: counter_bound, ..session.server.identity() }
+            }
+            Ok((counter_bound, _)) => self.judge_again(session, counter_bound).await?,
             // The process or its memory has changed.
             Err(error) if error.kind == NodeErrorKind::NotReady => self.judge_again(session, None).await?,
             Err(error) => return Err(error),
@@ -57,7 +59,11 @@ impl RedisNode {
         ask(name).await
     }
 
-    async fn judge_again(&self, session: &Arc<Session>, ceiling: Option<u64>) -> Result<Identity, NodeError> {
+    async fn judge_again(
+        &self,
+        session: &Arc<Session>,
+        counter_bound: Option<u64>,
+    ) -> Result<Identity, NodeError> {
         let server = link::judge(&session.connection).await;
         let server = server.map_err(|failure| failure.to_error(&self.address))?;
         let must_ask = self.core.config.trust_aof && session.marker != Marker::Unguarded;
@@ -73,7 +79,7 @@ impl RedisNode {
         } else {
             session.connection.control.ask(ControlRequest::SetUp);
         }
-        Ok(Identity { ceiling, ..server.identity() })
+        Ok(Identity { ceiling: counter_bound, ..server.identity() })
     }
 
     /// Changes the marker if nobody else has changed it since the connection was set up, and then sets the
@@ -113,7 +119,7 @@ impl RedisNode {
     }
 }
 
-/// The arguments of EVALSHA that compare the marker and read the ceiling.
+/// The arguments of EVALSHA that compare the marker and read the counter bound.
 pub(super) fn look_arguments(hashes: &Hashes) -> Vec<Value> {
     vec![hashes.of(Script::Look).clone().into(), 2.into(), keys::MARKER.into(), keys::TOP.into()]
 }

@@ -196,10 +196,10 @@ impl Returned {
     }
 
     /// For a look at the server: the bound of all fencing counters, if the server keeps a marker.
-    pub(super) fn ceiling(self) -> Result<Option<u64>, ProtocolError> {
+    pub(super) fn counter_bound(self) -> Result<Option<u64>, ProtocolError> {
         match (self.code, self.number, self.counter) {
             (code::DONE, None, None) => Ok(None),
-            (code::DONE, Some(ceiling), None) => Ok(Some(token(ceiling)?.get())),
+            (code::DONE, Some(counter_bound), None) => Ok(Some(token(counter_bound)?.get())),
             _ => Err(UNEXPECTED),
         }
     }

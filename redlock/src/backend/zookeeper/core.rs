@@ -153,7 +153,7 @@ impl Core {
     }
 
     /// Reads the bound of all fencing counters.
-    pub(super) async fn ceiling(&self) -> Result<u64, NodeError> {
+    pub(super) async fn counter_bound(&self) -> Result<u64, NodeError> {
         let (session, path) = (self.session().await?, self.tree.top());
         let (synced, found) = join(session.client.sync(&path), session.client.get_data(&path)).await;
         match synced.and(found) {

@@ -12,7 +12,7 @@ use crate::engine::deadline::{before, reached};
 use crate::engine::fleet::report::NodeVote;
 use crate::engine::hold::lease::{Lease, RoundError};
 use crate::engine::hold::lease_guard::LeaseGuard;
-use crate::engine::hold::line::{HeadView, LaneKind, LineKey, LockKind, Place};
+use crate::engine::hold::line::{HeadView, LineKey, LockKind, Place, QueueKind};
 use crate::id::Instant;
 use crate::node::OwnerId;
 use crate::protocol::{RoundFailure, Step};
@@ -28,7 +28,7 @@ impl Acquisition<'_> {
             Some(head) => head,
             None => {
                 let LineKey { name, kind } = &self.request.key;
-                let (place, is_head) = self.core.lines.join(name, LaneKind::Waiters(*kind));
+                let (place, is_head) = self.core.lines.join(name, QueueKind::Waiters(*kind));
                 if !is_head {
                     self.has_met_others = true;
                     place.turn().await;
@@ -101,7 +101,7 @@ impl Acquisition<'_> {
     /// Waits until this reader may ask the nodes.
     pub(super) async fn wait_for_readers(&mut self) {
         let (core, env) = (self.core, self.env());
-        let join = || core.lines.join(&self.request.key.name, LaneKind::Waiters(LockKind::Shared)).0;
+        let join = || core.lines.join(&self.request.key.name, QueueKind::Waiters(LockKind::Shared)).0;
         let place = self.reader.get_or_insert_with(join);
         loop {
             let (is_behind, pause) =
@@ -121,7 +121,7 @@ impl Acquisition<'_> {
         }
     }
 
-    /// Tells the lane of readers about a failed round. Returns a step if the reader must wait there.
+    /// Tells the queue of readers about a failed round. Returns a step if the reader must wait there.
     pub(super) fn requeue_reader(&self, failure: &RoundError) -> Option<Step> {
         let (place, env) = (self.reader.as_ref()?, self.env());
         let is_full = is_full(failure);

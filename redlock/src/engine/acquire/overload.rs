@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{Acquisition, NotAcquired, interruptible};
-use crate::engine::dispatch::{Permit, Rank, is_skipped};
+use crate::engine::dispatch::{Rank, Reservation, is_skipped};
 use crate::engine::fleet::report::{NodeReport, NodeVote, had_no_time};
 use crate::engine::hold::lease::RoundError;
 use crate::engine::hold::line::Place;
@@ -33,18 +33,18 @@ impl<'a> Acquisition<'a> {
     }
 
     /// Waits until a quorum of nodes has room.
-    pub(super) async fn pass_gate(&mut self) -> Result<Permit<'a>, NotAcquired> {
+    pub(super) async fn pass_gate(&mut self) -> Result<Reservation<'a>, NotAcquired> {
         let (core, since) = (self.core, self.env().now());
         let (rank, budget) = match self.request.position.earlier {
             _ if self.has_met_others && self.failure.is_some() => (Rank::Refused, self.request.budget()),
             0 => (Rank::New, self.request.budget()),
             _ => (Rank::Begun, None),
         };
-        let permit =
+        let reservation =
             interruptible(core, self.give_up_at(since), core.driver.dispatcher.enter(rank, budget)).await;
         self.throttled = self.throttled.saturating_add(self.env().now().saturating_since(since));
-        match permit {
-            Ok(Some(permit)) => Ok(permit),
+        match reservation {
+            Ok(Some(reservation)) => Ok(reservation),
             Ok(None) | Err(NotAcquired::GaveUp)
                 if self.request.max_retries.is_some() || self.is_overload_the_cause() =>
             {

@@ -6,15 +6,15 @@ use super::Acquisition;
 use super::watching::Watching;
 use crate::engine::deadline::before;
 use crate::engine::hold::lease::RoundError;
-use crate::engine::hold::line::{LaneKind, Place};
+use crate::engine::hold::line::{Place, QueueKind};
 use crate::id::Instant;
 use crate::protocol::{RoundFailure, Step};
 
 impl Acquisition<'_> {
     pub(super) async fn back_off(&mut self, until: Instant) -> Step {
         self.env().sleep_until(until).await;
-        let ballots = self.failure.as_ref().map(RoundError::latest_ballots).unwrap_or_default();
-        self.waiter.on_late_replies(&ballots, self.env().now(), self.env().jitter())
+        let votes = self.failure.as_ref().map(RoundError::latest_votes).unwrap_or_default();
+        self.waiter.on_late_replies(&votes, self.env().now(), self.env().jitter())
     }
 
     pub(super) async fn reconnect(&mut self) -> Step {
@@ -28,7 +28,7 @@ impl Acquisition<'_> {
     pub(super) async fn sleep(&mut self, mut until: Instant) -> Step {
         self.watching.clear();
         let _sleeper = self.request.max_retries.map(|_| {
-            let sleepers = LaneKind::Sleepers(self.request.options.mode());
+            let sleepers = QueueKind::Sleepers(self.request.options.mode());
             let (sleeper, _) = self.core.lines.join(&self.request.key.name, sleepers);
             until = until.saturating_add(self.waiter.skip_attempts(sleeper.waiting() - 1));
             sleeper

@@ -2,11 +2,11 @@
 
 use std::sync::Arc;
 
-use super::{Acquired, Acquisition, NotAcquired, Progress};
-use crate::engine::dispatch::Permit;
+use super::{Acquired, Acquisition, NotAcquired, StepResult};
+use crate::engine::dispatch::Reservation;
 use crate::engine::hold::lease::{Claim, Lease, RoundError, RoundOutcome};
 use crate::engine::hold::lease_guard::LeaseGuard;
-use crate::engine::hold::line::{LaneKind, LockKind, Place, Try};
+use crate::engine::hold::line::{LockKind, Place, QueueKind, Try};
 use crate::engine::hold::open_leases::OpenLease;
 use crate::env::fresh_owner;
 use crate::protocol::{RoundFailure, Step};
@@ -16,32 +16,32 @@ const MAX_EARLIER_OWNERS: usize = 64;
 
 impl<'a> Acquisition<'a> {
     /// Carries out [`Step::Round`]: waits for earlier tries and for room, and then asks the nodes.
-    pub(super) async fn ask(&mut self) -> Result<Progress, NotAcquired> {
+    pub(super) async fn ask(&mut self) -> Result<StepResult, NotAcquired> {
         let core = self.core;
-        let tries = LaneKind::Tries(self.request.options.mode());
+        let tries = QueueKind::Tries(self.request.options.mode());
         let joined =
             self.request.max_retries.map(|_| core.lines.join(&self.request.names()[self.slot()], tries));
         if let Some((place, false)) = &joined
             && let Some(failure) = Box::pin(self.wait_for_tries(place)).await?
         {
             self.last_owner = Some(failure.owner());
-            return Ok(Progress::Next(self.on_failure(failure)));
+            return Ok(StepResult::Next(self.on_failure(failure)));
         }
-        let permit =
+        let reservation =
             if core.driver.dispatcher.is_open() { None } else { Some(Box::pin(self.pass_gate()).await?) };
         let shared = joined.map(|(place, _)| Place::begin_try(place));
-        match self.round(permit).await? {
+        match self.round(reservation).await? {
             RoundOutcome::Granted(lease) => {
                 shared.into_iter().for_each(Try::granted);
                 Ok(self.on_grant(lease).await)
             }
-            RoundOutcome::Failed(failure) => self.on_own_failure(failure, shared).map(Progress::Next),
+            RoundOutcome::Failed(failure) => self.on_own_failure(failure, shared).map(StepResult::Next),
             RoundOutcome::ShutDown => Err(NotAcquired::ShutDown),
         }
     }
 
     /// Asks every node once, with a new owner token.
-    async fn round(&mut self, permit: Option<Permit<'a>>) -> Result<RoundOutcome, NotAcquired> {
+    async fn round(&mut self, reservation: Option<Reservation<'a>>) -> Result<RoundOutcome, NotAcquired> {
         let core = self.core;
         let owner = match self.last_owner {
             Some(owner) if !core.driver.protections.fresh_owner() => owner,
@@ -55,11 +55,11 @@ impl<'a> Acquisition<'a> {
         let hint = core.driver.hint();
         let queue = self.ticket_for_round(hint);
         let name = self.request.names()[self.slot()].clone();
-        let claim = Claim { name, owner, hint, queue, budget: self.request.budget(), permit };
+        let claim = Claim { name, owner, hint, queue, budget: self.request.budget(), reservation };
         Ok(Lease::acquire(core, claim, &self.request.options).await)
     }
 
-    async fn on_grant(&mut self, lease: OpenLease) -> Progress {
+    async fn on_grant(&mut self, lease: OpenLease) -> StepResult {
         let (core, key) = (self.core, &self.request.key);
         if !core.has_wait_queue && self.waiter.has_met_rivals() {
             core.hot_names.record(&key.name, self.env().now());
@@ -72,10 +72,10 @@ impl<'a> Acquisition<'a> {
         let enqueued = self.enqueued.take().filter(|_| key.kind == LockKind::Exclusive);
         let guard = Box::new(LeaseGuard::new(Arc::clone(core), lease, key, enqueued));
         if let Some(hold) = guard.lease().first_hold() {
-            return Progress::Done(Acquired { guard, hold });
+            return StepResult::Done(Acquired { guard, hold });
         }
         // The caller was not polled for much of the validity.
-        self.take(guard).await.map_or(Progress::Next(Step::Round), Progress::Done)
+        self.take(guard).await.map_or(StepResult::Next(Step::Round), StepResult::Done)
     }
 
     fn on_own_failure(&mut self, failure: RoundError, shared: Option<Try<'_>>) -> Result<Step, NotAcquired> {

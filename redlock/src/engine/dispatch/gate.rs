@@ -13,7 +13,7 @@ use crate::id::Instant;
 use crate::protocol::{Budget, CROWD};
 
 /// Room is kept this long for a woken caller. Its future may never be polled again.
-const RESERVATION: Duration = Duration::from_millis(20);
+const RESERVATION_TIME: Duration = Duration::from_millis(20);
 
 /// Calls that have begun go first. The other kinds take turns, so that none starves another.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -63,12 +63,12 @@ impl State {
 }
 
 /// A caller's place at the gate. Drop it when the requests are dispatched.
-pub(crate) struct Permit<'a> {
+pub(crate) struct Reservation<'a> {
     dispatcher: &'a Dispatcher,
     key: (Rank, u64),
 }
 
-impl Drop for Permit<'_> {
+impl Drop for Reservation<'_> {
     fn drop(&mut self) {
         let mut state = self.dispatcher.state();
         let waiter = state.gate.waiting.remove(&self.key);
@@ -89,18 +89,22 @@ impl Dispatcher {
     /// Waits for room. Returns `None` if too little of the budget is left by then, and many others wait.
     ///
     /// Cancel safe: a dropped future passes its room on.
-    pub(crate) async fn enter(self: &Arc<Self>, rank: Rank, budget: Option<Budget>) -> Option<Permit<'_>> {
+    pub(crate) async fn enter(
+        self: &Arc<Self>,
+        rank: Rank,
+        budget: Option<Budget>,
+    ) -> Option<Reservation<'_>> {
         self.meters.throttled();
-        let permit = {
+        let reservation = {
             let gate = &mut self.state().gate;
             gate.arrivals += 1;
-            Permit { dispatcher: self, key: (rank, gate.arrivals) }
+            Reservation { dispatcher: self, key: (rank, gate.arrivals) }
         };
         loop {
             let (sender, woken) = oneshot::channel();
             {
                 let mut state = self.state();
-                state.gate.waiting.insert(permit.key, (budget, sender));
+                state.gate.waiting.insert(reservation.key, (budget, sender));
                 self.start_task(state);
             }
             woken.await.ok()?;
@@ -109,26 +113,26 @@ impl Dispatcher {
                 return None;
             }
             // After a long delay, later callers may have taken the room. This one is the first again then.
-            if state.gate.woken.contains_key(&permit.key.1) || state.flow.room_for_calls(now) > 0 {
-                return Some(permit);
+            if state.gate.woken.contains_key(&reservation.key.1) || state.flow.room_for_calls(now) > 0 {
+                return Some(reservation);
             }
         }
     }
 
     /// Runs a query when there is room, or in an outage. Its first poll must dispatch its requests.
     pub(crate) async fn when_open<T>(self: &Arc<Self>, rank: Rank, query: impl Future<Output = T>) -> T {
-        let mut permit = None;
+        let mut reservation = None;
         if !self.is_open()
             && let Either::Left((entered, _)) =
                 select(pin!(self.enter(rank, None)), pin!(self.outage.notified())).await
         {
-            permit = entered;
+            reservation = entered;
         }
         let mut query = pin!(query);
         if let Some(output) = poll_immediate(&mut query).await {
             return output;
         }
-        drop(permit);
+        drop(reservation);
         query.await
     }
 
@@ -136,7 +140,7 @@ impl Dispatcher {
         let (mut admitted, mut shed) = (Vec::new(), Vec::new());
         let mut state = self.state();
         while let Some(oldest) = state.gate.woken.first_entry()
-            && now.saturating_since(*oldest.get()) >= RESERVATION
+            && now.saturating_since(*oldest.get()) >= RESERVATION_TIME
         {
             oldest.remove();
         }

@@ -188,7 +188,7 @@ impl Driver {
         if self.env.now() >= limit { Awaited::InVain(node) } else { Awaited::Abandoned }
     }
 
-    /// Whether the probe has confirmed the known marker of a node. A node with another one reports no ceiling.
+    /// Whether the probe has confirmed the known marker of a node. A node with another one reports no counter bound.
     pub(crate) fn is_current(&self, node: usize, probed: &Identity) -> bool {
         match self.nodes[node].standing() {
             MemoryStatus::Unguarded => true,

@@ -181,7 +181,7 @@ impl Driver {
     pub(crate) fn report(&self, votes: impl IntoIterator<Item = NodeVote>) -> Vec<NodeReport> {
         let votes: Vec<NodeVote> = votes.into_iter().collect();
         let health = self.health.as_ref().filter(|_| votes.iter().any(NodeVote::is_quarantined));
-        let outlook = health.map(|health| health.outlook(&self.nodes, self.env.now()));
+        let snapshot = health.map(|health| health.snapshot(&self.nodes, self.env.now()));
         let report = |(index, vote): (usize, NodeVote)| {
             let vote = self
                 .health
@@ -194,7 +194,7 @@ impl Driver {
                 vote,
                 quorum: self.quorum,
                 quarantine,
-                outlook: outlook.clone(),
+                snapshot: snapshot.clone(),
                 is_release: false,
             }
         };

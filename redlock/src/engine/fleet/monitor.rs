@@ -131,13 +131,17 @@ impl<'a> NodeMonitor<'a> {
             });
             due.collect()
         };
-        let mut ceilings = vec![None; before.len()];
+        let mut counter_bounds = vec![None; before.len()];
         for (node, reply) in self.driver.survey(due, timeout).await {
-            ceilings[node] =
+            counter_bounds[node] =
                 reply.inspect_err(events::node_said_nothing).ok().and_then(|identity| identity.ceiling);
         }
         let observe = |node: usize| {
-            self.health.guard.observed(before[node], ceilings[node], self.driver.nodes()[node].standing())
+            self.health.guard.observed(
+                before[node],
+                counter_bounds[node],
+                self.driver.nodes()[node].standing(),
+            )
         };
         let seen: Vec<ObservedNode> = nodes.clone().map(observe).collect();
         let max_ttls_are_odd = self.look_at_max_ttls(&seen);

@@ -13,10 +13,10 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::fleet::voting::objection::same_server;
+use crate::engine::fleet::voting::rejection::same_server;
 use crate::node::{Finding, FindingKind, MemoryStatus, NodeError, NodeErrorKind};
 use crate::protocol::Quorum;
-pub(crate) use prediction::{NodeOutlook, Outlook, Usage};
+pub(crate) use prediction::{FleetSnapshot, NodeSnapshot, Usage};
 
 /// Whether a quorum of nodes would grant a lock that nobody holds.
 ///
@@ -36,7 +36,7 @@ pub struct Readiness {
     /// check that.
     pub start_error: Option<String>,
     /// `None` without the restart guard, or if no quarantine is involved.
-    pub(crate) outlook: Option<Arc<Outlook>>,
+    pub(crate) snapshot: Option<Arc<FleetSnapshot>>,
 }
 
 /// A node that would not grant now. `Display` formats it as a sentence without a full stop.
@@ -85,12 +85,12 @@ impl Readiness {
         if quorum.blocked_by(others) {
             obstacles.retain(|obstacle| !obstacle.is_clock());
         }
-        Self { quorum, obstacles, pending: Vec::new(), start_error: None, outlook: None }
+        Self { quorum, obstacles, pending: Vec::new(), start_error: None, snapshot: None }
     }
 
     /// Adds the state of the nodes, and withdraws the late admissions that it rules out.
-    pub(crate) fn with_outlook(mut self, outlook: Option<Arc<Outlook>>) -> Self {
-        self.outlook = outlook;
+    pub(crate) fn with_snapshot(mut self, snapshot: Option<Arc<FleetSnapshot>>) -> Self {
+        self.snapshot = snapshot;
         let waits = self.waits();
         for (obstacle, wait) in self.obstacles.iter_mut().zip(waits) {
             if let (ObstacleKind::Quarantined { alone, .. }, None) = (&mut obstacle.kind, wait) {
@@ -101,7 +101,7 @@ impl Readiness {
     }
 
     fn usage(&self) -> Usage {
-        self.outlook.as_ref().map_or(Usage::Unknown, |outlook| outlook.usage)
+        self.snapshot.as_ref().map_or(Usage::Unknown, |snapshot| snapshot.usage)
     }
 
     /// Whether a quorum would grant.
@@ -136,10 +136,10 @@ impl Readiness {
             return Some(Duration::ZERO);
         }
         let mut waits: Vec<Duration> = self.waits().into_iter().flatten().collect();
-        match &self.outlook {
+        match &self.snapshot {
             // A node without an obstacle may not have replied yet, and be in quarantine too.
-            Some(outlook) => {
-                let all = outlook.nodes.iter().zip(outlook.waits(self.quorum, &self.obstacles));
+            Some(snapshot) => {
+                let all = snapshot.nodes.iter().zip(snapshot.waits(self.quorum, &self.obstacles));
                 let others =
                     all.filter(|(node, _)| self.obstacles.iter().all(|one| one.node != node.address));
                 waits.extend(others.filter_map(|(_, wait)| wait));
@@ -153,12 +153,12 @@ impl Readiness {
     /// For each obstacle, the longest time until it ends.
     fn waits(&self) -> Vec<Option<Duration>> {
         let predicted =
-            self.outlook.as_ref().map(|outlook| (outlook, outlook.waits(self.quorum, &self.obstacles)));
+            self.snapshot.as_ref().map(|snapshot| (snapshot, snapshot.waits(self.quorum, &self.obstacles)));
         let has_failures = self.obstacles.iter().any(|one| one.kind.failure().is_some());
         let wait = |obstacle: &Obstacle| {
             let ObstacleKind::Quarantined { left, alone } = obstacle.kind else { return None };
-            let known = predicted.as_ref().and_then(|(outlook, waits)| {
-                let mut nodes = outlook.nodes.iter().zip(waits);
+            let known = predicted.as_ref().and_then(|(snapshot, waits)| {
+                let mut nodes = snapshot.nodes.iter().zip(waits);
                 nodes
                     .find(|(node, _)| node.address == obstacle.node && node.status != MemoryStatus::Unguarded)
             });

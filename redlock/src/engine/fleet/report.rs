@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use crate::engine::dispatch::is_skipped;
-use crate::engine::fleet::readiness::{Obstacle, ObstacleKind, Outlook, Readiness};
+use crate::engine::fleet::readiness::{FleetSnapshot, Obstacle, ObstacleKind, Readiness};
 use crate::node::{NodeError, NodeErrorKind, Refusal, RefusalReason, Reply};
 use crate::protocol::Quorum;
 
@@ -21,7 +21,7 @@ pub struct NodeReport {
     /// If it refused because of its quarantine: how long that lasts.
     pub(crate) quarantine: Option<ObstacleKind>,
     /// The state of all nodes, if one of them refused because of its quarantine.
-    pub(crate) outlook: Option<Arc<Outlook>>,
+    pub(crate) snapshot: Option<Arc<FleetSnapshot>>,
     /// Whether the request was a release.
     pub(crate) is_release: bool,
 }
@@ -137,7 +137,7 @@ impl NodeReport {
 pub(crate) fn readiness_of(reports: &[NodeReport]) -> Option<Readiness> {
     let first = reports.first()?;
     let readiness = Readiness::new(first.quorum, reports.iter().filter_map(NodeReport::obstacle));
-    let readiness = readiness.with_outlook(first.outlook.clone());
+    let readiness = readiness.with_snapshot(first.snapshot.clone());
     let pending = reports.iter().filter(|report| report.vote == NodeVote::Pending);
     let pending = pending.map(|report| Arc::clone(&report.node)).collect();
     Some(Readiness { pending, ..readiness }).filter(|readiness| !readiness.is_ready())
@@ -155,7 +155,14 @@ fn a_node_that_has_not_replied_does_not_count_as_granting() {
     let quorum = Quorum::majority(3).unwrap();
     let reports =
         [("a", quarantined.clone()), ("b", quarantined), ("c", NodeVote::Pending)].map(|(node, vote)| {
-            NodeReport { node: node.into(), vote, quorum, quarantine: None, outlook: None, is_release: false }
+            NodeReport {
+                node: node.into(),
+                vote,
+                quorum,
+                quarantine: None,
+                snapshot: None,
+                is_release: false,
+            }
         });
     let readiness = readiness_of(&reports).unwrap();
     assert_eq!((readiness.granting(), readiness.pending.len()), (0, 1));

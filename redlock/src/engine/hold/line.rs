@@ -1,8 +1,8 @@
 //! The line of each name in this process. Callers wait here in order and without requests, while the first few ask
 //! the nodes.
 //!
-//! A line has a lane for each kind of caller, because a try must not wait behind a waiter, and a writer must not be
-//! handed a shared lease. The lanes differ only in their [`Rule`].
+//! A line has a queue for each kind of caller, because a try must not wait behind a waiter, and a writer must not be
+//! handed a shared lease. The queues differ only in their [`Rule`].
 
 mod handoff;
 mod order;
@@ -46,14 +46,14 @@ pub(crate) enum LockKind {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum LaneKind {
+pub(crate) enum QueueKind {
     Waiters(LockKind),
     Tries(LockMode),
     /// Callers with a limit of retries, between two attempts. They are only counted.
     Sleepers(LockMode),
 }
 
-/// Decides how many callers of a lane ask at a time.
+/// Decides how many callers of a queue ask at a time.
 #[derive(Debug)]
 enum Rule {
     Handoff(Handoff),
@@ -63,14 +63,14 @@ enum Rule {
 }
 
 impl Rule {
-    fn of(kind: LaneKind) -> Self {
+    fn of(kind: QueueKind) -> Self {
         match kind {
-            LaneKind::Waiters(LockKind::Shared) => {
+            QueueKind::Waiters(LockKind::Shared) => {
                 Self::Readers(ReaderWindow::new(ReaderEntry::MAX_PER_NAME))
             }
-            LaneKind::Waiters(_) => Self::Handoff(Handoff::default()),
-            LaneKind::Tries(mode) => Self::Tries(Tries::new(mode)),
-            LaneKind::Sleepers(_) => Self::Sleepers,
+            QueueKind::Waiters(_) => Self::Handoff(Handoff::default()),
+            QueueKind::Tries(mode) => Self::Tries(Tries::new(mode)),
+            QueueKind::Sleepers(_) => Self::Sleepers,
         }
     }
 
@@ -85,18 +85,18 @@ impl Rule {
 }
 
 #[derive(Debug)]
-struct Lane {
+struct LocalQueue {
     name: LockName,
-    /// The places and slots that refer to the lane. It is removed with the last one.
+    /// The places and slots that refer to the queue. It is removed with the last one.
     users: usize,
     order: Order,
     rule: Rule,
-    /// The first caller must look at the lane again.
+    /// The first caller must look at the queue again.
     has_changed: bool,
     watcher: Option<Waker>,
 }
 
-impl Lane {
+impl LocalQueue {
     fn mark_changed(&mut self) {
         self.has_changed = true;
         self.order.woken.extend(self.watcher.take());
@@ -109,46 +109,48 @@ pub(crate) struct Lines(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
-    lanes: Slab<Lane>,
-    /// The lanes of each name.
-    lines: HashMap<LockName, SmallVec<[(LaneKind, usize); 1]>, RandomState>,
+    queues: Slab<LocalQueue>,
+    /// The queues of each name.
+    lines: HashMap<LockName, SmallVec<[(QueueKind, usize); 1]>, RandomState>,
     /// Leases by their name on the nodes. A permit has the name of its slot.
     holders: HashMap<LockName, Arc<Lease>, RandomState>,
     next_id: u64,
 }
 
 impl State {
-    /// Adds a user to a lane, which is created if necessary.
-    fn open(&mut self, name: &LockName, kind: LaneKind) -> usize {
+    /// Adds a user to a queue, which is created if necessary.
+    fn open(&mut self, name: &LockName, kind: QueueKind) -> usize {
         let line = self.lines.entry(name.clone()).or_default();
-        if let Some(&(_, lane)) = line.iter().find(|(other, _)| *other == kind) {
-            self.lanes[lane].users += 1;
-            return lane;
+        if let Some(&(_, queue)) = line.iter().find(|(other, _)| *other == kind) {
+            self.queues[queue].users += 1;
+            return queue;
         }
         let (name, order, rule) = (name.clone(), Order::default(), Rule::of(kind));
-        let lane = self.lanes.insert(Lane { name, users: 1, order, rule, has_changed: false, watcher: None });
-        line.push((kind, lane));
-        lane
+        let queue =
+            self.queues.insert(LocalQueue { name, users: 1, order, rule, has_changed: false, watcher: None });
+        line.push((kind, queue));
+        queue
     }
 
-    fn remove(&mut self, index: usize) -> Lane {
-        let lane = self.lanes.remove(index);
-        if let Some((name, mut line)) = self.lines.remove_entry(&lane.name).filter(|(_, line)| line.len() > 1)
+    fn remove(&mut self, index: usize) -> LocalQueue {
+        let queue = self.queues.remove(index);
+        if let Some((name, mut line)) =
+            self.lines.remove_entry(&queue.name).filter(|(_, line)| line.len() > 1)
         {
             line.retain(|(_, other)| *other != index);
             self.lines.insert(name, line);
         }
-        lane
+        queue
     }
 }
 
-/// Changes a lane, releases the mutex, and wakes the callers that may go on.
-fn change<T>(mut state: MutexGuard<'_, State>, index: usize, change: impl FnOnce(&mut Lane) -> T) -> T {
-    let lane = &mut state.lanes[index];
-    let result = change(lane);
-    lane.order.resize(lane.rule.width());
-    let woken = std::mem::take(&mut lane.order.woken);
-    let removed = (lane.users == 0).then(|| state.remove(index));
+/// Changes a queue, releases the mutex, and wakes the callers that may go on.
+fn change<T>(mut state: MutexGuard<'_, State>, index: usize, change: impl FnOnce(&mut LocalQueue) -> T) -> T {
+    let queue = &mut state.queues[index];
+    let result = change(queue);
+    queue.order.resize(queue.rule.width());
+    let woken = std::mem::take(&mut queue.order.woken);
+    let removed = (queue.users == 0).then(|| state.remove(index));
     drop(state);
     woken.into_iter().for_each(Waker::wake);
     // This releases the leases that nobody has taken, which locks the lines again.
@@ -161,58 +163,58 @@ impl Lines {
         lock(&self.0)
     }
 
-    /// Adds a caller at the end of a lane. Also returns whether it may ask at once.
-    pub(crate) fn join(&self, name: &LockName, kind: LaneKind) -> (Place<'_>, bool) {
+    /// Adds a caller at the end of a queue. Also returns whether it may ask at once.
+    pub(crate) fn join(&self, name: &LockName, kind: QueueKind) -> (Place<'_>, bool) {
         let mut state = self.state();
         let (index, id) = (state.open(name, kind), state.next_id);
         state.next_id += 1;
-        let lane = &mut state.lanes[index];
-        (Place { lines: self, lane: index, id }, lane.order.join(id, lane.rule.width()))
+        let queue = &mut state.queues[index];
+        (Place { lines: self, queue: index, id }, queue.order.join(id, queue.rule.width()))
     }
 }
 
-/// A caller's place in a lane. Dropping it lets the next one ask.
+/// A caller's place in a queue. Dropping it lets the next one ask.
 #[derive(Debug)]
 pub(crate) struct Place<'a> {
     lines: &'a Lines,
-    lane: usize,
+    queue: usize,
     id: u64,
 }
 
 impl Place<'_> {
-    /// Accesses the lane, and wakes nobody.
-    fn with_lane<T>(&self, access: impl FnOnce(&mut Lane) -> T) -> T {
-        access(&mut self.lines.state().lanes[self.lane])
+    /// Accesses the queue, and wakes nobody.
+    fn with_queue<T>(&self, access: impl FnOnce(&mut LocalQueue) -> T) -> T {
+        access(&mut self.lines.state().queues[self.queue])
     }
 
-    fn change<T>(&self, apply: impl FnOnce(&mut Lane) -> T) -> T {
-        change(self.lines.state(), self.lane, apply)
+    fn change<T>(&self, apply: impl FnOnce(&mut LocalQueue) -> T) -> T {
+        change(self.lines.state(), self.queue, apply)
     }
 
-    /// The number of callers in the lane.
+    /// The number of callers in the queue.
     pub(crate) fn waiting(&self) -> usize {
-        self.with_lane(|lane| lane.order.len())
+        self.with_queue(|queue| queue.order.len())
     }
 
     pub(crate) fn is_behind(&self) -> bool {
-        self.with_lane(|lane| lane.order.waker_of(self.id).is_some())
+        self.with_queue(|queue| queue.order.waker_of(self.id).is_some())
     }
 
     /// Completes when the caller is not [behind](Self::is_behind) others.
     pub(crate) async fn turn(&self) {
-        self.wait(|lane| lane.order.waker_of(self.id)).await;
+        self.wait(|queue| queue.order.waker_of(self.id)).await;
     }
 
-    /// Completes when the first caller must look at the lane again, for example after a release in this process.
+    /// Completes when the first caller must look at the queue again, for example after a release in this process.
     pub(crate) async fn changed(&self) {
-        self.wait(|lane| (!std::mem::take(&mut lane.has_changed)).then_some(&mut lane.watcher)).await;
+        self.wait(|queue| (!std::mem::take(&mut queue.has_changed)).then_some(&mut queue.watcher)).await;
     }
 
     /// Waits while `slot` returns a place for the waker. Wakers are cloned and dropped outside of the mutex.
-    async fn wait(&self, slot: impl Fn(&mut Lane) -> Option<&mut Option<Waker>>) {
+    async fn wait(&self, slot: impl Fn(&mut LocalQueue) -> Option<&mut Option<Waker>>) {
         poll_fn(|context| {
             let mut waker = Some(context.waker().clone());
-            let stored = self.with_lane(|lane| slot(lane).map(|slot| std::mem::swap(slot, &mut waker)));
+            let stored = self.with_queue(|queue| slot(queue).map(|slot| std::mem::swap(slot, &mut waker)));
             stored.map_or(Poll::Ready(()), |()| Poll::Pending)
         })
         .await;
@@ -221,9 +223,9 @@ impl Place<'_> {
 
 impl Drop for Place<'_> {
     fn drop(&mut self) {
-        self.change(|lane| {
-            lane.users -= 1;
-            lane.order.leave(self.id)
+        self.change(|queue| {
+            queue.users -= 1;
+            queue.order.leave(self.id)
         });
     }
 }
@@ -237,12 +239,12 @@ mod tests {
     use super::*;
 
     fn join(lines: &Lines, kind: LockKind) -> Place<'_> {
-        lines.join(&LockName::new("n").unwrap(), LaneKind::Waiters(kind)).0
+        lines.join(&LockName::new("n").unwrap(), QueueKind::Waiters(kind)).0
     }
 
     fn is_empty(lines: &Lines) -> bool {
         let state = lines.state();
-        state.lanes.is_empty() && state.lines.is_empty()
+        state.queues.is_empty() && state.lines.is_empty()
     }
 
     #[test]
@@ -263,7 +265,7 @@ mod tests {
         let mut places: Vec<_> = kinds.map(|kind| join(&lines, kind)).collect();
         let slot = lines.reader_granted(&LockName::new("n").unwrap(), places.pop());
         drop(places);
-        assert_eq!(lines.state().lanes.len(), 1);
+        assert_eq!(lines.state().queues.len(), 1);
         drop(slot);
         assert!(is_empty(&lines));
     }

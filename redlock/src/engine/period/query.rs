@@ -116,18 +116,18 @@ pub(crate) async fn look_at_each(
 pub(crate) async fn list(driver: &Arc<Driver>, timeout: Duration) -> Result<Vec<Period>, PeriodError> {
     driver.confirm_markers(timeout).await.map_err(|nodes| PeriodError::Unavailable { nodes })?;
     let ask = |node| names_on(driver, node, Scope::OwnPrefix);
-    let inquiry = driver.inquiry(Purpose::Record);
+    let validator = driver.query_validator(Purpose::Record);
     let mut lists: FuturesUnordered<_> = (0..driver.nodes().len()).map(ask).collect();
     let (mut names, mut replies, mut deadline) = (BTreeSet::new(), Vec::new(), None);
     while let Some(Some((node, reply))) = before(&*driver.env, deadline, lists.next()).await {
         replies.push((node, reply.map(|found| names.extend(found))));
         // Each record is on one of so many nodes, unless they have lost it. The others get one more timeout.
-        if inquiry.count(&replies) >= inquiry.witnesses() {
+        if validator.count(&replies) >= validator.witnesses() {
             deadline.get_or_insert(driver.env.now().saturating_add(timeout));
         }
     }
     drop(lists);
-    inquiry.validate(&mut replies);
+    validator.validate(&mut replies);
     let replies = replies.into_iter();
     if deadline.is_none() {
         return Err(PeriodError::Unavailable {

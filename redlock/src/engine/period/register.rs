@@ -153,10 +153,10 @@ impl Register {
     }
 
     async fn ask_now(&self, nodes: &[usize], record: Option<&PeriodRecord>, awaited: &[usize]) -> Replies {
-        let inquiry = self.driver.inquiry(Purpose::Record);
+        let validator = self.driver.query_validator(Purpose::Record);
         let is_enough = |replies: &[IndexedReply<Option<PeriodRecord>>]| {
             awaited.iter().all(|node| replies.iter().any(|(from, _)| from == node))
-                && inquiry.count(replies) >= self.driver.quorum.size()
+                && validator.count(replies) >= self.driver.quorum.size()
         };
         let write = record.map(|record| PeriodWrite { record: record.clone(), now: self.now() });
         let request = PeriodRequest { name: self.name.clone(), write };
@@ -170,7 +170,7 @@ impl Register {
         let calls: Vec<_> = nodes.iter().map(call).collect();
         let mut replies =
             self.driver.ask_about(&self.name, self.kind, calls.into_iter(), self.timeout, is_enough).await;
-        inquiry.validate(&mut replies);
+        validator.validate(&mut replies);
         replies
     }
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use crate::engine::dispatch::{Rank, is_skipped};
 use crate::engine::fleet::report::{NodeReport, NodeVote};
-use crate::engine::fleet::{Doubt, Driver, IndexedReply, Inquiry};
+use crate::engine::fleet::{Driver, IndexedReply, QueryValidator, RejectedReply};
 use crate::id::LockName;
 use crate::node::{
     Inspection, MemoryStatus, Node, NodeError, NodeErrorKind, OwnerId, ReaderEntry, Refusal, RefusalReason,
@@ -65,7 +65,7 @@ pub struct NodeView {
     /// [`NodeErrorKind::Timeout`](crate::node::NodeErrorKind::Timeout).
     pub answer: Result<Inspection, NodeError>,
     /// The reason why its reply does not count.
-    pub(crate) doubt: Option<Doubt>,
+    pub(crate) rejected: Option<RejectedReply>,
     /// Whether the look has waited for its reply.
     pub(crate) is_awaited: bool,
 }
@@ -103,15 +103,15 @@ impl LockView {
         let seen = self.snapshot();
         let may_hold_in_another_set =
             |owner| seen.could_hold(Some(owner)) && seen.possible_votes(Some(owner)) < self.quorum.size();
-        let doubt = |node: &NodeView| match (&node.answer, &node.doubt) {
-            (Err(error), _) | (_, Some(Doubt { error, .. })) => Some(error.clone()),
+        let error = |node: &NodeView| match (&node.answer, &node.rejected) {
+            (Err(error), _) | (_, Some(RejectedReply { error, .. })) => Some(error.clone()),
             (Ok(reply), None) => {
                 let readers = reply.readers.iter().map(|reader| reader.owner);
                 let mut owners = readers.chain(reply.owner.filter(|_| reply.readers.is_empty()));
                 owners.any(may_hold_in_another_set).then(|| of_another_set(node))
             }
         };
-        self.nodes.iter().filter_map(doubt).collect()
+        self.nodes.iter().filter_map(error).collect()
     }
 
     /// The replies in the form that the safety rules take.
@@ -119,7 +119,7 @@ impl LockView {
         let nodes = self.nodes.iter().map(|node| NodeReply {
             content: node.reply().map_or(Content::Unknown, content),
             is_held: node.answer.as_ref().is_ok_and(|reply| reply.held),
-            objection: node.doubt.as_ref().map(|doubt| doubt.objection),
+            rejection: node.rejected.as_ref().map(|rejected| rejected.rejection),
             status: node.standing,
         });
         Snapshot { quorum: self.quorum, witnesses: self.witnesses, nodes: nodes.collect() }
@@ -210,16 +210,18 @@ impl NodeView {
         self.answer
             .as_ref()
             .ok()
-            .filter(|_| self.doubt.as_ref().is_none_or(|doubt| doubt.objection.keeps_keys()))
+            .filter(|_| self.rejected.as_ref().is_none_or(|rejected| rejected.rejection.keeps_keys()))
     }
 
     /// The vote of a node that did not reply in time during a round, as this later look shows it.
     pub(crate) fn vote_after(&self, round: &NodeReport) -> NodeVote {
-        match (&self.answer, &self.doubt) {
+        match (&self.answer, &self.rejected) {
             _ if !round.is_silent() => round.vote.clone(),
             _ if !self.is_awaited => NodeVote::Pending,
             (Err(error), _) => NodeVote::Failed(error.clone()),
-            (_, Some(doubt)) if !doubt.objection.keeps_keys() => NodeVote::Failed(doubt.error.clone()),
+            (_, Some(rejected)) if !rejected.rejection.keeps_keys() => {
+                NodeVote::Failed(rejected.error.clone())
+            }
             _ if self.may_grant() => NodeVote::Pending,
             _ => NodeVote::Refused(Refusal::new(RefusalReason::Quarantined, None)),
         }
@@ -232,7 +234,7 @@ impl NodeView {
 
     /// Whether nobody has the lock on this node, and the node may grant it.
     fn is_free(&self) -> bool {
-        self.may_grant() && self.doubt.is_none() && self.answer.as_ref().is_ok_and(|reply| !reply.held)
+        self.may_grant() && self.rejected.is_none() && self.answer.as_ref().is_ok_and(|reply| !reply.held)
     }
 }
 
@@ -255,9 +257,9 @@ fn of_another_set(node: &NodeView) -> NodeError {
 /// Looks at a name on every node, and waits for all of them.
 pub(crate) async fn look_at_all(driver: &Driver, name: LockName, timeout: Duration) -> LockView {
     let look = async {
-        let inquiry = driver.inquiry(Purpose::Query);
+        let validator = driver.query_validator(Purpose::Query);
         let replies = driver.inspect(&name, timeout, |_| false).await;
-        view(driver, name, replies, &inquiry)
+        view(driver, name, replies, &validator)
     };
     driver.with_room(Rank::Query, look).await
 }
@@ -281,15 +283,15 @@ pub(crate) async fn look_as(mut rank: Rank, driver: &Driver, name: LockName, tim
 }
 
 async fn look_now(driver: &Driver, name: LockName, timeout: Duration) -> LockView {
-    let inquiry = driver.inquiry(Purpose::Query);
+    let validator = driver.query_validator(Purpose::Query);
     let is_enough = |replies: &[IndexedReply<Inspection>]| {
         let more = driver.nodes().len() - replies.len();
         replies.len() >= driver.quorum.size()
-            && !inquiry.awaits_second_fleet(replies)
-            && view(driver, name.clone(), replies.to_vec(), &inquiry).is_settled(more)
+            && !validator.awaits_second_fleet(replies)
+            && view(driver, name.clone(), replies.to_vec(), &validator).is_settled(more)
     };
     let replies = driver.inspect(&name, timeout, is_enough).await;
-    view(driver, name, replies, &inquiry)
+    view(driver, name, replies, &validator)
 }
 
 /// As [`look`], and repeats it a few times while the result is unknown.
@@ -308,9 +310,9 @@ fn view(
     driver: &Driver,
     name: LockName,
     mut replies: Vec<IndexedReply<Inspection>>,
-    inquiry: &Inquiry<'_>,
+    validator: &QueryValidator<'_>,
 ) -> LockView {
-    let mut doubts = inquiry.doubts(&replies);
+    let mut rejections = validator.rejections(&replies);
     let at = driver.env.wall_micros() / 1_000;
     let node = |(index, node): (usize, &Arc<dyn Node>)| {
         let address: Arc<str> = node.address().into();
@@ -322,8 +324,8 @@ fn view(
                 "not awaited: the other replies decide the result",
             ))
         });
-        let (doubt, is_awaited) = (doubts[index].take(), replied.is_some());
-        NodeView { address, standing: node.standing(), answer: reply, doubt, is_awaited }
+        let (rejected, is_awaited) = (rejections[index].take(), replied.is_some());
+        NodeView { address, standing: node.standing(), answer: reply, rejected, is_awaited }
     };
     let nodes = driver.nodes().iter().enumerate().map(node).collect();
     LockView {
@@ -332,6 +334,6 @@ fn view(
         nodes,
         at,
         has_queue: driver.has_queue(),
-        witnesses: inquiry.witnesses(),
+        witnesses: validator.witnesses(),
     }
 }

@@ -12,7 +12,7 @@ use super::at;
 use crate::id::Incarnation;
 use crate::protections::Protections;
 use crate::protocol::Quorum;
-use crate::protocol::safety::session::{Leftover, LockSession, NextRequest, ReleaseReply, RoundRequest};
+use crate::protocol::safety::session::{KeyEffect, LockSession, NextRequest, ReleaseReply, RoundRequest};
 
 /// The next event. A step that does not apply is skipped.
 #[derive(Debug, Clone)]
@@ -66,7 +66,7 @@ enum Request {
 
 #[derive(Debug, Clone, Copy)]
 enum Reply {
-    Acquire(Leftover),
+    Acquire(KeyEffect),
     Release { was_held: bool, settled: bool },
 }
 
@@ -212,7 +212,7 @@ impl World {
                 if is_granted {
                     self.key = self.key.max(Some(self.now + self.ttl));
                 }
-                let left = if is_granted { Leftover::Key(Some(self.memory)) } else { Leftover::Nothing };
+                let left = if is_granted { KeyEffect::Key(Some(self.memory)) } else { KeyEffect::Nothing };
                 Some((id, Reply::Acquire(left)))
             }
             Request::Extend { deadline } => {
@@ -249,7 +249,7 @@ impl World {
             return;
         }
         match reply {
-            Reply::Acquire(left) => self.session.record_leftover(0, left),
+            Reply::Acquire(left) => self.session.record_key_effect(0, left),
             Reply::Release { was_held, settled } => {
                 self.found |= was_held;
                 self.session.on_release(0, ReleaseReply::Done { was_held, settled });
@@ -260,7 +260,7 @@ impl World {
     fn give_up(&mut self, id: Id) {
         match self.awaited.remove(&id) {
             Some(Awaited::Acquire { deadline }) => {
-                self.session.record_leftover(0, Leftover::Unknown { until: at(deadline) });
+                self.session.record_key_effect(0, KeyEffect::Unknown { until: at(deadline) });
             }
             Some(Awaited::Release) => self.session.on_release(0, ReleaseReply::Failed),
             None => {}
@@ -327,21 +327,21 @@ fn only_a_new_incarnation_is_restored() {
     let (now, keeps_for) = (at(1_000), Duration::from_secs(10));
     let ask = RoundRequest { deadline: at(2_000), keeps_for, valid_until: at(9_000) };
     let [one, other] = [1, 2].map(|number| Some(Incarnation::new(number)));
-    let is_restored = |left: Option<Leftover>, memory: Option<Incarnation>| {
+    let is_restored = |left: Option<KeyEffect>, memory: Option<Incarnation>| {
         let mut session = LockSession::new(Quorum::majority(1).unwrap(), Protections::default());
         session.acquire(&ask, false);
-        left.into_iter().for_each(|left| session.record_leftover(0, left));
+        left.into_iter().for_each(|left| session.record_key_effect(0, left));
         assert!(!session.is_settled(now));
         session.extend(&ask, &[memory]).1.contains(0)
     };
     assert!(!is_restored(None, one), "it may have voted, and lost the key since");
-    for never_voted in [Leftover::Nothing, Leftover::Unknown { until: at(2_000) }] {
+    for never_voted in [KeyEffect::Nothing, KeyEffect::Unknown { until: at(2_000) }] {
         assert!(is_restored(Some(never_voted), one) && is_restored(Some(never_voted), None));
     }
-    assert!(!is_restored(Some(Leftover::Key(one)), one), "it has lost the key alone");
-    assert!(is_restored(Some(Leftover::Key(one)), other));
-    assert!(!is_restored(Some(Leftover::Key(one)), None), "nobody knows");
-    assert!(!is_restored(Some(Leftover::Key(None)), one), "it does not say what it has lost");
+    assert!(!is_restored(Some(KeyEffect::Key(one)), one), "it has lost the key alone");
+    assert!(is_restored(Some(KeyEffect::Key(one)), other));
+    assert!(!is_restored(Some(KeyEffect::Key(one)), None), "nobody knows");
+    assert!(!is_restored(Some(KeyEffect::Key(None)), one), "it does not say what it has lost");
 }
 
 #[test]
@@ -352,9 +352,9 @@ fn release_repeats_until_settled() {
         &RoundRequest { deadline, keeps_for: Duration::from_secs(10), valid_until: at(9_000) },
         false,
     );
-    session.record_leftover(0, Leftover::Key(None));
-    session.record_leftover(1, Leftover::Nothing);
-    session.record_leftover(2, Leftover::Unknown { until: deadline });
+    session.record_key_effect(0, KeyEffect::Key(None));
+    session.record_key_effect(1, KeyEffect::Nothing);
+    session.record_key_effect(2, KeyEffect::Unknown { until: deadline });
     assert_eq!(session.next_requests(now), [], "it is held");
     session.close();
     let unknown = NextRequest::Release { node: 2, unknown_until: Some(deadline) };

@@ -34,7 +34,7 @@ fn fate() -> impl Strategy<Value = Fate> {
     ]
 }
 
-fn seen(fate: Fate, ceiling: u64) -> ObservedNode {
+fn seen(fate: Fate, counter_bound: u64) -> ObservedNode {
     let marked = |floor| {
         let config = NodeSetConfig::new(1, 0, 5, 3, std::time::Duration::from_secs(1));
         MemoryStatus::Marked(Marker::new(Incarnation::new(1), config, 0, floor))
@@ -43,21 +43,21 @@ fn seen(fate: Fate, ceiling: u64) -> ObservedNode {
         MemoryStatus::Marked(marker) => MemoryStatus::Marked(Marker { provisional: true, ..marker }),
         other => other,
     };
-    let (status, ceiling) = match fate {
-        Fate::Provisional => (provisional(marked(Some(0))), Some(ceiling)),
-        Fate::Says => (marked(Some(0)), Some(ceiling)),
+    let (status, counter_bound) = match fate {
+        Fate::Provisional => (provisional(marked(Some(0))), Some(counter_bound)),
+        Fate::Says => (marked(Some(0)), Some(counter_bound)),
         Fate::Silent => (marked(Some(0)), None),
         Fate::Away { .. } => (MemoryStatus::Unknown, None),
-        Fate::Forgot => (marked(None), Some(ceiling)),
+        Fate::Forgot => (marked(None), Some(counter_bound)),
     };
-    ObservedNode { status, ceiling }
+    ObservedNode { status, counter_bound }
 }
 
 fn remembers(fate: Fate) -> bool {
     matches!(fate, Fate::Says | Fate::Silent | Fate::Away { remembers: true })
 }
 
-/// A quorum, the fate of every node except the first (which forgot), and the ceilings of nodes that did not
+/// A quorum, the fate of every node except the first (which forgot), and the counter bounds of nodes that did not
 /// store the token.
 fn case() -> impl Strategy<Value = (Quorum, Vec<Fate>, Vec<u64>, Vec<usize>)> {
     quorum().prop_flat_map(|quorum| {
@@ -80,8 +80,8 @@ proptest! {
     ) {
         fates[0] = Fate::Forgot;
         let stored = &order[..quorum.size()];
-        let ceiling = |node: usize| if stored.contains(&node) && remembers(fates[node]) { TOKEN } else { lows[node] };
-        let nodes: Vec<ObservedNode> = (0..quorum.nodes()).map(|node| seen(fates[node], ceiling(node))).collect();
+        let counter_bound = |node: usize| if stored.contains(&node) && remembers(fates[node]) { TOKEN } else { lows[node] };
+        let nodes: Vec<ObservedNode> = (0..quorum.nodes()).map(|node| seen(fates[node], counter_bound(node))).collect();
         let needed = quorum.blocking();
         let remember = (1..quorum.nodes()).filter(|&node| remembers(fates[node])).count();
         let ours = NodeSetConfig::new(1, 0, 5, 3, std::time::Duration::from_secs(1));

@@ -92,7 +92,7 @@ impl Evidence {
 
 /// The reason why a reply does not count.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Objection {
+pub(crate) enum Rejection {
     /// The node serves clients with another configuration.
     Foreign(ConfigMismatch),
     /// The server was already counted for the node with this index.
@@ -118,7 +118,7 @@ pub(crate) enum Objection {
     Forgetful,
 }
 
-impl Objection {
+impl Rejection {
     /// Whether the keys in the reply to a query still count. The reply then only fails to rule out other keys.
     pub(crate) fn keeps_keys(self) -> bool {
         matches!(
@@ -153,66 +153,66 @@ pub(crate) fn admit(
     reply: &Evidence,
     counted: &mut Servers,
     on: &Protections,
-) -> Result<(), Objection> {
-    let objection = match &reply.facts {
+) -> Result<(), Rejection> {
+    let rejection = match &reply.facts {
         Facts::Receipt => None,
         Facts::Grant(grant) => admit_grant(grant, on).map(|()| None)?,
-        Facts::Query(query) => admit_sender(query, reply.server, on).map(|()| doubt(query, on))?,
+        Facts::Query(query) => admit_sender(query, reply.server, on).map(|()| reject_absence(query, on))?,
         Facts::Record(query) => admit_sender(query, reply.server, on).map(|()| None)?,
     };
     if let Some(first) =
         reply.server.filter(|_| on.distinct_servers()).and_then(|server| counted.insert(server, node))
     {
-        return Err(Objection::SameServer(first));
+        return Err(Rejection::SameServer(first));
     }
-    objection.map_or(Ok(()), Err)
+    rejection.map_or(Ok(()), Err)
 }
 
-fn admit_grant(grant: &GrantFacts, on: &Protections) -> Result<(), Objection> {
+fn admit_grant(grant: &GrantFacts, on: &Protections) -> Result<(), Rejection> {
     match grant.membership {
-        Membership::Excluded(mismatch) => return Err(Objection::Foreign(mismatch)),
-        Membership::MixedList(stray) => return Err(Objection::MixedList(stray)),
-        Membership::Unjudged if !grant.is_checked => return Err(Objection::Unchecked),
-        Membership::Unjudged if on.judged_votes() => return Err(Objection::Unjudged),
+        Membership::Excluded(mismatch) => return Err(Rejection::Foreign(mismatch)),
+        Membership::MixedList(stray) => return Err(Rejection::MixedList(stray)),
+        Membership::Unjudged if !grant.is_checked => return Err(Rejection::Unchecked),
+        Membership::Unjudged if on.judged_votes() => return Err(Rejection::Unjudged),
         // A lease that has survived the change of the fleet is one of those that new locks wait for.
         Membership::Member { .. } if grant.is_extension => {}
-        Membership::Member { wait, .. } if !wait.is_zero() => return Err(Objection::NewFleet(wait)),
+        Membership::Member { wait, .. } if !wait.is_zero() => return Err(Rejection::NewFleet(wait)),
         Membership::Member { token_floor, .. }
             if grant.counter.is_some_and(|counter| counter < token_floor) =>
         {
-            return Err(Objection::LowToken);
+            return Err(Rejection::LowToken);
         }
         Membership::Member { .. } | Membership::Unguarded | Membership::Unjudged => {}
     }
     match (grant.clock, grant.clock_too_far) {
-        (Trust::Moved(moved), _) => Err(Objection::ClockMoved(moved.by)),
-        (_, Some(distance)) => Err(Objection::ClockTooFar(distance)),
-        (Trust::Unwatched(distance), None) => Err(Objection::ClockUnwatched(distance)),
+        (Trust::Moved(moved), _) => Err(Rejection::ClockMoved(moved.by)),
+        (_, Some(distance)) => Err(Rejection::ClockTooFar(distance)),
+        (Trust::Unwatched(distance), None) => Err(Rejection::ClockUnwatched(distance)),
         (Trust::Trusted, None) if grant.is_checked => Ok(()),
-        (Trust::Trusted, None) => Err(Objection::Unchecked),
+        (Trust::Trusted, None) => Err(Rejection::Unchecked),
     }
 }
 
 /// Decides whether the content of the reply to a query counts.
-fn admit_sender(query: &QueryFacts, server: Option<Incarnation>, on: &Protections) -> Result<(), Objection> {
+fn admit_sender(query: &QueryFacts, server: Option<Incarnation>, on: &Protections) -> Result<(), Rejection> {
     let has_changed = query.earlier_server.zip(server).is_some_and(|(before, after)| before != after);
     match query.membership {
-        Membership::Excluded(mismatch) if on.query_sets() => Err(Objection::Foreign(mismatch)),
-        Membership::MixedList(stray) => Err(Objection::MixedList(stray)),
-        _ if has_changed => Err(Objection::ServerChanged),
+        Membership::Excluded(mismatch) if on.query_sets() => Err(Rejection::Foreign(mismatch)),
+        Membership::MixedList(stray) => Err(Rejection::MixedList(stray)),
+        _ if has_changed => Err(Rejection::ServerChanged),
         _ => Ok(()),
     }
 }
 
 /// The reason why the reply to a query rules out no key.
-fn doubt(query: &QueryFacts, on: &Protections) -> Option<Objection> {
+fn reject_absence(query: &QueryFacts, on: &Protections) -> Option<Rejection> {
     match (query.clock, query.membership) {
         // Only a clock that was set forward expires keys early.
-        (Trust::Moved(moved), _) if moved.by > 0 => Some(Objection::ClockMoved(moved.by)),
-        (Trust::Unwatched(ahead @ Some(1..)), _) => Some(Objection::ClockUnwatched(ahead)),
-        _ if query.may_have_forgotten => Some(Objection::Forgetful),
-        (_, Membership::Unjudged) if on.judged_votes() => Some(Objection::Unjudged),
-        (_, Membership::Member { wait, .. }) if !wait.is_zero() => Some(Objection::NewFleet(wait)),
+        (Trust::Moved(moved), _) if moved.by > 0 => Some(Rejection::ClockMoved(moved.by)),
+        (Trust::Unwatched(ahead @ Some(1..)), _) => Some(Rejection::ClockUnwatched(ahead)),
+        _ if query.may_have_forgotten => Some(Rejection::Forgetful),
+        (_, Membership::Unjudged) if on.judged_votes() => Some(Rejection::Unjudged),
+        (_, Membership::Member { wait, .. }) if !wait.is_zero() => Some(Rejection::NewFleet(wait)),
         _ => None,
     }
 }

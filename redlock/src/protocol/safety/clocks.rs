@@ -58,11 +58,11 @@ impl Budget {
         micros(self.drift.share(time)).max(self.least)
     }
 
-    /// The largest change that does not endanger a lock granted within this time, in microseconds. `doubt` is
+    /// The largest change that does not endanger a lock granted within this time, in microseconds. `uncertainty` is
     /// the uncertainty of the measurement.
-    fn safe_change(&self, time: Duration, doubt: i64) -> i64 {
+    fn safe_change(&self, time: Duration, uncertainty: i64) -> i64 {
         let budget = self.honest_change(time.min(self.window));
-        budget.saturating_sub(doubt).max(budget / 2)
+        budget.saturating_sub(uncertainty).max(budget / 2)
     }
 }
 
@@ -80,7 +80,7 @@ struct Watch {
     previous: Option<Slot>,
     moved: Option<Moved>,
     /// The result of [`Watch::may_have_jumped`] for the latest reading.
-    is_in_doubt: bool,
+    is_suspect: bool,
     /// Agreement with the other clocks does not count before this time, because this clock or ours has moved.
     agreement_counts_from: Option<Instant>,
 }
@@ -170,7 +170,7 @@ impl Clocks {
         if let Some(moved) = watch.moved {
             return Trust::Moved(moved);
         }
-        if watch.is_mature(now, self.window) && !watch.is_in_doubt {
+        if watch.is_mature(now, self.window) && !watch.is_suspect {
             return Trust::Trusted;
         }
         let distance = self.distance_from_median(node, now);
@@ -184,7 +184,7 @@ impl Clocks {
     ///
     /// The median takes the middle of each round trip. Late replies of the other nodes shift it away from a correct clock.
     fn agrees_with_all(&self, watch: &Watch) -> bool {
-        let Some(own) = watch.latest.filter(|_| !watch.is_in_doubt) else { return false };
+        let Some(own) = watch.latest.filter(|_| !watch.is_suspect) else { return false };
         let gap =
             |other: &Slot| own.least.saturating_sub(other.most).max(other.least.saturating_sub(own.most));
         self.watches.iter().flat_map(|watch| &watch.slots).all(|other| gap(other) <= self.budget.least / 2)
@@ -309,7 +309,7 @@ impl Watch {
         while self.slots.get(1).is_some_and(|second| new.to.saturating_since(second.to) >= budget.window) {
             self.slots.pop_front();
         }
-        self.is_in_doubt = self.may_have_jumped(budget);
+        self.is_suspect = self.may_have_jumped(budget);
     }
 
     /// The earlier readings that a new one is compared with.
@@ -343,9 +343,10 @@ impl Watch {
         let Some(new) = self.latest else { return true };
         self.earlier().any(|old| {
             let ahead = new.least.saturating_sub(old.most);
-            let doubt = old.most.saturating_sub(old.least).max(0);
+            let uncertainty = old.most.saturating_sub(old.least).max(0);
             // No limit is below half of `least`, as in `jump`.
-            ahead > budget.least / 2 && ahead > budget.safe_change(new.to.saturating_since(old.from), doubt)
+            ahead > budget.least / 2
+                && ahead > budget.safe_change(new.to.saturating_since(old.from), uncertainty)
         })
     }
 

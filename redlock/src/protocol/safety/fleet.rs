@@ -15,17 +15,17 @@ use crate::id::{Instant, Marker, Members};
 
 /// The reply to a probe that has confirmed a node's marker, and has read its roster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Sighting {
+pub(crate) struct ProbedMarker {
     pub(crate) marker: Marker,
     /// No fencing counter on the node exceeded this value.
-    pub(crate) ceiling: u64,
+    pub(crate) counter_bound: u64,
     /// The time at which the probe was sent.
     pub(crate) at: Instant,
     /// The node's own time at that moment, in microseconds.
     pub(crate) time: Option<u64>,
 }
 
-impl Sighting {
+impl ProbedMarker {
     /// Whether the marker was written after `then`. `init` stores its own time as the end of the quarantine.
     fn is_younger_than(&self, then: Instant, quarantine: Duration) -> bool {
         let lasts = if self.marker.floor.is_some() { 0 } else { micros(quarantine) };
@@ -38,8 +38,8 @@ impl Sighting {
 #[derive(Debug)]
 pub(super) struct Candidate {
     pub(super) fleet: u64,
-    /// For each node, its sighting if it is a distinct server of that fleet.
-    pub(super) nodes: Vec<Option<Sighting>>,
+    /// For each node, its probed marker if it is a distinct server of that fleet.
+    pub(super) nodes: Vec<Option<ProbedMarker>>,
     /// For each node, its marker if that names the fleet. A probe need not have confirmed it.
     pub(super) markers: Vec<Option<Marker>>,
     /// The number of marked nodes in a quorum. Nodes without markers serve every fleet.
@@ -61,8 +61,8 @@ pub(super) enum Leases {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Home {
     pub(super) fleet: Option<u64>,
-    /// For each address, its latest sighting in a home fleet. Empty until a quorum was seen in one fleet.
-    sightings: Vec<Option<Sighting>>,
+    /// For each address, its latest probed marker in a home fleet. Empty until a quorum was seen in one fleet.
+    probed_markers: Vec<Option<ProbedMarker>>,
     roster: Option<Members>,
     /// Locks of an earlier home may be valid until this time.
     pub(super) waits_until: Instant,
@@ -73,11 +73,11 @@ pub(super) struct Home {
 impl Home {
     /// The fleet, if a quorum was seen in it.
     pub(super) fn established(&self) -> Option<u64> {
-        self.fleet.filter(|_| !self.sightings.is_empty())
+        self.fleet.filter(|_| !self.probed_markers.is_empty())
     }
 
-    pub(super) fn sighting(&self, node: usize) -> Option<Sighting> {
-        *self.sightings.get(node)?
+    pub(super) fn probed(&self, node: usize) -> Option<ProbedMarker> {
+        *self.probed_markers.get(node)?
     }
 
     /// Records the candidate's nodes, and makes it the home if it has a quorum or there is no other.
@@ -96,8 +96,8 @@ impl Home {
         let are_lost = is_other && self.may_have_granted(&new) && guard.on.lease_fleet();
         self.fleet = Some(new.fleet);
         if has_quorum || is_established {
-            self.sightings =
-                new.nodes.iter().enumerate().map(|(node, new)| new.or(self.sighting(node))).collect();
+            self.probed_markers =
+                new.nodes.iter().enumerate().map(|(node, new)| new.or(self.probed(node))).collect();
             self.roster = new.roster.or(self.roster.take());
         }
         if are_lost { Leases::Lost } else { Leases::Kept }
@@ -109,7 +109,7 @@ impl Home {
         let memory = |marker: Marker| (marker.incarnation, marker.charter.fleet);
         new.markers.iter().enumerate().any(|(node, marker)| {
             marker.is_some_and(|marker| marker.floor.is_some())
-                && marker.map(memory) != self.sighting(node).map(|seen| memory(seen.marker))
+                && marker.map(memory) != self.probed(node).map(|seen| memory(seen.marker))
         })
     }
 
@@ -120,9 +120,9 @@ impl Home {
         // Nor does one of our addresses, because the first client after the move adds its list to the roster.
         let known = [&new.list, self.roster.as_ref().unwrap_or(&new.list)];
         let has_our_addresses = new.roster.as_ref().is_none_or(|roster| roster.is_within(&known));
-        let latest = self.sightings.iter().flatten().max_by_key(|old| old.at).copied();
-        let is_successor = |(node, seen): &(usize, &Option<Sighting>)| {
-            seen.zip(self.sighting(*node).or(latest)).is_some_and(|(seen, old)| {
+        let latest = self.probed_markers.iter().flatten().max_by_key(|old| old.at).copied();
+        let is_successor = |(node, seen): &(usize, &Option<ProbedMarker>)| {
+            seen.zip(self.probed(*node).or(latest)).is_some_and(|(seen, old)| {
                 seen.marker.incarnation == old.marker.incarnation
                     || (has_our_addresses && seen.is_younger_than(old.at, guard.quarantine))
             })
@@ -137,12 +137,13 @@ impl Home {
         }
         if guard.on.fleet_floor() {
             // Counters follow the time. A grant shows only the last token of its span, so that is added too.
-            let ceiling = |old: &Sighting| {
-                old.ceiling
+            let counter_bound = |old: &ProbedMarker| {
+                old.counter_bound
                     .saturating_add(micros(now.saturating_since(old.at)))
                     .saturating_add(2 * LONGEST_SPAN)
             };
-            self.token_floor = self.sightings.iter().flatten().map(ceiling).fold(self.token_floor, u64::max);
+            self.token_floor =
+                self.probed_markers.iter().flatten().map(counter_bound).fold(self.token_floor, u64::max);
         }
     }
 }

@@ -8,7 +8,7 @@
 //! * A server that returns to an address, after another one has served there, gets a quarantine. It knows no lock
 //!   that was granted meanwhile.
 //! * A server with two addresses counts once for floors. `admit` does the same for votes.
-//! * A node of another fleet is split from the others, has gone astray, or shows a mixed list ([`strays`]).
+//! * A node of another fleet is divided from the others, has gone astray, or shows a mixed list ([`strays`]).
 //! * Each number of a node set has one list ([`plan`]), and follows the one before it by the steps of [`change`].
 
 pub(crate) mod change;
@@ -109,7 +109,7 @@ pub(crate) struct Judgement {
     pub(crate) mixed: Option<usize>,
 }
 
-const UNREACHABLE: ObservedNode = ObservedNode { status: MemoryStatus::Unknown, ceiling: None };
+const UNREACHABLE: ObservedNode = ObservedNode { status: MemoryStatus::Unknown, counter_bound: None };
 
 /// Decides what to do about each node. `wanted` is the client's own configuration, and `home` its fleet so far.
 pub(crate) fn judge(
@@ -161,9 +161,9 @@ pub(crate) fn judge(
             (_, Some(Stray::Mixed(mismatch)), _) => Step::Foreign(mismatch),
             (MemoryStatus::Unknown, ..) => Step::Rest,
             (_, Some(Stray::Member { fleet }), _) => Step::Foreign(ConfigMismatch::Astray { fleet }),
-            (_, Some(Stray::Split), _) => {
+            (_, Some(Stray::Divided), _) => {
                 let config = agreed.marks.filter(|config| may_unite(config, list));
-                return (config.map_or(Step::Wait, Step::Quarantine), Some(ConfigMismatch::Split));
+                return (config.map_or(Step::Wait, Step::Quarantine), Some(ConfigMismatch::Divided));
             }
             (MemoryStatus::Marked(marker), ..) if has_returned(entry) => {
                 // A quarantine of this client would have the wrong length for clients with another `max_ttl`.
@@ -182,7 +182,7 @@ pub(crate) fn judge(
     Judgement { seen, agreed, steps, exclusions, mixed }
 }
 
-/// Whether a quorum replies, and the rosters that show a split are those of the present servers.
+/// Whether a quorum replies, and the rosters that show a divided fleet are those of the present servers.
 fn may_unite(config: &NodeSetConfig, list: &[Entry<'_>]) -> bool {
     let replying = || list.iter().filter(|entry| entry.seen.status != MemoryStatus::Unknown);
     replying().count() >= config.quorum as usize

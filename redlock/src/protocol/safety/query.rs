@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::admit::Objection;
+use super::admit::Rejection;
 use crate::id::{MemoryStatus, OwnerId};
 use crate::protocol::Quorum;
 
@@ -16,7 +16,7 @@ pub(crate) struct Key {
 /// The content of a node under one name.
 #[derive(Debug, Clone)]
 pub(crate) enum Content {
-    /// The reply is missing, or its keys [do not count](Objection::keeps_keys).
+    /// The reply is missing, or its keys [do not count](Rejection::keeps_keys).
     Unknown,
     Vacant,
     /// Held by an owner that the node does not name.
@@ -31,8 +31,8 @@ pub(crate) struct NodeReply {
     pub(crate) content: Content,
     /// Whether the node has shown a key, even if its keys do not count.
     pub(crate) is_held: bool,
-    /// With an objection, the reply rules out no key.
-    pub(crate) objection: Option<Objection>,
+    /// With a rejection, the reply rules out no key.
+    pub(crate) rejection: Option<Rejection>,
     pub(crate) status: MemoryStatus,
 }
 
@@ -52,16 +52,16 @@ impl NodeReply {
 
     /// Whether the node may have granted to a holder whose quorum need not meet the other nodes at all.
     fn may_serve_other_list(&self) -> bool {
-        match self.objection {
-            Some(Objection::Foreign(mismatch)) if mismatch.hides_holders() => self.is_held,
-            Some(Objection::Foreign(mismatch)) => !mismatch.is_tolerable(),
-            Some(Objection::MixedList(_)) => true,
+        match self.rejection {
+            Some(Rejection::Foreign(mismatch)) if mismatch.hides_holders() => self.is_held,
+            Some(Rejection::Foreign(mismatch)) => !mismatch.is_tolerable(),
+            Some(Rejection::MixedList(_)) => true,
             _ => false,
         }
     }
 
     fn may_have_granted(&self, owner: Option<OwnerId>) -> bool {
-        self.objection.is_some()
+        self.rejection.is_some()
             || matches!(self.content, Content::Unknown | Content::Anonymous)
             || owner.is_some_and(|owner| self.key_of(owner).is_some())
     }

@@ -26,7 +26,7 @@ use settings::Support;
 pub(crate) struct ObservedNode {
     pub(crate) status: MemoryStatus,
     /// No fencing counter on the node exceeds this value. `None` if it is not known, or was not asked for.
-    pub(crate) ceiling: Option<u64>,
+    pub(crate) counter_bound: Option<u64>,
 }
 
 /// The action that a node needs.
@@ -57,7 +57,7 @@ pub(crate) enum ConfigMismatch {
     Behind { theirs: u64, ours: u64 },
     SecondFleet { fleet: u64, theirs: u64 },
     Astray { fleet: u64 },
-    Split,
+    Divided,
     Stranger { ours: u64 },
     Returned,
 }
@@ -70,7 +70,7 @@ impl ConfigMismatch {
             Self::Behind { .. }
                 | Self::SecondFleet { .. }
                 | Self::Astray { .. }
-                | Self::Split
+                | Self::Divided
                 | Self::Stranger { .. }
                 | Self::Returned
         )
@@ -78,12 +78,12 @@ impl ConfigMismatch {
 
     /// Whether clients end it themselves, by a quarantine.
     pub(crate) fn is_transient(self) -> bool {
-        matches!(self, Self::Split | Self::Returned)
+        matches!(self, Self::Divided | Self::Returned)
     }
 
     /// Whether the node may have holders in another fleet, of which no other node knows.
     pub(crate) fn hides_holders(self) -> bool {
-        matches!(self, Self::SecondFleet { .. } | Self::Astray { .. } | Self::Split)
+        matches!(self, Self::SecondFleet { .. } | Self::Astray { .. } | Self::Divided)
     }
 }
 

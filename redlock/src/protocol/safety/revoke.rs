@@ -9,7 +9,7 @@ mod tests;
 
 use std::time::Duration;
 
-use super::admit::Objection;
+use super::admit::Rejection;
 use super::query::{Content, Key, NodeReply, Snapshot};
 use crate::id::{Incarnation, Instant, OwnerId, OwnerToken};
 
@@ -52,8 +52,8 @@ pub(crate) fn targets(view: &Snapshot, has_writer: bool) -> Targets {
         owners.extend(writers.into_iter().max_by_key(|&owner| (votes(owner), !owner.is_tombstone())));
     }
     let has_room = |node: &NodeReply| match node.content {
-        Content::Vacant => node.objection.is_none(),
-        Content::Readers(_) => node.objection.is_none() && is_shared,
+        Content::Vacant => node.rejection.is_none(),
+        Content::Readers(_) => node.rejection.is_none() && is_shared,
         _ => false,
     };
     let can_be_stopped = |&owner: &OwnerId| {
@@ -70,7 +70,7 @@ pub(crate) fn targets(view: &Snapshot, has_writer: bool) -> Targets {
 
 /// The result of one look for a [`Revocation`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum RevocationState {
     /// The owner may be valid, or its tombstones keep others out.
     Open,
     /// The look shows the end, and another one must confirm it.
@@ -104,7 +104,7 @@ impl Revocation {
     }
 
     /// Records a look that has ended by `now`.
-    pub(crate) fn observe(&mut self, view: &Snapshot, now: Instant, max_ttl: Duration) -> Verdict {
+    pub(crate) fn observe(&mut self, view: &Snapshot, now: Instant, max_ttl: Duration) -> RevocationState {
         for (index, node) in view.nodes.iter().enumerate() {
             let Some(key) = self.key(node) else { continue };
             // The first look may have seen only the tombstones of an earlier revocation.
@@ -116,12 +116,16 @@ impl Revocation {
         }
         if self.has_ended(view) {
             self.confirmations += 1;
-            return if self.confirmations < CONFIRMATIONS { Verdict::Unconfirmed } else { Verdict::Ended };
+            return if self.confirmations < CONFIRMATIONS {
+                RevocationState::Unconfirmed
+            } else {
+                RevocationState::Ended
+            };
         }
         if view.nodes.iter().any(|node| self.key(node).is_some()) {
             self.confirmations = 0;
         }
-        Verdict::Open
+        RevocationState::Open
     }
 
     /// Whether the owner cannot be valid any more, and nothing of it keeps others out.
@@ -130,7 +134,7 @@ impl Revocation {
         let is_clear = |node: &NodeReply| !is_unknown(node) && node.key_of((&self.token).into()).is_none();
         let confirming = view.nodes.iter().zip(&self.had_key).filter(|&(node, &had_key)| {
             let has_not_lost_key = had_key.is_some() && had_key == node.status.incarnation();
-            is_clear(node) && node.objection.is_none_or(|why| why == Objection::Forgetful && has_not_lost_key)
+            is_clear(node) && node.rejection.is_none_or(|why| why == Rejection::Forgetful && has_not_lost_key)
         });
         // Half of an even number of nodes can stop the owner, while the other half still keeps others out.
         confirming.count() >= view.witnesses
@@ -146,7 +150,7 @@ impl Revocation {
         let needs_one = |node: &NodeReply| match (&node.content, node.key_of((&self.token).into())) {
             (_, Some(key)) => !key.owner.is_tombstone(),
             (Content::Writer(_), None) => false,
-            _ => node.objection.is_none_or(Objection::keeps_keys) && left >= MIN_TOMBSTONE,
+            _ => node.rejection.is_none_or(Rejection::keeps_keys) && left >= MIN_TOMBSTONE,
         };
         ((0..view.nodes.len()).filter(|&node| needs_one(&view.nodes[node])).collect(), left)
     }

@@ -9,11 +9,11 @@ mod round;
 
 use std::time::Duration;
 
-use super::admit::{Evidence, Objection, Servers, admit};
+use super::admit::{Evidence, Rejection, Servers, admit};
 use crate::id::{Incarnation, Instant};
 use crate::protections::Protections;
 use crate::protocol::{Fencing, LostReason, NodeMask, Quorum, Vote, VoteTally};
-pub(crate) use account::Leftover;
+pub(crate) use account::KeyEffect;
 use account::NodeAccount;
 use release::Releases;
 pub(crate) use release::{ReleaseEvent, ReleaseReply, ReleaseState};
@@ -75,14 +75,14 @@ pub(crate) enum Conclusion {
 
 /// A node's reply to an acquire or an extension.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct VoteReply {
+pub(crate) struct VoteEvent {
     pub(crate) round: RoundId,
     pub(crate) node: usize,
     pub(crate) vote: Vote,
     /// The name's fencing counter on that node.
     pub(crate) counter: Option<u64>,
     /// `None` if the request could not create a key. A grant leaves a key even if its vote does not count.
-    pub(crate) leftover: Option<Leftover>,
+    pub(crate) key_effect: Option<KeyEffect>,
 }
 
 impl LockSession {
@@ -153,28 +153,29 @@ impl LockSession {
     }
 
     /// Records a reply in the node's account, and in its round if that is still open.
-    pub(crate) fn on_reply(&mut self, reply: VoteReply) {
-        let VoteReply { round, node, vote, counter, leftover } = reply;
-        if let Some(leftover) = leftover.filter(|_| self.on.adopt_stragglers() || self.round(round).is_some())
+    pub(crate) fn on_reply(&mut self, reply: VoteEvent) {
+        let VoteEvent { round, node, vote, counter, key_effect } = reply;
+        if let Some(key_effect) =
+            key_effect.filter(|_| self.on.adopt_stragglers() || self.round(round).is_some())
         {
-            self.record_leftover(node, leftover);
+            self.record_key_effect(node, key_effect);
         }
         // The round of a late reply is forgotten, so its validity is overestimated.
-        let has_key = vote == Vote::Granted || matches!(leftover, Some(Leftover::Key(_)));
+        let has_key = vote == Vote::Granted || matches!(key_effect, Some(KeyEffect::Key(_)));
         if let Some(account) = self.nodes.get_mut(node).filter(|_| has_key) {
             account.granted(self.asked_until);
         }
         self.on_vote(round, node, vote, counter);
     }
 
-    pub(crate) fn record_leftover(&mut self, node: usize, left: Leftover) {
+    pub(crate) fn record_key_effect(&mut self, node: usize, left: KeyEffect) {
         if let Some(node) = self.nodes.get_mut(node) {
             node.replied(left);
         }
     }
 
     /// Decides whether a vote or a raise counts for its round. A round counts each server once.
-    pub(crate) fn admit(&mut self, round: RoundId, node: usize, reply: &Evidence) -> Result<(), Objection> {
+    pub(crate) fn admit(&mut self, round: RoundId, node: usize, reply: &Evidence) -> Result<(), Rejection> {
         match self.rounds.iter_mut().find(|open| open.id == round) {
             Some(round) => admit(node, reply, &mut round.servers, &self.on),
             None => admit(node, &Evidence { server: None, ..*reply }, &mut Servers::default(), &self.on),

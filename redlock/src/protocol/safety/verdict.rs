@@ -7,7 +7,7 @@
 mod tests;
 
 use super::admit::Membership;
-use super::fleet::{Candidate, Home, Leases, Sighting};
+use super::fleet::{Candidate, Home, Leases, ProbedMarker};
 use super::membership::{self, Entry, Judgement, RosterCopy, ServerHistory};
 use super::restart::{ConfigMismatch, ObservedNode, RestartGuard, Step, mismatch_except_fleet};
 use crate::id::{Incarnation, Instant, Members, MemoryStatus, NodeSetConfig, Roster};
@@ -44,7 +44,7 @@ struct Record {
     address: String,
     roster: RosterCopy,
     /// The marker that `roster` was read under.
-    sighting: Option<Sighting>,
+    probed: Option<ProbedMarker>,
     history: ServerHistory,
     verdict: Verdict,
     /// The latest server that had a vote.
@@ -58,7 +58,7 @@ pub(crate) struct Probe {
     pub(crate) status: (MemoryStatus, MemoryStatus),
     pub(crate) roster: RosterCopy,
     /// `None` if the server has another marker than the known one.
-    pub(crate) ceiling: Option<u64>,
+    pub(crate) counter_bound: Option<u64>,
     pub(crate) sent: Instant,
     /// The node's own time at `sent`, in microseconds.
     pub(crate) time: Option<u64>,
@@ -87,8 +87,8 @@ pub(crate) struct Verdicts {
     judged_by: Option<u64>,
     /// The node that shows that the list is mixed.
     mixed: Option<usize>,
-    /// The time from which every judgement has shown a split.
-    split_since: Option<Instant>,
+    /// The time from which every judgement has shown a divided fleet.
+    divided_since: Option<Instant>,
 }
 
 impl Verdicts {
@@ -106,7 +106,7 @@ impl Verdicts {
             home: Home::default(),
             judged_by: None,
             mixed: None,
-            split_since: None,
+            divided_since: None,
         }
     }
 
@@ -133,20 +133,21 @@ impl Verdicts {
 
     /// Whether the node must be probed before this marker can be judged.
     pub(crate) fn needs_probe(&self, node: usize, status: MemoryStatus) -> bool {
-        status.marker().is_some() && self.sighting(node, status).is_none()
+        status.marker().is_some() && self.probed(node, status).is_none()
     }
 
     /// Records a probe. Its roster belongs to the known marker only if that has not changed meanwhile.
     pub(crate) fn record_probe(&mut self, node: usize, probe: Probe) {
-        let Probe { status: (before, after), roster, ceiling, sent, time } = probe;
+        let Probe { status: (before, after), roster, counter_bound, sent, time } = probe;
         if after == MemoryStatus::Unknown {
             return;
         }
         let is_steady = before == MemoryStatus::Unknown
             || self.subject(signature(before)) == self.subject(signature(after));
-        let confirmed = after.marker().zip(ceiling).filter(|_| is_steady);
-        let sighting = confirmed.map(|(marker, ceiling)| Sighting { marker, ceiling, at: sent, time });
-        self.nodes[node].sighting = sighting.or(self.sighting(node, after));
+        let confirmed = after.marker().zip(counter_bound).filter(|_| is_steady);
+        let probed =
+            confirmed.map(|(marker, counter_bound)| ProbedMarker { marker, counter_bound, at: sent, time });
+        self.nodes[node].probed = probed.or(self.probed(node, after));
         self.record_roster(node, roster);
     }
 
@@ -157,7 +158,7 @@ impl Verdicts {
     /// Judges all nodes. An unreachable one keeps its verdict.
     pub(crate) fn judge(&mut self, seen: &[ObservedNode], now: Instant) -> (Judgement, Effects) {
         let mut judgement = self.judgement(seen);
-        self.delay_split(&mut judgement, now);
+        self.delay_reunion(&mut judgement, now);
         self.judged_by = Some(judgement.agreed.ours.fleet);
         let leases = self.home.follow(self.candidate(seen, &judgement), &self.guard, now);
         let was_mixed = std::mem::replace(&mut self.mixed, judgement.mixed).is_some();
@@ -178,17 +179,18 @@ impl Verdicts {
         (judgement, effects)
     }
 
-    /// Leaves a split alone for the time of a quarantine, unless a quorum is admitted in one fleet. A node that is
+    /// Leaves a divided fleet alone for the time of a quarantine, unless a quorum is admitted in one fleet. A node that is
     /// only slow may complete a quorum of the other fleet, whose holders would lose their locks.
-    fn delay_split(&mut self, judgement: &mut Judgement, now: Instant) {
-        let split = Some(ConfigMismatch::Split);
-        self.split_since = judgement.exclusions.contains(&split).then(|| self.split_since.unwrap_or(now));
+    fn delay_reunion(&mut self, judgement: &mut Judgement, now: Instant) {
+        let divided = Some(ConfigMismatch::Divided);
+        self.divided_since =
+            judgement.exclusions.contains(&divided).then(|| self.divided_since.unwrap_or(now));
         let is_recent =
-            self.split_since.is_some_and(|since| now.saturating_since(since) < self.guard.quarantine);
+            self.divided_since.is_some_and(|since| now.saturating_since(since) < self.guard.quarantine);
         let admitted = judgement.seen.iter().filter(|seen| seen.status.may_grant());
         if is_recent && admitted.count() < self.guard.quorum.size() {
             let nodes = judgement.steps.iter_mut().zip(&judgement.exclusions);
-            nodes.filter(|(_, exclusion)| **exclusion == split).for_each(|(step, _)| *step = Step::Wait);
+            nodes.filter(|(_, exclusion)| **exclusion == divided).for_each(|(step, _)| *step = Step::Wait);
         }
     }
 
@@ -204,9 +206,9 @@ impl Verdicts {
             _ if self.needs_probe(node, status) => Verdict::Unjudged,
             (None, Some((subject, home))) if subject.fleet == home => Verdict::Member(subject),
             (None, Some((Subject { fleet: theirs, .. }, ours))) if status.may_grant() => {
-                let is_split = self.roster(node).is_only(self.guard.wanted.epoch, &self.members());
+                let is_divided = self.roster(node).is_only(self.guard.wanted.epoch, &self.members());
                 let mismatch =
-                    if is_split { ConfigMismatch::Split } else { ConfigMismatch::Fleet { theirs, ours } };
+                    if is_divided { ConfigMismatch::Divided } else { ConfigMismatch::Fleet { theirs, ours } };
                 Verdict::Excluded(subject, mismatch)
             }
             // The node has no marker, or is in quarantine and must join our fleet first.
@@ -218,14 +220,14 @@ impl Verdicts {
         let NodeSetConfig { fleet, epoch, .. } = judgement.agreed.ours;
         let marker =
             |member: &ObservedNode| member.status.marker().filter(|marker| marker.charter.fleet == fleet);
-        let sighting = |(node, member): (usize, &ObservedNode)| {
-            Some(Sighting { marker: marker(member)?, ..self.sighting(node, member.status)? })
+        let probed = |(node, member): (usize, &ObservedNode)| {
+            Some(ProbedMarker { marker: marker(member)?, ..self.probed(node, member.status)? })
         };
         let unguarded = seen.iter().filter(|seen| seen.status == MemoryStatus::Unguarded).count();
         let roster = membership::merged(fleet, &self.list(seen)).set(epoch).cloned();
         Candidate {
             fleet,
-            nodes: judgement.seen.iter().enumerate().map(sighting).collect(),
+            nodes: judgement.seen.iter().enumerate().map(probed).collect(),
             markers: judgement.seen.iter().map(marker).collect(),
             needed: self.guard.quorum.size().saturating_sub(unguarded).max(1),
             list: self.members(),
@@ -244,8 +246,8 @@ impl Verdicts {
             seen,
             copy: &record.roster,
             history: &record.history,
-            probed: record.sighting.map(|sighting| sighting.marker),
-            was_member: self.home.sighting(node).is_some(),
+            probed: record.probed.map(|probed| probed.marker),
+            was_member: self.home.probed(node).is_some(),
         });
         entries.collect()
     }
@@ -290,10 +292,10 @@ impl Verdicts {
         if matches!(self.nodes[node].verdict, Verdict::Member(_)) { self.home.token_floor } else { 0 }
     }
 
-    /// The node's latest sighting, if it is of this marker.
-    fn sighting(&self, node: usize, status: MemoryStatus) -> Option<Sighting> {
+    /// The node's latest probe, if it has shown this marker.
+    fn probed(&self, node: usize, status: MemoryStatus) -> Option<ProbedMarker> {
         let subject = |status| self.subject(signature(status));
-        self.nodes[node].sighting.filter(|seen| subject(MemoryStatus::Marked(seen.marker)) == subject(status))
+        self.nodes[node].probed.filter(|seen| subject(MemoryStatus::Marked(seen.marker)) == subject(status))
     }
 
     fn subject(&self, signature: Option<Signature>) -> Option<Subject> {

@@ -6,7 +6,7 @@ use crate::protocol::Quorum;
 
 /// One node's reply to an acquire. `O` identifies an owner.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Ballot<O> {
+pub(crate) enum AcquireVote<O> {
     Granted,
     /// Another owner has the name. A node need not say which one, or for how long.
     Held {
@@ -37,22 +37,22 @@ pub(crate) enum RoundFailure {
     Unreachable,
 }
 
-/// Finds the cause of a failed round from the ballots of all nodes.
-pub(crate) fn classify_failure<O: Copy + Eq>(ballots: &[Ballot<O>], quorum: Quorum) -> RoundFailure {
-    let count = |wanted: Ballot<O>| ballots.iter().filter(|&&ballot| ballot == wanted).count();
-    let unusable = count(Ballot::Unusable);
+/// Finds the cause of a failed round from the votes of all nodes.
+pub(crate) fn classify_failure<O: Copy + Eq>(votes: &[AcquireVote<O>], quorum: Quorum) -> RoundFailure {
+    let count = |wanted: AcquireVote<O>| votes.iter().filter(|&&vote| vote == wanted).count();
+    let unusable = count(AcquireVote::Unusable);
     if quorum.blocked_by(unusable) {
         return RoundFailure::Unreachable;
     }
-    if quorum.blocked_by(unusable + count(Ballot::Queued)) {
+    if quorum.blocked_by(unusable + count(AcquireVote::Queued)) {
         return RoundFailure::Queued;
     }
-    let refusals = ballots.iter().filter_map(|ballot| match *ballot {
-        Ballot::Held { owner, remaining } => Some((owner, remaining)),
+    let refusals = votes.iter().filter_map(|vote| match *vote {
+        AcquireVote::Held { owner, remaining } => Some((owner, remaining)),
         _ => None,
     });
     // Unnamed owners count as the holder, unless a grant shows that the name was free somewhere.
-    let counts_unnamed = !ballots.contains(&Ballot::Granted);
+    let counts_unnamed = !votes.contains(&AcquireVote::Granted);
     let votes_of = |candidate: Option<O>| {
         let is_candidate =
             |owner: Option<O>| if owner.is_some() { owner == candidate } else { counts_unnamed };
@@ -66,18 +66,18 @@ pub(crate) fn classify_failure<O: Copy + Eq>(ballots: &[Ballot<O>], quorum: Quor
     RoundFailure::Held { remaining: remaining.get(quorum.size() - 1).copied() }
 }
 
-/// Ballots from a text with one character for each node: `+` granted, `.` pending, `!` unusable, `?` an unnamed
+/// Votes from a text with one character for each node: `+` granted, `.` pending, `!` unusable, `?` an unnamed
 /// owner, `<` queued, or the letter of an owner.
 #[cfg(test)]
-pub(crate) fn ballots(text: &str) -> Vec<Ballot<char>> {
-    let ballot = |node| match node {
-        '+' => Ballot::Granted,
-        '.' => Ballot::Pending,
-        '<' => Ballot::Queued,
-        '!' => Ballot::Unusable,
-        owner => Ballot::Held { owner: Some(owner).filter(|&owner| owner != '?'), remaining: None },
+pub(crate) fn votes(text: &str) -> Vec<AcquireVote<char>> {
+    let vote = |node| match node {
+        '+' => AcquireVote::Granted,
+        '.' => AcquireVote::Pending,
+        '<' => AcquireVote::Queued,
+        '!' => AcquireVote::Unusable,
+        owner => AcquireVote::Held { owner: Some(owner).filter(|&owner| owner != '?'), remaining: None },
     };
-    text.chars().map(ballot).collect()
+    text.chars().map(vote).collect()
 }
 
 #[cfg(test)]
@@ -86,7 +86,7 @@ mod tests {
 
     #[test]
     fn only_one_owner_on_a_quorum_is_a_holder() {
-        let classify = |text: &str| classify_failure(&ballots(text), Quorum::majority(text.len()).unwrap());
+        let classify = |text: &str| classify_failure(&votes(text), Quorum::majority(text.len()).unwrap());
         for text in ["abc..", "aabbc", "+aab.", "+???.", "a!.", "aa..", "+++"] {
             assert_eq!(classify(text), RoundFailure::Split, "{text}");
         }

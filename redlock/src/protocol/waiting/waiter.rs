@@ -7,7 +7,7 @@
 //! every step at the caller's deadline.
 
 mod rivalry;
-mod sightings;
+mod seen_owners;
 mod slots;
 #[cfg(test)]
 mod tests;
@@ -17,9 +17,9 @@ use std::time::Duration;
 
 use super::backoff::{full_jitter, pause_after_overflow, pause_after_split, pause_for_load};
 use crate::id::Instant;
-use crate::protocol::{Backoff, Ballot, Quorum, RoundFailure, classify_failure};
+use crate::protocol::{AcquireVote, Backoff, Quorum, RoundFailure, classify_failure};
 use rivalry::Rivalry;
-use sightings::Sightings;
+use seen_owners::SeenOwners;
 pub(crate) use slots::SlotState;
 use slots::Slots;
 pub(crate) use turn::{NodeTurn, Turn};
@@ -105,7 +105,7 @@ enum Queueing {
 /// The facts of a failed round.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct FailedRound<'a, O> {
-    pub(crate) ballots: &'a [Ballot<O>],
+    pub(crate) votes: &'a [AcquireVote<O>],
     pub(crate) started: Instant,
     pub(crate) ended: Instant,
     /// Whether the cause needs an operator, such as a wrong password.
@@ -119,7 +119,7 @@ pub(crate) struct Waiter<O> {
     backoff: Backoff,
     queueing: Queueing,
     slots: Slots,
-    sightings: Sightings<O>,
+    seen_owners: SeenOwners<O>,
     rivalry: Rivalry<O>,
     attempts: u32,
     split_retries: u32,
@@ -140,7 +140,7 @@ impl<O: Copy + Eq> Waiter<O> {
             backoff: Backoff::new(policy.poll_interval),
             queueing: if policy.refresh_interval().is_some() { Queueing::On } else { Queueing::Off },
             slots: Slots::new(policy.slots),
-            sightings: Sightings::new(policy.quorum, policy.node_timeout),
+            seen_owners: SeenOwners::new(policy.quorum, policy.node_timeout),
             rivalry: Rivalry::Alone,
             attempts: 0,
             split_retries: 0,
@@ -193,11 +193,11 @@ impl<O: Copy + Eq> Waiter<O> {
 
     pub(crate) fn on_failure(&mut self, round: &FailedRound<'_, O>, random: u64) -> Step {
         let now = round.ended;
-        let failure = classify_failure(round.ballots, self.policy.quorum);
+        let failure = classify_failure(round.votes, self.policy.quorum);
         self.failure = Some(failure);
         self.last_round = now.saturating_since(round.started);
         self.permanent_failures = if round.is_permanent { self.permanent_failures + 1 } else { 0 };
-        self.rivalry = self.rivalry.after_failure(round.ballots);
+        self.rivalry = self.rivalry.after_failure(round.votes);
         let was_suspended = self.queueing == Queueing::Suspended;
         if self.queueing != Queueing::Off {
             self.queueing =
@@ -221,7 +221,7 @@ impl<O: Copy + Eq> Waiter<O> {
     }
 
     fn resolve_split(&mut self, round: &FailedRound<'_, O>, random: u64) -> Step {
-        if self.sightings.show_holder(self.slot(), round) {
+        if self.seen_owners.show_holder(self.slot(), round) {
             return self.on_holder(round.ended, random);
         }
         if self.split_retries == MAX_SPLIT_RETRIES {
@@ -232,9 +232,9 @@ impl<O: Copy + Eq> Waiter<O> {
         Step::Backoff { until: round.ended.saturating_add(pause) }
     }
 
-    /// Takes the ballots of the split round again. Replies that came after its decision may show a holder.
-    pub(crate) fn on_late_replies(&mut self, ballots: &[Ballot<O>], now: Instant, random: u64) -> Step {
-        match classify_failure(ballots, self.policy.quorum) {
+    /// Takes the votes of the split round again. Replies that came after its decision may show a holder.
+    pub(crate) fn on_late_replies(&mut self, votes: &[AcquireVote<O>], now: Instant, random: u64) -> Step {
+        match classify_failure(votes, self.policy.quorum) {
             RoundFailure::Held { .. } => self.on_holder(now, random),
             _ if self.policy.slots > 1 => Step::Survey,
             _ => Step::Round,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use super::check::{Stop, Verdict, demand};
+use super::check::{Stop, TestResult, demand};
 use super::client::{Claim, Client, fence};
 use super::stage::Stage;
 use crate::env::fresh_owner;
@@ -40,31 +40,31 @@ impl Bench {
     }
 
     /// A name that nobody has had, and an owner for it.
-    pub(super) fn claim(&self) -> Verdict<Claim> {
+    pub(super) fn claim(&self) -> TestResult<Claim> {
         let number = self.names.fetch_add(1, Ordering::Relaxed);
         self.claim_to(format!("{}-{number}", self.check))
     }
 
-    pub(super) fn claim_to(&self, name: impl AsRef<[u8]>) -> Verdict<Claim> {
+    pub(super) fn claim_to(&self, name: impl AsRef<[u8]>) -> TestResult<Claim> {
         let name = LockName::new(name).map_err(|why| Stop::new("a name", why.to_string()))?;
         let owner = fresh_owner(&*self.one().env).map_err(|why| Stop::new("an owner", why.to_string()))?;
         Ok(Claim { name, owner })
     }
 
     /// Somebody else who wants the same.
-    pub(super) fn rival(&self, of: &Claim) -> Verdict<Claim> {
+    pub(super) fn rival(&self, of: &Claim) -> TestResult<Claim> {
         self.claim_to(of.name.as_bytes())
     }
 
     /// A claim that `client` has been granted for so long.
-    pub(super) async fn held_by(&self, client: &Client, ttl: Ttl) -> Verdict<(Claim, Instant)> {
+    pub(super) async fn held_by(&self, client: &Client, ttl: Ttl) -> TestResult<(Claim, Instant)> {
         let claim = self.claim()?;
         let sent = client.acquire(&claim, ttl).await?.granted("a name that nobody has")?.sent;
         Ok((claim, sent))
     }
 
     /// A claim that one client has been granted for so long, and where its fencing counter stands.
-    pub(super) async fn counted(&self, ttl: Ttl) -> Verdict<(Claim, u64)> {
+    pub(super) async fn counted(&self, ttl: Ttl) -> TestResult<(Claim, u64)> {
         let claim = self.claim()?;
         let reply = self.one().ask_to_acquire(self.fenced(&claim, ttl)).await?;
         let counter = reply.granted("a name that nobody has")?.counter()?;
@@ -113,16 +113,16 @@ impl Bench {
     }
 
     /// The name is free, and stays so for a moment.
-    pub(super) async fn stays_free(&self, claim: &Claim, when: &str) -> Verdict {
+    pub(super) async fn stays_free(&self, claim: &Claim, when: &str) -> TestResult {
         self.stays(claim, false, &format!("{when}, the name is free and stays so")).await
     }
 
     /// The name is held, and stays so for a moment.
-    pub(super) async fn stays_held(&self, claim: &Claim, when: &str) -> Verdict {
+    pub(super) async fn stays_held(&self, claim: &Claim, when: &str) -> TestResult {
         self.stays(claim, true, &format!("{when}, the name is held and stays so")).await
     }
 
-    async fn stays(&self, claim: &Claim, held: bool, expected: &str) -> Verdict {
+    async fn stays(&self, claim: &Claim, held: bool, expected: &str) -> TestResult {
         for _ in 0..4 {
             for client in [self.one(), self.other()] {
                 let look = client.inspect(&claim.name).await?.value;
@@ -134,7 +134,7 @@ impl Bench {
     }
 
     /// The name is held at every look until then.
-    pub(super) async fn held_until(&self, claim: &Claim, until: Instant, expected: &str) -> Verdict {
+    pub(super) async fn held_until(&self, claim: &Claim, until: Instant, expected: &str) -> TestResult {
         let started = self.now();
         let step = until.saturating_since(started) / 24;
         loop {
@@ -151,7 +151,7 @@ impl Bench {
 
     /// The name is held until `until` at least, which is far away: as a look says, or, where looks do not say, as far as
     /// shorter TTLs would have ended meanwhile.
-    pub(super) async fn held_for_long(&self, claim: &Claim, until: Instant, expected: &str) -> Verdict {
+    pub(super) async fn held_for_long(&self, claim: &Claim, until: Instant, expected: &str) -> TestResult {
         let look = self.other().inspect(&claim.name).await?;
         match look.value.remaining {
             Some(left) if look.value.held => {
@@ -176,7 +176,7 @@ impl Bench {
     }
 
     /// Looks until it is free.
-    pub(super) async fn becomes_free(&self, claim: &Claim, expected: &str) -> Verdict {
+    pub(super) async fn becomes_free(&self, claim: &Claim, expected: &str) -> TestResult {
         self.eventually(expected, async || {
             let look = self.other().inspect(&claim.name).await?.value;
             Ok(if look.held { Err(format!("a look shows {look:?}")) } else { Ok(()) })
@@ -188,13 +188,13 @@ impl Bench {
     pub(super) async fn eventually(
         &self,
         expected: &str,
-        look: impl AsyncFnMut() -> Verdict<Result<(), String>>,
-    ) -> Verdict {
+        look: impl AsyncFnMut() -> TestResult<Result<(), String>>,
+    ) -> TestResult {
         self.one().eventually(expected, look).await
     }
 
     /// Waits until both clients can use the store, and it grants.
-    pub(super) async fn be_ready(&self) -> Verdict {
+    pub(super) async fn be_ready(&self) -> TestResult {
         self.eventually("a store that answers both clients", async || {
             for client in [&self.stage.one, &self.stage.other, &self.stage.elsewhere] {
                 if let Err(stop) = client.probe().await {
@@ -213,7 +213,7 @@ impl Bench {
     }
 
     /// Waits until both clients know the marker that is there.
-    pub(super) async fn agree(&self) -> Verdict {
+    pub(super) async fn agree(&self) -> TestResult {
         self.eventually("both clients see the same marker", async || {
             for client in [self.one(), self.other()] {
                 if let Err(stop) = client.probe().await {

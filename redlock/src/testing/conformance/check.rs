@@ -9,7 +9,7 @@ use super::{Subject, stage};
 use crate::node::{Abilities, Durability, LateRequests, MemoryStatus, Node};
 
 /// The result of a check's body.
-pub(super) type Verdict<T = ()> = Result<T, Stop>;
+pub(super) type TestResult<T = ()> = Result<T, Stop>;
 
 /// The clause is broken.
 #[derive(Debug)]
@@ -40,7 +40,7 @@ pub struct Check {
     pub(super) name: &'static str,
     pub(super) clause: &'static str,
     pub(super) needs: &'static [Need],
-    pub(super) body: fn(Bench) -> LocalBoxFuture<'static, Verdict>,
+    pub(super) body: fn(Bench) -> LocalBoxFuture<'static, TestResult>,
 }
 
 /// The checks of a file, each a function of its name: when it applies, and the clause that it is about.
@@ -214,9 +214,9 @@ impl Outcome {
     }
 }
 
-impl From<Verdict> for Outcome {
-    fn from(verdict: Verdict) -> Self {
-        match verdict {
+impl From<TestResult> for Outcome {
+    fn from(result: TestResult) -> Self {
+        match result {
             Ok(()) => Self::Ok,
             Err(Stop { expected, found }) => Self::Failed { expected, found },
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::future::{Either, select};
 
-use super::check::{Stop, Verdict, demand};
+use super::check::{Stop, TestResult, demand};
 use crate::env::Env;
 use crate::id::{Instant, LockName, OwnerToken, Ttl};
 use crate::node::{
@@ -64,8 +64,8 @@ impl Client {
     pub(super) async fn eventually(
         &self,
         expected: &str,
-        mut look: impl AsyncFnMut() -> Verdict<Result<(), String>>,
-    ) -> Verdict {
+        mut look: impl AsyncFnMut() -> TestResult<Result<(), String>>,
+    ) -> TestResult {
         // Allow for the node's rounding of TTLs.
         let patience = PATIENCE.saturating_add(4 * self.node.abilities().ttl_granularity);
         let end = self.env.now().saturating_add(patience);
@@ -92,7 +92,7 @@ impl Client {
     }
 
     /// Awaits a reply that must come.
-    pub(super) async fn reply<T>(&self, to: &str, future: NodeFuture<T>) -> Verdict<Timed<T>> {
+    pub(super) async fn reply<T>(&self, to: &str, future: NodeFuture<T>) -> TestResult<Timed<T>> {
         let expected = || format!("an answer to {to}");
         let sent = self.env.now();
         match select(future, self.env.sleep_until(sent.saturating_add(PATIENCE))).await {
@@ -105,7 +105,7 @@ impl Client {
         }
     }
 
-    pub(super) async fn probe(&self) -> Verdict<Identity> {
+    pub(super) async fn probe(&self) -> TestResult<Identity> {
         Ok(self.reply("a probe", self.node().probe()).await?.value)
     }
 
@@ -113,7 +113,7 @@ impl Client {
         AcquireRequest::new(claim.name.clone(), claim.owner, ttl, self.in_time())
     }
 
-    pub(super) async fn acquire(&self, claim: &Claim, ttl: Ttl) -> Verdict<Timed<Reply>> {
+    pub(super) async fn acquire(&self, claim: &Claim, ttl: Ttl) -> TestResult<Timed<Reply>> {
         self.ask_to_acquire(self.acquisition(claim, ttl)).await
     }
 
@@ -122,12 +122,12 @@ impl Client {
         claim: &Claim,
         ttl: Ttl,
         fence: Fence,
-    ) -> Verdict<Timed<Reply>> {
+    ) -> TestResult<Timed<Reply>> {
         let request = AcquireRequest { fence: Some(fence), ..self.acquisition(claim, ttl) };
         self.ask_to_acquire(request).await
     }
 
-    pub(super) async fn ask_to_acquire(&self, request: AcquireRequest) -> Verdict<Timed<Reply>> {
+    pub(super) async fn ask_to_acquire(&self, request: AcquireRequest) -> TestResult<Timed<Reply>> {
         self.reply("an acquire", self.node().acquire(request)).await
     }
 
@@ -135,19 +135,19 @@ impl Client {
         ExtendRequest::new(claim.name.clone(), claim.owner, ttl, self.in_time())
     }
 
-    pub(super) async fn extend(&self, claim: &Claim, ttl: Ttl) -> Verdict<Timed<Reply>> {
+    pub(super) async fn extend(&self, claim: &Claim, ttl: Ttl) -> TestResult<Timed<Reply>> {
         self.ask_to_extend(self.extension(claim, ttl)).await
     }
 
-    pub(super) async fn restore(&self, claim: &Claim, ttl: Ttl) -> Verdict<Timed<Reply>> {
+    pub(super) async fn restore(&self, claim: &Claim, ttl: Ttl) -> TestResult<Timed<Reply>> {
         self.ask_to_extend(ExtendRequest { restore: true, ..self.extension(claim, ttl) }).await
     }
 
-    pub(super) async fn ask_to_extend(&self, request: ExtendRequest) -> Verdict<Timed<Reply>> {
+    pub(super) async fn ask_to_extend(&self, request: ExtendRequest) -> TestResult<Timed<Reply>> {
         self.reply("an extension", self.node().extend(request)).await
     }
 
-    pub(super) async fn raise(&self, claim: &Claim, ttl: Ttl, counter: u64) -> Verdict<Timed<Reply>> {
+    pub(super) async fn raise(&self, claim: &Claim, ttl: Ttl, counter: u64) -> TestResult<Timed<Reply>> {
         self.ask_to_raise(self.raising(claim, ttl, counter)).await
     }
 
@@ -155,16 +155,16 @@ impl Client {
         RaiseRequest::new(claim.name.clone(), claim.owner, ttl, self.in_time(), to(counter))
     }
 
-    pub(super) async fn ask_to_raise(&self, request: RaiseRequest) -> Verdict<Timed<Reply>> {
+    pub(super) async fn ask_to_raise(&self, request: RaiseRequest) -> TestResult<Timed<Reply>> {
         self.reply("a raise", self.node().raise(request)).await
     }
 
-    pub(super) async fn release(&self, claim: &Claim) -> Verdict<Released> {
+    pub(super) async fn release(&self, claim: &Claim) -> TestResult<Released> {
         self.release_behind(claim, None).await
     }
 
     /// Releases, which says whether the owner had the name: as it must.
-    pub(super) async fn gives_back(&self, claim: &Claim, was_held: bool, what: &str) -> Verdict {
+    pub(super) async fn gives_back(&self, claim: &Claim, was_held: bool, what: &str) -> TestResult {
         let released = self.release(claim).await?;
         demand!(released.was_held == was_held, what; "{released:?}");
         Ok(())
@@ -174,25 +174,25 @@ impl Client {
         &self,
         claim: &Claim,
         unsettled: Option<Instant>,
-    ) -> Verdict<Released> {
+    ) -> TestResult<Released> {
         let request = ReleaseRequest::new(claim.name.clone(), claim.owner, unsettled);
         Ok(self.reply("a release", self.node().release(request)).await?.value)
     }
 
-    pub(super) async fn inspect(&self, name: &LockName) -> Verdict<Timed<Inspection>> {
+    pub(super) async fn inspect(&self, name: &LockName) -> TestResult<Timed<Inspection>> {
         self.reply("a look", self.node().inspect(name.clone())).await
     }
 
-    pub(super) async fn mark(&self, request: MarkRequest) -> Verdict<MemoryStatus> {
+    pub(super) async fn mark(&self, request: MarkRequest) -> TestResult<MemoryStatus> {
         Ok(self.reply("a change of the marker", self.node().mark(request)).await?.value)
     }
 
-    pub(super) async fn roster(&self) -> Verdict<Option<Vec<u8>>> {
+    pub(super) async fn roster(&self) -> TestResult<Option<Vec<u8>>> {
         Ok(self.probe().await?.roster)
     }
 
     /// `None` if the node keeps no roster.
-    pub(super) async fn swap_roster(&self, expected: &[u8], new: &[u8]) -> Verdict<Option<Vec<u8>>> {
+    pub(super) async fn swap_roster(&self, expected: &[u8], new: &[u8]) -> TestResult<Option<Vec<u8>>> {
         let swap = self.node().swap_roster(expected.to_vec(), new.to_vec());
         let optional = Box::pin(async move {
             match swap.await {
@@ -206,7 +206,7 @@ impl Client {
 
 impl Timed<Reply> {
     /// The grant that it must be.
-    pub(super) fn granted(self, what: &str) -> Verdict<Timed<Grant>> {
+    pub(super) fn granted(self, what: &str) -> TestResult<Timed<Grant>> {
         let Self { sent, received, value } = self;
         match value {
             Reply::Granted(grant) => Ok(Timed { sent, received, value: grant }),
@@ -218,7 +218,7 @@ impl Timed<Reply> {
     }
 
     /// The refusal that it must be, and what it says is left.
-    pub(super) fn refused(self, reason: RefusalReason, what: &str) -> Verdict<Timed<Refusal>> {
+    pub(super) fn refused(self, reason: RefusalReason, what: &str) -> TestResult<Timed<Refusal>> {
         let Self { sent, received, value } = self;
         let found = match value {
             Reply::Refused(refusal) if refusal.reason == reason => {
@@ -233,7 +233,7 @@ impl Timed<Reply> {
 
 impl Timed<Grant> {
     /// Where the counter stands, which the grant must say.
-    pub(super) fn counter(&self) -> Verdict<u64> {
+    pub(super) fn counter(&self) -> TestResult<u64> {
         let none = || Stop::new("a grant that says where the counter stands", "it says nothing of it");
         self.value.counter.ok_or_else(none)
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::bench::Bench;
-use super::check::{Verdict, checks, demand};
+use super::check::{TestResult, checks, demand};
 use crate::id::Instant;
 use crate::node::{AcquireRequest, RefusalReason, Reply};
 
@@ -17,14 +17,14 @@ checks! {
         "What a request grants that ran after its deadline ends no later than if it had run in time.";
 }
 
-/// Long enough ago that no clock is in doubt.
+/// Long enough ago that every clock agrees.
 fn past(bench: &Bench) -> Instant {
     bench.now().saturating_sub(Duration::from_millis(500))
 }
 
 const LATE: &str = "a request after its deadline";
 
-async fn a_late_acquire_is_refused(bench: Bench) -> Verdict {
+async fn a_late_acquire_is_refused(bench: Bench) -> TestResult {
     for (client, is_fenced) in [(bench.one(), true), (bench.other(), false)] {
         let claim = bench.claim()?;
         let mut request = AcquireRequest { deadline: past(&bench), ..bench.fenced(&claim, bench.long()) };
@@ -35,7 +35,7 @@ async fn a_late_acquire_is_refused(bench: Bench) -> Verdict {
     Ok(())
 }
 
-async fn a_late_extension_is_refused(bench: Bench) -> Verdict {
+async fn a_late_extension_is_refused(bench: Bench) -> TestResult {
     let gone = bench.claim()?;
     let mut request = bench.one().extension(&gone, bench.long());
     (request.deadline, request.restore) = (past(&bench), true);
@@ -49,7 +49,7 @@ async fn a_late_extension_is_refused(bench: Bench) -> Verdict {
     bench.becomes_free(&claim, "an extension that came too late prolongs nothing").await
 }
 
-async fn a_late_raise_is_refused(bench: Bench) -> Verdict {
+async fn a_late_raise_is_refused(bench: Bench) -> TestResult {
     let (claim, counter) = bench.counted(bench.long()).await?;
     let mut request = bench.one().raising(&claim, bench.long(), counter + 5);
     request.deadline = past(&bench);
@@ -60,7 +60,7 @@ async fn a_late_raise_is_refused(bench: Bench) -> Verdict {
     bench.one().release(&claim).await.map(drop)
 }
 
-async fn what_is_granted_late_ends(bench: Bench) -> Verdict {
+async fn what_is_granted_late_ends(bench: Bench) -> TestResult {
     let claim = bench.claim()?;
     let mut request = bench.one().acquisition(&claim, bench.short());
     request.deadline = past(&bench);

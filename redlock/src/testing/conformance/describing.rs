@@ -1,7 +1,7 @@
 //! Checks of descriptions and owner ids.
 
 use super::bench::Bench;
-use super::check::{Verdict, checks, demand};
+use super::check::{TestResult, checks, demand};
 use super::client::{Claim, Client, to};
 use crate::node::{AcquireRequest, Description, ExtendRequest, OwnerId};
 
@@ -22,7 +22,7 @@ fn said(text: impl AsRef<str>) -> Option<Description> {
 }
 
 /// Both clients are shown this.
-async fn shows(bench: &Bench, claim: &Claim, description: Option<&Description>, when: &str) -> Verdict {
+async fn shows(bench: &Bench, claim: &Claim, description: Option<&Description>, when: &str) -> TestResult {
     let expected = format!("{when}, a look shows {description:?}");
     for client in [bench.one(), bench.other()] {
         let look = client.inspect(&claim.name).await?.value;
@@ -31,7 +31,7 @@ async fn shows(bench: &Bench, claim: &Claim, description: Option<&Description>, 
     Ok(())
 }
 
-async fn described(bench: &Bench, client: &Client, claim: &Claim, text: Option<Description>) -> Verdict {
+async fn described(bench: &Bench, client: &Client, claim: &Claim, text: Option<Description>) -> TestResult {
     let request = AcquireRequest { description: text, ..bench.fenced(claim, bench.long()) };
     client.ask_to_acquire(request).await?.granted("a name that nobody has").map(drop)
 }
@@ -43,14 +43,14 @@ async fn extended(
     claim: &Claim,
     text: Option<&str>,
     restore: bool,
-) -> Verdict {
+) -> TestResult {
     let fence = bench.stage.abilities.fencing.then(|| to(1));
     let plain = client.extension(claim, bench.long());
     let request = ExtendRequest { fence, description: text.and_then(said), restore, ..plain };
     client.ask_to_extend(request).await?.granted("an owner's extension, or one that restores").map(drop)
 }
 
-async fn a_look_says_whose_it_is(bench: Bench) -> Verdict {
+async fn a_look_says_whose_it_is(bench: Bench) -> TestResult {
     let (claim, _) = bench.held_by(bench.one(), bench.long()).await?;
     let rival = bench.rival(&claim)?;
     for (holder, client) in [(&claim, bench.one()), (&rival, bench.other())] {
@@ -68,7 +68,7 @@ async fn a_look_says_whose_it_is(bench: Bench) -> Verdict {
     Ok(())
 }
 
-async fn a_description_is_shown_to_all(bench: Bench) -> Verdict {
+async fn a_description_is_shown_to_all(bench: Bench) -> TestResult {
     let odd = "a\0b\r\nEND\r\n 7 %s {\u{1b}[2J} \u{e9}\u{1f512} ".to_owned();
     for text in ["web-3 812 1700000000000 nightly".to_owned(), odd, " ".to_owned(), "é".repeat(512)] {
         let claim = bench.claim()?;
@@ -82,7 +82,7 @@ async fn a_description_is_shown_to_all(bench: Bench) -> Verdict {
     Ok(())
 }
 
-async fn a_description_goes_with_its_lock(bench: Bench) -> Verdict {
+async fn a_description_goes_with_its_lock(bench: Bench) -> TestResult {
     let claim = bench.claim()?;
     described(&bench, bench.one(), &claim, said("the first")).await?;
     bench.one().release(&claim).await?;
@@ -105,7 +105,7 @@ async fn a_description_goes_with_its_lock(bench: Bench) -> Verdict {
     bench.other().release(&second).await.map(drop)
 }
 
-async fn an_extension_leaves_or_changes_a_description(bench: Bench) -> Verdict {
+async fn an_extension_leaves_or_changes_a_description(bench: Bench) -> TestResult {
     let claim = bench.claim()?;
     described(&bench, bench.one(), &claim, said("the first")).await?;
     for client in [bench.one(), bench.other()] {
@@ -124,7 +124,7 @@ async fn an_extension_leaves_or_changes_a_description(bench: Bench) -> Verdict {
     bench.one().release(&claim).await.map(drop)
 }
 
-async fn what_is_restored_brings_its_description(bench: Bench) -> Verdict {
+async fn what_is_restored_brings_its_description(bench: Bench) -> TestResult {
     let earlier = bench.claim()?;
     described(&bench, bench.other(), &earlier, said("an earlier owner")).await?;
     bench.other().release(&earlier).await?;

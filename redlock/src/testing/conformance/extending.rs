@@ -1,7 +1,7 @@
 //! Extensions, and giving back what a node has lost.
 
 use super::bench::Bench;
-use super::check::{Verdict, checks, demand};
+use super::check::{TestResult, checks, demand};
 use crate::node::RefusalReason;
 
 checks! {
@@ -15,7 +15,7 @@ checks! {
     what_another_has_is_not_restored: "An extension that is to restore is refused while somebody else has the name.";
 }
 
-async fn an_owner_prolongs_what_it_has(bench: Bench) -> Verdict {
+async fn an_owner_prolongs_what_it_has(bench: Bench) -> TestResult {
     for client in [bench.one(), bench.other()] {
         let (claim, _) = bench.held_by(bench.one(), bench.ttl(bench.long().get() / 2)).await?;
         let sent = client.extend(&claim, bench.long()).await?.granted("an owner's extension")?.sent;
@@ -28,7 +28,7 @@ async fn an_owner_prolongs_what_it_has(bench: Bench) -> Verdict {
     Ok(())
 }
 
-async fn an_extension_never_shortens(bench: Bench) -> Verdict {
+async fn an_extension_never_shortens(bench: Bench) -> TestResult {
     let (claim, sent) = bench.held_by(bench.one(), bench.long()).await?;
     bench.one().extend(&claim, bench.short()).await?.granted("an owner's extension")?;
     let until = bench.lasts_until(sent, bench.long());
@@ -36,7 +36,7 @@ async fn an_extension_never_shortens(bench: Bench) -> Verdict {
     bench.one().release(&claim).await.map(drop)
 }
 
-async fn nobody_prolongs_what_another_has(bench: Bench) -> Verdict {
+async fn nobody_prolongs_what_another_has(bench: Bench) -> TestResult {
     let (claim, sent) = bench.held_by(bench.one(), bench.long()).await?;
     let reply = bench.other().extend(&bench.rival(&claim)?, bench.long()).await?;
     let refusal = reply.refused(RefusalReason::Held, "the extension of what another has")?;
@@ -50,7 +50,7 @@ async fn nobody_prolongs_what_another_has(bench: Bench) -> Verdict {
     bench.becomes_free(&claim, "a stranger's extension prolongs nothing").await
 }
 
-async fn what_has_gone_is_missing(bench: Bench) -> Verdict {
+async fn what_has_gone_is_missing(bench: Bench) -> TestResult {
     let never = bench.claim()?;
     bench
         .one()
@@ -68,7 +68,7 @@ async fn what_has_gone_is_missing(bench: Bench) -> Verdict {
     bench.stays_free(&ended, "behind an extension of what has ended").await
 }
 
-async fn what_nobody_has_is_restored_when_asked(bench: Bench) -> Verdict {
+async fn what_nobody_has_is_restored_when_asked(bench: Bench) -> TestResult {
     let claim = bench.claim()?;
     let sent = bench.one().restore(&claim, bench.long()).await?.granted("a restoring extension")?.sent;
     let until = bench.lasts_until(sent, bench.long());
@@ -79,7 +79,7 @@ async fn what_nobody_has_is_restored_when_asked(bench: Bench) -> Verdict {
     bench.one().gives_back(&claim, true, "the owner releases what was restored").await
 }
 
-async fn what_another_has_is_not_restored(bench: Bench) -> Verdict {
+async fn what_another_has_is_not_restored(bench: Bench) -> TestResult {
     let (claim, _) = bench.held_by(bench.one(), bench.long()).await?;
     let rival = bench.rival(&claim)?;
     for client in [bench.one(), bench.other()] {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::bench::Bench;
-use super::check::{Verdict, checks, demand};
+use super::check::{TestResult, checks, demand};
 use super::client::{Claim, Client, fence, to};
 use crate::id::FencingToken;
 use crate::node::{Fence, RefusalReason, Reply};
@@ -31,20 +31,20 @@ checks! {
         "A grant of a request with a fence says where the counter stands; a node without counters gives none.";
 }
 
-async fn acquired(bench: &Bench, client: &Client, claim: &Claim, fence: Fence) -> Verdict<u64> {
+async fn acquired(bench: &Bench, client: &Client, claim: &Claim, fence: Fence) -> TestResult<u64> {
     let reply = client.acquire_fenced(claim, bench.long(), fence).await?;
     reply.granted("a name that nobody else has")?.counter()
 }
 
 /// Where a look finds the counter.
-async fn stands_at(client: &Client, claim: &Claim, counter: u64, when: &str) -> Verdict {
+async fn stands_at(client: &Client, claim: &Claim, counter: u64, when: &str) -> TestResult {
     let look = client.inspect(&claim.name).await?.value;
     let expected = format!("{when}, the counter stands at {counter}");
     demand!(look.counter == Some(counter), expected; "a look shows {look:?}");
     Ok(())
 }
 
-async fn a_grant_says_where_the_counter_stands(bench: Bench) -> Verdict {
+async fn a_grant_says_where_the_counter_stands(bench: Bench) -> TestResult {
     for client in [bench.one(), bench.other()] {
         let claim = bench.claim()?;
         let (hint, _) = client.node_micros();
@@ -60,7 +60,7 @@ async fn a_grant_says_where_the_counter_stands(bench: Bench) -> Verdict {
     Ok(())
 }
 
-async fn counters_rise_with_every_owner(bench: Bench) -> Verdict {
+async fn counters_rise_with_every_owner(bench: Bench) -> TestResult {
     let (first, mut earlier) = (bench.claim()?, 0);
     let (now, _) = bench.one().node_micros();
     for (number, hint) in [now, 0, u64::MAX, now, now.saturating_sub(10_000_000), 0].into_iter().enumerate() {
@@ -74,7 +74,7 @@ async fn counters_rise_with_every_owner(bench: Bench) -> Verdict {
     Ok(())
 }
 
-async fn a_span_is_counted(bench: Bench) -> Verdict {
+async fn a_span_is_counted(bench: Bench) -> TestResult {
     let claim = bench.claim()?;
     let (now, _) = bench.one().node_micros();
     let counter = acquired(&bench, bench.one(), &claim, fence(now, 100)).await?;
@@ -87,7 +87,7 @@ async fn a_span_is_counted(bench: Bench) -> Verdict {
     Ok(())
 }
 
-async fn asking_again_does_not_count(bench: Bench) -> Verdict {
+async fn asking_again_does_not_count(bench: Bench) -> TestResult {
     let claim = bench.claim()?;
     let (now, _) = bench.one().node_micros();
     let counter = acquired(&bench, bench.one(), &claim, fence(now, 10)).await?;
@@ -100,32 +100,32 @@ async fn asking_again_does_not_count(bench: Bench) -> Verdict {
     bench.one().release(&claim).await.map(drop)
 }
 
-async fn a_wild_hint_moves_a_counter_by_a_second(bench: Bench) -> Verdict {
+async fn a_wild_hint_moves_a_counter_by_a_second(bench: Bench) -> TestResult {
     const SECOND: u64 = 1_000_000;
     const HOUR: u64 = 3_600 * SECOND;
     for hint in [0, u64::MAX, 1 << 53, FencingToken::MAX] {
         let claim = bench.claim()?;
-        let (least, doubt) = bench.one().node_micros();
+        let (least, uncertainty) = bench.one().node_micros();
         let counter = acquired(&bench, bench.one(), &claim, fence(hint, 1)).await?;
-        let (most, more_doubt) = bench.one().node_micros();
+        let (most, more_uncertainty) = bench.one().node_micros();
         // On some stores the client applies the limit, by any of its readings during the request.
-        let error = 2 * (doubt + more_doubt) + most.abs_diff(least);
+        let error = 2 * (uncertainty + more_uncertainty) + most.abs_diff(least);
         let allowed = least.saturating_sub(SECOND + error)..=most + SECOND + error;
         demand!(allowed.contains(&counter), "a counter within a second of the node's time";
             "{counter} with the hint {hint}, at {least}");
         bench.one().release(&claim).await?;
         // Nor does what is not wild push it.
-        let (before, earlier_doubt) = bench.other().node_micros();
+        let (before, earlier_uncertainty) = bench.other().node_micros();
         let next = acquired(&bench, bench.other(), &bench.rival(&claim)?, fence(least + HOUR, 1)).await?;
-        let (most, doubt) = bench.other().node_micros();
-        let error = error + 2 * (earlier_doubt + doubt) + most.abs_diff(before.max(least));
+        let (most, uncertainty) = bench.other().node_micros();
+        let error = error + 2 * (earlier_uncertainty + uncertainty) + most.abs_diff(before.max(least));
         demand!(next <= most + SECOND + error + 2, "a counter within a second of the node's time";
             "{next} with a hint an hour ahead, at {most}");
     }
     Ok(())
 }
 
-async fn a_raise_goes_up_only(bench: Bench) -> Verdict {
+async fn a_raise_goes_up_only(bench: Bench) -> TestResult {
     let (claim, counter) = bench.counted(bench.long()).await?;
     let above = counter + 1_000;
     for (client, wanted, stands) in [
@@ -146,7 +146,7 @@ async fn a_raise_goes_up_only(bench: Bench) -> Verdict {
     Ok(())
 }
 
-async fn nobody_raises_what_another_has(bench: Bench) -> Verdict {
+async fn nobody_raises_what_another_has(bench: Bench) -> TestResult {
     let (claim, counter) = bench.counted(bench.long()).await?;
     let (rival, above) = (bench.rival(&claim)?, counter + 1_000);
     let reply = bench.other().raise(&rival, bench.long(), above).await?;
@@ -158,7 +158,7 @@ async fn nobody_raises_what_another_has(bench: Bench) -> Verdict {
     stands_at(bench.one(), &claim, counter, "behind a raise of what was released").await
 }
 
-async fn an_extension_raises_the_counter(bench: Bench) -> Verdict {
+async fn an_extension_raises_the_counter(bench: Bench) -> TestResult {
     let (claim, counter) = bench.counted(bench.long()).await?;
     let above = counter + 1_000;
     for (wanted, stands) in [(above, above), (counter, above)] {
@@ -177,7 +177,7 @@ async fn an_extension_raises_the_counter(bench: Bench) -> Verdict {
     bench.one().release(&claim).await.map(drop)
 }
 
-async fn counters_outlive_their_locks(bench: Bench) -> Verdict {
+async fn counters_outlive_their_locks(bench: Bench) -> TestResult {
     let (claim, counter) = bench.counted(bench.short()).await?;
     // Further ahead than time will have come when the lock has ended.
     let above = counter + 600_000_000;
@@ -190,7 +190,7 @@ async fn counters_outlive_their_locks(bench: Bench) -> Verdict {
     Ok(())
 }
 
-async fn a_counter_at_its_end_gives_nothing(bench: Bench) -> Verdict {
+async fn a_counter_at_its_end_gives_nothing(bench: Bench) -> TestResult {
     let (claim, now) = bench.counted(bench.long()).await?;
     let near = FencingToken::MAX - 5;
     bench.one().raise(&claim, bench.long(), near).await?.granted("an owner's raise")?;
@@ -211,7 +211,7 @@ async fn a_counter_at_its_end_gives_nothing(bench: Bench) -> Verdict {
     bench.stays_free(&claim, "at the end of the counter").await
 }
 
-async fn without_a_fence_the_counter_is_left_alone(bench: Bench) -> Verdict {
+async fn without_a_fence_the_counter_is_left_alone(bench: Bench) -> TestResult {
     let (claim, counter) = bench.counted(bench.long()).await?;
     bench.one().extend(&claim, bench.long()).await?.granted("an owner's extension")?;
     bench.one().acquire(&claim, bench.long()).await?.granted("a repeated acquire")?;
@@ -224,7 +224,7 @@ async fn without_a_fence_the_counter_is_left_alone(bench: Bench) -> Verdict {
     bench.other().release(&rival).await.map(drop)
 }
 
-async fn without_counters_no_fence_is_granted(bench: Bench) -> Verdict {
+async fn without_counters_no_fence_is_granted(bench: Bench) -> TestResult {
     let claim = bench.claim()?;
     let fence = Fence::new(bench.one().node_micros().0, 1, Duration::ZERO);
     let mut request = bench.one().acquisition(&claim, bench.long());

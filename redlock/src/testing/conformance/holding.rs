@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::join_all;
 
 use super::bench::Bench;
-use super::check::{Stop, Verdict, checks, demand};
+use super::check::{Stop, TestResult, checks, demand};
 use crate::id::Ttl;
 use crate::node::{Effect, NodeErrorKind, OwnerId, RefusalReason, Reply};
 
@@ -23,7 +23,7 @@ checks! {
         "TTLs up to `Abilities::longest_ttl` are kept; longer ones are refused as unsupported, without effect.";
 }
 
-async fn one_owner_at_a_time(bench: Bench) -> Verdict {
+async fn one_owner_at_a_time(bench: Bench) -> TestResult {
     for (first, second) in [(bench.one(), bench.other()), (bench.other(), bench.one())] {
         let (claim, _) = bench.held_by(first, bench.long()).await?;
         let rival = bench.rival(&claim)?;
@@ -40,7 +40,7 @@ async fn one_owner_at_a_time(bench: Bench) -> Verdict {
     Ok(())
 }
 
-async fn of_many_at_once_one_gets_it(bench: Bench) -> Verdict {
+async fn of_many_at_once_one_gets_it(bench: Bench) -> TestResult {
     for _ in 0..3 {
         let claim = bench.claim()?;
         let asked = (0..12).map(async |number| {
@@ -56,7 +56,7 @@ async fn of_many_at_once_one_gets_it(bench: Bench) -> Verdict {
     Ok(())
 }
 
-async fn a_refusal_changes_nothing(bench: Bench) -> Verdict {
+async fn a_refusal_changes_nothing(bench: Bench) -> TestResult {
     let (claim, sent) = bench.held_by(bench.one(), bench.long()).await?;
     let rival = bench.rival(&claim)?;
     let reply = bench.other().acquire(&rival, bench.short()).await?;
@@ -68,7 +68,7 @@ async fn a_refusal_changes_nothing(bench: Bench) -> Verdict {
     bench.stays_free(&claim, "behind a refusal and the owner's release").await
 }
 
-async fn a_refusal_names_the_owner_or_nobody(bench: Bench) -> Verdict {
+async fn a_refusal_names_the_owner_or_nobody(bench: Bench) -> TestResult {
     let (claim, _) = bench.held_by(bench.one(), bench.long()).await?;
     let rival = bench.rival(&claim)?;
     for client in [bench.one(), bench.other()] {
@@ -80,7 +80,7 @@ async fn a_refusal_names_the_owner_or_nobody(bench: Bench) -> Verdict {
     bench.one().release(&claim).await.map(drop)
 }
 
-async fn a_refusal_says_how_long(bench: Bench) -> Verdict {
+async fn a_refusal_says_how_long(bench: Bench) -> TestResult {
     let (claim, sent) = bench.held_by(bench.one(), bench.long()).await?;
     let rival = bench.rival(&claim)?;
     for client in [bench.one(), bench.other()] {
@@ -93,13 +93,13 @@ async fn a_refusal_says_how_long(bench: Bench) -> Verdict {
     bench.one().release(&claim).await.map(drop)
 }
 
-async fn a_lock_lasts_its_ttl(bench: Bench) -> Verdict {
+async fn a_lock_lasts_its_ttl(bench: Bench) -> TestResult {
     let (claim, sent) = bench.held_by(bench.one(), bench.short()).await?;
     let until = bench.lasts_until(sent, bench.short());
     bench.held_until(&claim, until, "a lock that lasts for its TTL").await
 }
 
-async fn a_lock_ends(bench: Bench) -> Verdict {
+async fn a_lock_ends(bench: Bench) -> TestResult {
     let (claim, _) = bench.held_by(bench.one(), bench.short()).await?;
     bench.becomes_free(&claim, "a lock that ends some time after its TTL").await?;
     let rival = bench.rival(&claim)?;
@@ -108,7 +108,7 @@ async fn a_lock_ends(bench: Bench) -> Verdict {
     bench.other().release(&rival).await.map(drop)
 }
 
-async fn asking_again_gives_a_fresh_ttl(bench: Bench) -> Verdict {
+async fn asking_again_gives_a_fresh_ttl(bench: Bench) -> TestResult {
     let (claim, _) = bench.held_by(bench.one(), bench.short()).await?;
     for client in [bench.one(), bench.other()] {
         let sent = client.acquire(&claim, bench.long()).await?.granted("a repeated acquire")?.sent;
@@ -118,7 +118,7 @@ async fn asking_again_gives_a_fresh_ttl(bench: Bench) -> Verdict {
     bench.one().release(&claim).await.map(drop)
 }
 
-async fn asking_again_never_shortens(bench: Bench) -> Verdict {
+async fn asking_again_never_shortens(bench: Bench) -> TestResult {
     let (claim, sent) = bench.held_by(bench.one(), bench.long()).await?;
     bench.one().acquire(&claim, bench.short()).await?.granted("a repeated acquire")?;
     let until = bench.lasts_until(sent, bench.long());
@@ -126,7 +126,7 @@ async fn asking_again_never_shortens(bench: Bench) -> Verdict {
     bench.one().release(&claim).await.map(drop)
 }
 
-async fn the_longest_ttl_is_as_stated(bench: Bench) -> Verdict {
+async fn the_longest_ttl_is_as_stated(bench: Bench) -> TestResult {
     let claim = bench.claim()?;
     let longest = bench.stage.abilities.longest_ttl.unwrap_or(Ttl::MAX).min(Ttl::MAX);
     let ttl = |of| Ttl::new(of).map_err(|why| Stop::new("a longest TTL that is one", why.to_string()));

@@ -1,7 +1,7 @@
 //! Checks of inspections and probes.
 
 use super::bench::Bench;
-use super::check::{Verdict, checks, demand};
+use super::check::{TestResult, checks, demand};
 use crate::node::{Effect, Identity, Mark, MarkRequest, MemoryStatus};
 
 checks! {
@@ -19,7 +19,7 @@ checks! {
         "A node that keeps no marker says so, and refuses to change one.";
 }
 
-async fn a_look_agrees_with_what_was_done(bench: Bench) -> Verdict {
+async fn a_look_agrees_with_what_was_done(bench: Bench) -> TestResult {
     let claim = bench.claim()?;
     let free = bench.one().inspect(&claim.name).await?.value;
     let is_free = !free.held && free.remaining.is_none() && free.counter.is_none();
@@ -38,7 +38,7 @@ async fn a_look_agrees_with_what_was_done(bench: Bench) -> Verdict {
     Ok(())
 }
 
-async fn a_look_changes_nothing(bench: Bench) -> Verdict {
+async fn a_look_changes_nothing(bench: Bench) -> TestResult {
     let claim = bench.claim()?;
     for client in [bench.one(), bench.other(), bench.one()] {
         client.inspect(&claim.name).await?;
@@ -51,7 +51,7 @@ async fn a_look_changes_nothing(bench: Bench) -> Verdict {
     bench.one().gives_back(&held, true, "an owner keeps what was looked at").await
 }
 
-async fn an_examination_changes_nothing(bench: Bench) -> Verdict {
+async fn an_examination_changes_nothing(bench: Bench) -> TestResult {
     let (claim, _) = bench.held_by(bench.one(), bench.long()).await?;
     let free = bench.claim()?;
     for client in [bench.one(), bench.other(), bench.one()] {
@@ -62,7 +62,7 @@ async fn an_examination_changes_nothing(bench: Bench) -> Verdict {
     bench.one().release(&claim).await.map(drop)
 }
 
-async fn the_address_tells_no_secret(bench: Bench) -> Verdict {
+async fn the_address_tells_no_secret(bench: Bench) -> TestResult {
     let (one, other) = (&bench.one().node, &bench.other().node);
     let address = one.address().to_owned();
     demand!(!address.is_empty(), "a node has an address"; "an empty one");
@@ -82,7 +82,7 @@ async fn the_address_tells_no_secret(bench: Bench) -> Verdict {
     Ok(())
 }
 
-async fn abilities_stay_the_same(bench: Bench) -> Verdict {
+async fn abilities_stay_the_same(bench: Bench) -> TestResult {
     let (claim, _) = bench.held_by(bench.one(), bench.long()).await?;
     bench.other().release(&claim).await?;
     for client in [bench.one(), bench.other(), bench.one()] {
@@ -92,8 +92,8 @@ async fn abilities_stay_the_same(bench: Bench) -> Verdict {
     Ok(())
 }
 
-async fn a_probe_says_the_same_again(bench: Bench) -> Verdict {
-    // Ceilings rise with time.
+async fn a_probe_says_the_same_again(bench: Bench) -> TestResult {
+    // Counter bounds rise with time.
     let lasting = |identity: Identity| (identity.instance, identity.version);
     let first = lasting(bench.one().probe().await?);
     for client in [bench.one(), bench.other(), bench.one()] {
@@ -103,7 +103,7 @@ async fn a_probe_says_the_same_again(bench: Bench) -> Verdict {
     Ok(())
 }
 
-async fn no_counter_is_above_the_ceiling(bench: Bench) -> Verdict {
+async fn no_counter_is_above_the_ceiling(bench: Bench) -> TestResult {
     let (claim, counter) = bench.counted(bench.long()).await?;
     let mut highest = counter;
     for ahead in [0, 3_600_000_000] {
@@ -112,15 +112,15 @@ async fn no_counter_is_above_the_ceiling(bench: Bench) -> Verdict {
             bench.one().raise(&claim, bench.long(), highest).await?.granted("an owner's raise")?;
         }
         for client in [bench.one(), bench.other()] {
-            let Some(ceiling) = client.probe().await?.ceiling else { continue };
-            demand!(ceiling >= highest, "a ceiling that no counter is above";
-                "{ceiling}, and a counter stands at {highest}");
+            let Some(bound) = client.probe().await?.ceiling else { continue };
+            demand!(bound >= highest, "a ceiling that no counter is above";
+                "{bound}, and a counter stands at {highest}");
         }
     }
     bench.one().release(&claim).await.map(drop)
 }
 
-async fn a_clock_that_can_be_set_is_told(bench: Bench) -> Verdict {
+async fn a_clock_that_can_be_set_is_told(bench: Bench) -> TestResult {
     for client in [bench.one(), bench.other()] {
         let (claim, _) = bench.held_by(client, bench.long()).await?;
         client.release(&claim).await?;
@@ -131,7 +131,7 @@ async fn a_clock_that_can_be_set_is_told(bench: Bench) -> Verdict {
     Ok(())
 }
 
-async fn without_a_marker_there_is_nothing_to_mark(bench: Bench) -> Verdict {
+async fn without_a_marker_there_is_nothing_to_mark(bench: Bench) -> TestResult {
     let request = MarkRequest::new(super::stage::node_set(), Mark::Raise { floor: 1 });
     let marked = bench.one().node.clone().mark(request).await;
     let is_refused = match &marked {

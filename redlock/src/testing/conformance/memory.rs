@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::bench::{Bench, MOMENT};
-use super::check::{Stop, Verdict, checks, demand};
+use super::check::{Stop, TestResult, checks, demand};
 use super::client::{Claim, Client, fence};
 use super::stage::node_set;
 use crate::id::FencingToken;
@@ -36,11 +36,11 @@ checks! {
 const MINUTE: Duration = Duration::from_secs(60);
 
 /// Changes the marker by one client; returns how the node stands then.
-async fn mark(bench: &Bench, mark: Mark) -> Verdict<MemoryStatus> {
+async fn mark(bench: &Bench, mark: Mark) -> TestResult<MemoryStatus> {
     bench.one().mark(MarkRequest::new(node_set(), mark)).await
 }
 
-fn marked(status: MemoryStatus) -> Verdict<Marker> {
+fn marked(status: MemoryStatus) -> TestResult<Marker> {
     match status {
         MemoryStatus::Marked(marker) => Ok(marker),
         other => Err(Stop::new("a node that has a marker", format!("{other:?}"))),
@@ -48,7 +48,7 @@ fn marked(status: MemoryStatus) -> Verdict<Marker> {
 }
 
 /// A new memory, in quarantine for so long.
-async fn quarantined(bench: &Bench, lasts: Duration) -> Verdict<Marker> {
+async fn quarantined(bench: &Bench, lasts: Duration) -> TestResult<Marker> {
     let incarnation = Incarnation::new(bench.now().as_nanos());
     let marker = marked(mark(bench, Mark::Quarantine { incarnation, lasts }).await?)?;
     let is_new = marker.incarnation == incarnation && marker.floor.is_none() && marker.charter == node_set();
@@ -56,13 +56,13 @@ async fn quarantined(bench: &Bench, lasts: Duration) -> Verdict<Marker> {
     Ok(marker)
 }
 
-async fn admitted(bench: &Bench) -> Verdict {
+async fn admitted(bench: &Bench) -> TestResult {
     bench.stage.init(bench.one()).await?;
     bench.agree().await
 }
 
 /// Asks for a name that nobody has; `true` if it was granted.
-async fn is_granted(bench: &Bench, client: &Client, claim: &Claim) -> Verdict<bool> {
+async fn is_granted(bench: &Bench, client: &Client, claim: &Claim) -> TestResult<bool> {
     match client.node.clone().acquire(client.acquisition(claim, bench.long())).await {
         Ok(Reply::Granted(_)) => Ok(true),
         Ok(Reply::Refused(refusal)) if refusal.reason == RefusalReason::Quarantined => Ok(false),
@@ -71,7 +71,7 @@ async fn is_granted(bench: &Bench, client: &Client, claim: &Claim) -> Verdict<bo
     }
 }
 
-async fn another_clients_mark_is_seen(bench: Bench) -> Verdict {
+async fn another_clients_mark_is_seen(bench: Bench) -> TestResult {
     let before = marked(bench.one().node.standing())?;
     let floor = bench.one().node_micros().0 + 2_000_000;
     let raised = marked(mark(&bench, Mark::Raise { floor }).await?)?;
@@ -86,7 +86,7 @@ async fn another_clients_mark_is_seen(bench: Bench) -> Verdict {
     bench.other().release(&claim).await.map(drop)
 }
 
-async fn roster_is_swapped_atomically(bench: Bench) -> Verdict {
+async fn roster_is_swapped_atomically(bench: Bench) -> TestResult {
     let Some(before) = bench.one().roster().await? else { return Ok(()) };
     let new = [&before[..], b"\nmore"].concat();
     let Some(stored) = bench.one().swap_roster(&before, &new).await? else { return Ok(()) };
@@ -98,7 +98,7 @@ async fn roster_is_swapped_atomically(bench: Bench) -> Verdict {
     bench.one().swap_roster(&new, &before).await.map(drop)
 }
 
-async fn a_grant_names_the_memory_that_holds_it(bench: Bench) -> Verdict {
+async fn a_grant_names_the_memory_that_holds_it(bench: Bench) -> TestResult {
     let marker = marked(bench.one().node.standing())?;
     for client in [bench.one(), bench.other()] {
         let claim = bench.claim()?;
@@ -113,7 +113,7 @@ async fn a_grant_names_the_memory_that_holds_it(bench: Bench) -> Verdict {
     Ok(())
 }
 
-async fn a_quarantine_grants_nothing_new(bench: Bench) -> Verdict {
+async fn a_quarantine_grants_nothing_new(bench: Bench) -> TestResult {
     quarantined(&bench, MINUTE).await?;
     let expected = "nothing new in quarantine";
     // The other client does not know of it yet.
@@ -132,7 +132,7 @@ async fn a_quarantine_grants_nothing_new(bench: Bench) -> Verdict {
     admitted(&bench).await
 }
 
-async fn owners_go_on_in_quarantine(bench: Bench) -> Verdict {
+async fn owners_go_on_in_quarantine(bench: Bench) -> TestResult {
     let (kept, _) = bench.held_by(bench.one(), bench.long()).await?;
     let (gone, _) = bench.held_by(bench.other(), bench.long()).await?;
     quarantined(&bench, MINUTE).await?;
@@ -150,11 +150,11 @@ async fn owners_go_on_in_quarantine(bench: Bench) -> Verdict {
     admitted(&bench).await
 }
 
-async fn a_quarantine_lasts_its_time(bench: Bench) -> Verdict {
-    let (before, doubt) = bench.one().node_micros();
+async fn a_quarantine_lasts_its_time(bench: Bench) -> TestResult {
+    let (before, uncertainty) = bench.one().node_micros();
     let marker = quarantined(&bench, MINUTE).await?;
     let minute = 60_000_000;
-    demand!(marker.until + doubt >= before + minute, "a quarantine of a minute from now on";
+    demand!(marker.until + uncertainty >= before + minute, "a quarantine of a minute from now on";
         "until {}, and it was {before}", marker.until);
     let floor = before;
     let early = marked(mark(&bench, Mark::Admit { floor }).await?)?;
@@ -169,8 +169,8 @@ async fn a_quarantine_lasts_its_time(bench: Bench) -> Verdict {
             Ok(if status.floor == Some(floor) { Ok(()) } else { Err(format!("{status:?}")) })
         })
         .await?;
-    let (now, doubt) = bench.one().node_micros();
-    demand!(now + doubt >= marker.until, "a quarantine is not ended before its time";
+    let (now, uncertainty) = bench.one().node_micros();
+    demand!(now + uncertainty >= marker.until, "a quarantine is not ended before its time";
         "it was {now}, and should last until {}", marker.until);
     bench.agree().await?;
     let claim = bench.claim()?;
@@ -178,7 +178,7 @@ async fn a_quarantine_lasts_its_time(bench: Bench) -> Verdict {
     bench.other().release(&claim).await.map(drop)
 }
 
-async fn to_init_admits_at_once(bench: Bench) -> Verdict {
+async fn to_init_admits_at_once(bench: Bench) -> TestResult {
     let quarantined = quarantined(&bench, MINUTE).await?;
     let floor = bench.one().node_micros().0 + 1_000_000;
     let incarnation = Incarnation::new(7);
@@ -194,7 +194,7 @@ async fn to_init_admits_at_once(bench: Bench) -> Verdict {
     Ok(())
 }
 
-async fn to_join_changes_the_charter_alone(bench: Bench) -> Verdict {
+async fn to_join_changes_the_charter_alone(bench: Bench) -> TestResult {
     let joined = NodeSetConfig { epoch: 1, nodes: 3, quorum: 2, ..node_set() };
     let join = || MarkRequest::new(joined, Mark::Join);
     let before = marked(bench.one().node.standing())?;
@@ -208,7 +208,7 @@ async fn to_join_changes_the_charter_alone(bench: Bench) -> Verdict {
     admitted(&bench).await
 }
 
-async fn counters_begin_above_the_floor(bench: Bench) -> Verdict {
+async fn counters_begin_above_the_floor(bench: Bench) -> TestResult {
     let floor = bench.one().node_micros().0 + 5_000_000;
     for wanted in [floor, 1] {
         let marker = marked(mark(&bench, Mark::Raise { floor: wanted }).await?)?;
@@ -231,7 +231,7 @@ async fn counters_begin_above_the_floor(bench: Bench) -> Verdict {
     bench.agree().await
 }
 
-async fn a_node_that_forgot_grants_nothing(bench: Bench) -> Verdict {
+async fn a_node_that_forgot_grants_nothing(bench: Bench) -> TestResult {
     let (claim, _) = bench.held_by(bench.one(), bench.long()).await?;
     if let Some(forget) = &bench.stage.subject.forget {
         forget();
@@ -256,7 +256,7 @@ async fn a_node_that_forgot_grants_nothing(bench: Bench) -> Verdict {
     admitted(&bench).await
 }
 
-async fn locks_outlive_a_restart(bench: Bench) -> Verdict {
+async fn locks_outlive_a_restart(bench: Bench) -> TestResult {
     let claim = bench.claim()?;
     let request = bench.fenced(&claim, bench.long());
     let fence = request.fence;
@@ -285,7 +285,7 @@ async fn locks_outlive_a_restart(bench: Bench) -> Verdict {
 }
 
 /// Repeats an idempotent request until it gets a reply. A store may reply to probes while it still recovers.
-async fn until_reply<T>(bench: &Bench, request: impl AsyncFn() -> Verdict<T>) -> Verdict<T> {
+async fn until_reply<T>(bench: &Bench, request: impl AsyncFn() -> TestResult<T>) -> TestResult<T> {
     let deadline = bench.now().saturating_add(std::time::Duration::from_secs(60));
     loop {
         match request().await {

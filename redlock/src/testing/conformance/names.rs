@@ -3,7 +3,7 @@
 use futures::future::join_all;
 
 use super::bench::Bench;
-use super::check::{Verdict, checks, demand};
+use super::check::{TestResult, checks, demand};
 use super::client::Claim;
 use crate::id::LockName;
 use crate::node::{Grant, RefusalReason};
@@ -41,14 +41,14 @@ fn odd_names(more: &[Vec<u8>]) -> Vec<Vec<u8>> {
     names
 }
 
-async fn any_bytes_are_a_name(bench: Bench) -> Verdict {
+async fn any_bytes_are_a_name(bench: Bench) -> TestResult {
     let names = odd_names(&bench.stage.subject.names);
-    let claims = names.iter().map(|name| bench.claim_to(name)).collect::<Verdict<Vec<_>>>()?;
+    let claims = names.iter().map(|name| bench.claim_to(name)).collect::<TestResult<Vec<_>>>()?;
     // A few dozen at a time, as many as a careful server lets wait.
     let mut counters = Vec::new();
     for some in claims.chunks(40) {
         let granted = join_all(some.iter().map(|claim| take(&bench, claim))).await;
-        counters.extend(granted.into_iter().collect::<Verdict<Vec<Grant>>>()?.iter().map(|g| g.counter));
+        counters.extend(granted.into_iter().collect::<TestResult<Vec<Grant>>>()?.iter().map(|g| g.counter));
     }
     // One after the other is released; all the others are still held, and no counter has moved.
     let (odd, even): (Vec<_>, Vec<_>) =
@@ -60,7 +60,7 @@ async fn any_bytes_are_a_name(bench: Bench) -> Verdict {
             demand!(released.was_held, expected; "{released:?}");
             Ok(())
         });
-        join_all(released).await.into_iter().collect::<Verdict<()>>()?;
+        join_all(released).await.into_iter().collect::<TestResult<()>>()?;
     }
     for some in even.chunks(40) {
         let looks = some.iter().map(async |(_, (claim, counter))| {
@@ -71,17 +71,17 @@ async fn any_bytes_are_a_name(bench: Bench) -> Verdict {
             bench.one().gives_back(claim, true, &expected).await?;
             Ok(())
         });
-        join_all(looks).await.into_iter().collect::<Verdict<()>>()?;
+        join_all(looks).await.into_iter().collect::<TestResult<()>>()?;
     }
     Ok(())
 }
 
-async fn take(bench: &Bench, claim: &Claim) -> Verdict<Grant> {
+async fn take(bench: &Bench, claim: &Claim) -> TestResult<Grant> {
     let granted = bench.one().ask_to_acquire(bench.fenced(claim, bench.long())).await?;
     Ok(granted.granted(&format!("the name {}, which nobody has,", claim.name))?.value)
 }
 
-async fn namespaces_are_separate(bench: Bench) -> Verdict {
+async fn namespaces_are_separate(bench: Bench) -> TestResult {
     let (claim, _) = bench.held_by(bench.one(), bench.long()).await?;
     let elsewhere = bench.rival(&claim)?;
     let far = &bench.stage.elsewhere;

@@ -1,7 +1,7 @@
 //! Period records.
 
 use super::bench::Bench;
-use super::check::{Verdict, checks, demand};
+use super::check::{TestResult, checks, demand};
 use super::client::{Claim, Client};
 use crate::node::{NodeErrorKind, PeriodRecord, PeriodRequest, PeriodWrite};
 
@@ -16,13 +16,13 @@ fn record(version: u64) -> PeriodRecord {
     PeriodRecord { version, started: 0, due: MINUTE, expires: MINUTE, holder: "two\r\nlines \u{e9}".into() }
 }
 
-async fn ask(client: &Client, claim: &Claim, version: Option<u64>) -> Verdict<Option<PeriodRecord>> {
+async fn ask(client: &Client, claim: &Claim, version: Option<u64>) -> TestResult<Option<PeriodRecord>> {
     let write = version.map(|version| PeriodWrite { record: record(version), now: 0 });
     let request = PeriodRequest { name: claim.name.clone(), write };
     Ok(client.reply("a period request", client.node.clone().period(request)).await?.value)
 }
 
-async fn the_greatest_period_record_stays(bench: Bench) -> Verdict {
+async fn the_greatest_period_record_stays(bench: Bench) -> TestResult {
     let claim = bench.claim()?;
     demand!(ask(bench.one(), &claim, None).await?.is_none(), "a new name has no record"; "a record");
     for (written, expected) in [(8, 8), (8, 8), (11, 11), (10, 11), (9, 11)] {
@@ -34,7 +34,7 @@ async fn the_greatest_period_record_stays(bench: Bench) -> Verdict {
     bench.stays_free(&claim, "beside a period record").await
 }
 
-async fn period_records_are_listed(bench: Bench) -> Verdict {
+async fn period_records_are_listed(bench: Bench) -> TestResult {
     let claim = bench.claim()?;
     ask(bench.one(), &claim, Some(2)).await?;
     let first = bench.other().node.clone().list_periods();

@@ -3,7 +3,7 @@
 use futures::FutureExt;
 
 use super::bench::{Bench, MOMENT};
-use super::check::{Verdict, checks, demand};
+use super::check::{TestResult, checks, demand};
 use super::client::Claim;
 use crate::id::Ttl;
 use crate::node::{Blocker, QueuePlace, Refusal, RefusalReason, Reply, Ticket};
@@ -22,7 +22,7 @@ fn place(claim: &Claim, rank: u64) -> QueuePlace {
 }
 
 /// Asks for the name of `claim` as a new owner with this rank. Returns the refusal, if any.
-async fn ask(bench: &Bench, claim: &Claim, rank: u64, ttl: Ttl) -> Verdict<Option<Refusal>> {
+async fn ask(bench: &Bench, claim: &Claim, rank: u64, ttl: Ttl) -> TestResult<Option<Refusal>> {
     let mut request = bench.fenced(&bench.rival(claim)?, ttl);
     request.place = Some(place(claim, rank));
     Ok(match bench.one().ask_to_acquire(request).await?.value {
@@ -31,13 +31,13 @@ async fn ask(bench: &Bench, claim: &Claim, rank: u64, ttl: Ttl) -> Verdict<Optio
     })
 }
 
-async fn leave(bench: &Bench, claim: &Claim, rank: u64) -> Verdict {
+async fn leave(bench: &Bench, claim: &Claim, rank: u64) -> TestResult {
     let client = bench.one();
     client.reply("a leave", client.node.clone().leave_queue(place(claim, rank))).await.map(drop)
 }
 
 /// A free name whose queue has these ranks.
-async fn queue_of(bench: &Bench, ranks: &[u64], ttl: Ttl) -> Verdict<Claim> {
+async fn queue_of(bench: &Bench, ranks: &[u64], ttl: Ttl) -> TestResult<Claim> {
     let (claim, _) = bench.held_by(bench.one(), bench.long()).await?;
     for &rank in ranks {
         demand!(ask(bench, &claim, rank, ttl).await?.is_some(), "a held name is refused"; "a grant");
@@ -46,7 +46,7 @@ async fn queue_of(bench: &Bench, ranks: &[u64], ttl: Ttl) -> Verdict<Claim> {
     Ok(claim)
 }
 
-async fn waiters_are_served_by_ticket(bench: Bench) -> Verdict {
+async fn waiters_are_served_by_ticket(bench: Bench) -> TestResult {
     let since = bench.now();
     let claim = queue_of(&bench, &[3, 1, 2], bench.long()).await?;
     for ahead in [2, 1] {
@@ -73,13 +73,13 @@ async fn waiters_are_served_by_ticket(bench: Bench) -> Verdict {
     Ok(())
 }
 
-async fn an_acquire_without_a_ticket_ignores_the_queue(bench: Bench) -> Verdict {
+async fn an_acquire_without_a_ticket_ignores_the_queue(bench: Bench) -> TestResult {
     let claim = bench.rival(&queue_of(&bench, &[1], bench.long()).await?)?;
     bench.other().acquire(&claim, bench.long()).await?.granted("a free name, without a ticket")?;
     bench.other().release(&claim).await.map(drop)
 }
 
-async fn an_entry_expires(bench: Bench) -> Verdict {
+async fn an_entry_expires(bench: Bench) -> TestResult {
     let claim = queue_of(&bench, &[1, 2], bench.short()).await?;
     bench.sleep(QueuePlace::lifetime(bench.short()) + MOMENT).await;
     let refusal = ask(&bench, &claim, 3, bench.short()).await?;
@@ -87,7 +87,7 @@ async fn an_entry_expires(bench: Bench) -> Verdict {
     Ok(())
 }
 
-async fn leaving_notifies_the_waiter_behind(bench: Bench) -> Verdict {
+async fn leaving_notifies_the_waiter_behind(bench: Bench) -> TestResult {
     let since = bench.now();
     let claim = queue_of(&bench, &[1], bench.long()).await?;
     let client = bench.other();

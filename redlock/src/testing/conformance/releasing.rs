@@ -6,7 +6,7 @@ use futures::FutureExt;
 use futures::future::join_all;
 
 use super::bench::Bench;
-use super::check::{Stop, Verdict, checks, demand};
+use super::check::{Stop, TestResult, checks, demand};
 use super::client::{Claim, Client};
 use crate::id::Instant;
 
@@ -22,7 +22,7 @@ checks! {
         "Settled means that the unanswered requests can no longer take effect, and what they took was released.";
 }
 
-async fn an_owner_releases_what_it_has(bench: Bench) -> Verdict {
+async fn an_owner_releases_what_it_has(bench: Bench) -> TestResult {
     for client in [bench.one(), bench.other()] {
         let (claim, _) = bench.held_by(bench.one(), bench.long()).await?;
         client.gives_back(&claim, true, "a release that says that the owner had it").await?;
@@ -34,7 +34,7 @@ async fn an_owner_releases_what_it_has(bench: Bench) -> Verdict {
     Ok(())
 }
 
-async fn nobody_releases_what_another_has(bench: Bench) -> Verdict {
+async fn nobody_releases_what_another_has(bench: Bench) -> TestResult {
     let (claim, _) = bench.held_by(bench.one(), bench.long()).await?;
     let rival = bench.rival(&claim)?;
     for client in [bench.one(), bench.other()] {
@@ -44,7 +44,7 @@ async fn nobody_releases_what_another_has(bench: Bench) -> Verdict {
     bench.one().release(&claim).await.map(drop)
 }
 
-async fn a_release_repeated_changes_nothing(bench: Bench) -> Verdict {
+async fn a_release_repeated_changes_nothing(bench: Bench) -> TestResult {
     let (claim, _) = bench.held_by(bench.one(), bench.long()).await?;
     bench.one().release(&claim).await?;
     bench.one().gives_back(&claim, false, "a repeated release finds nothing").await?;
@@ -55,7 +55,7 @@ async fn a_release_repeated_changes_nothing(bench: Bench) -> Verdict {
     bench.other().release(&rival).await.map(drop)
 }
 
-async fn a_release_is_never_refused(bench: Bench) -> Verdict {
+async fn a_release_is_never_refused(bench: Bench) -> TestResult {
     let never = bench.claim()?;
     bench.one().gives_back(&never, false, "nobody had it").await?;
     let origin = Some(Instant::from_nanos(1));
@@ -68,7 +68,7 @@ async fn a_release_is_never_refused(bench: Bench) -> Verdict {
     bench.one().gives_back(&ended, false, "a release behind the end of the lock").await
 }
 
-async fn without_unanswered_requests_all_is_settled(bench: Bench) -> Verdict {
+async fn without_unanswered_requests_all_is_settled(bench: Bench) -> TestResult {
     let (claim, _) = bench.held_by(bench.one(), bench.long()).await?;
     for _ in 0..2 {
         let released = bench.one().release(&claim).await?;
@@ -77,14 +77,14 @@ async fn without_unanswered_requests_all_is_settled(bench: Bench) -> Verdict {
     Ok(())
 }
 
-async fn what_is_long_past_is_settled(bench: Bench) -> Verdict {
+async fn what_is_long_past_is_settled(bench: Bench) -> TestResult {
     let (claim, _) = bench.held_by(bench.one(), bench.long()).await?;
     let past = bench.now().saturating_sub(Duration::from_secs(5));
     release_until_settled(&bench, bench.one(), &claim, past).await
 }
 
 /// Checks that an abandoned request with this deadline leaves nothing once it is settled, or later.
-pub(super) async fn is_gone_when_settled(bench: &Bench, claim: &Claim, deadline: Instant) -> Verdict {
+pub(super) async fn is_gone_when_settled(bench: &Bench, claim: &Claim, deadline: Instant) -> TestResult {
     release_until_settled(bench, bench.one(), claim, deadline).await?;
     let when = "behind a release that has settled an abandoned acquire";
     bench.stays_free(claim, when).await?;
@@ -94,7 +94,12 @@ pub(super) async fn is_gone_when_settled(bench: &Bench, claim: &Claim, deadline:
 }
 
 /// Releases as the library does: until everything is settled.
-async fn release_until_settled(bench: &Bench, client: &Client, claim: &Claim, deadline: Instant) -> Verdict {
+async fn release_until_settled(
+    bench: &Bench,
+    client: &Client,
+    claim: &Claim,
+    deadline: Instant,
+) -> TestResult {
     bench
         .eventually("a release that settles what was sent", async || {
             let released = client.release_behind(claim, Some(deadline)).await?;
@@ -103,7 +108,7 @@ async fn release_until_settled(bench: &Bench, client: &Client, claim: &Claim, de
         .await
 }
 
-async fn what_is_settled_is_gone(bench: Bench) -> Verdict {
+async fn what_is_settled_is_gone(bench: Bench) -> TestResult {
     let rounds = (0..4).map(async |_| {
         let claim = bench.claim()?;
         let deadline = bench.now().saturating_add(Duration::from_millis(100));

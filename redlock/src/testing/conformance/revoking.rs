@@ -1,7 +1,7 @@
 //! Revocations, and lists of names.
 
 use super::bench::Bench;
-use super::check::{Stop, Verdict, checks, demand};
+use super::check::{Stop, TestResult, checks, demand};
 use super::client::{Claim, Client};
 use crate::id::Ttl;
 use crate::node::{NodeErrorKind, OwnerId, RefusalReason, Reply, RevokeRequest};
@@ -17,18 +17,18 @@ checks! {
     every_name_that_is_held_is_listed: "A list has every name that somebody has, if the node can list at all.";
 }
 
-async fn revoke(client: &Client, claim: &Claim, ttl: Ttl) -> Verdict<Reply> {
+async fn revoke(client: &Client, claim: &Claim, ttl: Ttl) -> TestResult<Reply> {
     let request = RevokeRequest::new(claim.name.clone(), claim.owner, ttl, client.in_time());
     Ok(client.reply("a revocation", client.node.clone().revoke(request)).await?.value)
 }
 
-async fn is_revoked(bench: &Bench, claim: &Claim, client: &Client) -> Verdict {
+async fn is_revoked(bench: &Bench, claim: &Claim, client: &Client) -> TestResult {
     let reply = revoke(client, claim, bench.short()).await?;
     demand!(matches!(reply, Reply::Granted(_)), "a revocation is granted"; "{reply:?}");
     Ok(())
 }
 
-async fn a_revoked_owner_is_told_by_its_tombstone(bench: Bench) -> Verdict {
+async fn a_revoked_owner_is_told_by_its_tombstone(bench: Bench) -> TestResult {
     let (claim, _) = bench.held_by(bench.one(), bench.long()).await?;
     for client in [bench.other(), bench.other(), bench.one()] {
         is_revoked(&bench, &claim, client).await?;
@@ -40,14 +40,14 @@ async fn a_revoked_owner_is_told_by_its_tombstone(bench: Bench) -> Verdict {
     bench.one().gives_back(&claim, false, "a revoked owner has nothing to release").await
 }
 
-async fn a_tombstone_stays_for_as_long_as_the_owner_would_have(bench: Bench) -> Verdict {
+async fn a_tombstone_stays_for_as_long_as_the_owner_would_have(bench: Bench) -> TestResult {
     let (claim, sent) = bench.held_by(bench.one(), bench.long()).await?;
     is_revoked(&bench, &claim, bench.other()).await?;
     let until = bench.lasts_until(sent, bench.long());
     bench.held_for_long(&claim, until, "a tombstone stays until the owner's TTL has ended").await
 }
 
-async fn another_owner_is_not_revoked(bench: Bench) -> Verdict {
+async fn another_owner_is_not_revoked(bench: Bench) -> TestResult {
     let (former, _) = bench.held_by(bench.one(), bench.long()).await?;
     bench.one().release(&former).await?;
     let rival = bench.rival(&former)?;
@@ -59,7 +59,7 @@ async fn another_owner_is_not_revoked(bench: Bench) -> Verdict {
     bench.other().release(&rival).await.map(drop)
 }
 
-async fn a_tombstone_is_put_where_nobody_has_the_name(bench: Bench) -> Verdict {
+async fn a_tombstone_is_put_where_nobody_has_the_name(bench: Bench) -> TestResult {
     let claim = bench.claim()?;
     let reply = revoke(bench.one(), &claim, bench.long()).await?;
     demand!(matches!(reply, Reply::Granted(_)), "a revocation where nobody has the name"; "{reply:?}");
@@ -67,7 +67,7 @@ async fn a_tombstone_is_put_where_nobody_has_the_name(bench: Bench) -> Verdict {
     restored.refused(RefusalReason::Held, "what a revoked owner wants to be given back").map(drop)
 }
 
-async fn every_name_that_is_held_is_listed(bench: Bench) -> Verdict {
+async fn every_name_that_is_held_is_listed(bench: Bench) -> TestResult {
     let node = &bench.other().node;
     match node.clone().list().await {
         Err(error) if error.kind == NodeErrorKind::Unsupported => return Ok(()),

@@ -4,7 +4,7 @@ use futures::future::join_all;
 use futures::{FutureExt, try_join};
 
 use super::bench::{Bench, MOMENT};
-use super::check::{Stop, Verdict, checks, demand};
+use super::check::{Stop, TestResult, checks, demand};
 use crate::node::{ExtendRequest, NodeError, NodeFuture, ReleaseRequest};
 
 checks! {
@@ -17,12 +17,12 @@ checks! {
 }
 
 /// The first poll.
-fn send<T>(future: &mut NodeFuture<T>) -> Verdict<Option<T>> {
+fn send<T>(future: &mut NodeFuture<T>) -> TestResult<Option<T>> {
     let unsent = |error: NodeError| Stop::new("a request that can be sent", error.to_string());
     future.now_or_never().transpose().map_err(unsent)
 }
 
-async fn nothing_is_sent_before_the_first_poll(bench: Bench) -> Verdict {
+async fn nothing_is_sent_before_the_first_poll(bench: Bench) -> TestResult {
     let node = || bench.one().node.clone();
     let claim = bench.claim()?;
     let acquire = node().acquire(bench.one().acquisition(&claim, bench.long()));
@@ -45,7 +45,7 @@ async fn nothing_is_sent_before_the_first_poll(bench: Bench) -> Verdict {
     bench.one().release(&held).await.map(drop)
 }
 
-async fn the_first_poll_sends(bench: Bench) -> Verdict {
+async fn the_first_poll_sends(bench: Bench) -> TestResult {
     let claim = bench.claim()?;
     let mut acquire = bench.one().node.clone().acquire(bench.one().acquisition(&claim, bench.long()));
     send(&mut acquire)?;
@@ -60,7 +60,7 @@ async fn the_first_poll_sends(bench: Bench) -> Verdict {
     bench.one().release(&claim).await.map(drop)
 }
 
-async fn requests_run_in_the_order_of_their_first_polls(bench: Bench) -> Verdict {
+async fn requests_run_in_the_order_of_their_first_polls(bench: Bench) -> TestResult {
     for round in 0..16 {
         let claim = bench.claim()?;
         let node = || bench.one().node.clone();
@@ -99,7 +99,7 @@ async fn requests_run_in_the_order_of_their_first_polls(bench: Bench) -> Verdict
     Ok(())
 }
 
-async fn a_request_takes_effect_once(bench: Bench) -> Verdict {
+async fn a_request_takes_effect_once(bench: Bench) -> TestResult {
     let acquired = async {
         let (claim, _) = bench.held_by(bench.one(), bench.long()).await?;
         bench.one().release(&claim).await?;
@@ -118,12 +118,12 @@ async fn a_request_takes_effect_once(bench: Bench) -> Verdict {
         bench.stays_held(&claim, "acquired again behind a release").await?;
         bench.one().release(&claim).await.map(drop)
     };
-    let all: [futures::future::LocalBoxFuture<'_, Verdict>; 3] =
+    let all: [futures::future::LocalBoxFuture<'_, TestResult>; 3] =
         [Box::pin(acquired), Box::pin(restored), Box::pin(released)];
     join_all(all).await.into_iter().collect()
 }
 
-async fn any_executor_will_do(bench: Bench) -> Verdict {
+async fn any_executor_will_do(bench: Bench) -> TestResult {
     let (client, node) = (bench.one(), || bench.one().node.clone());
     client.probe().await?;
     client.reply("an examination", node().examine()).await?;

@@ -3,7 +3,7 @@
 use futures::FutureExt;
 
 use super::bench::{Bench, MOMENT};
-use super::check::{Verdict, checks, demand};
+use super::check::{TestResult, checks, demand};
 use super::client::{Claim, Timed};
 use crate::id::Ttl;
 use crate::node::LockMode::Shared;
@@ -27,29 +27,29 @@ checks! {
     a_shared_name_does_not_block_a_reader [Sharing]: "The watch of a writer completes if readers have followed it.";
 }
 
-async fn ask(bench: &Bench, claim: &Claim, ttl: Ttl) -> Verdict<Timed<Reply>> {
+async fn ask(bench: &Bench, claim: &Claim, ttl: Ttl) -> TestResult<Timed<Reply>> {
     bench.one().ask_to_acquire(AcquireRequest { mode: Shared, ..bench.fenced(claim, ttl) }).await
 }
 
 /// A new reader of the name of `claim`.
-async fn reader(bench: &Bench, claim: &Claim, ttl: Ttl) -> Verdict<Claim> {
+async fn reader(bench: &Bench, claim: &Claim, ttl: Ttl) -> TestResult<Claim> {
     let reader = bench.rival(claim)?;
     ask(bench, &reader, ttl).await?.granted("a reader without a writer").map(|_| reader)
 }
 
-async fn extend(bench: &Bench, claim: &Claim) -> Verdict<Timed<Reply>> {
+async fn extend(bench: &Bench, claim: &Claim) -> TestResult<Timed<Reply>> {
     bench
         .one()
         .ask_to_extend(ExtendRequest { mode: Shared, ..bench.one().extension(claim, bench.short()) })
         .await
 }
 
-async fn restore(bench: &Bench, claim: &Claim) -> Verdict<Timed<Reply>> {
+async fn restore(bench: &Bench, claim: &Claim) -> TestResult<Timed<Reply>> {
     let extension = bench.one().extension(claim, bench.long());
     bench.one().ask_to_extend(ExtendRequest { mode: Shared, restore: true, ..extension }).await
 }
 
-async fn release(bench: &Bench, claim: &Claim, had_entry: bool) -> Verdict {
+async fn release(bench: &Bench, claim: &Claim, had_entry: bool) -> TestResult {
     let request =
         ReleaseRequest { mode: Shared, ..ReleaseRequest::new(claim.name.clone(), claim.owner, None) };
     let released = bench.one().reply("a release", bench.one().node.clone().release(request)).await?.value;
@@ -57,7 +57,7 @@ async fn release(bench: &Bench, claim: &Claim, had_entry: bool) -> Verdict {
     Ok(())
 }
 
-async fn readers_exclude_only_writers(bench: Bench) -> Verdict {
+async fn readers_exclude_only_writers(bench: Bench) -> TestResult {
     let (writer, ttl) = (bench.claim()?, bench.long());
     let readers = [reader(&bench, &writer, ttl).await?, reader(&bench, &writer, ttl).await?];
     for reader in &readers {
@@ -70,7 +70,7 @@ async fn readers_exclude_only_writers(bench: Bench) -> Verdict {
     release(&bench, &readers[0], false).await
 }
 
-async fn each_reader_has_its_own_expiry(bench: Bench) -> Verdict {
+async fn each_reader_has_its_own_expiry(bench: Bench) -> TestResult {
     let long = reader(&bench, &bench.claim()?, bench.long()).await?;
     extend(&bench, &long).await?.granted("a shorter extension")?;
     let short = reader(&bench, &long, bench.short()).await?;
@@ -84,7 +84,7 @@ async fn each_reader_has_its_own_expiry(bench: Bench) -> Verdict {
     bench.becomes_free(&long, "the name expires with its last reader").await
 }
 
-async fn a_reader_is_restored_only_beside_readers(bench: Bench) -> Verdict {
+async fn a_reader_is_restored_only_beside_readers(bench: Bench) -> TestResult {
     let (writer, _) = bench.held_by(bench.one(), bench.long()).await?;
     restore(&bench, &bench.rival(&writer)?).await?.refused(Held, "a restore beside a writer")?;
     bench.one().release(&writer).await?;
@@ -96,7 +96,7 @@ async fn a_reader_is_restored_only_beside_readers(bench: Bench) -> Verdict {
     Ok(())
 }
 
-async fn a_reader_yields_to_earlier_writers(bench: Bench) -> Verdict {
+async fn a_reader_yields_to_earlier_writers(bench: Bench) -> TestResult {
     let first = reader(&bench, &bench.claim()?, bench.long()).await?;
     let place = |ticket| QueuePlace::new(first.name.clone(), ticket);
     let queue = async |ticket: Ticket| {
@@ -123,7 +123,7 @@ async fn a_reader_yields_to_earlier_writers(bench: Bench) -> Verdict {
     waits(queue(Ticket::new(5, 0)).await?, "a writer behind a waiting reader")
 }
 
-async fn readers_and_writers_use_one_counter(bench: Bench) -> Verdict {
+async fn readers_and_writers_use_one_counter(bench: Bench) -> TestResult {
     // This keeps the counter ahead of the clock, so that hints do not hide a missing step.
     const LEAD: u64 = 60_000_000;
     let (client, ttl) = (bench.one(), bench.long());
@@ -145,7 +145,7 @@ async fn readers_and_writers_use_one_counter(bench: Bench) -> Verdict {
     Ok(())
 }
 
-async fn a_reader_is_revoked_alone(bench: Bench) -> Verdict {
+async fn a_reader_is_revoked_alone(bench: Bench) -> TestResult {
     let (client, writer, ttl) = (bench.other(), bench.claim()?, bench.long());
     let (kept, stored) = (reader(&bench, &writer, ttl).await?, reader(&bench, &writer, ttl).await?);
     for (revoked, lasts) in [(&stored, bench.short()), (&bench.rival(&writer)?, ttl)] {
@@ -162,7 +162,7 @@ async fn a_reader_is_revoked_alone(bench: Bench) -> Verdict {
     reader(&bench, &writer, ttl).await.map(drop)
 }
 
-async fn a_shared_name_does_not_block_a_reader(bench: Bench) -> Verdict {
+async fn a_shared_name_does_not_block_a_reader(bench: Bench) -> TestResult {
     let (writer, _) = bench.held_by(bench.one(), bench.long()).await?;
     let client = bench.other();
     let watch =

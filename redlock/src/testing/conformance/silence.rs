@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::FutureExt;
 
 use super::bench::Bench;
-use super::check::{Stop, Verdict, checks, demand};
+use super::check::{Stop, TestResult, checks, demand};
 use super::client::{Claim, Client, PATIENCE};
 use super::releasing::is_gone_when_settled;
 use super::subject::Hook;
@@ -76,7 +76,7 @@ fn acquire(client: &Client, request: AcquireRequest) -> Asked {
     client.node.clone().acquire(request)
 }
 
-async fn a_silent_store_gives_no_vote(bench: Bench) -> Verdict {
+async fn a_silent_store_gives_no_vote(bench: Bench) -> TestResult {
     let (held, _) = bench.held_by(bench.one(), bench.long()).await?;
     let (free, rival) = (bench.claim()?, bench.rival(&held)?);
     let deadline = bench.now().saturating_add(VAIN);
@@ -107,7 +107,7 @@ async fn a_silent_store_gives_no_vote(bench: Bench) -> Verdict {
     bench.one().release(&held).await.map(drop)
 }
 
-async fn what_has_queued_up_takes_nothing_late(bench: Bench) -> Verdict {
+async fn what_has_queued_up_takes_nothing_late(bench: Bench) -> TestResult {
     let claims = [bench.claim()?, bench.claim()?, bench.claim()?];
     let (held, _) = bench.held_by(bench.one(), bench.short()).await?;
     let ttl = match bench.stage.abilities.late_requests {
@@ -152,7 +152,7 @@ async fn what_has_queued_up_takes_nothing_late(bench: Bench) -> Verdict {
 }
 
 /// The name is free at the latest when a look is sent at `end`, and stays so.
-async fn ends_until(bench: &Bench, claim: &Claim, end: Instant) -> Verdict {
+async fn ends_until(bench: &Bench, claim: &Claim, end: Instant) -> TestResult {
     loop {
         let look = bench.other().inspect(&claim.name).await?;
         if !look.value.held {
@@ -164,7 +164,7 @@ async fn ends_until(bench: &Bench, claim: &Claim, end: Instant) -> Verdict {
     }
 }
 
-async fn a_silent_store_is_released_behind(bench: Bench) -> Verdict {
+async fn a_silent_store_is_released_behind(bench: Bench) -> TestResult {
     let claim = bench.claim()?;
     let deadline = bench.now().saturating_add(2 * VAIN);
     let request = AcquireRequest { deadline, ..bench.one().acquisition(&claim, bench.long()) };
@@ -179,7 +179,7 @@ async fn a_silent_store_is_released_behind(bench: Bench) -> Verdict {
     is_gone_when_settled(&bench, &claim, deadline).await
 }
 
-async fn what_waits_is_bounded(bench: Bench) -> Verdict {
+async fn what_waits_is_bounded(bench: Bench) -> TestResult {
     let claim = bench.claim()?;
     let stopped = Stopped::new(&bench);
     let mut waiting = Vec::new();

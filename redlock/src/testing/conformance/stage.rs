@@ -11,7 +11,7 @@ use futures::future::{Either, select};
 use futures::stream;
 
 use super::bench::Bench;
-use super::check::{Stop, Verdict};
+use super::check::{Stop, TestResult};
 use super::client::Client;
 use super::report::Entry;
 use super::{Check, Outcome, Report, Subject};
@@ -56,7 +56,7 @@ pub(super) fn run(subject: &Subject, checks: Vec<Check>) -> Report {
 }
 
 impl Stage {
-    async fn open(subject: &Subject) -> Verdict<Arc<Self>> {
+    async fn open(subject: &Subject) -> TestResult<Arc<Self>> {
         let fresh = fresh_owner(&*subject.env).map_err(|why| Stop::new("random numbers", why.to_string()))?;
         let run = &fresh.to_hex()[..10];
         let client = |namespace: &str| Client::new(subject.client(namespace), Arc::clone(&subject.env));
@@ -107,11 +107,11 @@ impl Stage {
         let env = &self.subject.env;
         let started = env.now();
         let late = env.sleep_until(started.saturating_add(LIMIT));
-        let verdict = match select(Box::pin(looked), late).await {
-            Either::Left((verdict, _)) => verdict,
+        let result = match select(Box::pin(looked), late).await {
+            Either::Left((result, _)) => result,
             Either::Right(_) => Err(Stop::new("the check ends", format!("it had not after {LIMIT:?}"))),
         };
-        (verdict.into(), env.now().saturating_since(started))
+        (result.into(), env.now().saturating_since(started))
     }
 
     /// Whether the node keeps a marker.
@@ -120,7 +120,7 @@ impl Stage {
     }
 
     /// Says that nobody holds a lock.
-    pub(super) async fn init(&self, client: &Client) -> Verdict<MemoryStatus> {
+    pub(super) async fn init(&self, client: &Client) -> TestResult<MemoryStatus> {
         let incarnation = Incarnation::new(self.subject.env.now().as_nanos());
         let mark = Mark::Init { incarnation, floor: 0 };
         client.mark(MarkRequest::new(node_set(), mark)).await
@@ -128,7 +128,7 @@ impl Stage {
 }
 
 /// A panic is a finding too.
-async fn guarded<T>(work: impl Future<Output = Verdict<T>>) -> Verdict<T> {
+async fn guarded<T>(work: impl Future<Output = TestResult<T>>) -> TestResult<T> {
     AssertUnwindSafe(work)
         .catch_unwind()
         .await

@@ -3,7 +3,7 @@
 use futures::future::{Either, select};
 
 use super::bench::{Bench, MOMENT};
-use super::check::{Verdict, checks, demand};
+use super::check::{TestResult, checks, demand};
 use super::client::Client;
 use crate::id::LockName;
 use crate::node::{Effect, NodeErrorKind, Watch};
@@ -20,15 +20,15 @@ checks! {
     without_notification_a_watch_fails [NoNotification]: "A node that does not tell when a name becomes free says so.";
 }
 
-async fn stands(client: &Client, name: &LockName) -> Verdict<Watch> {
+async fn stands(client: &Client, name: &LockName) -> TestResult<Watch> {
     Ok(client.reply("a watch", client.node.clone().watch(name.clone())).await?.value)
 }
 
-async fn told(client: &Client, watch: Watch) -> Verdict {
+async fn told(client: &Client, watch: Watch) -> TestResult {
     client.reply("a watch on a name that has become free", watch).await.map(drop)
 }
 
-async fn a_watch_on_a_free_name_completes(bench: Bench) -> Verdict {
+async fn a_watch_on_a_free_name_completes(bench: Bench) -> TestResult {
     let claim = bench.claim()?;
     for client in [bench.one(), bench.other()] {
         let watch = stands(client, &claim.name).await?;
@@ -37,7 +37,7 @@ async fn a_watch_on_a_free_name_completes(bench: Bench) -> Verdict {
     Ok(())
 }
 
-async fn a_watch_tells_of_a_release(bench: Bench) -> Verdict {
+async fn a_watch_tells_of_a_release(bench: Bench) -> TestResult {
     for (holder, waiter) in [(bench.one(), bench.other()), (bench.one(), bench.one())] {
         for _ in 0..2 {
             let (claim, _) = bench.held_by(holder, bench.long()).await?;
@@ -59,13 +59,13 @@ async fn a_watch_tells_of_a_release(bench: Bench) -> Verdict {
     Ok(())
 }
 
-async fn a_watch_tells_of_the_end(bench: Bench) -> Verdict {
+async fn a_watch_tells_of_the_end(bench: Bench) -> TestResult {
     let (claim, _) = bench.held_by(bench.one(), bench.short()).await?;
     let watch = stands(bench.other(), &claim.name).await?;
     told(bench.other(), watch).await
 }
 
-async fn a_watch_is_silent_while_the_name_is_held(bench: Bench) -> Verdict {
+async fn a_watch_is_silent_while_the_name_is_held(bench: Bench) -> TestResult {
     let (claim, _) = bench.held_by(bench.one(), bench.long()).await?;
     // One may complete without reason, not all.
     for _ in 0..4 {
@@ -78,7 +78,7 @@ async fn a_watch_is_silent_while_the_name_is_held(bench: Bench) -> Verdict {
     Ok(())
 }
 
-async fn watches_do_not_know_of_each_other(bench: Bench) -> Verdict {
+async fn watches_do_not_know_of_each_other(bench: Bench) -> TestResult {
     let (claim, _) = bench.held_by(bench.one(), bench.long()).await?;
     let first = stands(bench.other(), &claim.name).await?;
     let second = stands(bench.other(), &claim.name).await?;
@@ -89,7 +89,7 @@ async fn watches_do_not_know_of_each_other(bench: Bench) -> Verdict {
     told(bench.one(), third).await
 }
 
-async fn a_watch_takes_nothing(bench: Bench) -> Verdict {
+async fn a_watch_takes_nothing(bench: Bench) -> TestResult {
     let claim = bench.claim()?;
     let on_free = stands(bench.other(), &claim.name).await?;
     bench.one().acquire(&claim, bench.long()).await?.granted("a name that is watched")?;
@@ -103,7 +103,7 @@ async fn a_watch_takes_nothing(bench: Bench) -> Verdict {
     bench.one().release(&rival).await.map(drop)
 }
 
-async fn without_notification_a_watch_fails(bench: Bench) -> Verdict {
+async fn without_notification_a_watch_fails(bench: Bench) -> TestResult {
     let claim = bench.claim()?;
     let watch = bench.one().node.clone().watch(claim.name).await;
     let is_refused = matches!(&watch, Err(error)

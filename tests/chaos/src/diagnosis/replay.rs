@@ -43,9 +43,9 @@ pub(super) fn replay(accesses: &mut [Access<'_>], timeline: &Timeline<'_>, start
                     let has_race = writes.peek().is_some_and(|next| next.order() < access.executed());
                     // A script that renews with `SET` may refuse a free key.
                     let hold = timeline.hold_before(access.client, access.sent);
-                    let is_doubtful =
+                    let is_uncertain =
                         access.owner.is_none() && hold.is_some_and(|one| one.ended > access.sent);
-                    if state.admits(access) == Some(true) && !has_race && !is_doubtful {
+                    if state.admits(access) == Some(true) && !has_race && !is_uncertain {
                         replies.success.get_or_insert(reply.clone());
                     }
                     access.status = replies.status(reply, state.admits(access));

@@ -5,10 +5,10 @@
 
 mod clients;
 mod faults;
-mod lanes;
 mod legend;
 mod locks;
 mod overlay;
+mod tracks;
 mod words;
 
 use std::collections::BTreeSet;

@@ -150,7 +150,11 @@ impl Sampler {
     }
 
     /// Counts anew what is there beyond the beginning.
-    pub(super) fn look_for_leftovers(&self, fleet: &RedisFleet, left: &mut Left) -> Result<(), SoakError> {
+    pub(super) fn look_for_remaining_keys(
+        &self,
+        fleet: &RedisFleet,
+        left: &mut Left,
+    ) -> Result<(), SoakError> {
         self.runtimes.lock().unwrap_or_else(PoisonError::into_inner).clear();
         (left.connections, left.lock_keys) = (0, 0);
         for server in fleet {

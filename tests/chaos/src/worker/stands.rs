@@ -78,18 +78,18 @@ impl Candidate {
         let longest = if is_deaf { ttl * 3 } else { ttl };
         let length = if is_last { Duration::ZERO } else { longest.mul_f64(self.random.random()) };
         async move {
-            let Some(office) = Office::begin(term, wish) else { return ControlFlow::Continue(()) };
+            let Some(active) = ActiveTerm::begin(term, wish) else { return ControlFlow::Continue(()) };
             let over = |since: Instant, limit| since.elapsed() >= limit || control.is_calm();
             let began = Instant::now();
             let mut told = None;
             while !over(began, length) && told.is_none_or(|told| is_deaf || !over(told, TAIL)) {
-                office.goes_on();
+                active.goes_on();
                 let stop = async {
                     // It completes at once, and again and again.
                     if told.is_some() {
                         std::future::pending().await
                     } else {
-                        office.term.stop_requested().await
+                        active.term.stop_requested().await
                     }
                 };
                 tokio::select! {
@@ -98,10 +98,10 @@ impl Candidate {
                 }
             }
             if steps_down && !is_last {
-                office.wish.election.set_eligible(false);
+                active.wish.election.set_eligible(false);
                 let told = Instant::now();
                 while !over(told, TAIL) {
-                    office.goes_on();
+                    active.goes_on();
                     tokio::time::sleep(STEP).await;
                 }
             }
@@ -139,13 +139,13 @@ impl Wish {
 }
 
 /// A term, until its work has returned or was dropped.
-struct Office {
+struct ActiveTerm {
     term: Term,
     hold: HoldId,
     wish: Wish,
 }
 
-impl Office {
+impl ActiveTerm {
     /// Begins when the work is polled first. `None`: it was over by then, and nothing is noted of it.
     fn begin(term: Term, wish: Wish) -> Option<Self> {
         let hold = wish.wanted().hold;
@@ -179,7 +179,7 @@ impl Office {
     }
 }
 
-impl Drop for Office {
+impl Drop for ActiveTerm {
     fn drop(&mut self) {
         let hold = self.hold;
         self.wish.note(ClientEvent::Releases { hold });

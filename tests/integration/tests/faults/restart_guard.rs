@@ -5,6 +5,7 @@
 
 mod absences;
 mod aof;
+mod divided;
 mod init;
 mod markers;
 mod plans;
@@ -14,7 +15,6 @@ mod replicas;
 mod rewrite;
 mod rolling;
 mod roster;
-mod splits;
 mod switched;
 mod wrapped;
 

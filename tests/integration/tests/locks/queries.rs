@@ -43,7 +43,7 @@ fn hold_without(fleet: &RedisFleet, nodes: &[usize], number: u64, unreachable: u
 #[track_caller]
 fn assert_unknown(view: &LockView, why: &str) {
     assert_eq!(view.occupancy(), Occupancy::Unknown);
-    assert!(view.doubts().iter().any(|doubt| doubt.detail.contains(why)), "{:?}", view.doubts());
+    assert!(view.doubts().iter().any(|error| error.detail.contains(why)), "{:?}", view.doubts());
 }
 
 /// Checks every query for `job`, with an inspector and with a view.

@@ -92,11 +92,11 @@ fn a_build_that_fails_or_is_dropped_leaves_nothing_behind() {
         let silent = TcpListener::bind("127.0.0.1:0").unwrap();
         let silent = format!("redis://{}", silent.local_addr().unwrap());
         let guarded = RedisServer::options().arg("--requirepass", "x").start().unwrap();
-        let twin = format!("redis://localhost:{}", fleet.server(0).port());
+        let duplicate = format!("redis://localhost:{}", fleet.server(0).port());
         let with = |url: &str| builder(&fleet).nodes([url]);
         let bad: [LocksBuilder; 6] = [
             with(&fleet.server(0).url()),
-            with(&twin).quorum(4),
+            with(&duplicate).quorum(4),
             with(&format!("redis://{}", guarded.address())).quorum(4),
             with("not an address"),
             with(&silent).quorum(4),

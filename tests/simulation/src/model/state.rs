@@ -262,7 +262,7 @@ impl State {
     }
 
     fn may_have_key(&self, owner: Owner, node: usize) -> bool {
-        let creates = |request: &Request| request.lane() == (owner, node) && request.what.creates();
+        let creates = |request: &Request| request.route() == (owner, node) && request.what.creates();
         self.nodes[node].has(owner) || self.flying.iter().any(creates)
     }
 
@@ -294,23 +294,23 @@ impl State {
 
     fn leave_out_what_has_no_effect(&mut self, on: &Protections) {
         let creating: Vec<(Owner, usize)> =
-            self.flying.iter().filter(|request| request.what.creates()).map(Request::lane).collect();
+            self.flying.iter().filter(|request| request.what.creates()).map(Request::route).collect();
         let nodes = self.nodes;
         // A tombstone counts, because an extension learns of it.
         let may_have_key = |(owner, node): (Owner, usize)| {
             let is_named = nodes[node].key.is_some_and(|key| key.owner == owner);
             is_named || nodes[node].has(owner) || creating.contains(&(owner, node))
         };
-        self.settled.retain(|lane| creating.contains(lane));
+        self.settled.retain(|route| creating.contains(route));
         // With a token for several rounds, a later one may yet create the key.
         let reused =
             |owner: Owner| !on.fresh_owner && self.clients[usize::from(owner.client)].draws == owner.draw + 1;
         self.flying.retain(|request| match request.what {
             What::Acquire { .. } | What::Extend { restore: true, .. } => true,
-            What::Raise { .. } => may_have_key(request.lane()),
-            What::Extend { .. } => !on.extend_owner_check || may_have_key(request.lane()),
+            What::Raise { .. } => may_have_key(request.route()),
+            What::Extend { .. } => !on.extend_owner_check || may_have_key(request.route()),
             What::Release { .. } => {
-                !on.release_owner_check || may_have_key(request.lane()) || reused(request.owner)
+                !on.release_owner_check || may_have_key(request.route()) || reused(request.owner)
             }
         });
     }
@@ -328,7 +328,7 @@ impl Lease {
 }
 
 impl Request {
-    fn lane(&self) -> (Owner, usize) {
+    fn route(&self) -> (Owner, usize) {
         (self.owner, self.node)
     }
 }

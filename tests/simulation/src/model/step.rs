@@ -42,7 +42,7 @@ pub(super) enum Step {
     /// A client detects a node's data loss, and writes a marker.
     Mark(usize),
     /// A client reads the other nodes' highest counters for a node in quarantine.
-    AskCeilings(usize),
+    AskCounterBounds(usize),
     Admit(usize),
 }
 
@@ -119,7 +119,7 @@ impl State {
                         && self.now >= until
                         && self.floor(index, on).is_some_and(|now| Some(now) != floor)
                     {
-                        steps.push(Step::AskCeilings(index));
+                        steps.push(Step::AskCounterBounds(index));
                     }
                     if self.now >= until && (bound.span == 0 || floor.is_some()) {
                         steps.push(Step::Admit(index));
@@ -179,7 +179,7 @@ impl State {
             }
             Step::Flush(node) => next.flush(node),
             Step::Mark(node) => next.nodes[node].mark(self.now, bound, on),
-            Step::AskCeilings(node) => {
+            Step::AskCounterBounds(node) => {
                 let said = self.floor(node, on);
                 if let Memory::Quarantined { floor, .. } = &mut next.nodes[node].memory {
                     *floor = said;

@@ -68,14 +68,14 @@ pub(crate) struct Spy {
     ledger: Arc<Ledger>,
     /// `None` for a node that hands submitted requests back, like every store but a single Redis.
     reader: Option<Reader>,
-    sightings: Mutex<Vec<Sighting>>,
+    seen_servers: Mutex<Vec<SeenServer>>,
     /// Whether the marker is unknown while the server refuses, as on Redis. Otherwise the last one stays known.
     forgets_marker: bool,
 }
 
 /// The time in which the library has read one admitted incarnation at this address.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Sighting {
+pub(crate) struct SeenServer {
     pub(crate) incarnation: Incarnation,
     pub(crate) first: Instant,
     pub(crate) last: Instant,
@@ -96,7 +96,7 @@ impl Spy {
             group,
             ledger,
             reader,
-            sightings: Mutex::default(),
+            seen_servers: Mutex::default(),
             forgets_marker: world.setting.suffers(Trouble::Forget),
         })
     }
@@ -105,16 +105,16 @@ impl Spy {
         self.process
     }
 
-    pub(crate) fn sightings(&self) -> Vec<Sighting> {
-        self.sightings.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    pub(crate) fn seen_servers(&self) -> Vec<SeenServer> {
+        self.seen_servers.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    fn note_sighting(&self, incarnation: Incarnation) {
+    fn note_seen_server(&self, incarnation: Incarnation) {
         let now = self.ledger.env.now();
-        let mut sightings = self.sightings.lock().unwrap_or_else(PoisonError::into_inner);
-        match sightings.last_mut() {
-            Some(sighting) if sighting.incarnation == incarnation => sighting.last = now,
-            _ => sightings.push(Sighting { incarnation, first: now, last: now }),
+        let mut seen_servers = self.seen_servers.lock().unwrap_or_else(PoisonError::into_inner);
+        match seen_servers.last_mut() {
+            Some(seen_server) if seen_server.incarnation == incarnation => seen_server.last = now,
+            _ => seen_servers.push(SeenServer { incarnation, first: now, last: now }),
         }
     }
 
@@ -318,7 +318,7 @@ impl NodeWrapper for Spy {
         if let MemoryStatus::Marked(marker) = status
             && marker.floor.is_some()
         {
-            self.note_sighting(marker.incarnation);
+            self.note_seen_server(marker.incarnation);
         }
         status
     }

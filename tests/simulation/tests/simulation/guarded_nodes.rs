@@ -7,5 +7,5 @@ mod fixture;
 mod init;
 mod max_ttl;
 mod memories;
-mod outlook;
+mod prediction;
 mod restore;

@@ -25,8 +25,8 @@ impl NodeMonitor<'_> {
         let needs_roster = |&node: &usize| {
             let is_member = matches!(judgement.seen[node].status, MemoryStatus::Marked(_));
             let is_marked_now = requests.iter().any(|&(marked, _)| marked == node);
-            // Only a node that has just replied has a ceiling.
-            let has_replied = judgement.seen[node].ceiling.is_some();
+            // Only a node that has just replied has a counter bound.
+            let has_replied = judgement.seen[node].counter_bound.is_some();
             judgement.exclusions[node].is_none()
                 && (is_marked_now
                     || (is_member && has_replied && self.health.state().verdicts.roster(node).lacks(known)))

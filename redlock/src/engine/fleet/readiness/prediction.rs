@@ -22,16 +22,16 @@ pub(crate) enum Usage {
 
 /// A snapshot of what a client with the restart guard knows about its nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Outlook {
+pub(crate) struct FleetSnapshot {
     /// The client's own configuration.
     pub(crate) wanted: NodeSetConfig,
     pub(crate) usage: Usage,
-    pub(crate) nodes: Vec<NodeOutlook>,
+    pub(crate) nodes: Vec<NodeSnapshot>,
 }
 
-/// The state of one node in an [`Outlook`].
+/// The state of one node in a [`FleetSnapshot`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct NodeOutlook {
+pub(crate) struct NodeSnapshot {
     pub(crate) address: Arc<str>,
     pub(crate) status: MemoryStatus,
     /// The node's own time in microseconds.
@@ -40,7 +40,7 @@ pub(crate) struct NodeOutlook {
     pub(crate) is_clock_trusted: bool,
 }
 
-impl NodeOutlook {
+impl NodeSnapshot {
     /// The obstacle that follows from its marker.
     pub(crate) fn obstacle(&self) -> Option<ObstacleKind> {
         ObstacleKind::of_marker(self.status, self.clock)
@@ -54,26 +54,28 @@ impl NodeOutlook {
             .is_some_and(|theirs| restart::mismatch_except_fleet(&theirs, wanted, true).is_some());
         match failure {
             None | Some(NodeErrorKind::Clock) if self.status != MemoryStatus::Unknown => {
-                ObservedNode { status: self.status, ceiling: Some(0) }
+                ObservedNode { status: self.status, counter_bound: Some(0) }
             }
             // Its settings can keep this client from admitting any node.
-            Some(NodeErrorKind::Foreign) if is_opposed => ObservedNode { status: self.status, ceiling: None },
-            _ => ObservedNode { status: MemoryStatus::Unknown, ceiling: None },
+            Some(NodeErrorKind::Foreign) if is_opposed => {
+                ObservedNode { status: self.status, counter_bound: None }
+            }
+            _ => ObservedNode { status: MemoryStatus::Unknown, counter_bound: None },
         }
     }
 }
 
-impl Outlook {
+impl FleetSnapshot {
     /// For each node, the longest time until it grants, if a client runs and nothing else changes. `None` if waiting
     /// is not enough, or if its quarantine has not begun.
     pub(super) fn waits(&self, quorum: Quorum, obstacles: &[Obstacle]) -> Vec<Option<Duration>> {
-        let failure = |node: &NodeOutlook| {
+        let failure = |node: &NodeSnapshot| {
             obstacles.iter().find(|one| one.node == node.address).and_then(|one| one.kind.failure())
         };
         let mut seen: Vec<_> =
             self.nodes.iter().map(|node| node.observed(failure(node), &self.wanted)).collect();
         let grants_now =
-            |node: &NodeOutlook| node.status != MemoryStatus::Unknown && node.obstacle().is_none();
+            |node: &NodeSnapshot| node.status != MemoryStatus::Unknown && node.obstacle().is_none();
         let mut waits: Vec<_> =
             self.nodes.iter().map(|node| grants_now(node).then_some(Duration::ZERO)).collect();
         for at in self.deadlines() {

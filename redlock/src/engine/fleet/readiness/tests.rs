@@ -23,7 +23,7 @@ fn config(nodes: usize) -> NodeSetConfig {
 }
 
 /// The nodes 1 to `nodes`, with the markers that fit their obstacles. The others are admitted.
-fn outlook(nodes: usize, obstacles: &[Obstacle]) -> Outlook {
+fn snapshot(nodes: usize, obstacles: &[Obstacle]) -> FleetSnapshot {
     let node = |number| {
         let address: Arc<str> = format!("10.0.0.{number}").into();
         let marker = |until, floor| Marker::new(Incarnation::new(1), config(nodes), until, floor);
@@ -34,9 +34,9 @@ fn outlook(nodes: usize, obstacles: &[Obstacle]) -> Outlook {
             Some(_) => MemoryStatus::Unknown,
             None => MemoryStatus::Marked(marker(0, Some(1))),
         };
-        NodeOutlook { address, status, clock: Some(0), is_clock_trusted: true }
+        NodeSnapshot { address, status, clock: Some(0), is_clock_trusted: true }
     };
-    Outlook { wanted: config(nodes), usage: Usage::New, nodes: (1..=nodes).map(node).collect() }
+    FleetSnapshot { wanted: config(nodes), usage: Usage::New, nodes: (1..=nodes).map(node).collect() }
 }
 
 fn of<const N: usize>(nodes: usize, obstacles: [Obstacle; N]) -> Readiness {
@@ -46,11 +46,11 @@ fn of<const N: usize>(nodes: usize, obstacles: [Obstacle; N]) -> Readiness {
 fn changed<const N: usize>(
     nodes: usize,
     obstacles: [Obstacle; N],
-    change: impl Fn(&mut Outlook),
+    change: impl Fn(&mut FleetSnapshot),
 ) -> Readiness {
-    let mut outlook = outlook(nodes, &obstacles);
-    change(&mut outlook);
-    Readiness::new(Quorum::majority(nodes).unwrap(), obstacles).with_outlook(Some(Arc::new(outlook)))
+    let mut snapshot = snapshot(nodes, &obstacles);
+    change(&mut snapshot);
+    Readiness::new(Quorum::majority(nodes).unwrap(), obstacles).with_snapshot(Some(Arc::new(snapshot)))
 }
 
 #[test]
@@ -136,7 +136,7 @@ fn marker_gives_the_remaining_quarantine() {
 #[test]
 fn init_is_advised_only_for_new_nodes() {
     for (usage, is_advised) in [(Usage::New, true), (Usage::Unknown, false), (Usage::Used, false)] {
-        let text = changed(1, [quarantined(1, 12)], |outlook| outlook.usage = usage).to_string();
+        let text = changed(1, [quarantined(1, 12)], |snapshot| snapshot.usage = usage).to_string();
         assert_eq!(text.contains("redlock init"), is_advised, "{text}");
     }
 }
@@ -149,8 +149,8 @@ fn first_admission_makes_the_second_wait_for_a_silent_node() {
 #[test]
 fn pending_node_counts_by_its_marker() {
     let obstacles = [quarantined(1, 7), quarantined(2, 12)];
-    let third = outlook(3, &[quarantined(3, 20)]).nodes.remove(2);
-    let readiness = changed(3, obstacles, |outlook| outlook.nodes[2] = third.clone());
+    let third = snapshot(3, &[quarantined(3, 20)]).nodes.remove(2);
+    let readiness = changed(3, obstacles, |snapshot| snapshot.nodes[2] = third.clone());
     assert_eq!(readiness.ready_in(), Some(secs(12)));
 }
 
@@ -164,7 +164,7 @@ fn finished_quarantine_waits_for_a_client() {
 #[test]
 fn untrusted_clock_ends_no_quarantine() {
     let obstacles = [quarantined(1, 7), refuses(3)];
-    let readiness = changed(3, obstacles, |outlook| outlook.nodes[0].is_clock_trusted = false);
+    let readiness = changed(3, obstacles, |snapshot| snapshot.nodes[0].is_clock_trusted = false);
     assert_eq!(readiness.ready_in(), None);
     assert!(readiness.to_string().ends_with("synchronise the clocks"), "{readiness}");
 }
@@ -172,7 +172,7 @@ fn untrusted_clock_ends_no_quarantine() {
 #[test]
 fn late_admission_needs_an_admitted_node() {
     let obstacles = [quarantined(1, 0), refuses(3)];
-    let readiness = changed(3, obstacles, |outlook| outlook.nodes[1].status = MemoryStatus::Unguarded);
+    let readiness = changed(3, obstacles, |snapshot| snapshot.nodes[1].status = MemoryStatus::Unguarded);
     assert_eq!(readiness.ready_in(), None);
     let text = readiness.to_string();
     assert!(text.ends_with("start the nodes that are down") && !text.contains("or in"), "{text}");
@@ -181,9 +181,9 @@ fn late_admission_needs_an_admitted_node() {
 #[test]
 fn change_without_an_admitted_node_names_the_action() {
     let during_change = |left| {
-        changed(2, [quarantined(1, left), quarantined(2, left)], |outlook| {
-            outlook.usage = Usage::Used;
-            for node in &mut outlook.nodes {
+        changed(2, [quarantined(1, left), quarantined(2, left)], |snapshot| {
+            snapshot.usage = Usage::Used;
+            for node in &mut snapshot.nodes {
                 let MemoryStatus::Marked(marker) = &mut node.status else { panic!() };
                 marker.charter.stage = Stage::Closed;
             }

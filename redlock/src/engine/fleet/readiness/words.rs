@@ -65,16 +65,16 @@ impl fmt::Display for Readiness {
 impl Readiness {
     /// Names the action that is needed if enough nodes reply, but their quarantines do not end.
     fn write_needed_action(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Some(outlook) = &self.outlook else { return Ok(()) };
+        let Some(snapshot) = &self.snapshot else { return Ok(()) };
         let failures: Vec<_> = self.obstacles.iter().filter_map(|one| one.kind.failure()).collect();
-        let has_begun = outlook.nodes.iter().all(|node| !matches!(node.status, MemoryStatus::Unmarked(_)));
+        let has_begun = snapshot.nodes.iter().all(|node| !matches!(node.status, MemoryStatus::Unmarked(_)));
         // The error of a node with other settings has its own advice.
         if self.quorum.blocked_by(failures.len()) || failures.contains(&NodeErrorKind::Foreign) || !has_begun
         {
             return Ok(());
         }
-        let replying = || outlook.nodes.iter().filter(|node| node.status != MemoryStatus::Unknown);
-        if self.quorum.blocked_by(outlook.nodes.len() - replying().count()) {
+        let replying = || snapshot.nodes.iter().filter(|node| node.status != MemoryStatus::Unknown);
+        if self.quorum.blocked_by(snapshot.nodes.len() - replying().count()) {
             return f.write_str("; start the nodes that are down");
         }
         let untrusted = replying().filter(|node| !node.is_clock_trusted).map(|node| &*node.address);
@@ -87,7 +87,7 @@ impl Readiness {
             );
         }
         f.write_str("; waiting does not end this, because too few admitted nodes reply: start the nodes that are down")?;
-        if !outlook.is_changing() {
+        if !snapshot.is_changing() {
             return Ok(());
         }
         f.write_str(", or finish the change of the node set (`redlock nodes status`)")?;

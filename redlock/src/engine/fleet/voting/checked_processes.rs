@@ -85,21 +85,21 @@ impl Checks {
         is_checked
     }
 
-    /// Lets the votes of a server count. Fails with another node that has passed, and `is_twin` of this one.
+    /// Lets the votes of a server count. Fails with the index of another node, if the same server has passed there.
     pub(crate) fn pass(
         &self,
         node: usize,
         server: Probed,
-        is_twin: impl Fn(usize, &Identity) -> bool,
+        is_duplicate: impl Fn(usize, &Identity) -> bool,
     ) -> Result<(), usize> {
         let mut records = lock(&self.records);
-        let twin = records.iter().enumerate().position(|(other, record)| {
+        let duplicate = records.iter().enumerate().position(|(other, record)| {
             other != node
                 && record.state == CheckState::Passed
-                && record.passed.as_ref().is_some_and(|passed| is_twin(other, &passed.identity))
+                && record.passed.as_ref().is_some_and(|passed| is_duplicate(other, &passed.identity))
         });
-        if let Some(twin) = twin {
-            return Err(twin);
+        if let Some(duplicate) = duplicate {
+            return Err(duplicate);
         }
         records[node] = Record { passed: Some(server), refused: None, state: CheckState::Passed };
         Ok(())

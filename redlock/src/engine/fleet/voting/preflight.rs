@@ -64,7 +64,7 @@ impl Criteria {
 
 /// The reply of one node.
 #[derive(Debug)]
-struct NodeReply {
+struct ExaminedNode {
     address: Arc<str>,
     /// Its identity and configuration, or why it gave none.
     reply: Result<(Identity, Examination), NodeError>,
@@ -102,7 +102,7 @@ pub(crate) async fn run_on_one(
     for (_, other) in nodes.iter().enumerate().filter(|&(other, _)| other != index) {
         let clock = other.clock().filter(|_| other.abilities().settable_clock);
         let reply = Ok((Identity::default(), Examination { clock, ..Examination::default() }));
-        looked.push(NodeReply { address: other.address().into(), reply });
+        looked.push(ExaminedNode { address: other.address().into(), reply });
     }
     report(&looked, costs, criteria).about(nodes[index].address())
 }
@@ -163,7 +163,7 @@ async fn examine(
     nodes: &[Arc<dyn Node>],
     identities: Vec<Result<Identity, NodeError>>,
     criteria: Criteria,
-) -> (Vec<NodeReply>, Vec<RestartCost>) {
+) -> (Vec<ExaminedNode>, Vec<RestartCost>) {
     let looks = nodes.iter().zip(identities).map(|(node, identity)| async move {
         let reply = match identity {
             Ok(identity) => {
@@ -172,7 +172,7 @@ async fn examine(
             }
             Err(error) => Err(error),
         };
-        NodeReply { address: node.address().into(), reply }
+        ExaminedNode { address: node.address().into(), reply }
     });
     let looked = join_all(looks).await;
     let cost = |(node, reply): (&Arc<dyn Node>, _)| {
@@ -182,7 +182,7 @@ async fn examine(
     (looked, costs)
 }
 
-fn report(looked: &[NodeReply], costs: Vec<RestartCost>, criteria: Criteria) -> Report {
+fn report(looked: &[ExaminedNode], costs: Vec<RestartCost>, criteria: Criteria) -> Report {
     Report::new(criteria.quorum, looked, findings::judge(looked, criteria)).with_restart_costs(costs)
 }
 

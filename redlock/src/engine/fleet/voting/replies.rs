@@ -1,4 +1,4 @@
-//! Collects the evidence about replies, and applies the verdict of `protocol::safety::admit`.
+//! Collects the evidence about replies, and applies the decision of `protocol::safety::admit`.
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;
@@ -8,13 +8,13 @@ use std::time::Duration;
 use futures::FutureExt;
 
 use crate::engine::fleet::voting::health::{NodeHealth, known_states};
-use crate::engine::fleet::voting::objection;
+use crate::engine::fleet::voting::rejection;
 use crate::engine::fleet::{CheckState, Driver, IndexedReply, vote_of};
 use crate::env::lock;
 use crate::id::{Incarnation, Instant, MemoryStatus};
 use crate::node::{Grant, NodeError, NodeErrorKind, Refusal, RefusalReason, Reply};
 use crate::protocol::safety::admit::{
-    self, Evidence, Facts, GrantFacts, Membership, Objection, Purpose, QueryFacts, Servers,
+    self, Evidence, Facts, GrantFacts, Membership, Purpose, QueryFacts, Rejection, Servers,
 };
 use crate::protocol::safety::process::Processes;
 use crate::protocol::safety::restart::ConfigMismatch;
@@ -50,37 +50,37 @@ impl Duplicates {
 }
 
 impl Driver {
-    /// Replaces a vote that does not count with an error. `admit` gives the verdict of its round.
+    /// Replaces a vote that does not count with an error. `admit` decides that for its round.
     pub(crate) fn validate_vote(
         &self,
         node: usize,
         reply: &mut Result<Reply, NodeError>,
         is_extension: bool,
-        admit: impl FnOnce(&Evidence) -> Result<(), Objection>,
+        admit: impl FnOnce(&Evidence) -> Result<(), Rejection>,
     ) {
         let facts = match reply {
             Ok(Reply::Granted(grant)) => Facts::Grant(self.grant_facts(node, grant, is_extension)),
             Ok(Reply::Refused(_)) | Err(_) => Facts::Receipt,
         };
         let evidence = Evidence { server: self.sender(node, reply), facts };
-        let objection = admit(&evidence).err();
+        let rejection = admit(&evidence).err();
         if let Some(health) = &self.health {
-            health.notify_of_vote(node, reply, objection);
+            health.notify_of_vote(node, reply, rejection);
         }
         // A round may be over before the second address replies.
         if let Some(server) = evidence.server
             && self.duplicates.is_new(node, server)
-            && let Some(twin) = self.twin_of(node)
+            && let Some(duplicate) = self.duplicate_of(node)
         {
-            self.report_duplicate(server, node, twin);
+            self.report_duplicate(server, node, duplicate);
         }
-        if objection.is_some()
+        if rejection.is_some()
             || matches!(reply, Ok(Reply::Refused(Refusal { reason: RefusalReason::Quarantined, .. })))
         {
             self.dispatcher.note_abstention(node);
         }
-        match objection {
-            Some(objection) => *reply = Err(self.reject(node, &evidence, objection)),
+        match rejection {
+            Some(rejection) => *reply = Err(self.reject(node, &evidence, rejection)),
             None if reply.is_ok() => self.outages.end(node),
             None if self.dispatcher.must_restore(node) => self.restore_leases(),
             None => {}
@@ -110,19 +110,19 @@ impl Driver {
     }
 
     /// Another node that is connected to the same server now.
-    pub(crate) fn twin_of(&self, node: usize) -> Option<usize> {
+    pub(crate) fn duplicate_of(&self, node: usize) -> Option<usize> {
         let server = self.nodes[node].incarnation()?;
         (0..self.nodes.len()).find(|&other| other != node && self.nodes[other].incarnation() == Some(server))
     }
 
     /// Returns the error for a reply that does not count, and reports its cause.
     #[cold]
-    pub(crate) fn reject(&self, node: usize, evidence: &Evidence, objection: Objection) -> NodeError {
-        if let (Objection::SameServer(first), Some(server)) = (objection, evidence.server) {
+    pub(crate) fn reject(&self, node: usize, evidence: &Evidence, rejection: Rejection) -> NodeError {
+        if let (Rejection::SameServer(first), Some(server)) = (rejection, evidence.server) {
             self.report_duplicate(server, node, first);
         }
-        let error = objection::error(objection, evidence.purpose(), node, &self.nodes, self.health.as_ref());
-        if !matches!(objection, Objection::Unchecked | Objection::Unjudged) {
+        let error = rejection::error(rejection, evidence.purpose(), node, &self.nodes, self.health.as_ref());
+        if !matches!(rejection, Rejection::Unchecked | Rejection::Unjudged) {
             return error;
         }
         self.checks.request(node);
@@ -134,8 +134,8 @@ impl Driver {
             },
             // The checks will find the same.
             CheckState::Due => self
-                .twin_of(node)
-                .map_or(error, |twin| self.reject(node, evidence, Objection::SameServer(twin))),
+                .duplicate_of(node)
+                .map_or(error, |duplicate| self.reject(node, evidence, Rejection::SameServer(duplicate))),
             CheckState::Passed => error,
         }
     }
@@ -143,7 +143,7 @@ impl Driver {
     #[cold]
     fn report_duplicate(&self, server: Incarnation, node: usize, first: usize) {
         if self.is_new_duplicate(server) {
-            events::node_foreign(&self.addresses[node], objection::same_server(&self.addresses[first]));
+            events::node_foreign(&self.addresses[node], rejection::same_server(&self.addresses[first]));
         }
     }
 
@@ -157,11 +157,11 @@ impl Driver {
     pub(crate) async fn confirm_markers(&self, timeout: Duration) -> Result<(), Vec<NodeError>> {
         let mut pauses = REREAD_PAUSES.into_iter();
         loop {
-            let inquiry = self.inquiry(Purpose::Record);
-            if !inquiry.has_markers() {
+            let validator = self.query_validator(Purpose::Record);
+            if !validator.has_markers() {
                 return Ok(());
             }
-            let is_enough = |replies: &[IndexedReply<()>]| inquiry.count(replies) >= self.quorum.size();
+            let is_enough = |replies: &[IndexedReply<()>]| validator.count(replies) >= self.quorum.size();
             let probes: Vec<_> =
                 (0..self.nodes.len()).map(|node| (node, self.confirm_marker(node).boxed())).collect();
             let mut replies = self.ask_until(probes.into_iter(), timeout, is_enough).await;
@@ -172,14 +172,14 @@ impl Driver {
                 return Ok(());
             }
             let Some(pause) = pauses.next() else {
-                inquiry.validate(&mut replies);
+                validator.validate(&mut replies);
                 return Err(replies.into_iter().filter_map(|(_, reply)| reply.err()).collect());
             };
             self.env.sleep_until(self.env.now().saturating_add(pause)).await;
         }
     }
 
-    /// Probes a node, which reports no ceiling if its marker has changed. It then reads the new one in the background.
+    /// Probes a node, which reports no counter bound if its marker has changed. It then reads the new one in the background.
     async fn confirm_marker(&self, node: usize) -> Result<(), NodeError> {
         self.probe(node).await?.ceiling.map(drop).ok_or_else(|| {
             let detail = "its marker has changed; checking it again";
@@ -188,14 +188,14 @@ impl Driver {
     }
 
     /// Begins a query. Call it before the requests are sent.
-    pub(crate) fn inquiry(&self, purpose: Purpose) -> Inquiry<'_> {
+    pub(crate) fn query_validator(&self, purpose: Purpose) -> QueryValidator<'_> {
         let servers = self.nodes.iter().map(|node| node.incarnation()).collect();
-        Inquiry { driver: self, health: self.health.as_ref(), purpose, asked: self.env.now(), servers }
+        QueryValidator { driver: self, health: self.health.as_ref(), purpose, asked: self.env.now(), servers }
     }
 }
 
 /// Validates the replies to one query.
-pub(crate) struct Inquiry<'a> {
+pub(crate) struct QueryValidator<'a> {
     driver: &'a Driver,
     /// Without it, no marker is compared with the client's configuration, and no other node set is expected.
     health: Option<&'a NodeHealth>,
@@ -205,16 +205,16 @@ pub(crate) struct Inquiry<'a> {
     servers: Vec<Option<Incarnation>>,
 }
 
-/// The reason why the reply to a query does not count.
+/// A reply to a query that does not count: the reason, and the error that stands for the reply.
 #[derive(Debug, Clone)]
-pub(crate) struct Doubt {
-    pub(crate) objection: Objection,
+pub(crate) struct RejectedReply {
+    pub(crate) rejection: Rejection,
     pub(crate) error: NodeError,
 }
 
-impl Inquiry<'_> {
-    /// For each node, the doubt about its reply. `None` if the reply counts, has failed or is missing.
-    pub(crate) fn doubts<T>(&self, replies: &[IndexedReply<T>]) -> Vec<Option<Doubt>> {
+impl QueryValidator<'_> {
+    /// For each node, why its reply is rejected. `None` if the reply counts, has failed or is missing.
+    pub(crate) fn rejections<T>(&self, replies: &[IndexedReply<T>]) -> Vec<Option<RejectedReply>> {
         let driver = self.driver;
         let seen = known_states(&driver.nodes);
         driver.judge(&seen);
@@ -232,20 +232,20 @@ impl Inquiry<'_> {
                 if self.purpose == Purpose::Record { Facts::Record(query) } else { Facts::Query(query) };
             evidence.push(Evidence { server: node.incarnation().or(earlier_server), facts });
         }
-        let (mut counted, mut doubts) = (Servers::default(), vec![None; evidence.len()]);
+        let (mut counted, mut rejections) = (Servers::default(), vec![None; evidence.len()]);
         for node in succeeded(replies) {
-            if let Err(objection) = admit::admit(node, &evidence[node], &mut counted, &driver.protections) {
+            if let Err(rejection) = admit::admit(node, &evidence[node], &mut counted, &driver.protections) {
                 driver.dispatcher.note_abstention(node);
-                doubts[node] =
-                    Some(Doubt { objection, error: driver.reject(node, &evidence[node], objection) });
+                rejections[node] =
+                    Some(RejectedReply { rejection, error: driver.reject(node, &evidence[node], rejection) });
             }
         }
-        doubts
+        rejections
     }
 
     /// The number of these replies that count.
     pub(crate) fn count<T>(&self, replies: &[IndexedReply<T>]) -> usize {
-        succeeded(replies).count() - self.doubts(replies).iter().flatten().count()
+        succeeded(replies).count() - self.rejections(replies).iter().flatten().count()
     }
 
     /// Whether a node of a second fleet has yet to reply. Only it can show the holders of that fleet.
@@ -258,10 +258,10 @@ impl Inquiry<'_> {
 
     /// Replaces the replies that do not count with errors.
     pub(crate) fn validate<T>(&self, replies: &mut [IndexedReply<T>]) {
-        let mut doubts = self.doubts(replies);
+        let mut rejections = self.rejections(replies);
         for (node, reply) in replies {
-            if let Some(doubt) = doubts[*node].take() {
-                *reply = Err(doubt.error);
+            if let Some(rejected) = rejections[*node].take() {
+                *reply = Err(rejected.error);
             }
         }
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::engine::deadline::before;
 use crate::engine::fleet::report::{NodeReport, NodeVote};
 use crate::engine::fleet::voting::health::known_states;
-use crate::engine::fleet::voting::objection;
+use crate::engine::fleet::voting::rejection;
 use crate::engine::fleet::{CheckState, Driver};
 use crate::id::Instant;
 use crate::node::{Identity, NodeError};
@@ -99,7 +99,7 @@ impl Driver {
     /// round is worthwhile.
     pub(crate) async fn await_new_servers(&self, round: &[NodeReport], deadline: Instant) -> bool {
         let is_new = |&node: &usize| match &round[node].vote {
-            NodeVote::Failed(error) => objection::awaits_vetting(error),
+            NodeVote::Failed(error) => rejection::awaits_vetting(error),
             _ => false,
         };
         let new: Vec<_> = (0..round.len()).filter(is_new).collect();

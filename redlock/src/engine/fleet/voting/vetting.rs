@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use crate::engine::deadline::before;
 use crate::engine::fleet::start::only_costs_a_vote;
-use crate::engine::fleet::voting::objection;
 use crate::engine::fleet::voting::preflight::{self, Criteria, OneLine, Report};
+use crate::engine::fleet::voting::rejection;
 use crate::engine::fleet::{CheckState, Driver, Probed};
 use crate::node::{FindingKind, Identity, MemoryStatus, NodeError, NodeErrorKind};
 use crate::protocol::safety::membership::same_server;
@@ -138,14 +138,15 @@ pub(crate) fn conclude(
     }
     let is_connected: Vec<_> = nodes.iter().map(|node| node.standing() != MemoryStatus::Unknown).collect();
     let own = server.identity.instance.clone().filter(|_| driver.protections.distinct_servers());
-    let is_twin = |other: usize, theirs: &Identity| {
+    let is_duplicate = |other: usize, theirs: &Identity| {
         is_connected[other]
             && same_server(&[(own.as_deref(), None), (theirs.instance.as_deref(), None)]).is_some()
     };
-    match driver.checks.pass(node, server, is_twin) {
+    match driver.checks.pass(node, server, is_duplicate) {
         Ok(()) => CheckState::Passed,
-        Err(twin) => {
-            CheckState::Unfit(error(NodeErrorKind::Foreign, objection::same_server(nodes[twin].address())))
-        }
+        Err(duplicate) => CheckState::Unfit(error(
+            NodeErrorKind::Foreign,
+            rejection::same_server(nodes[duplicate].address()),
+        )),
     }
 }

@@ -10,7 +10,7 @@ use super::requests::VoteRequest;
 use super::subscription::{Subscriber, Subscription, Topic};
 use super::{Inner, Lease};
 use crate::engine::core::Core;
-use crate::engine::dispatch::Permit;
+use crate::engine::dispatch::Reservation;
 use crate::engine::fleet::report::{NodeReport, NodeVote, readiness_of};
 use crate::engine::hold::holder::HolderInfo;
 use crate::engine::hold::open_leases::OpenLease;
@@ -19,7 +19,7 @@ use crate::id::{Instant, LockName, OwnerToken};
 use crate::node::{AcquireRequest, Fence, LockMode, NodeRequest, OwnerId, RefusalReason};
 use crate::protocol::safety::lease::{Acquire, LeaseMachine, Terms};
 use crate::protocol::safety::session::Conclusion;
-use crate::protocol::{Ballot, Budget, Envelope, RequestKind, RoundFailure, classify_failure};
+use crate::protocol::{AcquireVote, Budget, Envelope, RequestKind, RoundFailure, classify_failure};
 
 /// The options of one hold.
 #[derive(Debug, Clone)]
@@ -46,7 +46,7 @@ pub(crate) struct Claim<'a> {
     pub(crate) queue: Option<Arc<QueueEntries>>,
     pub(crate) budget: Option<Budget>,
     /// The room that is reserved for the round, if it had to wait.
-    pub(crate) permit: Option<Permit<'a>>,
+    pub(crate) reservation: Option<Reservation<'a>>,
 }
 
 pub(crate) enum RoundOutcome {
@@ -79,8 +79,8 @@ impl RoundError {
             && readiness_of(&self.nodes).is_some_and(|readiness| readiness.needs_people())
     }
 
-    pub(crate) fn ballots(&self) -> Vec<Ballot<OwnerId>> {
-        self.nodes.iter().map(|node| ballot(&node.vote)).collect()
+    pub(crate) fn votes(&self) -> Vec<AcquireVote<OwnerId>> {
+        self.nodes.iter().map(|node| acquire_vote(&node.vote)).collect()
     }
 
     /// Waits for the vote of one node, which may come after the decision.
@@ -95,23 +95,25 @@ impl RoundError {
         }
     }
 
-    /// The ballots, including replies that came after the decision.
-    pub(crate) fn latest_ballots(&self) -> Vec<Ballot<OwnerId>> {
+    /// The votes, including replies that came after the decision.
+    pub(crate) fn latest_votes(&self) -> Vec<AcquireVote<OwnerId>> {
         let inner = self.lease.inner();
-        (0..self.nodes.len()).map(|node| ballot(&inner.late_vote(node))).collect()
+        (0..self.nodes.len()).map(|node| acquire_vote(&inner.late_vote(node))).collect()
     }
 }
 
-fn ballot(vote: &NodeVote) -> Ballot<OwnerId> {
+fn acquire_vote(vote: &NodeVote) -> AcquireVote<OwnerId> {
     match vote {
-        NodeVote::Granted => Ballot::Granted,
-        NodeVote::Pending => Ballot::Pending,
-        NodeVote::Failed(_) => Ballot::Unusable,
+        NodeVote::Granted => AcquireVote::Granted,
+        NodeVote::Pending => AcquireVote::Pending,
+        NodeVote::Failed(_) => AcquireVote::Unusable,
         NodeVote::Refused(refusal) => match refusal.reason {
             // `Missing`: the node has lost our key before the raise. That shows no other owner.
-            RefusalReason::Stale | RefusalReason::Quarantined | RefusalReason::Missing => Ballot::Unusable,
-            RefusalReason::Queued => Ballot::Queued,
-            _ => Ballot::Held { owner: refusal.owner, remaining: refusal.remaining },
+            RefusalReason::Stale | RefusalReason::Quarantined | RefusalReason::Missing => {
+                AcquireVote::Unusable
+            }
+            RefusalReason::Queued => AcquireVote::Queued,
+            _ => AcquireVote::Held { owner: refusal.owner, remaining: refusal.remaining },
         },
     }
 }
@@ -122,7 +124,7 @@ impl Lease {
     /// Cancel safe: a dropped future releases every node that was asked, in the background.
     pub(crate) async fn acquire(core: &Core, claim: Claim<'_>, options: &HoldOptions) -> RoundOutcome {
         let (driver, terms) = (&core.driver, options.terms);
-        let Claim { name, owner, hint, queue, budget, permit } = claim;
+        let Claim { name, owner, hint, queue, budget, reservation } = claim;
         let give_up_at = budget.map(|budget| budget.deadline);
         let total_losses = driver.total_losses();
         let info = options.info.now(&*driver.env);
@@ -177,7 +179,7 @@ impl Lease {
             let on_reply = move |lease: &Arc<Self>, reply| lease.on_vote(node, vote, reply);
             lease.request(node, envelope, started, Some(deadline), request, on_reply);
         }
-        drop(permit);
+        drop(reservation);
 
         let (conclusion, replies) = subscription.concluded(round).await;
         if let Conclusion::Held { .. } = conclusion {
@@ -187,7 +189,7 @@ impl Lease {
             return RoundOutcome::Granted(open);
         }
         let votes = replies.votes(driver.nodes().len());
-        let cause = classify_failure(&votes.iter().map(ballot).collect::<Vec<_>>(), driver.quorum);
+        let cause = classify_failure(&votes.iter().map(acquire_vote).collect::<Vec<_>>(), driver.quorum);
         // The deadline may also have ended a raise, which has a timeout of its own.
         let timeout_at = started.saturating_add(terms.node_timeout);
         let cut_short = give_up_at.is_some_and(|at| at < timeout_at || at <= driver.env.now());

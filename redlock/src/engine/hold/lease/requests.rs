@@ -15,9 +15,9 @@ use crate::id::{Instant, OwnerToken};
 use crate::node::{
     Effect, NodeError, NodeRequest, Raise, RaiseRequest, ReleaseRequest, Released, Reply, ReplyTo,
 };
-use crate::protocol::safety::admit::{Evidence, Facts, Objection};
+use crate::protocol::safety::admit::{Evidence, Facts, Rejection};
 use crate::protocol::safety::lease::Event;
-use crate::protocol::safety::session::{Leftover, NextRequest, ReleaseReply, RoundId, VoteReply};
+use crate::protocol::safety::session::{KeyEffect, NextRequest, ReleaseReply, RoundId, VoteEvent};
 use crate::protocol::{Envelope, LostReason, RequestKind, Sent};
 
 /// The context of an acquire or an extension.
@@ -82,8 +82,8 @@ impl Lease {
         mut reply: Result<Reply, NodeError>,
     ) {
         let VoteRequest { round, creates_until, is_extension } = request;
-        let leftover = creates_until.map(|until| leftover_of(&reply, until));
-        if is_extension && matches!(leftover, Some(Leftover::Key(_))) {
+        let key_effect = creates_until.map(|until| key_effect_of(&reply, until));
+        if is_extension && matches!(key_effect, Some(KeyEffect::Key(_))) {
             self.driver.meters.restored(node);
         }
         if let Some(entries) = self.queue.as_ref().filter(|_| !is_extension) {
@@ -94,7 +94,7 @@ impl Lease {
         if is_extension && is_revocation(&reply, &self.owner) {
             self.step(Event::Lose(LostReason::Revoked));
         }
-        let vote = VoteReply { round, node, vote: vote_of(&reply), counter: counter_of(&reply), leftover };
+        let vote = VoteEvent { round, node, vote: vote_of(&reply), counter: counter_of(&reply), key_effect };
         let is_late = self.step_with(Event::Vote(vote), |inner, _| {
             let topic = if is_extension { Topic::Extend(round) } else { Topic::Acquire(round) };
             inner.publish(topic, node, NodeVote::of(reply));
@@ -108,9 +108,9 @@ impl Lease {
     fn on_raise(self: &Arc<Self>, node: usize, round: RoundId, mut reply: Result<Reply, NodeError>) {
         // The address may lead to another server than at the time of its grant.
         let evidence = Evidence { server: self.driver.sender(node, &reply), facts: Facts::Receipt };
-        let verdict = self.inner().machine.admit(Some(round), node, &evidence);
-        if let Err(objection) = verdict {
-            reply = Err(self.driver.reject(node, &evidence, objection));
+        let result = self.inner().machine.admit(Some(round), node, &evidence);
+        if let Err(rejection) = result {
+            reply = Err(self.driver.reject(node, &evidence, rejection));
         }
         self.step_with(Event::Raised { round, node, counter: counter_of(&reply) }, |inner, _| {
             // This replaces the grant: a node that does not store the token is of no use.
@@ -140,13 +140,13 @@ impl Lease {
     /// Fails if the reply to a release must not count for its outcome.
     fn validate_release(&self, node: usize, was_held: bool) -> Result<(), NodeError> {
         let evidence = Evidence { server: self.driver.nodes()[node].incarnation(), facts: Facts::Receipt };
-        let verdict = if was_held {
+        let result = if was_held {
             self.inner().machine.admit(None, node, &evidence)
         } else {
             // The release through the other address may have removed the key, even if its reply comes later.
-            self.driver.twin_of(node).map_or(Ok(()), |twin| Err(Objection::SameServer(twin)))
+            self.driver.duplicate_of(node).map_or(Ok(()), |duplicate| Err(Rejection::SameServer(duplicate)))
         };
-        verdict.map_err(|objection| self.driver.reject(node, &evidence, objection))
+        result.map_err(|rejection| self.driver.reject(node, &evidence, rejection))
     }
 
     pub(super) fn send(self: &Arc<Self>, request: NextRequest, now: Instant) {
@@ -191,12 +191,12 @@ fn is_revocation(reply: &Result<Reply, NodeError>, owner: &OwnerToken) -> bool {
 }
 
 /// The effect of a request that may create a key until this deadline.
-fn leftover_of(reply: &Result<Reply, NodeError>, until: Instant) -> Leftover {
+fn key_effect_of(reply: &Result<Reply, NodeError>, until: Instant) -> KeyEffect {
     match reply {
-        Ok(Reply::Granted(grant)) => Leftover::Key(grant.incarnation),
-        Ok(Reply::Refused(_)) => Leftover::Nothing,
-        Err(error) if error.effect == Effect::None => Leftover::Nothing,
-        Err(_) => Leftover::Unknown { until },
+        Ok(Reply::Granted(grant)) => KeyEffect::Key(grant.incarnation),
+        Ok(Reply::Refused(_)) => KeyEffect::Nothing,
+        Err(error) if error.effect == Effect::None => KeyEffect::Nothing,
+        Err(_) => KeyEffect::Unknown { until },
     }
 }
 

@@ -1,10 +1,10 @@
-//! The lane of writers, or of a semaphore. Only its head asks the nodes, or is handed the lease by the previous
+//! The queue of writers, or of a semaphore. Only its head asks the nodes, or is handed the lease by the previous
 //! holder. A release in this process wakes the head at once.
 
 use std::collections::hash_map::Entry;
 use std::sync::{Arc, Weak};
 
-use super::{Lane, LaneKind, LineKey, Lines, Place, Rule, State};
+use super::{LineKey, Lines, LocalQueue, Place, QueueKind, Rule, State};
 use crate::engine::hold::lease::Lease;
 use crate::engine::hold::lease_guard::LeaseGuard;
 use crate::engine::hold::wait_queue::QueueEntries;
@@ -18,13 +18,13 @@ pub(super) struct Handoff {
     offered: Vec<Box<LeaseGuard>>,
     /// Until then other processes may ask the nodes first.
     yield_until: Option<Instant>,
-    /// The latest release by a holder from this lane.
+    /// The latest release by a holder from this queue.
     released_at: Instant,
     /// The entries of the head in the wait queue of the nodes.
     entries: Weak<QueueEntries>,
 }
 
-/// The state of a lock for the head of its lane.
+/// The state of a lock for the head of its queue.
 #[derive(Debug)]
 pub(crate) enum HeadView {
     /// The lock, handed over by its previous holder.
@@ -37,7 +37,7 @@ pub(crate) enum HeadView {
     Free,
 }
 
-impl Lane {
+impl LocalQueue {
     fn handoff(&mut self) -> Option<&mut Handoff> {
         if let Rule::Handoff(handoff) = &mut self.rule { Some(handoff) } else { None }
     }
@@ -58,9 +58,9 @@ impl State {
         }
     }
 
-    fn lane_of(&self, key: &LineKey) -> Option<usize> {
-        let mut lanes = self.lines.get(&key.name)?.iter();
-        lanes.find(|(kind, _)| *kind == LaneKind::Waiters(key.kind)).map(|&(_, lane)| lane)
+    fn queue_of(&self, key: &LineKey) -> Option<usize> {
+        let mut queues = self.lines.get(&key.name)?.iter();
+        queues.find(|(kind, _)| *kind == QueueKind::Waiters(key.kind)).map(|&(_, queue)| queue)
     }
 }
 
@@ -68,7 +68,7 @@ impl Lines {
     /// Whether somebody in this process waits for this key, and no lease was offered to it.
     pub(crate) fn is_waited_for(&self, key: &LineKey) -> bool {
         let mut state = self.state();
-        state.lane_of(key).is_some_and(|lane| state.lanes[lane].wanting().is_some())
+        state.queue_of(key).is_some_and(|queue| state.queues[queue].wanting().is_some())
     }
 
     /// The lease of this name that this process holds, if that is known.
@@ -91,11 +91,11 @@ impl Lines {
     /// Offers a lease to the head. Returns it if nobody waits any more.
     pub(crate) fn offer(&self, guard: Box<LeaseGuard>) -> Result<(), Box<LeaseGuard>> {
         let state = self.state();
-        let Some(lane) = state.lane_of(&guard.key) else { return Err(guard) };
-        super::change(state, lane, |lane| {
-            let Some(handoff) = lane.wanting() else { return Err(guard) };
+        let Some(queue) = state.queue_of(&guard.key) else { return Err(guard) };
+        super::change(state, queue, |queue| {
+            let Some(handoff) = queue.wanting() else { return Err(guard) };
             handoff.offered.push(guard);
-            lane.mark_changed();
+            queue.mark_changed();
             Ok(())
         })
     }
@@ -103,7 +103,7 @@ impl Lines {
     /// Releases the leases that were offered and not taken, and leaves the wait queues of the nodes.
     pub(crate) fn shut_down(&self) {
         let (mut offers, mut entries) = (Vec::new(), Vec::new());
-        for handoff in self.state().lanes.iter_mut().filter_map(|(_, lane)| lane.handoff()) {
+        for handoff in self.state().queues.iter_mut().filter_map(|(_, queue)| queue.handoff()) {
             offers.append(&mut handoff.offered);
             entries.extend(handoff.entries.upgrade());
         }
@@ -113,7 +113,7 @@ impl Lines {
     }
 
     /// Notes that a lease was released in this process, and wakes the heads that compete for it. With `yield_until`,
-    /// the lane of `key` lets all others ask the nodes first.
+    /// the queue of `key` lets all others ask the nodes first.
     pub(crate) fn released(
         &self,
         key: &LineKey,
@@ -123,19 +123,19 @@ impl Lines {
     ) {
         let mut state = self.state();
         let was_holder = state.take_holder(lease);
-        let State { lanes, lines, .. } = &mut *state;
+        let State { queues, lines, .. } = &mut *state;
         let mut woken = Vec::new();
-        for &(kind, lane) in lines.get(&key.name).into_iter().flatten() {
-            let lane = &mut lanes[lane];
-            let (LaneKind::Waiters(kind), Some(handoff)) = (kind, lane.handoff()) else { continue };
+        for &(kind, queue) in lines.get(&key.name).into_iter().flatten() {
+            let queue = &mut queues[queue];
+            let (QueueKind::Waiters(kind), Some(handoff)) = (kind, queue.handoff()) else { continue };
             if kind == key.kind {
                 handoff.yield_until = yield_until.or(handoff.yield_until);
                 handoff.released_at = env.now();
             }
             // Semaphores with different numbers of permits share slots.
             if std::mem::discriminant(&kind) == std::mem::discriminant(&key.kind) {
-                lane.mark_changed();
-                woken.extend(lane.order.woken.drain(..));
+                queue.mark_changed();
+                woken.extend(queue.order.woken.drain(..));
             }
         }
         drop(state);
@@ -147,8 +147,8 @@ impl Lines {
 impl Place<'_> {
     /// The state of the lock, whose slots have these `names`. This call takes an offered lease out.
     pub(crate) fn inspect(&self, names: &[LockName], env: &dyn Env) -> HeadView {
-        let State { lanes, holders, .. } = &mut *self.lines.state();
-        let Some(handoff) = lanes[self.lane].handoff() else { return HeadView::Free };
+        let State { queues, holders, .. } = &mut *self.lines.state();
+        let Some(handoff) = queues[self.queue].handoff() else { return HeadView::Free };
         if let Some(guard) = handoff.offered.pop() {
             return HeadView::Offered(guard);
         }
@@ -160,11 +160,11 @@ impl Place<'_> {
 
     /// Records the head's entries on the nodes, for a shutdown.
     pub(crate) fn set_entries(&self, entries: &Arc<QueueEntries>) {
-        self.with_lane(|lane| lane.handoff().map(|handoff| handoff.entries = Arc::downgrade(entries)));
+        self.with_queue(|queue| queue.handoff().map(|handoff| handoff.entries = Arc::downgrade(entries)));
     }
 
-    /// The latest release by a holder from this lane.
+    /// The latest release by a holder from this queue.
     pub(crate) fn released_at(&self) -> Instant {
-        self.with_lane(|lane| lane.handoff().map(|handoff| handoff.released_at)).unwrap_or_default()
+        self.with_queue(|queue| queue.handoff().map(|handoff| handoff.released_at)).unwrap_or_default()
     }
 }

@@ -1,11 +1,11 @@
-//! The lane of `try_acquire`, and of callers with a limit of retries. Each has a place for one round.
+//! The queue of `try_acquire`, and of callers with a limit of retries. Each has a place for one round.
 //!
 //! A few of them ask at a time, and one after a refusal. The others take the next refusal as their own, if its round
 //! was sent after they arrived. So no result is older than its call. A grant is never shared.
 
 use std::sync::Arc;
 
-use super::{Lane, Place, Rule};
+use super::{LocalQueue, Place, Rule};
 use crate::engine::hold::lease::RoundError;
 use crate::node::{LockMode, ReaderEntry};
 
@@ -30,7 +30,7 @@ impl Tries {
     }
 }
 
-impl Lane {
+impl LocalQueue {
     fn tries(&mut self) -> Option<&mut Tries> {
         if let Rule::Tries(tries) = &mut self.rule { Some(tries) } else { None }
     }
@@ -39,13 +39,13 @@ impl Lane {
 impl<'a> Place<'a> {
     /// The refusal of a round that was sent after this caller arrived.
     pub(crate) fn shared_refusal(&self) -> Option<RoundError> {
-        let (refusal, sent_before) = self.with_lane(|lane| lane.tries()?.refusal.clone())?;
+        let (refusal, sent_before) = self.with_queue(|queue| queue.tries()?.refusal.clone())?;
         (self.id < sent_before).then(|| Arc::unwrap_or_clone(refusal))
     }
 
     /// Stops waiting for the callers that ask now. Their futures may never be polled again.
     pub(crate) fn pass_active(&self) {
-        self.change(|lane| lane.order.dismiss_active());
+        self.change(|queue| queue.order.dismiss_active());
     }
 
     /// Call this before the round is sent.
@@ -63,16 +63,17 @@ pub(crate) struct Try<'a> {
 
 impl Try<'_> {
     pub(crate) fn granted(self) {
-        self.place
-            .with_lane(|lane| lane.tries().map(|tries| tries.width = tries.max_width.min(tries.width + 1)));
+        self.place.with_queue(|queue| {
+            queue.tries().map(|tries| tries.width = tries.max_width.min(tries.width + 1))
+        });
     }
 
     pub(crate) fn refused(self, failure: &RoundError) {
         let Self { place, sent_before } = self;
         let mut refusal = (place.waiting() > 1).then(|| (Arc::new(failure.clone()), sent_before));
-        place.change(|lane| {
-            lane.order.dismiss_before(sent_before);
-            let Some(tries) = lane.tries() else { return };
+        place.change(|queue| {
+            queue.order.dismiss_before(sent_before);
+            let Some(tries) = queue.tries() else { return };
             tries.width = 1;
             if refusal.is_some() && tries.refusal.as_ref().is_none_or(|&(_, known)| known <= sent_before) {
                 std::mem::swap(&mut tries.refusal, &mut refusal);

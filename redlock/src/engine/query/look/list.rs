@@ -54,26 +54,26 @@ fn unknown(views: &[LockView]) -> impl Iterator<Item = &LockView> {
 
 /// All locks that somebody holds.
 pub(crate) async fn list(driver: &Driver, timeout: Duration) -> Result<Vec<LockView>, ListError> {
-    let inquiry = driver.inquiry(Purpose::Query);
-    let needed = inquiry.witnesses();
+    let validator = driver.query_validator(Purpose::Query);
+    let needed = validator.witnesses();
     let (mut names, mut replies) = (BTreeSet::new(), Vec::new());
     let ask = |node| async move { (node, names_and_clock_of(driver, node).await) };
     let mut lists: FuturesUnordered<_> = (0..driver.nodes().len()).map(ask).collect();
-    while (inquiry.count(&replies) < needed || inquiry.awaits_second_fleet(&replies))
+    while (validator.count(&replies) < needed || validator.awaits_second_fleet(&replies))
         && let Some((node, reply)) = lists.next().await
     {
         replies.push((node, reply.map(|found| names.extend(found))));
     }
     drop(lists);
-    inquiry.validate(&mut replies);
+    validator.validate(&mut replies);
     let listed = replies.iter().filter(|(_, reply)| reply.is_ok()).count();
     let mut nodes: Vec<NodeError> = replies.into_iter().filter_map(|(_, reply)| reply.err()).collect();
     let looks = futures::stream::iter(names).map(|name| look_with_retries(driver, name, timeout));
     let looks = looks.buffered(MAX_LOOKS).filter(|view| std::future::ready(!view.is_held_by_nobody()));
     let found: Vec<LockView> = looks.collect().await;
     if listed >= needed {
-        let Some(doubts) = unknown(&found).next().map(LockView::doubts) else { return Ok(found) };
-        nodes = doubts;
+        let Some(errors) = unknown(&found).next().map(LockView::doubts) else { return Ok(found) };
+        nodes = errors;
     }
     Err(ListError { listed, needed, nodes, found })
 }

@@ -1,7 +1,7 @@
 use super::*;
 use crate::id::{FencingToken, OwnerToken};
 use crate::node::Description;
-use crate::protocol::safety::admit::Objection;
+use crate::protocol::safety::admit::Rejection;
 
 fn view(replies: Vec<Result<Inspection, NodeError>>) -> LockView {
     let quorum = Quorum::majority(replies.len()).unwrap();
@@ -9,7 +9,7 @@ fn view(replies: Vec<Result<Inspection, NodeError>>) -> LockView {
         address: "n".into(),
         standing: MemoryStatus::Unguarded,
         answer: reply,
-        doubt: None,
+        rejected: None,
         is_awaited: true,
     };
     let nodes = replies.into_iter().map(node).collect();
@@ -37,15 +37,15 @@ fn silent() -> Result<Inspection, NodeError> {
     Err(NodeError::without_effect(&"n".into(), NodeErrorKind::Unreachable, "gone"))
 }
 
-fn doubt(objection: Objection) -> Option<Doubt> {
-    Some(Doubt { objection, error: silent().unwrap_err() })
+fn rejected(rejection: Rejection) -> Option<RejectedReply> {
+    Some(RejectedReply { rejection, error: silent().unwrap_err() })
 }
 
 #[test]
 fn void_reply_proves_neither_a_holder_nor_its_absence() {
     for reply in [free(), held(b"a", 1, 1)] {
         let mut view = view(vec![reply.clone(), reply, silent()]);
-        view.nodes[1].doubt = doubt(Objection::SameServer(0));
+        view.nodes[1].rejected = rejected(Rejection::SameServer(0));
         assert_eq!((view.occupancy(), view.is_free()), (Occupancy::Unknown, false));
     }
 }
@@ -58,7 +58,7 @@ fn node_that_was_not_awaited_is_not_blamed_for_an_outage() {
         vote: NodeVote::Pending,
         quorum: view.quorum,
         quarantine: None,
-        outlook: None,
+        snapshot: None,
         is_release: false,
     };
     assert!(matches!(view.nodes[0].vote_after(&round), NodeVote::Failed(_)));
@@ -106,7 +106,7 @@ fn look_ends_when_the_result_is_certain() {
     assert!(settled(vec![a(), b(), held(b"c", 1, 1), free(), not_yet()], 1), "one each, and one free");
     let mut forgetful = view(vec![free(), free(), free(), not_yet(), not_yet()]);
     forgetful.nodes[0].standing = MemoryStatus::Unmarked(None);
-    forgetful.nodes[0].doubt = doubt(Objection::Forgetful);
+    forgetful.nodes[0].rejected = rejected(Rejection::Forgetful);
     assert!(!forgetful.is_held_by_nobody() && !forgetful.is_settled(2), "what it forgot may be given back");
     forgetful.nodes[3].answer = free();
     assert!(forgetful.is_held_by_nobody() && forgetful.is_settled(1));

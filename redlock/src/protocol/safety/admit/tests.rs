@@ -30,48 +30,48 @@ fn from(server: u64, purpose: Purpose) -> Evidence {
     Evidence { server: Some(Incarnation::new(server)), ..judged(purpose, MEMBER, Trust::Trusted) }
 }
 
-fn verdicts<const N: usize>(replies: [(usize, Evidence); N]) -> [Result<(), Objection>; N] {
+fn results<const N: usize>(replies: [(usize, Evidence); N]) -> [Result<(), Rejection>; N] {
     let mut counted = Servers::default();
     replies.map(|(node, reply)| admit(node, &reply, &mut counted, &Protections::default()))
 }
 
-fn alone(reply: Evidence) -> Result<(), Objection> {
-    verdicts([(0, reply)])[0]
+fn alone(reply: Evidence) -> Result<(), Rejection> {
+    results([(0, reply)])[0]
 }
 
 #[test]
 fn server_counts_for_one_node() {
     for purpose in PURPOSES {
         let (one, other) = (from(7, purpose), from(8, purpose));
-        let found = verdicts([(2, one), (0, one), (1, other), (2, one)]);
-        assert_eq!(found, [Ok(()), Err(Objection::SameServer(2)), Ok(()), Ok(())]);
+        let found = results([(2, one), (0, one), (1, other), (2, one)]);
+        assert_eq!(found, [Ok(()), Err(Rejection::SameServer(2)), Ok(()), Ok(())]);
     }
 }
 
 #[test]
 fn unidentified_servers_count_separately() {
     let reply = Evidence { server: None, facts: Facts::Grant(GRANT) };
-    assert_eq!(verdicts([(0, reply), (1, reply)]), [Ok(()); 2]);
+    assert_eq!(results([(0, reply), (1, reply)]), [Ok(()); 2]);
 }
 
 #[test]
 fn rejected_vote_leaves_its_server_to_another_node() {
     let good = from(7, Purpose::Vote);
-    let found = verdicts([(0, with(Facts::Grant(GrantFacts { is_checked: false, ..GRANT }))), (1, good)]);
-    assert_eq!(found, [Err(Objection::Unchecked), Ok(())]);
+    let found = results([(0, with(Facts::Grant(GrantFacts { is_checked: false, ..GRANT }))), (1, good)]);
+    assert_eq!(found, [Err(Rejection::Unchecked), Ok(())]);
 }
 
 #[test]
 fn keys_of_a_forgetful_server_count_once() {
     let reply = with(Facts::Query(QueryFacts { may_have_forgotten: true, ..QUERY }));
-    let found = verdicts([(0, reply), (1, reply)]).map(|verdict| verdict.unwrap_err().keeps_keys());
+    let found = results([(0, reply), (1, reply)]).map(|result| result.unwrap_err().keeps_keys());
     assert_eq!(found, [true, false]);
 }
 
 #[test]
 fn reply_across_a_change_of_server_is_void() {
     let reply = with(Facts::Query(QueryFacts { earlier_server: Some(Incarnation::new(6)), ..QUERY }));
-    assert_eq!(alone(reply), Err(Objection::ServerChanged));
+    assert_eq!(alone(reply), Err(Rejection::ServerChanged));
 }
 
 #[test]

@@ -4,13 +4,13 @@ use super::Terms;
 use crate::id::{FencingToken, Instant};
 use crate::protocol::LostReason;
 use crate::protocol::safety::session::{
-    Conclusion, NextRequest, ReleaseEvent, ReleaseReply, RoundId, VoteReply,
+    Conclusion, NextRequest, ReleaseEvent, ReleaseReply, RoundId, VoteEvent,
 };
 
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Event {
     /// A node has replied to an acquire or an extension.
-    Vote(VoteReply),
+    Vote(VoteEvent),
     /// A node has replied to a raise. `counter` is `None` unless it has granted.
     Raised {
         round: RoundId,

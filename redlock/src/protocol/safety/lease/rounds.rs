@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::{LeaseMachine, Outcome, Renewal, State, Terms};
 use crate::id::{FencingToken, Incarnation, Instant, Ttl};
 use crate::protections::Protections;
-use crate::protocol::safety::admit::{Evidence, Objection};
+use crate::protocol::safety::admit::{Evidence, Rejection};
 use crate::protocol::safety::session::{Conclusion, LockSession, RoundId, RoundRequest};
 use crate::protocol::{DriftFactor, NodeMask, Quorum};
 
@@ -119,7 +119,7 @@ impl LeaseMachine {
         round: Option<RoundId>,
         node: usize,
         reply: &Evidence,
-    ) -> Result<(), Objection> {
+    ) -> Result<(), Rejection> {
         match round {
             Some(round) => self.session.admit(round, node, reply),
             None => self.session.admit_release(node, reply),

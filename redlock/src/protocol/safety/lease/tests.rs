@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::protections::Protections;
-use crate::protocol::safety::session::{Leftover, VoteReply};
+use crate::protocol::safety::session::{KeyEffect, VoteEvent};
 use crate::protocol::{DriftFactor, Quorum, Vote};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -26,8 +26,8 @@ fn granted(terms: Terms, may_acquire: bool, millis: u64) -> LeaseMachine {
     let quorum = Quorum::majority(1).unwrap();
     let (mut lease, Acquire { round, .. }) =
         LeaseMachine::acquire(quorum, Protections::default(), DriftFactor::DEFAULT, terms, None, at(0));
-    let leftover = Some(Leftover::Key(None));
-    let vote = VoteReply { round, node: 0, vote: Vote::Granted, counter: Some(9), leftover };
+    let key_effect = Some(KeyEffect::Key(None));
+    let vote = VoteEvent { round, node: 0, vote: Vote::Granted, counter: Some(9), key_effect };
     for event in [Event::Vote(vote), Event::Conclude { round, may_acquire }] {
         let _ = lease.step(event, at(millis));
     }
@@ -90,16 +90,16 @@ fn only_a_grant_that_has_run_out_is_restored() {
     let (quorum, drift) = (Quorum::majority(3).unwrap(), DriftFactor::DEFAULT);
     let (mut lease, Acquire { round, .. }) =
         LeaseMachine::acquire(quorum, Protections::default(), drift, PLAIN, None, at(0));
-    let grant = |lease: &mut LeaseMachine, round, nodes: &[usize], leftover, now| {
+    let grant = |lease: &mut LeaseMachine, round, nodes: &[usize], key_effect, now| {
         for &node in nodes {
             let _ = lease.step(
-                Event::Vote(VoteReply { round, node, vote: Vote::Granted, counter: Some(9), leftover }),
+                Event::Vote(VoteEvent { round, node, vote: Vote::Granted, counter: Some(9), key_effect }),
                 now,
             );
         }
         let _ = lease.step(Event::Conclude { round, may_acquire: true }, now);
     };
-    grant(&mut lease, round, &[0, 1, 2], Some(Leftover::Key(None)), at(0));
+    grant(&mut lease, round, &[0, 1, 2], Some(KeyEffect::Key(None)), at(0));
     let _ = lease.step(Event::Deliver, at(0));
     // Node 2 is away from the start, and node 0 after second 12. The last renewal is too late.
     let renewals: [(u64, &[usize], &[usize]); 7] = [
@@ -120,7 +120,7 @@ fn only_a_grant_that_has_run_out_is_restored() {
             "second {second}"
         );
         if restore.contains(2) {
-            grant(&mut lease, round, &[2], Some(Leftover::Key(None)), now);
+            grant(&mut lease, round, &[2], Some(KeyEffect::Key(None)), now);
         }
         grant(&mut lease, round, granting, None, now);
     }

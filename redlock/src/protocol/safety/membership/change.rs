@@ -104,7 +104,7 @@ pub(crate) struct SeenNode<'a> {
     pub(crate) is_given_up: bool,
     pub(crate) status: MemoryStatus,
     /// No fencing counter on the node exceeds this value.
-    pub(crate) ceiling: Option<u64>,
+    pub(crate) counter_bound: Option<u64>,
     pub(crate) copy: RosterCopy,
     pub(crate) instance: Option<String>,
 }

@@ -3,7 +3,7 @@
 //!
 //! | the address of the node | result |
 //! |---|---|
-//! | is in a list that all admitted nodes have as their whole roster, with equal settings | split: it gets a quarantine |
+//! | is in a list that all admitted nodes have as their whole roster, with equal settings | divided: it gets a quarantine |
 //! | led to a member while this client ran | astray |
 //! | is in its own fleet's roster, beside members that ours lacks | mixed: two lists claim it |
 //! | is in our fleet's roster | astray |
@@ -18,7 +18,7 @@ use crate::protocol::safety::restart::{self, Agreed, ConfigMismatch, ObservedNod
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stray {
     /// The same list has founded both fleets. A quarantine brings the node back, as after a loss of its data.
-    Split,
+    Divided,
     /// The node has no vote, and the others serve.
     Member { fleet: u64 },
     /// Other clients may hold the same locks in that node's fleet, so no node has a vote.
@@ -36,10 +36,10 @@ pub(super) fn find(
     let mut strays = vec![None; list.len()];
     // A list stays mixed while the node that has shown it is unreachable.
     let remember = |(entry, seen): (&Entry<'_>, &ObservedNode)| {
-        entry.remembered().map_or(*seen, |status| ObservedNode { status, ceiling: None })
+        entry.remembered().map_or(*seen, |status| ObservedNode { status, counter_bound: None })
     };
     let known: Vec<_> = list.iter().zip(seen).map(remember).collect();
-    let prevailing = prevailing_in_split(wanted, list, seen, &known, on);
+    let prevailing = prevailing_in_division(wanted, list, seen, &known, on);
     let Some(fleet) = prevailing.or_else(|| deciding_fleet(wanted, home, &known, on)) else { return strays };
     let ours = NodeSetConfig { fleet, ..wanted };
     let steps = restart::steps(&known, Agreed { ours, marks: Some(ours) }, on.node_set_epoch());
@@ -53,7 +53,7 @@ pub(super) fn find(
             || members.is_some_and(|set| set.has(entry.address) && !has_rival_list(entry, &theirs, set));
         let other_fleet = ConfigMismatch::Fleet { theirs: theirs.fleet, ours: fleet };
         strays[node] = match steps[node] {
-            Step::Foreign(ConfigMismatch::Fleet { .. }) if prevailing.is_some() => Some(Stray::Split),
+            Step::Foreign(ConfigMismatch::Fleet { .. }) if prevailing.is_some() => Some(Stray::Divided),
             // A later set shows that this client may be a forgotten one.
             Step::Foreign(later @ ConfigMismatch::Replaced { .. }) => {
                 (!entry.was_member).then_some(Stray::Mixed(later))
@@ -85,7 +85,7 @@ pub(crate) fn is_suspect(address: &str, list: &[&str], roster: &Roster) -> bool 
 
 /// The fleet that goes on, if the client's list has founded several. Only the nodes that reply decide, so that old and
 /// new clients agree.
-fn prevailing_in_split(
+fn prevailing_in_division(
     wanted: NodeSetConfig,
     list: &[Entry<'_>],
     seen: &[ObservedNode],
@@ -97,12 +97,12 @@ fn prevailing_in_split(
     let (_, first) = admitted().next()?;
     let has_our_list = |entry: &Entry<'_>| entry.copy.is_only(wanted.epoch, &members_of(list));
     // A server that awaits its probe has no vote yet, and no marker is changed before that probe.
-    let is_split = admitted().any(|(_, theirs)| theirs.fleet != first.fleet)
+    let is_divided = admitted().any(|(_, theirs)| theirs.fleet != first.fleet)
         && admitted().any(|(entry, _)| has_our_list(entry))
         && admitted().all(|(entry, theirs)| {
             theirs.has_settings_of(&wanted) && (has_our_list(entry) || entry.needs_probe())
         });
-    if !is_split {
+    if !is_divided {
         return None;
     }
     let replying: Vec<_> = seen.iter().filter_map(|seen| seen.status.admitted()).collect();

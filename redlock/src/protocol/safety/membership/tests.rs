@@ -46,7 +46,7 @@ fn judged_after(
     let none = ServerHistory::default();
     let entry = |node: usize| Entry {
         address: &list[node..=node],
-        seen: ObservedNode { status: states[node], ceiling: Some(1) },
+        seen: ObservedNode { status: states[node], counter_bound: Some(1) },
         copy,
         history: if node == 0 { first } else { &none },
         probed: None,
@@ -185,7 +185,7 @@ fn second_fleet_loses_a_tie_with_a_later_set() {
     let current = NodeSetConfig { epoch: 2, ..config() };
     let founded = NodeSetConfig { fleet: 0, nodes: 1, quorum: 1, ..config() };
     let states = [marked(1, founded, Some(1)), marked(2, current, Some(1)), marked(3, current, None)];
-    let seen = states.map(|status| ObservedNode { status, ceiling: None });
+    let seen = states.map(|status| ObservedNode { status, counter_bound: None });
     let steps = restart::steps(&seen, restart::agree(current, &seen, true), true);
     let second_fleet = Step::Foreign(ConfigMismatch::SecondFleet { fleet: 0, theirs: 0 });
     assert_eq!(steps, [second_fleet, Step::Rest, Step::Wait]);

@@ -1,7 +1,7 @@
 //! Chooses the floor for the fencing counters of a node whose quarantine ends.
 //!
 //! A quorum stores each valid token. So one of any N - quorum + 1 other nodes that have forgotten nothing stores
-//! it. Such a node is a *witness* once it has reported its ceiling. The floor is the greatest ceiling of all nodes.
+//! it. Such a node is a *witness* once it has reported its counter bound. The floor is the greatest counter bound of all nodes.
 
 use super::{Agreed, ObservedNode, mismatch};
 use crate::id::{MemoryStatus, NodeSetConfig, Stage};
@@ -24,7 +24,7 @@ enum Knowledge {
 
 impl Knowledge {
     fn of(node: &ObservedNode) -> Self {
-        match (node.status, node.ceiling) {
+        match (node.status, node.counter_bound) {
             (MemoryStatus::Unknown, _) => Self::Silent,
             (MemoryStatus::Unmarked(_), _) | (MemoryStatus::Unguarded, None) => Self::None,
             (MemoryStatus::Marked(marker), _) if marker.floor.is_none() => Self::None,
@@ -54,7 +54,7 @@ pub(crate) fn floor(
     agreed: Agreed,
     from_others: bool,
 ) -> Option<u64> {
-    let own = seen.get(node)?.ceiling?;
+    let own = seen.get(node)?.counter_bound?;
     if !from_others {
         return Some(own);
     }
@@ -69,7 +69,7 @@ pub(crate) fn floor(
         Knowledge::Provisional => true,
         _ => witnesses + silent + count(Knowledge::Provisional) >= needed,
     };
-    seen.iter().filter_map(|seen| seen.ceiling).max().filter(|_| !must_wait)
+    seen.iter().filter_map(|seen| seen.counter_bound).max().filter(|_| !must_wait)
 }
 
 fn others(node: usize, seen: &[ObservedNode]) -> impl Iterator<Item = &ObservedNode> {
@@ -83,15 +83,15 @@ fn others(node: usize, seen: &[ObservedNode]) -> impl Iterator<Item = &ObservedN
 /// the set could form a quorum of the old set again, out of nodes that have forgotten.
 pub(crate) fn provisional_floor(node: usize, seen: &[ObservedNode], agreed: Agreed) -> Option<u64> {
     let serves_us = |seen: &ObservedNode| {
-        seen.ceiling.is_some()
+        seen.counter_bound.is_some()
             && seen.status.admitted().is_some_and(|theirs| mismatch(&theirs, &agreed.ours, true).is_none())
     };
     if agreed.marks.is_none() || !others(node, seen).any(serves_us) {
         return None;
     }
     // At least the node's time plus the furthest that a hint can lead.
-    let own = seen.get(node)?.ceiling?.saturating_add(LONGEST_SPAN);
-    seen.iter().filter_map(|seen| seen.ceiling).chain([own]).max()
+    let own = seen.get(node)?.counter_bound?.saturating_add(LONGEST_SPAN);
+    seen.iter().filter_map(|seen| seen.counter_bound).chain([own]).max()
 }
 
 /// The witnesses that a client needs during a change, so that one of them stores every token of the other set.

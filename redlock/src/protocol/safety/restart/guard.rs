@@ -54,16 +54,16 @@ impl RestartGuard {
         Self { quorum, wanted, quarantine: whole.saturating_add(drift.allowance(max_ttl)), on }
     }
 
-    /// The state of a node that was probed between two readings of its status. After a change, the ceiling may
+    /// The state of a node that was probed between two readings of its status. After a change, the counter bound may
     /// concern an earlier memory, or the time before its admission.
     pub(crate) fn observed(
         &self,
         before: MemoryStatus,
-        ceiling: Option<u64>,
+        counter_bound: Option<u64>,
         after: MemoryStatus,
     ) -> ObservedNode {
         let status = self.effective(after);
-        ObservedNode { status, ceiling: ceiling.filter(|_| status == self.effective(before)) }
+        ObservedNode { status, counter_bound: counter_bound.filter(|_| status == self.effective(before)) }
     }
 
     /// With the switch off, a provisional floor counts like a final one.

@@ -84,8 +84,8 @@ impl ShortQuarantines {
             let Some(marker) = seen.status.marker() else { continue };
             if marker.charter.max_ttl >= guard.wanted.max_ttl {
                 *safe = Some(marker.incarnation);
-                // Only a node that has just replied has a ceiling. Any other marker may be outdated.
-                confirmed += usize::from(seen.ceiling.is_some());
+                // Only a node that has just replied has a counter bound. Any other marker may be outdated.
+                confirmed += usize::from(seen.counter_bound.is_some());
             } else if *safe != Some(marker.incarnation) {
                 let left = time
                     .filter(|_| marker.floor.is_none())

@@ -16,8 +16,8 @@ fn marked(fleet: u64, floor: Option<u64>) -> MemoryStatus {
     MemoryStatus::Marked(Marker::new(Incarnation::new(1), config_of(fleet), 0, floor))
 }
 
-fn seen(status: MemoryStatus, ceiling: Option<u64>) -> ObservedNode {
-    ObservedNode { status, ceiling }
+fn seen(status: MemoryStatus, counter_bound: Option<u64>) -> ObservedNode {
+    ObservedNode { status, counter_bound }
 }
 
 fn agree(wanted: NodeSetConfig, statuses: &[MemoryStatus]) -> Agreed {
@@ -132,7 +132,7 @@ fn floor_meets_the_quorums_of_both_sets() {
 fn floor_meets_every_quorum() {
     let quorum = Quorum::majority(5).unwrap();
     let lost = seen(marked(1, None), Some(5));
-    let good = |ceiling| seen(marked(1, Some(0)), ceiling);
+    let good = |counter_bound| seen(marked(1, Some(0)), counter_bound);
     let floor = |others: [ObservedNode; 4]| {
         let [a, b, c, d] = others;
         super::floor(0, &[lost, a, b, c, d], quorum, settled(5), true)
@@ -162,8 +162,8 @@ fn provisional(status: MemoryStatus) -> MemoryStatus {
 fn provisional_floor_is_confirmed_later() {
     let quorum = Quorum::majority(3).unwrap();
     let floor = |nodes: [ObservedNode; 3]| super::floor(0, &nodes, quorum, settled(3), true);
-    let late = |ceiling| seen(provisional(marked(1, Some(0))), Some(ceiling));
-    let good = |ceiling| seen(marked(1, Some(0)), Some(ceiling));
+    let late = |counter_bound| seen(provisional(marked(1, Some(0))), Some(counter_bound));
+    let good = |counter_bound| seen(marked(1, Some(0)), Some(counter_bound));
     let away = seen(MemoryStatus::Unknown, None);
     assert_eq!(floor([late(5), good(7), away]), None);
     assert_eq!(floor([late(5), good(7), good(9)]), Some(9));
@@ -261,7 +261,7 @@ fn guard() -> RestartGuard {
 }
 
 #[test]
-fn admission_needs_a_trusted_clock_and_later_ceilings() {
+fn admission_needs_a_trusted_clock_and_later_counter_bounds() {
     let seen =
         [None, Some(1), Some(1), Some(1), Some(1)].map(|floor| seen(marked(5, floor), Some(70))).to_vec();
     let agreed = super::agree(config_of(5), &seen, true);

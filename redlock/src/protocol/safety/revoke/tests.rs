@@ -22,14 +22,14 @@ fn view(nodes: &str) -> Snapshot {
             _ => Content::Vacant,
         },
         is_held: !"-f?".contains(letter),
-        objection: (letter == 'f').then_some(Objection::Forgetful),
+        rejection: (letter == 'f').then_some(Rejection::Forgetful),
         status: MemoryStatus::Unguarded,
     };
     let quorum = Quorum::majority(nodes.len()).unwrap();
     Snapshot { quorum, witnesses: quorum.blocking(), nodes: nodes.chars().map(node).collect() }
 }
 
-fn verdicts<const N: usize>(looks: [&str; N]) -> [Verdict; N] {
+fn states<const N: usize>(looks: [&str; N]) -> [RevocationState; N] {
     let mut revocation = Revocation::new(A, 3, NOW);
     looks.map(|nodes| revocation.observe(&view(nodes), NOW, MAX_TTL))
 }
@@ -45,14 +45,14 @@ fn every_possible_holder_is_a_target() {
 
 #[test]
 fn end_needs_two_looks() {
-    use Verdict::{Ended, Open, Unconfirmed};
-    assert_eq!(verdicts(["aaa", "ttt", "---", "--?"]), [Open, Open, Unconfirmed, Ended]);
-    assert_eq!(verdicts(["---", "aa-", "---"]), [Unconfirmed, Open, Unconfirmed]);
+    use RevocationState::{Ended, Open, Unconfirmed};
+    assert_eq!(states(["aaa", "ttt", "---", "--?"]), [Open, Open, Unconfirmed, Ended]);
+    assert_eq!(states(["---", "aa-", "---"]), [Unconfirmed, Open, Unconfirmed]);
 }
 
 #[test]
 fn silent_and_forgetful_nodes_confirm_nothing() {
-    assert_eq!(verdicts(["aaa", "-??", "-ff"]), [Verdict::Open; 3]);
+    assert_eq!(states(["aaa", "-??", "-ff"]), [RevocationState::Open; 3]);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use crate::id::{Incarnation, Instant};
 
 /// The effect of a request that may create a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Leftover {
+pub(crate) enum KeyEffect {
     /// A key, in this incarnation if the node names it.
     Key(Option<Incarnation>),
     Nothing,
@@ -92,15 +92,15 @@ impl NodeAccount {
     }
 
     /// Ends an awaited request.
-    pub(super) fn replied(&mut self, left: Leftover) {
+    pub(super) fn replied(&mut self, left: KeyEffect) {
         self.awaited = self.awaited.saturating_sub(1);
         match left {
-            Leftover::Nothing => return,
-            Leftover::Key(memory) => {
+            KeyEffect::Nothing => return,
+            KeyEffect::Key(memory) => {
                 self.granted = Granted::In(memory);
                 self.open.add(Traces { keys: 1, ..Traces::default() });
             }
-            Leftover::Unknown { until } => self.open.add(Traces { keys: 0, unknown: 1, until }),
+            KeyEffect::Unknown { until } => self.open.add(Traces { keys: 0, unknown: 1, until }),
         }
         self.end_pause();
     }

@@ -5,7 +5,7 @@
 use super::LockSession;
 use super::account::NodeAccount;
 use crate::id::Instant;
-use crate::protocol::safety::admit::{Evidence, Objection, Servers, admit};
+use crate::protocol::safety::admit::{Evidence, Rejection, Servers, admit};
 use crate::protocol::{ReleaseOutcome, Vote, VoteTally};
 
 /// The progress of a release. It only moves forward.
@@ -74,7 +74,7 @@ impl LockSession {
     }
 
     /// Decides whether the reply to a release counts for the outcome. Each server counts once.
-    pub(crate) fn admit_release(&mut self, node: usize, reply: &Evidence) -> Result<(), Objection> {
+    pub(crate) fn admit_release(&mut self, node: usize, reply: &Evidence) -> Result<(), Rejection> {
         let Some(releases) = &mut self.releases else { return Ok(()) };
         admit(node, reply, &mut releases.servers, &self.on)
     }

@@ -33,7 +33,7 @@ impl Client {
         let quorum = Quorum::majority(3).unwrap();
         let guard =
             RestartGuard::new(9, 0, quorum, DEFAULT_MAX_TTL, DriftFactor::DEFAULT, Protections::default());
-        let seen = [ObservedNode { status: MemoryStatus::Unknown, ceiling: None }; 3];
+        let seen = [ObservedNode { status: MemoryStatus::Unknown, counter_bound: None }; 3];
         let mut client =
             Self { verdicts: Verdicts::new(guard, ["a", "b", "c"].into_iter(), true), seen, second: 100 };
         for node in 0..nodes {
@@ -55,7 +55,8 @@ impl Client {
         let roster = RosterCopy::of(Some(format!("1 {}\n{roster}", marker.charter.fleet).as_bytes()));
         let (status, time) =
             ((MemoryStatus::Unknown, MemoryStatus::Marked(marker)), Some(self.second * SECOND));
-        self.verdicts.record_probe(node, Probe { status, roster, ceiling: time, sent: self.now(), time });
+        self.verdicts
+            .record_probe(node, Probe { status, roster, counter_bound: time, sent: self.now(), time });
         self.see(node, status.1)
     }
 
@@ -90,7 +91,7 @@ fn verdict_covers_only_the_probed_marker() {
 #[test]
 fn each_reply_shows_whether_its_set_is_open() {
     let client = Client::after_probes(3, OURS);
-    let under = |charter| client.verdict_on(0, Marker { charter, ..admitted(0, 1, 0) });
+    let under = |config| client.verdict_on(0, Marker { charter: config, ..admitted(0, 1, 0) });
     let next = NodeSetConfig { epoch: 1, nodes: 4, quorum: 3, ..config(1) };
     assert_eq!(under(next.at(Stage::Open { nodes: 3, quorum: 2 })), MEMBER);
     for theirs in [next.at(Stage::Closed), next, NodeSetConfig { max_ttl: Duration::MAX, ..config(1) }] {
@@ -191,14 +192,14 @@ fn only_a_fleet_of_the_same_list_gives_way() {
 }
 
 #[test]
-fn roster_of_an_earlier_server_shows_no_split() {
+fn roster_of_an_earlier_server_shows_no_division() {
     let mut client = Client::after_probes(3, OURS);
     client.see(2, MemoryStatus::Marked(admitted(7, 2, 0)));
     assert!(client.quarantined().is_empty());
 }
 
 #[test]
-fn split_without_a_quorum_waits_for_the_third_node() {
+fn divided_fleet_without_a_quorum_waits_for_the_third_node() {
     let mut client = Client::after_probes(1, OURS);
     client.connect(1, admitted(7, 2, 0), OURS);
     client.second += 30;

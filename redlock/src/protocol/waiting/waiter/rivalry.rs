@@ -3,7 +3,7 @@
 //! A release notifies all such waiters, and one of them wins. While the lock changes hands quickly, that costs
 //! more than polling. So a waiter that has lost polls until it meets the same holder twice.
 
-use crate::protocol::Ballot;
+use crate::protocol::AcquireVote;
 
 /// A waiter's evidence of other waiters. `O` identifies an owner.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -19,8 +19,8 @@ pub(super) enum Rivalry<O> {
 }
 
 impl<O: Copy + Eq> Rivalry<O> {
-    pub(super) fn after_failure(self, ballots: &[Ballot<O>]) -> Self {
-        let owner = most_frequent_owner(ballots);
+    pub(super) fn after_failure(self, votes: &[AcquireVote<O>]) -> Self {
+        let owner = most_frequent_owner(votes);
         match self {
             Self::Alone => Self::Alone,
             Self::Changing(earlier) | Self::Lasting(earlier) if earlier == owner => Self::Lasting(owner),
@@ -29,9 +29,9 @@ impl<O: Copy + Eq> Rivalry<O> {
     }
 }
 
-fn most_frequent_owner<O: Copy + Eq>(ballots: &[Ballot<O>]) -> Option<O> {
-    let owners = ballots.iter().filter_map(|ballot| match *ballot {
-        Ballot::Held { owner, .. } => owner,
+fn most_frequent_owner<O: Copy + Eq>(votes: &[AcquireVote<O>]) -> Option<O> {
+    let owners = votes.iter().filter_map(|vote| match *vote {
+        AcquireVote::Held { owner, .. } => owner,
         _ => None,
     });
     owners.clone().max_by_key(|&owner| owners.clone().filter(|&other| other == owner).count())

@@ -1,5 +1,5 @@
 use super::*;
-use crate::protocol::waiting::failure::ballots;
+use crate::protocol::waiting::failure::votes;
 
 const RANDOM: u64 = 0x9e37_79b9_7f4a_7c15;
 
@@ -21,9 +21,9 @@ fn begin(nodes: usize, slots: usize, max_retries: Option<u32>) -> Waiter<char> {
 }
 
 fn fail(waiter: &mut Waiter<char>, replies: &str, millis: u64) -> Step {
-    let ballots = ballots(replies);
+    let votes = votes(replies);
     let round =
-        FailedRound { ballots: &ballots, started: at(millis), ended: at(millis + 1), is_permanent: false };
+        FailedRound { votes: &votes, started: at(millis), ended: at(millis + 1), is_permanent: false };
     waiter.on_failure(&round, RANDOM)
 }
 
@@ -50,7 +50,7 @@ fn an_owner_that_outlasts_the_node_timeout_is_a_holder() {
 }
 
 #[test]
-fn a_leftover_on_a_minority_does_not_end_a_race() {
+fn a_stale_key_on_a_minority_does_not_end_a_race() {
     let mut waiter = begin(3, 1, Some(0));
     fail(&mut waiter, "+ab", 0);
     assert!(matches!(fail(&mut waiter, "+ac", 1_000), Step::Backoff { .. }));
@@ -60,7 +60,7 @@ fn a_leftover_on_a_minority_does_not_end_a_race() {
 fn a_late_reply_that_shows_a_holder_saves_the_next_round() {
     let mut waiter = begin(4, 1, Some(0));
     assert!(matches!(fail(&mut waiter, "aa..", 0), Step::Backoff { .. }));
-    assert_eq!(waiter.on_late_replies(&ballots("aaa."), at(2), RANDOM), Step::GiveUp);
+    assert_eq!(waiter.on_late_replies(&votes("aaa."), at(2), RANDOM), Step::GiveUp);
 }
 
 #[test]

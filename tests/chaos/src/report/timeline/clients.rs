@@ -6,14 +6,14 @@ use std::fmt::Write as _;
 use maud::{Markup, html};
 
 use super::faults::{self, Drawn};
-use super::lanes::Lanes;
+use super::tracks::Tracks;
 use super::{Row, View};
 use crate::history::{Target, is_own_lock};
 use crate::report::model::{Acquisition, Outcome};
 use crate::report::units::Scale;
 use crate::text::between;
 
-const LANE: usize = 18;
+const TRACK: usize = 18;
 
 /// The number of colours for lock names.
 pub(super) const COLOURS: usize = 6;
@@ -53,16 +53,16 @@ struct Placed<'a, 'b> {
 }
 
 fn row(view: &View<'_, '_>, client: usize) -> Row {
-    let mut lanes = Lanes::default();
+    let mut tracks = Tracks::default();
     let mine = view.timeline.acquisitions.iter().enumerate().filter(|(_, one)| one.client == client);
     let place = |(index, one): (usize, _)| {
         let one: &Acquisition<'_> = one;
         // The remaining validity of a dead process takes no room from the next process's holds.
         let to = if one.died() { one.end } else { one.drawn_to() };
-        Placed { index, one, y: lanes.put(one.begin, to) * LANE + 2 }
+        Placed { index, one, y: tracks.put(one.begin, to) * TRACK + 2 }
     };
     let placed: Vec<_> = mine.map(place).collect();
-    let height = lanes.len().max(1) * LANE;
+    let height = tracks.len().max(1) * TRACK;
     let is_own_proxy = |target| matches!(target, Target::Way { client: one, .. } if one == client);
     let ways = faults::place(view, height + 1, is_own_proxy);
     let own = view.timeline.faults.iter().filter(|fault| fault.target == Target::Client(client));

@@ -2,13 +2,13 @@
 
 use maud::{Markup, html};
 
-use super::lanes::Lanes;
+use super::tracks::Tracks;
 use super::{Row, View};
 use crate::history::Target;
 use crate::report::model::Fault;
 use crate::text::between;
 
-const LANE: usize = 13;
+const TRACK: usize = 13;
 
 /// A row with more faults has no labels.
 const MAX_LABELLED: usize = 60;
@@ -21,13 +21,13 @@ pub(super) struct Drawn<'a, 'b> {
     pub(super) is_labelled: bool,
 }
 
-/// The faults of a row, in lanes.
+/// The faults of a row, in tracks.
 pub(super) struct Placed<'a, 'b> {
     pub(super) drawn: Vec<Drawn<'a, 'b>>,
     pub(super) height: usize,
 }
 
-/// Puts the faults of the matching targets into lanes below `top`.
+/// Puts the faults of the matching targets into tracks below `top`.
 pub(super) fn place<'a, 'b>(
     view: &View<'a, 'b>,
     top: usize,
@@ -35,7 +35,7 @@ pub(super) fn place<'a, 'b>(
 ) -> Placed<'a, 'b> {
     let mine: Vec<_> = view.timeline.faults.iter().filter(|fault| is_target(fault.target)).collect();
     let is_labelled = mine.len() <= MAX_LABELLED;
-    let mut lanes = Lanes::default();
+    let mut tracks = Tracks::default();
     let scale = view.timeline.scale;
     let drawn = mine
         .into_iter()
@@ -43,11 +43,11 @@ pub(super) fn place<'a, 'b>(
             let room = if is_labelled { scale.text_width(&fault.label()) } else { 0 };
             // A label that does not fit into its bar stands beside it.
             let beside = if fault.end() - fault.at >= room { 0 } else { room };
-            let lane = lanes.put(fault.at, fault.end().saturating_add(beside));
-            Drawn { fault, y: top + lane * LANE, height: LANE - 2, is_labelled }
+            let track = tracks.put(fault.at, fault.end().saturating_add(beside));
+            Drawn { fault, y: top + track * TRACK, height: TRACK - 2, is_labelled }
         })
         .collect();
-    Placed { drawn, height: lanes.len() * LANE }
+    Placed { drawn, height: tracks.len() * TRACK }
 }
 
 pub(super) fn node_rows(view: &View<'_, '_>) -> Vec<Row> {
@@ -56,7 +56,7 @@ pub(super) fn node_rows(view: &View<'_, '_>) -> Vec<Row> {
 
 fn node_row(view: &View<'_, '_>, node: usize) -> Row {
     let placed = place(view, 3, |target| target == Target::Node(node));
-    let height = placed.height.max(LANE) + 4;
+    let height = placed.height.max(TRACK) + 4;
     let scale = view.timeline.scale;
     Row {
         class: "node",

@@ -46,9 +46,9 @@ const OPERATIONS: [(&str, Operation); 9] = [
     }),
     ("inspect", |node| node.inspect(name("a")).map(answered).boxed()),
     ("mark", |node| {
-        let charter = NodeSetConfig::new(1, 1, 1, 1, Duration::from_secs(30));
+        let config = NodeSetConfig::new(1, 1, 1, 1, Duration::from_secs(30));
         let mark = Mark::Init { incarnation: Incarnation::new(7), floor: 1 };
-        node.mark(MarkRequest::new(charter, mark)).map(answered).boxed()
+        node.mark(MarkRequest::new(config, mark)).map(answered).boxed()
     }),
     ("probe", |node| node.probe().map(answered).boxed()),
     ("examine", |node| node.examine().map(answered).boxed()),

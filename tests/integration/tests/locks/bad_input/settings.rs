@@ -59,9 +59,10 @@ fn the_file_can_allow_a_start_without_quorum() {
 #[test]
 fn one_address_given_twice_is_refused() {
     let [first, second] = [(); 2].map(|()| format!("127.0.0.1:{}", free_port("127.0.0.1").unwrap()));
-    for twin in [format!("redis://{first}"), format!("redis://{first}/0"), format!("redis://user:pw@{first}")]
+    for duplicate in
+        [format!("redis://{first}"), format!("redis://{first}/0"), format!("redis://user:pw@{first}")]
     {
-        let error = refused(urls([&format!("redis://{first}"), &format!("redis://{second}"), &twin]));
+        let error = refused(urls([&format!("redis://{first}"), &format!("redis://{second}"), &duplicate]));
         let BuildError::DuplicateNode { address } = &error else { panic!("{error}") };
         assert_eq!(*address, first);
     }

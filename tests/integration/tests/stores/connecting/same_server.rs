@@ -56,7 +56,7 @@ fn assert_counts_once(locks: &Locks) {
     eventually("the query names the duplicate", || {
         let view = block_on(locks.look("unused")).unwrap();
         assert!(!view.is_free());
-        view.doubts().iter().any(|doubt| doubt.detail.contains(DUPLICATE))
+        view.doubts().iter().any(|error| error.detail.contains(DUPLICATE))
     });
 }
 

@@ -43,8 +43,8 @@ fn counters_rise_despite_clocks_and_restarts() {
         EtcdNode::start(config(&ensemble), env, Protections::default()).unwrap()
     };
     let node = off_by(0);
-    let ceiling = || block_on(Arc::clone(&node).probe()).unwrap().ceiling.unwrap();
-    assert_eq!(ceiling(), 0, "there is no counter yet");
+    let counter_bound = || block_on(Arc::clone(&node).probe()).unwrap().ceiling.unwrap();
+    assert_eq!(counter_bound(), 0, "there is no counter yet");
     let turn = |node: &Arc<EtcdNode>, number| {
         let token = counter(fenced(node, "a", number, 0, 5));
         release(node, "a", number).unwrap();
@@ -59,7 +59,7 @@ fn counters_rise_despite_clocks_and_restarts() {
     assert!(second >= first + 5, "{second} after {first}");
     // A clock that is an hour ahead advances the counter, which is then kept until other clocks catch up.
     let third = turn(&off_by(3_600), 3);
-    assert!(third > second + 3_000_000_000 && ceiling() >= third);
+    assert!(third > second + 3_000_000_000 && counter_bound() >= third);
     let fourth = counter(fenced(&node, "a", 4, 0, 1));
     assert_eq!(fourth, third + 1);
     // A renewal with a lower token does not shorten the counter's retention.

@@ -9,8 +9,8 @@ fn guarded(server: &MemcachedServer) -> Arc<MemcachedNode> {
 }
 
 pub(crate) fn mark(node: &Arc<MemcachedNode>, mark: Mark) -> MemoryStatus {
-    let charter = NodeSetConfig::new(7, 0, 1, 1, millis(30_000));
-    block_on(Arc::clone(node).mark(MarkRequest::new(charter, mark))).unwrap()
+    let config = NodeSetConfig::new(7, 0, 1, 1, millis(30_000));
+    block_on(Arc::clone(node).mark(MarkRequest::new(config, mark))).unwrap()
 }
 
 pub(crate) fn init(node: &Arc<MemcachedNode>, floor: u64) {

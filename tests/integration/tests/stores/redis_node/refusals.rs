@@ -101,8 +101,8 @@ fn a_new_server_whose_marker_cannot_be_written_says_why(redis: RedisKind) {
 /// Admits the node at once.
 pub(crate) fn mark(node: &Arc<RedisNode>) -> Result<MemoryStatus, NodeError> {
     let mark = Mark::Init { incarnation: Incarnation::new(7), floor: 1 };
-    let charter = NodeSetConfig::new(1, 0, 1, 1, millis(60_000));
-    block_on(Arc::clone(node).mark(MarkRequest::new(charter, mark)))
+    let config = NodeSetConfig::new(1, 0, 1, 1, millis(60_000));
+    block_on(Arc::clone(node).mark(MarkRequest::new(config, mark)))
 }
 
 fn permanent_errors_are_reported_on_connect(redis: RedisKind) {

@@ -62,9 +62,9 @@ impl World {
         let scene = &self.ledger.now().scene;
         let Some(client) = spy.process().map(|process| scene.processes[process].client) else { return false };
         let was_seen = |node: usize| {
-            spy.sightings().iter().any(|sighting| {
-                self.nodes[node].incarnation() == Some(sighting.incarnation)
-                    && sighting.first.max(scene.paused[client]) + MONITOR_PASS <= sighting.last
+            spy.seen_servers().iter().any(|seen_server| {
+                self.nodes[node].incarnation() == Some(seen_server.incarnation)
+                    && seen_server.first.max(scene.paused[client]) + MONITOR_PASS <= seen_server.last
             })
         };
         scene.crashed[client] || nodes.into_iter().all(was_seen)

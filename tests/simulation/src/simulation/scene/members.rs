@@ -92,8 +92,8 @@ impl Scene {
 
     fn has_settled_markers(&self, list: &List) -> bool {
         let mut markers = self.resolver.nodes_of(list).into_iter().filter_map(|node| self.marker(node));
-        markers.all(|Marker { charter, .. }| {
-            charter.epoch == list.number as u64 && charter.stage == Stage::Settled
+        markers.all(|Marker { charter: config, .. }| {
+            config.epoch == list.number as u64 && config.stage == Stage::Settled
         })
     }
 

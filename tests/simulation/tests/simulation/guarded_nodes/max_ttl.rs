@@ -64,10 +64,10 @@ fn a_minority_with_another_value_heals_by_a_full_quarantine() {
     let marks = [Mark::Quarantine { incarnation, lasts: DEFAULT }, Mark::Init { incarnation, floor: 0 }];
     for (mark, wrong) in marks.into_iter().flat_map(|mark| [(mark, DEFAULT), (mark, MAX_TTL)]) {
         let world = World::with_max_ttl(3, right);
-        let (sim, mut charter) = (&world.sim, world.marker(0).unwrap().charter);
-        charter.max_ttl = wrong;
+        let (sim, mut config) = (&world.sim, world.marker(0).unwrap().charter);
+        config.max_ttl = wrong;
         world.nodes[0].crash_losing_memory();
-        sim.block_on(Arc::clone(&world.nodes[0]).mark(MarkRequest::new(charter, mark))).unwrap();
+        sim.block_on(Arc::clone(&world.nodes[0]).mark(MarkRequest::new(config, mark))).unwrap();
 
         let locks =
             sim.block_on(world.builder(&world.links(&[1, 1, 50])).max_ttl_from_nodes().build()).unwrap();

@@ -6,7 +6,7 @@ use super::NodeHealth;
 use crate::id::Instant;
 use crate::node::{ClockReading, Grant, Node, NodeError, NodeErrorKind, RefusalReason, Reply};
 use crate::protocol::Trust;
-use crate::protocol::safety::admit::{Membership, Objection};
+use crate::protocol::safety::admit::{Membership, Rejection};
 use crate::protocol::safety::restart::{ConfigMismatch, ObservedNode};
 use crate::protocol::safety::verdict::signature;
 
@@ -49,7 +49,7 @@ impl NodeHealth {
         let mut clocks = self.state().clocks.clone();
         let readings = nodes.iter().enumerate().filter(|&(index, _)| self.is_watched(index));
         let readings: Vec<_> = readings.filter_map(|(index, node)| Some((index, node.clock()?))).collect();
-        // One slow reply makes the median imprecise. That must not put the other clocks in doubt.
+        // One slow reply makes the median imprecise. That must not make the other clocks suspect.
         let error = readings.iter().map(|(_, reading)| reading.error()).max().unwrap_or_default();
         let error = i64::try_from(error.as_micros()).unwrap_or(i64::MAX);
         for (index, ClockReading { least, most, taken, .. }) in readings {
@@ -68,14 +68,14 @@ impl NodeHealth {
         &self,
         node: usize,
         reply: &Result<Reply, NodeError>,
-        objection: Option<Objection>,
+        rejection: Option<Rejection>,
     ) {
-        let is_problem = match (reply, objection) {
-            (_, Some(Objection::Foreign(ConfigMismatch::Returned))) => true,
-            (_, Some(Objection::Foreign(mismatch))) => {
+        let is_problem = match (reply, rejection) {
+            (_, Some(Rejection::Foreign(ConfigMismatch::Returned))) => true,
+            (_, Some(Rejection::Foreign(mismatch))) => {
                 self.state().verdicts.exclusion(node) != Some(mismatch)
             }
-            (_, Some(Objection::ClockMoved(_) | Objection::LowToken)) => true,
+            (_, Some(Rejection::ClockMoved(_) | Rejection::LowToken)) => true,
             (Ok(Reply::Granted(_)), _) => false,
             (Ok(Reply::Refused(refusal)), _) => refusal.reason == RefusalReason::Quarantined,
             (Err(error), _) => error.kind == NodeErrorKind::NotReady,

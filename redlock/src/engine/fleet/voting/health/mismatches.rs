@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use super::{NodeHealth, known_states};
 use crate::engine::fleet::report::NodeVote;
-use crate::engine::fleet::voting::objection;
+use crate::engine::fleet::voting::rejection;
 use crate::node::{Node, NodeError, NodeErrorKind, RefusalReason};
 use crate::protocol::safety::restart::ConfigMismatch;
 
@@ -72,7 +72,7 @@ impl NodeHealth {
         });
         NodeError::without_effect(
             address,
-            objection::kind_of(mismatch),
+            rejection::kind_of(mismatch),
             format!("{mismatch}{}", known.unwrap_or_default()),
         )
     }

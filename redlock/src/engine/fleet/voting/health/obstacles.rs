@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use super::NodeHealth;
-use crate::engine::fleet::readiness::{NodeOutlook, Obstacle, ObstacleKind, Outlook, Usage};
-use crate::engine::fleet::voting::objection;
+use crate::engine::fleet::readiness::{FleetSnapshot, NodeSnapshot, Obstacle, ObstacleKind, Usage};
+use crate::engine::fleet::voting::rejection;
 use crate::env::Env;
 use crate::id::{Instant, MemoryStatus};
 use crate::node::{Grant, Node, NodeError, NodeErrorKind};
@@ -17,7 +17,7 @@ impl NodeHealth {
         &self,
         env: &dyn Env,
         nodes: &[Arc<dyn Node>],
-    ) -> (Vec<Obstacle>, Arc<Outlook>) {
+    ) -> (Vec<Obstacle>, Arc<FleetSnapshot>) {
         // The monitor of a running client has seen the nodes before.
         let is_first_look = self.usage.get() == Usage::Unknown;
         self.usage.observe_markers(nodes);
@@ -25,23 +25,23 @@ impl NodeHealth {
             self.usage.search_unmarked(env, nodes).await;
         }
         let now = env.now();
-        let outlook = self.outlook(nodes, now);
-        (self.obstacles(nodes, now), outlook)
+        let snapshot = self.snapshot(nodes, now);
+        (self.obstacles(nodes, now), snapshot)
     }
 
     /// A snapshot of the markers and clocks. Contacts no node.
-    pub(crate) fn outlook(&self, nodes: &[Arc<dyn Node>], now: Instant) -> Arc<Outlook> {
+    pub(crate) fn snapshot(&self, nodes: &[Arc<dyn Node>], now: Instant) -> Arc<FleetSnapshot> {
         self.observe_clocks(nodes);
         let known: Vec<_> =
             nodes.iter().map(|node| (node.address().into(), node.standing(), node.clock())).collect();
         let state = self.state();
-        let nodes = known.into_iter().enumerate().map(|(index, (address, status, reading))| NodeOutlook {
+        let nodes = known.into_iter().enumerate().map(|(index, (address, status, reading))| NodeSnapshot {
             address,
             status,
             clock: reading.map(|reading| reading.at(now)),
             is_clock_trusted: !self.is_watched(index) || state.clocks.trust(index, now) == Trust::Trusted,
         });
-        Arc::new(Outlook { wanted: self.guard.wanted, usage: self.usage.get(), nodes: nodes.collect() })
+        Arc::new(FleetSnapshot { wanted: self.guard.wanted, usage: self.usage.get(), nodes: nodes.collect() })
     }
 
     fn observe_clocks(&self, nodes: &[Arc<dyn Node>]) {
@@ -86,7 +86,7 @@ impl NodeHealth {
                     };
                     let evidence = Evidence { server: node.incarnation(), facts: Facts::Grant(grant) };
                     let found = admit(index, &evidence, &mut counted, &self.guard.on).err()?;
-                    ObstacleKind::Failed(objection::error(found, Purpose::Vote, index, nodes, Some(self)))
+                    ObstacleKind::Failed(rejection::error(found, Purpose::Vote, index, nodes, Some(self)))
                 }
             };
             Some(Obstacle { node: address, kind })

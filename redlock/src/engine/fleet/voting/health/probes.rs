@@ -11,7 +11,7 @@ use crate::protocol::safety::verdict::Probe;
 
 /// The state of each node, as far as it is known without a request.
 pub(crate) fn known_states(nodes: &[Arc<dyn Node>]) -> Vec<ObservedNode> {
-    nodes.iter().map(|node| ObservedNode { status: node.standing(), ceiling: None }).collect()
+    nodes.iter().map(|node| ObservedNode { status: node.standing(), counter_bound: None }).collect()
 }
 
 impl NodeHealth {
@@ -47,7 +47,7 @@ impl NodeHealth {
             before != after || verdicts.needs_probe(index, after) || *verdicts.roster(index) != roster;
         verdicts.record_probe(
             index,
-            Probe { status: (before, after), roster, ceiling: identity.ceiling, sent, time },
+            Probe { status: (before, after), roster, counter_bound: identity.ceiling, sent, time },
         );
         is_news
     }

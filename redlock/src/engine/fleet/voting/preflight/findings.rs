@@ -3,18 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Criteria, Finding, FindingKind, NodeReply, Severity};
+use super::{Criteria, ExaminedNode, Finding, FindingKind, Severity};
 use crate::node::{ClockReading, Examination, Identity, NodeError, NodeErrorKind, is_this_machine};
 
 /// A node is slow if its round trip takes more than one part in this many of the node timeout. It then has
 /// too little reserve for a bad moment.
 const SHARE_OF_TIMEOUT: u32 = 4;
 
-pub(super) fn judge(looked: &[NodeReply], criteria: Criteria) -> Vec<Finding> {
+pub(super) fn judge(looked: &[ExaminedNode], criteria: Criteria) -> Vec<Finding> {
     let mut findings: Vec<Finding> =
         together(looked, criteria).map(|kind| Finding::new(None, kind)).collect();
     let clocks = MedianClock::of(looked);
-    for NodeReply { address, reply } in looked {
+    for ExaminedNode { address, reply } in looked {
         let kinds = match reply {
             Ok((_, examination)) => {
                 let found = examination.findings.iter().cloned();
@@ -64,7 +64,7 @@ fn failed(error: &NodeError) -> FindingKind {
     }
 }
 
-fn together(looked: &[NodeReply], criteria: Criteria) -> impl Iterator<Item = FindingKind> {
+fn together(looked: &[ExaminedNode], criteria: Criteria) -> impl Iterator<Item = FindingKind> {
     let nodes = looked.len();
     let replies = || looked.iter().filter_map(|looked| Some((&looked.address, looked.reply.as_ref().ok()?)));
     let mut kinds = Vec::new();
@@ -146,7 +146,7 @@ struct MedianClock {
 
 impl MedianClock {
     /// `None` if fewer than two nodes tell their time, because there is nothing to compare.
-    fn of(looked: &[NodeReply]) -> Option<Self> {
+    fn of(looked: &[ExaminedNode]) -> Option<Self> {
         let clocks = looked.iter().filter_map(|looked| looked.reply.as_ref().ok()?.1.clock);
         let mut clocks: Vec<ClockReading> = clocks.collect();
         clocks.sort_by_key(ClockReading::middle);

@@ -4,8 +4,8 @@ use std::fmt;
 use std::mem::discriminant;
 use std::sync::Arc;
 
-use super::{Finding, FindingKind, NodeReply, RestartCost, Severity};
-use crate::engine::fleet::readiness::{Obstacle, Outlook, Readiness};
+use super::{ExaminedNode, Finding, FindingKind, RestartCost, Severity};
+use crate::engine::fleet::readiness::{FleetSnapshot, Obstacle, Readiness};
 use crate::id::Incarnation;
 use crate::node::{NodeError, NodeErrorKind};
 use crate::protocol::Quorum;
@@ -22,7 +22,7 @@ pub struct Report {
     findings: Vec<Finding>,
     /// Other obstacles to granting, such as quarantines.
     obstacles: Vec<Obstacle>,
-    outlook: Option<Arc<Outlook>>,
+    snapshot: Option<Arc<FleetSnapshot>>,
     /// Why a new client would refuse to start.
     start_error: Option<String>,
     restart_costs: Vec<RestartCost>,
@@ -32,16 +32,16 @@ pub struct Report {
 }
 
 impl Report {
-    pub(super) fn new(quorum: Quorum, looked: &[NodeReply], findings: Vec<Finding>) -> Self {
+    pub(super) fn new(quorum: Quorum, looked: &[ExaminedNode], findings: Vec<Finding>) -> Self {
         let nodes = looked.iter().map(|looked| Arc::clone(&looked.address)).collect();
         let mut absent_members = Vec::new();
-        for NodeReply { address, reply } in looked {
+        for ExaminedNode { address, reply } in looked {
             let reasons = reply.iter().flat_map(|(_, examination)| &examination.absent_members);
             absent_members.extend(
                 reasons.map(|why| NodeError::without_effect(address, NodeErrorKind::NotReady, why.clone())),
             );
         }
-        let processes = |node: &NodeReply| {
+        let processes = |node: &ExaminedNode| {
             node.reply.as_ref().map(|(_, seen)| seen.processes.clone()).unwrap_or_default()
         };
         Self {
@@ -49,7 +49,7 @@ impl Report {
             nodes,
             findings,
             obstacles: Vec::new(),
-            outlook: None,
+            snapshot: None,
             start_error: None,
             restart_costs: Vec::new(),
             absent_members,
@@ -84,8 +84,8 @@ impl Report {
         self.findings.push(finding);
     }
 
-    pub(crate) fn hindered_by(self, (obstacles, outlook): (Vec<Obstacle>, Arc<Outlook>)) -> Self {
-        Self { obstacles, outlook: Some(outlook), ..self }
+    pub(crate) fn hindered_by(self, (obstacles, snapshot): (Vec<Obstacle>, Arc<FleetSnapshot>)) -> Self {
+        Self { obstacles, snapshot: Some(snapshot), ..self }
     }
 
     /// Adds a node whose process a running client refuses.
@@ -112,7 +112,7 @@ impl Report {
             self.obstacles.iter().filter(|one| one.kind.failure() == Some(NodeErrorKind::Unsupported));
         let readiness =
             Readiness::new(self.quorum, unfit.cloned().chain(found).chain(self.obstacles.iter().cloned()));
-        Readiness { start_error: self.start_error.clone(), ..readiness.with_outlook(self.outlook.clone()) }
+        Readiness { start_error: self.start_error.clone(), ..readiness.with_snapshot(self.snapshot.clone()) }
     }
 
     /// How many nodes were checked, and how many must grant.

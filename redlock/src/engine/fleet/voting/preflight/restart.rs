@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::{Criteria, NodeReply};
+use super::{Criteria, ExaminedNode};
 use crate::id::{MemoryStatus, Readable};
 use crate::node::{AofSetup, Durability, Examination, FindingKind, SettingsAccess};
 
@@ -46,7 +46,7 @@ pub enum RestartEffect {
 type Prediction = (RestartEffect, String, Option<String>);
 
 pub(super) fn cost(
-    node: &NodeReply,
+    node: &ExaminedNode,
     durability: Durability,
     memory: MemoryStatus,
     criteria: Criteria,

@@ -72,30 +72,32 @@ impl View<'_> {
         if has_served || !self.plan.before.blocked_by(kept) {
             return Ok(None);
         }
-        // Every quorum of either set has a node among these, so their ceilings cover all tokens. If all
+        // Every quorum of either set has a node among these, so their counter bounds cover all tokens. If all
         // nodes reply and too many have forgotten, nobody knows more than they do.
-        let markers = self.new_nodes().filter_map(|node| node.ceiling.and(node.status.marker()));
+        let markers = self.new_nodes().filter_map(|node| node.counter_bound.and(node.status.marker()));
         let remembering = markers.filter(|marker| marker.floor.is_some() && !marker.provisional).count();
         if self.new_nodes().any(|node| node.status == MemoryStatus::Unknown) {
             require(self.plan.new.quorum.size(), remembering)?;
         }
-        Ok(Some(if self.plan.new.on.node_set_floor() { self.ceiling() } else { 0 }))
+        Ok(Some(if self.plan.new.on.node_set_floor() { self.counter_bound() } else { 0 }))
     }
 
-    /// The highest ceiling of all nodes. No fencing counter exceeds it.
-    pub(crate) fn ceiling(&self) -> u64 {
-        self.nodes.iter().filter_map(|node| node.ceiling).max().unwrap_or(0)
+    /// The highest counter bound of all nodes. No fencing counter exceeds it.
+    pub(crate) fn counter_bound(&self) -> u64 {
+        self.nodes.iter().filter_map(|node| node.counter_bound).max().unwrap_or(0)
     }
 
     /// The floor of the added node. It was in no old quorum, so one of those knows every token.
     pub(crate) fn floor_of_joining(&self) -> Option<u64> {
-        let reporting = self.old_nodes().filter(|node| node.ceiling.is_some() && node.status.may_grant());
-        (reporting.count() >= self.plan.before.size()).then(|| self.ceiling())
+        let reporting =
+            self.old_nodes().filter(|node| node.counter_bound.is_some() && node.status.may_grant());
+        (reporting.count() >= self.plan.before.size()).then(|| self.counter_bound())
     }
 
     /// The floor of a node of the settled new set, as its clients would compute it.
     pub(crate) fn floor_in_new_set(&self, node: usize) -> Option<u64> {
-        let seen = |node: &SeenNode<'_>| ObservedNode { status: node.status, ceiling: node.ceiling };
+        let seen =
+            |node: &SeenNode<'_>| ObservedNode { status: node.status, counter_bound: node.counter_bound };
         let seen: Vec<_> = self.new_nodes().map(seen).collect();
         let place = self.new_nodes().position(|new| new.index == node)?;
         let ours = NodeSetConfig { fleet: self.fleet?, ..self.plan.new.wanted };

@@ -23,7 +23,7 @@ pub(crate) fn plan(nodes: usize, changed: (usize, Role)) -> Plan {
     Plan { changed, before, new }
 }
 
-/// Node n has the ceiling 100 + n, if it replies.
+/// Node n has the counter bound 100 + n, if it replies.
 pub(crate) fn view<'a>(plan: &'a Plan, states: &[MemoryStatus]) -> View<'a> {
     let node = |(index, &status): (usize, &MemoryStatus)| SeenNode {
         index,
@@ -31,7 +31,7 @@ pub(crate) fn view<'a>(plan: &'a Plan, states: &[MemoryStatus]) -> View<'a> {
         role: plan.role(index),
         is_given_up: false,
         status,
-        ceiling: (status != AWAY).then_some(100 + index as u64),
+        counter_bound: (status != AWAY).then_some(100 + index as u64),
         copy: RosterCopy::Unread,
         instance: None,
     };
@@ -91,7 +91,7 @@ fn added_node_begins_with_a_quarantine() {
 }
 
 #[test]
-fn added_node_needs_the_ceilings_of_an_old_quorum() {
+fn added_node_needs_the_counter_bounds_of_an_old_quorum() {
     let plan = plan(4, (3, Role::Joins));
     let floor =
         |second| view(&plan, &[at(1, 0, Stage::Settled), second, AWAY, at(4, 1, OPEN)]).floor_of_joining();

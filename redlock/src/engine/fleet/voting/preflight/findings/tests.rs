@@ -17,20 +17,20 @@ fn measure(nodes: usize) -> Criteria {
     }
 }
 
-fn node(number: usize, change: impl FnOnce(&mut Identity, &mut Examination)) -> NodeReply {
+fn node(number: usize, change: impl FnOnce(&mut Identity, &mut Examination)) -> ExaminedNode {
     let (mut identity, mut examination) = (Identity::default(), Examination::new(vec![FindingKind::Durable]));
     change(&mut identity, &mut examination);
-    NodeReply { address: format!("n{number}").into(), reply: Ok((identity, examination)) }
+    ExaminedNode { address: format!("n{number}").into(), reply: Ok((identity, examination)) }
 }
 
 /// The findings of this severity, as lines.
-fn found(looked: &[NodeReply], severity: Severity) -> Vec<String> {
+fn found(looked: &[ExaminedNode], severity: Severity) -> Vec<String> {
     let findings = judge(looked, measure(looked.len()));
     findings.iter().filter(|found| found.severity() == severity).map(ToString::to_string).collect()
 }
 
 /// Nodes with these clocks in milliseconds, read with an error of half a round trip each.
-fn clocks<const N: usize>(clocks: [(u64, u64); N]) -> Vec<NodeReply> {
+fn clocks<const N: usize>(clocks: [(u64, u64); N]) -> Vec<ExaminedNode> {
     let looked = clocks.iter().enumerate().map(|(number, &(millis, round_trip))| {
         node(number, |_, examination| {
             let (sent, received) = (Instant::from_nanos(0), Instant::from_nanos(round_trip * 1_000_000));
@@ -137,7 +137,7 @@ fn transient_failure_is_a_warning() {
     ] {
         let error = NodeError::without_effect(&"n0".into(), kind, "its reason");
         assert_eq!(failed(&error).severity(), severity, "{kind:?}");
-        let looked = [NodeReply { address: "n0".into(), reply: Err(error) }];
+        let looked = [ExaminedNode { address: "n0".into(), reply: Err(error) }];
         assert!(found(&looked, severity).iter().any(|text| text.starts_with("n0: its reason")));
     }
 }
@@ -159,7 +159,7 @@ fn control_characters_from_nodes_are_escaped() {
             examination.eviction_policy = Some(evil.clone());
             identity.version = Some(evil.clone());
         }),
-        NodeReply { address: "n1".into(), reply: Err(error) },
+        ExaminedNode { address: "n1".into(), reply: Err(error) },
         node(2, |identity, _| identity.version = Some("7".to_owned())),
     ];
     let report = Report::new(measure(3).quorum, &looked, judge(&looked, measure(3)));

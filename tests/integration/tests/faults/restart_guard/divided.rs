@@ -9,7 +9,7 @@ use super::roster::{ROSTER, roster};
 use super::{builder, connect, is_admitted, marker, start};
 
 /// Three servers. The first two are admitted in a new fleet, and the third is paused in the old one.
-fn split_fleet() -> RedisFleet {
+fn divided_fleet() -> RedisFleet {
     let fleet = start(3);
     drop(connect(&fleet));
     fleet.server(2).pause().unwrap();
@@ -28,7 +28,7 @@ fn await_one_fleet(locks: &Locks, nodes: &[usize]) {
 
 #[test]
 fn third_node_joins_a_fleet_whose_roster_was_overwritten() {
-    let fleet = split_fleet();
+    let fleet = divided_fleet();
     // A second founder has written the last roster.
     let sets = roster(fleet.server(0)).split_once('\n').unwrap().1.to_owned();
     for node in 0..2 {
@@ -45,7 +45,7 @@ fn third_node_joins_a_fleet_whose_roster_was_overwritten() {
 
 #[test]
 fn two_fleets_without_a_quorum_unite() {
-    let fleet = split_fleet();
+    let fleet = divided_fleet();
     fleet.server(0).kill();
     fleet.server(2).resume().unwrap();
     let locks = block_on(builder(&fleet).build()).unwrap();

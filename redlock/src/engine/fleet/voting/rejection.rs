@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::engine::fleet::voting::health::{NodeHealth, Shift};
 use crate::node::{Effect, Node, NodeError, NodeErrorKind};
-use crate::protocol::safety::admit::{Objection, Purpose};
+use crate::protocol::safety::admit::{Purpose, Rejection};
 use crate::protocol::safety::restart::ConfigMismatch;
 
 /// The reference for the clock of a node.
@@ -23,7 +23,7 @@ pub(crate) fn awaits_vetting(error: &NodeError) -> bool {
 /// The error that stands for the reply of `node`.
 #[cold]
 pub(crate) fn error(
-    objection: Objection,
+    rejection: Rejection,
     purpose: Purpose,
     node: usize,
     nodes: &[Arc<dyn Node>],
@@ -37,17 +37,17 @@ pub(crate) fn error(
         };
         (NodeErrorKind::Clock, format!("its clock {state}; {result}"))
     };
-    let (kind, detail) = match objection {
-        Objection::Foreign(mismatch) => (kind_of(mismatch), mismatch.to_string()),
-        Objection::SameServer(first) => (NodeErrorKind::Foreign, same_server(nodes[first].address())),
-        Objection::ServerChanged => {
+    let (kind, detail) = match rejection {
+        Rejection::Foreign(mismatch) => (kind_of(mismatch), mismatch.to_string()),
+        Rejection::SameServer(first) => (NodeErrorKind::Foreign, same_server(nodes[first].address())),
+        Rejection::ServerChanged => {
             (NodeErrorKind::NotReady, "it was restarted, flushed or replaced during the request".to_owned())
         }
-        Objection::ClockMoved(by) => clock(
+        Rejection::ClockMoved(by) => clock(
             format!("has moved and is {}", Shift(by).relative_to("what it was")),
             "its vote does not count",
         ),
-        Objection::ClockUnwatched(distance) => {
+        Rejection::ClockUnwatched(distance) => {
             let window = health.map(|health| health.guard.quarantine).unwrap_or_default();
             let state = match distance {
                 Some(distance) => format!("is {}", Shift(distance).relative_to(MEDIAN)),
@@ -55,31 +55,31 @@ pub(crate) fn error(
             };
             clock(state, &format!("its vote counts once the clock was watched for {window:.1?}"))
         }
-        Objection::ClockTooFar(by) => clock(
+        Rejection::ClockTooFar(by) => clock(
             format!("is {}, which is more than maxExpiration", Shift(by).relative_to(MEDIAN)),
             "its vote does not count with fencing tokens: synchronise the clocks",
         ),
-        Objection::Unchecked => (NodeErrorKind::NotReady, UNCHECKED.to_owned()),
-        Objection::Unjudged => (NodeErrorKind::NotReady, UNJUDGED.to_owned()),
-        Objection::MixedList(stray) => (
+        Rejection::Unchecked => (NodeErrorKind::NotReady, UNCHECKED.to_owned()),
+        Rejection::Unjudged => (NodeErrorKind::NotReady, UNJUDGED.to_owned()),
+        Rejection::MixedList(stray) => (
             NodeErrorKind::Foreign,
             format!(
                 "it belongs to another fleet than {}, so other clients may hold the same locks; correct the list of nodes",
                 nodes[stray].address()
             ),
         ),
-        Objection::NewFleet(wait) => (
+        Rejection::NewFleet(wait) => (
             NodeErrorKind::NotReady,
             format!(
                 "its address leads to another fleet than before; it counts in {}s, when the locks of the old fleet have ended",
                 wait.as_secs() + 1
             ),
         ),
-        Objection::LowToken => (
+        Rejection::LowToken => (
             NodeErrorKind::NotReady,
             "its fencing counters are being raised above the tokens of the old fleet".to_owned(),
         ),
-        Objection::Forgetful => (
+        Rejection::Forgetful => (
             NodeErrorKind::NotReady,
             "new, restarted or flushed, so it may have lost locks that are still held".to_owned(),
         ),
@@ -145,7 +145,7 @@ impl fmt::Display for ConfigMismatch {
                  Otherwise, if the other nodes are healthy and this address is right, \
                  stop the clients that use it with another list, and empty this one server"
             ),
-            Self::Split => write!(
+            Self::Divided => write!(
                 f,
                 "the nodes of this list are in different fleets, because a majority lost its data while the others were \
                  cut off; running clients unite them, and it votes after a quarantine"

@@ -123,13 +123,13 @@ impl ElectionState {
         self.is_demoted.store(true, Ordering::Relaxed);
         self.meters.won(term.epoch);
         events::leads(term.name(), term.epoch, &term.candidate);
-        let (office, held, epoch, watch) = (Arc::clone(self), term.held.clone(), term.epoch, Arc::clone(env));
+        let (shared, held, epoch, watch) = (Arc::clone(self), term.held.clone(), term.epoch, Arc::clone(env));
         let heartbeat = term.heartbeat.clone();
         env.spawn(Box::pin(async move {
             if let Some(heartbeat) = heartbeat {
-                office.watch_heartbeats(&heartbeat, &held, epoch).await;
+                shared.watch_heartbeats(&heartbeat, &held, epoch).await;
             }
-            office.watch(held, epoch, watch, on_overrun).await;
+            shared.watch(held, epoch, watch, on_overrun).await;
         }));
     }
 
