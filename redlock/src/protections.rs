@@ -152,7 +152,7 @@ protections! {
     /// to the client.
     node_set_epoch,
     /// A change of the node set is completed only if every node of the old set refuses its clients, or is
-    /// gone for good.
+    /// permanently gone.
     node_set_closed,
     /// A change of the node set is completed only after everything that was granted to clients of the old set
     /// has ended.

@@ -376,7 +376,7 @@ impl Node for FileNode {
                 Ok(step)
             };
             let was_held = self.perform(key, None, step).await?;
-            // Whatever lies between the caller and this node may still deliver a request until its deadline.
+            // A wrapper around this node may still deliver a delayed request until its deadline.
             let now = self.env.now();
             Ok(Released::new(was_held, unsettled.is_none_or(|deadline| now > deadline)))
         })

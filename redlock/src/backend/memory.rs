@@ -222,7 +222,7 @@ impl MemoryNode {
         if was_held {
             self.watchers.tell(&request.name, ());
         }
-        // Whatever lies between the caller and this table may still deliver a request until its deadline.
+        // A wrapper around this node may still deliver a delayed request until its deadline.
         let settled = request.unsettled.is_none_or(|deadline| now > deadline);
         if let Some(ticket) = request.leaving {
             self.leave_now(&QueuePlace::new(request.name.clone(), ticket));
@@ -252,7 +252,7 @@ impl MemoryNode {
                     }
                     let expires = self.env.sleep_until(self.env.now().saturating_add(left));
                     let told = std::pin::pin!(watcher.changed());
-                    // It may have been extended, or taken again: it is looked at once more.
+                    // The lock may have been extended or acquired again, so the loop checks it again.
                     drop(select(told, expires).await);
                 }
             });

@@ -71,14 +71,14 @@ pub(crate) struct Acquisition<'a> {
     pub(crate) failure: Option<RoundError>,
     /// The owner token of the latest round.
     last_owner: Option<OwnerToken>,
-    /// Those of the rounds before it that met nobody, the latest first.
+    /// The owner tokens of earlier rounds that met no other caller, the latest first.
     earlier_owners: Vec<OwnerToken>,
     /// Whether a holder or another caller of the same lock was in the way, here or on a node.
     pub(crate) has_met_others: bool,
     waiter: Waiter<OwnerId>,
     /// The place at the head of the line. Readers, and acquisitions with a priority or a limit of retries, have none.
     head: Option<Place<'a>>,
-    /// The place in the queue of readers.
+    /// The place in the local queue of readers.
     reader: Option<Place<'a>>,
     /// The time spent waiting for room on the nodes.
     throttled: Duration,
@@ -86,7 +86,7 @@ pub(crate) struct Acquisition<'a> {
     throttled_since: Option<Instant>,
     /// The place in the wait queue of the nodes, from the first round on.
     enqueued: Option<Enqueued>,
-    /// One for each slot, while it waits without that queue.
+    /// The watches on each slot, for a waiter that is not in the wait queue.
     watching: Vec<Watching>,
     /// The watches of a waiter behind a full queue. They outlast its rounds.
     room: Option<Box<Watching>>,

@@ -166,7 +166,7 @@ impl Revoker<'_> {
 }
 
 impl Target {
-    /// How long so many nodes keep the tombstone that nobody gets a quorum.
+    /// The time for which the tombstones prevent a quorum.
     fn blocked_for(&self, seen: &Snapshot) -> Option<Duration> {
         let mut left: Vec<_> =
             seen.nodes.iter().filter_map(|node| self.revocation.tombstone(node)?.remaining).collect();

@@ -56,7 +56,7 @@ impl OwnerToken {
         Self(bytes)
     }
 
-    /// Whether this is no owner, but what is left of one that was revoked.
+    /// Whether this is the tombstone of a revoked owner.
     pub fn is_tombstone(&self) -> bool {
         self.0.starts_with(REVOKED)
     }

@@ -4,7 +4,7 @@ use super::{InvalidName, LockName};
 
 /// The prefix of every permit's name. The slot in decimal digits follows, a colon, and the semaphore's name.
 pub(crate) const LEAD: &str = "#redlock:slot:";
-/// The most permits. Whoever waits watches as many names.
+/// The maximum number of permits. A waiter watches one name for each.
 pub(crate) const MOST: u32 = 64;
 /// The longest name of a semaphore, in bytes: the lead, two digits and a colon come before it.
 pub(crate) const LONGEST: usize = LockName::MAX_BYTES - LEAD.len() - 3;

@@ -19,7 +19,7 @@ use link::Links;
 
 pub use fault::{Delay, Fault};
 
-/// One client's way to a node, with faults on it.
+/// One client's connection to a node, with injected faults.
 ///
 /// A request is on its way from the first poll of its future, and takes effect also when that future is dropped. Requests
 /// of one connection arrive in the order in which they were sent, whatever their delays. Give each client a `FaultyNode`

@@ -68,7 +68,7 @@ impl Dispatch {
             let (sender, receiver) = oneshot::channel();
             let env = Arc::clone(&dispatch.env);
             dispatch.env.spawn(Box::pin(async move {
-                // Nobody may wait any more.
+                // The caller may have gone.
                 let _ = sender.send(until(&*env, deadline, in_turn).await);
             }));
             receiver.await.ok().flatten().unwrap_or_else(|| {

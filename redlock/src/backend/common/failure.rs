@@ -32,7 +32,7 @@ impl Failure {
         Self { effect, ..self }
     }
 
-    /// The same failure; `what` says whom it concerns, or what could not be done because of it.
+    /// The same failure with a context: `what` names the server or the operation.
     pub(crate) fn about(self, what: &str) -> Self {
         Self { detail: format!("{what}: {}", self.detail), ..self }
     }

@@ -85,7 +85,7 @@ mod tests {
         parse(&format!("{head} 1700000000000000 {UNTIL} - - 0a1b cdef")).unwrap()
     }
 
-    /// As a server writes it down and the next client reads it, and from when on it may.
+    /// The marker after the change, as the next client reads it, and the earliest time for the change.
     fn after(text: &Text, mark: Mark) -> Option<(Text, Option<u64>)> {
         let request = MarkRequest::new(config(), mark);
         let new = changed(&request, Some(text), Duration::ZERO)?;

@@ -37,7 +37,7 @@ pub(crate) struct Text {
 /// A server's marker as it was last read. `S` is the form in which the server stores it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum MarkerState<S> {
-    /// Nobody has looked: the restart guard is off.
+    /// The marker is not read, because the restart guard is off.
     Unguarded,
     /// The present memory has no marker. `earlier` belongs to an earlier memory.
     Unmarked { stored: S, earlier: Option<Text> },

@@ -155,7 +155,7 @@ impl<S> Connectivity<S> {
 /// A request to the task that keeps a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ControlRequest {
-    /// Look at the server anew: it is not what it was when the connection was set up.
+    /// The server has changed since the connection was set up, and must be checked again.
     SetUp,
     /// Close the connection: its replies make no sense.
     Close,
@@ -241,7 +241,7 @@ fn early_pause(early_attempts: u32, attempt: Duration, random: u64) -> Duration 
     (half + below(half, random)).max(attempt)
 }
 
-/// The longest pause after so many earlier failures in a row.
+/// The longest pause after this number of consecutive failures.
 pub(crate) fn longest_pause(failures: u32) -> Duration {
     FIRST_PAUSE.saturating_mul(1 << failures.min(16)).min(LONGEST_PAUSE)
 }

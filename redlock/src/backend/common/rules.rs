@@ -22,7 +22,7 @@ pub(crate) struct Record {
     pub(crate) written: Instant,
     /// 0: it was never used.
     pub(crate) counter: u64,
-    /// Until then nobody may forget the counter.
+    /// The counter must be kept until this time.
     pub(crate) kept: Instant,
     /// The owner's description.
     pub(crate) description: Option<Description>,
@@ -180,9 +180,9 @@ impl Rules {
         record.counter.max(self.floor)
     }
 
-    /// Has the counter stand there at least.
+    /// Raises the counter to at least the requested value.
     fn count(&self, record: &mut Record, raise: Raise, ttl: Ttl) -> Grant {
-        // Beyond the end of all tokens nothing is stored: whoever asks for it sees that it is not there.
+        // A value above the greatest token is not stored. The caller sees that in the reply.
         let value = self.counter(record).max(raise.to.min(FencingToken::MAX));
         let keep = keep_for(value, self.wall, ttl.get(), raise.retention);
         record.kept = record.kept.max(self.now.saturating_add(keep));

@@ -1,4 +1,4 @@
-//! The files of TLS towards servers, of whatever kind.
+//! The TLS certificate and key files, for all stores.
 
 use std::path::{Path, PathBuf};
 
@@ -82,7 +82,7 @@ pub(crate) enum TlsProblem {
     NotBuilt,
 }
 
-/// Has a backend's configuration error say what a [`TlsProblem`] says.
+/// Converts a [`TlsProblem`] into a backend's configuration error.
 macro_rules! impl_from_tls_problem {
     ($error:ty) => {
         impl From<crate::backend::common::tls_files::TlsProblem> for $error {

@@ -106,7 +106,7 @@ impl EtcdConfig {
         endpoint::join(&self.endpoints)
     }
 
-    /// Checks what the setters could not.
+    /// Validates the complete configuration.
     pub(crate) fn validate(&self) -> Result<(), EtcdConfigError> {
         if self.prefix.len() > Self::MAX_PREFIX {
             return Err(EtcdConfigError::PrefixTooLong { len: self.prefix.len() });
@@ -154,13 +154,13 @@ pub enum EtcdConfigError {
     /// Percent-encoding that is not UTF-8.
     #[error("the {part} in the URL is not UTF-8 once it is percent-decoded")]
     Encoding {
-        /// Of what.
+        /// The invalid part.
         part: &'static str,
     },
     /// There is no endpoint.
     #[error("there is no endpoint; expected at least one host[:port]")]
     NoEndpoints,
-    /// One is no address.
+    /// An endpoint is not a valid address.
     #[error(
         "endpoint {number} is invalid; expected host, host:port or [IPv6]:port, several of them separated \
          by commas"
@@ -169,7 +169,7 @@ pub enum EtcdConfigError {
         /// Which one, from 1.
         number: usize,
     },
-    /// One stands there twice.
+    /// An endpoint is listed twice.
     #[error("endpoint {number} was given before; expected each member once")]
     Duplicate {
         /// Which one, from 1.

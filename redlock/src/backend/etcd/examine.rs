@@ -1,4 +1,4 @@
-//! How an ensemble is set up, and what of that can hurt locks.
+//! Reads the settings of an ensemble, and reports those that endanger locks.
 
 use std::sync::Arc;
 

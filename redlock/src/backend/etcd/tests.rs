@@ -22,7 +22,7 @@ fn lock_request(core: &Arc<Core>, lock: &str) -> LockRequest {
     LockRequest::new(Arc::clone(core), LockName::new(lock).unwrap(), OwnerToken::from_bytes([1; 20]), soon())
 }
 
-/// Runs what needs the library's own executor around it.
+/// Runs a future on the library's own executor.
 fn run<T: Send + 'static>(core: &Arc<Core>, work: impl Future<Output = T> + Send + 'static) -> T {
     let (sender, receiver) = tokio::sync::oneshot::channel();
     core.env.spawn(Box::pin(async move {
@@ -97,7 +97,7 @@ fn late_transaction_leaves_no_orphaned_lock() {
         }
         assert_eq!(work.look(&twice.keys, soon()).await.unwrap().lock.unwrap().lease, current.id);
 
-        // And one that was given up and took effect first is found: the next one goes on from there.
+        // If an abandoned request takes effect first, the next request continues from its result.
         let mut stray = twice.grant(MINUTE).await.unwrap();
         stray.keep = true;
         let change = Change::Attach { from: current.id, to: stray.lease.id };

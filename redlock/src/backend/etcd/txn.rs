@@ -219,7 +219,7 @@ pub(super) fn keep(keys: &Keys, least: Least) -> Txn {
     )])
 }
 
-/// Puts another owner in the place of what a look has shown, `None`: of nobody.
+/// Replaces the owner that was read. `None` means that the name was free.
 pub(super) fn replace(
     keys: &Keys,
     seen: Option<&Lock>,

@@ -25,7 +25,7 @@ use crate::node::NodeErrorKind;
 /// A stream that nobody needs is closed after this time.
 const IDLE: Duration = Duration::from_secs(10);
 
-/// Tells a waiter the end of its wait.
+/// Notifies a waiter that its wait has ended.
 type Tell = oneshot::Sender<Result<()>>;
 
 enum WatchOrder {
@@ -36,7 +36,7 @@ enum WatchOrder {
 /// A waiter for the deletion of a key.
 struct Waiter {
     key: Vec<u8>,
-    /// The first revision that may have news.
+    /// The first revision that may have a change.
     from: i64,
     tell: Tell,
 }
@@ -110,7 +110,7 @@ async fn serve(core: Arc<Core>, mut orders: mpsc::UnboundedReceiver<WatchOrder>)
         }
     }
     for waiter in waiting.into_values() {
-        // Nobody may wait any more.
+        // The waiter may have gone.
         let _ = waiter.tell.send(Err(failure.clone()));
     }
 }
@@ -239,7 +239,7 @@ async fn open(
     })
 }
 
-/// Tells the waiter of a message. Returns the watch that is not needed any more.
+/// Passes a message to its waiter. Returns the watch that is not needed any more.
 fn tell(message: &WatchResponse, waiting: &mut HashMap<i64, Waiter>) -> Option<i64> {
     let id = message.watch_id();
     if message.canceled() {

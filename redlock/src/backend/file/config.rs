@@ -108,7 +108,7 @@ impl FileConfig {
         Self { prefix: prefix.into(), ..self }
     }
 
-    /// As on a machine with this boot id, in this time namespace: a test cannot boot.
+    /// Overrides the boot id and the time namespace, so that a test can simulate a reboot.
     #[cfg(feature = "testing")]
     #[must_use]
     pub fn machine(self, boot_id: impl Into<String>, time_namespace: u64) -> Self {
@@ -125,7 +125,7 @@ impl FileConfig {
         format!("file://{path}")
     }
 
-    /// Checks what the setters could not.
+    /// Validates the complete configuration.
     pub(crate) fn validate(&self) -> Result<(), FileConfigError> {
         match self.prefix.len() {
             len if len > Self::MAX_PREFIX => Err(FileConfigError::PrefixTooLong { len }),

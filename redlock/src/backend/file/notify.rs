@@ -65,7 +65,7 @@ impl Watches {
         )]
         let registered = AsyncFd::new(inotify);
         let Ok(inotify) = registered else {
-            // Those who wait ask now and then in any case.
+            // Waiters also poll, so they do not depend on notifications.
             return;
         };
         while let Ok(mut ready) = inotify.readable().await {
@@ -93,7 +93,7 @@ impl Watches {
     }
 }
 
-/// One who waits for a file to change.
+/// A waiter's subscription to the changes of a file.
 #[derive(Debug)]
 pub(super) struct Ticket {
     watches: Arc<Watches>,

@@ -87,7 +87,7 @@ impl LazyDirectory {
         Ok(place)
     }
 
-    /// Completes when a counter may stand at `counter`.
+    /// Completes when counter values up to `counter` are reserved.
     pub(super) async fn reserve(&self, place: &Arc<OpenDirectory>, counter: u64) -> Result<()> {
         let _work = self.work.lock().await;
         if counter <= place.mark() {

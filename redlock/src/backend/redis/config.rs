@@ -336,7 +336,7 @@ impl RedisConfig {
         self.access.tls.is_some()
     }
 
-    /// Checks what the setters could not.
+    /// Validates the complete configuration.
     pub(crate) fn validate(&self) -> Result<(), RedisConfigError> {
         match &self.topology {
             Topology::Fixed if self.host.is_empty() => return Err(RedisConfigError::MissingHost),

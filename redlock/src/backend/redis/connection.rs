@@ -313,7 +313,7 @@ impl Connection {
 }
 
 impl Outcome {
-    /// Of a command whose effect does not matter. `is_first`: the server has never replied on this connection.
+    /// The result of a command whose effect does not matter. `is_first`: the server has never replied on this connection.
     pub(super) fn of_command(self, name: &str, is_first: bool) -> Result<Resp3Frame, Failure> {
         match self {
             Self::Replied(frame) => match reply::error(&frame) {

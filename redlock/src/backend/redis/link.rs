@@ -40,7 +40,7 @@ pub(super) struct Core {
     pub(super) protections: Protections,
     pub(super) env: Arc<dyn Env>,
     pub(super) clock: Mutex<NodeClock>,
-    /// When the server was asked last who it is.
+    /// The time at which the server's identity was last read.
     pub(super) judged: Mutex<Instant>,
     /// The next set-up waits for its scripts for this many connect timeouts.
     pub(super) patience: AtomicU32,
@@ -82,7 +82,7 @@ impl Core {
         lock(&self.clock).sample(micros, sent, received);
     }
 
-    /// How long ago the server was asked last who it is.
+    /// The time since the server's identity was last read.
     pub(super) fn last_judged(&self) -> Duration {
         let judged = *lock(&self.judged);
         self.env.now().saturating_since(judged)

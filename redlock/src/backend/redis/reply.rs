@@ -34,13 +34,13 @@ pub(super) struct Returned {
 /// The further content of a refusal or an inspection.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 struct Details {
-    /// Of an inspection, or of a refusal: who has the name.
+    /// The owner of the name, in an inspection or a refusal.
     holder: Option<StoredHolder>,
-    /// Of a refusal by the wait queue: the nearest earlier ticket.
+    /// The nearest earlier ticket, in a refusal by the wait queue.
     ahead: Option<Ticket>,
-    /// Of an inspection: the length of the wait queue.
+    /// The length of the wait queue, in an inspection.
     waiters: u8,
-    /// Of an inspection: the entries of a shared key.
+    /// The entries of a shared key, in an inspection.
     readers: Option<Box<[ReaderEntry]>>,
 }
 
@@ -70,9 +70,9 @@ impl ScriptReply {
 /// The reply to a batch.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Batch {
-    /// Its clock, if it says anything of the kind.
+    /// The server's time, if the reply has one.
     pub(super) clock: Option<u64>,
-    /// To each operation, in their order.
+    /// The reply to each operation, in order.
     pub(super) each: Vec<ScriptReply>,
 }
 
@@ -213,7 +213,7 @@ impl Returned {
         }
     }
 
-    /// Of acquire and extend without a fence.
+    /// Decodes the reply to an acquire or an extension without a fence.
     pub(super) fn vote(self) -> Result<Reply, ProtocolError> {
         match self.fenced_vote()? {
             Reply::Granted(Grant { counter: Some(_), .. }) => Err(UNEXPECTED),
@@ -253,7 +253,7 @@ impl Returned {
         }
     }
 
-    /// Of release: whether the owner had the name.
+    /// Decodes the reply to a release: whether the owner had the name.
     pub(super) fn was_held(self) -> Result<bool, ProtocolError> {
         match (self.code, self.number, self.counter) {
             (code::DONE, None, None) => Ok(true),
@@ -328,7 +328,7 @@ pub(super) fn second(frame: &Resp3Frame) -> Option<&str> {
     }
 }
 
-/// A list of strings; what is no string in it is empty.
+/// A list of strings. An item of another type becomes an empty string.
 pub(super) fn texts(frame: &Resp3Frame) -> Option<Vec<&str>> {
     let Resp3Frame::Array { data, .. } = frame else { return None };
     Some(data.iter().map(|item| text(item).unwrap_or_default()).collect())

@@ -101,7 +101,7 @@ pub(super) enum Run {
 }
 
 impl Script {
-    /// Those that every connection loads.
+    /// The scripts that every connection loads.
     pub(super) const ALL: [Self; 14] = [
         Self::Acquire,
         Self::Extend,
@@ -119,7 +119,7 @@ impl Script {
         Self::Overflow,
     ];
 
-    /// Those that a batch has as functions.
+    /// The scripts that a batch contains as functions.
     const BATCHED: [Self; 9] = [
         Self::Acquire,
         Self::Extend,

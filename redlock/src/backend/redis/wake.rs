@@ -79,12 +79,12 @@ enum WakeupState {
     Opening {
         failures: u32,
     },
-    /// The server tells what changes.
+    /// The server sends change notifications.
     Up(Arc<Client>),
 }
 
 impl WakeupState {
-    /// As long as nobody waits.
+    /// The state while there is no waiter.
     fn unused() -> Self {
         Self::Down { why: nobody_waits(), again_at: Instant::from_nanos(0), failures: 0, refused: None }
     }

@@ -1,4 +1,4 @@
-//! Reads how an ensemble is set up, for preflight. What it does not say is not known.
+//! Reads the settings of an ensemble, for preflight. Settings that it does not report count as unknown.
 
 use std::time::Duration;
 

@@ -8,7 +8,7 @@ use tokio::sync::Notify;
 use crate::env::lock;
 use crate::id::{Instant, LockName, OwnerToken};
 
-/// So many sessions are remembered. Locks of older ones end with their session.
+/// The number of sessions that are remembered. Locks of older ones end with their session.
 const SESSIONS: usize = 16;
 
 /// The locks that this node may have. Each is noted before it is requested.

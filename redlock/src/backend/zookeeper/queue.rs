@@ -155,7 +155,7 @@ impl Waiter {
         }
     }
 
-    /// Until nobody is before us, and the lock is free.
+    /// Waits until this waiter is the first, and the lock is free.
     async fn until_first(
         &mut self,
         session: &Arc<Session>,

@@ -26,7 +26,7 @@ pub(super) struct Session {
     marker: String,
     /// The last part of the marker's path.
     pub(super) id: String,
-    /// As the servers granted it.
+    /// The session timeout that the servers have granted.
     pub(super) timeout: Duration,
     acls: Acls<'static>,
     heartbeats: Mutex<Heartbeats>,

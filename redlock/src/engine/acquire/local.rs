@@ -121,7 +121,7 @@ impl Acquisition<'_> {
         }
     }
 
-    /// Tells the queue of readers about a failed round. Returns a step if the reader must wait there.
+    /// Tells the local queue of readers about a failed round. Returns a step if the reader must wait there.
     pub(super) fn requeue_reader(&self, failure: &RoundError) -> Option<Step> {
         let (place, env) = (self.reader.as_ref()?, self.env());
         let is_full = is_full(failure);

@@ -1,4 +1,4 @@
-//! Tells an outage from an overload by the requests of other callers. A request of its own would add to the load.
+//! Distinguishes an outage from an overload by the requests of other callers. An extra request would add to the load.
 
 use super::{Dispatcher, TICK};
 use crate::id::Instant;

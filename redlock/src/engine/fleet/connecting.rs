@@ -23,7 +23,7 @@ const MAX_PAUSE: Duration = Duration::from_millis(50);
 /// Backends ping idle connections more often than this. A longer silence means that this process was frozen.
 const MAX_IDLE: Duration = Duration::from_secs(10);
 
-/// The nodes that were waited for in vain and have not replied since, a bit each. An outage so delays
+/// One bit for each node whose wait has timed out, and that has not replied since. So an outage delays
 /// callers only at its start.
 #[derive(Debug, Default)]
 pub(super) struct Outages(AtomicU64);
@@ -49,7 +49,7 @@ impl Outages {
 enum Awaited {
     Usable(usize),
     /// The node has had its full time.
-    InVain(usize),
+    TimedOut(usize),
     /// The node is not about to connect, or the caller's time has run out.
     Abandoned,
 }
@@ -110,7 +110,7 @@ impl Driver {
             while connected.len() + waits.len() >= self.quorum.size() {
                 match waits.next().await {
                     Some(Awaited::Usable(node)) => connected.push(node),
-                    Some(Awaited::InVain(node)) => absent.push(node),
+                    Some(Awaited::TimedOut(node)) => absent.push(node),
                     Some(Awaited::Abandoned) => {}
                     None => break,
                 }
@@ -124,7 +124,7 @@ impl Driver {
         })
     }
 
-    /// Whether a node that has replied so may vote in a moment.
+    /// Whether a node that gave this reply may be able to vote soon.
     fn may_vote(&self, node: usize, vote: &NodeVote, ttl: Duration) -> bool {
         let error = match vote {
             NodeVote::Refused(refusal) => return refusal.reason != RefusalReason::Quarantined,
@@ -145,7 +145,7 @@ impl Driver {
         }
     }
 
-    /// How long to wait for a node that has failed so. `None` if it is not about to connect. Asks it for an early
+    /// The time to wait for a node after this error. `None` if it is not about to connect. Asks it for an early
     /// attempt.
     fn max_wait_after(&self, node: usize, error: &NodeError, ttl: Duration) -> Option<Duration> {
         use NodeErrorKind::{Disconnected, NotReady, Unreachable};
@@ -185,7 +185,7 @@ impl Driver {
             self.env.sleep_until(self.env.now().saturating_add(pause).min(deadline(limit))).await;
             pause = (pause * 2).min(MAX_PAUSE);
         }
-        if self.env.now() >= limit { Awaited::InVain(node) } else { Awaited::Abandoned }
+        if self.env.now() >= limit { Awaited::TimedOut(node) } else { Awaited::Abandoned }
     }
 
     /// Whether the probe has confirmed the known marker of a node. A node with another one reports no counter bound.

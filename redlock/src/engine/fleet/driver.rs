@@ -154,7 +154,7 @@ impl Driver {
         }
     }
 
-    /// The median of the nodes' times, in microseconds, as far as they are known: what fencing counters follow. 0: unknown.
+    /// The median of the nodes' known times in microseconds, or 0 if none is known. Fencing counters follow it.
     pub(crate) fn hint(&self) -> u64 {
         let now = self.env.now();
         let mut all = [0; Quorum::MAX_NODES];
@@ -210,7 +210,7 @@ impl Driver {
 impl Drop for Driver {
     fn drop(&mut self) {
         if self.was_left_by_fork() {
-            // Whatever ends with them would reach for what the parent uses.
+            // Their destructors would touch the threads and connections of the parent.
             std::mem::forget((self.nodes.clone(), Arc::clone(&self.env)));
         }
     }
@@ -223,7 +223,7 @@ pub(crate) fn vote_of(reply: &Result<Reply, NodeError>) -> Vote {
         Ok(Reply::Refused(refusal)) => match refusal.reason {
             RefusalReason::Held => Vote::Taken,
             RefusalReason::Missing | RefusalReason::Exhausted | RefusalReason::Queued => Vote::NotGranted,
-            // They say nothing of who has the name.
+            // These refusals do not show whether the name has an owner.
             RefusalReason::Stale | RefusalReason::Quarantined => Vote::Unknown,
         },
         Err(_) => Vote::Unknown,

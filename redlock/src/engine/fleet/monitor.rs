@@ -49,10 +49,10 @@ impl<'a> NodeMonitor<'a> {
     /// Inspects the nodes until it is closed.
     async fn run(&self) {
         loop {
-            let odd = self.look().await;
+            let has_problem = self.look().await;
             let share =
-                if odd { self.health.guard.quarantine / 64 } else { self.health.guard.quarantine / 8 };
-            let longest = if odd { Duration::from_millis(250) } else { Duration::from_secs(2) };
+                if has_problem { self.health.guard.quarantine / 64 } else { self.health.guard.quarantine / 8 };
+            let longest = if has_problem { Duration::from_millis(250) } else { Duration::from_secs(2) };
             let pause = share.clamp(Duration::from_millis(5), longest);
             // Shorten the pause by up to a quarter, so that clients do not look at the same time.
             let quarter = u64::try_from((pause / 4).as_nanos()).unwrap_or(u64::MAX).max(1);
@@ -144,13 +144,13 @@ impl<'a> NodeMonitor<'a> {
             )
         };
         let seen: Vec<ObservedNode> = nodes.clone().map(observe).collect();
-        let max_ttls_are_odd = self.look_at_max_ttls(&seen);
-        let clocks_are_odd = self.look_at_clocks(&seen, timeout).await;
+        let has_max_ttl_problem = self.look_at_max_ttls(&seen);
+        let has_clock_problem = self.look_at_clocks(&seen, timeout).await;
         // A verdict on an outdated marker would replace that on the current one.
         let seen: Vec<ObservedNode> = nodes.clone().map(observe).collect();
-        let memories_are_odd = self.look_at_memories(&seen, &quarantine_over, timeout).await;
+        let has_marker_problem = self.look_at_markers(&seen, &quarantine_over, timeout).await;
         nodes.for_each(|node| self.driver.request_probe(node));
-        max_ttls_are_odd || memories_are_odd || clocks_are_odd
+        has_max_ttl_problem || has_marker_problem || has_clock_problem
     }
 
     /// Gives up all locks if clients with a smaller `maxExpiration` may soon get them. Returns whether there is

@@ -33,7 +33,7 @@ impl Driver {
         round_trips.max().unwrap_or_default().saturating_mul(4).min(self.node_timeout).max(min)
     }
 
-    /// Asks these nodes who they are.
+    /// Probes these nodes.
     pub(crate) async fn survey(
         &self,
         nodes: impl IntoIterator<Item = usize>,
@@ -97,7 +97,7 @@ impl Driver {
         self.ask_each(calls, timeout).await
     }
 
-    /// Changes markers, each with its own request; returns why those were not changed that were not.
+    /// Changes markers, each with its own request. Returns the errors.
     pub(crate) async fn mark(
         &self,
         requests: impl IntoIterator<Item = (usize, MarkRequest)>,

@@ -9,7 +9,7 @@
 //! | its clock is trusted | [`health`] | `clocks` |
 //! | no other address has counted the same server | [`replies`] | `admit` |
 //!
-//! [`replies`] applies all four to each grant, and [`rejection`] words the error. [`vetting`] checks the first two in
+//! [`replies`] applies all four to each grant, and [`rejection`] formats the error. [`vetting`] checks the first two in
 //! the background whenever a reply shows a new server. A node in quarantine refuses new locks by itself.
 
 pub(super) mod checked_processes;

@@ -1,7 +1,7 @@
 //! The line of each name in this process. Callers wait here in order and without requests, while the first few ask
 //! the nodes.
 //!
-//! A line has a queue for each kind of caller, because a try must not wait behind a waiter, and a writer must not be
+//! A line has a local queue for each kind of caller, because a try must not wait behind a waiter, and a writer must not be
 //! handed a shared lease. The queues differ only in their [`Rule`].
 
 mod handoff;

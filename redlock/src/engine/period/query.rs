@@ -121,7 +121,7 @@ pub(crate) async fn list(driver: &Arc<Driver>, timeout: Duration) -> Result<Vec<
     let (mut names, mut replies, mut deadline) = (BTreeSet::new(), Vec::new(), None);
     while let Some(Some((node, reply))) = before(&*driver.env, deadline, lists.next()).await {
         replies.push((node, reply.map(|found| names.extend(found))));
-        // Each record is on one of so many nodes, unless they have lost it. The others get one more timeout.
+        // These nodes together have every record, unless they have lost it. The others get one more timeout.
         if validator.count(&replies) >= validator.witnesses() {
             deadline.get_or_insert(driver.env.now().saturating_add(timeout));
         }

@@ -73,7 +73,7 @@ pub(crate) enum Conclusion {
     Failed,
 }
 
-/// A node's reply to an acquire or an extension.
+/// A [`Vote`] in an acquire or an extension, with its round, its node and its effects.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct VoteEvent {
     pub(crate) round: RoundId,

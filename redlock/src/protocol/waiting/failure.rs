@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use crate::protocol::Quorum;
 
-/// One node's reply to an acquire. `O` identifies an owner.
+/// One node's vote in an acquire, with the details that decide how to wait. `O` identifies an owner.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AcquireVote<O> {
     Granted,

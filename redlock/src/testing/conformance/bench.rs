@@ -56,14 +56,14 @@ impl Bench {
         self.claim_to(of.name.as_bytes())
     }
 
-    /// A claim that `client` has been granted for so long.
+    /// A claim that was granted to `client` with this TTL.
     pub(super) async fn held_by(&self, client: &Client, ttl: Ttl) -> TestResult<(Claim, Instant)> {
         let claim = self.claim()?;
         let sent = client.acquire(&claim, ttl).await?.granted("a name that nobody has")?.sent;
         Ok((claim, sent))
     }
 
-    /// A claim that one client has been granted for so long, and where its fencing counter stands.
+    /// A claim that was granted with this TTL, and its fencing counter.
     pub(super) async fn counted(&self, ttl: Ttl) -> TestResult<(Claim, u64)> {
         let claim = self.claim()?;
         let reply = self.one().ask_to_acquire(self.fenced(&claim, ttl)).await?;
@@ -168,7 +168,7 @@ impl Bench {
         }
     }
 
-    /// Whether what a reply says is left can be true of a hold that was asked for at `sent` for `ttl`.
+    /// Whether the remaining time in a reply is possible for a hold that was requested at `sent` for `ttl`.
     pub(super) fn is_left(&self, left: Duration, at: Instant, sent: Instant, ttl: Ttl) -> bool {
         let slack = self.stage.abilities.ttl_granularity.saturating_add(Duration::from_millis(5));
         let ends = at.saturating_add(left).saturating_add(slack);
@@ -184,7 +184,7 @@ impl Bench {
         .await
     }
 
-    /// Tries again until it is so. What the look returns as `Ok(Err(_))` is what was found instead.
+    /// Repeats a check until it succeeds. `Ok(Err(_))` describes the state that it has found instead.
     pub(super) async fn eventually(
         &self,
         expected: &str,

@@ -24,7 +24,7 @@ impl Stop {
     }
 }
 
-/// Ends the check unless it is so. Behind what is expected stands what was found.
+/// Fails the check unless the condition holds. Takes the expectation and, after a semicolon, the actual result.
 macro_rules! demand {
     ($is_so:expr, $expected:expr; $($found:tt)+) => {
         if !$is_so {
@@ -34,7 +34,7 @@ macro_rules! demand {
 }
 pub(super) use demand;
 
-/// One clause of the contract of [`Node`], as something that can be looked at.
+/// The test of one clause of the contract of [`Node`].
 #[derive(Clone, Copy)]
 pub struct Check {
     pub(super) name: &'static str,

@@ -60,7 +60,7 @@ impl Client {
         self.env.sleep_until(self.env.now().saturating_add(duration)).await;
     }
 
-    /// Tries again until it is so. What the look returns as `Ok(Err(_))` is what was found instead.
+    /// Repeats a check until it succeeds. `Ok(Err(_))` describes the state that it has found instead.
     pub(super) async fn eventually(
         &self,
         expected: &str,
@@ -217,7 +217,7 @@ impl Timed<Reply> {
         }
     }
 
-    /// The refusal that it must be, and what it says is left.
+    /// Requires a refusal, and returns its remaining time.
     pub(super) fn refused(self, reason: RefusalReason, what: &str) -> TestResult<Timed<Refusal>> {
         let Self { sent, received, value } = self;
         let found = match value {

@@ -1,4 +1,4 @@
-//! Extensions, and giving back what a node has lost.
+//! Extensions, and the restoring of keys that a node has lost.
 
 use super::bench::Bench;
 use super::check::{TestResult, checks, demand};

@@ -47,7 +47,7 @@ fn marked(status: MemoryStatus) -> TestResult<Marker> {
     }
 }
 
-/// A new memory, in quarantine for so long.
+/// A new incarnation, with a quarantine of this length.
 async fn quarantined(bench: &Bench, lasts: Duration) -> TestResult<Marker> {
     let incarnation = Incarnation::new(bench.now().as_nanos());
     let marker = marked(mark(bench, Mark::Quarantine { incarnation, lasts }).await?)?;

@@ -88,7 +88,7 @@ pub(super) async fn is_gone_when_settled(bench: &Bench, claim: &Claim, deadline:
     release_until_settled(bench, bench.one(), claim, deadline).await?;
     let when = "behind a release that has settled an abandoned acquire";
     bench.stays_free(claim, when).await?;
-    // So long it could still run, if it were not settled.
+    // An unsettled request could still run until its deadline.
     bench.sleep(deadline.saturating_since(bench.now())).await;
     bench.stays_free(claim, when).await
 }

@@ -26,7 +26,7 @@ checks! {
         "A store that does not answer costs a bounded amount of memory; what does not fit is refused as overloaded, without effect.";
 }
 
-/// The deadline of what is asked in vain.
+/// The deadline of requests that get no reply.
 const VAIN: Duration = Duration::from_millis(150);
 /// More requests than any node should keep.
 const MANY: usize = 100_000;

@@ -119,7 +119,7 @@ impl Stage {
         self.status != MemoryStatus::Unguarded
     }
 
-    /// Says that nobody holds a lock.
+    /// Admits the node without a quarantine, as `redlock init` does.
     pub(super) async fn init(&self, client: &Client) -> TestResult<MemoryStatus> {
         let incarnation = Incarnation::new(self.subject.env.now().as_nanos());
         let mark = Mark::Init { incarnation, floor: 0 };

@@ -67,7 +67,7 @@ async fn a_watch_tells_of_the_end(bench: Bench) -> TestResult {
 
 async fn a_watch_is_silent_while_the_name_is_held(bench: Bench) -> TestResult {
     let (claim, _) = bench.held_by(bench.one(), bench.long()).await?;
-    // One may complete without reason, not all.
+    // A watch may complete spuriously, but not every time.
     for _ in 0..4 {
         let watch = stands(bench.other(), &claim.name).await?;
         if let Either::Right(_) = select(watch, Box::pin(bench.sleep(MOMENT))).await {

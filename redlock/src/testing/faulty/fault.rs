@@ -58,7 +58,7 @@ impl Fault {
         Self::of(Fate::Refuse)
     }
 
-    /// Does not take effect and fails so. With [`Effect::Unknown`] the caller cannot know that it did not.
+    /// Fails with this error, and has no effect. With [`Effect::Unknown`] the caller cannot know that.
     pub fn fail(kind: NodeErrorKind, effect: Effect) -> Self {
         Self::of(Fate::Fail(kind, effect))
     }

@@ -21,7 +21,7 @@ use crate::id::Instant;
 /// Bounds the memory of requests that have timed out on a silent server. The flow control stays below it.
 pub(in super::super) const MAX_PENDING: usize = 8_192;
 
-/// After a batch of several operations, more are expected for so long.
+/// The time for which more operations are expected after a batch of several.
 const BUSY_FOR: Duration = Duration::from_millis(20);
 
 /// The way in which an operation is sent.
@@ -67,7 +67,7 @@ pub(super) struct Sent {
 pub(super) enum Awaited {
     Command(oneshot::Sender<Outcome>),
     Alone,
-    /// A batch of so many operations.
+    /// A batch with this number of operations.
     Batch(usize),
 }
 

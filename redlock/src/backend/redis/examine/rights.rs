@@ -14,7 +14,7 @@ pub(super) const ACL_GETUSER: &str = "+acl|getuser";
 /// A command that the scripts run.
 pub(super) struct Need {
     name: &'static str,
-    /// Whose key it is, as a rule spells it.
+    /// The key pattern, as an ACL rule spells it.
     keys: String,
     /// The whole command.
     pub(super) words: Vec<Value>,
@@ -149,7 +149,7 @@ mod tests {
         let ask = |config: &RedisConfig, may| may_ask(config, &told(may), 0, CONFIG_GET).is_ok();
         assert!(ask(&config(), Some(vec![May::Yes])) && ask(&config(), Some(vec![May::NoSuchCommand])));
         assert!(!ask(&config(), Some(vec![May::No])) && !ask(&config(), None));
-        // Nobody knows, but the documents say that this one may.
+        // The permission is unknown, but the documented ACL rule grants it.
         assert!(ask(&config().trust_aof(true), None));
         assert!(ask(&RedisConfig::new("h"), None));
     }

@@ -29,7 +29,7 @@ const LOOK_SPACING: Duration = Duration::from_millis(20);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum KeyState {
     Free,
-    /// With what its holder has left, unless it has no end.
+    /// Held, with the remaining TTL if the key expires.
     Held(Option<Duration>),
 }
 

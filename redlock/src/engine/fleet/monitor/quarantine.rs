@@ -13,7 +13,7 @@ use crate::telemetry::events;
 impl NodeMonitor<'_> {
     /// Creates markers, and begins and ends quarantines. `quarantine_over` says which quarantines were over before the
     /// nodes were asked. Returns whether there is a problem that needs another look soon.
-    pub(super) async fn look_at_memories(
+    pub(super) async fn look_at_markers(
         &self,
         seen: &[ObservedNode],
         quarantine_over: &[bool],
@@ -23,12 +23,12 @@ impl NodeMonitor<'_> {
         let roster = membership::roster_to_spread(&self.health.state().verdicts.list(seen), &judgement);
         let now = self.driver.env.now();
         let mut requests = Vec::new();
-        let (mut odd, mut replaced) = (false, Vec::new());
+        let (mut has_problem, mut replaced) = (false, Vec::new());
         for (node, known) in self.driver.nodes().iter().enumerate() {
             let status = seen[node].status;
             let step = judgement.steps[node];
             self.log_state(node, known.address(), status, judgement.exclusions[node]);
-            odd |= !matches!(step, Step::Rest | Step::Confirm);
+            has_problem |= !matches!(step, Step::Rest | Step::Confirm);
             if let Step::Foreign(ConfigMismatch::Replaced { theirs, .. }) = step {
                 replaced.push(theirs);
             }
@@ -54,7 +54,7 @@ impl NodeMonitor<'_> {
         for error in self.driver.mark(requests, timeout).await {
             events::marker_not_changed(&error);
         }
-        odd
+        has_problem
     }
 
     /// The state of a node's clock. A quarantine that is over is judged by the latest reading.

@@ -70,7 +70,7 @@ struct ExaminedNode {
     reply: Result<(Identity, Examination), NodeError>,
 }
 
-/// Asks all nodes who they are.
+/// Probes all nodes.
 pub(crate) async fn probe(
     env: &Arc<dyn Env>,
     nodes: &[Arc<dyn Node>],

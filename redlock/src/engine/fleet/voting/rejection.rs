@@ -1,4 +1,4 @@
-//! Words the reason why a reply does not count.
+//! Formats the reason why a reply does not count.
 
 use std::fmt;
 use std::sync::Arc;

@@ -78,7 +78,7 @@ impl Driver {
         }
     }
 
-    /// Has the node probed in the background, if its marker needs that.
+    /// Requests a probe in the background, if the node's marker needs one.
     pub(crate) fn request_probe(&self, node: usize) {
         if self.needs_probe(node) {
             self.checks.request(node);

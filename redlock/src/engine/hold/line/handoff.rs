@@ -1,4 +1,4 @@
-//! The queue of writers, or of a semaphore. Only its head asks the nodes, or is handed the lease by the previous
+//! The local queue of writers, or of a semaphore. Only its head asks the nodes, or is handed the lease by the previous
 //! holder. A release in this process wakes the head at once.
 
 use std::collections::hash_map::Entry;

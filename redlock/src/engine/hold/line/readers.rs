@@ -1,4 +1,4 @@
-//! The queue of readers. They ask the nodes side by side while they are granted. After a refusal only the first one
+//! The local queue of readers. They ask the nodes side by side while they are granted. After a refusal only the first one
 //! does, and nobody while this process alone fills the name.
 
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! The queue of `try_acquire`, and of callers with a limit of retries. Each has a place for one round.
+//! The local queue of `try_acquire`, and of callers with a limit of retries. Each has a place for one round.
 //!
 //! A few of them ask at a time, and one after a refusal. The others take the next refusal as their own, if its round
 //! was sent after they arrived. So no result is older than its call. A grant is never shared.

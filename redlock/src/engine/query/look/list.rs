@@ -23,7 +23,7 @@ const MAX_LOOKS: usize = 64;
 pub struct ListError {
     /// How many nodes have listed their locks. Nodes that have lost their data, or belong to another set, do not count.
     pub listed: usize,
-    /// How many are needed: so many that each lock that is held is on one of them.
+    /// The number of nodes that together show every held lock.
     pub needed: usize,
     /// The nodes that are the cause, with the reasons.
     pub nodes: Vec<NodeError>,

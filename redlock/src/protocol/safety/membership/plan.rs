@@ -173,7 +173,7 @@ impl<'a> Proposal<'a> {
     }
 }
 
-/// Whether every other plan must meet this one: a quorum stores it, or every node that is not gone for good.
+/// Whether every other plan must meet this one: a quorum stores it, or every node that is not permanently gone.
 ///
 /// Gone nodes cannot count towards a quorum. Two operators could then each use one of two remaining nodes.
 pub(super) fn is_decided(quorum: Quorum, storing: usize, gone: usize) -> bool {

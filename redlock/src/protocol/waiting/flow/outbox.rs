@@ -74,7 +74,7 @@ pub(crate) struct Sent {
     pub(super) node_timeout: Nanos,
     /// The requests in flight at that time, including this one.
     pub(super) position: usize,
-    /// Those of them that were releases or raises.
+    /// The number of releases and raises among those requests.
     pub(super) follow_ups: usize,
     class: Class,
 }

@@ -1,4 +1,4 @@
-//! Tells a partly visible holder from contenders.
+//! Distinguishes a holder that only some nodes show from contenders.
 //!
 //! A contender uses a new owner token for each round, and releases it within a node timeout. So an owner that
 //! stays on a node for longer is no contender.

@@ -152,7 +152,7 @@ fn aof_with_unreadable_settings_is_not_durable() {
     assert!(
         matches!(&bad(&unread, &HERE)[..], [FindingKind::Unreadable { what, .. }] if what[..] == ["appendfsync"])
     );
-    // That there is no such file is certain.
+    // INFO shows that there is no AOF, even if the settings cannot be read.
     let mut unread = readings(info(&[("aof_enabled", "0")]));
     unread.settings[1] = Err(denied());
     let expected = Persistence::NoAppendOnlyFile;

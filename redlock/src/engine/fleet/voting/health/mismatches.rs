@@ -65,7 +65,7 @@ impl NodeHealth {
         (0..nodes.len()).filter_map(error).collect()
     }
 
-    /// Words a mismatch, with the addresses of the set that the client should have.
+    /// Formats a mismatch, with the addresses of the set that the client should have.
     fn error(&self, node: usize, address: &Arc<str>, mismatch: ConfigMismatch) -> NodeError {
         let known = self.state().verdicts.expected_set(node, mismatch).map(|(number, members)| {
             format!(" (addresses of node set {number}: {})", members.addresses().join(", "))

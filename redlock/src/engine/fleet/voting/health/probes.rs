@@ -43,13 +43,13 @@ impl NodeHealth {
         let (after, roster) = (node.standing(), RosterCopy::of(identity.roster.as_deref()));
         let time = node.clock().map(|clock| clock.at(sent));
         let verdicts = &mut self.state().verdicts;
-        let is_news =
+        let has_changed =
             before != after || verdicts.needs_probe(index, after) || *verdicts.roster(index) != roster;
         verdicts.record_probe(
             index,
             Probe { status: (before, after), roster, counter_bound: identity.ceiling, sent, time },
         );
-        is_news
+        has_changed
     }
 
     pub(crate) fn note_roster(&self, node: usize, copy: RosterCopy) {

@@ -1,4 +1,4 @@
-//! Words the difference between two clocks.
+//! Formats the difference between two clocks.
 
 use std::time::Duration;
 
