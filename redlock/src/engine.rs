@@ -1,4 +1,79 @@
-//! Carries out the protocol on the nodes.
+//! Runs the protocol on the nodes.
+//!
+//! The pure state machines of `protocol` make the decisions. The engine gives them the time and the replies, and carries
+//! out their actions. It locks a machine, steps it and unlocks it. Only then does it send requests and wake tasks.
+//! It reaches stores through the trait `Node`, and clocks, timers and tasks through `Env`. `docs/architecture.md` has a
+//! diagram, and the file for each common change.
+//!
+//! # Layers
+//! A module uses only the rows below it. The test `repository::arrows` enforces that.
+//!
+//! | module | job |
+//! |---|---|
+//! | [`acquire`], [`revoke`], [`node_set`] | One call from start to end: an acquisition, a revocation, a change of the node set |
+//! | [`core`](self::core) | The state of one `Locks`, and its shutdown |
+//! | [`query`] | Reads who holds a lock |
+//! | [`period`] | Reads and writes the records of `once_per` |
+//! | [`hold`] | Leases: their rounds, renewal, hand-over and release |
+//! | [`fleet`] | The nodes: whether they may vote, their markers and their clocks |
+//! | [`dispatch`] | Flow control: when a request is sent |
+//! | [`settings`], [`deadline`] | Defaults, and a helper for timeouts |
+//!
+//! There are two exceptions. `hold` uses `Core`, because a guard keeps its client running. `fleet` uses `Renewal`,
+//! because a wrong clock or another fleet must end all leases at once.
+//!
+//! # Ownership
+//! ```text
+//! Locks ------> Core --+--> Lines, Queries     local waiters, shared queries
+//!                ^     +--> Renewal            the schedule of all leases
+//!                |     +--> Driver --+--> Node (each store), Dispatcher
+//!                |            ^      +--> NodeHealth, Checks
+//!                |            |
+//! LockGuard -> LeaseGuard -> Lease --> LeaseMachine
+//! ```
+//! Renewal and monitoring end when the last user drops the `Core`. A `Lease` needs only the `Driver`, and each request
+//! in flight keeps its `Lease` alive. So a release continues after its guard and its `Locks` are gone. An `Acquisition`
+//! lives in the caller's future, and dropping it releases every node that was asked.
+//!
+//! # Threads
+//! - The caller's task, on any executor, runs its acquisition, extension or release. It also sends the requests, unless
+//!   they must wait for room.
+//! - `redlock-io` reads replies and runs their callbacks. It also runs all background tasks: the renewal scheduler, the
+//!   monitor, the vetting of each node, the status log, the outboxes, shared queries and repeated releases.
+//! - `redlock-timer` only wakes tasks.
+//!
+//! A callback can also run inside the call that sends its request, as with a node in memory. So never hold a mutex while
+//! you call a node.
+//!
+//! # A request and its reply
+//! 1. `acquire.rs` waits in the local queue (`hold/line.rs`), and then for room (`dispatch/gate.rs`).
+//! 2. `hold/lease/acquire.rs` reads the clock, creates the `Lease`, and makes one request for each node.
+//! 3. `hold/lease/requests.rs` attaches a callback. `dispatch` passes the request to its node, or keeps it in that node's
+//!    outbox. The caller sleeps.
+//! 4. The callback frees the room, and calls `Lease::on_vote`. There `fleet/voting/replies.rs` replaces a reply that must
+//!    not count with an error.
+//! 5. The `LeaseMachine` counts the vote. Once the round is decided, `hold/lease/subscription.rs` wakes the caller.
+//! 6. The caller reads the clock again. It gets a `LeaseGuard` if a quorum has granted in time. Otherwise the lease is
+//!    released, and `protocol::Waiter` decides when to ask again.
+//!
+//! Extensions and releases take the same way from step 3, and a release has its own callback.
+//!
+//! `protocol` does not know the types of `node`. So the engine gives each rule the part of a reply that it needs:
+//!
+//! | type | made from | answers |
+//! |---|---|---|
+//! | `Reply` or `NodeError` | the bytes of the server | What did the node say? |
+//! | `Evidence` | the reply, and the known state of its server | Does the reply count? If not, `admit` returns a `Rejection` |
+//! | `Vote`, in a `VoteEvent` | the validated reply | Is there a quorum? |
+//! | `NodeVote`, in a `NodeReport` | the validated reply, or its absence | What does the caller's error show? |
+//! | `AcquireVote` | a `NodeVote` of a failed round | Who is in the way, and how long is the wait? |
+//!
+//! # Why a restarted node waits
+//! Suppose that nodes A and B of three have granted a lock, and B restarts empty. B and C could now grant the same lock
+//! to a second client. So a node grants only under a valid marker, which a restart or a flush invalidates.
+//! `fleet/monitor/quarantine.rs` then writes a new marker with a quarantine: the longest TTL (`maxExpiration`) and its
+//! drift allowance. By its end, each forgotten lock has expired, or its holder has renewed it on a quorum. The monitor
+//! then admits the node, with fencing counters above all earlier tokens. `protocol/safety/restart/guard.rs` has the rule.
 
 pub(crate) mod acquire;
 pub(crate) mod core;

@@ -1,4 +1,7 @@
 //! Runs one acquisition: carries out the steps that [`Waiter`] decides.
+//!
+//! This code runs in the caller's task, and may use `core` and all layers below it. It asks for votes only through a
+//! `Lease`, so it decides when to ask, and never whether a lock is held.
 
 mod local;
 mod overload;

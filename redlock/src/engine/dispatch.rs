@@ -2,6 +2,8 @@
 //!
 //! A request with room is sent in the caller's thread. The others are sent by one background task, which keeps their
 //! order. That task runs only while a request or a caller waits. Probes, markers, watches and lists of names do not pass it.
+//!
+//! This layer uses no other part of the engine. It can delay or skip a request, but never reads a vote.
 
 mod gate;
 mod outage;

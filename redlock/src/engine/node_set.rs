@@ -1,4 +1,7 @@
 //! Carries out a change of the node set, by the rules of `protocol::safety::membership::{change, plan}`.
+//!
+//! An operator runs it with a `Driver` for the nodes of both sets, and without a `Locks`. It writes markers and rosters
+//! through `fleet`, and copies records through `period`. It touches no lease.
 
 mod admission;
 mod diagnosis;

@@ -1,4 +1,6 @@
 //! Starts, gives back and resets periods, by the rules of `protocol::safety::period`.
+//!
+//! This layer may use `hold`, `fleet` and `dispatch`. It writes only period records. Its caller acquires their lock.
 
 mod copy;
 mod query;

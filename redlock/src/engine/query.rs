@@ -1,4 +1,7 @@
 //! The queries of a `Locks`. They take no lock, and change nothing.
+//!
+//! This layer may use `period`, `hold`, `fleet` and `dispatch`. `fleet` validates the replies, and
+//! `protocol::safety::query` decides whether they rule out a holder.
 
 pub(crate) mod look;
 mod sharing;

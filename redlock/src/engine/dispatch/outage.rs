@@ -36,6 +36,11 @@ impl Dispatcher {
         Some(NodeError::without_effect(&self.addresses[node], NodeErrorKind::Timeout, detail))
     }
 
+    /// Whether too few nodes reply for a quorum.
+    pub(crate) fn has_outage(&self) -> bool {
+        self.state().flow.has_outage()
+    }
+
     /// Whether the node's latest request has failed, or it has stopped replying.
     pub(crate) fn is_down(&self, node: usize) -> bool {
         self.state().flow.link(node) != Link::Replying

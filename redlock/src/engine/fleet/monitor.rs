@@ -50,8 +50,11 @@ impl<'a> NodeMonitor<'a> {
     async fn run(&self) {
         loop {
             let has_problem = self.look().await;
-            let share =
-                if has_problem { self.health.guard.quarantine / 64 } else { self.health.guard.quarantine / 8 };
+            let share = if has_problem {
+                self.health.guard.quarantine / 64
+            } else {
+                self.health.guard.quarantine / 8
+            };
             let longest = if has_problem { Duration::from_millis(250) } else { Duration::from_secs(2) };
             let pause = share.clamp(Duration::from_millis(5), longest);
             // Shorten the pause by up to a quarter, so that clients do not look at the same time.

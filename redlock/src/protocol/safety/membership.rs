@@ -89,8 +89,9 @@ impl Entry<'_> {
         self.probed.filter(|_| self.seen.status == MemoryStatus::Unknown).map(MemoryStatus::Marked)
     }
 
-    /// Whether the node shows a marker under which `copy` was not read.
-    fn needs_probe(&self) -> bool {
+    /// Whether `copy` was not read from the present incarnation and fleet. Unlike a verdict, a roster stays valid when
+    /// only the node set changes.
+    fn has_stale_roster(&self) -> bool {
         let memory = |marker: Marker| (marker.incarnation, marker.charter.fleet);
         self.seen.status.marker().is_some_and(|marker| self.probed.map(memory) != Some(memory(marker)))
     }
@@ -186,7 +187,7 @@ pub(crate) fn judge(
 fn may_unite(config: &NodeSetConfig, list: &[Entry<'_>]) -> bool {
     let replying = || list.iter().filter(|entry| entry.seen.status != MemoryStatus::Unknown);
     replying().count() >= config.quorum as usize
-        && !replying().any(|entry| entry.seen.status.may_grant() && entry.needs_probe())
+        && !replying().any(|entry| entry.seen.status.may_grant() && entry.has_stale_roster())
 }
 
 fn members_of(list: &[Entry<'_>]) -> Members {
@@ -205,7 +206,7 @@ pub(crate) fn roster_to_spread(list: &[Entry<'_>], judgement: &Judgement) -> Opt
     let is_founding = list.iter().all(|entry| entry.seen.status.stored().is_none());
     let is_overwritten = |(entry, seen): (&Entry<'_>, &ObservedNode)| {
         seen.status.marker().is_some()
-            && !entry.needs_probe()
+            && !entry.has_stale_roster()
             && entry.copy.is_only(agreed.ours.epoch, &members_of(list))
     };
     if is_founding

@@ -217,7 +217,7 @@ impl Timed<Reply> {
         }
     }
 
-    /// Requires a refusal, and returns its remaining time.
+    /// Returns the refusal. Fails unless it has this reason.
     pub(super) fn refused(self, reason: RefusalReason, what: &str) -> TestResult<Timed<Refusal>> {
         let Self { sent, received, value } = self;
         let found = match value {

@@ -114,7 +114,7 @@ async fn a_wild_hint_moves_a_counter_by_a_second(bench: Bench) -> TestResult {
         demand!(allowed.contains(&counter), "a counter within a second of the node's time";
             "{counter} with the hint {hint}, at {least}");
         bench.one().release(&claim).await?;
-        // A plausible hint does not push the counter ahead either.
+        // A hint that is only an hour ahead does not advance the counter either.
         let (before, earlier_uncertainty) = bench.other().node_micros();
         let next = acquired(&bench, bench.other(), &bench.rival(&claim)?, fence(least + HOUR, 1)).await?;
         let (most, uncertainty) = bench.other().node_micros();

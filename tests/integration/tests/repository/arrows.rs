@@ -1,11 +1,11 @@
-//! Who may use whom in the library (`docs/architecture.md`, "Code map"). Clippy holds the rest: `redlock/clippy.toml`.
+//! The allowed imports in the library (`docs/architecture.md`, "Code map"). Clippy checks the rest: `redlock/clippy.toml`.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
-/// The rooms of the library, from the ground up, and the rooms below that each may use. `face` is what the crate's root re-exports.
-const HOUSE: &[(&str, &[&str])] = &[
+/// The modules of the library, from the bottom, and the modules below that each may use. `root` is what the crate's root re-exports.
+const LAYERS: &[(&str, &[&str])] = &[
     ("protections", &[]),
     ("id", &[]),
     ("env", &["id"]),
@@ -14,11 +14,33 @@ const HOUSE: &[(&str, &[&str])] = &[
     ("telemetry", &["id", "env", "protocol", "node"]),
     ("backend", &["protections", "id", "env", "node", "telemetry"]),
     ("engine", &["protections", "id", "env", "protocol", "node", "telemetry"]),
-    ("api", &["protections", "id", "env", "protocol", "node", "telemetry", "backend", "engine", "face"]),
-    ("config", &["id", "protocol", "node", "telemetry", "backend", "engine", "api", "face"]),
+    ("api", &["protections", "id", "env", "protocol", "node", "telemetry", "backend", "engine", "root"]),
+    ("config", &["id", "protocol", "node", "telemetry", "backend", "engine", "api", "root"]),
 ];
 
-/// What files below these paths must not name.
+/// The layers of the engine, from the bottom. A module may use only lower layers.
+const ENGINE: &[&[&str]] = &[
+    &["deadline", "settings"],
+    &["dispatch"],
+    &["fleet"],
+    &["hold"],
+    &["period"],
+    &["query"],
+    &["core"],
+    &["acquire", "node_set", "revoke"],
+];
+
+/// The only files of the engine that use a higher layer.
+const UPWARD: &[(&str, &str)] = &[
+    // A wrong clock or another fleet ends all leases at once, and a new server has them renewed.
+    ("fleet/driver.rs", "hold"),
+    // A lease registers with its client before the first request, so that a shutdown finds it.
+    ("hold/lease/acquire.rs", "core"),
+    // A guard keeps its client running after the last `Locks` is dropped.
+    ("hold/lease_guard.rs", "core"),
+];
+
+/// The words that files below these paths must not contain.
 const NEVER: &[(&[&str], &[&str])] = &[
     // Time and answers come in as arguments, decisions go out.
     (
@@ -28,26 +50,27 @@ const NEVER: &[(&[&str], &[&str])] = &[
     // Events, spans and metrics are worded in `telemetry` alone.
     (&["api", "backend", "config", "engine", "env", "node", "protocol"], &["tracing::", "metrics::"]),
     (&["api", "backend", "config", "engine", "node"], &["rand::", "getrandom"]),
-    // Elections are built on what every caller has.
+    // Elections reach the nodes only through `Locks`, `Lock` and their guards.
     (&["api/election"], &["crate::engine", "crate::protocol", "crate::api::lock", "crate::backend"]),
     (&[""], &["#[doc(hidden)]", "#[path", "include!("]),
 ];
 
 #[test]
-fn no_arrow_runs_up_and_no_backend_knows_another() {
+fn modules_use_only_lower_layers_and_no_other_backend() {
     let mut wrong = Vec::new();
     for (file, code) in sources() {
-        let room = file.split(['/', '.']).next().unwrap().to_owned();
-        let Some((_, below)) = HOUSE.iter().find(|(name, _)| *name == room) else {
-            assert!(["lib", "testing"].contains(&&*room), "{file}: the house has no such room");
+        let module = file.split(['/', '.']).next().unwrap().to_owned();
+        let Some((_, below)) = LAYERS.iter().find(|(name, _)| *name == module) else {
+            assert!(["lib", "testing"].contains(&&*module), "{file}: its module is in no layer");
             continue;
         };
         // A backend applies one rule itself, because only it has the evidence.
-        let code = if room == "backend" { code.replace("crate::protocol::safety::aof::", "") } else { code };
+        let code =
+            if module == "backend" { code.replace("crate::protocol::safety::aof::", "") } else { code };
         for used in named_after("crate::", &code) {
-            let used = if HOUSE.iter().any(|(name, _)| *name == used) { used } else { "face".to_owned() };
-            if used != room && !below.contains(&&*used) {
-                wrong.push(format!("{file}: {room} must not use {used}"));
+            let used = if LAYERS.iter().any(|(name, _)| *name == used) { used } else { "root".to_owned() };
+            if used != module && !below.contains(&&*used) {
+                wrong.push(format!("{file}: {module} must not use {used}"));
             }
         }
         let own =
@@ -55,7 +78,7 @@ fn no_arrow_runs_up_and_no_backend_knows_another() {
         let others = named_after("crate::backend::", &code)
             .into_iter()
             .filter(|other| *other != own && other != "common");
-        if !["api", "config"].contains(&&*room) {
+        if !["api", "config"].contains(&&*module) {
             wrong.extend(others.map(|other| format!("{file}: it must not use the backend {other}")));
         }
     }
@@ -63,7 +86,30 @@ fn no_arrow_runs_up_and_no_backend_knows_another() {
 }
 
 #[test]
-fn what_has_one_place_is_named_nowhere_else() {
+fn engine_modules_use_only_lower_layers() {
+    let mut upward = BTreeSet::new();
+    for (file, code) in sources() {
+        let Some(file) = file.strip_prefix("engine/") else { continue };
+        let layer = |module: &str| {
+            let found = ENGINE.iter().position(|layer| layer.contains(&module));
+            found.unwrap_or_else(|| panic!("{file}: {module:?} is in no layer"))
+        };
+        let to_engine = "super::".repeat(file.split('/').count());
+        assert!(!code.contains(&to_engine), "{file}: write crate::engine:: instead of {to_engine}");
+        let own = file.split(['/', '.']).next().unwrap();
+        let own_layer = layer(own);
+        for used in named_after("crate::engine::", &code) {
+            if used != own && layer(&used) >= own_layer {
+                upward.insert(format!("{file} uses {used}"));
+            }
+        }
+    }
+    let allowed: BTreeSet<_> = UPWARD.iter().map(|(file, used)| format!("{file} uses {used}")).collect();
+    assert_eq!(upward, allowed);
+}
+
+#[test]
+fn restricted_names_stay_in_their_modules() {
     let mut wrong = Vec::new();
     for (file, code) in sources() {
         for (_, words) in NEVER.iter().filter(|(below, _)| below.iter().any(|path| file.starts_with(path))) {

@@ -102,9 +102,8 @@ impl Lease {
     /// Whether a quorum is up, and only nodes that are down are unsettled. Their keys keep nobody from that quorum.
     fn is_left_on_dead_minority(&self) -> bool {
         let nodes = self.inspect(|machine, now| machine.session().unsettled_nodes(now));
-        let is_down = |node: &usize| self.driver.dispatcher.is_down(*node);
-        nodes.iter().all(is_down)
-            && !self.driver.quorum.blocked_by((0..self.driver.nodes().len()).filter(is_down).count())
+        let dispatcher = &self.driver.dispatcher;
+        nodes.iter().all(|&node| dispatcher.is_down(node)) && !dispatcher.has_outage()
     }
 
     pub(super) fn allow_shutdown(&self) {

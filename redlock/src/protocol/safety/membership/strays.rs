@@ -100,7 +100,7 @@ fn prevailing_in_division(
     let is_divided = admitted().any(|(_, theirs)| theirs.fleet != first.fleet)
         && admitted().any(|(entry, _)| has_our_list(entry))
         && admitted().all(|(entry, theirs)| {
-            theirs.has_settings_of(&wanted) && (has_our_list(entry) || entry.needs_probe())
+            theirs.has_settings_of(&wanted) && (has_our_list(entry) || entry.has_stale_roster())
         });
     if !is_divided {
         return None;
