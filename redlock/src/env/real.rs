@@ -12,6 +12,7 @@ use futures::future::BoxFuture;
 use rand::TryRng;
 use rand::rngs::SysRng;
 use tokio::runtime::Handle;
+use tokio::sync::mpsc::UnboundedSender;
 use tokio::sync::oneshot;
 use tokio::task::coop;
 
@@ -46,6 +47,7 @@ pub(super) fn start_thread(name: &str, work: impl FnOnce() + Send + 'static) -> 
 pub(crate) struct RealEnv {
     process: Process,
     io: Handle,
+    tasks: UnboundedSender<BoxFuture<'static, ()>>,
     timer: Timer,
     /// The state of the generator for jitter. Jitter is needed for every lock, and a system call each time
     /// would be too slow.
@@ -60,7 +62,9 @@ impl RealEnv {
         let (stop, stopped) = oneshot::channel();
         let io = runtime::start(stopped)?;
         let timer = Timer::start(timer_failed)?;
-        let env = Self { process: Process::current(), io, timer, jitter: AtomicU64::new(0), _stop: stop };
+        let tasks = runtime::spawner(&io);
+        let env =
+            Self { process: Process::current(), io, tasks, timer, jitter: AtomicU64::new(0), _stop: stop };
         env.jitter.store(random_number(&env), Ordering::Relaxed);
         Ok(env)
     }
@@ -135,7 +139,7 @@ impl Env for RealEnv {
     fn spawn(&self, task: BoxFuture<'static, ()>) {
         // Nothing would run the task in a forked child.
         if !self.process.was_left() {
-            drop(self.io.spawn(task));
+            drop(self.tasks.send(task));
         }
     }
 

@@ -7,8 +7,9 @@ use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::runtime::{Builder, Handle, Runtime};
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
 use super::real::start_thread;
@@ -36,6 +37,20 @@ pub(super) fn start(stopped: oneshot::Receiver<()>) -> io::Result<Handle> {
     drop(spawn_blocking(&handle, || ())?);
     start_thread("redlock-io", move || runtime.run(stopped))?;
     Ok(handle)
+}
+
+/// Returns a channel whose tasks the I/O thread spawns itself.
+///
+/// A spawn from another thread costs a system call. tokio also starts such tasks one at a time, so each of their
+/// requests would get a write of its own.
+pub(super) fn spawner(runtime: &Handle) -> mpsc::UnboundedSender<BoxFuture<'static, ()>> {
+    let (sender, mut tasks) = mpsc::unbounded_channel();
+    runtime.spawn(async move {
+        while let Some(task) = tasks.recv().await {
+            tokio::spawn(task);
+        }
+    });
+    sender
 }
 
 /// Runs work on a helper thread. After an error the work stays queued for the next free one.
