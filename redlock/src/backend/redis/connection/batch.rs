@@ -19,7 +19,6 @@ use super::resp::Call;
 use crate::backend::redis::operation::Operation;
 use crate::backend::redis::packed::Packed;
 use crate::backend::redis::scripts::{Hashes, Run, Script};
-use crate::id::OwnerToken;
 
 /// The most operations in one call. The server does nothing else meanwhile.
 const MAX_SIZE: usize = 128;
@@ -33,8 +32,8 @@ pub(super) struct Batch {
     size: usize,
     /// The kind and the length of each run.
     runs: Vec<(Run, u64)>,
-    /// The owners of the last run, if it has releases.
-    releasing: Vec<OwnerToken>,
+    /// The first bytes of each owner of the last run, if it has releases. They are quick to search.
+    releasing: Vec<u32>,
     rows: Option<Rows>,
     details: Vec<u8>,
     summary: Packed,
@@ -118,12 +117,14 @@ impl Batch {
         }
         if let Operation::Release { owner, .. } = request.operation {
             // A run reads all keys before it deletes any, but a repeated release must find its key gone.
-            if self.releasing.contains(owner) {
+            let &[a, b, c, d, ..] = owner.as_bytes();
+            let start = u32::from_ne_bytes([a, b, c, d]);
+            if self.releasing.contains(&start) {
                 self.begin_run(Run::Releases);
             } else {
                 self.extend_run(Run::Releases);
             }
-            self.releasing.push(*owner);
+            self.releasing.push(start);
         } else {
             self.extend_run(Run::Entries);
         }

@@ -146,25 +146,33 @@ impl Window {
         let load = sent.position.max(in_flight);
         let is_alone = load == 1 && !matches!(self.drain, Drain::Running { .. });
         // The cap keeps busy processes from taking each other's queues for distance.
-        self.distance = Some(took.min(if is_alone { known.max(self.timeout() / 4) } else { known }));
-        self.advance_drain(sent, load, now);
-        if took > self.target() {
+        let distance = took.min(if is_alone { known.max(self.timeout() / 4) } else { known });
+        self.distance = Some(distance);
+        let mut target = self.target();
+        // The window hardly grows in the last third of the target.
+        if took <= target - (target - distance) / 3 {
+            self.drain = Drain::Off;
+        } else {
+            self.advance_drain(sent, load, now);
+            target = self.target();
+        }
+        if took > target {
             return self.on_timeout(sent, in_flight, now);
         }
         // A release has less than half the bytes of an acquire. A window that releases have widened would let in
         // more acquires than the link carries.
-        let fits = self.fits(sent.position - sent.follow_ups / 2, took);
+        let fits = fits(sent.position - sent.follow_ups / 2, took, target);
         if fits >= self.size / 2 {
             (self.size, self.measured_at) = (self.size.max(fits), now);
         }
     }
 
+    /// Takes a slow reply.
+    #[cold]
     fn advance_drain(&mut self, sent: &Sent, load: usize, now: Instant) {
         let (took, distance, target) =
             (now.nanos_since(sent.at), self.distance.unwrap_or_default(), self.target());
         self.drain = match self.drain {
-            // The window hardly grows in the last third of the target.
-            _ if took <= target - (target - distance) / 3 => Drain::Off,
             Drain::Off => Drain::Pending(now),
             Drain::Pending(since)
                 if sent.at.nanos_since(since) >= took && load >= self.size - self.size / 4 =>
@@ -199,8 +207,8 @@ impl Window {
         // A few requests are not the cause of a delay.
         if took > self.target() && load > MIN_SIZE {
             // Later requests must not widen the window. Each reply would otherwise build on the growth of the last one.
-            let most = self.size.max(self.fits(sent.position, took));
-            (self.size, self.measured_at) = (self.fits(load, took).min(most), now);
+            let most = self.size.max(fits(sent.position, took, self.target()));
+            (self.size, self.measured_at) = (fits(load, took, self.target()).min(most), now);
         }
     }
 
@@ -218,10 +226,11 @@ impl Window {
         let queueing = (self.timeout() / 8).max(NOISE).max(distance.saturating_add(distance / 2));
         distance.saturating_add(queueing.min(self.timeout().saturating_sub(distance) / 3))
     }
+}
 
-    fn fits(&self, requests: usize, took: Nanos) -> usize {
-        let requests = requests as u64;
-        let fits = (requests.saturating_mul(self.target()) / took.max(1)).min(requests * MAX_GROWTH);
-        MAX_SIZE.min(fits as usize + MIN_SIZE)
-    }
+/// The number of requests that fit into `target`, if `requests` took this long.
+fn fits(requests: usize, took: Nanos, target: Nanos) -> usize {
+    let requests = requests as u64;
+    let fits = (requests.saturating_mul(target) / took.max(1)).min(requests * MAX_GROWTH);
+    MAX_SIZE.min(fits as usize + MIN_SIZE)
 }
