@@ -33,11 +33,12 @@ use shard::Shard;
 use crate::backend::common::dispatch::Dispatch;
 use crate::backend::common::task::Task;
 use crate::env::Env;
-use crate::id::LockName;
+use crate::id::{Instant, LockName};
 use crate::node::{
     Abilities, AcquireRequest, ClockReading, Durability, Examination, ExtendRequest, Identity, Incarnation,
     Inspection, LateRequests, MarkRequest, MemoryStatus, Node, NodeError, NodeErrorKind, NodeFuture,
-    PeriodRecord, PeriodRequest, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest,
+    NodeRequest, PeriodRecord, PeriodRequest, RaiseRequest, ReleaseRequest, Released, Reply, ReplyTo,
+    RevokeRequest,
 };
 use crate::protections::Protections;
 
@@ -127,9 +128,18 @@ impl MemcachedNode {
         Ok(Arc::new(Self { address, env, config, shards, dispatch, _tasks: tasks }))
     }
 
-    /// The server that keeps a lock.
-    fn shard(&self, name: &LockName) -> Option<Arc<Shard>> {
-        self.shard_of_key(&keys::main(&self.config.prefix, name))
+    /// The server that keeps a lock. Without a connection a request fails at once, and takes no place in the queue.
+    fn connected_shard(&self, name: &LockName) -> Result<Arc<Shard>, NodeError> {
+        let shard =
+            self.only().cloned().or_else(|| self.shard_of_key(&keys::main(&self.config.prefix, name)));
+        let shard = shard.ok_or_else(|| self.no_server())?;
+        shard.session()?;
+        Ok(shard)
+    }
+
+    /// The time at which a request that starts now is given up.
+    fn deadline(&self) -> Instant {
+        self.env.now().saturating_add(self.config.access.reply_timeout(MIN_TIMEOUT))
     }
 
     fn shard_of_key(&self, main: &[u8]) -> Option<Arc<Shard>> {
@@ -142,8 +152,7 @@ impl MemcachedNode {
             let Some(shard) = self.shard_of_key(&main) else { return Err(self.no_server()) };
             // A new process has its lock before a distant node is connected.
             shard.state.first().await.map_err(|failure| failure.to_error(&self.address))?;
-            let give_up_at = self.env.now().saturating_add(self.config.access.reply_timeout(MIN_TIMEOUT));
-            self.dispatch.run(Some(request.name.clone()), give_up_at, shard.period(main, request)).await
+            self.dispatch.run(Some(request.name.clone()), self.deadline(), shard.period(main, request)).await
         })
     }
 
@@ -158,12 +167,25 @@ impl MemcachedNode {
         F: Future<Output = Result<T, NodeError>> + Send + 'static,
     {
         Box::pin(async move {
-            let Some(shard) = self.shard(&name) else { return Err(self.no_server()) };
-            // Without a connection the request fails at once and takes no place in the queue.
-            shard.session()?;
-            let give_up_at = self.env.now().saturating_add(self.config.access.reply_timeout(MIN_TIMEOUT));
-            self.dispatch.run(Some(name), give_up_at, work(shard)).await
+            let shard = self.connected_shard(&name)?;
+            self.dispatch.run(Some(name), self.deadline(), work(shard)).await
         })
+    }
+
+    /// As [`run`](Self::run), with a callback.
+    fn send<T: Send + 'static, F: Future<Output = Result<T, NodeError>> + Send>(
+        &self,
+        name: LockName,
+        give_up_at: Instant,
+        callback: ReplyTo<T>,
+        work: impl FnOnce(Arc<Shard>) -> F + Send + 'static,
+    ) {
+        match self.connected_shard(&name) {
+            Ok(shard) => {
+                self.dispatch.submit(Some(name), give_up_at, self.deadline(), || work(shard), callback)
+            }
+            Err(error) => callback(Err(error)),
+        }
     }
 
     /// The server of a node that has only one.
@@ -244,6 +266,24 @@ impl Node for MemcachedNode {
 
     fn release(self: Arc<Self>, request: ReleaseRequest) -> NodeFuture<Released> {
         self.run(request.name.clone(), |shard| shard.release(request))
+    }
+
+    fn submit(self: Arc<Self>, request: NodeRequest, give_up_at: Instant) -> Option<NodeRequest> {
+        match request {
+            NodeRequest::Acquire(request, to) => {
+                self.send(request.name.clone(), give_up_at, to, |shard| shard.acquire(request));
+            }
+            NodeRequest::Extend(request, to) => {
+                self.send(request.name.clone(), give_up_at, to, |shard| shard.extend(request));
+            }
+            NodeRequest::Raise(request, to) => {
+                self.send(request.name.clone(), give_up_at, to, |shard| shard.raise(request));
+            }
+            NodeRequest::Release(request, to) => {
+                self.send(request.name.clone(), give_up_at, to, |shard| shard.release(request));
+            }
+        }
+        None
     }
 
     fn can_revoke(&self) -> bool {

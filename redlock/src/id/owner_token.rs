@@ -25,7 +25,7 @@ impl OwnerToken {
 
     /// The form that is stored on a node: 40 lower-case hexadecimal characters. Also a secret.
     pub fn to_hex(&self) -> String {
-        self.hex().map(char::from).iter().collect()
+        String::from_utf8_lossy(&self.hex()).into_owned()
     }
 
     /// Reads the form that is stored on a node. `None` if it is something else.

@@ -9,6 +9,7 @@
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 
+use futures::future::{Either, select};
 use tokio::sync::oneshot;
 
 use super::task::until;
@@ -58,24 +59,49 @@ impl Dispatch {
     ) -> NodeFuture<T> {
         let dispatch = Arc::clone(self);
         Box::pin(async move {
-            let mut turn = name.map(|name| dispatch.enter(name)).transpose()?;
-            let in_turn = async move {
+            let (sender, receiver) = oneshot::channel();
+            dispatch.submit(name, deadline, deadline, || work, |reply| drop(sender.send(reply)));
+            receiver.await.unwrap_or_else(|_| Err(dispatch.timeout("no reply in time".to_owned())))
+        })
+    }
+
+    /// As [`run`](Self::run), but starts at once and passes the result to `callback`. That gets a timeout at
+    /// `give_up_at`, while the work keeps its turn until `deadline`.
+    pub(crate) fn submit<T: Send, F: Future<Output = Result<T, NodeError>> + Send>(
+        self: &Arc<Self>,
+        name: Option<LockName>,
+        give_up_at: Instant,
+        deadline: Instant,
+        work: impl FnOnce() -> F + Send + 'static,
+        callback: impl FnOnce(Result<T, NodeError>) + Send + 'static,
+    ) {
+        let mut turn = match name.map(|name| self.enter(name)).transpose() {
+            Ok(turn) => turn,
+            Err(error) => return callback(Err(error)),
+        };
+        let (dispatch, started, give_up_at) = (Arc::clone(self), self.env.now(), give_up_at.min(deadline));
+        self.env.spawn(Box::pin(async move {
+            let in_turn = Box::pin(async move {
                 if let Some(turn) = &mut turn {
                     turn.come().await;
                 }
-                work.await
+                work().await
+            });
+            let rest = match select(in_turn, dispatch.env.sleep_until(give_up_at)).await {
+                Either::Left((reply, _)) => return callback(reply),
+                Either::Right(((), rest)) => (give_up_at < deadline).then_some(rest),
             };
-            let (sender, receiver) = oneshot::channel();
-            let env = Arc::clone(&dispatch.env);
-            dispatch.env.spawn(Box::pin(async move {
-                // The caller may have gone.
-                let _ = sender.send(until(&*env, deadline, in_turn).await);
-            }));
-            receiver.await.ok().flatten().unwrap_or_else(|| {
-                let detail = "no reply in time";
-                Err(NodeError::with_unknown_effect(&dispatch.node, NodeErrorKind::Timeout, detail))
-            })
-        })
+            callback(Err(
+                dispatch.timeout(format!("no reply within {:.1?}", give_up_at.saturating_since(started)))
+            ));
+            if let Some(rest) = rest {
+                until(&*dispatch.env, deadline, rest).await;
+            }
+        }));
+    }
+
+    fn timeout(&self, detail: String) -> NodeError {
+        NodeError::with_unknown_effect(&self.node, NodeErrorKind::Timeout, detail)
     }
 
     /// Takes a place behind all earlier requests about this name.
@@ -144,6 +170,20 @@ mod tests {
 
     fn name(text: &str) -> LockName {
         LockName::new(text).unwrap()
+    }
+
+    #[test]
+    fn work_keeps_its_turn_after_its_callback_timed_out() {
+        let (dispatch, (go, gate), (sender, reply)) = (dispatch(), oneshot::channel(), oneshot::channel());
+        let work = || gate.map(Ok);
+        dispatch.submit(Some(name("a")), Instant::now(), soon(), work, |reply| drop(sender.send(reply)));
+        assert_eq!(block_on(reply).unwrap().unwrap_err().kind, NodeErrorKind::Timeout);
+        let mut next = dispatch.run(Some(name("a")), soon(), async { Ok(()) });
+        assert!((&mut next).now_or_never().is_none());
+        block_on(dispatch.run(Some(name("b")), soon(), async { Ok(()) })).unwrap();
+        assert!((&mut next).now_or_never().is_none());
+        go.send(()).unwrap();
+        block_on(next).unwrap();
     }
 
     #[test]

@@ -8,8 +8,9 @@
 //! the existing item (1.6.18, "avoid stale data"), so on a full server a mere attempt to lock would free
 //! somebody else's lock.
 
-use std::collections::VecDeque;
 use std::io::Write as _;
+
+use smallvec::SmallVec;
 
 /// The longest line of a reply; memcached's own are far shorter.
 const LONGEST_LINE: usize = 2_048;
@@ -21,12 +22,20 @@ const MOST_STATS: usize = 1_000;
 /// Asks how the server is set up.
 pub(super) const SETTINGS: &str = "stats settings";
 
+/// The name of each request of a pipeline. Each has one reply.
+pub(super) type Commands = SmallVec<[&'static str; 5]>;
+
 /// Requests that are sent at once.
-#[derive(Default)]
 pub(super) struct Pipeline {
     bytes: Vec<u8>,
-    /// The name of each request. Each has one reply.
-    commands: Vec<&'static str>,
+    commands: Commands,
+}
+
+impl Default for Pipeline {
+    /// Has room for one step of a lock with an ordinary name.
+    fn default() -> Self {
+        Self { bytes: Vec::with_capacity(512), commands: Commands::new() }
+    }
 }
 
 impl Pipeline {
@@ -88,7 +97,7 @@ impl Pipeline {
 
     fn push(mut self, command: &'static str, key: &[u8], rest: std::fmt::Arguments<'_>) -> Self {
         let space: &[u8] = if key.is_empty() { b"" } else { b" " };
-        self.bytes.extend([command.as_bytes(), space, key].concat());
+        [command.as_bytes(), space, key].iter().for_each(|part| self.bytes.extend_from_slice(part));
         // Writing to memory cannot fail.
         let _ = self.bytes.write_fmt(rest);
         self.commands.push(command);
@@ -96,7 +105,7 @@ impl Pipeline {
     }
 
     /// The bytes to send, and the requests in them.
-    pub(super) fn into_parts(self) -> (Vec<u8>, Vec<&'static str>) {
+    pub(super) fn into_parts(self) -> (Vec<u8>, Commands) {
         (self.bytes, self.commands)
     }
 }
@@ -148,9 +157,9 @@ pub(super) struct ProtocolError(pub(super) &'static str);
 /// Takes replies out of incoming bytes. It keeps no more than one of them.
 #[derive(Debug, Default)]
 pub(super) struct Decoder {
-    bytes: VecDeque<u8>,
-    /// This many bytes have been searched for the end of a line.
-    searched: usize,
+    bytes: Vec<u8>,
+    /// The number of bytes that are decoded.
+    used: usize,
     /// An item whose value has not fully come, and the number of missing bytes.
     body: Option<(Item, usize)>,
     stats: Vec<(String, String)>,
@@ -158,7 +167,8 @@ pub(super) struct Decoder {
 
 impl Decoder {
     pub(super) fn feed(&mut self, bytes: &[u8]) {
-        self.bytes.extend(bytes);
+        self.bytes.drain(..std::mem::take(&mut self.used));
+        self.bytes.extend_from_slice(bytes);
     }
 
     /// The next reply; `None`: it is not complete yet.
@@ -167,8 +177,15 @@ impl Decoder {
             if let Some((item, rest)) = self.body.take() {
                 return self.body(item, rest);
             }
-            let Some(line) = self.line()? else { return Ok(None) };
-            if let Some(reply) = self.meaning(&line)? {
+            let unread = &self.bytes[self.used..];
+            let Some(end) = unread.iter().take(LONGEST_LINE).position(|&byte| byte == b'\n') else {
+                return if unread.len() < LONGEST_LINE {
+                    Ok(None)
+                } else {
+                    Err(ProtocolError("a line is too long"))
+                };
+            };
+            if let Some(reply) = self.line(end)? {
                 return Ok(Some(reply));
             }
         }
@@ -176,56 +193,30 @@ impl Decoder {
 
     /// Reads a value and the end of its line. `rest` bytes of them are still to come.
     fn body(&mut self, mut item: Item, rest: usize) -> Result<Option<Response>, ProtocolError> {
-        match &mut item.value {
-            Some(value) => {
-                if self.bytes.len() < rest {
-                    self.body = Some((item, rest));
-                    return Ok(None);
-                }
-                value.extend(self.bytes.drain(..rest));
-                if !value.ends_with(b"\r\n") {
-                    return Err(ProtocolError("a value exceeds its declared length"));
-                }
-                value.truncate(rest - 2);
-            }
+        let unread = &self.bytes[self.used..];
+        let Some(body) = unread.get(..rest) else {
             // A value that is too long is thrown away as it comes.
-            None => {
-                let there = self.bytes.len().min(rest);
-                self.bytes.drain(..there);
-                if there < rest {
-                    self.body = Some((item, rest - there));
-                    return Ok(None);
-                }
-            }
+            let skipped = if item.value.is_none() { unread.len() } else { 0 };
+            self.used += skipped;
+            self.body = Some((item, rest - skipped));
+            return Ok(None);
+        };
+        if let Some(value) = &mut item.value {
+            *value = body
+                .strip_suffix(b"\r\n")
+                .ok_or(ProtocolError("a value exceeds its declared length"))?
+                .to_vec();
         }
-        self.searched = 0;
+        self.used += rest;
         Ok(Some(Response::Item(item)))
     }
 
-    fn line(&mut self) -> Result<Option<String>, ProtocolError> {
-        let end = self.bytes.iter().skip(self.searched).position(|&byte| byte == b'\n');
-        let Some(end) = end.map(|end| end + self.searched) else {
-            self.searched = self.bytes.len();
-            return if self.searched > LONGEST_LINE {
-                Err(ProtocolError("a line is too long"))
-            } else {
-                Ok(None)
-            };
-        };
-        self.searched = 0;
-        let mut line: Vec<u8> = self.bytes.drain(..=end).collect();
-        if line.len() > LONGEST_LINE {
-            return Err(ProtocolError("a line is too long"));
-        }
-        line.pop();
-        if line.pop_if(|byte| *byte == b'\r').is_none() {
-            return Err(ProtocolError("a line is not terminated"));
-        }
-        String::from_utf8(line).map(Some).map_err(|_| ProtocolError("a line is not text"))
-    }
-
-    /// Parses a line. `None`: the reply has more lines.
-    fn meaning(&mut self, line: &str) -> Result<Option<Response>, ProtocolError> {
+    /// Parses the line that has `length` bytes before its line feed. `None`: the reply goes on.
+    fn line(&mut self, length: usize) -> Result<Option<Response>, ProtocolError> {
+        let line = &self.bytes[self.used..][..length];
+        self.used += length + 1;
+        let line = line.strip_suffix(b"\r").ok_or(ProtocolError("a line is not terminated"))?;
+        let line = std::str::from_utf8(line).map_err(|_| ProtocolError("a line is not text"))?;
         let (word, rest) = line.split_once(' ').unwrap_or((line, ""));
         if word != "STAT" && word != "END" && !self.stats.is_empty() {
             return Err(ProtocolError("an unexpected line in its statistics"));
@@ -239,7 +230,8 @@ impl Decoder {
             "VA" => {
                 let (item, size) = item(rest).ok_or(ProtocolError("an item without its CAS value or TTL"))?;
                 let rest = size.checked_add(2).ok_or(ProtocolError("a value has an invalid length"))?;
-                return self.body(item, rest);
+                self.body = Some((item, rest));
+                return Ok(None);
             }
             "STAT" => {
                 if self.stats.len() >= MOST_STATS {
@@ -259,7 +251,7 @@ impl Decoder {
 
 /// Reads `<size> c<cas> t<ttl>`, in whatever order.
 fn item(line: &str) -> Option<(Item, usize)> {
-    let mut words = line.split(' ').filter(|word| !word.is_empty());
+    let mut words = line.split_ascii_whitespace();
     let size: usize = words.next()?.parse().ok()?;
     let (mut cas, mut left) = (None, None);
     for word in words {
@@ -331,7 +323,7 @@ mod tests {
             decoder.feed(&[b'x'; 1_000]);
         }
         assert_eq!(decoder.next(), Ok(None));
-        assert!(decoder.bytes.is_empty());
+        assert_eq!((decoder.bytes.len(), decoder.used), (1_000, 1_000));
         decoder.feed(b"\r\nEN\r\n");
         let long = Item { value: None, cas: 1, left: Some(5) };
         assert_eq!(decoder.next(), Ok(Some(Response::Item(long))));

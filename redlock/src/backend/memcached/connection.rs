@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use tokio::io::{AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::{mpsc, oneshot};
 
-use super::codec::{Decoder, Pipeline, Response, SETTINGS};
+use super::codec::{Commands, Decoder, Pipeline, Response, SETTINGS};
 use super::failure;
 use crate::backend::common::dial::Stream;
 use crate::backend::common::failure::Failure;
@@ -51,8 +51,7 @@ struct Request {
 
 #[derive(Debug)]
 struct Expected {
-    /// The names of the commands.
-    commands: Vec<&'static str>,
+    commands: Commands,
     /// The replies that have come so far.
     replies: Vec<Response>,
     sent: Instant,

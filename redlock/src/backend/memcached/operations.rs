@@ -174,7 +174,7 @@ impl Shard {
                 return Err(changed);
             }
         }
-        let counter = vote.item(&counter.ok_or_else(|| vote.unexpected())?)?;
+        let counter = vote.item(counter.ok_or_else(|| vote.unexpected())?)?;
         let counter = Counter::read(counter.as_ref()).map_err(|()| vote.no_counter())?;
         let look = Inspection::new(main.is_some(), main.as_ref().and_then(remaining))
             .with_counter(Some(counter.value).filter(|&value| value > 0));

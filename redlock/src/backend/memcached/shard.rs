@@ -146,7 +146,7 @@ impl Shard {
         }
     }
 
-    /// A reply that does not fit puts all later ones in doubt, so the connection is closed.
+    /// Replies after a mismatched one cannot be trusted, so the connection is closed.
     pub(super) fn unexpected(&self, session: &Session) -> NodeError {
         session.connection.control.ask(ControlRequest::Close);
         let detail = "the replies do not match the requests; is this memcached?";

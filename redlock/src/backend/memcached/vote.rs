@@ -129,7 +129,7 @@ impl Vote {
         // The replies are taken from the last to the first.
         let mut item = |is_asked: bool| match is_asked.then(|| exchange.replies.pop()) {
             None => Ok(None),
-            Some(reply) => self.item(&reply.ok_or_else(|| self.unexpected())?),
+            Some(reply) => self.item(reply.ok_or_else(|| self.unexpected())?),
         };
         let is_whole = canary.is_none() || item(true)?.is_some();
         let (marker, counter, main) = (item(is_guarded)?, item(has_counter)?, item(true)?);
@@ -161,9 +161,9 @@ impl Vote {
         Ok(shown)
     }
 
-    pub(super) fn item(&self, reply: &Response) -> Result<Option<Item>, NodeError> {
+    pub(super) fn item(&self, reply: Response) -> Result<Option<Item>, NodeError> {
         match reply {
-            Response::Item(item) => Ok(Some(item.clone())),
+            Response::Item(item) => Ok(Some(item)),
             Response::Missing => Ok(None),
             _ => Err(self.unexpected()),
         }
@@ -193,10 +193,10 @@ impl Vote {
     /// Deletes the lock if the owner has it, and says whether it had it.
     pub(super) async fn free(&mut self) -> Result<bool, NodeError> {
         for _ in 0..TRIES {
-            let look = self.look(Pipeline::default()).await?.1;
-            let item = match (self.holder(&look), look.main) {
-                (Holder::Owner, Some(item)) => item,
-                (Holder::Other(_), Some(item)) if !self.shard.protections.release_owner_check() => item,
+            // A release needs no marker.
+            let reply = self.run(Pipeline::default().get(&self.main)).await?.replies.pop();
+            let item = match self.item(reply.ok_or_else(|| self.unexpected())?)? {
+                Some(item) if self.is_ours(&item) || !self.shard.protections.release_owner_check() => item,
                 _ => return Ok(false),
             };
             match self.delete(item.cas).await? {
@@ -209,10 +209,14 @@ impl Vote {
         Err(self.contended())
     }
 
+    fn is_ours(&self, item: &Item) -> bool {
+        item.value.as_deref() == Some(self.token.as_bytes())
+    }
+
     pub(super) fn holder(&self, look: &Look) -> Holder {
         match &look.main {
             None => Holder::Nobody,
-            Some(item) if item.value.as_deref() == Some(self.token.as_bytes()) => Holder::Owner,
+            Some(item) if self.is_ours(item) => Holder::Owner,
             Some(item) => {
                 let refusal = Refusal::new(RefusalReason::Held, remaining(item));
                 let owner = item.value.as_deref().map(OwnerId::of_stored);
@@ -353,7 +357,7 @@ impl Vote {
 
     /// The lock was stored in a memory that nobody has judged. It is removed again.
     pub(super) async fn take_back(&mut self, main: Option<Item>) -> Result<Reply, NodeError> {
-        let ours = main.filter(|item| item.value.as_deref() == Some(self.token.as_bytes()));
+        let ours = main.filter(|item| self.is_ours(item));
         let effect = match ours {
             None => Effect::None,
             Some(item) => match self.delete(item.cas).await? {
