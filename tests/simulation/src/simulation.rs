@@ -37,6 +37,7 @@ mod event;
 mod health;
 mod invariants;
 mod journal;
+mod known_seeds;
 mod ledger;
 mod many;
 mod network;
@@ -57,6 +58,7 @@ mod watched;
 mod workload;
 mod world;
 
+pub use known_seeds::known_violation;
 pub use many::{
     Summary, first_violation, first_violation_in, plan_names, run_many, run_many_in, seeds_with, violation_of,
 };
