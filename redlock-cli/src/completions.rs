@@ -7,6 +7,7 @@ use clap_complete::Shell;
 
 use crate::Cli;
 use crate::output;
+use crate::typed::Lenient;
 
 /// Print the completions of a shell
 #[derive(Debug, clap::Args)]
@@ -19,7 +20,7 @@ Examples:
 Exit codes: 0 success, 64 usage")]
 pub(crate) struct Args {
     /// The shell
-    #[arg(value_enum)]
+    #[arg(value_parser = Lenient(clap::value_parser!(Supported)))]
     shell: Supported,
 }
 

@@ -22,6 +22,7 @@ use rustix::process::Signal;
 use crate::exit;
 use crate::output;
 use crate::supervise::Signals;
+use crate::typed::Lenient;
 use client::Workload;
 use clients::Clients;
 use contest::{Contest, Plan};
@@ -81,8 +82,8 @@ pub(crate) struct Args {
     without: Option<Without>,
 }
 
-fn range(from: u64, to: u64) -> RangedU64ValueParser<u32> {
-    RangedU64ValueParser::new().range(from..=to)
+fn range(from: u64, to: u64) -> Lenient<RangedU64ValueParser<u32>> {
+    Lenient(RangedU64ValueParser::new().range(from..=to))
 }
 
 /// Runs the demo and reports the result.

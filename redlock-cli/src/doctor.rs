@@ -20,6 +20,7 @@ use crate::output;
 use crate::readiness;
 use crate::source::{LockSource, variables};
 use crate::terminal::{self, Colours};
+use crate::typed::Lenient;
 use attempt::Attempt;
 
 /// Check the nodes, and say what is wrong and what to do
@@ -46,7 +47,7 @@ pub(crate) struct Args {
     #[arg(long)]
     json: bool,
     /// The least severity that makes the command fail. Clients refuse to start on errors
-    #[arg(long, value_name = "SEVERITY", value_enum, default_value_t = Threshold::Warning)]
+    #[arg(long, value_name = "SEVERITY", value_parser = Lenient(clap::value_parser!(Threshold)), default_value = "warning")]
     fail_on: Threshold,
     /// Also acquire and release a lock under a name of its own, and try a renewal, wake-ups, the wait queue and a
     /// shared lock on each node

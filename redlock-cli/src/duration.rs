@@ -4,8 +4,11 @@ use std::time::Duration;
 
 use redlock::config::parse_duration;
 
+use crate::typed;
+
 /// Parses numbers with units, as the configuration file has them. A bare number is seconds.
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {
+    let text = typed::trim(text);
     let unit = if text.chars().all(|c| c.is_ascii_digit() || c == '.') { "s" } else { "" };
     parse_duration(&format!("{text}{unit}")).map_err(|error| format!("{error}, or a number of seconds"))
 }
@@ -62,7 +65,7 @@ mod tests {
             "-1",
             "-1s",
             "1x",
-            "1 s",
+            "1 0",
             "infs",
             "nan",
             "1e3s",

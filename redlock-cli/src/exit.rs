@@ -107,7 +107,11 @@ impl From<BuildError> for CliError {
     fn from(error: BuildError) -> Self {
         let message = error.to_string();
         match error {
-            BuildError::InitIncomplete { .. } | BuildError::NoQuorum { .. } => Self::Unavailable(message),
+            BuildError::InitIncomplete { .. } => Self::Unavailable(message),
+            // The last clause is advice for programs.
+            BuildError::NoQuorum { .. } => {
+                Self::Unavailable(message.rsplit_once("; ").map_or(&*message, |(cause, _)| cause).to_owned())
+            }
             BuildError::Threads(_) => Self::Other(message),
             BuildError::NotBuilt { feature } => Self::Misconfigured(format!(
                 "this redlock was built without {feature}: install it with `cargo install --path redlock-cli --locked --features {feature}`"

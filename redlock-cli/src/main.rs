@@ -32,6 +32,7 @@ mod status;
 mod supervise;
 mod telemetry;
 mod terminal;
+mod typed;
 mod wait;
 
 use std::process::ExitCode;
@@ -78,7 +79,11 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    let cli = match Cli::try_parse() {
+    let words: Vec<_> = std::env::args_os().collect();
+    if let Err(error) = typed::refuse_switch_values(&words) {
+        return output::finish(error.report());
+    }
+    let cli = match Cli::try_parse_from(words) {
         Ok(cli) => cli,
         Err(error) => return output::finish(exit::print_clap(&error)),
     };

@@ -11,6 +11,7 @@ use tokio::task::JoinSet;
 use crate::duration::whole_seconds;
 use crate::exit::{self, CliError};
 use crate::source::LockSource;
+use crate::typed::Lenient;
 use crate::{output, permits};
 
 /// Tell the holder of a lock to stop, and wait until the lock has ended
@@ -38,7 +39,7 @@ pub(crate) struct Args {
     #[command(flatten)]
     source: LockSource,
     /// Revoke the permit of a semaphore that has this slot; `redlock list` shows them
-    #[arg(long, value_name = "NUMBER")]
+    #[arg(long, value_name = "NUMBER", value_parser = Lenient(clap::value_parser!(u32)))]
     slot: Option<u32>,
     /// The name of the lock
     #[arg(value_name = "NAME")]

@@ -16,6 +16,7 @@ use crate::exit::{self, CliError};
 use crate::source::LockSource;
 use crate::supervise::{self, EndReason, Job, Keeper, Margins, Outcome, SignalArgs, Workload};
 use crate::telemetry::TelemetryArgs;
+use crate::typed::Lenient;
 pub(crate) use explain::warn_of_self_deadlock;
 
 /// Run a command while holding a lock
@@ -94,10 +95,10 @@ pub(crate) struct Args {
     ///
     /// The command finds its slot in REDLOCK_SLOT: a number from 0 that no other running command has. All callers must give the same number. A
     /// lock with slots and one without do not exclude each other.
-    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u32).range(1..=64))]
+    #[arg(long, value_name = "NUMBER", value_parser = Lenient(clap::value_parser!(u32).range(1..=64)))]
     slots: Option<u32>,
     /// The exit code if another client holds the lock
-    #[arg(short = 'E', long, value_name = "CODE", default_value_t = 1)]
+    #[arg(short = 'E', long, value_name = "CODE", default_value_t = 1, value_parser = Lenient(clap::value_parser!(u8)))]
     conflict_exit_code: u8,
     /// The time between SIGTERM and SIGKILL when the lock cannot be renewed [default: a quarter of the TTL]
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]

@@ -1,5 +1,6 @@
 //! The options that name the nodes. Most subcommands share them.
 
+mod access;
 mod local;
 pub(crate) mod variables;
 
@@ -7,7 +8,6 @@ use std::env;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use redlock::config::Reader;
 use redlock::node::MemoryStatus;
 use redlock::{BuildError, Locks, LocksBuilder};
 
@@ -15,6 +15,7 @@ use crate::duration;
 use crate::exit::{self, CliError};
 use crate::supervise::Margins;
 use crate::telemetry::log;
+use crate::typed::{self, Lenient};
 
 /// The library's default `maxExpiration`.
 pub(crate) const DEFAULT_MAX_TTL: Duration = Duration::from_secs(30);
@@ -42,13 +43,13 @@ pub(crate) struct Source {
     config: Option<PathBuf>,
     /// A file with the password of all nodes that have none in their URL or in the configuration
     ///
-    /// The file is read for each new connection, so the password can change.
+    /// The file is read for each new connection, so the password can change. REDLOCK_PASSWORD_FILE names such a file too.
     /// The password can also be in REDLOCK_PASSWORD, which the command that runs under a lock does not inherit. Do not write it into the
     /// command line, which other users can read.
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
     /// The number of this list of nodes (nodeSet), if `redlock nodes` has changed it [default: that of the configuration, or 0]
-    #[arg(long, value_name = "NUMBER")]
+    #[arg(long, value_name = "NUMBER", value_parser = Lenient(clap::value_parser!(u64)))]
     node_set: Option<u64>,
     /// Use a Redis address as the endpoint of a whole Cluster, which can lose locks in a failover
     #[arg(long)]
@@ -81,8 +82,9 @@ impl Source {
     }
 
     fn configured(&self) -> Result<Option<LocksBuilder>, CliError> {
+        variables::note(self.unused_variables(false));
         // The library logs them if it reads the environment.
-        if !log::is_on() || self.nodes.is_some() || self.config.is_some() {
+        if !log::is_on() || self.has_node_option() {
             variables::warn();
         }
         let reader = self.reader()?;
@@ -101,6 +103,7 @@ impl Source {
             None if self.is_file() => config.into_builder()?,
             None => config.into_builder()?.max_ttl_from_nodes(),
         };
+        let builder = self.with_access(builder);
         let builder = if self.cluster { builder.cluster(true) } else { builder };
         let builder = if self.allow_eviction { builder.allow_eviction(true) } else { builder };
         Ok(Some(self.node_set.into_iter().fold(builder, LocksBuilder::node_set)))
@@ -118,12 +121,10 @@ impl Source {
 
     /// The value of `--trust-aof` or of its variable, and the name of the one that has set it.
     fn stated_trust_aof(&self) -> Result<Option<(bool, &'static str)>, CliError> {
-        match env::var_os(TRUST_AOF).map(|text| text.to_ascii_lowercase()).as_ref().map(|text| text.to_str())
-        {
+        match env::var_os(TRUST_AOF).map(|text| typed::boolean(&text)) {
             _ if self.trust_aof => Ok(Some((true, "--trust-aof"))),
             None => Ok(None),
-            Some(Some("true" | "1")) => Ok(Some((true, TRUST_AOF))),
-            Some(Some("false" | "0")) => Ok(Some((false, TRUST_AOF))),
+            Some(Some(on)) => Ok(Some((on, TRUST_AOF))),
             Some(_) => Err(CliError::Misconfigured(format!("{TRUST_AOF}: expected true, false, 1 or 0"))),
         }
     }
@@ -133,21 +134,9 @@ impl Source {
         !self.is_file() && matches!(self.stated_max_ttl(), Ok(None))
     }
 
-    /// A reader with the password of `--password-file` or `REDLOCK_PASSWORD`. If the nodes come from the
-    /// environment, the library reads the variable.
-    fn reader(&self) -> Result<Reader, CliError> {
-        if let Some(path) = &self.password_file {
-            let refused = |error| CliError::Misconfigured(format!("--password-file: {error}"));
-            return Reader::new().password_file(path).map_err(refused);
-        }
-        let is_wanted = self.nodes.is_some() || self.config.is_some();
-        match env::var(PASSWORD) {
-            Ok(password) if is_wanted && !password.is_empty() => Ok(Reader::new().password(password)),
-            Err(env::VarError::NotUnicode(_)) if is_wanted => {
-                Err(CliError::Misconfigured(format!("{PASSWORD}: it is not UTF-8")))
-            }
-            _ => Ok(Reader::new()),
-        }
+    /// Whether an option names the nodes. Otherwise the library reads the environment.
+    fn has_node_option(&self) -> bool {
+        self.nodes.is_some() || self.config.is_some()
     }
 
     /// Whether the nodes come from a file. A file also has the settings that all clients must agree on, a list of URLs does not.
@@ -175,6 +164,7 @@ impl LockSource {
     /// The configured locks, with the TTL of `--ttl` if it is given.
     pub(crate) fn builder(&self) -> Result<LocksBuilder, CliError> {
         let builder = if self.local {
+            variables::note(self.source.unused_variables(true));
             variables::warn();
             Locks::builder().file(local::directory()?)
         } else {

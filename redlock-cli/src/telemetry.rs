@@ -14,6 +14,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::exit::{self, CliError};
 use crate::file_thread::FileThread;
+use crate::typed::Lenient;
 #[cfg(feature = "metrics")]
 use metrics_file::MetricsFile;
 
@@ -32,7 +33,7 @@ pub(crate) struct TelemetryArgs {
     #[arg(long, value_name = "FILE")]
     metrics_file: Option<PathBuf>,
     /// Write a log to stderr, as text or JSON lines; with --verbose it includes failed attempts
-    #[arg(long, value_name = "FORMAT")]
+    #[arg(long, value_name = "FORMAT", value_parser = Lenient(clap::value_parser!(log::Format)))]
     log: Option<log::Format>,
 }
 

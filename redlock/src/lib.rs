@@ -21,7 +21,7 @@
 //! ```
 //!
 //! This page is the reference. The [guide] has recipes by task: handling a lost lock, web services, elections and
-//! tests. Other pages cover [choosing a store][choosing], [configuration] and [operations].
+//! tests. Other pages cover [migrating], [choosing a store][choosing], [configuration] and [operations].
 //!
 //! **A new Redis grants no locks for 30 s,** because it may have forgotten one. For tests and development, call
 //! [`.init()`](LocksBuilder::init) instead of `.build()`: it states that nobody holds a lock, so the nodes
@@ -35,7 +35,7 @@
 //!   [`Held::is_valid`] right before a side effect to make this unlikely. Only the protected resource can rule
 //!   it out: send it the [fencing token](FencingToken) with every read and every write. It must store the
 //!   token each time, and refuse smaller ones. The manual has [recipes][fencing].
-//! * **A node that lost its memory grants no new locks for [`LocksBuilder::max_ttl`].** It may have forgotten
+//! * **A node that lost its data grants no new locks for [`LocksBuilder::max_ttl`].** It may have forgotten
 //!   a lock that is still held. If you switch off this [restart guard](LocksBuilder::restart_guard), run the
 //!   nodes with `appendonly yes` and `appendfsync always`, or keep a crashed node out for longer than the
 //!   longest TTL.
@@ -55,9 +55,8 @@
 //! The manual lists all [promises and their conditions][guarantees].
 //!
 //! # Auditing
-//! `src/protocol/safety/` has the client-side rules that can cause two holders: about 3,900 lines without tests, and
-//! no I/O. Start with its [audit guide]. That names each rule's function, switch and test, and the few other files
-//! to read.
+//! `src/protocol/safety/` has the client-side rules that can cause two holders. They do no I/O.
+//! Start with the [audit guide]. It names each rule's function, switch and test, and the other files to read.
 //!
 //! # Main types
 //! | type | what it is |
@@ -159,6 +158,7 @@
 //! [fencing]: ../../../docs/fencing.md
 //! [guarantees]: ../../../docs/guarantees.md
 //! [guide]: ../../../docs/guide.md
+//! [migrating]: ../../../docs/migrating.md
 //! [monitoring]: ../../../docs/monitoring.md
 //! [operations]: ../../../docs/operations.md
 //! [platforms]: ../../../docs/platforms.md

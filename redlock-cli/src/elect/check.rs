@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::duration;
 use crate::exit::CliError;
+use crate::typed::Lenient;
 use command::CommandLine;
 pub(crate) use process::{Args as CheckProcessArgs, run as run_check_process};
 use tally::Tally;
@@ -40,7 +41,7 @@ pub(super) struct CheckArgs {
     #[arg(long, value_name = "DURATION", default_value = "5s", value_parser = parse_positive, requires = "check")]
     check_timeout: Duration,
     /// How many checks in a row must fail
-    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..), requires = "check")]
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = Lenient(clap::value_parser!(u32).range(1..)), requires = "check")]
     check_failures: u32,
     /// The time that the command needs to start; failures do not count in it until a check has succeeded
     #[arg(long, value_name = "DURATION", default_value = "0s", value_parser = duration::parse, requires = "check")]

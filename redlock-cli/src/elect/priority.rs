@@ -7,6 +7,7 @@ use redlock::Election;
 use super::health::Report;
 use crate::supervise::Keeper;
 use crate::telemetry::log;
+use crate::typed::Lenient;
 
 #[derive(Debug, clap::Args)]
 pub(super) struct PriorityArgs {
@@ -18,7 +19,7 @@ pub(super) struct PriorityArgs {
     ///
     /// If the command or its check fails, or the leadership is lost, the candidate waits with priority 0, so that a healthy one
     /// gets its turn. If a supervisor restarts redlock, give --health-file, in which it remembers that.
-    #[arg(long, value_name = "NUMBER", default_value_t = 0, value_parser = parse, allow_negative_numbers = true)]
+    #[arg(long, value_name = "NUMBER", default_value_t = 0, value_parser = Lenient(parse), allow_negative_numbers = true)]
     priority: u64,
 }
 

@@ -94,10 +94,19 @@ The number of the node set that REDLOCK_NODES lists. 0 if it is not set.
 The longest TTL of any client (maxExpiration), if \\-\\-max\\-ttl is not given.
 .TP
 \\fBREDLOCK_TRUST_AOF\\fR
-true or false (also 1 or 0): the value of trustAof, if \\-\\-trust\\-aof is not given.
+true or false (also yes, no, on, off, 1 or 0): the value of trustAof, if \\-\\-trust\\-aof is not given.
 .TP
 \\fBREDLOCK_PASSWORD\\fR
 The password of all nodes that have none in their URL or in the configuration. The command that runs under a lock does not inherit it.
+.TP
+\\fBREDLOCK_PASSWORD_FILE\\fR
+A file with that password, if neither \\-\\-password\\-file nor REDLOCK_PASSWORD is given.
+.TP
+\\fBREDLOCK_USERNAME\\fR
+The user for that password, with a list of URLs that have no login.
+.TP
+\\fBREDLOCK_CA_FILE\\fR
+The certificate authorities (caFile), with a list of URLs that all have TLS (rediss://).
 .TP
 \\fBNO_COLOR\\fR
 If it is set and not empty, the output has no colours.

@@ -9,6 +9,7 @@ use super::replacement::Replacement;
 use super::steps::Position;
 use crate::exit::CliError;
 use crate::source::Source;
+use crate::typed::Lenient;
 
 /// Add a server
 #[derive(Debug, clap::Args)]
@@ -52,12 +53,12 @@ struct Options {
     #[arg(long)]
     yes: bool,
     /// A server that cannot be reached, and never comes back with its data
-    #[arg(long, value_name = "HOST:PORT")]
+    #[arg(long, value_name = "HOST:PORT", value_parser = |text: &str| text.trim_ascii().parse::<String>())]
     gone: Vec<String>,
     /// The step to run: 1 or 2, for replace also 3 [default: the next one]
     ///
     /// A retry with the same number repeats that step, and never goes on to the next. A step that is too early is refused.
-    #[arg(long, value_name = "NUMBER", value_parser = clap::value_parser!(u8).range(1..=3))]
+    #[arg(long, value_name = "NUMBER", value_parser = Lenient(clap::value_parser!(u8).range(1..=3)))]
     step: Option<u8>,
     /// Delete the plan of an interrupted change that has not opened a node; no other change may run meanwhile
     #[arg(long, conflicts_with = "step")]

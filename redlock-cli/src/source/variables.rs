@@ -1,18 +1,18 @@
 //! Finds variables that spell a setting, but are not read. Reading them would move upgraded clients to other keys.
 
 use std::env;
-use std::sync::Once;
+use std::sync::{Once, OnceLock};
 
 use crate::exit;
 
 pub(crate) const ADVICE: &str = "unset it, and use the configuration file or an option";
 
 /// The keys of the configuration that have no variable, and other usual names for settings.
-const SETTINGS: &str = "ACQUIRE_INTERVAL ACQUIRE_MAX_RETRIES ACQUIRE_TIMEOUT ADDRS ALLOW_EVICTION CA_FILE CERT_FILE \
+const SETTINGS: &str = "ACQUIRE_INTERVAL ACQUIRE_MAX_RETRIES ACQUIRE_TIMEOUT ADDRS ALLOW_EVICTION CERT_FILE \
     CLUSTER CONNECT_TIMEOUT DB DIRECTORY DRIFT_FACTOR EXPIRATION FENCING FENCING_RETENTION HANDOFF KEY_FILE \
-    MASTER_NAME MAX_RETRIES MAX_TTL NODE_TIMEOUT PASSWORD_FILE PREFIX QUORUM RENEW_LIMIT RESTART_GUARD \
+    MASTER_NAME MAX_RETRIES MAX_TTL NODE_TIMEOUT PREFIX QUORUM RENEW_LIMIT RESTART_GUARD \
     SENTINEL_PASSWORD SENTINEL_PASSWORD_FILE SENTINEL_USERNAME SESSION_TIMEOUT START_WITHOUT_QUORUM \
-    TAKEOVER_DELAY TLS TOUCH_DELAY TTL USER USERNAME WAIT_QUEUE";
+    TAKEOVER_DELAY TLS TOUCH_DELAY TTL USER WAIT_QUEUE";
 
 /// A sentence for each such variable. It omits the value, which may be a secret.
 pub(crate) fn ignored() -> Vec<String> {
@@ -21,7 +21,15 @@ pub(crate) fn ignored() -> Vec<String> {
     names
         .filter(|name| env::var_os(name).is_some())
         .map(|name| format!("{name} is set, but has no effect"))
+        .chain(UNUSED.get().into_iter().flatten().cloned())
         .collect()
+}
+
+static UNUSED: OnceLock<Vec<String>> = OnceLock::new();
+
+/// Adds the sentences for variables that are read, but do not apply to the given nodes.
+pub(super) fn note(unused: Vec<String>) {
+    UNUSED.get_or_init(|| unused);
 }
 
 static WARNED: Once = Once::new();

@@ -45,6 +45,7 @@ impl SignalArgs {
 
 /// Parses a name in any case, with or without `SIG`, or a number. The signals of job control keep their meaning.
 fn parse(text: &str) -> Result<Signal, String> {
+    let text = crate::typed::trim(text);
     let upper = text.to_ascii_uppercase();
     let wanted = upper.strip_prefix("SIG").unwrap_or(&upper);
     let allowed = || HANDLED.into_iter().filter(|(_, signal)| ![Signal::TSTP, Signal::CONT].contains(signal));

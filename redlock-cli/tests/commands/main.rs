@@ -26,5 +26,6 @@ mod status;
 mod support;
 mod terminal;
 mod text;
+mod typed;
 mod usage;
 mod wait;

@@ -36,6 +36,7 @@ fn missing_scheme_sends_no_password() {
         for command in [
             &mut at(&urls, &["run"]),
             &mut redlock(["run", "--nodes", &list]),
+            &mut redlock(["run", "--cluster", "--nodes", &list]),
             redlock(["run"]).env("REDLOCK_NODES", &list),
         ] {
             command.env("REDLOCK_PASSWORD", PASSWORD).env("SSL_CERT_FILE", certificates.path("ca.crt"));
@@ -73,4 +74,13 @@ fn mixed_list_works_only_on_plain_ports() {
     run([1, 2].map(tls), &job).reports("no password was sent");
     let advised = run([1, 2].map(|index| format!("rediss://{}", tls(index))), &job).exits(0);
     assert!(!advised.stderr.contains("without TLS"), "{advised}");
+}
+
+#[test]
+fn ca_variable_without_scheme_sends_no_password() {
+    let (address, seen) = recorder();
+    let variables =
+        [("REDLOCK_NODES", &*address), ("REDLOCK_PASSWORD", PASSWORD), ("REDLOCK_CA_FILE", "ca.crt")];
+    finish(redlock(["run", "a", "true"]).envs(variables)).exits(69).reports("no password was sent");
+    assert!(!seen.try_iter().any(|bytes| bytes.contains(PASSWORD)));
 }

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use redlock::testing::servers::{RedisFleet, RedisServer};
+use redlock::testing::servers::{RedisFleet, RedisSentinels, RedisServer};
+use redlock_testkit::support::steady_sentinels;
 
 use crate::support::{
     Process, Sandbox, assert_no_password, client, eventually, finish, fleet, listed, on, redlock,
@@ -27,6 +28,22 @@ fn password_is_read_but_not_inherited() {
     sandbox.write("password", "two\nlines\n");
     let ran = finish(redlock(from_file).args(print)).exits(78).reports("expected one line");
     assert!(!ran.stderr.contains("lines\n\n"), "{ran}");
+}
+
+#[test]
+fn sentinel_password_comes_from_a_file() {
+    let sentinels =
+        steady_sentinels(RedisSentinels::start_with_passwords(Some("mast3r"), Some("w4tcher")).unwrap());
+    let (sandbox, addrs) = (Sandbox::new(), sentinels.sentinel_addresses());
+    let keys = "masterName = 'mymaster'\npassword = 'mast3r'\nsentinelPasswordFile = 'secret'\n\
+                expiration = '30s'\nnodeTimeout = '5s'\nconnectTimeout = '5s'";
+    let config = sandbox.write("lock.toml", &format!("[lock.redis]\naddrs = {addrs:?}\n{keys}"));
+    let run = || finish(redlock(["run", "a", "true"]).env("REDLOCK_CONFIG", &config));
+    run().exits(78).reports("sentinelPasswordFile: cannot use the file");
+    sandbox.write("secret", "wr0ng\n");
+    assert!(!run().exits(78).reports("WRONGPASS").stderr.contains("wr0ng"));
+    sandbox.write("secret", "w4tcher\n");
+    run().exits(0);
 }
 
 #[test]
@@ -119,7 +136,9 @@ fn unread_variables() -> Vec<String> {
     let page = include_str!("../../../docs/configuration.md").lines();
     let rows = page.skip_while(|line| !line.starts_with("| file key")).take_while(|line| !line.is_empty());
     let cells = rows.filter(|row| !row.contains("REDLOCK_")).map(|row| row.split('|').nth(1).unwrap());
-    let keys = cells.flat_map(|cell| cell.split('`').skip(1).step_by(2)).chain(["ttl", "nodeSet"]);
+    let keys = cells
+        .flat_map(|cell| cell.split('`').skip(1).step_by(2))
+        .chain(["ttl", "nodeSet", "username", "caFile"]);
     let spell = |letter: char| if letter.is_uppercase() { format!("_{letter}") } else { letter.to_string() };
     keys.map(|key| format!("REDLOCK_{}", key.chars().map(spell).collect::<String>().to_uppercase())).collect()
 }

@@ -155,6 +155,7 @@ impl LockGroups {
 /// cancelled.
 #[derive(Debug, Clone)]
 #[must_use = "a lock does nothing until it is acquired"]
+#[doc(alias = "mutex")]
 pub struct Lock {
     inner: crate::Lock,
 }
@@ -220,6 +221,7 @@ impl Lock {
     ///
     /// # Errors
     /// As [`Lock::try_acquire`](crate::Lock::try_acquire).
+    #[doc(alias = "try_lock")]
     pub fn try_acquire(&self) -> Result<Option<LockGuard>, AcquireError> {
         Ok(block_on(self.inner.try_acquire())?.map(|inner| LockGuard { inner }))
     }
@@ -288,6 +290,7 @@ impl LockGuard {
     }
 
     /// As [`LockGuard::finish`](crate::LockGuard::finish); blocks until a majority has confirmed.
+    #[doc(alias = "unlock")]
     pub fn finish(self) {
         block_on(self.inner.finish());
     }
@@ -296,6 +299,7 @@ impl LockGuard {
     ///
     /// # Errors
     /// As [`LockGuard::release`](crate::LockGuard::release).
+    #[doc(alias = "unlock")]
     pub fn release(self) -> Result<(), ReleaseError> {
         block_on(self.inner.release())
     }

@@ -3,7 +3,6 @@
 mod access;
 mod connect;
 mod error;
-mod hosting;
 mod init;
 mod look;
 mod look_alikes;
@@ -18,6 +17,7 @@ use std::time::Duration;
 
 #[cfg(doc)]
 use crate::api::locks::Locks;
+use crate::backend::common::spelling;
 use crate::engine::settings::{DEFAULT_FENCING_RETENTION, DEFAULT_TTL, Settings};
 use crate::env::Env;
 use crate::node::Node;
@@ -55,6 +55,21 @@ pub(crate) use node_config::backend_of;
 /// # Ok(())
 /// # }
 /// ```
+///
+/// # Methods by task
+/// | task | start with |
+/// |---|---|
+/// | [Nodes and keys](#nodes-and-keys) | [`nodes`](Self::nodes), [`prefix`](Self::prefix) |
+/// | [Login and TLS](#login-and-tls) | [`login`](Self::login), [`password_file`](Self::password_file), [`tls`](Self::tls) |
+/// | [TTL and renewal](#ttl-and-renewal) | [`ttl`](Self::ttl), [`renew_at_most`](Self::renew_at_most) |
+/// | [Waiting](#waiting) | [`wait_at_most`](Self::wait_at_most) |
+/// | [Safeguards](#safeguards) | [`restart_guard`](Self::restart_guard), [`trust_aof`](Self::trust_aof) |
+/// | [Start and exit](#start-and-exit) | [`start_without_quorum`](Self::start_without_quorum), [`linger`](Self::linger) |
+/// | [Describing holders](#describing-holders) | [`describe_holder`](Self::describe_holder) |
+/// | [Connecting](#connecting) | [`build`](Self::build), [`build_blocking`](Self::build_blocking) |
+/// | [Initialising nodes](#initialising-nodes) | [`init`](Self::init) |
+/// | [Inspecting nodes](#inspecting-nodes) | [`inspector`](Self::inspector), [`view`](Self::view) |
+/// | [Changing nodes](#changing-nodes) | [`change_nodes`](Self::change_nodes) |
 #[derive(Clone)]
 #[must_use = "nothing is connected until it is built"]
 pub struct LocksBuilder {
@@ -64,7 +79,7 @@ pub struct LocksBuilder {
     quorum: Option<usize>,
     start_without_quorum: bool,
     strict: bool,
-    /// `None`: that of `settings`.
+    /// Overrides the TTL in `settings`.
     ttl: Option<Duration>,
     max_ttl: Option<Duration>,
     drift_factor: f64,
@@ -75,7 +90,7 @@ pub struct LocksBuilder {
     protections: Protections,
 }
 
-/// How a node was given.
+/// A node as the caller gave it.
 #[derive(Clone)]
 enum Source {
     Ready(Arc<dyn Node>),
@@ -107,7 +122,10 @@ impl LocksBuilder {
             protections: Protections::default(),
         }
     }
+}
 
+/// # Nodes and keys
+impl LocksBuilder {
     /// Adds nodes by URL. Use an odd number of nodes, at most 63; five tolerate two failures. An invalid URL
     /// is reported by [`build`](LocksBuilder::build).
     ///
@@ -121,9 +139,11 @@ impl LocksBuilder {
     /// | `zookeeper://host[:port],...` | a ZooKeeper ensemble, given by some of its members |
     /// | `file:///directory` | a directory on this machine |
     ///
-    /// Every node has one vote, whatever its kind.
+    /// Every node has one vote, whatever its kind. White space around a server's URL is ignored, and so is a blank
+    /// last item. So `list.split(',')` accepts a last comma or line break.
     pub fn nodes(mut self, urls: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        self.nodes.extend(urls.into_iter().map(|url| Source::Url(url.into())));
+        let urls = spelling::without_last_comma(urls.into_iter().map(Into::<String>::into));
+        self.nodes.extend(urls.into_iter().map(Source::Url));
         self
     }
 
@@ -203,27 +223,34 @@ impl LocksBuilder {
         self
     }
 
-    /// Lets [`build`](LocksBuilder::build) succeed even if too few nodes reply. It then waits for at most
-    /// two seconds, and the missing nodes are tried again in the background. Until a quorum is there,
-    /// acquiring waits as long as its limits allow. An address that the other nodes do not know as a member is
-    /// still waited for.
-    pub fn start_without_quorum(mut self) -> Self {
-        self.start_without_quorum = true;
-        self
-    }
-
-    /// Whether [preflight](crate::preflight) warnings make the build fail too. By default they are only
-    /// logged, once.
+    /// The number of the node set (`nodeSet`) that this client's list of nodes belongs to: 0 by default.
+    /// Clients with the same number must have the same list.
     ///
-    /// Settings that could not be read are not warnings. Nodes that do not reply are not affected either:
-    /// the quorum and [`start_without_quorum`](LocksBuilder::start_without_quorum) decide about them.
-    pub fn strict(mut self, strict: bool) -> Self {
-        self.strict = strict;
+    /// The number goes up by one when a node is added or removed while locks are held, see
+    /// [`change_nodes`](LocksBuilder::change_nodes).
+    pub fn node_set(mut self, number: u64) -> Self {
+        self.settings.node_set = number;
         self
     }
 
+    /// Treats each Redis host as the endpoint of a whole Redis Cluster (`cluster`, off by default). Give one
+    /// address for each Cluster. Sentinels and Unix sockets are not affected.
+    ///
+    /// The [restart guard](Self::restart_guard) does not cover a Cluster: after a failover or restart it can
+    /// grant a held lock again.
+    pub fn cluster(mut self, on: bool) -> Self {
+        self.settings.cluster = on;
+        self
+    }
+}
+
+/// # TTL and renewal
+impl LocksBuilder {
     /// The TTL of locks that do not set their own: 10 s by default. The range is 10 ms to
     /// [`max_ttl`](LocksBuilder::max_ttl). See [`Lock::ttl`](crate::Lock::ttl).
+    ///
+    /// **The TTL need not cover the work.** Above 30 s it raises `max_ttl`, and a new or restarted node then grants
+    /// nothing for that long. Limit long work with [`renew_at_most`](Self::renew_at_most) instead.
     pub fn ttl(mut self, ttl: Duration) -> Self {
         self.ttl = Some(ttl);
         self
@@ -241,20 +268,38 @@ impl LocksBuilder {
         self
     }
 
-    /// How long a node may take to reply to a request to acquire, extend or release: at least 1 ms, and never
-    /// more than the TTL.
+    /// Takes [`max_ttl`](LocksBuilder::max_ttl) from the nodes when it connects, or 30 s if none of those that
+    /// reply stores a value. The default TTL is lowered to it if necessary. This suits tools that are given only
+    /// a list of URLs; services should state the value. A later call of `max_ttl` undoes this one.
     ///
-    /// The default is a twentieth of the TTL, but at least 50 ms and at most 500 ms. If a kind of node needs
-    /// several [steps](crate::node::Abilities::steps) for a request, the default is multiplied by the largest
-    /// number of steps, up to a quarter of the TTL.
-    pub fn node_timeout(mut self, timeout: Duration) -> Self {
-        self.settings.node_timeout = Some(timeout);
+    /// The nodes forget the value if all of them restart, and the next such client then assumes 30 s. So a lock
+    /// with a longer TTL is valid, and is renewed, as if its TTL were 30 s. The nodes keep it for its whole TTL.
+    ///
+    /// [`init`](LocksBuilder::init) keeps a stored value above 30 s, and replaces a smaller one by 30 s.
+    pub fn max_ttl_from_nodes(mut self) -> Self {
+        self.max_ttl = None;
+        self.settings.max_ttl_source = MaxTtlSource::Nodes;
         self
     }
 
-    /// The share of a TTL that is reserved for clocks that run at different rates: 0.01 by default, 0 to 0.5.
-    pub fn drift_factor(mut self, factor: f64) -> Self {
-        self.drift_factor = factor;
+    /// As [`Lock::renew_at_most`](crate::Lock::renew_at_most), for all locks. No limit by default.
+    pub fn renew_at_most(mut self, limit: Duration) -> Self {
+        self.settings.renew_limit = Some(limit);
+        self
+    }
+}
+
+/// # Waiting
+impl LocksBuilder {
+    /// As [`Lock::wait_at_most`](crate::Lock::wait_at_most), for all locks. No limit by default.
+    pub fn wait_at_most(mut self, limit: Duration) -> Self {
+        self.settings.wait_limit = Some(limit);
+        self
+    }
+
+    /// As [`Lock::retries`](crate::Lock::retries), for all locks. No limit by default.
+    pub fn retries(mut self, retries: u32) -> Self {
+        self.settings.max_retries = Some(retries);
         self
     }
 
@@ -266,21 +311,14 @@ impl LocksBuilder {
         self
     }
 
-    /// As [`Lock::retries`](crate::Lock::retries), for all locks. No limit by default.
-    pub fn retries(mut self, retries: u32) -> Self {
-        self.settings.max_retries = Some(retries);
-        self
-    }
-
-    /// As [`Lock::wait_at_most`](crate::Lock::wait_at_most), for all locks. No limit by default.
-    pub fn wait_at_most(mut self, limit: Duration) -> Self {
-        self.settings.wait_limit = Some(limit);
-        self
-    }
-
-    /// As [`Lock::renew_at_most`](crate::Lock::renew_at_most), for all locks. No limit by default.
-    pub fn renew_at_most(mut self, limit: Duration) -> Self {
-        self.settings.renew_limit = Some(limit);
+    /// How long a node may take to reply to a request to acquire, extend or release: at least 1 ms, and never
+    /// more than the TTL.
+    ///
+    /// The default is a twentieth of the TTL, but at least 50 ms and at most 500 ms. If a kind of node needs
+    /// several [steps](crate::node::Abilities::steps) for a request, the default is multiplied by the largest
+    /// number of steps, up to a quarter of the TTL.
+    pub fn node_timeout(mut self, timeout: Duration) -> Self {
+        self.settings.node_timeout = Some(timeout);
         self
     }
 
@@ -309,23 +347,10 @@ impl LocksBuilder {
         self.settings.wait_queue = on;
         self
     }
+}
 
-    /// Whether every acquisition gets a [fencing token](crate::Held::fencing_token): yes by default. All
-    /// clients of a lock must use the same setting, because an acquisition without a token does not advance
-    /// the counter.
-    pub fn fencing(mut self, on: bool) -> Self {
-        self.settings.fencing = on.then_some(self.fencing_retention);
-        self
-    }
-
-    /// How long the nodes keep the fencing counter of a name after its last use: 10 min by default. This
-    /// bounds the memory that unused names take. It has no effect while fencing is off.
-    pub fn fencing_retention(mut self, retention: Duration) -> Self {
-        self.fencing_retention = retention;
-        self.settings.fencing = self.settings.fencing.and(Some(retention));
-        self
-    }
-
+/// # Safeguards
+impl LocksBuilder {
     /// Whether nodes must not grant new locks while they may have forgotten some that are still held, or
     /// while their clocks cannot be trusted: yes by default. All clients of a lock must use the same setting.
     ///
@@ -354,28 +379,56 @@ impl LocksBuilder {
         self
     }
 
-    /// Whether every holder stores its host name and process id on the nodes beside the lock: yes by default.
-    /// People see them in [`Locks::look`], in errors and in `redlock status`. They are removed with the lock.
-    /// A text from [`Lock::description`](crate::Lock::description) is stored in any case.
-    pub fn describe_holder(mut self, on: bool) -> Self {
-        self.settings.describe_holder = on;
-        self
-    }
-
-    /// The process id that holders and election candidates show: that of this process by default. A helper
-    /// process gives the id of the process that people should signal. It is for information only.
-    pub fn holder_pid(mut self, pid: u32) -> Self {
-        self.settings.holder_pid = Some(pid);
-        self
-    }
-
-    /// The number of the node set (`nodeSet`) that this client's list of nodes belongs to: 0 by default.
-    /// Clients with the same number must have the same list.
+    /// Accepts a Redis whose `maxmemory-policy` evicts keys (`allowEviction`, off by default).
     ///
-    /// The number goes up by one when a node is added or removed while locks are held, see
-    /// [`change_nodes`](LocksBuilder::change_nodes).
-    pub fn node_set(mut self, number: u64) -> Self {
-        self.settings.node_set = number;
+    /// When its memory is full, such a server can evict a held lock and grant it to a second holder.
+    /// [Preflight](crate::preflight) then reports a warning instead of an error.
+    pub fn allow_eviction(mut self, on: bool) -> Self {
+        self.settings.allow_eviction = on;
+        self
+    }
+
+    /// Whether every acquisition gets a [fencing token](crate::Held::fencing_token): yes by default. All
+    /// clients of a lock must use the same setting, because an acquisition without a token does not advance
+    /// the counter.
+    pub fn fencing(mut self, on: bool) -> Self {
+        self.settings.fencing = on.then_some(self.fencing_retention);
+        self
+    }
+
+    /// How long the nodes keep the fencing counter of a name after its last use: 10 min by default. This
+    /// bounds the memory that unused names take. It has no effect while fencing is off.
+    pub fn fencing_retention(mut self, retention: Duration) -> Self {
+        self.fencing_retention = retention;
+        self.settings.fencing = self.settings.fencing.and(Some(retention));
+        self
+    }
+
+    /// The share of a TTL that is reserved for clocks that run at different rates: 0.01 by default, 0 to 0.5.
+    pub fn drift_factor(mut self, factor: f64) -> Self {
+        self.drift_factor = factor;
+        self
+    }
+}
+
+/// # Start and exit
+impl LocksBuilder {
+    /// Lets [`build`](LocksBuilder::build) succeed even if too few nodes reply. It then waits for at most
+    /// two seconds, and the missing nodes are tried again in the background. Until a quorum is there,
+    /// acquiring waits as long as its limits allow. An address that the other nodes do not know as a member is
+    /// still waited for.
+    pub fn start_without_quorum(mut self) -> Self {
+        self.start_without_quorum = true;
+        self
+    }
+
+    /// Whether [preflight](crate::preflight) warnings make the build fail too. By default they are only
+    /// logged, once.
+    ///
+    /// Settings that could not be read are not warnings. Nodes that do not reply are not affected either:
+    /// the quorum and [`start_without_quorum`](LocksBuilder::start_without_quorum) decide about them.
+    pub fn strict(mut self, strict: bool) -> Self {
+        self.strict = strict;
         self
     }
 
@@ -383,8 +436,8 @@ impl LocksBuilder {
     ///
     /// A guard that is dropped in the last line of `main` may not be released, because the library's threads
     /// end with the process. Others then wait for the TTL. With this setting, dropping the last part of a
-    /// [`Locks`] (clones, [`Lock`](crate::Lock)s and guards) blocks its thread until all releases were
-    /// replied, for at most `longest`. A node that hangs uses up all of this time.
+    /// [`Locks`] (clones, [`Lock`](crate::Lock)s and guards) blocks its thread until all releases are
+    /// confirmed, for at most `longest`. A node that hangs uses up all of this time.
     ///
     /// ```
     /// # #[cfg(feature = "memory")]
@@ -409,9 +462,30 @@ impl LocksBuilder {
         self.settings.linger = longest;
         self
     }
+}
 
+/// # Describing holders
+impl LocksBuilder {
+    /// Whether every holder stores its host name and process id on the nodes beside the lock: yes by default.
+    /// People see them in [`Locks::look`], in errors and in `redlock status`. They are removed with the lock.
+    /// A text from [`Lock::description`](crate::Lock::description) is stored in any case.
+    pub fn describe_holder(mut self, on: bool) -> Self {
+        self.settings.describe_holder = on;
+        self
+    }
+
+    /// The process id that holders and election candidates show: that of this process by default. A helper
+    /// process gives the id of the process that people should signal. It is for information only.
+    pub fn holder_pid(mut self, pid: u32) -> Self {
+        self.settings.holder_pid = Some(pid);
+        self
+    }
+}
+
+/// # Testing
+#[cfg(feature = "testing")]
+impl LocksBuilder {
     /// Replaces clock, timer, random source and executor, for simulations.
-    #[cfg(feature = "testing")]
     pub fn env(mut self, env: Arc<dyn Env>) -> Self {
         self.env = Some(env);
         self
@@ -419,14 +493,12 @@ impl LocksBuilder {
 
     /// Limits the number of acquisitions and queries that ask the nodes at a time, so that a few tasks cause an
     /// [overload](crate::AcquireError::is_overloaded). It is kept within 1 to 2,048.
-    #[cfg(feature = "testing")]
     pub fn max_rounds(mut self, rounds: usize) -> Self {
         self.settings.max_rounds = Some(rounds.clamp(1, 2_048));
         self
     }
 
     /// Switches safeguards off, to demonstrate what they prevent.
-    #[cfg(feature = "testing")]
     pub fn protections(mut self, protections: Protections) -> Self {
         self.protections = protections;
         self

@@ -10,7 +10,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::fleet::readiness::Readiness;
+use crate::engine::fleet::readiness::{ObstacleKind, Readiness};
 use crate::engine::fleet::report::{NodeReport, NodeVote, Nodes, readiness_of};
 use crate::engine::period::Period;
 use crate::engine::query::look::Holding;
@@ -18,6 +18,11 @@ use crate::env::RandomError;
 use crate::id::{InvalidName, InvalidTtl, LockName, slot};
 use crate::node::RefusalReason;
 use crate::protocol::LostReason;
+use crate::protocol::safety::restart::DEFAULT_MAX_TTL;
+
+/// Advice for a TTL that is meant to cover the work, as other libraries need it.
+pub(crate) const TTL_ADVICE: &str = "a held lock is renewed, so its TTL need not cover the work: keep the default \
+    TTL, and limit the work with renew_at_most (--max-time), or its rate with once_per (--once-per)";
 
 /// Says that a client has the list of nodes from before a change, and what to do about it.
 pub(crate) struct NodeSets {
@@ -42,7 +47,7 @@ struct Why<'a>(&'a [NodeReport]);
 impl fmt::Display for Why<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match readiness_of(self.0) {
-            Some(readiness) => readiness.fmt(f),
+            Some(readiness) => write!(f, "{readiness}{}", QuarantineAdvice(&readiness)),
             None if self.0.is_empty() => f.write_str(
                 "this client is overloaded: its tasks ask for more locks than it can acquire in time; ask for fewer at \
                  once, or wait longer",
@@ -54,6 +59,29 @@ write!(f, "the nodes had too little time to reply; wait longer ({})", Nodes(self
                 write!(f, "the grants had too little time left when this task read them ({})", Nodes(self.0))
             }
             None => write!(f, "no quorum of nodes agrees ({})", Nodes(self.0)),
+        }
+    }
+}
+
+/// Names the settings behind a quarantine that is long, or that stops the only node.
+struct QuarantineAdvice<'a>(&'a Readiness);
+
+impl fmt::Display for QuarantineAdvice<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        /// More than the drift allowance of a quarantine with the default settings.
+        const MARGIN: Duration = Duration::from_secs(2);
+        let quarantines = self.0.obstacles.iter().filter_map(|obstacle| match obstacle.kind {
+            ObstacleKind::Quarantined { left, .. } => Some(left),
+            _ => None,
+        });
+        match quarantines.max() {
+            Some(left) if left > DEFAULT_MAX_TTL.get() + MARGIN => {
+                write!(f, ". A quarantine lasts for maxExpiration, which a long TTL raises; {TTL_ADVICE}")
+            }
+            Some(_) if self.0.quorum.nodes() == 1 => f.write_str(
+                ". If a second holder after a restart is harmless, give all clients restart_guard(false) (restartGuard)",
+            ),
+            _ => Ok(()),
         }
     }
 }
@@ -142,7 +170,7 @@ pub enum AcquireError {
     InvalidTtl(#[from] InvalidTtl),
     /// The TTL is longer than this `Locks` allows.
     #[error(
-        "a TTL of {ttl:?} is above maxExpiration, which is {max:?}; lower it, or stop all clients and raise \
+        "a TTL of {ttl:?} is above maxExpiration, which is {max:?}; {TTL_ADVICE}. Or stop all clients and raise \
          maxExpiration (`redlock init --max-ttl`)"
     )]
     TtlAboveMax {

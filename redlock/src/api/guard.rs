@@ -146,7 +146,7 @@ impl Held {
         self.first_of(|hold| hold.at_risk(margin)).await;
     }
 
-    /// Ends the renewal for good, because the holder's work has stalled. The validity stays as it is.
+    /// Ends the renewal permanently, because the holder's work has stalled. The validity stays as it is.
     pub(crate) fn stall(&self) {
         for hold in &self.holds {
             hold.lease.step(Event::Stall);
@@ -225,6 +225,8 @@ impl fmt::Debug for Held {
 /// released on the nodes ([`LocksBuilder::handoff`](crate::LocksBuilder::handoff)). For this guard and its
 /// views that counts as a release.
 #[must_use = "the lock is released as soon as its guard is dropped"]
+#[doc(alias = "lease")]
+#[doc(alias = "watchdog")]
 pub struct LockGuard {
     held: Held,
     /// One for each hold.
@@ -333,6 +335,7 @@ impl LockGuard {
     /// background.
     ///
     /// Cancel safe: if the future is dropped, the release goes on in the background.
+    #[doc(alias = "unlock")]
     pub async fn finish(self) {
         let lease = Arc::clone(&self.held().holds[0].lease);
         // The release itself has already logged an unconfirmed release, and a loss that only it has noticed.
@@ -368,6 +371,7 @@ impl LockGuard {
     /// # Errors
     /// [`ReleaseError::NotHeld`] if the lock was lost before the release. [`ReleaseError::Unconfirmed`] if
     /// too few nodes replied.
+    #[doc(alias = "unlock")]
     pub async fn release(mut self) -> Result<(), ReleaseError> {
         self.try_release().await
     }

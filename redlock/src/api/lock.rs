@@ -47,6 +47,7 @@ pub(crate) use several::in_places;
 /// A lock is not reentrant: a task that holds it and acquires it again waits for ever.
 #[derive(Debug, Clone)]
 #[must_use = "a lock does nothing until it is acquired"]
+#[doc(alias = "mutex")]
 pub struct Lock {
     /// `None` if no process-wide default was set when the lock was created.
     core: Option<Arc<Core>>,
@@ -60,7 +61,7 @@ pub struct Lock {
     handoff: Option<u32>,
     /// How much longer than its validity the nodes keep a lock that was lost.
     takeover_delay: Duration,
-    /// How long the nodes keep it at least, even if it is released before.
+    /// The minimum hold time, which outlasts an earlier release.
     at_least: Option<Duration>,
     /// The minimum time between two starts.
     once_per: Option<Duration>,
@@ -112,7 +113,7 @@ impl Lock {
 
     /// How long the nodes keep the lock without renewal: 10 ms to
     /// [`LocksBuilder::max_ttl`](crate::LocksBuilder::max_ttl). Acquiring fails if the TTL is out of this
-    /// range. The guard renews the lock after about a third of it.
+    /// range. The guard renews the lock after about a third of it, so **the TTL need not cover the work.**
     ///
     /// If a holder dies, others wait this long. If a holder is cut off from the nodes, it must stop before
     /// the TTL has passed. A short TTL lets others in earlier, but costs more renewals and tolerates only
@@ -120,6 +121,7 @@ impl Lock {
     ///
     /// If the lock was [handed over](crate::LocksBuilder::handoff) by a holder in this process, the nodes may
     /// still keep it for that holder's TTL, if that is longer.
+    #[doc(alias = "lease")]
     pub fn ttl(self, ttl: Duration) -> Self {
         self.with(|lock| lock.ttl = ttl)
     }
@@ -146,7 +148,8 @@ impl Lock {
     }
 
     /// How many times [`acquire`](Lock::acquire) and [`run`](Lock::run) repeat a failed attempt: N retries
-    /// are N + 1 attempts. No limit by default.
+    /// are N + 1 attempts. No limit by default. The pauses are short, so prefer
+    /// [`wait_at_most`](Lock::wait_at_most): 31 retries can end within half a second.
     ///
     /// An acquisition with a limit of retries does not wait in the FIFO queue of this process. It asks the
     /// nodes about every [`LocksBuilder::acquire_interval`](crate::LocksBuilder::acquire_interval), and does
@@ -161,6 +164,7 @@ impl Lock {
     ///
     /// After this time the validity runs out within a TTL, and the lock is lost with
     /// [`LostReason::RenewLimit`](crate::LostReason::RenewLimit).
+    #[doc(alias = "watchdog")]
     pub fn renew_at_most(self, limit: Duration) -> Self {
         self.with(|lock| lock.renew_limit = Some(limit))
     }
@@ -215,12 +219,12 @@ impl Lock {
     ///
     /// At most [`LocksBuilder::max_ttl`](crate::LocksBuilder::max_ttl) is possible, since a node that was restarted
     /// keeps others out for that long. ZooKeeper ends a lock together with its holder, and refuses this.
-    /// For hours or days, use [`once_per`](Lock::once_per).
+    /// For hours or days, or for less than a TTL, use [`once_per`](Lock::once_per).
     pub fn hold_at_least(self, time: Duration) -> Self {
         self.with(|lock| lock.at_least = Some(time).filter(|time| !time.is_zero()))
     }
 
-    /// At most so many hold it, each with a slot of its own.
+    /// Turns the lock into a semaphore. Each holder gets a slot of its own.
     pub(crate) fn with_permits(self, permits: u32) -> Self {
         Self { kind: LockKind::Semaphore { permits }, ..self }
     }
@@ -327,6 +331,7 @@ impl Lock {
     /// # Errors
     /// [`AcquireError::Unavailable`] if too few nodes replied to decide. Otherwise as
     /// [`acquire`](Lock::acquire), but never [`AcquireError::Busy`].
+    #[doc(alias = "try_lock")]
     pub fn try_acquire(
         &self,
     ) -> impl Future<Output = Result<Option<LockGuard>, AcquireError>> + Send + use<> {

@@ -228,7 +228,7 @@ impl Locks {
     ///
     /// The holder loses the lock with [`LostReason::Revoked`](crate::LostReason::Revoked) at its next renewal, about a
     /// third of its TTL later. Nobody else gets the lock before the holder's validity would have ended, so this takes up
-    /// to a TTL. A holder that runs version 0.1.0 of this library is told only that it cannot renew the lock.
+    /// to a TTL.
     ///
     /// On a [shared](Lock::shared) lock it revokes all current readers. New readers can still join.
     ///

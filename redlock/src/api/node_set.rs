@@ -22,7 +22,7 @@ pub use error::NodeSetError;
 pub enum NodeChange {
     /// Adds a node.
     Add(String),
-    /// Removes a node. It may be dead: a node that cannot be reached is assumed to be gone for good. If it
+    /// Removes a node. It may be dead: a node that cannot be reached is assumed to be permanently gone. If it
     /// comes back with its data, clients with the old list could form a quorum with it again. If the others are no
     /// majority, shut it down before the change: otherwise the opposite change can run on it.
     Remove(String),
@@ -34,7 +34,7 @@ pub enum NodeChange {
 ///    the old one. This is safe because majorities of two sets that differ by one node always intersect.
 /// 2. Restart the clients one by one, with the new list and number. A client keeps its locks until it is
 ///    restarted.
-/// 3. [`finish`](NodeSetChange::finish): clients of the old set are refused for good, and cannot renew
+/// 3. [`finish`](NodeSetChange::finish): clients of the old set are refused permanently, and cannot renew
 ///    either. Once everything that they were granted has ended, the new set is in force, and may be changed
 ///    again.
 /// 4. [`copy_periods`](NodeSetChange::copy_periods), if you use [`once_per`](crate::Lock::once_per).
@@ -49,14 +49,14 @@ pub struct NodeSetChange {
 }
 
 impl NodeSetChange {
-    /// States that a node, given by its [address](Node::address), is gone for good and will never come back
+    /// States that a node, given by its [address](Node::address), is permanently gone and will never come back
     /// with its data. Without this, [`finish`](NodeSetChange::finish) needs every node of the old set except
     /// the one that is removed.
     ///
     /// # Errors
     /// [`NodeSetError::NotIn`] if no node has this address.
     pub fn without(mut self, address: &str) -> Result<Self, NodeSetError> {
-        let place = self.nodes().iter().position(|node| node.address() == address);
+        let place = self.nodes().iter().position(|node| node.address() == address.trim_ascii());
         self.change.gone.push(place.ok_or_else(|| NodeSetError::NotIn { node: address.to_owned() })?);
         Ok(self)
     }
@@ -133,7 +133,7 @@ impl NodeSetChange {
     /// Deletes the plan that an interrupted [`open`](NodeSetChange::open) has left for the new number, whichever
     /// change that was. Returns whether there was one. No other change may run meanwhile.
     ///
-    /// Every node of the old set must reply, or be [gone for good](NodeSetChange::without). Once one of them is open,
+    /// Every node of the old set must reply, or be [permanently gone](NodeSetChange::without). Once one of them is open,
     /// clients may have the new list. Finish that change then, and undo it with the next one.
     ///
     /// Idempotent. Not cancel safe: after a dropped future some nodes may still have the plan.
@@ -153,7 +153,7 @@ impl NodeSetChange {
     /// validity.
     ///
     /// Every node of the old set must be reached once, so that it refuses those clients. Exceptions are the
-    /// node that is removed, and nodes that are [gone for good](NodeSetChange::without).
+    /// node that is removed, and nodes that are [permanently gone](NodeSetChange::without).
     ///
     /// Idempotent. Not cancel safe: a dropped future may leave the change half-done. A repeated call waits
     /// for the full time again.

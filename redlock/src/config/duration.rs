@@ -7,19 +7,19 @@ use crate::backend::common::spelling;
 /// The accepted format, for error messages.
 pub(super) const EXPECTED: &str = "a duration such as \"3s\" or \"500ms\" (units ns, us, ms, s, m, h, d)";
 
-/// The units, with their length in nanoseconds. If one name is the start of another, the longer one comes
-/// first.
-const UNITS: [(&str, u128); 9] = [
-    ("ns", 1),
-    ("us", 1_000),
-    ("\u{b5}s", 1_000),  // micro sign
-    ("\u{3bc}s", 1_000), // Greek small letter mu
-    ("ms", 1_000_000),
-    ("s", 1_000_000_000),
-    ("m", 60_000_000_000),
-    ("h", 3_600_000_000_000),
-    ("d", 86_400_000_000_000),
+/// The names of each unit, and its length in nanoseconds.
+const UNITS: [(&[&str], u128); 7] = [
+    (&["ns"], 1),
+    (&["us", "\u{b5}s", "\u{3bc}s"], 1_000), // The micro sign, and the Greek letter mu.
+    (&["ms", "msec", "millisecond", "milliseconds"], 1_000_000),
+    (&["s", "sec", "secs", "second", "seconds"], 1_000_000_000),
+    (&["m", "min", "mins", "minute", "minutes"], 60_000_000_000),
+    (&["h", "hr", "hrs", "hour", "hours"], 3_600_000_000_000),
+    (&["d", "day", "days"], 86_400_000_000_000),
 ];
+
+/// A month to systemd, and a minute to others. A wrong guess could run a monthly job every minute.
+const AMBIGUOUS_UNIT: &str = "M";
 
 /// A day has fewer nanoseconds than this many digits, so further decimals have no effect. They would only
 /// cause an overflow.
@@ -27,34 +27,51 @@ const MOST_DECIMALS: usize = 14;
 
 /// A text is not a duration.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{}expected {EXPECTED}", .look_alike.as_ref().map(|cause| format!("{cause}; ")).unwrap_or_default())]
+#[error("{}expected {EXPECTED}", .cause.as_ref().map(|cause| format!("{cause}; ")).unwrap_or_default())]
 pub struct InvalidDuration {
-    look_alike: Option<String>,
+    cause: Option<String>,
 }
 
 /// Parses a duration in the format of the configuration: one or more decimal numbers, each with a unit, such
 /// as `3s`, `1.5h` or `1m30s`. Fractions of a nanosecond are cut off, as in Go.
 ///
+/// Spaces, capitals and long units are accepted too, as in `30S` or `1 hour 30 min`.
+///
 /// # Errors
-/// [`InvalidDuration`] for any other text, including signs, spaces and numbers without a unit.
+/// [`InvalidDuration`] for any other text, including signs, numbers without a unit, and the ambiguous unit `M`.
 pub fn parse_duration(text: &str) -> Result<Duration, InvalidDuration> {
-    parse(text).ok_or_else(|| InvalidDuration { look_alike: spelling::look_alike(text) })
+    parse(text).ok_or_else(|| InvalidDuration { cause: mistake(spelling::trim(text)) })
+}
+
+fn mistake(text: &str) -> Option<String> {
+    if text.split(|c: char| !c.is_alphabetic()).any(|word| word == AMBIGUOUS_UNIT) {
+        return Some("M can mean minutes or months, so write m or d".to_owned());
+    }
+    spelling::quotation_marks(text).or_else(|| spelling::look_alike(text))
 }
 
 fn parse(text: &str) -> Option<Duration> {
     const SECOND: u128 = 1_000_000_000;
     let mut nanos: u128 = 0;
-    let mut rest = text;
+    let mut rest = spelling::trim(text);
     loop {
         let (whole, after) = split_digits(rest);
         let (decimals, after) = after.strip_prefix('.').map_or(("", after), split_digits);
-        let (unit, after) = UNITS.iter().find_map(|&(name, unit)| Some((unit, after.strip_prefix(name)?)))?;
+        let (unit, after) = split_unit(spelling::trim(after))?;
         nanos = nanos.checked_add(times(whole, decimals, unit)?)?;
         if after.is_empty() {
             return Some(Duration::new((nanos / SECOND).try_into().ok()?, (nanos % SECOND).try_into().ok()?));
         }
         rest = after;
     }
+}
+
+/// Returns the nanoseconds of the unit at the start of a text, and the rest.
+fn split_unit(text: &str) -> Option<(u128, &str)> {
+    let (word, rest) = text.split_at(text.find(|c: char| !c.is_alphabetic()).unwrap_or(text.len()));
+    let (_, unit) =
+        UNITS.iter().find(|(names, _)| names.iter().any(|name| name.eq_ignore_ascii_case(word)))?;
+    (word != AMBIGUOUS_UNIT).then_some((*unit, spelling::trim(rest)))
 }
 
 fn split_digits(text: &str) -> (&str, &str) {
@@ -120,13 +137,12 @@ mod tests {
             " ",
             "3",
             "0",
-            "3 s",
-            " 3s",
-            "3s ",
+            "3 0s",
+            "3m s",
             "-3s",
             "+3s",
             "3 parsecs",
-            "3S",
+            "3M",
             "s",
             ".",
             ".s",
@@ -135,7 +151,7 @@ mod tests {
             "3s4",
             "٣s",
             "inf",
-            "3sec",
+            "3 months",
             "3w",
             "1,5s",
             "1000000000000000000000000000000000000000000000s",
@@ -145,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_duration_is_the_largest_number_of_nanoseconds_that_fits() {
+    fn overflow_is_refused() {
         assert_eq!(parse("18446744073709551615.999999999s"), Some(Duration::MAX));
         assert_eq!(parse("18446744073709551615.999999999s1ns"), None);
     }
@@ -161,8 +177,8 @@ mod tests {
         fn mixed_units_survive_a_round_trip(nanos: u64, parts in prop::collection::vec(0..UNITS.len(), 0..4)) {
             let (mut text, mut left) = (String::new(), u128::from(nanos));
             for part in parts {
-                let (name, unit) = UNITS[part];
-                text.push_str(&format!("{}{name}", left / unit));
+                let (names, unit) = UNITS[part];
+                text.push_str(&format!("{}{}", left / unit, names[0]));
                 left %= unit;
             }
             text.push_str(&format!("{left}ns"));

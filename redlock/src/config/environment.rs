@@ -1,7 +1,9 @@
 //! Reads a configuration from environment variables.
 
+mod access;
+
 use std::collections::BTreeSet;
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::path::Path;
 
 #[cfg(feature = "redis")]
@@ -13,32 +15,37 @@ use crate::api::builder::NodeConfig;
 #[cfg(feature = "redis")]
 use crate::api::builder::backend_of;
 use crate::backend::common::login::Password;
+use crate::backend::common::spelling;
 #[cfg(feature = "redis")]
 use crate::backend::redis::RedisConfig;
 use crate::telemetry::events;
 
+const CA_FILE: &str = "REDLOCK_CA_FILE";
 const CONFIG: &str = "REDLOCK_CONFIG";
 const MAX_EXPIRATION: &str = "REDLOCK_MAX_EXPIRATION";
 const NODES: &str = "REDLOCK_NODES";
 const NODE_SET: &str = "REDLOCK_NODE_SET";
 const PASSWORD: &str = "REDLOCK_PASSWORD";
+const PASSWORD_FILE: &str = "REDLOCK_PASSWORD_FILE";
 const TRUST_AOF: &str = "REDLOCK_TRUST_AOF";
+const USERNAME: &str = "REDLOCK_USERNAME";
 
 /// Reads the variables. `lookup` returns the value of a variable.
 pub(super) fn load(
     lookup: impl Fn(&str) -> Option<OsString>,
     reader: &Reader,
 ) -> Result<Option<Config>, ConfigError> {
-    let Some(config) = load_nodes(&lookup, reader)? else { return Ok(None) };
-    let config =
-        match lookup(TRUST_AOF).map(|text| text.to_ascii_lowercase()).as_ref().map(|text| text.to_str()) {
-            None => config,
-            Some(Some("true" | "1")) => config.with_trust_aof(true, TRUST_AOF)?,
-            Some(Some("false" | "0")) => config.with_trust_aof(false, TRUST_AOF)?,
-            Some(_) => return Err(error(TRUST_AOF, "expected true, false, 1 or 0")),
-        };
+    let (reader, file) = access::with_password(&lookup, reader)?;
+    let Some(mut config) = load_nodes(&lookup, &reader)? else { return Ok(None) };
+    file.map_or(Ok(()), |file| access::validate_if_used(&file, &mut config))?;
+    let config = match lookup(TRUST_AOF).map(|text| trimmed(&text).to_ascii_lowercase()).as_deref() {
+        None => config,
+        Some("true" | "yes" | "on" | "1") => config.with_trust_aof(true, TRUST_AOF)?,
+        Some("false" | "no" | "off" | "0") => config.with_trust_aof(false, TRUST_AOF)?,
+        Some(_) => return Err(error(TRUST_AOF, "expected true, false, 1 or 0")),
+    };
     let Some(text) = lookup(MAX_EXPIRATION) else { return Ok(Some(config)) };
-    let text = text.to_string_lossy();
+    let text = trimmed(&text);
     // A plain number is seconds, as on the command line.
     let unit = if text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') { "s" } else { "" };
     let max = duration::parse_duration(&format!("{text}{unit}"))
@@ -53,8 +60,8 @@ pub(super) fn warn_of_ignored(lookup: impl Fn(&str) -> Option<OsString>) {
         keys.chain(["ttl", "maxTtl", "quorum", "tls", "user"]).map(variable_of).collect();
     for name in names.iter().filter(|name| lookup(name).is_some()) {
         match name.as_str() {
-            NODES | PASSWORD | MAX_EXPIRATION | TRUST_AOF => {}
-            NODE_SET if lookup(NODES).is_some() => {}
+            NODES | PASSWORD | MAX_EXPIRATION | TRUST_AOF | PASSWORD_FILE => {}
+            NODE_SET | USERNAME | CA_FILE if lookup(NODES).is_some() => {}
             _ => events::setting_ignored(
                 name,
                 "this variable is not read",
@@ -75,20 +82,11 @@ fn load_nodes(
     lookup: impl Fn(&str) -> Option<OsString>,
     reader: &Reader,
 ) -> Result<Option<Config>, ConfigError> {
-    let with_password = match lookup(PASSWORD).filter(|_| !reader.has_password()) {
-        None => None,
-        Some(password) => match password.into_string() {
-            Ok(password) if !password.is_empty() => Some(reader.clone().password(password)),
-            Ok(_) => return Err(error(PASSWORD, "it is set but empty; expected a password")),
-            Err(_) => return Err(error(PASSWORD, "it is not UTF-8")),
-        },
-    };
-    let reader = with_password.as_ref().unwrap_or(reader);
     match (lookup(CONFIG), lookup(NODES)) {
         (None, None) => Ok(None),
         (Some(_), Some(_)) => Err(error(CONFIG, format!("{NODES} is set too; set only one of them"))),
         // An empty value is a mistake in the caller's script. It must not mean "no configuration".
-        (Some(path), None) if path.is_empty() => {
+        (Some(path), None) if trimmed(&path).is_empty() => {
             Err(error(CONFIG, "it is set but empty; expected the path of a file"))
         }
         (Some(path), None) => reader.file(Path::new(&path)).map(Some),
@@ -97,10 +95,12 @@ fn load_nodes(
             let text = urls.to_str().ok_or_else(|| error(NODES, "it is not UTF-8"))?;
             let mut config = reader.nodes(text, NODES)?;
             if let Some(number) = lookup(NODE_SET) {
-                let number = number.to_str().and_then(|number| number.parse().ok());
+                let number = trimmed(&number).parse().ok();
                 config.settings.node_set =
                     number.ok_or_else(|| error(NODE_SET, "expected a number from 0 up"))?;
             }
+            access::set_username(&lookup, &mut config, text, reader);
+            access::set_ca_file(&lookup, &mut config, text)?;
             Ok(Some(config))
         }
     }
@@ -162,6 +162,10 @@ fn urls(text: &str) -> Vec<String> {
 #[cfg(not(feature = "redis"))]
 fn nodes(_: &str, _: &str, _: Option<&Password>) -> Result<Vec<NodeConfig>, ConfigError> {
     Ok(vec![NodeConfig::NotBuilt("redis")])
+}
+
+fn trimmed(value: &OsStr) -> String {
+    spelling::trim(&value.to_string_lossy()).to_owned()
 }
 
 fn error(variable: &str, problem: impl Into<String>) -> ConfigError {

@@ -26,7 +26,7 @@ use crate::backend::common::small_file;
 /// ```
 #[derive(Clone, Default)]
 pub struct Reader {
-    password: Option<Password>,
+    pub(super) password: Option<Password>,
 }
 
 impl Reader {
@@ -58,7 +58,7 @@ impl Reader {
     /// # Errors
     /// As [`Config::from_file`].
     pub fn file(&self, path: impl AsRef<Path>) -> Result<Config, ConfigError> {
-        let path = path.as_ref();
+        let path = small_file::trimmed(path.as_ref());
         let text = small_file::read_text(path).map_err(|error| {
             let origin = path.display().to_string();
             ConfigError::new(ConfigErrorKind::Unreadable, &origin, format!("cannot read the file: {error}"))
@@ -103,17 +103,13 @@ impl Reader {
         environment::from_nodes(list, origin, self.password.as_ref())
     }
 
-    /// As [`Config::from_env`]. The password of this reader takes precedence over `REDLOCK_PASSWORD`.
+    /// As [`Config::from_env`]. The password of this reader takes precedence over the variables.
     ///
     /// # Errors
     /// As [`Config::from_env`].
     pub fn env(&self) -> Result<Option<Config>, ConfigError> {
         environment::warn_of_ignored(|name| std::env::var_os(name));
         environment::load(|name| std::env::var_os(name), self)
-    }
-
-    pub(super) fn has_password(&self) -> bool {
-        self.password.is_some()
     }
 }
 

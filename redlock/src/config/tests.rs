@@ -13,6 +13,7 @@ mod leaks;
 mod memcache;
 mod pasted;
 mod refused;
+mod typed;
 #[cfg(feature = "zookeeper")]
 mod zookeeper;
 

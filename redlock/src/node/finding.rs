@@ -381,7 +381,7 @@ impl FindingKind {
             }
             Self::Evicts { .. } | Self::MayEvict { .. } => {
                 "set maxmemory-policy to noeviction there, and empty the server if it has evicted keys; \
-                 or accept lost locks: allowEviction = true (--allow-eviction)"
+                 or accept lost locks: allowEviction = true (allow_eviction(true), --allow-eviction)"
             }
             Self::Unidentified { .. } => "use it only for work that may run twice",
             Self::RefusesWrites { setting: Some(setting), .. } | Self::LacksReplicas { setting } => {

@@ -18,6 +18,7 @@ pub(super) struct CommonAccess {
     connect_timeout: Option<Duration>,
 }
 
+/// # Login and TLS
 impl LocksBuilder {
     /// The user on all servers that have none in their URL or configuration.
     pub fn username(mut self, username: impl Into<String>) -> Self {

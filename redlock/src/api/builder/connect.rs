@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures::future::{OptionFuture, join};
 
+use super::max_ttl::warn_of_long_quarantine;
 use super::{BuildError, LocksBuilder, NodeConfig, Source};
 use crate::api::blocking::thread::block_on;
 use crate::api::locks::Locks;
@@ -31,6 +32,7 @@ pub(super) enum WaitFor {
     Quorum,
 }
 
+/// # Connecting
 impl LocksBuilder {
     /// Checks all settings, starts the library's threads, and connects to all nodes at once.
     ///
@@ -117,6 +119,7 @@ impl LocksBuilder {
         }
         self.tolerate(quorum, replies.iter().filter_map(|reply| reply.as_ref().err().cloned()).collect())?;
         let settings = self.agreed_settings(settings, &nodes)?;
+        warn_of_long_quarantine(&settings, &nodes);
         let late: Vec<usize> = (0..nodes.len()).filter(|&node| replies[node].is_err()).collect();
         let health = self.guard(quorum, &settings, &env, &nodes, &replies);
         let probed = |(node, reply): (&Arc<dyn Node>, &Result<_, _>)| {
@@ -163,14 +166,6 @@ impl LocksBuilder {
         Ok(block_on(self.build())?.blocking())
     }
 
-    /// As [`init`](LocksBuilder::init), for code without an async runtime.
-    ///
-    /// # Errors
-    /// As [`init`](LocksBuilder::init).
-    pub fn init_blocking(self) -> Result<crate::api::blocking::Locks, BuildError> {
-        Ok(block_on(self.init())?.blocking())
-    }
-
     pub(super) fn checked_settings(&self) -> Result<Settings, BuildError> {
         let ttl = self.ttl.map_or(Ok(self.settings.ttl), Ttl::new)?;
         let mut settings = Settings { ttl, max_ttl: Settings::new(ttl).max_ttl, ..self.settings.clone() };
@@ -205,7 +200,7 @@ impl LocksBuilder {
             };
             nodes.push(match source {
                 Source::Ready(node) => Arc::clone(node),
-                Source::Url(url) => start(self.config_of_url(url)?)?,
+                Source::Url(url) => start(self.config_of_url(url).map_err(|error| error.at_node(index))?)?,
                 Source::Config(config) => start(self.with_access(config.clone()))?,
             });
         }

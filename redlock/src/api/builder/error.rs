@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::api::error::NodeSets;
+use crate::api::error::{NodeSets, TTL_ADVICE};
 #[cfg(feature = "etcd")]
 use crate::backend::etcd::EtcdConfigError;
 #[cfg(feature = "file")]
@@ -33,8 +33,8 @@ pub enum BuildError {
     Ttl(#[from] InvalidTtl),
     /// The default TTL is longer than the longest one allowed.
     #[error(
-        "a TTL of {ttl:?} is above maxExpiration, which is {max:?}; lower it, or raise maxExpiration on every \
-         client (--max-ttl, REDLOCK_MAX_EXPIRATION). Redis and memcached store the value: stop all clients, \
+        "a TTL of {ttl:?} is above maxExpiration, which is {max:?}; {TTL_ADVICE}. Or raise maxExpiration on \
+         every client (--max-ttl, REDLOCK_MAX_EXPIRATION). Redis and memcached store the value: stop all clients, \
          and run `redlock init --max-ttl={ttl:?}` first"
     )]
     TtlAboveMax {
@@ -54,7 +54,7 @@ pub enum BuildError {
         /// Its value.
         value: Duration,
     },
-    /// So many hand-overs would keep other processes out for too long.
+    /// The limit of hand-overs would keep other processes out for too long.
     #[error("handoff = {handoff} is too large; it must be at most {most}, or 0 for none")]
     HandoffTooLarge {
         /// The setting.
@@ -124,13 +124,14 @@ pub enum BuildError {
     },
     /// Too few nodes can be reached.
     #[error(
-        "no quorum: {} of {} node{} must answer, and {} did not: {}",
+        "no quorum: {} of {} node{} must answer, and {} did not: {}; a service can start anyway with \
+         start_without_quorum()",
         quorum.size(), quorum.nodes(), if quorum.nodes() == 1 { "" } else { "s" }, nodes.len(), list(nodes)
     )]
     NoQuorum {
         /// How many are needed.
         quorum: Quorum,
-        /// Those that did not reply, each with its reason.
+        /// The nodes that did not reply, each with its reason.
         nodes: Vec<NodeError>,
     },
     /// [`init`](crate::LocksBuilder::init) did not reach every node, or could not change its marker. Repeat
@@ -155,6 +156,24 @@ pub enum BuildError {
         "the client lacks threads or file descriptors: {0}; try again, or raise the limit (ulimit -u, ulimit -n)"
     )]
     Threads(Arc<io::Error>),
+}
+
+impl BuildError {
+    /// Adds the position of a malformed URL. The URL itself may contain a password.
+    #[allow(
+        unused_variables,
+        clippy::match_single_binding,
+        reason = "a build without Redis has no such error"
+    )]
+    pub(super) fn at_node(self, index: usize) -> Self {
+        match self {
+            #[cfg(feature = "redis")]
+            Self::Redis(RedisConfigError::Malformed { reason }) => {
+                RedisConfigError::Malformed { reason: format!("node {}: {reason}", index + 1) }.into()
+            }
+            other => other,
+        }
+    }
 }
 
 /// Lists the nodes with their errors. Nodes with the same error are grouped.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::{BuildError, LocksBuilder, WaitFor};
+use crate::api::blocking::thread::block_on;
 use crate::api::locks::Locks;
 use crate::engine::fleet::monitor::NodeMonitor;
 use crate::engine::fleet::start;
@@ -10,6 +11,7 @@ use crate::id::LockName;
 use crate::node::{Node, NodeError};
 use crate::protocol::safety::restart::MaxTtlSource;
 
+/// # Initialising nodes
 impl LocksBuilder {
     /// As [`build`](LocksBuilder::build), for an operator who knows that **no client holds a lock** on these
     /// nodes. The nodes form one fleet with these settings, and grant at once, whatever they have forgotten.
@@ -44,6 +46,14 @@ impl LocksBuilder {
             monitor.look().await;
         }
         Ok(self.start(driver, settings))
+    }
+
+    /// As [`init`](LocksBuilder::init), for code without an async runtime.
+    ///
+    /// # Errors
+    /// As [`init`](LocksBuilder::init).
+    pub fn init_blocking(self) -> Result<crate::api::blocking::Locks, BuildError> {
+        Ok(block_on(self.init())?.blocking())
     }
 
     /// The locks that are held on each of the nodes from [`look`](LocksBuilder::look), up to 1,000 a node, or

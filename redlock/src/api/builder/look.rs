@@ -23,6 +23,7 @@ const VIEW_TIMEOUT: Duration = Duration::from_secs(2);
 /// How many names it inspects side by side.
 const MAX_LOOKS: usize = 256;
 
+/// # Inspecting nodes
 impl LocksBuilder {
     /// Connects a client that only reads. It refuses the same settings and nodes as [`build`](LocksBuilder::build),
     /// but needs no quorum: without one, its queries report that the result is unknown.

@@ -1,27 +1,15 @@
-//! Reads `maxExpiration` from the nodes, for clients that are not told it.
+//! Reads `maxExpiration` from the nodes, and warns if a long TTL raises it.
 
 use std::sync::Arc;
 
 use super::{BuildError, LocksBuilder};
+use crate::api::error::TTL_ADVICE;
 use crate::engine::settings::Settings;
-use crate::node::Node;
-use crate::protocol::safety::restart::MaxTtlSource;
+use crate::node::{MemoryStatus, Node};
+use crate::protocol::safety::restart::DEFAULT_MAX_TTL;
+use crate::telemetry::events;
 
 impl LocksBuilder {
-    /// Takes [`max_ttl`](LocksBuilder::max_ttl) from the nodes when it connects, or 30 s if none of those that
-    /// reply stores a value. The default TTL is lowered to it if necessary. This suits tools that are given only
-    /// a list of URLs; services should state the value. A later call of `max_ttl` undoes this one.
-    ///
-    /// The nodes forget the value if all of them restart, and the next such client then assumes 30 s. So a lock
-    /// with a longer TTL is valid, and is renewed, as if its TTL were 30 s. The nodes keep it for its whole TTL.
-    ///
-    /// [`init`](LocksBuilder::init) keeps a stored value above 30 s, and replaces a smaller one by 30 s.
-    pub fn max_ttl_from_nodes(mut self) -> Self {
-        self.max_ttl = None;
-        self.settings.max_ttl_source = MaxTtlSource::Nodes;
-        self
-    }
-
     /// Completes the settings from the kinds and the markers of nodes that were probed.
     pub(super) fn agreed_settings(
         &self,
@@ -36,5 +24,19 @@ impl LocksBuilder {
             Some(ttl) if ttl > max_ttl.get() => Err(BuildError::TtlAboveMax { ttl, max: max_ttl.get() }),
             _ => Ok(settings.with_max_ttl(max_ttl)),
         }
+    }
+}
+
+/// Must precede the first marker, which stores `maxExpiration`. This is no finding, because `strict` must accept the TTL.
+pub(super) fn warn_of_long_quarantine(settings: &Settings, nodes: &[Arc<dyn Node>]) {
+    let marks = settings.restart_guard
+        && !settings.only_looks
+        && nodes.iter().any(|node| matches!(node.standing(), MemoryStatus::Unmarked(_)));
+    if marks && settings.ttl > DEFAULT_MAX_TTL {
+        let (ttl, max) = (settings.ttl.get(), settings.max_ttl.get());
+        let finding = format!(
+            "with a TTL of {ttl:?}, a new or restarted node grants no lock for {max:?} (maxExpiration)"
+        );
+        events::preflight_warning("", &finding, TTL_ADVICE);
     }
 }

@@ -33,7 +33,7 @@ impl NodeConfig {
     pub(super) fn with_likely_scheme(mut self, scheme: Option<&'static str>) -> Self {
         let is_plain_redis = self.scheme() == Some("redis");
         if let Some(access) = self.access_mut() {
-            access.likely_scheme = scheme.filter(|_| is_plain_redis);
+            access.likely_scheme = scheme.or(access.likely_scheme).filter(|_| is_plain_redis);
         }
         self
     }

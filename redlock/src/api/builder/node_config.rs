@@ -6,6 +6,7 @@ use std::sync::Arc;
 use super::error::BuildError;
 use crate::backend::common::access::Access;
 use crate::backend::common::login::{Login, Password};
+use crate::backend::common::spelling;
 use crate::backend::common::url::{ServerUrl, decode};
 use crate::engine::settings::Settings;
 use crate::env::Env;
@@ -62,7 +63,7 @@ const SCHEMES: &[(&str, &str)] = &[
 /// The cargo feature of the backend that a URL needs; `None` for an unknown scheme. A URL without a scheme
 /// means Redis.
 pub(crate) fn backend_of(url: &str) -> Option<&'static str> {
-    match url.split_once("://") {
+    match spelling::trim(url).split_once("://") {
         None => Some("redis"),
         Some((scheme, _)) => {
             SCHEMES.iter().find(|(known, _)| scheme.eq_ignore_ascii_case(known)).map(|&(_, feature)| feature)
@@ -84,9 +85,7 @@ impl NodeConfig {
             #[cfg(feature = "file")]
             Some("file") => Self::File(Box::new(FileConfig::from_url(url)?)),
             #[cfg(feature = "redis")]
-            Some("redis") | None => Self::Redis(Box::new(
-                RedisConfig::from_address(url).map_or_else(|| RedisConfig::from_url(url), Ok)?,
-            )),
+            Some("redis") | None => Self::Redis(Box::new(RedisConfig::from_url_or_address(url)?)),
             Some(feature) => Self::NotBuilt(feature),
             #[cfg(not(feature = "redis"))]
             None => Self::NotBuilt("redis"),

@@ -10,6 +10,7 @@ use crate::protocol::Quorum;
 use crate::protocol::safety::membership::change::{Plan, Role};
 use crate::protocol::safety::restart::RestartGuard;
 
+/// # Changing nodes
 impl LocksBuilder {
     /// Prepares to add or remove a node **while locks are held**. This builder must have the list of nodes
     /// and the [number](LocksBuilder::node_set) that the clients have before the change. To continue a change
@@ -38,7 +39,7 @@ impl LocksBuilder {
             NodeChange::Remove(text) => (text, false),
         };
         let mut sources = self.nodes.clone();
-        let mut place = nodes.iter().position(|node| node.address() == text);
+        let mut place = nodes.iter().position(|node| node.address() == text.trim_ascii());
         if place.is_none() {
             let config = self.complete(self.config_of_url(text)?);
             let node = config.start(nodes.len(), &env, &settings, self.protections)?;

@@ -1,4 +1,4 @@
-//! Counts the campaigns of a candidate, and remembers an end that nobody asked for.
+//! Counts the campaigns of a candidate, and records why one ended unexpectedly.
 
 use std::any::Any;
 use std::fmt;
@@ -9,7 +9,7 @@ use crate::env::lock;
 /// Why a candidate has stopped campaigning.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Interruption {
-    /// With the message of the panic, if that is known.
+    /// A panic, with its message if that is known.
     Panicked(Option<String>),
     Cancelled,
 }

@@ -1,4 +1,4 @@
-//! Lets many observers of one name follow the same looks, so that the nodes' load does not grow with their number.
+//! Lets many observers of one name share their queries, so that the nodes' load does not grow with their number.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
@@ -12,7 +12,7 @@ use crate::{Instant, LockName, LockView};
 /// The observers of one name that ask the nodes themselves.
 const MAX_INDEPENDENT: usize = 8;
 
-/// The latest look, with the time at which it began.
+/// The result of the latest query, with its start time.
 pub(super) type Latest = Option<(Instant, Arc<LockView>)>;
 
 /// The feeds by name and poll interval.
@@ -40,7 +40,7 @@ impl Feeds {
 }
 
 impl Feed {
-    /// The first call passes the sender to `start`, which must send looks until the channel closes.
+    /// The first call passes the sender to `start`, which must send results until the channel closes.
     pub(super) fn subscribe(&self, start: impl FnOnce(watch::Sender<Latest>)) -> watch::Receiver<Latest> {
         let open = || {
             let (sender, receiver) = watch::channel(None);

@@ -18,7 +18,7 @@ enum WorkState {
     Due(Instant),
     /// No heartbeat came by this time.
     Stalled(Instant),
-    /// A heartbeat came after a stall. The work moves again, but the term stays stalled.
+    /// A heartbeat came after a stall. The work runs again, but the term stays stalled.
     Resumed(Instant),
     /// The term has ended without a stall.
     Ended,
@@ -48,7 +48,7 @@ impl WorkState {
     }
 }
 
-/// A part of each clone of a [`Term`](super::Term). Work that still has one has not ended.
+/// A token in each clone of a [`Term`](super::Term). The work counts as running while one exists.
 pub(super) type InUse = watch::Receiver<()>;
 
 pub(super) struct Heartbeat {
@@ -129,7 +129,7 @@ impl Heartbeat {
         }
     }
 
-    /// Whether the work has stalled, and has neither ended nor moved since.
+    /// Whether the work has stalled, and has neither ended nor sent a heartbeat since.
     pub(super) fn is_stuck(&self) -> bool {
         matches!(self.progress(), WorkState::Stalled(_)) && !self.users.is_closed()
     }

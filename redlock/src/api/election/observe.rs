@@ -43,7 +43,7 @@ pub enum Observation {
 }
 
 impl Observation {
-    /// Whether both report the same.
+    /// Whether both observations report the same state.
     fn is_same(&self, other: &Self) -> bool {
         match (self, other) {
             (Self::Leader(one), Self::Leader(other)) => {
@@ -191,7 +191,7 @@ struct ObserverState {
     looked_at: Option<Instant>,
     /// How many notifications came since the last change.
     idle_notifications: u32,
-    /// The looks of a background task, which a surplus observer takes after its first.
+    /// The shared results of a background task. An observer above the limit uses them after its first query.
     followed: Option<watch::Receiver<feeds::Latest>>,
     _feed: Option<Arc<Feed>>,
 }

@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_winner_is_no_leader_yet() {
+    fn unannounced_winner_is_not_a_leader() {
         assert_eq!(Record::parse(&of_winner(&Candidate::named("h:1:2:3"), &CandidateText::new("x"))), None);
     }
 }

@@ -17,7 +17,7 @@ pub struct Leader {
     pub epoch: FencingToken,
     /// The value that it has [proclaimed](crate::Term::proclaim). Empty if there is none.
     pub value: String,
-    /// Its machine and process, and since when it leads, unless
+    /// The leader's host, process and start time, unless
     /// [`LocksBuilder::describe_holder`](crate::LocksBuilder::describe_holder) is off.
     pub holder: Holder,
 }

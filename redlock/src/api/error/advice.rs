@@ -9,7 +9,7 @@ use crate::id::LockName;
 use crate::node::RefusalReason;
 
 impl AcquireError {
-    /// Whether the lock was not available in time, although the nodes are well: [`AcquireError::Busy`], or
+    /// Whether the lock was not available in time, although the nodes are healthy: [`AcquireError::Busy`], or
     /// [`AcquireError::NoPermit`] for a semaphore.
     /// A job that is [not due](AcquireError::NotDue) counts too.
     pub fn is_busy(&self) -> bool {
@@ -48,7 +48,7 @@ impl AcquireError {
         }
     }
 
-    /// A short text for strangers, for example in an HTTP response. It contains no address, holder or name.
+    /// A short text for untrusted callers, for example in an HTTP response. It contains no address, holder or name.
     /// For logs use `Display`.
     pub fn public_text(&self) -> &'static str {
         match self {

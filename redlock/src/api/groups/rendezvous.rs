@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn the_score_is_what_the_documentation_says() {
+    fn score_matches_the_documentation() {
         let scores = ["a", "b", "c", "d"].map(|group| GroupHash::of(group).score(fnv1a(b"invoice:42")));
         assert_eq!(
             scores,

@@ -37,7 +37,7 @@ pub(super) fn is_outage(acquisition: &Acquisition<'_>) -> bool {
     acquisition.failure.as_ref().is_some_and(|failure| failure.cause == RoundFailure::Unreachable)
 }
 
-/// Names no node, unless an outage is the reason why they had no room.
+/// The error of an overloaded client. It names nodes only if their outage has caused the backlog.
 async fn explain_overload(acquisition: &mut Acquisition<'_>) -> AcquireError {
     let (waited, attempts) = (acquisition.waited(), acquisition.attempts());
     let (driver, started) = (&acquisition.core.driver, acquisition.request.started);

@@ -52,6 +52,7 @@ impl Lock {
     /// its data, or if most of their clocks are set forward. Two runs still do not overlap.
     ///
     /// The lock must be exclusive. It is not [handed over](Lock::handoff), and always has a fencing token.
+    #[doc(alias = "throttle")]
     pub fn once_per(self, period: Duration) -> Self {
         self.with(|lock| lock.once_per = Some(period))
     }

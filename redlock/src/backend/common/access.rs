@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::failure::Failure;
 use super::login::Login;
 use super::tls_files::TlsFiles;
 use crate::protections::Protections;
@@ -41,6 +42,16 @@ impl Default for Access {
 }
 
 impl Access {
+    /// Adds the likely scheme to the failure of a server that has not replied.
+    pub(crate) fn advise_scheme(&self, mut failure: Failure) -> Failure {
+        if let Some(scheme) = self.likely_scheme {
+            failure.detail += &format!(
+                " (no password was sent; if this is no plain Redis, repeat the scheme for each node: {scheme}://A,{scheme}://B)"
+            );
+        }
+        failure
+    }
+
     /// How long a backend waits for a reply: its own minimum, or longer if the settings allow it.
     pub(crate) fn reply_timeout(&self, min: Duration) -> Duration {
         self.node_timeout.unwrap_or(self.connect_timeout).max(min)

@@ -4,6 +4,8 @@ use std::collections::HashSet;
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
 
+use super::spelling;
+
 /// A host and a port.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct Endpoint {
@@ -28,6 +30,10 @@ impl Endpoint {
     ///
     /// The error says what is wrong. It repeats no part of the text, which may hold a password.
     pub(crate) fn parse(text: &str, default_port: u16) -> Result<Self, &'static str> {
+        let text = spelling::trim(text);
+        if text.contains([',', ';', ' ', '\n']) {
+            return Err(spelling::SEVERAL);
+        }
         let (host, port) = match text.strip_prefix('[') {
             Some(rest) => {
                 let (host, behind) = rest.split_once(']').ok_or("a bracket is not closed")?;

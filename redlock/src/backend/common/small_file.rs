@@ -12,12 +12,18 @@ pub(crate) const LONGEST: u64 = 4 << 20;
 pub(crate) fn read(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     // One byte more than allowed shows that the file is too long.
-    let read = File::open(path)?.take(LONGEST + 1).read_to_end(&mut bytes)?;
+    let read = File::open(trimmed(path))?.take(LONGEST + 1).read_to_end(&mut bytes)?;
     if u64::try_from(read).is_ok_and(|read| read <= LONGEST) {
         return Ok(bytes);
     }
     let problem = format!("it has more than {} MiB; check the path", LONGEST >> 20);
     Err(io::Error::new(io::ErrorKind::FileTooLarge, problem))
+}
+
+/// Removes white space around a path, if the file exists only without it.
+pub(crate) fn trimmed(path: &Path) -> &Path {
+    let short = path.to_str().map_or(path, |text| Path::new(super::spelling::trim(text)));
+    if short != path && !path.exists() && short.exists() { short } else { path }
 }
 
 /// Whether the path is a pipe or a device, which cannot be read a second time.
@@ -27,7 +33,7 @@ pub(crate) fn is_stream(path: &Path) -> bool {
 
 /// A path that means the same file after the working directory has changed.
 pub(crate) fn absolute(path: &Path) -> PathBuf {
-    std::path::absolute(path).unwrap_or_else(|_| path.to_owned())
+    std::path::absolute(trimmed(path)).unwrap_or_else(|_| path.to_owned())
 }
 
 /// Reads text in UTF-8, or in UTF-16 with a byte order mark, as some editors write it.
@@ -35,7 +41,8 @@ pub(crate) fn read_text(path: &Path) -> io::Result<String> {
     text(&read(path)?).map_err(|problem| io::Error::new(io::ErrorKind::InvalidData, problem))
 }
 
-fn text(bytes: &[u8]) -> Result<String, String> {
+/// Decodes the content of a file, as [`read_text`] does.
+pub(super) fn text(bytes: &[u8]) -> Result<String, String> {
     let wide = |rest: &[u8], number: fn([u8; 2]) -> u16| {
         let (pairs, odd) = rest.as_chunks();
         let units: Vec<u16> = pairs.iter().copied().map(number).collect();

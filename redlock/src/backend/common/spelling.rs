@@ -1,4 +1,25 @@
-//! Finds characters that look right in a file or a URL, and are wrong.
+//! Cleans up typed values, and names the mistakes that are hard to see in them.
+
+/// The reason of an error where a list stands in place of one address.
+pub(crate) const SEVERAL: &str =
+    "it looks like several addresses; separate them by commas, and in a program pass `list.split(',')`";
+
+/// Removes spaces, line breaks and a byte order mark around a value. Never use it on a secret, or on a part of a key.
+pub(crate) fn trim(text: &str) -> &str {
+    text.trim_matches(|c: char| c.is_ascii_whitespace() || c == '\u{feff}')
+}
+
+/// Drops the blank item that a last comma leaves in a split list.
+///
+/// Other blank items stay, and are refused later. They may be unset variables, and a majority of a list that lacks two
+/// nodes need not overlap a majority of the full list.
+pub(crate) fn without_last_comma<T: AsRef<str>>(items: impl IntoIterator<Item = T>) -> Vec<T> {
+    let mut items: Vec<T> = items.into_iter().collect();
+    if matches!(&items[..], [_, .., last] if trim(last.as_ref()).is_empty()) {
+        items.pop();
+    }
+    items
+}
 
 /// The character that people take this one for, in words.
 fn looks_like(c: char) -> Option<&'static str> {
@@ -23,19 +44,33 @@ pub(crate) fn look_alike(text: &str) -> Option<String> {
     found.map(|(c, meant)| format!("U+{:04X} only looks like {meant}", u32::from(c)))
 }
 
+/// Names quotation marks around a value, as an environment file of Docker keeps them.
+pub(crate) fn quotation_marks(text: &str) -> Option<String> {
+    const QUOTES: [char; 3] = ['"', '\'', '`'];
+    (text.starts_with(QUOTES) || text.ends_with(QUOTES))
+        .then(|| "it has a quotation mark around it, which only a shell takes away: leave it out".to_owned())
+}
+
 /// Names a common mistake in a URL that could not be read. The text repeats no part of the URL, which may
 /// hold a password.
 pub(crate) fn mistake_in_url(url: &str) -> Option<String> {
-    const QUOTES: [char; 3] = ['"', '\'', '`'];
-    if url.starts_with(QUOTES) || url.ends_with(QUOTES) {
-        return Some(
-            "it has a quotation mark around it, which only a shell takes away: leave it out".to_owned(),
-        );
+    let url = trim(url);
+    if url.is_empty() {
+        return Some("it is empty; look for a doubled comma or an unset variable".to_owned());
+    }
+    if let Some(marks) = quotation_marks(url) {
+        return Some(marks);
     }
     if let Some(character) = look_alike(url) {
         return Some(format!("one of its characters is wrong: {character}"));
     }
-    let (_, rest) = url.split_once("://")?;
+    if url.matches("://").count() > 1 || url.rsplit('@').next()?.contains(';') {
+        return Some(SEVERAL.to_owned());
+    }
+    let Some((_, rest)) = url.split_once("://") else {
+        let has_scheme = [":/", "//", ":\\"].iter().any(|separator| url.contains(separator));
+        return has_scheme.then(|| "its scheme must be followed by ://".to_owned());
+    };
     let (login, _) = rest.rsplit_once('@')?;
     let mark = login.chars().find(|c| matches!(c, '#' | '?' | '/' | '@'))?;
     Some(format!(

@@ -3,7 +3,6 @@
 mod expiry;
 mod verifier;
 
-use std::borrow::Cow;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
@@ -19,7 +18,7 @@ use tokio_rustls::client::TlsStream;
 use super::crypto::provider;
 use super::failure::{Failure, lack_of_descriptors};
 use super::tls_files::{TlsFiles, TlsProblem, TlsProfile};
-use super::{handshake, small_file};
+use super::{handshake, small_file, spelling};
 use crate::env::lock;
 use crate::node::NodeErrorKind;
 use expiry::{Expiry, Validity};
@@ -29,6 +28,9 @@ use verifier::{Aliases, Verifier};
 pub(crate) const CA: &str = "certificates of the authorities to trust";
 pub(crate) const CERT: &str = "the client's certificate";
 pub(crate) const KEY: &str = "the private key of the client's certificate";
+
+/// The first byte of a binary certificate or key.
+const DER_SEQUENCE: u8 = 0x30;
 
 /// The TLS settings of a node, which follow its files.
 pub(crate) struct Tls {
@@ -98,7 +100,7 @@ pub(crate) struct TlsPems {
 pub(crate) struct PemFile {
     path: PathBuf,
     expected: &'static str,
-    bytes: Vec<u8>,
+    pub(crate) text: String,
 }
 
 impl TlsPems {
@@ -138,9 +140,9 @@ impl TlsPems {
             .with_custom_certificate_verifier(Arc::new(verifier));
         let mut config = match &self.identity {
             None => builder.with_no_client_auth(),
-            Some((cert, key)) => {
-                builder.with_client_auth_cert(cert.certificates()?, key.private_key()?).map_err(unusable)?
-            }
+            Some((cert, key)) => builder
+                .with_client_auth_cert(cert.certificates()?, key.private_key()?)
+                .map_err(|error| refused_identity(&error, cert, key))?,
         };
         config.alpn_protocols.extend(profile.alpn.map(Vec::from));
         if profile.no_resumption {
@@ -174,17 +176,21 @@ impl TlsPems {
 
 impl PemFile {
     fn read(path: &Path, expected: &'static str) -> Result<Self, TlsProblem> {
-        let mut file = Self { path: path.to_owned(), expected, bytes: Vec::new() };
-        file.bytes = small_file::read(path).map_err(|error| file.problem(error))?;
+        let mut file = Self { path: path.to_owned(), expected, text: String::new() };
+        let bytes = small_file::read(path).map_err(|error| file.problem(error))?;
+        // Comments between the sections may have any encoding.
+        let text = small_file::text(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned());
+        if bytes.starts_with(&[DER_SEQUENCE]) && !text.contains("-----BEGIN") {
+            return Err(file.problem("it looks like DER or PKCS #12, so convert it"));
+        }
+        // Joined files have byte order marks in the middle, and text from YAML is indented.
+        let lines = text.split(['\r', '\n']).map(spelling::trim).filter(|line| !line.is_empty());
+        file.text = lines.flat_map(|line| [line, "\n"]).collect();
         Ok(file)
     }
 
-    pub(crate) fn text(&self) -> Cow<'_, str> {
-        String::from_utf8_lossy(&self.bytes)
-    }
-
     fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, TlsProblem> {
-        let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(&self.bytes).collect();
+        let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(self.text.as_bytes()).collect();
         match found {
             Ok(certificates) if certificates.is_empty() => Err(self.problem("no certificate in it")),
             found => found.map_err(|_| self.problem("not valid PEM")),
@@ -192,13 +198,35 @@ impl PemFile {
     }
 
     fn private_key(&self) -> Result<PrivateKeyDer<'static>, TlsProblem> {
-        PrivateKeyDer::from_pem_slice(&self.bytes).map_err(|_| self.problem("no valid private key in it"))
+        PrivateKeyDer::from_pem_slice(self.text.as_bytes()).map_err(|_| {
+            match self.text.contains("ENCRYPTED") {
+                true => self.problem("the key is encrypted, so save it without a passphrase"),
+                false => self.problem("no valid private key in it"),
+            }
+        })
     }
 
     /// The reason never repeats a byte of the file, which may be a key.
     fn problem(&self, reason: impl ToString) -> TlsProblem {
         TlsProblem::File { path: self.path.clone(), expected: self.expected, reason: reason.to_string() }
     }
+}
+
+/// Names the file at fault. rustls calls even the client's own certificate that of a peer.
+fn refused_identity(error: &rustls::Error, cert: &PemFile, key: &PemFile) -> TlsProblem {
+    let (cert, key) = (cert.path.display(), key.path.display());
+    unusable(match error {
+        _ if error.to_string().contains("UnsupportedCertVersion") => {
+            format!("the client certificate {cert} has X.509 version 1; issue it again as version 3")
+        }
+        rustls::Error::InvalidCertificate(reason) => {
+            format!("the client certificate {cert} is invalid: {reason}")
+        }
+        rustls::Error::InconsistentKeys(_) => {
+            format!("the key {key} does not belong to the first certificate in {cert}")
+        }
+        _ => format!("the key {key} cannot be used: {error}"),
+    })
 }
 
 fn unusable(error: impl ToString) -> TlsProblem {

@@ -26,10 +26,11 @@ pub(crate) enum UrlError {
 
 impl<'a> ServerUrl<'a> {
     pub(crate) fn parse(text: &'a str) -> Result<Self, UrlError> {
+        let text = super::spelling::trim(text);
         if text.contains(char::is_control) {
             return Err(UrlError::ControlCharacter);
         }
-        let (scheme, rest) = text.trim_matches(' ').split_once(':').ok_or(UrlError::NoScheme)?;
+        let (scheme, rest) = text.split_once(':').ok_or(UrlError::NoScheme)?;
         let is_scheme = |c: char| c.is_ascii_alphanumeric() || "+-.".contains(c);
         if !scheme.starts_with(|c: char| c.is_ascii_alphabetic()) || !scheme.chars().all(is_scheme) {
             return Err(UrlError::NoScheme);
@@ -75,7 +76,7 @@ mod tests {
         for text in ["", "h", "10.0.0.1:6379", "://h", "a b://h"] {
             assert_eq!(ServerUrl::parse(text).err(), Some(UrlError::NoScheme), "{text}");
         }
-        assert_eq!(ServerUrl::parse("redis://h\n").err(), Some(UrlError::ControlCharacter));
+        assert_eq!(ServerUrl::parse("redis://h\n:1").err(), Some(UrlError::ControlCharacter));
     }
 
     #[test]

@@ -55,7 +55,7 @@ mod tests {
             ("http://h", EtcdConfigError::Scheme),
             ("etcd://", EtcdConfigError::NoEndpoints),
             ("etcd://u:p@", EtcdConfigError::NoEndpoints),
-            ("etcd://h,", EtcdConfigError::Endpoint { number: 2 }),
+            ("etcd://h,,i", EtcdConfigError::Endpoint { number: 2 }),
             ("etcd://h,h:0", EtcdConfigError::Endpoint { number: 2 }),
             ("etcd://h:+1", EtcdConfigError::Endpoint { number: 1 }),
             ("etcd://::1", EtcdConfigError::Endpoint { number: 1 }),
@@ -65,7 +65,7 @@ mod tests {
             ("etcd://u:@h", EtcdConfigError::LoginIncomplete),
             ("etcd://h/x", EtcdConfigError::Trailing { part: "path (/)" }),
             ("etcd://h?x", EtcdConfigError::Trailing { part: "query (?)" }),
-            ("etcd://h\n", EtcdConfigError::ControlCharacter),
+            ("etcd://h\n:1", EtcdConfigError::ControlCharacter),
             ("etcd://u:%ff@h", EtcdConfigError::Encoding { part: "password" }),
         ] {
             assert_eq!(bad(url), error, "{url}");
@@ -77,7 +77,7 @@ mod tests {
         for url in [
             "etcd://u:hunter2@",
             "etcd://u:hunter2@h:port",
-            "etcd://u:hunter2@h,",
+            "etcd://u:hunter2@h,,",
             "etcd://u:hunter2@h/x",
             "etcd://u:x/hunter2@h",
             "etcd://u:hunter2%ff@h",

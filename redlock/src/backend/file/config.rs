@@ -86,7 +86,7 @@ impl FileConfig {
     /// [`FileConfigError::Url`].
     pub fn from_url(url: &str) -> Result<Self, FileConfigError> {
         let refused = |problem| FileConfigError::Url { problem };
-        let rest = match url.split_once("://") {
+        let rest = match url.trim_start().split_once("://") {
             Some((scheme, rest)) if scheme.eq_ignore_ascii_case("file") => rest,
             _ => return Err(refused("it does not begin with file://")),
         };

@@ -38,7 +38,7 @@ impl MemcachedConfig {
 
     /// One server, by its host name or IP address (IPv6 without brackets), on the default port.
     pub fn new(host: impl Into<String>) -> Self {
-        Self::of(vec![Endpoint { host: host.into(), port: Self::DEFAULT_PORT }])
+        Self::of(vec![Endpoint { host: spelling::trim(&host.into()).to_owned(), port: Self::DEFAULT_PORT }])
     }
 
     pub(super) fn of(servers: Vec<Endpoint>) -> Self {
@@ -72,6 +72,7 @@ impl MemcachedConfig {
     /// # Errors
     /// [`MemcachedConfigError`] if there is no address, one cannot be read, or one is given twice.
     pub fn sharded<I: IntoIterator<Item: AsRef<str>>>(addresses: I) -> Result<Self, MemcachedConfigError> {
+        // A blank last address is refused too: without that server, names would map to other ones.
         let servers = Endpoint::parse_list(addresses, Self::DEFAULT_PORT).map_err(|error| match error {
             ListError::Empty => MemcachedConfigError::NoAddresses,
             ListError::Invalid { number, .. } => MemcachedConfigError::Address { number },

@@ -68,7 +68,7 @@ mod tests {
             "memcached://:hunter2@h",
             "memcached://hunter2@h",
             "memcached://a b",
-            "memcached://h\n",
+            "memcached://h\n:1",
         ] {
             let error = MemcachedConfig::from_url(url).unwrap_err();
             assert!(!format!("{error} {error:?}").contains("hunter2"), "{error:?}");

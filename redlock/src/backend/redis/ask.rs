@@ -44,6 +44,9 @@ impl Queries {
         let credentials = login::credentials(dialer, config).await?;
         // With several addresses, fred would never get past one that drops packets.
         let address = match (&credentials, &addresses[..]) {
+            (None, _) if dialer.access.likely_scheme.is_some() => {
+                Opened::connect(dialer, &server, addresses, None).await?.1
+            }
             (None, &[only]) => only,
             (None, _) => dialer.open_tcp(addresses).await?.1,
             (Some(credentials), &[only]) if self.take_login(only, credentials) => only,

@@ -60,7 +60,7 @@ impl RedisConfig {
     /// A Redis on `host` (a name or an IP address, IPv6 without brackets), with defaults for everything else.
     pub fn new(host: impl Into<String>) -> Self {
         Self {
-            host: host.into(),
+            host: spelling::trim(&host.into()).to_owned(),
             port: Self::DEFAULT_PORT,
             socket: None,
             db: None,

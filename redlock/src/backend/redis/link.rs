@@ -116,7 +116,7 @@ async fn live(core: &Arc<Core>) -> Failure {
             // Another store has another default port.
             let is_other_port =
                 config.port == RedisConfig::DEFAULT_PORT && config.access.likely_scheme != Some("rediss");
-            if is_other_port { with_likely_scheme(failure, &config) } else { failure }
+            if is_other_port { config.access.advise_scheme(failure) } else { failure }
         })?;
         core.state.on_opened();
         let noted = Arc::clone(core);
@@ -133,7 +133,7 @@ async fn live(core: &Arc<Core>) -> Failure {
             _ => failure,
         });
         let session = session.map_err(|failure| match opened.connection.replies() {
-            0 => with_likely_scheme(failure, &config),
+            0 => config.access.advise_scheme(failure),
             _ => failure,
         })?;
         if credentials.is_some() {
@@ -155,16 +155,6 @@ async fn live(core: &Arc<Core>) -> Failure {
     };
     if core.config.topology != Topology::Fixed {
         failure.detail = format!("master {}: {}", config.address(), failure.detail);
-    }
-    failure
-}
-
-/// Adds advice to the failure of a server that has not replied.
-fn with_likely_scheme(mut failure: Failure, config: &RedisConfig) -> Failure {
-    if let Some(scheme) = config.access.likely_scheme {
-        failure.detail += &format!(
-            " (no password was sent; if this is no plain Redis, repeat the scheme for each node: {scheme}://A,{scheme}://B)"
-        );
     }
     failure
 }

@@ -24,7 +24,10 @@ pub(super) async fn credentials(
     dialer: &Dialer,
     config: &RedisConfig,
 ) -> Result<Option<Credentials>, Failure> {
-    dialer.credentials(&config.access.login, &config.server_address()).await
+    let mut login = config.access.login.clone();
+    // Redis allows no white space in the name of a user.
+    login.username = login.username.map(|name| name.trim_ascii().to_owned());
+    dialer.credentials(&login, &config.server_address()).await
 }
 
 /// Logs in. `auth` sends AUTH with the given arguments.

@@ -40,7 +40,10 @@ impl Opened {
         let (stream, address) = dialer.open_at(server, addresses).await?;
         let (connection, reader) = Connection::new(dialer, stream, Peer::Tcp(address));
         let opened = Self::start(dialer, connection, reader, |_, _| ());
-        opened.verify_protocol(dialer).await?;
+        opened.verify_protocol(dialer).await.map_err(|failure| match opened.connection.replies() {
+            0 => dialer.access.advise_scheme(failure),
+            _ => failure,
+        })?;
         opened.log_in(dialer, credentials).await?;
         Ok((opened, address))
     }

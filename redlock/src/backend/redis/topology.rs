@@ -2,6 +2,7 @@
 
 use super::config::RedisConfigError;
 use crate::backend::common::endpoint::{Endpoint, ListError};
+use crate::backend::common::spelling;
 
 /// How the server is found.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,6 +29,7 @@ impl Topology {
         master_name: String,
         sentinels: Vec<impl AsRef<str>>,
     ) -> Result<Self, RedisConfigError> {
+        let master_name = spelling::trim(&master_name).to_owned();
         // Sentinel allows no other names. The name is part of the node's address, which is printed.
         let is_valid = (1..=128).contains(&master_name.len())
             && master_name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte));
@@ -49,7 +51,7 @@ fn addresses(
     of: &'static str,
     port: u16,
 ) -> Result<Vec<Endpoint>, RedisConfigError> {
-    Endpoint::parse_list(texts, port).map_err(|error| match error {
+    Endpoint::parse_list(spelling::without_last_comma(texts), port).map_err(|error| match error {
         ListError::Empty => RedisConfigError::NoAddresses { of },
         ListError::Invalid { number, .. } => RedisConfigError::Address { number, of },
         ListError::Duplicate { endpoint, .. } => {
@@ -82,7 +84,7 @@ mod tests {
         let of = "Cluster members";
         assert_eq!(cluster(&[]), RedisConfigError::NoAddresses { of });
         for bad in
-            ["", "redis://:s3cret@h", "u:s3cret@h:1", "h:0", "h:x", "h:1/2", "h h", ":1", "h?x", "h#x", "::1"]
+            ["redis://:s3cret@h", "u:s3cret@h:1", "h:0", "h:x", "h:1/2", "h h", ":1", "h?x", "h#x", "::1"]
         {
             let error = cluster(&["a:1", bad]);
             assert_eq!(error, RedisConfigError::Address { number: 2, of }, "{bad}");
@@ -94,7 +96,7 @@ mod tests {
 
     #[test]
     fn the_name_of_a_master_has_the_letters_that_sentinels_allow() {
-        for name in ["", "a b", "a\n", "a/b", "a@b", "ä", &"a".repeat(129)] {
+        for name in ["", "a b", "a\nb", "a/b", "a@b", "ä", &"a".repeat(129)] {
             assert_eq!(
                 RedisConfig::sentinel(name, ["h"]).unwrap_err(),
                 RedisConfigError::MasterName,

@@ -10,6 +10,7 @@ use super::config::{RedisConfig, RedisConfigError, TlsFiles};
 use crate::backend::common::access::Access;
 use crate::backend::common::endpoint::{Endpoint, MISSING_HOST};
 use crate::backend::common::login::{Login, Password};
+use crate::backend::common::spelling;
 use crate::backend::common::url::{self, ServerUrl};
 
 /// No error repeats the input: whatever is misplaced in it may be a password.
@@ -67,9 +68,23 @@ fn login(url: &ServerUrl<'_>) -> Result<Login, RedisConfigError> {
 }
 
 impl RedisConfig {
+    /// Parses an item of a list of nodes: a URL, or an address without a scheme.
+    pub(crate) fn from_url_or_address(text: &str) -> Result<Self, RedisConfigError> {
+        let reason = match Endpoint::parse(text, Self::DEFAULT_PORT) {
+            Ok(endpoint) => return Ok(Self::new(endpoint.host).port(endpoint.port)),
+            Err(_) if text.contains("://") => return Self::from_url(text),
+            Err(_) if text.contains(['@', '/']) => "a login, database or path needs a scheme",
+            Err(reason) => reason,
+        };
+        Self::refuse_foreign_format(text)?;
+        Err(RedisConfigError::Malformed {
+            reason: spelling::mistake_in_url(text).unwrap_or_else(|| reason.to_owned()),
+        })
+    }
+
     /// Parses `host`, `host:port` or `[IPv6]:port`. `None` for anything else.
     pub(crate) fn from_address(text: &str) -> Option<Self> {
-        let endpoint = Endpoint::parse(text.trim_matches(' '), RedisConfig::DEFAULT_PORT).ok()?;
+        let endpoint = Endpoint::parse(text, RedisConfig::DEFAULT_PORT).ok()?;
         Some(Self::new(endpoint.host).port(endpoint.port))
     }
 }

@@ -8,6 +8,7 @@ use super::url;
 use crate::backend::common::access::Access;
 use crate::backend::common::endpoint::{self, Endpoint, ListError};
 use crate::backend::common::login::Login;
+use crate::backend::common::spelling;
 use crate::backend::common::tls_files::TlsProblem;
 
 /// How to reach a ZooKeeper ensemble: all its members are one node. `Debug` shows no password.
@@ -136,6 +137,7 @@ impl ZooKeeperConfig {
     /// [`ZooKeeperConfigError::MissingHost`] and [`ZooKeeperConfigError::Member`].
     pub fn new<I: IntoIterator<Item: AsRef<str>>>(members: I) -> Result<Self, ZooKeeperConfigError> {
         let wrong = |position, reason| ZooKeeperConfigError::Member { position, reason };
+        let members = spelling::without_last_comma(members);
         let members = Endpoint::parse_list(members, Self::DEFAULT_PORT).map_err(|error| match error {
             ListError::Empty => ZooKeeperConfigError::MissingHost,
             ListError::Invalid { number, reason } => wrong(number, reason),

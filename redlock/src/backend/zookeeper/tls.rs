@@ -61,10 +61,10 @@ impl Certificates {
 fn convert(pems: &TlsPems) -> Result<TlsCerts, Error> {
     let mut builder = TlsCerts::builder();
     if let Some(ca) = &pems.ca {
-        builder = builder.with_ca(TlsCa::from_pem(&ca.text())?);
+        builder = builder.with_ca(TlsCa::from_pem(&ca.text)?);
     }
     if let Some((cert, key)) = &pems.identity {
-        builder = builder.with_identity(TlsIdentity::from_pem(&cert.text(), &key.text())?);
+        builder = builder.with_identity(TlsIdentity::from_pem(&cert.text, &key.text)?);
     }
     builder.build()
 }

@@ -197,7 +197,7 @@ fn other_tables_of_the_file_belong_to_the_application() {
 }
 
 #[test]
-fn tls_files_are_found_from_the_folder_of_the_configuration_file() {
+fn tls_paths_are_relative_to_the_file() {
     let folder = tempfile::tempdir().unwrap();
     for name in ["ca.pem", "cert.pem", "key.pem"] {
         std::fs::write(folder.path().join(name), "pem").unwrap();
@@ -242,6 +242,7 @@ fn the_environment_names_nodes_or_a_file_or_nothing() {
             "REDLOCK_NODES" => nodes.clone(),
             "REDLOCK_NODE_SET" => number.map(OsString::from),
             "REDLOCK_PASSWORD" | "REDLOCK_MAX_EXPIRATION" | "REDLOCK_TRUST_AOF" => None,
+            "REDLOCK_PASSWORD_FILE" | "REDLOCK_USERNAME" | "REDLOCK_CA_FILE" => None,
             other => panic!("{other} was asked for"),
         })
     };

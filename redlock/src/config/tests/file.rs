@@ -21,7 +21,7 @@ fn directory_is_relative_to_the_configuration_file() {
 }
 
 #[test]
-fn without_a_directory_there_is_no_lock() {
+fn directory_is_required() {
     for (text, place) in [
         ("[lock.file]", "[lock.file]"),
         ("[lock.file]\ndirectory = ''", "[lock.file] directory"),

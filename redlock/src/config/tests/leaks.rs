@@ -137,7 +137,7 @@ proptest! {
     }
 
     #[test]
-    fn nothing_that_looks_like_a_configuration_makes_it_panic_or_leak(
+    fn generated_files_never_panic_or_leak(
         lines in prop::collection::vec(line(), 0..8),
         end in prop::sample::select(vec!["\n", "\r\n", " "]),
     ) {
@@ -147,7 +147,7 @@ proptest! {
     }
 
     #[test]
-    fn a_file_cut_short_or_changed_anywhere_makes_nothing_panic(
+    fn damaged_files_never_panic(
         cut in 0..=include_str!("../due-etc.toml").chars().count(),
         put in "\\PC?",
     ) {

@@ -61,7 +61,7 @@ fn every_key_reaches_its_setting() {
 }
 
 #[test]
-fn mistakes_are_refused_with_line_and_key_and_without_a_password() {
+fn errors_name_key_and_line_but_no_secret() {
     for (text, kind, message) in [
         (
             "addrs = []",

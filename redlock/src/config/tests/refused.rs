@@ -238,7 +238,7 @@ fn cluster_refuses_the_restart_guard() {
 }
 
 #[test]
-fn a_member_of_a_cluster_or_a_sentinel_is_named_once() {
+fn duplicate_member_or_sentinel_is_refused() {
     for (master, of) in [("", "Cluster members"), ("masterName = 'm'\n", "sentinels")] {
         let (kind, message) = refused(&format!("[lock.redis]\n{master}addrs = ['a:1', 'b:1', 'A:1']"));
         assert_eq!(kind, ConfigErrorKind::InvalidValue);

@@ -35,7 +35,7 @@ fn every_key_reaches_its_setting() {
 
 #[cfg(feature = "_tls")]
 #[test]
-fn files_are_looked_for_from_the_folder_of_the_configuration() {
+fn tls_paths_are_relative_to_the_file() {
     let directory = tempfile::tempdir().unwrap();
     for file in ["ca.pem", "client.pem", "client.key"] {
         std::fs::write(directory.path().join(file), "").unwrap();

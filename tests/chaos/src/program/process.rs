@@ -18,8 +18,15 @@ use super::excerpt::Excerpt;
 use super::{keeper, locked, tree};
 
 /// The user's own settings must not lead a program to other nodes than those of the run.
-const HIDDEN_VARIABLES: [&str; 4] =
-    ["REDLOCK_CONFIG", "REDLOCK_NODES", "REDLOCK_NODE_SET", "REDLOCK_PASSWORD"];
+const HIDDEN_VARIABLES: [&str; 7] = [
+    "REDLOCK_CONFIG",
+    "REDLOCK_NODES",
+    "REDLOCK_NODE_SET",
+    "REDLOCK_PASSWORD",
+    "REDLOCK_PASSWORD_FILE",
+    "REDLOCK_USERNAME",
+    "REDLOCK_CA_FILE",
+];
 const KILL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The time that a busy engine gets to start or to remove a container.
 const ENGINE_TIMEOUT: Duration = Duration::from_secs(60);

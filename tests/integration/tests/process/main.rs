@@ -6,6 +6,7 @@ mod crypto_provider;
 mod end_of_life;
 mod fork;
 mod observability;
+mod overrun;
 mod process_default;
 mod secrets;
 mod shortages;

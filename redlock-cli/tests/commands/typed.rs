@@ -1,0 +1,139 @@
+//! Variables, options and TLS files as people provide them.
+
+use std::fs;
+use std::process::Command;
+
+use redlock::testing::servers::{RedisFleet, RedisServer};
+use redlock_testkit::support::Certificates;
+
+use crate::support::{Sandbox, client, configured, finish, fleet, listed, redlock};
+
+/// A job with the nodes in the variable, and one with the nodes in the option.
+fn jobs(list: &str) -> [Command; 2] {
+    let mut by_variable = redlock(["run", "-w", "20 Sec", "a", "true"]);
+    by_variable.env("REDLOCK_NODES", list);
+    [by_variable, redlock(["run", "-w", "20", "--nodes", list, "a", "true"])]
+}
+
+#[test]
+fn variables_suffice_for_tls_and_login() {
+    let (certificates, sandbox) = (Certificates::new(), Sandbox::new());
+    let server =
+        RedisServer::options().tls(certificates.server(false)).arg("--requirepass", "other").start().unwrap();
+    server.command(&["ACL", "SETUSER", "App", "on", "> Open Sesame ", "~*", "+@all"]).unwrap();
+    let list = format!("rediss://{},\r\n", server.tls_url().unwrap().rsplit('@').next().unwrap());
+    let password = format!("{}\r", sandbox.write("password", " Open Sesame \r\n").display());
+    let builder = client(&[]).nodes(list.split(',')).username("App\n").password_file(&password);
+    drop(builder.tls(certificates.trusting()).init_blocking().unwrap());
+    for mut job in jobs(&list) {
+        job.env("REDLOCK_CA_FILE", certificates.text("ca.crt") + " ").env("REDLOCK_TRUST_AOF", "No\r");
+        job.env("REDLOCK_USERNAME", "App\r").env("REDLOCK_PASSWORD_FILE", &password);
+        assert_eq!(finish(&mut job).exits(0).stderr, "");
+        job.env("REDLOCK_PASSWORD", "other").env_remove("REDLOCK_USERNAME");
+        finish(&mut job).exits(0).reports("REDLOCK_PASSWORD_FILE is set, but has no effect");
+        finish(
+            job.env_remove("REDLOCK_PASSWORD")
+                .env("REDLOCK_PASSWORD_FILE", sandbox.write("default", "other")),
+        )
+        .exits(0);
+    }
+}
+
+#[test]
+fn urls_override_access_variables() {
+    let fleet = fleet(1);
+    for mut job in jobs(&fleet.urls()[0]) {
+        job.envs(
+            ["REDLOCK_USERNAME", "REDLOCK_PASSWORD_FILE", "REDLOCK_CA_FILE"].map(|name| (name, "sesame")),
+        );
+        let ran = finish(job)
+            .exits(0)
+            .reports("REDLOCK_USERNAME is set, but")
+            .reports("REDLOCK_CA_FILE is set, but");
+        assert!(!ran.stderr.contains("sesame"), "{ran}");
+    }
+}
+
+#[test]
+fn pem_files_are_read_as_editors_save_them() {
+    let certificates = Certificates::new();
+    let server = RedisServer::options().tls(certificates.server(true)).start().unwrap();
+    let files = ["ca.crt", "client.crt", "client.key"].map(|name| certificates.path(name));
+    let texts = files.each_ref().map(|file| fs::read_to_string(file).unwrap());
+    let editors: [fn(&str) -> Vec<u8>; 4] = [
+        |text| format!("\u{feff}{}", text.replace('\n', "\r\n")).into(),
+        |text| format!("\u{feff}{text}").encode_utf16().flat_map(u16::to_le_bytes).collect(),
+        |text| format!("  {}", text.replace('\n', " \n  ")).into(),
+        |text| [&b"# Z\xFCrich\n\xEF\xBB\xBF"[..], text.as_bytes()].concat(),
+    ];
+    for save in editors {
+        files.iter().zip(&texts).for_each(|(file, text)| fs::write(file, save(text)).unwrap());
+        let locks = client(&[server.tls_url().unwrap()]).tls(certificates.mutual()).init_blocking().unwrap();
+        locks.lock("a").acquire().unwrap().release().unwrap();
+    }
+}
+
+#[test]
+fn unusable_client_identity_names_file_and_cause() {
+    let server = RedisServer::start().unwrap();
+    let key = |kind: &str, headers: &str| {
+        format!("-----BEGIN {kind} PRIVATE KEY-----\n{headers}AAAA\n-----END {kind} PRIVATE KEY-----\n")
+    };
+    for (file, content, cause) in [
+        ("client.key", key("ENCRYPTED", ""), "the key is encrypted"),
+        (
+            "client.key",
+            key("RSA", "Proc-Type: 4,ENCRYPTED\nDEK-Info: AES-128-CBC,00\n\n"),
+            "the key is encrypted",
+        ),
+        (
+            "client.key",
+            fs::read_to_string(Certificates::new().path("client.key")).unwrap(),
+            "does not belong to",
+        ),
+        ("client.crt", include_str!("version-1.crt").to_owned(), "X.509 version 1"),
+        ("client.crt", "\x30\x03\x02\x01\x00".to_owned(), "DER"),
+    ] {
+        let certificates = Certificates::new();
+        fs::write(certificates.path(file), content).unwrap();
+        let [ca, cert, key] = ["ca.crt", "client.crt", "client.key"].map(|name| certificates.text(name));
+        let keys = format!("caFile = '{ca}'\ncertFile = '{cert}'\nkeyFile = '{key}'");
+        finish(configured(&[server.address()], &keys, &["run", "a", "true"]))
+            .exits(78)
+            .reports(cause)
+            .reports(file);
+    }
+}
+
+#[test]
+fn value_after_a_switch_is_refused() {
+    let sandbox = Sandbox::new();
+    let run = |line: &str| finish(sandbox.run(&line.split(' ').collect::<Vec<_>>()));
+    for line in ["--trust-aof true echo -- date", "--verbose False echo date", "a --trust-aof true echo"] {
+        assert_eq!(run(line).exits(64).reports("takes no value").stdout, "");
+    }
+    assert_eq!(run("--trust-aof 1 true").exits(0).stderr.matches("takes no value").count(), 1);
+    for line in [
+        "--trust-aof -- true echo",
+        "--trust-aof true -- echo",
+        "a --trust-aof true",
+        "a echo --trust-aof true b",
+    ] {
+        assert_eq!(run(line).exits(0).stderr, "", "{line}");
+    }
+}
+
+#[test]
+fn long_ttl_warns_before_the_quarantine() {
+    let fleet = RedisFleet::start(1).unwrap();
+    let job = ["run", "--log", "TEXT", "-n", "a", "true"];
+    let ran =
+        finish(configured(&fleet.urls(), "expiration = '10m'", &job)).exits(69).reports("a long TTL raises");
+    let [warning, quarantine] =
+        ["grants no lock for 600s", "in quarantine"].map(|text| ran.stderr.find(text).unwrap());
+    assert!(warning < quarantine, "{ran}");
+
+    finish(listed(&fleet, &["init", "--yes", "--max-ttl=30s"])).exits(0);
+    finish(listed(&fleet, &["run", "--ttl", "10m", "a", "true"])).exits(78).reports("--max-time");
+    finish(listed(&fleet, &["run", "--max-time", "10m", "a", "true"])).exits(0);
+}

@@ -1,0 +1,94 @@
+//! Reads the variables for login and TLS. They only fill gaps: URLs and files take precedence.
+//!
+//! The command applies the same rules to `--nodes`, in its `source/access.rs`.
+
+use std::ffi::OsString;
+use std::path::Path;
+
+use super::{CA_FILE, PASSWORD, PASSWORD_FILE, USERNAME, error, trimmed};
+use crate::api::builder::NodeConfig;
+use crate::backend::common::login::{Login, Password, PasswordFile};
+use crate::backend::common::small_file;
+use crate::backend::common::tls_files::TlsFiles;
+use crate::config::{Config, ConfigError, Reader};
+use crate::telemetry::events;
+
+/// Gives the reader a password if it has none. Also returns the file of that password, which was not read yet.
+pub(super) fn with_password(
+    lookup: impl Fn(&str) -> Option<OsString>,
+    reader: &Reader,
+) -> Result<(Reader, Option<PasswordFile>), ConfigError> {
+    let file = filled(lookup(PASSWORD_FILE)).map(PasswordFile::new);
+    let reader = match lookup(PASSWORD).map(OsString::into_string) {
+        _ if reader.password.is_some() => reader.clone(),
+        None => return Ok((Reader { password: file.clone().map(Password::File) }, file)),
+        Some(Ok(password)) if !password.is_empty() => Reader::new().password(password),
+        Some(Ok(_)) => return Err(error(PASSWORD, "it is set but empty; expected a password")),
+        Some(Err(_)) => return Err(error(PASSWORD, "it is not UTF-8")),
+    };
+    if file.is_some() {
+        events::setting_ignored(PASSWORD_FILE, "another password is given", "unset one of them");
+    }
+    Ok((reader, None))
+}
+
+pub(super) fn validate_if_used(file: &PasswordFile, config: &mut Config) -> Result<(), ConfigError> {
+    let mut servers = config.nodes.iter_mut().filter_map(NodeConfig::access_mut);
+    if servers.any(|server| matches!(&server.login.password, Some(Password::File(own)) if own == file)) {
+        file.read().map_err(|unusable| file_error(PASSWORD_FILE, &unusable.reason))?;
+    }
+    Ok(())
+}
+
+pub(super) fn set_username(
+    lookup: impl Fn(&str) -> Option<OsString>,
+    config: &mut Config,
+    list: &str,
+    reader: &Reader,
+) {
+    let Some(username) = filled(lookup(USERNAME)) else { return };
+    if list.contains('@') || reader.password.is_none() {
+        return events::setting_ignored(
+            USERNAME,
+            "it needs a password, and URLs without a login",
+            "correct them, or unset it",
+        );
+    }
+    for server in config.nodes.iter_mut().filter_map(NodeConfig::access_mut) {
+        server.login = Login { username: Some(trimmed(&username)), password: reader.password.clone() };
+    }
+}
+
+pub(super) fn set_ca_file(
+    lookup: impl Fn(&str) -> Option<OsString>,
+    config: &mut Config,
+    list: &str,
+) -> Result<(), ConfigError> {
+    let Some(path) = filled(lookup(CA_FILE)) else { return Ok(()) };
+    let mut servers: Vec<_> = config.nodes.iter_mut().filter_map(NodeConfig::access_mut).collect();
+    let with_tls = servers.iter().filter(|server| server.tls.is_some()).count();
+    if with_tls == 0 || with_tls != list.matches("://").count() {
+        events::setting_ignored(
+            CA_FILE,
+            "it needs URLs with TLS",
+            "write rediss:// for each node, or unset it",
+        );
+        // The user may expect TLS, and a TLS port must not get the password in plain text.
+        servers.iter_mut().for_each(|server| server.likely_scheme = Some("rediss"));
+        return Ok(());
+    }
+    let path = small_file::absolute(Path::new(&path));
+    path.metadata().map_err(|error| file_error(CA_FILE, &error.to_string()))?;
+    servers.iter_mut().for_each(|server| server.tls = Some(TlsFiles::platform().ca(&path)));
+    Ok(())
+}
+
+/// An empty value means "not set", as for these keys in a file.
+fn filled(value: Option<OsString>) -> Option<OsString> {
+    value.filter(|value| !trimmed(value).is_empty())
+}
+
+/// Omits the path, which may be a secret in the wrong variable.
+fn file_error(variable: &str, reason: &str) -> ConfigError {
+    error(variable, format!("cannot use the file that it names: {reason}"))
+}
