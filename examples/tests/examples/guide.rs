@@ -1,7 +1,9 @@
-//! Runs every Rust block of `docs/guide.md` and `README.md`.
+//! Runs every Rust block of `docs/guide.md`, `docs/migrating.md`, `docs/choosing.md` and `README.md`.
 
 #[path = "../../../tests/outside/tests/faults.rs"]
 mod faults;
+mod migrating;
+mod on_memcached;
 mod on_redis;
 mod paused_time;
 mod readme;
@@ -9,6 +11,8 @@ mod without_server;
 
 const SOURCES: &str = concat!(
     include_str!("../../../tests/outside/tests/faults.rs"),
+    include_str!("guide/migrating.rs"),
+    include_str!("guide/on_memcached.rs"),
     include_str!("guide/on_redis.rs"),
     include_str!("guide/paused_time.rs"),
     include_str!("guide/without_server.rs"),
@@ -21,6 +25,7 @@ fn every_rust_block_is_code_under_test() {
     let sources = unindented(SOURCES);
     for page in [
         include_str!("../../../docs/guide.md"),
+        include_str!("../../../docs/migrating.md"),
         include_str!("../../../docs/choosing.md"),
         include_str!("../../../README.md"),
     ] {
