@@ -69,8 +69,8 @@
 //! | `AcquireVote` | a `NodeVote` of a failed round | Who is in the way, and how long is the wait? |
 //!
 //! # Why a restarted node waits
-//! Suppose that nodes A and B of three have granted a lock, and B restarts empty. B and C could now grant the same lock
-//! to a second client. So a node grants only under a valid marker, which a restart or a flush invalidates.
+//! A node that has forgotten a lock could complete a second quorum for it. So a node grants only under a valid *marker*:
+//! a key on the node, which a restart or a flush invalidates.
 //! `fleet/monitor/quarantine.rs` then writes a new marker with a quarantine: the longest TTL (`maxExpiration`) and its
 //! drift allowance. By its end, each forgotten lock has expired, or its holder has renewed it on a quorum. The monitor
 //! then admits the node, with fencing counters above all earlier tokens. `protocol/safety/restart/guard.rs` has the rule.

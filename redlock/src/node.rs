@@ -112,7 +112,7 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
     ///
     /// Idempotent for one owner: if `owner` already has the name, it is granted again with a fresh TTL, and
     /// its fencing counter does not change. If the request has a fence, the grant must contain the counter,
-    /// because a lock without a settled token is not held.
+    /// because a lock is held only once a quorum stores its token.
     fn acquire(self: Arc<Self>, request: AcquireRequest) -> NodeFuture<Reply>;
 
     /// Extends the hold of `owner` to at least `ttl` from now on, and never shortens it. Refused unless

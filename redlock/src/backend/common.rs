@@ -46,7 +46,7 @@ use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher, Hash};
 
 use crate::node::{Incarnation, Refusal, RefusalReason, Reply};
 
-/// A refusal of which no more is known than its reason.
+/// A refusal with only a reason.
 pub(crate) fn refused(reason: RefusalReason) -> Reply {
     Reply::Refused(Refusal::new(reason, None))
 }

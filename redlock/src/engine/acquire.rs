@@ -256,7 +256,8 @@ impl<'a> Acquisition<'a> {
         async move { before(env, Some(deadline), survey).await.unwrap_or_default() }
     }
 
-    /// A survey that is running may take one node timeout, and ours another. A wait limit is passed by only one.
+    /// The deadline for diagnosing a failure: one node timeout for a running survey, and one for ours. The diagnosis
+    /// exceeds a wait limit by one node timeout at most.
     pub(crate) fn diagnosis_deadline(&self) -> Instant {
         let (now, timeout) = (self.env().now(), self.request.options.terms.node_timeout);
         let start = now.saturating_add(timeout);

@@ -14,7 +14,7 @@ pub struct OwnerId(Id);
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 enum Id {
     Token(OwnerToken),
-    /// Another client's, as a hash that differs between processes.
+    /// The owner value of another library's client, as a hash that differs between processes.
     Foreign(u64),
 }
 

@@ -13,7 +13,7 @@
 //! | A quorum is at least a majority | `Quorum::new` | | `any_two_quorums_of_a_node_set_share_a_node` |
 //! | Each node has one vote in a round | `VoteTally::record` | | `tally_matches_a_plain_count` |
 //! | Validity counts from before the request, less the drift | `DriftFactor::valid_until` | `drift_allowance` | `scenarios::fast_nodes` |
-//! | A token counts once a quorum stores it | `Fencing::settled` | `fence_quorum` | `scenarios::token_of_a_minority` |
+//! | A token counts once a quorum stores it | `Fencing::token` | `fence_quorum` | `scenarios::token_of_a_minority` |
 //! | **session** | | | |
 //! | A late quorum grants nothing | `Round::is_late` | `validity_check` | `scenarios::late_replies` |
 //! | An extension never revives a lock | `LockSession::conclude` | `extend_in_time` | `scenarios::late_extension` |

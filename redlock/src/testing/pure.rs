@@ -19,7 +19,7 @@ fn asked(quorum: Quorum) -> (LockSession, RoundId) {
     (session, round)
 }
 
-/// A round that a majority grants, with a settled token: the decisions of one acquisition.
+/// The decisions of one acquisition: a majority grants, and stores the fencing token.
 pub fn granted_round(quorum: Quorum) -> bool {
     let (mut session, round) = asked(quorum);
     (0..quorum.size()).for_each(|node| session.on_vote(round, node, Vote::Granted, Some(7)));

@@ -99,7 +99,7 @@ impl<S> Connectivity<S> {
         }
     }
 
-    /// The session, or why there is none. Waits for the first attempt alone.
+    /// Returns the session, or the failure. Waits only for the first attempt to connect.
     pub(crate) async fn first(&self) -> Result<Arc<S>, Failure> {
         self.wait_for(|state| !matches!(state, ConnectionState::Connecting)).await
     }
@@ -276,7 +276,7 @@ pub(crate) async fn until_silent<F: Future<Output = Result<(), Failure>>>(
             continue;
         }
         idle = 0;
-        // The replies may have come without anybody having read them yet. A request of our own shows it.
+        // Replies may have arrived but be unread. A ping shows whether the server still replies.
         let mut ping = std::pin::pin!(ping());
         let (mut silent, mut seen) = (Duration::ZERO, replies());
         loop {

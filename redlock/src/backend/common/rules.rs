@@ -148,7 +148,7 @@ impl Rules {
         (Reply::Granted(Grant::default()), Some(new))
     }
 
-    /// Whether the owner had it.
+    /// Releases the lock. The reply says whether the owner held it.
     pub(crate) fn release(&self, record: &Record, request: &ReleaseRequest) -> Decision<bool> {
         match record.holder(self.now) {
             Some((owner, _)) if owner == request.owner || !self.protections.release_owner_check() => {
@@ -175,7 +175,7 @@ impl Rules {
         Record { owner: Some(owner), ends, written: self.now, ..record.clone() }
     }
 
-    /// Where the counter stands. One that was never used, or was forgotten, begins where no other has been.
+    /// The counter's value. A new or forgotten counter starts at the floor, so that no token repeats.
     fn counter(&self, record: &Record) -> u64 {
         record.counter.max(self.floor)
     }

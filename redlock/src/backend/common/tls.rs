@@ -164,7 +164,7 @@ impl TlsPems {
         if let Some(lack) = found.errors.iter().find_map(|error| lack_of_descriptors(&error.to_string())) {
             return Err(unusable(lack));
         }
-        // Some that cannot be read are common; none at all means that no server could be trusted.
+        // Unparsable roots are common, and are skipped. Without any root, no server could be trusted.
         roots.add_parsable_certificates(found.certs);
         if roots.is_empty() {
             let why = found.errors.first().map_or_else(String::new, |error| format!(" ({error})"));

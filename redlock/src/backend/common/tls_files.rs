@@ -66,10 +66,10 @@ pub(crate) struct TlsProfile {
     pub(crate) aliases: Vec<String>,
 }
 
-/// Why files cannot be used. Each backend has words of its own for it.
+/// The reason why TLS files are unusable. Each backend converts it to its own error.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum TlsProblem {
-    /// A file.
+    /// A file is unreadable, or lacks the expected content.
     #[error("{}: {reason}", path.display())]
     File { path: PathBuf, expected: &'static str, reason: String },
     /// The client's certificate comes without its key, or the other way round.

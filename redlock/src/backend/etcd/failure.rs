@@ -54,7 +54,7 @@ impl Failure {
         Self::new(NodeErrorKind::Protocol, detail).with_unknown_effect()
     }
 
-    /// For a step whose effect does not matter.
+    /// Marks the failure as having no effect, for a step whose effect does not matter.
     pub(super) fn harmless(self) -> Self {
         Self { effect: Effect::None, ..self }
     }

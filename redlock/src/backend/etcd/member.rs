@@ -153,7 +153,7 @@ impl Member {
         self.state.send_if_modified(|state| {
             let changed = state.failures > 0;
             (state.failures, state.rests_until) = (0, Instant::from_nanos(0));
-            // Others may still have to learn why nobody could log in.
+            // Keep a login failure until a connection is ready, because other callers may still need it.
             if matches!(state.connection, Connection::Ready(..)) {
                 state.latest = None;
             }

@@ -299,8 +299,8 @@ impl LockRequest {
         Err(too_often())
     }
 
-    /// Revokes the leases of an owner that does not have the lock. None of them carries a lock of which it
-    /// was told.
+    /// Revokes the leases of an owner that does not have the lock. None of them carries a lock that was reported as
+    /// granted.
     fn lost(&self, reply: Reply) -> Reply {
         self.core.revoke_later(&self.holder, self.core.leases.released(&self.holder));
         reply

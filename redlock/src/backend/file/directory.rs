@@ -87,7 +87,7 @@ pub(super) struct OpenDirectory {
     mark: AtomicU64,
     /// Numbers the files that this process makes.
     pub(super) made: AtomicU64,
-    /// Where the sweep has come to.
+    /// The sweep's position in the folder.
     pub(super) sweep: Mutex<Option<Dir>>,
     /// Locked as long as this is open.
     alive: File,
@@ -199,7 +199,7 @@ impl OpenDirectory {
         let is_gone = match (stat(self.folder.join("alive")), fstat(&self.alive)) {
             (Err(Errno::NOENT | Errno::NOTDIR), _) => true,
             (Ok(found), Ok(ours)) => (found.st_dev, found.st_ino) != (ours.st_dev, ours.st_ino),
-            // Nothing is known.
+            // Other errors do not prove that the directory is gone.
             _ => false,
         };
         !is_gone && fstat(&self.locks).is_ok_and(|locks| locks.st_nlink > 0)
@@ -259,7 +259,7 @@ impl OpenDirectory {
         for entry in entries.flatten() {
             let Ok(file) = File::open(entry.path()) else { continue };
             if flock(&file, FlockOperation::NonBlockingLockExclusive).is_ok() {
-                // If its maker had not locked it yet, it finds the file gone and makes another.
+                // A creator that has not locked the file yet finds it deleted, and creates another.
                 let _ = unlinkat(&self.new, entry.file_name(), AtFlags::empty());
             }
         }
@@ -274,7 +274,7 @@ pub(super) fn lock_whole(root: &Path, mode: Mode) -> Result<File> {
     Ok(file)
 }
 
-/// Whether it was not there.
+/// Creates a folder. Returns `false` if it exists already.
 pub(super) fn make_folder(path: &Path, mode: Mode) -> Result<bool> {
     match rustix::fs::mkdir(path, mode) {
         Ok(()) => {
@@ -295,7 +295,7 @@ fn create(path: &Path, mode: Mode) -> Result<File> {
     Ok(file)
 }
 
-/// Lets those use a file who may use the directory.
+/// Gives a file the read and write permissions of the directory.
 pub(super) fn allow(file: &File, mode: Mode) {
     let wanted = mode & Mode::from_raw_mode(0o666);
     let has =

@@ -28,7 +28,7 @@ impl Machine {
         Self { boot_id: "any".to_owned(), time_namespace: 0, stamp: Some(boot_id) }
     }
 
-    /// This one.
+    /// Identifies the clock of this process.
     #[cfg(target_os = "linux")]
     pub(super) fn this() -> io::Result<Self> {
         use std::fs;
@@ -39,7 +39,7 @@ impl Machine {
             let boot_id = parse_boot_id(&fs::read(SOURCE)?, SOURCE)?;
             let time_namespace = match fs::metadata("/proc/self/ns/time") {
                 Ok(namespace) => namespace.ino(),
-                // Before Linux 5.6 there is but one.
+                // Linux before 5.6 has no time namespaces.
                 Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
                 Err(error) => return Err(error),
             };
@@ -48,7 +48,8 @@ impl Machine {
         read().map_err(|error| io::Error::other(format!("{error}; mount /proc")))
     }
 
-    /// This one. `kern.boottime` would not do as an id, because it changes when the wall clock is set.
+    /// Identifies the clock of this process. `kern.boottime` is no usable id, because it changes when the wall clock is
+    /// set.
     #[cfg(target_os = "macos")]
     #[allow(unsafe_code, reason = "rustix has no sysctl")]
     pub(super) fn this() -> io::Result<Self> {

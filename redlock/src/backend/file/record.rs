@@ -74,7 +74,7 @@ pub(super) fn encode_number(number: u64) -> Vec<u8> {
     checked(format!("redlock number 1\n{number:020}\n"))
 }
 
-/// `None` if it is none.
+/// Parses a stored number. Returns `None` for any other content.
 pub(super) fn decode_number(bytes: &[u8]) -> Option<u64> {
     let number = body(bytes)?.lines().nth(1)?.parse().ok()?;
     (encode_number(number) == bytes).then_some(number)

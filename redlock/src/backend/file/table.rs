@@ -38,7 +38,7 @@ const MAX_CLOCK_STEP: Duration = Duration::from_millis(10);
 /// The result of opening a lock's file.
 #[derive(Debug)]
 pub(super) enum Found {
-    /// Somebody else is looking at it.
+    /// Another caller has locked the file.
     Busy,
     /// There is no file: the lock was never used, or was forgotten since.
     Nothing,
@@ -115,7 +115,7 @@ impl OpenDirectory {
                 linked => linked.map(|()| true).map_err(cannot("create", &self.path(key))),
             }
         })();
-        // A name that stays is removed by whoever opens the directory next.
+        // If this fails, the next process that opens the directory removes the temporary name.
         let _ = unlinkat(&self.new, &name, AtFlags::empty());
         Ok(is_there?.then(|| Locked { file, path: self.path(key), record }))
     }

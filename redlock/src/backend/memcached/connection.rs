@@ -177,7 +177,7 @@ impl Inbox {
         self.expected.push_back(request.expected);
     }
 
-    /// Hands replies to those who asked.
+    /// Passes the decoded replies to their callers.
     fn deliver(&mut self, decoder: &mut Decoder, env: &dyn Env) -> Result<(), Failure> {
         while let Some(reply) = decoder.next().map_err(|why| failure::protocol_error(why.0))? {
             let asked = self.expected.front().and_then(|asked| asked.commands.get(asked.replies.len()));
@@ -198,14 +198,14 @@ impl Inbox {
                 && let Some(Expected { replies, sent, tell, .. }) = self.expected.pop_front()
             {
                 self.waiting.fetch_sub(1, Ordering::AcqRel);
-                // Nobody may wait any more.
+                // The send fails if the caller has gone.
                 let _ = tell.send(Outcome::Replied(Exchange { replies, sent, received: env.now() }));
             }
         }
         Ok(())
     }
 
-    /// Tells those who wait that the connection has ended.
+    /// Fails all pending requests, because the connection has ended.
     pub(super) fn end(&mut self, why: &Failure) {
         self.requests.close();
         for expected in self.expected.drain(..) {

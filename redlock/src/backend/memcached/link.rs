@@ -41,13 +41,13 @@ impl From<Failure> for End {
     }
 }
 
-/// Stays connected until it is dropped.
+/// Keeps the server connected until this future is dropped.
 pub(super) async fn keep(shard: Arc<Shard>) {
     let timeout = shard.config.access.connect_timeout;
     keep_connected(&*shard.env, timeout, &shard.telemetry, &shard.state, || connect(&shard)).await;
 }
 
-/// Connects and stays connected; returns why no longer.
+/// Opens a connection and serves it. Returns the failure that ended it.
 async fn connect(shard: &Arc<Shard>) -> Failure {
     let Err(failure) = try_connect(shard).await;
     let failure = shard.dialer.on_failure(failure);

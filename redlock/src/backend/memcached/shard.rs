@@ -76,7 +76,7 @@ impl Session {
 #[derive(Default)]
 struct Pending {
     by_owner: HashMap<OwnerToken, Sent>,
-    /// Stands for all that were too many to remember.
+    /// One merged entry for all requests beyond the limit.
     others: Option<Sent>,
 }
 

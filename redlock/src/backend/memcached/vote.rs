@@ -355,7 +355,7 @@ impl Vote {
         Ok(refused(RefusalReason::Exhausted))
     }
 
-    /// The lock was stored in a memory that nobody has judged. It is removed again.
+    /// Removes a lock that was stored while the server lacked the validated marker.
     pub(super) async fn take_back(&mut self, main: Option<Item>) -> Result<Reply, NodeError> {
         let ours = main.filter(|item| self.is_ours(item));
         let effect = match ours {

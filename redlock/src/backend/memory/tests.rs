@@ -110,7 +110,7 @@ fn granted() -> Reply {
     Reply::Granted(Grant::default())
 }
 
-/// By A.
+/// The refusal for a lock that `A` holds.
 fn held(remaining: Duration) -> Reply {
     Reply::Refused(Refusal::new(RefusalReason::Held, Some(remaining)).of_owner((&A).into()))
 }

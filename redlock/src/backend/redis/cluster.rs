@@ -43,7 +43,7 @@ use watch::Core;
 pub struct RedisClusterNode {
     address: Arc<str>,
     core: Arc<Core>,
-    /// Looks at the slots.
+    /// The task that refreshes the slot map.
     _task: Task,
 }
 
@@ -195,7 +195,7 @@ impl RedisConfig {
 }
 
 impl RedisNode {
-    /// Where it connects to.
+    /// The endpoint of this node's server.
     fn server(&self) -> Endpoint {
         self.core.config.endpoint()
     }

@@ -208,7 +208,7 @@ async fn setting(
 }
 
 struct DefaultUser {
-    /// Whether it gets in without a password.
+    /// Whether the default user needs no password.
     is_open: bool,
     may_replay: Option<bool>,
 }

@@ -136,7 +136,7 @@ mod tests {
         );
     }
 
-    /// Braces and the lead often, so that the odd cases are common.
+    /// Generates bytes with many braces and reserved prefixes, so that edge cases are common.
     fn bytes() -> impl Strategy<Value = Vec<u8>> {
         let piece = prop_oneof![
             vec(prop_oneof![Just(b'{'), Just(b'}'), Just(b'a'), any::<u8>()], 0..6),

@@ -101,7 +101,7 @@ pub(super) async fn keep(core: Arc<Core>) {
     keep_connected(&*core.env, timeout, &core.telemetry, &core.state, connection).await;
 }
 
-/// Connects and stays connected; returns why no longer.
+/// Opens a connection and serves it. Returns the failure that ended it.
 async fn live(core: &Arc<Core>) -> Failure {
     let config = match sentinel::find(core).await {
         Ok(config) => config,
@@ -128,7 +128,7 @@ async fn live(core: &Arc<Core>) -> Failure {
             Box::pin(set_up(core, &config, &opened.connection, login)).await
         };
         let session = session.await.map_err(|failure| match opened.connection.end() {
-            // The reader knows better why there was no reply.
+            // The reader's error explains the missing reply more precisely.
             Some(why) if failure.kind == NodeErrorKind::Unreachable => why.clone(),
             _ => failure,
         });
@@ -210,7 +210,7 @@ async fn watch_over(
     valid_for: Option<Duration>,
 ) -> Failure {
     let ping = || async {
-        // When the connection has ended, others say why.
+        // A closed connection is reported separately, with its cause.
         let _ = read_clock(core, connection).await;
         Ok(())
     };

@@ -121,7 +121,7 @@ fn in_batch(frame: &Resp3Frame) -> Result<ScriptReply, ProtocolError> {
     }
 }
 
-/// The clock that a script tells. Scripts that do not read it tell this.
+/// Parses the server's time in a reply. Returns `None` if the script has not read the clock.
 fn clock(number: i64) -> Result<Option<u64>, ProtocolError> {
     const NOT_READ: i64 = -1;
     if number == NOT_READ {
@@ -204,7 +204,7 @@ impl Returned {
         }
     }
 
-    /// For a change of the marker: whether it was changed. It is not before its time has come.
+    /// Returns whether the marker was changed. The server refuses a change that comes too early.
     pub(super) fn marked(self) -> Result<bool, ProtocolError> {
         match (self.code, self.number, self.counter) {
             (code::DONE, None, None) => Ok(true),
@@ -302,7 +302,7 @@ pub(super) fn time(frame: &Resp3Frame) -> Option<u64> {
     Some(total).filter(|total| (1..LARGEST).contains(total))
 }
 
-/// A string reply; an error is none.
+/// The text of a string reply. An error reply gives `None`.
 pub(super) fn text(frame: &Resp3Frame) -> Option<&str> {
     match frame {
         Resp3Frame::SimpleString { data, .. }

@@ -214,7 +214,7 @@ impl WakeupConnection {
             }
             self.pause(why, refused);
         }
-        // The waiters look, find the connection closed, and learn that nobody tells them any more.
+        // Wake the waiters, so that they find the connection closed and stop relying on notifications.
         self.watchers.tell_all(());
     }
 
@@ -226,7 +226,7 @@ impl WakeupConnection {
         self.watchers.tell_all(());
     }
 
-    /// There is no connection for a while.
+    /// Records a failure, and delays the next attempt to connect.
     fn pause(&self, why: Failure, refused: Option<Weak<Connection>>) {
         let env = &*self.core.env;
         let random = env.jitter();

@@ -38,7 +38,7 @@ impl Drop for CloseOnDrop {
         let dropped = Failure::new(NodeErrorKind::Disconnected, "the node was dropped");
         self.0.state.set(ConnectionState::Disconnected(dropped));
         let Some(mut states) = states else { return };
-        // The environment must last until the servers know.
+        // Keep the environment alive until the servers have learnt of the close.
         let env = Arc::clone(&self.0.env);
         self.0.env.spawn(Box::pin(async move {
             let closed = async {

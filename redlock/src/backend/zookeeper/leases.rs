@@ -17,7 +17,7 @@ pub(super) struct Leases {
     ends: Mutex<Ends>,
     /// The markers of this node's sessions, the latest first.
     sessions: Mutex<VecDeque<String>>,
-    /// Something is due earlier than [`due`](Leases::due) has said.
+    /// Signals an earlier expiry than the one that [`due`](Leases::due) has returned.
     changed: Notify,
 }
 

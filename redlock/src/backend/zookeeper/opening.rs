@@ -124,7 +124,7 @@ async fn read_top(core: &Core, client: &Client) -> Result<(), Failure> {
     Ok(())
 }
 
-/// A number in text; 0 if it is none.
+/// Parses a decimal number. Returns 0 for any other data.
 pub(super) fn number(data: &[u8]) -> u64 {
     std::str::from_utf8(data).ok().and_then(|text| text.parse().ok()).unwrap_or(0)
 }

@@ -41,7 +41,7 @@ impl Tree {
         (!reserved).then(|| self.paths(part))
     }
 
-    /// The name that is listed so in the tree, if it is one.
+    /// Decodes the name of a znode. Returns `None` if it names no lock.
     pub(super) fn listed_name(&self, part: &str) -> Option<LockName> {
         self.listed(part)?;
         LockName::new(Vec::from_iter(percent_decode_str(part))).ok()

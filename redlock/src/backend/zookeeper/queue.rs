@@ -75,7 +75,7 @@ pub(super) async fn watch(core: Arc<Core>, name: LockName) -> Result<Watch, Node
 struct Waiter {
     core: Arc<Core>,
     name: LockName,
-    /// Told once the waiter is in the queue and watches.
+    /// Signals that the waiter has joined the queue, and that its watch is active.
     watching: Option<oneshot::Sender<Result<(), NodeError>>>,
     /// Closed when nobody waits any more.
     tell: oneshot::Sender<Result<(), NodeError>>,

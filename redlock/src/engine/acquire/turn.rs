@@ -27,8 +27,8 @@ impl Acquisition<'_> {
         }
         // Without the nodes' time, a ticket would rank before all others.
         if self.enqueued.is_none() && hint > 0 {
-            // The time behind local tasks that gave up counts, or a process with wait limits would starve. After
-            // its turn, a process goes to the end.
+            // Backdate the ticket by the wait behind local tasks that gave up, or a process with wait limits would
+            // starve. After a release, the process goes to the end of the queue.
             let released_at = self.head.as_ref().map(Place::released_at).unwrap_or_default();
             let waited = self.env().now().saturating_since(self.request.started.max(released_at));
             let arrival = hint.saturating_sub(u64::try_from(waited.as_micros()).unwrap_or(u64::MAX));

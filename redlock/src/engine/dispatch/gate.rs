@@ -39,7 +39,7 @@ pub(super) struct Gate {
     woken: BTreeMap<u64, Instant>,
     /// The number of callers that ever had to wait.
     arrivals: u64,
-    /// The latest time at which one was waiting.
+    /// The latest time at which a caller was waiting.
     crowded_at: Option<Instant>,
 }
 

@@ -18,8 +18,8 @@ impl Dispatcher {
         }
     }
 
-    /// The error that stands for a node that a caller has not heard. There is one if the node owes a reply and has
-    /// sent none since then, or has stalled for most of that time.
+    /// The error to report for a node whose reply a caller lacks. Returns one if the node has a pending request and has
+    /// not replied after `since`, or has stalled for most of that time.
     pub(crate) fn presumed_error(&self, node: usize, since: Instant) -> Option<NodeError> {
         let (waited, state) = (self.env.now().saturating_since(since), self.state());
         let stalled = state.flow.stalled_since(node, since);

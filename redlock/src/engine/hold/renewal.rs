@@ -40,7 +40,7 @@ pub(crate) struct Renewal {
     schedule: Mutex<Schedule>,
     /// An earlier renewal was added, or the scheduler must end.
     wake: Notify,
-    /// There is nothing left to renew.
+    /// Notifies when the schedule becomes empty.
     emptied: Notify,
 }
 

@@ -38,7 +38,7 @@ pub(crate) fn targets(view: &Snapshot, has_writer: bool) -> Targets {
         let owners = if matches!(node.content, Content::Writer(_)) { &mut writers } else { &mut readers };
         owners.extend(node.keys().iter().map(|key| key.owner));
     }
-    // A tombstone stands for its owner only if no node names that.
+    // Sort tombstones last: one represents its owner only if no node names the owner itself.
     readers.sort_by_key(OwnerId::is_tombstone);
     let mut owners: Vec<OwnerId> = Vec::new();
     for reader in readers.into_iter().filter(|&reader| !has_writer && view.could_hold(Some(reader))) {

@@ -13,9 +13,9 @@ use super::restart::{ConfigMismatch, ObservedNode, RestartGuard, Step, mismatch_
 use crate::id::{Incarnation, Instant, Members, MemoryStatus, NodeSetConfig, Roster};
 
 /// The incarnation and the configuration in the marker under which a node has replied.
-pub(crate) type Signature = (Incarnation, NodeSetConfig);
+pub(crate) type MarkerId = (Incarnation, NodeSetConfig);
 
-pub(crate) fn signature(status: MemoryStatus) -> Option<Signature> {
+pub(crate) fn marker_id(status: MemoryStatus) -> Option<MarkerId> {
     status.marker().map(|marker| (marker.incarnation, marker.charter))
 }
 
@@ -110,11 +110,11 @@ impl Verdicts {
         }
     }
 
-    /// The verdict on a reply with this signature. It needs no request.
-    pub(crate) fn of(&self, node: usize, signature: Option<Signature>, now: Instant) -> Membership {
-        let (subject, RestartGuard { wanted, on, .. }) = (self.subject(signature), &self.guard);
+    /// The verdict on a reply under this marker. It needs no request.
+    pub(crate) fn of(&self, node: usize, marker_id: Option<MarkerId>, now: Instant) -> Membership {
+        let (subject, RestartGuard { wanted, on, .. }) = (self.subject(marker_id), &self.guard);
         let by_marker =
-            signature.and_then(|(_, theirs)| mismatch_except_fleet(&theirs, wanted, on.node_set_epoch()));
+            marker_id.and_then(|(_, theirs)| mismatch_except_fleet(&theirs, wanted, on.node_set_epoch()));
         match (self.nodes[node].verdict, by_marker, self.mixed) {
             (Verdict::Excluded(judged, mismatch), ..) if judged == subject => Membership::Excluded(mismatch),
             (_, Some(mismatch), _) => Membership::Excluded(mismatch),
@@ -143,7 +143,7 @@ impl Verdicts {
             return;
         }
         let is_steady = before == MemoryStatus::Unknown
-            || self.subject(signature(before)) == self.subject(signature(after));
+            || self.subject(marker_id(before)) == self.subject(marker_id(after));
         let confirmed = after.marker().zip(counter_bound).filter(|_| is_steady);
         let probed =
             confirmed.map(|(marker, counter_bound)| ProbedMarker { marker, counter_bound, at: sent, time });
@@ -199,7 +199,7 @@ impl Verdicts {
     }
 
     fn verdict(&self, node: usize, status: MemoryStatus, exclusion: Option<ConfigMismatch>) -> Verdict {
-        let subject = self.subject(signature(status));
+        let subject = self.subject(marker_id(status));
         match (exclusion, subject.zip(self.home.fleet)) {
             (Some(mismatch), _) => Verdict::Excluded(subject, mismatch),
             _ if status == MemoryStatus::Unguarded => Verdict::Unguarded,
@@ -294,12 +294,12 @@ impl Verdicts {
 
     /// The node's latest probe, if it has shown this marker.
     fn probed(&self, node: usize, status: MemoryStatus) -> Option<ProbedMarker> {
-        let subject = |status| self.subject(signature(status));
+        let subject = |status| self.subject(marker_id(status));
         self.nodes[node].probed.filter(|seen| subject(MemoryStatus::Marked(seen.marker)) == subject(status))
     }
 
-    fn subject(&self, signature: Option<Signature>) -> Option<Subject> {
-        let (incarnation, NodeSetConfig { fleet, epoch, .. }) = signature?;
+    fn subject(&self, marker_id: Option<MarkerId>) -> Option<Subject> {
+        let (incarnation, NodeSetConfig { fleet, epoch, .. }) = marker_id?;
         Some(Subject { incarnation, fleet, set: epoch.min(self.guard.wanted.epoch) })
     }
 }

@@ -11,14 +11,14 @@ use crate::env::fresh_owner;
 use crate::id::{Instant, LockName, Ttl};
 use crate::node::{AcquireRequest, MemoryStatus, QueuePlace};
 
-/// For how long it is observed that nothing happens.
+/// The time for which a check confirms that nothing changes.
 pub(super) const MOMENT: Duration = Duration::from_millis(60);
 /// The TTL of a lock whose end is awaited, unless the node keeps time more coarsely.
 const SHORT: Duration = Duration::from_millis(200);
 /// The TTL of a lock that no check outlives.
 const LONG: Duration = Duration::from_secs(60);
 
-/// A check's own.
+/// The fixture of one check.
 #[derive(Clone)]
 pub(super) struct Bench {
     pub(super) stage: Arc<Stage>,
@@ -51,7 +51,7 @@ impl Bench {
         Ok(Claim { name, owner })
     }
 
-    /// Somebody else who wants the same.
+    /// A claim to the same name by another owner.
     pub(super) fn rival(&self, of: &Claim) -> TestResult<Claim> {
         self.claim_to(of.name.as_bytes())
     }
@@ -133,7 +133,7 @@ impl Bench {
         Ok(())
     }
 
-    /// The name is held at every look until then.
+    /// Checks that each inspection before `until` finds the name held.
     pub(super) async fn held_until(&self, claim: &Claim, until: Instant, expected: &str) -> TestResult {
         let started = self.now();
         let step = until.saturating_since(started) / 24;
@@ -149,8 +149,8 @@ impl Bench {
         }
     }
 
-    /// The name is held until `until` at least, which is far away: as a look says, or, where looks do not say, as far as
-    /// shorter TTLs would have ended meanwhile.
+    /// Checks that the name is held at least until the distant time `until`, by its remaining TTL. If the node reports
+    /// none, checks only that the name outlasts shorter TTLs.
     pub(super) async fn held_for_long(&self, claim: &Claim, until: Instant, expected: &str) -> TestResult {
         let look = self.other().inspect(&claim.name).await?;
         match look.value.remaining {
@@ -175,7 +175,7 @@ impl Bench {
         ends >= self.lasts_until(sent, ttl) && left <= 2 * ttl.get().max(Duration::from_secs(5))
     }
 
-    /// Looks until it is free.
+    /// Polls until the name is free.
     pub(super) async fn becomes_free(&self, claim: &Claim, expected: &str) -> TestResult {
         self.eventually(expected, async || {
             let look = self.other().inspect(&claim.name).await?.value;

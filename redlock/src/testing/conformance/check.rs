@@ -59,7 +59,7 @@ macro_rules! checks {
 pub(super) use checks;
 
 impl Check {
-    /// Its name, which says what holds: `a_release_repeated_changes_nothing`.
+    /// The check's name, which states a behaviour: `a_release_repeated_changes_nothing`.
     pub fn name(&self) -> &'static str {
         self.name
     }
@@ -69,7 +69,7 @@ impl Check {
         self.clause
     }
 
-    /// When it applies: always, if there is nothing.
+    /// The preconditions of the check. Without any, it always applies.
     pub fn needs(&self) -> &'static [Need] {
         self.needs
     }
@@ -194,7 +194,7 @@ impl fmt::Display for Need {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Outcome {
-    /// The clause is kept, as far as was looked.
+    /// The check has found no violation of the clause.
     Ok,
     /// The clause is not about a node with these abilities, or the subject lacks a hook. Says which.
     NotApplicable(String),

@@ -13,7 +13,7 @@ use crate::node::{
     NodeFuture, Raise, RaiseRequest, Refusal, RefusalReason, ReleaseRequest, Released, Reply,
 };
 
-/// How long anything may take that must happen: machines that test are busy.
+/// The timeout for an expected event. It is long because test machines are busy.
 pub(super) const PATIENCE: Duration = Duration::from_secs(20);
 /// For how long counters are kept after their locks.
 const RETENTION: Duration = Duration::from_secs(600);
@@ -78,7 +78,7 @@ impl Client {
         }
     }
 
-    /// A deadline that nothing misses.
+    /// A deadline that is late enough for any request.
     pub(super) fn in_time(&self) -> Instant {
         self.env.now().saturating_add(PATIENCE)
     }
@@ -91,7 +91,7 @@ impl Client {
         }
     }
 
-    /// Awaits a reply that must come.
+    /// Waits for a reply. Fails on an error or a timeout.
     pub(super) async fn reply<T>(&self, to: &str, future: NodeFuture<T>) -> TestResult<Timed<T>> {
         let expected = || format!("an answer to {to}");
         let sent = self.env.now();
@@ -163,7 +163,7 @@ impl Client {
         self.release_behind(claim, None).await
     }
 
-    /// Releases, which says whether the owner had the name: as it must.
+    /// Releases the claim, and checks that the reply has this value of `was_held`.
     pub(super) async fn gives_back(&self, claim: &Claim, was_held: bool, what: &str) -> TestResult {
         let released = self.release(claim).await?;
         demand!(released.was_held == was_held, what; "{released:?}");
@@ -205,7 +205,7 @@ impl Client {
 }
 
 impl Timed<Reply> {
-    /// The grant that it must be.
+    /// Returns the grant. Fails on a refusal.
     pub(super) fn granted(self, what: &str) -> TestResult<Timed<Grant>> {
         let Self { sent, received, value } = self;
         match value {
@@ -232,7 +232,7 @@ impl Timed<Reply> {
 }
 
 impl Timed<Grant> {
-    /// Where the counter stands, which the grant must say.
+    /// Returns the fencing counter. Fails if the grant has none.
     pub(super) fn counter(&self) -> TestResult<u64> {
         let none = || Stop::new("a grant that says where the counter stands", "it says nothing of it");
         self.value.counter.ok_or_else(none)

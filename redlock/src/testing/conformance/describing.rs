@@ -21,7 +21,7 @@ fn said(text: impl AsRef<str>) -> Option<Description> {
     Some(Description::new(text))
 }
 
-/// Both clients are shown this.
+/// Checks that both clients see this description.
 async fn shows(bench: &Bench, claim: &Claim, description: Option<&Description>, when: &str) -> TestResult {
     let expected = format!("{when}, a look shows {description:?}");
     for client in [bench.one(), bench.other()] {
@@ -74,7 +74,7 @@ async fn a_description_is_shown_to_all(bench: Bench) -> TestResult {
         let claim = bench.claim()?;
         described(&bench, bench.one(), &claim, said(&text)).await?;
         shows(&bench, &claim, said(&text).as_ref(), "behind a grant").await?;
-        // Repeated, it is granted again, and says it again.
+        // A repeated acquire is granted, and stores its description.
         described(&bench, bench.other(), &claim, said("again")).await?;
         shows(&bench, &claim, said("again").as_ref(), "behind a repeated acquire").await?;
         bench.other().release(&claim).await?;
@@ -91,7 +91,7 @@ async fn a_description_goes_with_its_lock(bench: Bench) -> TestResult {
     described(&bench, bench.other(), &second, None).await?;
     shows(&bench, &claim, None, "with an owner who says nothing").await?;
     bench.other().release(&second).await?;
-    // An owner without a counter is not described by what lies beside the counter.
+    // An owner without a fence must not inherit the description that is stored with the counter.
     bench.other().acquire(&second, bench.long()).await?.granted("a free name")?;
     shows(&bench, &claim, None, "with an owner who says nothing, and counts nothing").await?;
     bench.other().release(&second).await?;

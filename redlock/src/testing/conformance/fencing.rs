@@ -36,7 +36,7 @@ async fn acquired(bench: &Bench, client: &Client, claim: &Claim, fence: Fence) -
     reply.granted("a name that nobody else has")?.counter()
 }
 
-/// Where a look finds the counter.
+/// Checks that an inspection returns this counter.
 async fn stands_at(client: &Client, claim: &Claim, counter: u64, when: &str) -> TestResult {
     let look = client.inspect(&claim.name).await?.value;
     let expected = format!("{when}, the counter stands at {counter}");
@@ -179,7 +179,7 @@ async fn an_extension_raises_the_counter(bench: Bench) -> TestResult {
 
 async fn counters_outlive_their_locks(bench: Bench) -> TestResult {
     let (claim, counter) = bench.counted(bench.short()).await?;
-    // Further ahead than time will have come when the lock has ended.
+    // This value is still ahead of the clock when the lock expires.
     let above = counter + 600_000_000;
     let reply = bench.one().raise(&claim, bench.short(), above).await?;
     // The lock may have expired on a slow machine.

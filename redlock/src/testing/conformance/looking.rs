@@ -44,7 +44,7 @@ async fn a_look_changes_nothing(bench: Bench) -> TestResult {
         client.inspect(&claim.name).await?;
     }
     bench.one().acquire(&claim, bench.short()).await?.granted("a name that was looked at")?;
-    // Looks at it again and again, until it has ended.
+    // Inspects the lock repeatedly, until it has expired.
     bench.becomes_free(&claim, "a lock that is looked at ends").await?;
     let (held, _) = bench.held_by(bench.one(), bench.long()).await?;
     bench.other().inspect(&held.name).await?;

@@ -35,7 +35,7 @@ checks! {
 
 const MINUTE: Duration = Duration::from_secs(60);
 
-/// Changes the marker by one client; returns how the node stands then.
+/// Changes the marker through one client, and returns the node's new status.
 async fn mark(bench: &Bench, mark: Mark) -> TestResult<MemoryStatus> {
     bench.one().mark(MarkRequest::new(node_set(), mark)).await
 }

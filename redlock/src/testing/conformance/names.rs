@@ -44,7 +44,7 @@ fn odd_names(more: &[Vec<u8>]) -> Vec<Vec<u8>> {
 async fn any_bytes_are_a_name(bench: Bench) -> TestResult {
     let names = odd_names(&bench.stage.subject.names);
     let claims = names.iter().map(|name| bench.claim_to(name)).collect::<TestResult<Vec<_>>>()?;
-    // A few dozen at a time, as many as a careful server lets wait.
+    // Send a few dozen at a time, to stay within a server's limit of pending requests.
     let mut counters = Vec::new();
     for some in claims.chunks(40) {
         let granted = join_all(some.iter().map(|claim| take(&bench, claim))).await;

@@ -31,7 +31,7 @@ const VAIN: Duration = Duration::from_millis(150);
 /// More requests than any node should keep.
 const MANY: usize = 100_000;
 
-/// Goes on when dropped.
+/// Drop guard: resumes the paused store.
 struct Stopped(Option<Hook>);
 
 impl Stopped {
@@ -53,7 +53,7 @@ impl Drop for Stopped {
 type Asked = NodeFuture<Reply>;
 type EarlyReply = Option<Result<Reply, NodeError>>;
 
-/// Asks while the store stands still, waits until `deadline` has passed, and lets it go on.
+/// Sends requests while the store is paused, and resumes it after `deadline`.
 async fn ask_in_vain<const N: usize>(
     bench: &Bench,
     deadline: Instant,
@@ -92,7 +92,7 @@ async fn a_silent_store_gives_no_vote(bench: Bench) -> TestResult {
         match reply {
             None => {}
             Some(Err(error)) => has_no_effect |= number == 0 && error.effect == Effect::None,
-            // A client need not ask to know that it is late.
+            // A client may refuse an expired request without asking the store.
             Some(Ok(Reply::Refused(refusal))) if refusal.reason == RefusalReason::Stale => {}
             Some(Ok(vote)) => {
                 return Err(Stop::new("no vote of a store that is silent", format!("{vote:?}")));
@@ -151,7 +151,7 @@ async fn what_has_queued_up_takes_nothing_late(bench: Bench) -> TestResult {
     Ok(())
 }
 
-/// The name is free at the latest when a look is sent at `end`, and stays so.
+/// Checks that the name is free for an inspection that is sent at `end` or earlier, and stays free.
 async fn ends_until(bench: &Bench, claim: &Claim, end: Instant) -> TestResult {
     loop {
         let look = bench.other().inspect(&claim.name).await?;

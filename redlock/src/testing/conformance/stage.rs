@@ -18,9 +18,9 @@ use super::{Check, Outcome, Report, Subject};
 use crate::env::fresh_owner;
 use crate::node::{Abilities, Incarnation, Mark, MarkRequest, MemoryStatus, NodeSetConfig};
 
-/// A check that has not ended after this hangs.
+/// The timeout of one check.
 const LIMIT: Duration = Duration::from_secs(60);
-/// How many run at a time: a slow store still serves them all within their patience.
+/// The number of concurrent checks. A slow store still serves them all within their timeouts.
 const AT_ONCE: usize = 24;
 
 /// Two clients of one store, and one of another namespace of it.

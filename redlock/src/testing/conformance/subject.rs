@@ -10,7 +10,7 @@ use crate::node::Node;
 use crate::testing::virtual_env::VirtualEnv;
 
 type Open = dyn Fn(&str) -> Arc<dyn Node> + Send + Sync;
-/// Something that is done to the store; it blocks until it is done.
+/// An action on the store. The call blocks until it is complete.
 pub(super) type Hook = Arc<dyn Fn() + Send + Sync>;
 
 /// A store to be checked, as its clients see it, and what the test can do to it.
@@ -20,7 +20,7 @@ pub(super) type Hook = Arc<dyn Fn() + Send + Sync>;
 #[derive(Clone)]
 pub struct Subject {
     pub(super) env: Arc<dyn Env>,
-    /// Where time is virtual.
+    /// The simulation, if time is virtual.
     simulation: Option<Arc<VirtualEnv>>,
     open: Arc<Open>,
     /// Stop the store, and let it go on.
@@ -32,8 +32,8 @@ pub struct Subject {
 }
 
 impl Subject {
-    /// A store whose clients `open` makes, each call a new one, with keys of their own for each namespace (at most 32 characters of
-    /// `a-z`, `0-9` and `-`). Whatever is wrong with it, `open` may panic: every check fails with that.
+    /// Creates a subject. Each call of `open` must return a new client, with separate keys for each namespace (at most
+    /// 32 characters of `a-z`, `0-9` and `-`). `open` may panic on any error; every check then fails with that panic.
     ///
     /// `env` is the environment in which the nodes live, or one like it: see [`real_env`](crate::testing::real_env).
     pub fn new(env: Arc<dyn Env>, open: impl Fn(&str) -> Arc<dyn Node> + Send + Sync + 'static) -> Self {
@@ -102,7 +102,7 @@ impl Subject {
     pub(super) fn drive<T: Send, F: Future<Output = T>>(&self, make: impl FnOnce() -> F + Send) -> T {
         match &self.simulation {
             Some(simulation) => simulation.block_on(make()),
-            // A thread of its own: the caller's may be one of a runtime, or drive another future already.
+            // Use a new thread, because the caller's may belong to a runtime, or already drive another future.
             None => thread::scope(|scope| {
                 let driven = scope.spawn(|| futures::executor::block_on(make()));
                 driven.join().unwrap_or_else(|panic| resume_unwind(panic))

@@ -56,8 +56,8 @@ impl Subject {
         Self { op, name: name.cloned(), owner, judged: MemoryStatus::Unknown }
     }
 
-    /// Whether it names a marker that is not there any more: a backend sends the marker that it has judged along with whatever
-    /// gives, prolongs or marks. A node without one judges for itself.
+    /// Whether the request carries an outdated marker. A backend sends its validated marker with each acquire,
+    /// extension, raise and mark. A node without a marker decides by itself.
     fn is_outdated(&self, now: MemoryStatus) -> bool {
         let names_marker = matches!(self.op, Op::Acquire | Op::Extend | Op::Raise | Op::Mark);
         names_marker && matches!(now, MemoryStatus::Marked(_)) && now != self.judged
@@ -100,7 +100,7 @@ impl FaultyNode {
         let reply = pin!(async {
             match receiver.await {
                 Ok(result) => result,
-                // The request or its reply was lost: nobody will ever say.
+                // The request or its reply was lost, so no result arrives.
                 Err(oneshot::Canceled) => pending().await,
             }
         });

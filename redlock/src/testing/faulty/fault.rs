@@ -25,7 +25,7 @@ pub(super) enum Fate {
     Duplicate(Delay),
 }
 
-/// A time that something takes: fixed, or drawn anew for every request.
+/// A delay: fixed, or random for each request.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Delay {
     at_least: Duration,
@@ -33,12 +33,12 @@ pub struct Delay {
 }
 
 impl Fault {
-    /// All goes well.
+    /// No fault.
     pub fn none() -> Self {
         Self::of(Fate::Deliver)
     }
 
-    /// All goes well, but slowly: `before` until it arrives at the node, `after` until the reply is back.
+    /// Delays the request by `before`, and its reply by `after`.
     pub fn delay(before: impl Into<Delay>, after: impl Into<Delay>) -> Self {
         Self::none().with_delay(before, after)
     }
@@ -68,8 +68,8 @@ impl Fault {
         Self::of(Fate::FailAfterEffect(kind))
     }
 
-    /// Takes effect twice, the second time so much later, past whatever was sent meanwhile; with no time between them,
-    /// nothing else runs in between. The reply is the first's.
+    /// Runs the request again after `later`, behind any requests that were sent meanwhile. With a delay of zero,
+    /// nothing runs in between. The caller gets the first reply.
     pub fn duplicate(later: impl Into<Delay>) -> Self {
         Self::of(Fate::Duplicate(later.into()))
     }

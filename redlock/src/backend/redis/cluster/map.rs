@@ -24,7 +24,7 @@ pub(super) enum View {
     Unknown(Failure),
 }
 
-/// Slots in a row and who keeps them.
+/// Consecutive slots, and their master.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Range<M> {
     first: u16,
@@ -146,7 +146,7 @@ impl<'a> Member<'a> {
         self.details.chunks_exact(2).find(|pair| pair[0] == name).map(|pair| pair[1])
     }
 
-    /// Where clients find it.
+    /// The host at which clients reach this member.
     fn host(&self, asked: &'a Endpoint) -> Option<&'a str> {
         let host = match self.endpoint {
             // Clients should use names, but this member has none.

@@ -194,7 +194,7 @@ fn number(digits: &[u8]) -> Result<i64, Stop> {
     number.ok_or(Stop::Invalid("an invalid number"))
 }
 
-/// `None`: there is nothing.
+/// Parses a length. Returns `None` for a null value.
 fn length(digits: &[u8]) -> Result<Option<usize>, Stop> {
     match number(digits)? {
         -1 => Ok(None),

@@ -27,7 +27,7 @@ pub(in super::super) fn script(server: &Server) -> String {
 pub(super) enum May {
     Yes,
     No,
-    /// There is no such command: asking for it is no breach of anything.
+    /// The server lacks the command, so trying it violates no ACL rule.
     NoSuchCommand,
 }
 
@@ -44,7 +44,7 @@ pub(in super::super) struct Checked {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum CheckResult {
     ScriptReply(Checked),
-    /// The user lacks this command, with which it would have been asked.
+    /// The user may not run this command, which the check itself needs.
     Lacks(&'static str),
     Unread(Unread),
 }

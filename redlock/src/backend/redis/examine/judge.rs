@@ -97,7 +97,7 @@ struct Judgement<'a> {
 }
 
 impl Judgement<'_> {
-    /// Where it stands among servers.
+    /// Checks the server's version and topology.
     fn place(&mut self) {
         if let Some(version) = version(self.info) {
             self.found.push(FindingKind::Version { version: version.to_owned() });
@@ -287,7 +287,7 @@ impl Judgement<'_> {
             Some(Err(why)) => {
                 self.unread.push(("whether its default user has a password".to_owned(), why.clone()));
             }
-            // We are that user ourselves, and were let in.
+            // This client has connected as the default user, without a password.
             None if !client.has_password && !is_this_machine(client.host) => {
                 self.found.push(FindingKind::NoPassword);
             }
@@ -318,7 +318,7 @@ impl Judgement<'_> {
     }
 }
 
-/// Nine tenths or more.
+/// Whether at least 90 % of the limit is used.
 fn is_nearly(used: u64, limit: u64) -> bool {
     u128::from(used) * 10 >= u128::from(limit) * 9
 }

@@ -30,7 +30,7 @@ fn plain_main_key(config: &RedisConfig) -> Vec<u8> {
     LockName::new("preflight").map(|name| keys::main(&config.prefix, &name)).unwrap_or_default()
 }
 
-/// All that the scripts run.
+/// All commands that the scripts run, with their keys.
 pub(super) fn needed(config: &RedisConfig) -> Vec<Need> {
     let main = plain_main_key(config);
     let own = acl::main_keys(&config.prefix);
@@ -135,7 +135,7 @@ mod tests {
             missing_where(|_, keys| keys != "#redlock:top"),
             ["SET on keys #redlock:top", "GET on keys #redlock:top"]
         );
-        // Keys that may be read alone.
+        // The auxiliary keys are read-only.
         assert_eq!(
             missing_where(|name, keys| name == "GET" || keys != "#redlock:aux:*"),
             ["SET on keys #redlock:aux:*"]

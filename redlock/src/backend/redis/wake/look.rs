@@ -46,7 +46,7 @@ impl KeyState {
     }
 }
 
-/// Reads a key, so that its next change is told.
+/// Reads a key, which requests a notification of its next change.
 fn look(client: &Client, key: &[u8]) -> impl Future<Output = Outcome> {
     client.call("PTTL", vec![key.to_vec().into_boxed_slice().into()])
 }
@@ -67,7 +67,7 @@ impl Pace {
     }
 }
 
-/// Looks at one key for one who waits.
+/// Watches one key for one waiter.
 pub(super) struct Look {
     node: Arc<str>,
     key: Vec<u8>,

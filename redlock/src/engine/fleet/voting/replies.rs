@@ -132,7 +132,7 @@ impl Driver {
                 detail: format!("{} (last result: {})", error.detail, cause.detail),
                 ..error
             },
-            // The checks will find the same.
+            // Report a duplicate server now, because the pending checks would find it too.
             CheckState::Due => self
                 .duplicate_of(node)
                 .map_or(error, |duplicate| self.reject(node, evidence, Rejection::SameServer(duplicate))),

@@ -172,7 +172,7 @@ impl Lease {
         let vote = VoteRequest { round, creates_until: Some(deadline), is_extension: false };
         let mut envelope =
             Envelope::new(RequestKind::Acquire(owner), terms.node_timeout, started).within(budget);
-        // The node needs the other half.
+        // A request may wait in the outbox for half of the time until the deadline. The node needs the rest.
         envelope.expires_at = started.saturating_add(deadline.saturating_since(started) / 2);
         for (node, request) in std::iter::repeat_n(request, driver.nodes().len()).enumerate() {
             let request = move |callback| NodeRequest::Acquire(request, callback);

@@ -101,7 +101,7 @@ impl Lease {
         }
     }
 
-    /// After a failure, a renewal also waits during the pause before the next one. Clients with longer timeouts
+    /// The node timeout of a renewal. After a failure it includes the retry pause, because clients with longer timeouts
     /// may keep a queue on the nodes that this lease's timeout does not cover.
     pub(super) fn renewal_timeout(&self) -> Duration {
         let inner = self.inner();

@@ -93,7 +93,7 @@ pub(crate) struct Actions {
 }
 
 impl Actions {
-    /// Most replies leave none.
+    /// Whether the engine must act on this step. Most replies need no action.
     pub(crate) fn has_work(&self) -> bool {
         let Self { outcome: _, change, requests, begins_release, release } = self;
         change.is_some() || !requests.is_empty() || *begins_release || release.is_some()

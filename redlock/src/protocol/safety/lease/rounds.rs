@@ -143,8 +143,8 @@ impl LeaseMachine {
         self.take_span(top.and_then(FencingToken::new));
         (self.state, self.granted_at, self.held_since) = (State::Undelivered, now, now);
         self.restart_renew_limit(now);
-        // The caller was polled so late that the lease must be extended before a hold begins. A round may take a
-        // whole node timeout without that.
+        // If the caller was polled late, the lease must be extended before a hold begins. A round within its node
+        // timeout never counts as late.
         let is_stale = self.took() > (self.terms.ttl.get() / 2).max(self.terms.node_timeout);
         if is_stale && self.session.on.validity_check() {
             self.await_holder(now);

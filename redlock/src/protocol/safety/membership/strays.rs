@@ -54,7 +54,7 @@ pub(super) fn find(
         let other_fleet = ConfigMismatch::Fleet { theirs: theirs.fleet, ours: fleet };
         strays[node] = match steps[node] {
             Step::Foreign(ConfigMismatch::Fleet { .. }) if prevailing.is_some() => Some(Stray::Divided),
-            // A later set shows that this client may be a forgotten one.
+            // A later set shows that this client may have missed a change of the node set.
             Step::Foreign(later @ ConfigMismatch::Replaced { .. }) => {
                 (!entry.was_member).then_some(Stray::Mixed(later))
             }

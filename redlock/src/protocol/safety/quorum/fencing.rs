@@ -33,7 +33,7 @@ impl Fencing {
     }
 
     /// The token, once a quorum stores it.
-    pub(crate) fn settled(&self, must_be_stored: bool) -> Option<u64> {
+    pub(crate) fn token(&self, must_be_stored: bool) -> Option<u64> {
         let top = self.top?;
         let storing = self.stored.iter().flatten().filter(|&&stored| stored >= top).count();
         (storing >= self.quorum.size() || !must_be_stored).then_some(top)
@@ -64,31 +64,31 @@ mod tests {
 
     #[test]
     fn one_round_is_enough_when_all_count_alike() {
-        assert_eq!(fencing(&[(0, 7), (2, 7), (4, 7)]).settled(true), Some(7));
+        assert_eq!(fencing(&[(0, 7), (2, 7), (4, 7)]).token(true), Some(7));
     }
 
     #[test]
     fn the_largest_counter_must_be_stored_by_a_quorum() {
         let mut fencing = fencing(&[(0, 7), (1, 9), (2, 8)]);
-        assert_eq!(fencing.settled(true), None);
+        assert_eq!(fencing.token(true), None);
         assert_eq!(fencing.behind().collect::<Vec<_>>(), [(0, 9), (2, 9)]);
         fencing.record(0, 9);
-        assert_eq!(fencing.settled(true), None);
+        assert_eq!(fencing.token(true), None);
         fencing.record(2, 9);
-        assert_eq!(fencing.settled(true), Some(9));
+        assert_eq!(fencing.token(true), Some(9));
     }
 
     #[test]
     fn late_grant_can_confirm_but_not_change_the_token() {
         let mut fencing = fencing(&[(0, 7), (1, 9), (2, 9)]);
-        assert_eq!(fencing.settled(true), None);
+        assert_eq!(fencing.token(true), None);
         fencing.record(3, 100);
-        assert_eq!(fencing.settled(true), Some(9));
+        assert_eq!(fencing.token(true), Some(9));
     }
 
     #[test]
     fn without_a_quorum_there_is_no_token() {
-        assert_eq!(fencing(&[(0, 7), (1, 7)]).settled(true), None);
-        assert_eq!(fencing(&[(0, 7), (0, 8), (0, 9)]).settled(true), None);
+        assert_eq!(fencing(&[(0, 7), (1, 7)]).token(true), None);
+        assert_eq!(fencing(&[(0, 7), (0, 8), (0, 9)]).token(true), None);
     }
 }

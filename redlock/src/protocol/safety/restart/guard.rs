@@ -96,7 +96,8 @@ impl RestartGuard {
             step @ (Step::Wait | Step::Confirm) => {
                 // A client whose node set is being replaced must not admit nodes.
                 let marker = judgement.agreed.marks.and(status.marker())?;
-                // The clock was set back if more is left than any quarantine lasts. Drift factors reach a half.
+                // The clock was set back if more time is left than any quarantine lasts. Twice our quarantine covers
+                // the largest drift factor, 0.5.
                 let is_endless = marker.until > timing.time?.saturating_add(micros(2 * self.quarantine));
                 if step == Step::Wait && is_endless {
                     (marker.charter, quarantine(self.quarantine))

@@ -63,7 +63,7 @@ pub(crate) enum Risk {
 pub(crate) struct ShortQuarantines {
     /// For each node, its last memory with a sufficient `maxExpiration`. The keys in it stay if `init` lowers the value.
     safe: Vec<Option<Incarnation>>,
-    /// The end of the first one.
+    /// The end of the first short quarantine.
     pub(crate) end: Option<Instant>,
 }
 

@@ -94,7 +94,7 @@ impl Round {
     /// The fencing token that a quorum stores.
     fn token(&self, on: &Protections) -> Option<u64> {
         match &self.kind {
-            Kind::Acquire { fencing: Some(fencing), .. } => fencing.settled(on.fence_quorum()),
+            Kind::Acquire { fencing: Some(fencing), .. } => fencing.token(on.fence_quorum()),
             _ => None,
         }
     }

@@ -67,11 +67,11 @@ impl Client {
     }
 
     fn verdict_on(&self, node: usize, marker: Marker) -> Membership {
-        self.verdicts.of(node, signature(MemoryStatus::Marked(marker)), self.now())
+        self.verdicts.of(node, marker_id(MemoryStatus::Marked(marker)), self.now())
     }
 
     fn verdict(&self, node: usize) -> Membership {
-        self.verdicts.of(node, signature(self.seen[node].status), self.now())
+        self.verdicts.of(node, marker_id(self.seen[node].status), self.now())
     }
 }
 

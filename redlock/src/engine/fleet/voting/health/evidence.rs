@@ -8,7 +8,7 @@ use crate::node::{ClockReading, Grant, Node, NodeError, NodeErrorKind, RefusalRe
 use crate::protocol::Trust;
 use crate::protocol::safety::admit::{Membership, Rejection};
 use crate::protocol::safety::restart::{ConfigMismatch, ObservedNode};
-use crate::protocol::safety::verdict::signature;
+use crate::protocol::safety::verdict::marker_id;
 
 impl NodeHealth {
     /// The verdict on a grant's marker, the trust in its clock, and that clock's distance if it is too far for a token.
@@ -21,7 +21,7 @@ impl NodeHealth {
     ) -> (Membership, Trust, Option<i64>) {
         // Prefer the marker that came with the grant. The known marker may be older or newer.
         let signed = grant.incarnation.zip(grant.charter).or_else(|| {
-            let (incarnation, config) = signature(node.standing())?;
+            let (incarnation, config) = marker_id(node.standing())?;
             Some((grant.incarnation.unwrap_or(incarnation), grant.charter.unwrap_or(config)))
         });
         let reading = node.clock();
@@ -58,7 +58,7 @@ impl NodeHealth {
         let state = self.state();
         let examine = |(index, seen): (usize, &ObservedNode)| {
             let trust = if self.is_watched(index) { clocks.trust(index, now) } else { Trust::Trusted };
-            (state.verdicts.of(index, signature(seen.status), asked), trust)
+            (state.verdicts.of(index, marker_id(seen.status), asked), trust)
         };
         seen.iter().enumerate().map(examine).collect()
     }
