@@ -109,7 +109,7 @@ protections! {
     late_admission,
     /// A provisional floor is raised when the other nodes are back. Until then no other floor relies on it.
     provisional_floor,
-    /// An extension restores the lock on a node that has lost its memory, or has not voted for a TTL.
+    /// An extension restores the lock on a node that has lost its data, or has not voted for a TTL.
     restore,
     /// An extension does not restore the lock on a node that has lost the key early, but not its memory.
     restore_new_only,

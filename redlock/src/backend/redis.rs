@@ -78,9 +78,9 @@ use crate::telemetry;
 /// there is no connection. Dropping the last reference closes the connection.
 ///
 /// # Rights
-/// These are the rights that the ACL user needs. [`RedisConfig::acl_rule`] returns them for a configuration:
+/// These are the permissions that the ACL user needs. [`RedisConfig::acl_rule`] returns them for a configuration:
 ///
-/// | when | rights |
+/// | when | permissions |
 /// |---|---|
 /// | always | `~redlock:*` `~#redlock:aux:*` `+info` `+script\|load` `+evalsha` `+time` `+get` `+set` `+del` `+pttl` `+pexpire` `+client\|tracking` `+client\|id` `+hello` |
 /// | with the restart guard, which is on by default | `~#redlock:marker` `~#redlock:top` |

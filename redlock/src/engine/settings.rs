@@ -41,7 +41,7 @@ pub(crate) struct Settings {
     pub(crate) takeover_delay: Duration,
     /// How long the nodes keep an unused fencing counter; `None` for no fencing tokens.
     pub(crate) fencing: Option<Duration>,
-    /// Whether nodes that may have lost their memory, or whose clock was set, must not grant.
+    /// Whether nodes that may have lost their data, or whose clock was set, must not grant.
     pub(crate) restart_guard: bool,
     /// Whether a node that writes every change to disk is trusted to keep its memory over a restart.
     pub(crate) trust_aof: bool,

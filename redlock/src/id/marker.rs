@@ -3,7 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
-/// Identifies a period in which a node has forgotten nothing. It changes whenever the node loses its memory.
+/// Identifies a period in which a node has forgotten nothing. It changes whenever the node loses its data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Incarnation(u64);
 

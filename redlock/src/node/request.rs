@@ -44,7 +44,7 @@ pub struct ExtendRequest {
     pub deadline: Instant,
     /// Raises the fencing counter of the name. `None` to leave it alone.
     pub fence: Option<Raise>,
-    /// Give the name to the owner if nobody has it. Set if the node has lost its memory since it granted, or
+    /// Give the name to the owner if nobody has it. Set if the node has lost its data since it granted, or
     /// has never voted.
     pub restore: bool,
     /// Replaces the description from the acquisition. `None` to keep that one. If the name is restored, this

@@ -29,7 +29,7 @@ pub enum LostReason {
     /// The lock was acquired before this process was forked, and belongs to the parent.
     #[error("it belongs to the parent of this forked process: build Locks after the fork")]
     Forked,
-    /// Nodes have lost their memory, and a client with a smaller `maxExpiration` has begun their quarantine. It
+    /// Nodes have lost their data, and a client with a smaller `maxExpiration` has begun their quarantine. It
     /// could end before the validity of this lock.
     #[error(
         "the nodes were restarted or flushed, and a client with a smaller maxExpiration has set them up; give \

@@ -4,7 +4,7 @@
 //! its directory. A server also ends with the program that started it, however that program ends. All calls
 //! block for a moment, and none of them needs an async runtime. Servers listen on loopback only.
 //!
-//! [`RedisServer::url`] logs in as an ACL user with exactly the rights that the library documents. So
+//! [`RedisServer::url`] logs in as an ACL user with exactly the permissions that the library documents. So
 //! anything that works with this URL also works with the documented rule. [`RedisServer::admin_url`] is the
 //! default user, who may do everything.
 //!

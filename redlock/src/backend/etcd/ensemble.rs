@@ -187,7 +187,7 @@ impl Ensemble {
         };
         let (mut sent, mut result) = self.ask(member, request).await;
         if result.as_ref().is_err_and(|failure| failure.log_in_again) {
-            // Tokens expire, and become invalid when the rights of any user change. That is no failure of the
+            // Tokens expire, and become invalid when the permissions of any user change. That is no failure of the
             // member.
             member.log_in_again(sent);
             (sent, result) = self.ask(member, request).await;

@@ -1,4 +1,4 @@
-//! The rights that the user of a node needs. No other place lists them.
+//! The permissions that the user of a node needs. No other place lists them.
 
 use super::RedisConfig;
 use super::keys;
@@ -46,13 +46,13 @@ pub(super) fn rule(config: &RedisConfig) -> String {
 }
 
 /// Whether the user probably has this right. Trying it would leave an entry in the server's `ACL LOG`, where
-/// security alarms look. The default user usually has all rights, and other users those of [`rule`].
+/// security alarms look. The default user usually has all permissions, and other users those of [`rule`].
 pub(super) fn is_expected(right: &str, config: &RedisConfig) -> bool {
     let is_default = config.access.login.username.as_deref().is_none_or(|user| user == "default");
     is_default || rule(config).split(' ').any(|word| word == right)
 }
 
-/// Adds all needed rights to a failure, since not every server says which one is missing.
+/// Adds all needed permissions to a failure, since not every server says which one is missing.
 pub(super) fn with_rule(failure: Failure, config: &RedisConfig) -> Failure {
     if !failure.detail.contains("NOPERM") {
         return failure;

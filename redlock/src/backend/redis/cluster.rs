@@ -38,7 +38,7 @@ use watch::Core;
 /// Dropping the last reference closes all connections.
 ///
 /// [`RedisConfig::cluster`] says what a Cluster does not guarantee. It keeps no marker, so the [restart
-/// guard](crate::LocksBuilder::restart_guard) does not cover it. The ACL user needs the rights of a
+/// guard](crate::LocksBuilder::restart_guard) does not cover it. The ACL user needs the permissions of a
 /// [`RedisNode`], and `CLUSTER SLOTS`.
 pub struct RedisClusterNode {
     address: Arc<str>,

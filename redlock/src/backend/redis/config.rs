@@ -251,7 +251,7 @@ impl RedisConfig {
         Self { trust_aof, ..self }
     }
 
-    /// The rights that the ACL user needs on this node, as words for `ACL SETUSER`. They suit every version from
+    /// The permissions that the ACL user needs on this node, as words for `ACL SETUSER`. They suit every version from
     /// Redis 6.0 on. See [`RedisNode`](super::RedisNode#rights).
     ///
     /// ```

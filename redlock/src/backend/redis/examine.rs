@@ -1,5 +1,5 @@
 //! Reads how a server is set up, for preflight: in one round trip right after the handshake, and otherwise in three.
-//! It needs only the rights that every node needs, and tries nothing that the user may not do.
+//! It needs only the permissions that every node needs, and tries nothing that the user may not do.
 
 mod aof;
 mod check;
@@ -65,7 +65,7 @@ struct Readings {
     repairs_log: bool,
     /// The error reply with which it refuses every write, if it does.
     refusal: Option<String>,
-    /// The rights that the scripts need and the ACL denies.
+    /// The permissions that the scripts need and the ACL denies.
     missing: Result<Vec<String>, Unread>,
     /// Whether the ACL certainly forbids `CLIENT TRACKING`.
     must_poll: bool,

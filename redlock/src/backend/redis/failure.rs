@@ -237,7 +237,7 @@ pub(super) fn refused_command(name: &str, text: &str) -> Failure {
     Failure::new(kind, format!("the server refused {name}: {text}{}", remedy(text)))
 }
 
-/// An error reply to one of our scripts. `rights` returns all rights that the user needs, since not every
+/// An error reply to one of our scripts. `rights` returns all permissions that the user needs, since not every
 /// server says which one is missing.
 pub(super) fn refused_by_server(
     node: &Arc<str>,

@@ -1,4 +1,4 @@
-//! Monitors the nodes of one `Locks`: which nodes have lost their memory, and which clocks are wrong.
+//! Monitors the nodes of one `Locks`: which nodes have lost their data, and which clocks are wrong.
 //!
 //! Pure code in `protocol::safety::{membership, restart, clocks}` decides what to do. This module does it, in one
 //! background task. The task looks at the nodes regularly, and at once when a vote shows a problem.

@@ -55,7 +55,7 @@ pub struct Obstacle {
 pub enum ObstacleKind {
     /// The node does not reply, refuses the client, or its vote does not count.
     Failed(NodeError),
-    /// The node has lost its memory, and may have forgotten locks that are still held.
+    /// The node has lost its data, and may have forgotten locks that are still held.
     Quarantined {
         /// How long its quarantine still lasts. Zero if it is over, and the node only waits for other nodes
         /// to reply.
@@ -64,7 +64,7 @@ pub enum ObstacleKind {
         /// how far fencing tokens have come. `None` if it waits for them without limit.
         alone: Option<Duration>,
     },
-    /// The node is new or has lost its memory, and has no marker. Its quarantine begins with the next client.
+    /// The node is new or has lost its data, and has no marker. Its quarantine begins with the next client.
     Unmarked {
         /// Whether it was in use before, and was restarted or flushed.
         forgot: bool,

@@ -1,6 +1,6 @@
 //! Decides what to do about the memory of a node.
 //!
-//! A node that has lost its memory could grant a lock that somebody still holds. So it stays in quarantine
+//! A node that has lost its data could grant a lock that somebody still holds. So it stays in quarantine
 //! until everything that it may have forgotten has ended. Then its fencing counters get a floor (a minimum)
 //! from nodes that have forgotten nothing. If too few of those reply, the floor is derived from the time,
 //! one longest TTL later. Such a floor is provisional.

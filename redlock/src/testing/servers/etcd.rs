@@ -100,7 +100,7 @@ impl EtcdEnsemble {
     }
 
     /// `etcd://[locker:PASSWORD@]127.0.0.1:PORT,...`, or `etcds://` with TLS. With [`EtcdOptions::auth`], the
-    /// user has exactly the rights that the library documents.
+    /// user has exactly the permissions that the library documents.
     pub fn url(&self) -> String {
         let scheme = if self.options.tls.is_some() { "etcds" } else { "etcd" };
         let user =

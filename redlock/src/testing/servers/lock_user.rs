@@ -1,4 +1,4 @@
-//! The ACL user for clients of a test server, with the minimal rights that the library needs.
+//! The ACL user for clients of a test server, with the minimal permissions that the library needs.
 
 use rand::TryRng;
 use rand::rngs::SysRng;
@@ -6,7 +6,7 @@ use std::io;
 
 pub(super) const NAME: &str = "locker";
 
-/// The default rights of this user.
+/// The default permissions of this user.
 #[cfg(feature = "redis")]
 pub(super) fn documented_rights(trust_aof: bool) -> Option<String> {
     Some(

@@ -29,7 +29,7 @@ pub struct RedisOptions {
     pub(super) clock_shim: Option<PathBuf>,
     pub(super) rights: Option<String>,
     has_custom_rights: bool,
-    /// The password of the user with these rights. A random one by default.
+    /// The password of the user with these permissions. A random one by default.
     pub(super) lock_password: Option<String>,
     args: Vec<String>,
 }
@@ -101,9 +101,9 @@ impl RedisOptions {
         self
     }
 
-    /// Sets the rights of the user in [`RedisServer::url`], in the syntax of `ACL SETUSER`. By default they
+    /// Sets the permissions of the user in [`RedisServer::url`], in the syntax of `ACL SETUSER`. By default they
     /// are those that a node with the restart guard needs in database 0 with the default prefix.
-    /// `RedisConfig::acl_rule` returns the rights for other configurations.
+    /// `RedisConfig::acl_rule` returns the permissions for other configurations.
     #[must_use]
     pub fn rights(mut self, rule: impl Into<String>) -> Self {
         self.rights = Some(rule.into());

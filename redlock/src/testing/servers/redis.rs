@@ -71,9 +71,9 @@ impl RedisServer {
         format!("{}:{}", self.options.host, self.port())
     }
 
-    /// `redis://locker:PASSWORD@127.0.0.1:PORT`: an ACL user with the rights that the library needs
+    /// `redis://locker:PASSWORD@127.0.0.1:PORT`: an ACL user with the permissions that the library needs
     /// ([`RedisOptions::rights`]) and a random password. Without the cargo feature `redis`, and without given
-    /// rights, it equals [`admin_url`](Self::admin_url).
+    /// permissions, it equals [`admin_url`](Self::admin_url).
     pub fn url(&self) -> String {
         format!("redis://{}{}", self.log_in(), self.address())
     }

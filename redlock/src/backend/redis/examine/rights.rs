@@ -1,4 +1,4 @@
-//! The user's rights on a server, and the missing ones.
+//! The user's permissions on a server, and the missing ones.
 
 use fred::types::Value;
 
@@ -54,7 +54,7 @@ pub(super) fn needed(config: &RedisConfig) -> Vec<Need> {
     all
 }
 
-/// The `needed` rights that the user lacks.
+/// The `needed` permissions that the user lacks.
 pub(super) fn missing(needed: &[Need], checked: &CheckResult) -> Result<Vec<String>, Unread> {
     let may = match checked {
         CheckResult::ScriptReply(_) => checked.may().ok_or_else(cannot_tell)?,
@@ -115,7 +115,7 @@ mod tests {
         RedisConfig::new("h").restart_guard(true).username("locker")
     }
 
-    /// The missing rights on a server that allows only these.
+    /// The missing permissions on a server that allows only these.
     fn missing_where(allows: impl Fn(&str, &str) -> bool) -> Vec<String> {
         let needed = needed(&config());
         let may = needed.iter().map(|need| match allows(need.name, &need.keys) {

@@ -9,7 +9,7 @@ use crate::protocol::safety::admit::{Evidence, Rejection};
 use crate::protocol::safety::session::{Conclusion, LockSession, RoundId, RoundRequest};
 use crate::protocol::{DriftFactor, NodeMask, Quorum};
 
-/// A grant that is older than this has waited for something else.
+/// A lease that is delivered within this time after its grant needs no extension for `hold_at_least`.
 const FRESH: Duration = Duration::from_millis(1);
 
 /// The request that every node gets in the first round.

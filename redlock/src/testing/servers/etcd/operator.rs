@@ -6,7 +6,7 @@ use super::EtcdEnsemble;
 use crate::testing::servers::ServerError;
 
 impl EtcdEnsemble {
-    /// Sends a request with administrator rights to a running member, and returns the JSON of the reply. For
+    /// Sends a request with administrator permissions to a running member, and returns the JSON of the reply. For
     /// example `ensemble.ask("lease/leases", "{}")`. Keys and values are in base64, numbers in quotes.
     ///
     /// # Errors
@@ -124,7 +124,7 @@ impl EtcdEnsemble {
         Ok(leases)
     }
 
-    /// Creates a user with exactly the rights that the library documents, and enables authentication.
+    /// Creates a user with exactly the permissions that the library documents, and enables authentication.
     pub(super) fn enable_auth(&self) -> Result<(), ServerError> {
         let user = Self::USER;
         let run = |path: &str, request: String| self.send(path, &request, None).map(drop);
