@@ -36,7 +36,7 @@ pub enum FaultKind {
     Kill,
     /// Node: SIGKILL, and started again without any files.
     Amnesia,
-    /// Node: power loss; it comes back with files of some time ago.
+    /// Node: a power loss, and a restart without the latest writes.
     Power,
     /// Node: SIGSTOP for a while.
     Pause,
@@ -52,7 +52,7 @@ pub enum FaultKind {
     Backup,
     /// Node: its memory is full, and it refuses writes for a while.
     Full,
-    /// Node: its wall clock jumps, by milliseconds to minutes, in either direction, and is set right after a while.
+    /// Node: its wall clock jumps forward or back, by milliseconds to minutes, and is corrected later.
     Clock,
     /// Node: its wall clock slews for a while, as fast as chrony may (8 %).
     Slew,

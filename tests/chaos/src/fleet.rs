@@ -101,7 +101,7 @@ pub trait Fleet: Send + Sync + fmt::Debug {
     /// A node's keys under this prefix, apart from the library's internal ones.
     fn lock_keys(&self, node: usize, prefix: &str) -> Result<Vec<String>, FleetError>;
 
-    /// The member that leads the others; waits for one.
+    /// Waits until the ensemble has a leader, and returns it.
     fn leader(&self) -> Result<usize, FleetError> {
         Err(text::not_done(
             "the nodes",
@@ -146,16 +146,15 @@ pub fn direct_addresses(fleet: &dyn Fleet) -> Vec<String> {
 /// An operation on a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Action {
-    /// SIGKILL. Without effect on a dead one.
+    /// Sends SIGKILL. A dead node is not affected.
     Kill,
-    /// Starts a dead one with whatever files it has.
+    /// Starts a dead node with its files.
     Start,
-    /// Starts a dead one without any files.
+    /// Starts a dead node without its files.
     StartEmpty,
-    /// Kills it, and starts it with the files that it had some time ago: what a power loss leaves of an AOF that is not
-    /// synced always.
+    /// Restarts the node without its latest writes, like a power loss with `appendfsync everysec`.
     LosePower,
-    /// SIGSTOP: the kernel still takes connections for it.
+    /// Sends SIGSTOP. The kernel still accepts connections.
     Pause,
     Resume,
     /// Deletes its keys without a restart.
@@ -171,14 +170,14 @@ pub enum Action {
     Detach,
     /// Fetches all of its data, as a new replica does, and disconnects.
     BackUp,
-    /// Its memory is full: it refuses writes.
+    /// Lowers the memory limit, so that the node refuses writes.
     Fill,
     Free,
     ClockForward(Duration),
     ClockBack(Duration),
-    /// Its wall clock shows the machine's time.
+    /// Resets the wall clock to the machine's time.
     ClockRight,
-    /// Its wall clock gains so many millionths from now on; 0 ends that.
+    /// Sets the error of the clock's rate, in parts per million. 0 restores the normal rate.
     ClockRate(i32),
 }
 

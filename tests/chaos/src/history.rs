@@ -12,18 +12,18 @@ use std::time::Duration;
 pub use event::{ClientEvent, Event, FaultId, HoldId, RunEvent, Target, Write};
 pub use journal::{HistoryFile, Journal, Recorder, Sink};
 
-/// The election that clients stand for besides: a term is a hold of this name.
+/// The name of the built-in clients' election. A term is recorded as a hold of this name.
 pub const ELECTION: &str = "chaos-leader";
 
 /// The prefix of the uncontested locks.
 const OWN: &str = "chaos-own-";
 
-/// The lock that this client alone wants: it gets it whenever the nodes give any.
+/// The name of a client's uncontested lock.
 pub fn own_lock(client: usize) -> String {
     format!("{OWN}{client}")
 }
 
-/// Whether one client alone wants this lock.
+/// Whether a lock is uncontested.
 pub fn is_own_lock(name: &str) -> bool {
     name.starts_with(OWN)
 }
@@ -38,7 +38,7 @@ pub(crate) const fn from_millis(millis: u64) -> u64 {
     millis.saturating_mul(1_000_000)
 }
 
-/// The history of one run, with what it takes to repeat it.
+/// The configuration and the events of one run.
 #[derive(Debug, Clone, PartialEq)]
 pub struct History {
     pub run: Run,
@@ -58,23 +58,23 @@ impl History {
 #[derive(Debug, Clone, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Run {
     pub command: String,
-    /// The seed of everything random in it.
+    /// The seed of all random choices.
     pub seed: u64,
     pub fleet: String,
     /// The server's program and version, as far as known.
     pub server: String,
     /// The names of the nodes, in their order.
     pub nodes: Vec<String>,
-    /// Whether a node that was down has forgotten its locks, or counts as one that has, and grants nothing new for a while.
+    /// Whether a restarted node is assumed to have lost its locks, and so is quarantined.
     pub restarts_forget: bool,
     pub clients: usize,
     /// The kinds of faults that could occur.
     pub faults: Vec<String>,
     /// The TTL of the locks, in milliseconds.
     pub ttl_millis: u64,
-    /// The longest TTL, which quarantines last, in milliseconds.
+    /// The longest TTL in milliseconds, which is also the length of a quarantine.
     pub max_ttl_millis: u64,
-    /// In what the nodes count TTLs, if not exactly, in milliseconds.
+    /// The resolution of the nodes' TTLs, in milliseconds.
     #[serde(default)]
     pub granularity_millis: u64,
     pub without: Vec<String>,

@@ -1,4 +1,4 @@
-//! The `chaos` command.
+//! The `redlock-chaos` command.
 
 fn main() -> std::process::ExitCode {
     redlock_chaos::command::main()

@@ -1,4 +1,4 @@
-//! The library without each of its safeguards. One that nothing misses is needed by nobody, or tested by nobody.
+//! Tests the library without each safeguard. If no test fails, the safeguard is useless or untested.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -8,19 +8,19 @@ use redlock_simulation::{ON_REAL_SERVERS, simulation};
 
 use crate::scenarios;
 
-/// What became of the library without a safeguard; `None`: it was not missed.
+/// The results without one safeguard. `None` means that no test failed.
 #[derive(Debug)]
 pub struct Mutant {
-    /// As in [`Protections`].
+    /// The name in [`Protections`].
     pub safeguard: &'static str,
-    /// The seeds that it took to miss it in the simulation.
+    /// The number of seeds until the simulation failed.
     pub simulated: Option<u64>,
-    /// The named course on real servers that misses it, and the seconds that it took.
+    /// The scenario that failed on real servers, and its duration in seconds.
     pub on_servers: Option<(&'static str, f64)>,
 }
 
 impl Mutant {
-    /// Tries it in so many seeds of the simulation; and on real servers, if the chaos command is given.
+    /// Runs the simulation without a safeguard. With the path of `redlock-chaos`, also runs the scenarios.
     pub fn try_out(safeguard: &'static str, seeds: u64, chaos: Option<&Path>) -> Option<Self> {
         let without = Protections::without(safeguard)?;
         let simulated = if ON_REAL_SERVERS.contains(&safeguard) {

@@ -38,7 +38,7 @@ use indexed::IndexedHistory;
 
 /// Checks all rules. The violations are in the order of the rules, and of time within a rule.
 ///
-/// The history of a run that still goes on can be evaluated as well: what is not known yet, breaks no rule.
+/// An unfinished run can be evaluated too, because missing events break no rule.
 pub fn evaluate(history: &History) -> Verdict {
     let indexed = IndexedHistory::of(history);
     let mut violations = exclusion::violations(&indexed);

@@ -1,7 +1,7 @@
 //! The known failures of Redlock, by name, on real servers.
 //!
-//! Each scenario is a course of things in which some distributed lock, or ours with a safeguard switched off, lets two
-//! clients hold one lock, loses it, or keeps everybody out of it. With all safeguards on it ends well.
+//! Each scenario is a sequence of events that breaks another lock library, or this one without a safeguard. The lock
+//! then has two holders, is lost, or blocks all clients. With all safeguards, every scenario passes.
 
 mod aof;
 mod clocks;
@@ -35,19 +35,19 @@ use redlock_testkit::support::{LIMIT, LONG};
 use crate::fleet;
 use scene::{NAME, Scene};
 
-/// Why a scenario could not be played to its end, which says nothing about the lock.
+/// An error that kept a scenario from finishing. This says nothing about the lock.
 pub type SceneError = Box<dyn Error + Send + Sync>;
 
-/// What a course of things comes to.
+/// The result of a scenario.
 type Result<T = Finding, E = SceneError> = std::result::Result<T, E>;
 
-/// The reasons that callers tell apart, or that a scenario waits for.
+/// The errors of the scenario's setup and timing.
 #[derive(Debug, thiserror::Error)]
 pub enum Unplayed {
-    /// The fleet would be somebody else's.
+    /// Scenarios inject faults into servers, so they refuse the user's own.
     #[error("scenarios stop, flush and overwrite their nodes; expected --fleet process or --fleet docker")]
     Strangers,
-    /// What had to happen first did not happen.
+    /// A precondition was not met within the time limit.
     #[error("not within {LIMIT:?}: {0}; is the machine overloaded?")]
     NotWithin(&'static str),
     /// A lock ended before it could be put to the test.
@@ -59,15 +59,15 @@ pub enum Unplayed {
 #[derive(Debug, Clone, Copy)]
 pub struct Scenario {
     pub name: &'static str,
-    /// What goes wrong in a lock without the safeguard, in one sentence.
+    /// The failure of a lock without the safeguard, in one sentence.
     pub about: &'static str,
     pub source: &'static str,
-    /// Each of these switches, if it is off, makes it end badly: names of [`Protections::NAMES`].
+    /// The scenario fails without any one of these safeguards, which are among [`Protections::NAMES`].
     pub kills: &'static [&'static str],
-    /// The only kind of fleet that it can be played on, if it needs one.
+    /// The required kind of fleet, if any.
     pub on: Option<&'static str>,
     nodes: usize,
-    /// Of its locks, and the longest.
+    /// The TTL of the locks, which is also `maxExpiration`.
     ttl: Duration,
     play: Play,
 }
@@ -75,17 +75,17 @@ pub struct Scenario {
 #[derive(Debug, Clone, Copy)]
 enum Play {
     On(fn(&Scene) -> Result),
-    /// On servers of several programs, which it starts by itself.
+    /// The scenario starts its own servers.
     OnItsOwn(fn(Protections) -> Result),
 }
 
-/// A scenario on three nodes of Redis, with locks of four seconds.
+/// A scenario on three Redis nodes, with a TTL of four seconds.
 const fn scenario(name: &'static str, play: fn(&Scene) -> Result) -> Scenario {
     let (ttl, play) = (Duration::from_secs(4), Play::On(play));
     Scenario { name, about: "", source: "", kills: &[], on: None, nodes: 3, ttl, play }
 }
 
-/// A scenario that starts servers of several programs.
+/// A scenario that starts its own servers.
 const fn on_its_own(name: &'static str, play: fn(Protections) -> Result) -> Scenario {
     let ttl = Duration::ZERO;
     Scenario {
@@ -130,8 +130,8 @@ impl Scenario {
         Self { ttl: LONG, ..self }
     }
 
-    /// Plays it on a fleet of this kind, one of [`KINDS`], that is started for it; a scenario of another store, or of several
-    /// programs, starts its own servers. `program` is the `chaos` command, whose workers are clients in processes of their own.
+    /// Runs the scenario on a new fleet of one of [`KINDS`], unless it needs other servers. `program` is the path of
+    /// `redlock-chaos`, which runs the clients that need their own process.
     pub fn play(&self, fleet: &str, program: &Path, protections: Protections) -> Result<Outcome> {
         if !KINDS.contains(&fleet) {
             return Err(Unplayed::Strangers.into());
@@ -148,14 +148,14 @@ impl Scenario {
     }
 }
 
-/// How a scenario ended.
+/// Whether a scenario passed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Finding {
     Good,
     Bad(String),
 }
 
-/// How a scenario ended, and how long it took, its servers included.
+/// The result of a scenario, and its duration including the start of the servers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[allow(missing_docs, reason = "as the type says")]
 pub struct Outcome {
@@ -163,7 +163,7 @@ pub struct Outcome {
     pub took: Duration,
 }
 
-/// The kinds of fleets that scenarios of no store in particular can be played on: Redis servers of our own.
+/// The fleets for scenarios that need no particular store.
 pub const KINDS: [&str; 2] = ["process", "docker"];
 
 pub fn all() -> impl Iterator<Item = &'static Scenario> {
@@ -204,7 +204,7 @@ fn bad_if(is_bad: bool, what: impl Into<String>) -> Result {
     if is_bad { bad(what) } else { Ok(Finding::Good) }
 }
 
-/// Somebody holds the lock and does not renew it; then nodes fail, and somebody else asks for it.
+/// Holds the lock without renewal, injects a fault, and checks that a second client is refused.
 fn two_hold(scene: &Scene, fail: impl FnOnce() -> Result<()>) -> Result {
     let (locks, other) = (scene.locks(0)?, scene.locks(1)?);
     let guard = scene.hold(&locks)?;
@@ -226,26 +226,26 @@ fn keeps_out(scene: &Scene, held: &LockGuard, rival: &Lock) -> Result {
     scene.insist(rival).map_or(Ok(Finding::Good), |second| both_hold(held, &second))
 }
 
-/// Whether the other one gets the lock at any time before it expires.
+/// Fails if the other client acquires the lock before the guard expires.
 fn gets_in(guard: &LockGuard, other: &Locks) -> Result {
     let gets_in = rivals::gets_in(guard, other);
     let left = guard.remaining();
     bad_if(gets_in, format!("two clients hold the lock: the first one is promised it for another {left:.0?}"))
 }
 
-/// Whether both believe that they hold the lock now.
+/// Fails if both guards are valid now.
 fn both_hold(one: &LockGuard, other: &LockGuard) -> Result {
     let left = one.remaining();
     let what = format!("two clients believe that they hold the lock, one for another {left:.0?}");
     bad_if(one.is_valid() && other.is_valid(), what)
 }
 
-/// What a client on a thread of its own came to.
+/// Returns the result of a client's thread.
 fn joined<T>(client: JoinHandle<T>) -> Result<T> {
     client.join().map_err(|_| "a client has panicked".into())
 }
 
-/// What a client on a thread of its own comes to; `None` if it does not come to an end.
+/// Runs a client on its own thread. Returns `None` after a timeout.
 fn by_itself<T: Send + 'static>(
     scene: &Scene,
     client: impl FnOnce() -> T + Send + 'static,

@@ -1,7 +1,8 @@
-//! A soak: many tasks lock for a long time while servers hang and restart, and nothing may grow.
+//! Tests for leaks: many tasks lock for a long time while servers hang and restart.
 //!
-//! Five real servers: one stands still half of the time, another is restarted now and then. What the process and the servers
-//! use is sampled all along and judged by [`judge`]: the last quarter against the second. At the end all must be gone.
+//! One of five real servers is paused half of the time, and another restarts regularly. The test samples the resource
+//! usage of this process and the servers. [`judge`] compares the last quarter with the second. All resources must be
+//! freed at the end.
 
 mod judge;
 mod load;
@@ -27,18 +28,18 @@ use sample::Sampler;
 
 const SERVERS: usize = 5;
 const RESTARTED: usize = 3;
-/// It stands still half of the time.
+/// The server that is paused half of the time.
 const HUNG: usize = 4;
-/// Two of them, so that contention goes over the network too.
+/// Two clients make the tasks compete on the servers too.
 const CLIENTS: usize = 2;
-/// How long the hung server stands still, and how long it runs in between; less in a short soak, as with the restarts.
+/// The length of each pause, and of the time between pauses. A short test shortens it, like the time between restarts.
 const HANG: Duration = Duration::from_secs(4);
 const RESTART_EVERY: Duration = Duration::from_secs(15);
 const SAMPLE_EVERY: Duration = Duration::from_secs(1);
-/// How long the end of a soak may take: what a hung server has not confirmed must expire first.
+/// The time limit for the shutdown. Keys whose release the paused server has missed must expire first.
 const END: Duration = Duration::from_secs(30);
 
-/// A soak could not be run, or not to its end.
+/// The test could not start or finish.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SoakError {
@@ -48,15 +49,15 @@ pub enum SoakError {
     /// The locks could not be set up on servers that have just started.
     #[error("cannot set up the locks: {0}")]
     Build(#[from] BuildError),
-    /// The machine does not tell what the process uses (procfs), or has no threads left.
+    /// Reading procfs or starting a thread failed.
     #[error("cannot read what this process uses (the soak needs Linux's /proc): {0}")]
     Machine(#[from] io::Error),
-    /// It was too short to be judged.
+    /// The test was too short for a verdict.
     #[error(transparent)]
     TooShort(#[from] TooFewSamples),
 }
 
-/// What a soak has shown.
+/// The result of the test.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Report {
@@ -70,7 +71,7 @@ pub struct Report {
     pub restarts: u32,
     /// How many times a server was stopped (SIGSTOP).
     pub hangs: u32,
-    /// What was left behind after everything had been shut down.
+    /// The resources that remained after the shutdown.
     pub left: Left,
 }
 
@@ -109,7 +110,7 @@ pub fn run(length: Duration, progress: &mut dyn FnMut(String)) -> Result<Report,
     let load = load::start(&runtime, locks.clone(), Arc::clone(&tally));
     let mut faults = Faults::new(&fleet, length);
     let samples = watch(length, &sampler, &mut faults, progress);
-    // Also where a sample failed: a server that stands still would keep the load from its end.
+    // This runs after an error too, because a paused server would keep the tasks from finishing.
     faults.end()?;
     let samples = samples?;
     let Ok(_) = runtime.block_on(load.stop());
@@ -128,7 +129,7 @@ fn connect(runtime: &Runtime, fleet: &RedisFleet, sampler: &Sampler) -> Result<V
             .nodes(fleet.urls())
             .ttl(Duration::from_secs(1))
             .max_ttl(Duration::from_secs(2))
-            // Short, so that the counters of names that are used no more come to an end within the soak.
+            // The counters of unused names must expire during the test.
             .fencing_retention(Duration::from_secs(2))
             .env(sampler.environment()?);
         let built =
@@ -138,7 +139,7 @@ fn connect(runtime: &Runtime, fleet: &RedisFleet, sampler: &Sampler) -> Result<V
     Ok(all)
 }
 
-/// Hurts the servers and samples until the time is up.
+/// Injects faults and takes samples until the time is up.
 fn watch(
     length: Duration,
     sampler: &Sampler,
@@ -165,7 +166,7 @@ fn watch(
     Ok(samples)
 }
 
-/// What is done to the servers, by the time since the start.
+/// The schedule of pauses and restarts.
 struct Faults<'f> {
     fleet: &'f RedisFleet,
     hang: Duration,
@@ -206,7 +207,7 @@ impl<'f> Faults<'f> {
     }
 }
 
-/// Shuts everything down, and says what is left once it had time to go.
+/// Shuts the clients down, waits for their resources to be freed, and returns those that remain.
 fn shut_down(
     runtime: &Runtime,
     locks: Vec<Locks>,
@@ -220,6 +221,6 @@ fn shut_down(
         left.unsettled += report.unsettled;
     }
     drop(locks);
-    try_eventually(END, || sampler.look_for_remaining_keys(fleet, &mut left).map(|()| left.is_nothing()))?;
+    try_eventually(END, || sampler.count_remaining(fleet, &mut left).map(|()| left.is_nothing()))?;
     Ok(left)
 }

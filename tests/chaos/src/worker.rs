@@ -1,7 +1,8 @@
-//! A client in a process of its own, which writes down what it does.
+//! A built-in client: a process that uses this library and records its events.
 //!
-//! Each of its tasks acquires, holds and releases locks by turns, as its habit is, until stdin says `calm`; then it acquires
-//! every lock once more, and ends. Besides, it may stand for an election, and want a lock that nobody else wants. Tasks of one process may hand a lock to each other. If its stdin ends first, so has the process that started it: it ends at once.
+//! Each task acquires, holds and releases locks until it reads `calm` from stdin. It then acquires every lock once
+//! more, and ends. The worker can also campaign in an election, and use an uncontested lock. Its tasks may hand locks
+//! over to each other. The worker exits at once if stdin closes, because its parent has then died.
 
 mod control;
 mod hold;
@@ -33,13 +34,13 @@ pub use pool::WorkerPool;
 use stands::Candidate;
 use turns::Turns;
 
-/// How long nodes may be in a state that no `Locks` can be built on: faults strike while a client starts, too.
+/// The time limit for building `Locks`. Faults also occur while a client starts.
 const BUILD_LIMIT: Duration = Duration::from_secs(60);
 
-/// How long what is still to be released may take in the end.
+/// The time limit for the last releases.
 const SHUTDOWN_LIMIT: Duration = Duration::from_secs(60);
 
-/// Works as the options say, until stdin says `calm` or ends.
+/// Runs a worker until it reads `calm`, or stdin closes.
 pub fn run(options: &Options) -> Result<(), Box<dyn Error>> {
     let control = Control::start()?;
     let journal = Journal::new(options.client, Arc::new(HistoryFile::create(&options.history)?));
@@ -67,7 +68,7 @@ pub fn run(options: &Options) -> Result<(), Box<dyn Error>> {
         let candidate = Candidate::new(&locks, options.seed, next, journal.clone(), control);
         start("candidate".to_owned(), &end, || candidate.stand())?;
     }
-    // One that panics ends without a word.
+    // A thread that panics sends no result, so the channel must close.
     drop(end);
     let tasks = if options.habit == Habit::Leads { 0 } else { options.tasks };
     for _ in 0..tasks + usize::from(options.stands) + usize::from(options.owns) {
@@ -78,7 +79,7 @@ pub fn run(options: &Options) -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
-/// Works on a thread of its own, since what is done under a lock blocks, and sends how that ended.
+/// Runs a task on its own thread, because the work under a lock blocks. Sends the result to `end`.
 fn start<F: Future<Output = io::Result<()>>>(
     name: String,
     end: &mpsc::Sender<io::Result<()>>,
@@ -87,7 +88,7 @@ fn start<F: Future<Output = io::Result<()>>>(
     let end = end.clone();
     let run = move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
-        // The one who waits has gone only if another has failed.
+        // The receiver is gone only if another task has failed.
         let _ = end.send(runtime.and_then(|runtime| runtime.block_on(work())));
     };
     thread::Builder::new().name(name).spawn(run).map(drop)
@@ -106,7 +107,7 @@ async fn build(builder: LocksBuilder) -> Result<Locks, BuildError> {
     let started = Instant::now();
     loop {
         match builder.clone().build().await {
-            // That does not pass.
+            // A retry cannot fix the configuration.
             Err(error @ BuildError::Misconfigured { .. }) => return Err(error),
             Err(_) if started.elapsed() < BUILD_LIMIT => thread::sleep(Duration::from_millis(200)),
             result => return result,

@@ -82,7 +82,7 @@ impl Clients for Workers<'_> {
     }
 }
 
-/// Lets time pass on nodes whose clocks have jumped: a lock from before or meanwhile may last as much longer there.
+/// Advances the clocks that have jumped, because a jump can extend a lock by its own length.
 fn outlast_wrong_clocks(fleet: &dyn Fleet, injections: &[Injection]) -> Result<()> {
     for injection in injections {
         if let (Target::Node(node), Figures::Jump { by, .. }) = (injection.target, &injection.figures) {
@@ -92,10 +92,10 @@ fn outlast_wrong_clocks(fleet: &dyn Fleet, injections: &[Injection]) -> Result<(
     Ok(())
 }
 
-/// Keys of locks that are there when the last of them must have expired.
+/// The lock keys that remain after all locks must have expired.
 fn keys_left(fleet: &dyn Fleet, options: &Options, granularity: Duration) -> Result<Vec<(usize, String)>> {
-    // Clients that were killed have released nothing; a node that was set back or slewed takes longer, and one that counts in
-    // seconds keeps a lock for up to three more.
+    // Killed clients release nothing. Their keys last longer on a node with a slow clock, and up to three seconds
+    // longer on a node that counts in seconds.
     let timeout = 2 * options.longest_ttl() + 3 * granularity + Duration::from_secs(5);
     let started = Instant::now();
     loop {

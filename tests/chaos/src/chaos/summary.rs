@@ -63,7 +63,7 @@ impl Summary<'_> {
         at.saturating_sub(self.history.events.first().map_or(0, Event::at)) as f64 / 1e9
     }
 
-    /// The requested kinds of faults that found no room in the run.
+    /// The requested kinds of faults that did not fit into the run.
     pub(super) fn not_injected(&self) -> Vec<&str> {
         let is_missing =
             |kind: &&str| self.verdict.figures.faults.iter().all(|(injected, _)| injected != kind);

@@ -1,4 +1,4 @@
-//! `chaos model`
+//! `redlock-chaos model`
 
 use clap::Args;
 use redlock::Protections;
@@ -6,12 +6,11 @@ use redlock_simulation::model::{self, BOUNDS, Bound};
 
 use crate::command::Good;
 
-/// Which bounds.
 #[derive(Args)]
 pub(crate) struct Options {
-    /// The names of bounds; without any, the small ones
+    /// The bounds to check [default: the small ones]
     bounds: Vec<String>,
-    /// All bounds
+    /// Check all bounds
     #[arg(long, conflicts_with = "bounds")]
     all: bool,
     /// Disable this safeguard

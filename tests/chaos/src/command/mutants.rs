@@ -1,4 +1,4 @@
-//! `chaos mutants`
+//! `redlock-chaos mutants`
 
 use std::path::PathBuf;
 use std::{env, fs};
@@ -11,7 +11,6 @@ use redlock_testkit::marked::Marks;
 use crate::command::Good;
 use crate::mutants::{Mutant, to_markdown};
 
-/// How much is tried.
 #[derive(Args)]
 pub(crate) struct Options {
     /// Skip the scenarios on real servers

@@ -1,4 +1,4 @@
-//! `chaos scenarios`
+//! `redlock-chaos scenarios`
 
 use std::env;
 
@@ -9,7 +9,6 @@ use crate::command::Good;
 use crate::fleet::FleetError;
 use crate::scenarios::{self, Finding, Scenario};
 
-/// Which scenarios, where.
 #[derive(Args)]
 pub(crate) struct Options {
     /// The scenarios to run [default: all]

@@ -1,4 +1,4 @@
-//! `chaos simulate`
+//! `redlock-chaos simulate`
 
 use std::thread;
 
@@ -9,7 +9,6 @@ use redlock_simulation::simulation;
 
 use crate::command::Good;
 
-/// Which seeds.
 #[derive(Args)]
 pub(crate) struct Options {
     /// The number of seeds
@@ -42,7 +41,7 @@ pub(crate) fn run(options: &Options) -> Good {
     for (situation, count) in summary.record.counts() {
         println!("{count:>12}  {situation}");
     }
-    // One plan does not come to all situations.
+    // A single plan does not reach all situations.
     let complaint = match &options.plan {
         None => summary.complaint(),
         Some(_) => summary.bad.first().and_then(simulation::Outcome::complaint),

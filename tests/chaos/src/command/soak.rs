@@ -1,4 +1,4 @@
-//! `chaos soak`
+//! `redlock-chaos soak`
 
 use std::time::Duration;
 
@@ -7,7 +7,6 @@ use clap::Args;
 use crate::command::Good;
 use crate::soak;
 
-/// How long.
 #[derive(Args)]
 pub(crate) struct Options {
     /// The duration of the test

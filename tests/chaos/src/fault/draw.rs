@@ -13,7 +13,7 @@ use super::limits::Limits;
 use super::schedule::{Plan, Scope};
 use crate::history::Target;
 
-/// One in so many faults may take a majority away.
+/// One fault in this many may make a majority unavailable.
 const QUORUM_LOSS_ODDS: u32 = 8;
 
 /// The range of clock jumps in seconds. Their distribution is logarithmic.
@@ -60,7 +60,7 @@ impl<'a> Draw<'a> {
         }
     }
 
-    /// Some nodes are down as long as the first one, and in the middle of it another one is restarted.
+    /// Keeps some nodes down for the duration of `first`, and restarts another node halfway through.
     fn outage(&mut self, first: &Injection, limits: &Limits<'_>) -> Vec<Injection> {
         let mut nodes: Vec<_> = (0..self.plan.nodes).collect();
         nodes.shuffle(&mut self.random);
@@ -206,7 +206,7 @@ impl<'a> Draw<'a> {
                 let (least, most) = JUMPS;
                 let by = least * (most / least).powf(self.random.random());
                 let back = self.random.random();
-                // Whole milliseconds, so that it can be read.
+                // Whole milliseconds are easier to read.
                 Figures::Jump {
                     back,
                     by: Duration::from_millis(Duration::from_secs_f64(by).as_millis() as u64),

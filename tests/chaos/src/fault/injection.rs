@@ -30,11 +30,11 @@ pub struct Injection {
 pub enum Figures {
     None,
     Jump {
-        /// Back, not forward.
+        /// Whether the clock jumps back.
         back: bool,
         by: Duration,
     },
-    /// The clock gains so many millionths.
+    /// The error of the clock's rate, in parts per million.
     Rate(i32),
     Cut(Direction),
     /// Messages are late by a duration of this range, drawn with this seed.

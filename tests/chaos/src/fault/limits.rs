@@ -113,7 +113,7 @@ impl<'a> Limits<'a> {
         let Target::Node(node) = injection.target else { return None };
         let after = match injection.kind {
             kind if kind.is_harmless() => return None,
-            // Without enough others it is admitted later.
+            // A restarted node is admitted later if too few other nodes are up.
             FaultKind::Outage if self.forgets(injection.kind) && !self.moves_clocks => {
                 2 * (self.plan.max_ttl + self.margin())
             }
@@ -175,7 +175,7 @@ impl<'a> Limits<'a> {
             && fault.after.abs_diff(split.after) <= self.plan.ttl
     }
 
-    /// Fewer than a quorum in any window. A window touches a fault if it ends while that lasts, or less than its length later.
+    /// Whether fewer than a quorum of clocks move in any window. A fault counts until one window after its end.
     fn clocks_are_in_bounds<'s>(&self, new: &[Injection], all: impl Iterator<Item = &'s Injection>) -> bool {
         let moved = all.filter(|injection| injection.kind.moves_clock()).filter_map(|injection| {
             match injection.target {

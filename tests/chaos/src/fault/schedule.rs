@@ -37,7 +37,7 @@ pub struct Plan {
     /// The duration of the run. All faults end shortly before it.
     pub length: Duration,
     pub ttl: Duration,
-    /// The longest TTL, which quarantines last.
+    /// The longest TTL, which is also the length of a quarantine.
     pub max_ttl: Duration,
     pub scope: Scope,
     /// The mean time between two faults.

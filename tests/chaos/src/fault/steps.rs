@@ -21,7 +21,7 @@ const SLICE: Duration = Duration::from_millis(50);
 /// The most stalls before an acquire in a row. They end when two have let the stalled client enter.
 const ACQUIRE_STALLS: u32 = 6;
 const ACQUIRE_HITS: usize = 2;
-/// Every fault at a step begins with a stall at a renewal, until there have been so many.
+/// The first faults at a step begin with a stall at a renewal, up to this number.
 const RENEWAL_STALLS: usize = 2;
 /// The time for a release or a reply to pass the proxies. Each further stall allows more, for a busy machine.
 const ROUND_TRIP: Duration = Duration::from_millis(10);

@@ -1,13 +1,13 @@
-//! All data of a Redis, fetched as `redis-cli --rdb` does: to the server, whoever asks for it is a replica that begins to follow it.
+//! Fetches all data of a Redis like `redis-cli --rdb`. The server treats the caller as a new replica.
 
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::time::Duration;
 
-/// How long a server may take to connect, and between two of its answers. While it writes its data down it sends empty lines.
+/// The timeout for connecting and for each read. The server sends empty lines while it saves its data.
 const LIMIT: Duration = Duration::from_secs(10);
 
-/// Fetches the data of the server at this address, as its default user, and forgets it.
+/// Fetches a server's data as its default user, and discards it.
 pub(super) fn take(address: &str, password: Option<&str>) -> Result<(), String> {
     fetch(address, password).map_err(|error| format!("its data cannot be fetched: {error}"))
 }

@@ -1,4 +1,4 @@
-//! One command on one server, for whoever looks at a node from the outside.
+//! Sends single commands to inspect or configure a server.
 
 use std::future::Future;
 use std::sync::OnceLock;
@@ -11,7 +11,7 @@ use fred::types::config::{Config, ConnectionConfig};
 use fred::types::{ClusterHash, CustomCommand, Value};
 use tokio::runtime::{Builder, Runtime};
 
-/// Sends a command to the server of a `redis://` URL, as the user who is named there, on a connection of its own.
+/// Sends a command on a new connection, as the user of the `redis://` URL.
 pub fn ask(url: &str, command: &[&str], limit: Duration) -> Result<Value, String> {
     let url = url.to_owned();
     let command: Vec<String> = command.iter().map(|&word| word.to_owned()).collect();
@@ -34,19 +34,19 @@ async fn ask_once(url: &str, command: Vec<String>) -> Result<Value, Error> {
     let name = words.next().unwrap_or_default();
     let command = CustomCommand::new(name, ClusterHash::Random, false);
     let answer = client.custom(command, words.collect::<Vec<_>>()).await;
-    // It was asked, whatever becomes of the connection.
+    // The command has run, so an error on closing does not matter.
     let _ = client.quit().await;
     answer
 }
 
-/// Waits for a future, on any thread, also one of another runtime. That runtime's other tasks on this thread wait too.
+/// Blocks the current thread until a future completes. The thread may belong to another runtime.
 pub(super) fn wait<T: Send + 'static>(future: impl Future<Output = T> + Send + 'static) -> Result<T, String> {
     let (done, result) = mpsc::sync_channel(1);
     runtime()?.spawn(async move { done.send(future.await) });
     result.recv().map_err(|_| "it ended half-way".to_owned())
 }
 
-/// Lives as long as the program: connections to an engine belong to it.
+/// The runtime is never dropped, because it owns the connections to the Docker engine.
 fn runtime() -> Result<&'static Runtime, String> {
     static RUNTIME: OnceLock<Result<Runtime, String>> = OnceLock::new();
     let start = || {

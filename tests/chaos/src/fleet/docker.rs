@@ -1,7 +1,7 @@
 //! Nodes that are containers of a Docker engine on this machine.
 //!
-//! They are removed with the fleet. Should this program end before that (SIGINT, SIGKILL), a watchdog process removes them
-//! by the `docker` command; where there is none, the next fleet does, which looks for containers whose owner is gone.
+//! Dropping the fleet removes the containers. If this program is killed, a watchdog process removes them with the
+//! `docker` command. Without that command, the next fleet removes them.
 
 mod container;
 mod image;
@@ -24,42 +24,42 @@ use self::watchdog::Watchdog;
 use super::client::wait;
 use super::{Action, Fleet, FleetError, ask, backup, text};
 
-/// How long an engine may take to say that it is there.
+/// The timeout for the engine's reply to a ping.
 const ENGINE_LIMIT: Duration = Duration::from_secs(10);
-/// How long a server may take to take commands.
+/// The time limit for a server to accept commands.
 const START_LIMIT: Duration = Duration::from_secs(60);
 const COMMAND_LIMIT: Duration = Duration::from_secs(5);
 const PORT_TRIES: u32 = 5;
 
 /// Redis servers in containers, each on a port of 127.0.0.1 that stays the same.
 ///
-/// They append every write to a log in the container's own files. Their clock is the machine's.
+/// Each server has an AOF in its container, and uses the machine's clock.
 pub struct DockerFleet {
     docker: Docker,
     plan: Arc<Plan>,
     nodes: Vec<DockerNode>,
     prefix: String,
     program: String,
-    // After the containers.
+    // This field must be dropped after the containers.
     _watchdog: Option<Watchdog>,
 }
 
 struct DockerNode {
     port: u16,
-    /// Another one after it was started empty; none after that has failed.
+    /// `StartEmpty` replaces the container. `None` if that has failed.
     container: Mutex<Option<Container>>,
 }
 
 impl DockerFleet {
-    /// Starts so many containers, on whose servers clients may lock under the library's default prefix.
+    /// Starts the containers. Clients may lock under the library's default prefix.
     ///
-    /// The image is that of `docker-compose.yml`, if it is there or can be pulled; otherwise one is built, once, of this
-    /// machine's own server.
+    /// Uses the image of `docker-compose.yml` if it exists or can be pulled. Otherwise builds one from the local
+    /// server.
     pub fn start(nodes: usize) -> Result<Self, FleetError> {
         Self::start_for_prefix(nodes, RedisConfig::DEFAULT_PREFIX)
     }
 
-    /// The same for another prefix: the clients' user may use no other keys.
+    /// Starts the containers with a user who may access only keys with this prefix.
     pub fn start_for_prefix(nodes: usize, prefix: &str) -> Result<Self, FleetError> {
         let whole = |detail: String| failed("the containers", &detail);
         if nodes == 0 {
@@ -73,14 +73,14 @@ impl DockerFleet {
         let fleet = new_password().map_err(whole)?;
         let plan = Arc::new(Plan {
             image,
-            // No secret; different for each fleet.
+            // A unique label, which is not secret.
             fleet,
             rights,
             admin: passwords.next().unwrap_or_default(),
             locker: passwords.next().unwrap_or_default(),
         });
         let watchdog = Watchdog::start(&plan.fleet);
-        // Each that has been started is removed when this fails at a later one.
+        // An error drops and removes the containers that have already started.
         let nodes = (0..nodes).map(|_| DockerNode::start(&docker, &plan)).collect::<Result<Vec<_>, _>>()?;
         let mut fleet = Self {
             docker,
@@ -127,7 +127,7 @@ impl DockerFleet {
             }
             (Action::StartEmpty, _) if state.running => Err("it is running; kill it first".to_owned()),
             (Action::Start | Action::StartEmpty, _) => {
-                // Its files go with it.
+                // Removing the container deletes its files.
                 drop(slot.take());
                 *slot = Some(Container::create(&self.plan, node.port).map_err(wrong)?);
                 return self.wait_until_ready(node);
@@ -220,7 +220,7 @@ impl DockerNode {
             // The container that could not be started is still there.
             let removed = done(wait(container::remove_unstarted(docker.clone(), plan.fleet.clone())));
             removed.map_err(|detail| failed("the containers", &detail))?;
-            // Somebody else may have taken the port in between.
+            // Another process may have taken the port in the meantime.
             if tries == PORT_TRIES || !detail.contains("already") {
                 return Err(failed(&format!("127.0.0.1:{port}"), &detail));
             }
@@ -242,7 +242,7 @@ impl fmt::Debug for DockerFleet {
     }
 }
 
-/// An engine that answers, where `DOCKER_HOST` or the usual socket says.
+/// Connects to the engine at `DOCKER_HOST` or at the default socket, and pings it.
 fn engine() -> Result<Docker, FleetError> {
     let asked = wait(async {
         let ping = async {
@@ -257,12 +257,12 @@ fn engine() -> Result<Docker, FleetError> {
     done(asked).map_err(|detail| FleetError::NoDocker { detail })
 }
 
-/// What came of a future, or of waiting for it.
+/// Merges the error of a future with the error of waiting for it.
 fn done<T>(result: Result<Result<T, String>, String>) -> Result<T, String> {
     result.and_then(|done| done)
 }
 
-/// 160 random bits; no character has a meaning in a URL.
+/// Returns 160 random bits in hexadecimal, which needs no escaping in a URL.
 fn new_password() -> Result<String, String> {
     let mut bytes = [0; 20];
     SysRng.try_fill_bytes(&mut bytes).map_err(|error| format!("no random bits: {error}"))?;

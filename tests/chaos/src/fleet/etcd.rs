@@ -6,7 +6,7 @@ use redlock_testkit::network::Protocol;
 
 use super::{Action, Fleet, FleetError, Servers, members, text};
 
-/// An etcd ensemble of this machine's own program. A member that was killed comes back with its data.
+/// An ensemble of local etcd processes. A killed member restarts with its data.
 #[derive(Debug)]
 pub struct EtcdFleet {
     ensemble: EtcdEnsemble,
@@ -14,7 +14,6 @@ pub struct EtcdFleet {
 }
 
 impl EtcdFleet {
-    /// Starts an ensemble of so many members.
     pub fn start(members: usize) -> Result<Self, FleetError> {
         if cfg!(not(feature = "etcd")) {
             return Err(FleetError::NotBuilt { feature: "etcd", hint: ", which needs `protoc`" });
@@ -68,7 +67,7 @@ impl Fleet for EtcdFleet {
         members::act(self, &self.members(), node, action)
     }
 
-    /// Those of the ensemble, which are the same on every member: the first one has them.
+    /// All members have the same keys, so they are listed only for the first.
     fn lock_keys(&self, node: usize, prefix: &str) -> Result<Vec<String>, FleetError> {
         if node > 0 {
             return Ok(Vec::new());
@@ -78,7 +77,7 @@ impl Fleet for EtcdFleet {
         Ok(keys)
     }
 
-    /// Revokes their leases.
+    /// Revokes the leases of all locks.
     fn end_locks(&self) -> Result<(), FleetError> {
         let failed = |error| text::failed("the members", error);
         for lease in self.ensemble.lock_leases().map_err(failed)? {

@@ -1,4 +1,4 @@
-//! One node that is a directory of this machine: nothing listens, and nothing can be done to it.
+//! A local directory as the only node.
 
 use std::fs;
 use std::io;
@@ -11,7 +11,7 @@ use tempfile::TempDir;
 
 use super::{Fleet, FleetError, text};
 
-/// A directory for locks of its own. What goes wrong there can only be its clients.
+/// A temporary directory for locks. Faults can hit only its clients.
 #[derive(Debug)]
 pub struct FileFleet {
     directory: TempDir,

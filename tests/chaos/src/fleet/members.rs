@@ -1,4 +1,4 @@
-//! What is done to the members of an ensemble, whichever store it is.
+//! The actions on the members of an etcd or ZooKeeper ensemble.
 
 use std::fs;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use redlock::testing::servers::{EtcdMember, ServerError, ZooKeeperMember};
 
 use super::{Action, Fleet, FleetError, text};
 
-/// How long a member may take to serve clients.
+/// The time limit for a member to accept requests.
 const LIMIT: Duration = Duration::from_secs(60);
 
 type Done = Result<(), ServerError>;
@@ -29,7 +29,7 @@ pub(super) fn actions() -> Vec<Action> {
     vec![Kill, Start, Pause, Resume]
 }
 
-/// As [`Fleet::act`]. A member that is started takes requests then, unless too few of the others are up: it does once they are.
+/// Implements [`Fleet::act`]. A start waits until the member accepts requests, unless the ensemble has no majority.
 pub(super) fn act<M: Member>(
     fleet: &dyn Fleet,
     members: &[&M],
@@ -54,10 +54,10 @@ pub(super) fn act<M: Member>(
     done.map_err(|error| text::failed(&member.address(), error))
 }
 
-/// Whether it runs, and does not stand still.
+/// Whether a member is running and not paused.
 fn is_up(member: &impl Member) -> bool {
     let stat = member.pid().and_then(|pid| fs::read_to_string(format!("/proc/{pid}/stat")).ok());
-    // The state comes behind the name, which is in parentheses.
+    // The state follows the name, which is in parentheses.
     let stands_still =
         stat.is_some_and(|stat| stat.rsplit(')').next().is_some_and(|rest| rest.contains('T')));
     member.is_running() && !stands_still

@@ -8,7 +8,7 @@ use redlock_testkit::network::Protocol;
 
 use super::{Action, CLOCK_STEPS, Fleet, FleetError, text};
 
-/// Memcached servers of this machine's own program. They keep nothing: whatever is started is empty.
+/// Local memcached processes, which always start empty.
 #[derive(Debug)]
 pub struct MemcachedFleet {
     nodes: Vec<MemcachedServer>,
@@ -84,7 +84,7 @@ impl Fleet for MemcachedFleet {
 
     fn lock_keys(&self, node: usize, prefix: &str) -> Result<Vec<String>, FleetError> {
         let server = text::pick(self, &self.nodes, node)?;
-        // One item a line, `key=KEY exp=...`, without those that have expired.
+        // Each line is an unexpired item: `key=KEY exp=...`.
         let dump = server
             .talk("lru_crawler metadump all\r\n", "END\r\n")
             .map_err(|error| text::failed(&server.address(), error))?;
@@ -102,7 +102,7 @@ impl Fleet for MemcachedFleet {
     }
 }
 
-/// The line that answers a command of one line.
+/// Sends a command of one line, and returns its reply.
 fn talk(server: &MemcachedServer, command: &str) -> Result<String, FleetError> {
     let answer = server.talk(&format!("{command}\r\n"), "\r\n");
     answer.map_err(|error: ServerError| text::failed(&server.address(), error))

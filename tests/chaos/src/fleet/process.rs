@@ -1,4 +1,4 @@
-//! Nodes that are native processes on loopback, each with a log of its writes and a wall clock of its own.
+//! Redis processes on loopback, each with an AOF and its own wall clock.
 
 mod sampler;
 mod written;
@@ -25,9 +25,9 @@ use super::{Action, CLOCK_STEPS, Fleet, FleetError, ask, backup, text};
 pub(super) const LAG: Duration = Duration::from_millis(300);
 pub(super) const COMMAND_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Redis servers of this machine's own program (`redis-server` or `valkey-server`).
+/// Local `redis-server` or `valkey-server` processes.
 ///
-/// They append every write to a log before they answer. Where there is a clock shim, each has its own wall clock.
+/// Each server appends a write to its AOF before it replies. With the clock shim, each has its own wall clock.
 #[derive(Debug)]
 pub struct ProcessFleet {
     nodes: Vec<ProcessNode>,
@@ -35,14 +35,14 @@ pub struct ProcessFleet {
     prefix: String,
     program: String,
     actions: Vec<Action>,
-    // Ends by itself.
+    // Dropping the sampler stops its thread.
     _sampler: Sampler,
 }
 
-/// One node. An action holds it until it is done.
+/// One node. Its mutexes stay locked during an action.
 #[derive(Debug)]
 struct ProcessNode {
-    /// Another one after a promotion.
+    /// A promotion replaces the server.
     server: Mutex<RedisServer>,
     replica: Mutex<Option<RedisServer>>,
     /// The replica that the next promotion uses.
@@ -51,12 +51,12 @@ struct ProcessNode {
 }
 
 impl ProcessFleet {
-    /// Starts so many servers, on which clients may lock under the library's default prefix.
+    /// Starts the servers. Clients may lock under the library's default prefix.
     pub fn start(nodes: usize) -> Result<Self, FleetError> {
         Self::start_for_prefix(nodes, RedisConfig::DEFAULT_PREFIX)
     }
 
-    /// The same for another prefix: the clients' user may use no other keys.
+    /// Starts the servers with a user who may access only keys with this prefix.
     pub fn start_for_prefix(nodes: usize, prefix: &str) -> Result<Self, FleetError> {
         if !redis_is_installed() {
             return Err(FleetError::NoRedis);
@@ -126,7 +126,7 @@ impl Fleet for ProcessFleet {
     }
 
     fn command(&self, node: usize, command: &[&str]) -> Result<Value, FleetError> {
-        // By the address alone: an action may have hold of the server meanwhile.
+        // Uses only the address, because an action may hold the server's mutex.
         let address = text::pick(self, &self.addresses, node)?;
         ask(&format!("redis://{address}"), command, COMMAND_TIMEOUT)
             .map_err(|detail| not_done(address, &detail))
@@ -198,7 +198,7 @@ impl ProcessNode {
         done.map_err(|error| failed(&address, error))
     }
 
-    /// Starts a dead one after something was done to its files.
+    /// Prepares the files of a dead node, and starts it.
     fn start(
         &self,
         server: &RedisServer,
@@ -243,9 +243,9 @@ pub(super) fn options(prefix: &str) -> RedisOptions {
     RedisServer::options()
         .persistent()
         .rights(rights)
-        // With `everysec` an answered write may wait in the process for a sync that is under way, and a kill takes it.
+        // With `everysec`, Redis buffers acknowledged writes during a sync, and a kill would lose them.
         .arg("--appendfsync", "no")
-        // Its length says how old it is: `written`.
+        // The module `written` needs an AOF that only grows.
         .arg("--auto-aof-rewrite-percentage", "0")
         .arg("--repl-diskless-sync-delay", "0")
 }
@@ -256,7 +256,7 @@ fn actions(info: &str, shim: Option<&Path>) -> Vec<Action> {
         vec![Kill, Start, StartEmpty, LosePower, Pause, Resume, Flush, Attach, Detach, BackUp, Fill, Free];
     let major =
         text::field(info, "redis_version").and_then(|version| version.split('.').next()?.parse().ok());
-    // An earlier one cannot change its port.
+    // Earlier versions cannot change their port at run time.
     if major.is_some_and(|major: u32| major >= 7) {
         actions.extend([Lag, Promote]);
     }
@@ -277,7 +277,7 @@ fn begin(server: &RedisServer) -> Result<Written, FleetError> {
         .map_err(|error| failed_to(&server.address(), "look at its log", &error))
 }
 
-/// Removes what a server has written: a log, in a file or a directory of them, or a dump.
+/// Removes a server's AOF and RDB files.
 pub(super) fn remove_files(directory: &Path) -> io::Result<()> {
     let missing_is_fine = |result: io::Result<()>| match result {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),

@@ -1,26 +1,26 @@
-//! What every kind of fleet reads and writes as text.
+//! Parses and formats the texts that all kinds of fleets share.
 
 use redlock::testing::servers::ServerError;
 
 use super::{Fleet, FleetError};
 
-/// What the library's own keys begin with, and those among them that are locks.
+/// The prefixes of the library's internal keys, and of the locks among them.
 const LEAD: &str = "#redlock:";
 const ESCAPED: &str = "#redlock:esc:";
 
-/// The configuration of clients that reach the nodes by these URLs. [`Fleet::config`] says how it ends.
+/// The configuration for these URLs, in the form of [`Fleet::config`].
 pub(super) fn config(urls: &[String], prefix: &str) -> String {
     table("redlock", "nodes", urls, prefix)
 }
 
-/// The configuration of clients that find a store by what stands under this key of its table.
+/// The configuration of a store, with its addresses or directory as the value of `key`.
 pub(super) fn table(store: &str, key: &str, value: impl Into<serde_json::Value>, prefix: &str) -> String {
-    // JSON quotes as TOML does.
+    // These JSON strings and arrays are also valid TOML.
     let (value, prefix) = (value.into(), serde_json::Value::from(prefix));
     format!("[lock]\ndefault = \"{store}\"\n\n[lock.{store}]\n{key} = {value}\nprefix = {prefix}\n")
 }
 
-/// The node at this URL, reached at another address.
+/// Replaces the address in a URL.
 pub(super) fn redirected(url: &str, reached_at: &str) -> String {
     let (scheme, rest) = url.split_once("://").unwrap_or(("redis", url));
     let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
@@ -38,7 +38,7 @@ pub(super) fn is_lock_key(key: &str, prefix: &str) -> bool {
     prefix.is_empty() || plain.strip_prefix(prefix).is_some_and(|rest| rest.starts_with(':'))
 }
 
-/// The program and its version, in words of INFO.
+/// Reads the server's name and version from the reply to `INFO`.
 pub(super) fn program(info: &str) -> String {
     match (field(info, "valkey_version"), field(info, "redis_version")) {
         (Some(version), _) => format!("valkey {version}"),
@@ -59,7 +59,6 @@ pub(super) fn pick<'a, T>(fleet: &dyn Fleet, nodes: &'a [T], node: usize) -> Res
     })
 }
 
-/// Text in which a percent sign and two hexadecimal digits stand for a byte.
 pub(super) fn percent_decoded(text: &str) -> String {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
@@ -74,12 +73,12 @@ pub(super) fn percent_decoded(text: &str) -> String {
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
-/// What a Redis is told so that it refuses writes, since more memory is used than it may, and so that it takes them again. It evicts
-/// nothing unless it was told to.
+/// The commands that make Redis refuse writes for lack of memory, and accept them again. The default policy evicts
+/// nothing.
 pub(super) const FILL: [&str; 4] = ["CONFIG", "SET", "maxmemory", "1"];
 pub(super) const FREE: [&str; 4] = ["CONFIG", "SET", "maxmemory", "0"];
 
-/// Why a node cannot be started without its files.
+/// The error of `StartEmpty` on a running node.
 pub(super) const RUNS: &str = "it is running; kill it first";
 
 pub(super) fn failed(node: &str, error: ServerError) -> FleetError {
@@ -98,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lock_keys_are_those_under_the_prefix_without_the_library_s_own() {
+    fn lock_keys_exclude_internal_keys() {
         for (key, prefix, expected) in [
             ("redlock:a", "redlock", true),
             ("redlock2:a", "redlock", false),
@@ -114,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_url_keeps_all_but_its_address() {
+    fn redirect_changes_only_the_address() {
         for (url, expected) in [
             ("redis://h", "redis://p:1"),
             ("redis://h:6379/3", "redis://p:1/3"),

@@ -1,4 +1,4 @@
-//! Nodes that somebody else runs: nothing is done to them, and only keys of locks are written.
+//! The user's own Redis servers. The tool injects no faults into them, and writes only the keys of locks.
 
 use std::time::Duration;
 
@@ -7,12 +7,12 @@ use redlock::backend::redis::RedisConfig;
 
 use super::{Fleet, FleetError, ask, text};
 
-/// How long a server may take to answer.
+/// The timeout of a command.
 const LIMIT: Duration = Duration::from_secs(5);
 
-/// Servers of somebody else, by their URLs. What goes wrong there can only be the ways to them, and clients.
+/// Existing servers, given by their URLs. Faults can hit only the proxies and the clients.
 pub struct UrlFleet {
-    /// With passwords.
+    /// The URLs may contain passwords.
     urls: Vec<String>,
     addresses: Vec<String>,
     prefix: String,
@@ -20,10 +20,10 @@ pub struct UrlFleet {
 }
 
 impl UrlFleet {
-    /// What the keys of a run begin with on servers that others may lock on.
+    /// The key prefix that separates a run from other users of the servers.
     pub const PREFIX: &str = "redlock-chaos";
 
-    /// Takes `redis://` URLs, and asks each server what it is. Clients lock under the library's default prefix.
+    /// Takes `redis://` URLs, and reads each server's version. Clients lock under the library's default prefix.
     pub fn new(urls: Vec<String>) -> Result<Self, FleetError> {
         Self::with_prefix(urls, RedisConfig::DEFAULT_PREFIX)
     }
@@ -78,7 +78,7 @@ impl Fleet for UrlFleet {
         text::config(&self.redis_urls(reached_at).unwrap_or_default(), &self.prefix)
     }
 
-    /// Looks through all keys of the server, which its user must be allowed to: `+scan`.
+    /// Scans all keys, so the user needs the permission `+scan`.
     fn lock_keys(&self, node: usize, prefix: &str) -> Result<Vec<String>, FleetError> {
         let mut found = Vec::new();
         let mut cursor = "0".to_owned();
@@ -94,7 +94,7 @@ impl Fleet for UrlFleet {
                 break;
             }
         }
-        // A server may name a key twice.
+        // `SCAN` may return a key twice.
         found.sort_unstable();
         found.dedup();
         Ok(found)
@@ -107,7 +107,7 @@ impl std::fmt::Debug for UrlFleet {
     }
 }
 
-/// `HOST:PORT`; says what is wrong with the URL without repeating it.
+/// Returns `HOST:PORT`. An error omits the URL, which may contain a password.
 fn address(number: usize, url: &str) -> Result<String, FleetError> {
     let refused = |detail: String| FleetError::Failed { node: format!("URL {number}"), detail };
     if url.starts_with("rediss://") {

@@ -9,10 +9,10 @@ use redlock_testkit::support::poll;
 
 use super::{Action, Fleet, FleetError, Servers, members, text};
 
-/// How long the members may take to choose a leader.
+/// The time limit for the election of a leader.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// A ZooKeeper ensemble of this machine's own program. A member that was killed comes back with its data.
+/// An ensemble of local ZooKeeper processes. A killed member restarts with its data.
 #[derive(Debug)]
 pub struct ZooKeeperFleet {
     ensemble: ZooKeeperEnsemble,
@@ -20,7 +20,7 @@ pub struct ZooKeeperFleet {
 }
 
 impl ZooKeeperFleet {
-    /// Starts an ensemble of so many members, 1 or 3.
+    /// Starts an ensemble of 1 or 3 members.
     pub fn start(members: usize) -> Result<Self, FleetError> {
         if !matches!(members, 1 | 3) {
             return Err(text::not_done("the members", "expected --nodes 1 or --nodes 3"));
@@ -61,7 +61,7 @@ impl Fleet for ZooKeeperFleet {
     }
 
     fn config(&self, reached_at: &[String]) -> String {
-        // What the members' ticks make of it: 200 ms x (5 + 1/2).
+        // The setting below equals 5.5 ticks of 200 ms.
         text::table("zookeeper", "addrs", reached_at, RedisConfig::DEFAULT_PREFIX)
             + "touchDelay = \"1100ms\"\n"
     }
@@ -74,14 +74,14 @@ impl Fleet for ZooKeeperFleet {
         members::act(self, &self.members(), node, action)
     }
 
-    /// Those of the ensemble, which are the same on every member: the first one has them. Locks end with their clients' sessions, the
-    /// library's own znodes do not.
+    /// All members have the same znodes, so they are listed only for the first. Locks are ephemeral znodes, and the
+    /// library's internal ones are persistent.
     fn lock_keys(&self, node: usize, prefix: &str) -> Result<Vec<String>, FleetError> {
         if node > 0 {
             return Ok(Vec::new());
         }
         let mut paths = self.ensemble.ephemerals().map_err(|error| text::failed("the members", error))?;
-        // What is ephemeral besides is a waiter's or a session's.
+        // The other ephemeral znodes belong to waiters and sessions.
         paths.retain(|path| path.starts_with(&format!("/{prefix}/")) && path.ends_with("/lock"));
         Ok(paths)
     }

@@ -1,8 +1,8 @@
-//! A thing that happened.
+//! The events of a history.
 
 use serde::{Deserialize, Serialize};
 
-/// A thing that happened, and when.
+/// An event of a client or of the tool, with its time.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Event {
     Client {
@@ -19,7 +19,7 @@ pub enum Event {
 }
 
 impl Event {
-    /// When it happened, in nanoseconds of the machine's suspend-aware clock.
+    /// The time, in nanoseconds of the machine's suspend-aware clock.
     pub const fn at(&self) -> u64 {
         match self {
             Self::Client { at, .. } | Self::Run { at, .. } => *at,
@@ -27,7 +27,7 @@ impl Event {
     }
 }
 
-/// One acquisition of a client: numbers begin at 0 for each process.
+/// Identifies an acquisition. Each process counts from 0.
 pub type HoldId = u64;
 
 pub type FaultId = u64;
@@ -56,23 +56,23 @@ pub enum ClientEvent {
     Acquired {
         hold: HoldId,
         token: Option<u64>,
-        /// Until when the library promises it, in the clock of `at`.
+        /// The end of the validity, on the clock of `at`.
         valid_until: u64,
     },
     /// The client certainly still holds the lock at the event's time.
     Holds {
         hold: HoldId,
-        /// Until when the library promises it now.
+        /// The current end of the validity.
         valid_until: u64,
     },
     /// `lost()` resolved.
     Lost {
         hold: HoldId,
         why: String,
-        /// The end of the validity, as the library has it at the end.
+        /// The last end of the validity that the library reported.
         valid_until: u64,
     },
-    /// The work of a leader goes on at the event's time, and its term is over, as far as it can see.
+    /// A leader still works at the event's time, although it can see that its term is over.
     Works {
         hold: HoldId,
     },
@@ -107,9 +107,9 @@ pub enum ClientEvent {
         hold: HoldId,
         /// The element, unique in the run.
         element: String,
-        /// How the write to the set that checks fencing tokens ended.
+        /// The result of the write to the fenced set.
         fenced: Write,
-        /// How the write to the set that checks nothing ended.
+        /// The result of the write to the unfenced set.
         unfenced: Write,
     },
     /// The client got no CPU time from then to the event's time.
@@ -156,7 +156,7 @@ pub enum Write {
     NotTried,
 }
 
-/// To what something was done.
+/// The target of a fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Target {
@@ -164,7 +164,7 @@ pub enum Target {
     Node(usize),
     /// A client, by its number from 0.
     Client(usize),
-    /// The way between a client and a node.
+    /// The proxy between a client and a node.
     Way { client: usize, node: usize },
 }
 
@@ -187,7 +187,7 @@ pub enum RunEvent {
         /// The kind, as `--faults` names it.
         kind: String,
         target: Target,
-        /// For people: `clock 3 s forward`.
+        /// A description, such as `clock 3 s forward`.
         detail: String,
     },
     /// The fault was repaired. An instant fault has no such event.
@@ -198,12 +198,12 @@ pub enum RunEvent {
     Evaded { id: FaultId, client: usize },
     /// A fault could not be injected or repaired.
     Failed { id: FaultId, why: String },
-    /// From now on there are no faults any more: everybody must get every lock.
+    /// All faults have ended. Each client must now acquire every lock.
     #[serde(rename = "calm")]
     FaultsRepaired,
     /// The elements that the shared sets have in the end.
     Sets {
-        /// Of the set that checks fencing tokens.
+        /// The elements of the sets that check fencing tokens.
         fenced: Vec<String>,
         unfenced: Vec<String>,
     },

@@ -1,4 +1,4 @@
-//! Histories as lines of JSON, so that a process that is killed leaves what it wrote.
+//! Stores histories as JSON lines, so that the events of a killed process survive.
 
 use std::io::{self, BufRead, Write};
 
@@ -11,7 +11,7 @@ impl Event {
         to.write_all(&line)
     }
 
-    /// Every whole line; a last one that was cut off by a kill is left out.
+    /// Reads all complete lines. A kill may have truncated the last line, which is then ignored.
     pub fn read_lines(mut from: impl BufRead) -> io::Result<Vec<Self>> {
         let (mut events, mut line) = (Vec::new(), String::new());
         loop {
@@ -26,13 +26,13 @@ impl Event {
 }
 
 impl History {
-    /// All events of a run, brought in order.
+    /// Sorts the events by time.
     pub fn new(run: Run, mut events: Vec<Event>) -> Self {
         events.sort_by_key(Event::at);
         Self { run, events }
     }
 
-    /// The run in the first line, then an event a line.
+    /// Writes the configuration in the first line, and then one line for each event.
     pub fn write(&self, to: &mut impl Write) -> io::Result<()> {
         let mut first = serde_json::to_vec(&self.run)?;
         first.push(b'\n');

@@ -1,4 +1,4 @@
-//! How a client writes down what it does.
+//! Records the events of a client.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Write as _};
@@ -33,7 +33,7 @@ impl Journal {
         self.sink.put(&Event::Client { at: at.as_nanos(), client: self.client, what })
     }
 
-    /// A lock was acquired. `false`: it is held no longer, and counts as given up.
+    /// Records an acquire. Returns `false`, and records a failure, if the lock is already invalid.
     pub fn acquired(&self, hold: HoldId, held: &Held) -> io::Result<bool> {
         // A lock that is valid now has been valid since its acquire.
         if !held.is_valid() {
@@ -47,9 +47,9 @@ impl Journal {
         Ok(true)
     }
 
-    /// Looks whether a lock is still held, notes it if so, and says whether it is.
+    /// Returns whether a lock is still valid, and records that if so.
     pub fn holds(&self, hold: HoldId, held: &Held) -> io::Result<bool> {
-        // Read before the look: validity has no gaps, so that it was held then for certain, however long the look takes.
+        // The clock is read before the check. A validity has no gaps, so a valid lock was also valid at that time.
         let now = Instant::now();
         let is_valid = held.is_valid();
         if is_valid {
@@ -60,7 +60,7 @@ impl Journal {
     }
 }
 
-/// A file that has every event in it as soon as it is noted, whatever becomes of the process.
+/// A file without a buffer, so that a kill loses no event.
 pub struct HistoryFile(Mutex<File>);
 
 impl HistoryFile {
@@ -73,7 +73,7 @@ impl Sink for HistoryFile {
     fn put(&self, event: &Event) -> io::Result<()> {
         let mut line = Vec::new();
         event.write_line(&mut line)?;
-        // One write(2): a kill comes before or after it.
+        // A single write(2) keeps a kill from splitting the line.
         self.0.lock().unwrap_or_else(PoisonError::into_inner).write_all(&line)
     }
 }
@@ -97,7 +97,7 @@ impl Recorder {
 
     fn add(&self, event: Event) {
         let mut events = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        // Of several looks at one hold in a row the last says all; clients look often.
+        // Clients check their locks often, and only the last of successive checks matters.
         if let Event::Client { client, what: ClientEvent::Holds { hold, .. }, .. } = &event {
             let is_of_client =
                 |event: &&mut Event| matches!(event, Event::Client { client: of, .. } if of == client);

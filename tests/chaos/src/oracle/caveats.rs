@@ -5,7 +5,7 @@ use crate::fault::FaultKind;
 use crate::history::{ClientEvent, Event, History, Target, Workload, from_millis};
 use crate::text::between;
 
-/// A client is idle if it holds nothing for so many TTLs, while the others enter so often for each client.
+/// A client is idle if it holds nothing for `IDLE_TTLS`, while the others have `IDLE_TURNS` holds for each client.
 const IDLE_TTLS: u64 = 5;
 const IDLE_TURNS: usize = 5;
 

@@ -77,7 +77,7 @@ fn count<'a>(what: impl Iterator<Item = &'a str>) -> Vec<(String, usize)> {
     counts.into_iter().map(|(one, count)| (one.to_owned(), count)).collect()
 }
 
-/// By the nearest rank.
+/// Uses the nearest-rank method.
 fn percentiles(durations: impl Iterator<Item = Duration>) -> Percentiles {
     let mut sorted: Vec<Duration> = durations.collect();
     sorted.sort_unstable();
@@ -101,13 +101,13 @@ fn updates<'a>(
             Write::Refused => updates.refused += 1,
             Write::NotTried => {}
         }
-        // Before the run has ended nothing is known to be lost.
+        // Lost updates are known only at the end of the run.
         updates.lost += usize::from(indexed.sets.as_ref().is_some_and(|sets| miss(sets, added)));
     }
     updates
 }
 
-/// From the last fault's end until every client had acquired.
+/// The time from the end of the last fault until every client has acquired a lock.
 fn recovery(indexed: &IndexedHistory<'_>) -> Option<Duration> {
     let end = indexed.faults.iter().map(|fault| fault.healed_at.unwrap_or(fault.at)).max()?;
     let first_after = |acquired: &[(&str, u64)]| acquired.iter().map(|(_, at)| *at).find(|at| *at >= end);

@@ -63,7 +63,7 @@ pub(super) struct Wait {
     pub(super) to: u64,
 }
 
-/// Every wait of a client for its own lock, by their ends.
+/// The waits for uncontested locks, sorted by their ends.
 pub(super) fn waits(history: &History) -> Vec<Wait> {
     let (mut over, mut open) = (Vec::new(), Vec::<Wait>::new());
     for event in &history.events {

@@ -9,7 +9,7 @@ use super::{Rule, Violation};
 use crate::history::{ProgramRun, Run, Target, Workload, from_millis};
 use crate::text::between;
 
-/// The clocks of the nodes may gain one part in so many.
+/// The clocks of the nodes may run fast by `1 / DRIFT`.
 const DRIFT: u64 = 100;
 
 pub(super) fn violations(run: &Run, indexed: &IndexedHistory<'_>) -> Vec<Violation> {

@@ -4,7 +4,7 @@ use super::indexed::IndexedHistory;
 use super::{Rule, Violation};
 use crate::history::{ProgramRun, Run, Workload, from_millis};
 
-/// Clients have short timeouts, so waiting for a CPU during one part in so many can fail all their attempts.
+/// Clients have short timeouts. All their attempts can fail if they wait for a CPU for `1 / STARVED_SHARE` of the time.
 const STARVED_SHARE: u64 = 5;
 
 pub(super) fn explains(run: &Run, indexed: &IndexedHistory<'_>, violation: &Violation) -> bool {

@@ -194,7 +194,7 @@ pub struct Figures {
     pub fenced: Updates,
     /// Updates of the set that checks nothing. Their loss is no violation.
     pub unfenced: Updates,
-    /// From the last fault's end until every client had acquired.
+    /// The time from the end of the last fault until every client has acquired a lock.
     pub recovery: Option<Duration>,
     /// The terms of leaders, if there was an election.
     pub terms: Option<Terms>,

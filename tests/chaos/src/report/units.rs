@@ -4,7 +4,7 @@
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Scale {
     pub(super) from: u64,
-    /// The clock at the end, later than the beginning.
+    /// The end, which is later than the start.
     pub(super) to: u64,
 }
 

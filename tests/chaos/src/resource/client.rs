@@ -1,4 +1,4 @@
-//! How a client reaches the sets.
+//! The client of the resource.
 
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::os::unix::net::UnixStream;
@@ -30,7 +30,7 @@ impl ResourceClient {
         }
     }
 
-    /// Replaces the set by what that version had and this element; `false` if the token was refused.
+    /// Replaces the set with that version plus this element. Returns `false` if the token was refused.
     pub fn write(
         &mut self,
         set: SetKind,

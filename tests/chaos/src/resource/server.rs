@@ -25,7 +25,7 @@ struct Shared {
 }
 
 impl Resource {
-    /// Starts it, with a socket in this directory. A path of a socket must be shorter than about 100 bytes.
+    /// Starts the server with a socket in this directory. The socket's path must be shorter than about 100 bytes.
     pub fn start(directory: &Path) -> io::Result<Self> {
         let path = directory.join("resource.sock");
         let listener = UnixListener::bind(&path).map_err(|error| {
@@ -43,13 +43,13 @@ impl Resource {
         &self.path
     }
 
-    /// What the sets have now, as the history has it at the end.
+    /// The current elements of the sets, as an event of the history.
     pub fn sets(&self) -> RunEvent {
         let sets = self.shared.sets.lock().unwrap_or_else(PoisonError::into_inner);
         RunEvent::Sets { fenced: sets.elements(SetKind::Fenced), unfenced: sets.elements(SetKind::Unfenced) }
     }
 
-    /// How often a set has been read.
+    /// The number of reads of all sets.
     pub fn reads(&self) -> usize {
         self.shared.sets.lock().unwrap_or_else(PoisonError::into_inner).reads()
     }
@@ -58,7 +58,7 @@ impl Resource {
 impl Drop for Resource {
     fn drop(&mut self) {
         self.shared.stop.store(true, Ordering::SeqCst);
-        // It waits for somebody who comes.
+        // A connection wakes the thread that is blocked in `accept`.
         let woken = UnixStream::connect(&self.path).is_ok();
         if let Some(listening) = self.listening.take().filter(|_| woken) {
             let _ = listening.join();
@@ -67,7 +67,7 @@ impl Drop for Resource {
     }
 }
 
-/// Serves everybody who comes until it is told to stop; no thread is left then.
+/// Serves connections until the resource is dropped, and then joins their threads.
 fn listen(listener: &UnixListener, shared: &Arc<Shared>) {
     let mut clients: Vec<(UnixStream, JoinHandle<()>)> = Vec::new();
     for stream in listener.incoming() {
@@ -79,7 +79,7 @@ fn listen(listener: &UnixListener, shared: &Arc<Shared>) {
         let Ok(other) = stream.try_clone() else { continue };
         let shared = Arc::clone(shared);
         let serving = thread::Builder::new().name("resource".to_owned()).spawn(move || {
-            // Whoever sends nonsense, or is killed, is served no longer.
+            // A malformed request or a killed client ends only this connection.
             let _ = serve(&stream, &shared);
         });
         if let Ok(serving) = serving {

@@ -1,16 +1,16 @@
-//! The sets themselves, and what is asked of them.
+//! The sets, with their requests and replies.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// Which of the two sets of a name.
+/// One of the two sets of a lock name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SetKind {
-    /// It refuses tokens below the highest that it has seen.
+    /// Refuses tokens below the highest that it has seen.
     Fenced,
-    /// It checks nothing.
+    /// Accepts every request.
     Unfenced,
 }
 
@@ -27,14 +27,14 @@ pub(super) struct Request {
 #[serde(rename_all = "snake_case")]
 pub(super) enum Step {
     Read,
-    /// The set is now what that version had, and the element.
+    /// Replaces the set with that version plus the element.
     Write {
         version: usize,
         element: String,
     },
 }
 
-/// A line that comes back.
+/// A line that the server sends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Reply {
@@ -52,7 +52,7 @@ pub(super) struct Sets {
 
 #[derive(Debug, Default)]
 struct Set {
-    /// Each version but the first, 0, which is empty: its last element, and the version that had the others.
+    /// The last element and the parent of each version. Version 0 is empty, and has no entry.
     versions: Vec<(String, usize)>,
     current: usize,
     highest: u64,
@@ -63,7 +63,7 @@ impl Sets {
         let Request { name, set: kind, token, step } = request;
         let set = self.sets.entry((kind, name)).or_default();
         if kind == SetKind::Fenced {
-            // Without a token nothing is known about who asks.
+            // A request without a token could come from a former holder.
             let Some(token) = token.filter(|token| *token >= set.highest) else { return Reply::Refused };
             set.highest = token;
         }

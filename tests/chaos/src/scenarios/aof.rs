@@ -27,7 +27,7 @@ fn idle_clone(protections: Protections) -> Result {
     let url = format!("redis://{}", way.reached_at());
     let client = || builder_of(vec![url.clone()], LONG).trust_aof(true).protections(protections);
 
-    // The clone is made and started one maxExpiration ago.
+    // Backdates the start of the clone by one maxExpiration.
     servers.iter().try_for_each(|server| server.step_clock(ClockStep::Back(LONG)))?;
     block_on(block_on(client().init())?.shutdown(LIMIT));
     clone.kill();

@@ -39,7 +39,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
 
 fn clock_jump(scene: &Scene) -> Result {
     two_hold(scene, || {
-        // As if the last one had not been reached when it was acquired.
+        // Imitates an acquire that did not reach the last node.
         scene.command(2, &["DEL", KEY])?;
         scene.act(0, Action::ClockForward(2 * scene.ttl()))
     })
@@ -50,9 +50,9 @@ fn clocks_jump_together(scene: &Scene) -> Result {
     two_hold(scene, || scene.act_on(0..scene.nodes(), Action::ClockForward(2 * scene.ttl())))
 }
 
-/// Allows for clocks that are 2.5 % wrong each, so that there is time to see it.
+/// Allows an error of 2.5 % for each clock, which makes the effect long enough to observe.
 const DRIFT_FACTOR: f64 = 0.05;
-/// 4 %, less than that of both.
+/// 4 %, which is within the drift factor.
 const RATE: i32 = 40_000;
 
 fn fast_nodes(scene: &Scene) -> Result {
@@ -63,7 +63,7 @@ fn fast_nodes(scene: &Scene) -> Result {
     gets_in(&guard, &other)
 }
 
-/// For how long it stands still: a lock that ends by its clock would end so much too early.
+/// The length of the server's pause. A TTL that starts at its stale clock would end this much too early.
 const STANDS_STILL: Duration = Duration::from_millis(2_200);
 
 fn memcached_stopped(scene: &Scene) -> Result {

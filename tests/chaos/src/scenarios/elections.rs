@@ -80,7 +80,7 @@ fn leader_cut_off(scene: &Scene) -> Result {
     let leader = Leader::start(scene, &locks, locks.election(NAME))?;
     scene.cut(0, Direction::Both);
     let next = block_on(other.election(NAME).wait_at_most(LIMIT).campaign())?;
-    // Read first: what it was then, it was when the next one began at the latest.
+    // This is read first, as close as possible to the start of the next term.
     let worked = leader.works();
     let rises = next.epoch() > leader.term.epoch();
     leader.may_end();
@@ -96,7 +96,7 @@ fn leader_steps_down(scene: &Scene) -> Result {
     let (locks, other) = (scene.locks(0)?, scene.locks(1)?);
     let leader = Leader::start(scene, &locks, locks.election(NAME))?;
     leader.election.set_eligible(false);
-    // Longer than a leadership lasts that nobody renews.
+    // The wait outlasts a term that is not renewed.
     let impatient = other.election(NAME).wait_at_most(scene.ttl() * 2);
     match block_on(impatient.campaign()) {
         Err(CampaignError::Acquire(AcquireError::Busy { .. })) if leader.works() => {}
@@ -114,7 +114,7 @@ fn leader_kept(scene: &Scene) -> Result {
     let (locks, other) = (scene.locks(0)?, scene.locks(1)?);
     let leader = Leader::start(scene, &locks, locks.election(NAME))?;
     scene.act_on(0..2, Action::Kill)?;
-    // Longer than a leadership lasts that nobody renews.
+    // The wait outlasts a term that is not renewed.
     let impatient = other.election(NAME).wait_at_most(scene.ttl() * 3 / 2);
     match block_on(impatient.campaign()) {
         Err(CampaignError::Acquire(AcquireError::Busy { .. } | AcquireError::Unavailable { .. })) => {}
@@ -141,7 +141,7 @@ fn phantom_win(scene: &Scene) -> Result {
         let is_held_up = scene.eventually("what a candidate has won is over", || {
             Ok(campaign.is_finished() || links.iter().any(long_ago))
         });
-        // What it says next gets through.
+        // Later renewals reach the nodes.
         links.iter().for_each(|link| link.set_for(Op::Extend, Fault::none()));
         let is_past: Result<bool> =
             campaign.join().unwrap_or_else(|_| Err("a candidate has panicked".into()));
@@ -203,13 +203,13 @@ impl Drop for Leader {
         self.may_end();
         self.election.retire();
         if let Some(thread) = self.thread.take() {
-            // What it panics of, it has said.
+            // A panic of the thread has already been printed.
             let _ = thread.join();
         }
     }
 }
 
-/// A term of somebody who has led for a moment and resigned.
+/// A short term that ended with a resignation.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Short {
     pub(super) epoch: u64,
@@ -225,7 +225,7 @@ pub(super) fn lead_once(election: &Election) -> Result<Short> {
     Ok(Short { epoch, from, until })
 }
 
-/// Sets a flag until it has returned or was dropped.
+/// Keeps a flag set until the work returns or is dropped.
 pub(crate) struct Work(Arc<AtomicBool>);
 
 impl Work {

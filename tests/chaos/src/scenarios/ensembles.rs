@@ -1,4 +1,4 @@
-//! What is special about a store of several members: one of them leads, and may go, or stand still and not know that it does not lead any more.
+//! Failures of an ensemble's leader: it is killed, or it is paused and misses the election of its successor.
 
 use std::time::Instant;
 
@@ -48,7 +48,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .on("zookeeper").ttl(2_000),
 ];
 
-/// The holder goes on, uninterrupted, and nobody else gets in.
+/// The holder must keep its lock, and other clients must be refused.
 fn leader_killed(scene: &Scene) -> Result {
     let (locks, other) = (scene.locks(0)?, scene.locks(1)?);
     let guard = scene.acquire(&locks)?;
@@ -76,13 +76,13 @@ fn leader_killed(scene: &Scene) -> Result {
     )
 }
 
-/// The holder goes on with the others, and does so when the old leader is back.
+/// The holder must keep its lock on the other members, also after the old leader resumes.
 fn leader_returns(scene: &Scene) -> Result {
     let (locks, other) = (scene.locks(0)?, scene.locks(1)?);
     let guard = scene.acquire(&locks)?;
     let leader = scene.leader()?;
     scene.act(leader, Action::Pause)?;
-    // All that it knows of would have ended by then.
+    // By then, the old leader considers all of its leases expired.
     let over = redlock::Instant::now().saturating_add(scene.ttl());
     scene.eventually("whatever the old leader knows of has ended", || {
         Ok(!guard.is_valid() || redlock::Instant::now() > over)
@@ -121,7 +121,7 @@ fn leader_stopped(scene: &Scene) -> Result {
     if guard.is_valid() {
         return both_hold(&guard, &rival);
     }
-    // What has queued up at the old leader is run by it first.
+    // The old leader first executes its queued requests.
     scene.act(leader, Action::Resume)?;
     stays_lost(scene, &guard, &rival)
 }
@@ -157,7 +157,7 @@ fn revoked(scene: &Scene) -> Result {
     scene.eventually("the holder is told, or promised more", || {
         Ok(!guard.is_valid() || guard.valid_until() > promised)
     })?;
-    // Without a look at the node it would have believed in it to the end.
+    // A holder that ignored the node's reply would keep the lock until its validity ends.
     let is_early = redlock::Instant::now().saturating_add(scene.ttl() / 6) < promised;
     bad_if(
         guard.is_valid() || !is_early,
@@ -165,7 +165,7 @@ fn revoked(scene: &Scene) -> Result {
     )
 }
 
-/// All members stand still for nearly as long as the lock lasts.
+/// All members are paused for nearly one TTL.
 fn stopped(scene: &Scene) -> Result {
     let (locks, other) = (scene.locks(0)?, scene.locks(1)?);
     let guard = scene.hold(&locks)?;
@@ -175,7 +175,7 @@ fn stopped(scene: &Scene) -> Result {
     gets_in(&guard, &other)
 }
 
-/// For as long as a lock lasts, the one that was lost stays lost and the other one stays.
+/// Checks for one TTL that the lost lock stays invalid, and that the rival's stays valid.
 fn stays_lost(scene: &Scene, lost: &LockGuard, rival: &LockGuard) -> Result {
     let since = Instant::now();
     let mut finding = Finding::Good;

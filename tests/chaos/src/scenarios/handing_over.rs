@@ -52,7 +52,7 @@ fn handed_over(scene: &Scene) -> Result {
 
 fn handed_over_late(scene: &Scene) -> Result {
     let locks = unbounded(scene)?;
-    // Less than what the next one needs.
+    // This TTL is shorter than the next holder needs.
     let short = locks.lock(NAME).ttl(scene.ttl() / 4);
     let guard = block_on(short.wait_at_most(LIMIT).acquire())?;
     let next = hand_over(&locks.lock(NAME).renew_at_most(Duration::from_nanos(1)), guard)?;
@@ -99,7 +99,7 @@ fn forgotten_span(scene: &Scene) -> Result {
     rises(token, scene.token(&other)?)
 }
 
-/// Releases the guard while `lock` is waited for in the same process, and returns what the waiter has then.
+/// Releases the guard while a task of the same process waits for `lock`. Returns that task's guard.
 fn hand_over(lock: &Lock, guard: LockGuard) -> Result<LockGuard> {
     let mut waiting = lock.acquire().boxed();
     if (&mut waiting).now_or_never().is_some() {

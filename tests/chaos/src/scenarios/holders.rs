@@ -1,4 +1,4 @@
-//! What a holder believes of a lock that was deleted, shortened or not extended.
+//! A holder's lock is deleted, shortened or not extended.
 
 use std::sync::Arc;
 use std::thread;
@@ -39,13 +39,13 @@ pub(super) const SCENARIOS: &[Scenario] = &[
 fn deleted_and_taken(scene: &Scene) -> Result {
     let (locks, other) = (scene.locks(0)?, scene.locks(1)?);
     let guard = held_and_deleted(scene, &locks)?;
-    // Until now nobody could know; from the next renewal on the holder must.
+    // The holder cannot know of the loss yet, but must detect it at its next renewal.
     let rival = scene.hold(&other)?;
     let _ = block_on(guard.extend());
     both_hold(&guard, &rival)
 }
 
-/// A holder whose key somebody has deleted on two of three nodes.
+/// Acquires the lock, and deletes its key on two of three nodes.
 pub(super) fn held_and_deleted(scene: &Scene, locks: &Locks) -> Result<LockGuard> {
     let guard = scene.acquire(locks)?;
     scene.eventually("the lock is on every node", || Ok(scene.with_lock()? == scene.nodes()))?;
@@ -86,7 +86,7 @@ fn shortened(scene: &Scene) -> Result {
     )
 }
 
-/// On a busy machine some are told late for want of the CPU, and not all of them.
+/// A busy machine delays some notifications, but not all of this many.
 const LOCKS: u32 = 30;
 
 fn told_late(scene: &Scene) -> Result {

@@ -1,4 +1,4 @@
-//! Who gets a lock when nodes are silent, dead, or fewer than they seem.
+//! Quorums with silent, dead or duplicate nodes.
 
 use futures::executor::block_on;
 use futures::future::join;
@@ -45,7 +45,7 @@ fn black_hole(scene: &Scene) -> Result {
     without_it(scene, move || Ok(built(builder)?))
 }
 
-/// The way stays cut until it is over, so that nothing here has waited for its end.
+/// The proxy stays cut throughout, so a client that waits for that node cannot pass.
 fn without_it(scene: &Scene, locks: impl FnOnce() -> Result<redlock::Locks> + Send + 'static) -> Result {
     let done: Option<Result<()>> = by_itself(scene, move || {
         let locks = locks()?;
@@ -96,13 +96,13 @@ fn majority_down(scene: &Scene) -> Result {
         Some(result) => return bad(format!("without a majority a client is told {result:?}")),
         None => return bad("without a majority a client waits for ever"),
     }
-    // The TTL is longer than this waits: nothing expires.
+    // The TTL outlasts this wait, so only a release can remove the key.
     let left = scene.eventually("nothing is left", || Ok(!scene.has_lock(2)?));
     bad_if(left.is_err(), "a node keeps a lock that nobody holds")
 }
 
 fn two_addresses(scene: &Scene) -> Result {
-    // Who reaches the first server as the second one is let in there.
+    // The second address leads to the first server, so it needs that server's login.
     let (config, second) = (scene.config(0), scene.way(0, 1).reached_at());
     let login = config.split_once(&format!("@{second}")).map_or("", |(before, _)| before);
     let password = login.rsplit_once(':').map_or("", |(_, password)| password);

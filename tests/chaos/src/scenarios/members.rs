@@ -83,7 +83,7 @@ fn edited_list(scene: &Scene) -> Result {
     begun(scene, THREE)?;
     let right = built(scene.builder_of(0, THREE, 0)?)?;
     all_admitted(scene, &right)?;
-    // This client uses the addresses of the one that has run `init`, but for one.
+    // This client's list differs in one address from the list of `init`.
     let edited = built(scene.builder_of(OPERATOR, &[0, 1, 3], 0)?)?;
     scene.way(0, 1).cut(Direction::Both);
     let held = scene.acquire(&right)?;

@@ -1,4 +1,4 @@
-//! Nodes that forget what they granted, are backed up, or have no room for more.
+//! Nodes that lose their data, are backed up, or run out of memory.
 
 use std::thread;
 use std::time::Instant;
@@ -89,7 +89,7 @@ fn flush(scene: &Scene) -> Result {
 }
 
 fn power_loss(scene: &Scene) -> Result {
-    // At the same time: the second node would sync its log while the first one restarts.
+    // Both nodes fail at once. Otherwise the second would sync its AOF while the first restarts.
     two_hold(scene, || {
         thread::scope(|scope| {
             let second = scope.spawn(|| scene.act(1, Action::LosePower));
@@ -119,7 +119,7 @@ fn rolling_restart(scene: &Scene) -> Result {
         scene.act(node, Action::Kill)?;
         scene.act(node, Action::StartEmpty)?;
         let back = guard.valid_until();
-        // Two renewals are two chances; the first may have been under way.
+        // Waits for two renewals, because the first may have begun before the restart.
         let mut renewals = 0;
         let mut seen = back;
         scene.eventually("the lock is back on the node, or was renewed without it, or lost", || {
@@ -150,15 +150,15 @@ fn restart_beside_dead_node(scene: &Scene) -> Result {
     }
 }
 
-/// Whether one who knew the nodes before, and one who does not, get locks at once after this was done to all of them.
+/// Applies the actions to all nodes. An existing and a new client must then acquire locks without a quarantine.
 fn goes_on_after(scene: &Scene, actions: &[Action]) -> Result {
     let locks = scene.locks(0)?;
     scene.token(&locks)?;
     for &action in actions {
         scene.act_on(0..scene.nodes(), action)?;
     }
-    // A node that counts as one without memory is out for the whole TTL, which is longer than the wait.
-    // The new client is first: it looks at the nodes anew, and whatever it finds counts for all.
+    // A quarantine would outlast the wait. The new client goes first, because it inspects the nodes, and a quarantine
+    // that it starts affects all clients.
     for locks in [built(scene.builder(1)?)?, locks] {
         match block_on(locks.lock(NAME).wait_at_most(LIMIT).acquire()) {
             Err(error) => return bad(format!("nobody gets a lock within {LIMIT:?}: {error}")),

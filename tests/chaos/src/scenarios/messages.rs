@@ -54,13 +54,13 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .patient().kills(&["adopt_stragglers"]),
 ];
 
-/// Less than what a silent connection is given up after.
+/// This is shorter than the timeout of a silent connection.
 const SHORT: Duration = Duration::from_millis(500);
 
 fn late_replies(scene: &Scene) -> Result {
     let env = LateEnv::new(real_env()?);
     let builder = scene.builder(0)?.env(env.clone());
-    // No round to raise a token: the replies decide.
+    // Without fencing there is no second round, so the late replies decide.
     let locks = built(builder.fencing(false))?;
     let other = built(scene.builder(1)?.fencing(false))?;
     scene.cut(0, Direction::Replies);
@@ -71,7 +71,7 @@ fn late_replies(scene: &Scene) -> Result {
         Ok(scene.with_lock()? == scene.nodes() && scene.ways(0).all(|way| way.waiting() > 0))
     })?;
     let rival = scene.acquire(&other)?;
-    // The round's timeout stays late. The pause after a failed round must not be.
+    // The timer of the round stays delayed, but the backoff after the round must be punctual.
     env.be_late(false);
     scene.ways(0).for_each(Way::mend);
     let handed_out = joined(acquiring)?;
@@ -84,10 +84,10 @@ fn late_replies(scene: &Scene) -> Result {
 fn late_extension(scene: &Scene) -> Result {
     let env = LateEnv::new(real_env()?);
     let locks = built(scene.builder(0)?.env(env.clone()))?;
-    // Neither a renewal of its own nor the alarm of its end comes in time.
+    // Delays the timers for the renewal and the expiry.
     env.be_late(true);
     let guard = scene.acquire(&locks)?;
-    // A connection that says nothing for a second is given up.
+    // The client closes a connection that is silent for a second.
     scene.eventually("it is time to extend", || Ok(guard.remaining() < scene.ttl() / 2))?;
     scene.cut(0, Direction::Replies);
     let end = guard.valid_until();
@@ -110,7 +110,7 @@ pub(super) struct LateEnv {
 }
 
 impl LateEnv {
-    /// By how much: longer than anything here takes.
+    /// The delay, which outlasts every scenario.
     const BY: Duration = Duration::from_secs(30);
 
     pub(super) fn new(real: Arc<dyn Env>) -> Arc<Self> {
@@ -157,7 +157,7 @@ fn delayed_request(scene: &Scene) -> Result {
     scene.eventually("the requests have left the client", || {
         Ok(scene.has_lock(2)? && (0..2).all(|node| scene.way(0, node).waiting() == 0))
     })?;
-    // Nothing of what comes later gets there: the client is as good as dead.
+    // No later request arrives, as if the client had died.
     scene.cut(0, Direction::Requests);
     drop(joined(acquiring)?);
     scene.eventually("the deadline has passed", || {
@@ -187,7 +187,7 @@ fn late_release(scene: &Scene) -> Result {
     keeps_out(scene, &guard, &third.lock(NAME))
 }
 
-/// How long the release of the first round is under way.
+/// The delay of the first round's release.
 const LATE: Duration = Duration::from_millis(1_500);
 
 fn earlier_round(scene: &Scene) -> Result {
@@ -195,17 +195,17 @@ fn earlier_round(scene: &Scene) -> Result {
     let other = scene.locks(1)?;
     links[0].next(Op::Acquire, Fault::drop_reply());
     links[0].next(Op::Release, Fault::delay(LATE, Duration::ZERO));
-    // A renewal would tell that the lock is gone, and have nobody believe in it.
+    // A renewal would detect the loss, and hide the overlap.
     let lock = locks.lock(NAME).renew_at_most(Duration::from_nanos(1)).wait_at_most(LIMIT);
     let asked = Instant::now();
     let acquiring = thread::spawn(move || block_on(lock.acquire()));
     scene.eventually("the first round is given up", || {
         Ok(Instant::now().saturating_since(asked) > PATIENCE * 3 / 2)
     })?;
-    // What follows takes another connection.
+    // Later requests use a new connection.
     links[0].break_connection();
     let guard = joined(acquiring)??;
-    // It was sent once more when the connection broke, which is answered at once.
+    // The release was sent again when the connection broke, and that copy arrives at once.
     scene.eventually("the slow release of the first round has arrived", || {
         let begun = arrivals(&links[0], Op::Acquire).first().copied();
         let is_slow = |at: &Instant| begun.is_some_and(|begun| at.saturating_since(begun) >= LATE);
@@ -215,7 +215,7 @@ fn earlier_round(scene: &Scene) -> Result {
     rival.map_or(Ok(Finding::Good), |rival| both_hold(&guard, &rival))
 }
 
-/// Long enough to cut the ways within it on a busy machine.
+/// This delay leaves a busy machine enough time to cut the proxies.
 const SLOW: Duration = Duration::from_millis(900);
 
 fn lost_reply(scene: &Scene) -> Result {
@@ -224,7 +224,7 @@ fn lost_reply(scene: &Scene) -> Result {
     let lock = locks.lock(NAME);
     let acquiring = thread::spawn(move || block_on(lock.try_acquire()));
     scene.eventually("the replies are lost", || Ok(scene.ways(0).all(|way| !way.is_losing_a_reply())))?;
-    // The releases behind it do not get there either.
+    // The releases that follow are blocked too.
     scene.cut(0, Direction::Requests);
     drop(joined(acquiring)?);
     let failed = Instant::now();
@@ -241,7 +241,7 @@ fn overtaken(scene: &Scene) -> Result {
     }
     let lock = locks.lock(NAME);
     let mut acquiring = Box::pin(lock.try_acquire());
-    // It is sent when it is polled first.
+    // The first poll sends the request.
     let asked = (&mut acquiring).now_or_never();
     links.iter().for_each(|link| link.break_connection());
     let result = asked.unwrap_or_else(|| block_on(acquiring));

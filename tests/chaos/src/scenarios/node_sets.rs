@@ -56,7 +56,7 @@ fn replaced_node(scene: &Scene) -> Result {
         return bad("a client of either list holds the lock while the set changes");
     }
     block_on(held.release())?;
-    // Contended: now the client with the new list gets it, and keeps it until the change has ended.
+    // The client with the new list now acquires the lock, and holds it until the change has ended.
     let held = scene.acquire(&next)?;
     step(scene, || block_on(removal.finish()))?;
     if !held.is_valid() {
@@ -70,7 +70,7 @@ fn replaced_node(scene: &Scene) -> Result {
     step(scene, || block_on(addition.finish()))?;
     scene.eventually("all nodes are in order", || Ok(new.nodes().iter().all(|node| is_admitted(&**node))))?;
 
-    // The old list has a majority without the new one's.
+    // The old list has a majority that does not overlap the holder's.
     scene.way(0, 2).cut(Direction::Both);
     scene.way(1, 1).cut(Direction::Both);
     let news = scene.acquire(&new)?;
@@ -162,10 +162,10 @@ fn added_nodes(scene: &Scene) -> Result {
     keeps_out(scene, &scene.acquire(&new)?, &old.lock(NAME))
 }
 
-/// Over whose ways.
+/// The client whose proxies the operator uses.
 pub(super) const OPERATOR: usize = 2;
 
-/// Has these nodes be set 0, and the others be servers that nobody has used yet.
+/// Makes these nodes set 0, and leaves the other servers empty.
 pub(super) fn begun(scene: &Scene, list: &[usize]) -> Result<()> {
     scene.act_on((0..scene.nodes()).filter(|node| !list.contains(node)), Action::Flush)?;
     let first = scene.builder_of(OPERATOR, list, 0)?;
@@ -173,12 +173,12 @@ pub(super) fn begun(scene: &Scene, list: &[usize]) -> Result<()> {
     Ok(())
 }
 
-/// Prepares to remove a node from this list, which has this number.
+/// Prepares to remove a node from the node set with this list and number.
 pub(super) fn removed(scene: &Scene, list: &[usize], number: u64, node: usize) -> Result<NodeSetChange> {
     change(scene, list, number, NodeChange::Remove(url(scene, node)?))
 }
 
-/// Prepares to add a node to this list, which has this number.
+/// Prepares to add a node to the node set with this list and number.
 pub(super) fn added(scene: &Scene, list: &[usize], number: u64, node: usize) -> Result<NodeSetChange> {
     change(scene, list, number, NodeChange::Add(url(scene, node)?))
 }
@@ -192,7 +192,7 @@ fn change(scene: &Scene, list: &[usize], number: u64, change: NodeChange) -> Res
     Ok(block_on(scene.builder_of(OPERATOR, list, number)?.change_nodes(change))?)
 }
 
-/// Repeats a step until it is done: on a machine that is overloaded nodes may not answer in time.
+/// Repeats a step until it succeeds, because nodes can time out on an overloaded machine.
 pub(super) fn step(scene: &Scene, mut call: impl FnMut() -> Result<(), NodeSetError>) -> Result<()> {
     scene.eventually("a step of the change is done", || match call() {
         Ok(()) => Ok(true),

@@ -1,4 +1,4 @@
-//! A client's whole process is killed, or stands still beyond its lock's validity and goes on with what it was about to do.
+//! A client's process is killed, or is paused beyond its validity and then continues its work.
 
 use std::io::BufReader;
 use std::path::PathBuf;
@@ -51,11 +51,11 @@ fn acquire(locks: &Locks) -> Result<Rival> {
     Ok(Rival { token: token_of(&guard)?, is_valid: Box::new(move || guard.is_valid()) })
 }
 
-/// Lets a process of this habit stand still while it has what `rival` waits for.
+/// Pauses a worker with this habit while it holds the lock that `rival` waits for.
 pub(super) fn course(scene: &Scene, habit: Habit, rival: fn(&Locks) -> Result<Rival>) -> Result {
     let process = Process::start(scene, habit)?;
     let Process { resource, pool, .. } = &process;
-    // It writes both sets two TTLs later, without a look at its lock.
+    // The worker writes both sets two TTLs later, without checking its lock.
     pool.pause(0)?;
 
     let other = scene.locks(1)?;
@@ -107,7 +107,7 @@ fn has_ours(set: &[String]) -> bool {
     set.iter().any(|element| element == OURS)
 }
 
-/// How the first update of the client ended.
+/// The results of the client's first update.
 fn write_of(events: &[Event]) -> Option<(Write, Write)> {
     events.iter().find_map(|event| match event {
         Event::Client { what: ClientEvent::Added { hold: 0, fenced, unfenced, .. }, .. } => {
@@ -117,7 +117,7 @@ fn write_of(events: &[Event]) -> Option<(Write, Write)> {
     })
 }
 
-/// Whether it said of its first lock that it has it when its time was over.
+/// Whether the client reported its first lock as valid after the validity had ended.
 fn believes_after_waking(events: &[Event]) -> bool {
     let holds = |event: &Event| match event {
         Event::Client {
@@ -133,7 +133,7 @@ fn believes_after_waking(events: &[Event]) -> bool {
 
 fn file_killed_holder(scene: &Scene) -> Result {
     let other = scene.locks(1)?;
-    // It holds its lock for two TTLs.
+    // The worker holds its lock for two TTLs.
     let (token, promised) = Process::start(scene, Habit::Careless)?.kill()?;
     let next = block_on(other.lock(name_of(0)).wait_at_most(LIMIT).acquire());
     let acquired = redlock::Instant::now().as_nanos();
@@ -154,18 +154,17 @@ fn campaign(locks: &Locks) -> Result<Rival> {
     Ok(Rival { token, is_valid: Box::new(move || !leadership.remaining().is_zero()) })
 }
 
-/// Client 0 of a scene, alone in its pool. Dropped, it is killed.
+/// Client 0 of a scene, as a worker process. Dropping this kills it.
 pub(super) struct Process {
     pub(super) resource: Resource,
     pub(super) pool: WorkerPool,
     history: PathBuf,
-    // It goes last.
+    // This field must be dropped last.
     _directory: TempDir,
 }
 
 impl Process {
-    /// Starts one that lacks the safeguards which the scene's clients lack; returns once it has the lock, or leads, and has read what it
-    /// is about to change.
+    /// Starts a worker with the scene's safeguards. Waits until it holds the lock or leads, and has read the resource.
     pub(super) fn start(scene: &Scene, habit: Habit) -> Result<Self> {
         let directory = tempfile::Builder::new().prefix("redlock-").tempdir()?;
         let resource = Resource::start(directory.path())?;
@@ -185,12 +184,12 @@ impl Process {
             habit,
         };
         let pool = WorkerPool::start(scene.program(), vec![options])?;
-        // Both sets.
+        // The worker reads both sets.
         scene.eventually("the client has read what it is about to change", || Ok(resource.reads() >= 2))?;
         Ok(Self { resource, pool, history, _directory: directory })
     }
 
-    /// Kills it (SIGKILL). The token that it had last, and until when it was promised what it had.
+    /// Sends SIGKILL. Returns the worker's last fencing token and the end of its validity.
     pub(super) fn kill(self) -> Result<(Option<u64>, u64)> {
         let Self { pool, history, .. } = self;
         drop(pool);
@@ -200,13 +199,13 @@ impl Process {
     }
 }
 
-/// The switch that is off, if one is.
+/// The name of the disabled safeguard, if any.
 fn without(protections: Protections) -> Option<String> {
     let is_it = |name: &&&str| Protections::without(name) == Some(protections);
     Protections::NAMES.iter().find(is_it).map(|&name| name.to_owned())
 }
 
-/// The token, and until when it was promised the lock.
+/// The fencing token of a hold, and the end of its validity.
 fn held(events: &[Event]) -> Option<(Option<u64>, u64)> {
     let mut held = None;
     for event in events {

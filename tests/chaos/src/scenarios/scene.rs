@@ -1,4 +1,4 @@
-//! The stage of a scenario: nodes, the ways of three clients to them, and what the clients and an operator can do.
+//! The fixture of a scenario: nodes, proxies for three clients, and the actions of clients and operators.
 
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -29,15 +29,15 @@ const CLIENTS: usize = 3;
 pub(super) const PATIENCE: Duration = Duration::from_millis(400);
 /// The node timeout of a patient scene.
 const LONG_PATIENCE: Duration = Duration::from_secs(10);
-/// Counters follow clocks, in microseconds.
+/// Fencing counters follow the clock, in microseconds.
 pub(super) const HOUR_OF_TOKENS: u64 = 3_600_000_000;
 /// How long a rival tries a lock that it must not get.
 const INSISTS: Duration = Duration::from_secs(1);
 
-/// Nodes in good order, ways to them, and the safeguards that the clients have.
+/// Healthy nodes, their proxies, and the safeguards of the clients.
 #[derive(Debug)]
 pub(super) struct Scene {
-    // Before the fleet: the ways end first.
+    // The proxies must be dropped before the fleet.
     network: Network,
     fleet: Box<dyn Fleet>,
     pub(super) protections: Protections,
@@ -46,8 +46,7 @@ pub(super) struct Scene {
 }
 
 impl Scene {
-    /// Lays the ways to these nodes, and initialises them. `program` is the `chaos` command, whose workers are clients in
-    /// processes of their own.
+    /// Starts the proxies, and initialises the nodes. `program` is the path of `redlock-chaos`.
     pub(super) fn start(
         fleet: Box<dyn Fleet>,
         ttl: Duration,
@@ -65,7 +64,7 @@ impl Scene {
         self.protections
     }
 
-    /// The TTL of the locks, and the longest.
+    /// The TTL of the locks, which is also `maxExpiration`.
     pub(super) const fn ttl(&self) -> Duration {
         self.ttl
     }
@@ -82,12 +81,12 @@ impl Scene {
         self.network.nodes()
     }
 
-    /// The `chaos` command, whose workers are clients in processes of their own.
+    /// The path of `redlock-chaos`, which runs the clients that need their own process.
     pub(super) fn program(&self) -> &Path {
         &self.program
     }
 
-    /// A client's configuration (TOML), over the client's ways.
+    /// The TOML configuration of a client, with the addresses of its proxies.
     pub(super) fn config(&self, client: usize) -> String {
         let (ttl, patience) = (self.ttl.as_millis(), self.node_timeout().as_millis());
         let connect =
@@ -98,13 +97,13 @@ impl Scene {
         )
     }
 
-    /// A client's locks to be, from the fleet's own configuration, over the client's ways.
+    /// The builder of a client that reaches all nodes through its proxies.
     pub(super) fn builder(&self, client: usize) -> Result<LocksBuilder> {
         let config = Config::from_toml_str(&self.config(client), Path::new("scenario.toml"))?;
         Ok(config.into_builder()?.protections(self.protections))
     }
 
-    /// A client's locks to be that has some of the nodes alone, as the node set with this number.
+    /// The builder of a client that uses only these nodes, as the node set with this number.
     pub(super) fn builder_of(&self, client: usize, nodes: &[usize], number: u64) -> Result<LocksBuilder> {
         let urls = self.urls(client);
         let some: Vec<String> = nodes.iter().filter_map(|&node| urls.get(node).cloned()).collect();
@@ -121,7 +120,7 @@ impl Scene {
         Ok(config.into_builder()?.protections(self.protections))
     }
 
-    /// The URLs of all nodes over a client's ways, each with its password; none of a store that has no list of them.
+    /// The URLs of a client's proxies, with passwords. The list is empty for a store without node URLs.
     pub(super) fn urls(&self, client: usize) -> Vec<String> {
         let config = self.config(client);
         let list = config.lines().find_map(|line| line.strip_prefix(LIST));
@@ -164,7 +163,7 @@ impl Scene {
         wrap: impl Fn(Arc<dyn Node>) -> Arc<N>,
     ) -> Result<(Locks, Vec<Arc<N>>)> {
         let links: Vec<_> = self.locks(client)?.nodes().iter().cloned().map(wrap).collect();
-        // One token an acquisition: where a counter stands is then what its holder knows.
+        // Each acquisition takes one token, so the counter equals the holder's token.
         let builder =
             Locks::builder().protections(self.protections).ttl(self.ttl).max_ttl(self.ttl).handoff(0);
         let builder = links.iter().fold(builder.node_timeout(self.node_timeout()), |builder, link| {
@@ -173,12 +172,12 @@ impl Scene {
         Ok((self.connect(builder)?, links))
     }
 
-    /// A client's locks over links that can do what no TCP connection does: let a request overtake another, or arrive twice.
+    /// Builds a client on links that can reorder and duplicate requests, which TCP cannot.
     pub(super) fn locks_over_links(&self, client: usize) -> Result<(Locks, Vec<Arc<FaultyNode>>)> {
         let env = real_env()?;
         let (locks, links) = self.locks_over(client, |node| FaultyNode::new(node, Arc::clone(&env)))?;
-        // A node vouches for what went through it alone: what is still on a link it takes for settled until it has once told
-        // its server a deadline.
+        // A node does not see requests that a link delays. It considers them settled until it has sent its first
+        // deadline, so this sends one.
         let other = block_on(locks.lock("other").wait_at_most(LIMIT).acquire())?;
         block_on(other.release())?;
         self.eventually("every node was asked", || {
@@ -192,22 +191,22 @@ impl Scene {
         self.network.way(client, node)
     }
 
-    /// The ways of a client to all nodes.
+    /// The proxies of a client.
     pub(super) fn ways(&self, client: usize) -> impl Iterator<Item = &Way> {
         (0..self.nodes()).map(move |node| self.way(client, node))
     }
 
-    /// From now on a client's way to a node leads to another one.
+    /// Redirects a client's proxy of one node to another node.
     pub(super) fn lead(&self, client: usize, node: usize, to: usize) {
         self.way(client, node).lead_to(&self.fleet.addresses()[to]);
     }
 
-    /// Cuts all ways of a client in this direction.
+    /// Cuts all proxies of a client in this direction.
     pub(super) fn cut(&self, client: usize, direction: Direction) {
         self.ways(client).for_each(|way| way.cut(direction));
     }
 
-    /// Mends all ways of a client, and waits until what was held has arrived.
+    /// Repairs all proxies of a client, and waits until the blocked messages have arrived.
     pub(super) fn mend(&self, client: usize) -> Result<()> {
         self.ways(client).for_each(Way::mend);
         self.eventually("what was held up has arrived", || {
@@ -219,7 +218,7 @@ impl Scene {
         Ok(self.fleet.act(node, action)?)
     }
 
-    /// Fails unless the fleet can do this: for what is done on a thread of its own.
+    /// Fails unless the fleet supports an action. Call this before another thread performs it.
     pub(super) fn needs(&self, action: Action) -> Result<()> {
         let fleet = self.fleet.kind();
         if self.fleet.can(action) { Ok(()) } else { Err(FleetError::Unsupported { fleet, action }.into()) }
@@ -233,12 +232,12 @@ impl Scene {
         Ok(self.fleet.leader()?)
     }
 
-    /// Ends all locks without a word to their holders, as an operator may.
+    /// Deletes all locks without notifying their holders.
     pub(super) fn end_locks(&self) -> Result<()> {
         Ok(self.fleet.end_locks()?)
     }
 
-    /// What somebody with `redis-cli` does to a node.
+    /// Sends a command directly to a node.
     pub(super) fn command(&self, node: usize, words: &[&str]) -> Result<Value> {
         Ok(self.fleet.command(node, words)?)
     }
@@ -248,7 +247,7 @@ impl Scene {
         Ok(self.command(node, &["EXISTS", KEY])?.as_u64() == Some(1))
     }
 
-    /// How many nodes have the key of the lock; all of them must answer.
+    /// The number of nodes with the lock's key. All nodes must reply.
     pub(super) fn with_lock(&self) -> Result<usize> {
         self.with_key(KEY)
     }
@@ -275,13 +274,12 @@ impl Scene {
         Ok(value.and_then(|value| digits(value).parse().ok()).unwrap_or(0))
     }
 
-    /// How many requests of locks a node has run.
+    /// The number of lock requests that a node has executed.
     pub(super) fn requests_run(&self, node: usize) -> Result<u64> {
         self.info(node, "commandstats", "cmdstat_evalsha:calls=")
     }
 
-    /// Has a node's fencing counter stand an hour ahead of its time; what it forgets then does not come back by the time that
-    /// passes.
+    /// Sets a node's fencing counter an hour ahead of its clock, so that the clock cannot replace a lost counter.
     pub(super) fn count_ahead(&self, node: usize) -> Result<()> {
         self.count_ahead_by(node, Duration::from_micros(HOUR_OF_TOKENS))
     }
@@ -299,12 +297,12 @@ impl Scene {
     pub(super) fn token(&self, locks: &Locks) -> Result<u64> {
         let guard = self.hold(locks)?;
         let token = token_of(&guard)?;
-        // A lock that has expired meanwhile had its token all the same.
+        // The token counts even if the lock has expired meanwhile.
         block_on(guard.finish());
         Ok(token)
     }
 
-    /// Acquires the lock; nobody renews it.
+    /// Acquires the lock without renewal.
     pub(super) fn hold(&self, locks: &Locks) -> Result<LockGuard> {
         let lock = locks.lock(NAME).renew_at_most(Duration::from_nanos(1));
         Ok(block_on(lock.wait_at_most(LIMIT).acquire())?)
@@ -315,7 +313,7 @@ impl Scene {
         Ok(block_on(locks.lock(NAME).wait_at_most(LIMIT).acquire())?)
     }
 
-    /// One attempt to acquire the lock, on nodes that may not be able to say.
+    /// Makes one attempt. Returns `None` if the lock is busy or the nodes are unavailable.
     pub(super) fn take(&self, locks: &Locks) -> Option<LockGuard> {
         block_on(locks.lock(NAME).try_acquire()).ok().flatten()
     }
@@ -334,7 +332,7 @@ impl Scene {
         if try_eventually(LIMIT, condition)? { Ok(()) } else { Err(Unplayed::NotWithin(what).into()) }
     }
 
-    /// Lets a client see to all that it has begun; what is left on the nodes then stays there.
+    /// Lets a client finish its requests, and checks that no key remains.
     pub(super) fn leaves_nothing(&self, locks: &Locks) -> Result {
         block_on(locks.shutdown(LIMIT));
         match self.with_lock()? {
@@ -347,7 +345,7 @@ impl Scene {
     }
 }
 
-/// Builds it once enough nodes answer: on a machine that is overloaded they may not do so in time.
+/// Retries the build, because nodes can time out on an overloaded machine.
 pub(super) fn built(builder: LocksBuilder) -> Result<Locks, BuildError> {
     patiently(|| block_on(builder.clone().build()))
 }
@@ -363,7 +361,7 @@ pub(super) fn token_of(guard: &LockGuard) -> Result<u64> {
     token.ok_or_else(|| "a lock came without a fencing token".into())
 }
 
-/// When requests of this operation on the lock have reached a node over a link.
+/// The times at which a link has delivered this operation on the lock.
 pub(super) fn arrivals(link: &FaultyNode, op: Op) -> Vec<redlock::Instant> {
     let is_it = |event: &Event| {
         event.op == op && event.name.as_ref().is_some_and(|name| name.as_bytes() == NAME.as_bytes())

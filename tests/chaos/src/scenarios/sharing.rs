@@ -1,4 +1,4 @@
-//! Locks for several holders, for one holder in a while, and holders that are told to stop.
+//! Semaphores, minimum hold times and revocations.
 
 use std::sync::Arc;
 
@@ -52,7 +52,7 @@ fn permits_of_the_dead(scene: &Scene) -> Result {
     if matches!(take(&other), Ok(Some(_))) && held.iter().all(|permit| permit.is_valid()) {
         return bad("three clients hold a semaphore with two permits");
     }
-    // From now on its renewals reach nobody.
+    // The holder's renewals no longer reach a node.
     scene.cut(0, Direction::Requests);
     let next = block_on(other.semaphore(NAME, 2).wait_at_most(LIMIT).acquire());
     let Ok(next) = next else { return bad("the permits of a dead client are never free again") };
@@ -83,7 +83,7 @@ fn revoked_while_working(scene: &Scene) -> Result {
     let (locks, other) = (scene.locks(0)?, scene.locks(1)?);
     let guard = scene.acquire(&locks)?;
     scene.await_lock_everywhere()?;
-    // Whoever revokes reaches a single node.
+    // The revocation reaches only one node.
     let request = RevokeRequest::new(
         LockName::new(NAME)?,
         owner_of(&guard),
@@ -97,7 +97,7 @@ fn revoked_while_working(scene: &Scene) -> Result {
         return bad("a holder that was revoked is not told so");
     }
     scene.mend(0)?;
-    // The holder needs some time to stop, and has not let go yet.
+    // The holder needs time to stop, and has not released the lock yet.
     bad_if(
         scene.insist(&other.lock(NAME)).is_some(),
         "another client has the lock while the holder still has time to stop",

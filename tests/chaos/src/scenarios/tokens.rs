@@ -1,4 +1,4 @@
-//! Fencing tokens that fall, since nodes have forgotten them or follow a wrong clock.
+//! Fencing tokens that decrease, because nodes lose their counters or have wrong clocks.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -73,7 +73,7 @@ fn forgotten_counters(scene: &Scene) -> Result {
     rises(token, scene.token(&other)?)
 }
 
-/// Every node in turn loses its counter, and has the lock extended behind that.
+/// Deletes the counter of each node in turn, and extends the lock after each loss.
 pub(super) fn forget_one_by_one(scene: &Scene, guard: &LockGuard) -> Result<()> {
     for node in 0..scene.nodes() {
         scene.command(node, &["DEL", COUNTER])?;
@@ -93,7 +93,7 @@ fn forgotten_tokens(scene: &Scene) -> Result {
         scene.act(lost, Action::Kill)?;
         scene.act(lost, Action::StartEmpty)?;
         scene.eventually("the node is in good order again, with another memory", || {
-            // Another name: whoever asks notices.
+            // A request for any name detects the loss of data.
             let _ = block_on(locks.lock("other").try_acquire());
             let now = incarnation(&locks.nodes()[lost]);
             Ok(now.is_some() && now != before && locks.nodes().iter().all(is_admitted))
@@ -153,17 +153,17 @@ fn twice(scene: &Scene) -> Result {
     bad_if(highest > token, format!("the holder has {token}, and a node has counted to {highest}"))
 }
 
-/// What clients do here is done by the first.
+/// These scenarios use only the first client.
 const CLIENT: usize = 0;
 
-/// The first node loses its memory, and the last one is not seen from now on.
+/// The first node loses its data, and the last node becomes unreachable.
 fn lose_first_and_last(scene: &Scene) -> Result<()> {
     scene.way(CLIENT, 2).cut(Direction::Both);
     scene.act(0, Action::Kill)?;
     scene.act(0, Action::StartEmpty)
 }
 
-/// The token of a holder with the first and the last node, whose counters are so far ahead of the time.
+/// Takes a token from the first and the last node, whose counters are `ahead` of the clock.
 fn token_of_first_and_last(scene: &Scene, locks: &Locks, ahead: Duration) -> Result<u64> {
     [0, 2].into_iter().try_for_each(|node| scene.count_ahead_by(node, ahead))?;
     scene.way(CLIENT, 1).cut(Direction::Both);
@@ -208,7 +208,7 @@ fn absent_clock(scene: &Scene) -> Result {
     scene.act(2, Action::ClockForward(Duration::from_secs(3_600)))?;
     let locks = scene.locks(CLIENT)?;
     scene.way(CLIENT, 1).cut(Direction::Both);
-    // Watched for so long, any clock counts that runs well.
+    // After this time, the client trusts any clock that runs at the right rate.
     let guard = poll(scene.ttl() * 6, || scene.take(&locks), Option::is_some);
     let Some(token) = guard.map(|guard| token_of(&guard)).transpose()? else { return Ok(Finding::Good) };
     scene.way(CLIENT, 1).mend();

@@ -1,4 +1,4 @@
-//! Sentinels and Clusters that have changed their minds.
+//! Sentinel and Cluster after a change of the master.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,7 +26,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .ttl(60_000).kills(&["settle_everywhere"]),
 ];
 
-/// How long a client may take to be misled, when it can be.
+/// The time within which a client without the safeguard shows the failure.
 const PATIENCE: Duration = Duration::from_secs(1);
 
 fn stale_sentinel(protections: Protections) -> Result {
@@ -107,7 +107,7 @@ fn moved_slot(protections: Protections) -> Result {
     bad_if(released.settled, "a request is taken for settled that a master may still run")
 }
 
-/// A name whose key the first master keeps.
+/// A lock name whose slot belongs to the first master.
 fn name_of_the_first(cluster: &RedisCluster) -> Result<String> {
     for number in 0..64 {
         let name = format!("name-{number}");

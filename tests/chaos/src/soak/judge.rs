@@ -1,27 +1,26 @@
-//! Whether something grew: the last quarter against the second, by their medians, or by their low-water marks where bursts of
-//! work hide the median. Pure.
+//! Detects growth by comparing the last quarter of the samples with the second.
 //!
-//! The first quarter is warm-up. A median forgets spikes, and each quarter sees many rounds of the same faults; what then is
-//! still higher at the end than before has grown. Half of a soak lies between the middles of the two quarters, so that a leak of
-//! `r` a second shows as `r * length / 2`.
+//! The first quarter is the warm-up. Each quarter has many rounds of the same faults, and its median ignores spikes.
+//! Metrics with long bursts use a lower quantile. The two quarters are half a run apart, so a leak of `r` per second
+//! shows as `r * length / 2`.
 
 use std::fmt;
 
 use super::Sample;
 
-/// Something that is counted, and by how much it may rise.
+/// A measured quantity, with its tolerated growth.
 #[derive(Debug, Clone, Copy, PartialEq)]
 pub struct Metric {
     pub name: &'static str,
-    /// What stands for a quarter: the value that this share of its samples do not exceed. 0.5 is the median.
+    /// The quantile that represents a quarter. 0.5 is the median.
     pub quantile: f64,
     /// The rise that is allowed, as a share of the second quarter's value.
     pub relative: f64,
-    /// The rise that is allowed besides, in the metric's unit: small counts wobble.
+    /// The additional tolerance in the metric's unit, because small counts fluctuate.
     pub absolute: u64,
 }
 
-/// What one metric did.
+/// The result for one metric.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Judgement {
     pub metric: Metric,
@@ -40,7 +39,7 @@ impl Judgement {
         self.before.saturating_add(rise).saturating_add(self.metric.absolute)
     }
 
-    /// Whether it has not grown. What shrinks is no leak.
+    /// Whether the growth is within the tolerance.
     pub fn is_flat(&self) -> bool {
         self.after <= self.allowed()
     }
@@ -79,7 +78,7 @@ pub fn judge(samples: &[Sample], metrics: &[Metric]) -> Result<Vec<Judgement>, T
 
 fn judge_one(samples: &[Sample], index: usize, metric: Metric) -> Result<Judgement, TooFewSamples> {
     let quarter = samples.len() / 4;
-    // What could not be measured at the time is not there.
+    // Failed measurements are skipped.
     let values =
         |samples: &[Sample]| samples.iter().filter_map(|sample| sample.values[index]).collect::<Vec<_>>();
     let (second, last) =
@@ -101,7 +100,7 @@ fn quantile(mut values: Vec<u64>, share: f64) -> u64 {
     values[((values.len() as f64 * share) as usize).min(values.len() - 1)]
 }
 
-/// The medians of twenty stretches of time as bars, from zero up to the highest.
+/// Draws the medians of twenty intervals as bars, scaled from zero to the highest.
 fn sparkline(values: &[u64]) -> String {
     const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
     let medians: Vec<u64> =
@@ -151,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_low_water_mark_forgets_a_quarter_of_bursts_and_finds_a_leak_below_them() {
+    fn low_quantile_finds_a_leak_despite_bursts() {
         let floor = Metric { quantile: 0.1, ..METRIC };
         let is_flat = |leak: u64| {
             let burst = move |at: u64| {

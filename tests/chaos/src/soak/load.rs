@@ -13,12 +13,12 @@ use tokio::runtime::Runtime;
 use tokio::time::sleep;
 
 const TASKS: usize = 50;
-/// Names that everybody wants.
+/// The number of contested names.
 const HOT: u32 = 6;
-/// Names that are hardly ever wanted twice at once.
+/// The number of rarely contested names.
 const COLD: u32 = 5_000;
 
-/// What a task does in a round.
+/// The action of a task in one round.
 #[derive(Debug, Clone, Copy)]
 enum Habit {
     Release,
@@ -29,7 +29,7 @@ enum Habit {
     Extend,
     /// Gives up in the middle of acquiring.
     Cancel,
-    /// Waits for a wanted name, for a while.
+    /// Waits for a contested lock, with a time limit.
     Wait,
     Try,
 }
@@ -78,7 +78,7 @@ async fn round(locks: &Locks, random: &mut StdRng, tally: &Tally) {
     sleep(moment).await;
 }
 
-/// Whether it was held. What goes wrong on servers that are hurt is not of interest here.
+/// Returns whether the lock was acquired. Errors are expected under faults, and are ignored.
 async fn hold(lock: Lock, habit: Habit, moment: Duration) -> bool {
     let acquired = match habit {
         Habit::Cancel => tokio::time::timeout(moment / 8, lock.acquire()).await.ok().and_then(Result::ok),

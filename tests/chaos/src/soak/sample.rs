@@ -1,4 +1,4 @@
-//! What this process and the servers use at one moment.
+//! Samples the resource usage of this process and the servers.
 
 use std::fmt;
 use std::fs;
@@ -14,26 +14,25 @@ use tokio::runtime::{Handle, Runtime};
 
 use super::{HUNG, Metric, RESTARTED, SoakError};
 
-/// What is counted, and by how much it may be higher in the last quarter than in the second.
+/// The metrics, with their tolerated growth from the second quarter to the last.
 ///
-/// The tolerances cover what differs between two quarters of a run without a leak, also on a machine that is starved in one of
-/// them and not in the other; each is below what a leak at every hold (a hundred a second, or so) or, for connections and
-/// threads, at every hang or restart adds in ten minutes.
+/// The tolerances cover the noise of a machine that is overloaded in only one quarter. A run of ten minutes still finds
+/// a leak at every hold, of which there are about a hundred a second. For connections and threads, it finds a leak at
+/// every pause or restart.
 pub const METRICS: &[Metric] = &[
-    // An allocator keeps what the longest backlog needed.
+    // The allocator keeps the memory of the longest backlog.
     metric("memory (RSS, KiB)", 0.10, 16_384),
-    // Releases that a hung server has not answered yet come and go by hundreds, on a starved machine by thousands: a leak
-    // shows in what is there between.
+    // Up to thousands of releases wait for the paused server. A leak shows in the minimum between those bursts.
     Metric { quantile: 0.1, ..metric("tasks of the library", 0.25, 150) },
     // Look-ups of names take helper threads now and then.
     metric("threads", 0.0, 4),
     metric("open files and sockets", 0.0, 6),
     metric("lock keys", 0.50, 30),
-    // Counters stay for some seconds: there are as many as there were holds in them. Were they never to go, it would be 15,000.
+    // Each hold leaves a counter for a few seconds. Counters that never expire would add up to 15,000 keys.
     metric("all keys", 0.25, 2_500),
     metric("connections, steady servers", 0.0, 3),
     metric("connections, restarted one", 0.0, 2),
-    // It sees connections late that were closed while it stood still.
+    // A paused server notices closed connections only after it resumes.
     metric("connections, hung one", 0.0, 4),
 ];
 
@@ -41,12 +40,12 @@ const fn metric(name: &'static str, relative: f64, absolute: u64) -> Metric {
     Metric { name, quantile: 0.5, relative, absolute }
 }
 
-/// What was counted at one moment.
+/// The values of all metrics at one time.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Sample {
-    /// Since the start.
+    /// The time since the start.
     pub at: Duration,
-    /// In the order of [`METRICS`]; none where it could not be measured then.
+    /// The values in the order of [`METRICS`]. `None` is a failed measurement.
     pub values: Vec<Option<u64>>,
 }
 
@@ -63,13 +62,13 @@ impl fmt::Display for Sample {
     }
 }
 
-/// What was left after everything had been shut down, beyond what was there before anything had started.
+/// The resources in use after the shutdown, minus those before the start.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Left {
-    /// As shutting down has it.
+    /// The open guards in the shutdown report.
     pub open_guards: usize,
-    /// As shutting down has it: releases that were never confirmed.
+    /// The unconfirmed releases in the shutdown report.
     pub unsettled: usize,
     pub threads: u64,
     /// Open files and sockets of this process.
@@ -98,7 +97,7 @@ impl fmt::Display for Left {
     }
 }
 
-/// Takes samples; knows what the process used before anything had started.
+/// Takes samples, and remembers the usage before the start.
 pub(super) struct Sampler {
     threads: u64,
     files: u64,
@@ -107,9 +106,9 @@ pub(super) struct Sampler {
 }
 
 impl Sampler {
-    /// To be made when the servers run and the load's runtime has its threads.
+    /// Measures the baseline. The servers and the runtime of the tasks must be running.
     pub(super) fn new(runtime: &Runtime) -> io::Result<Self> {
-        // A runtime starts its workers as it likes; now they are there.
+        // Waits for the runtime's worker threads, which start in the background.
         runtime.block_on(async { tokio::spawn(async {}).await.map_err(io::Error::other) })?;
         Ok(Self { threads: threads()?, files: files()?, runtimes: Mutex::default() })
     }
@@ -149,12 +148,8 @@ impl Sampler {
         Ok(Sample { at, values })
     }
 
-    /// Counts anew what is there beyond the beginning.
-    pub(super) fn look_for_remaining_keys(
-        &self,
-        fleet: &RedisFleet,
-        left: &mut Left,
-    ) -> Result<(), SoakError> {
+    /// Updates `left` with the usage above the baseline.
+    pub(super) fn count_remaining(&self, fleet: &RedisFleet, left: &mut Left) -> Result<(), SoakError> {
         self.runtimes.lock().unwrap_or_else(PoisonError::into_inner).clear();
         (left.connections, left.lock_keys) = (0, 0);
         for server in fleet {
@@ -177,7 +172,7 @@ fn steady(fleet: &RedisFleet) -> impl Iterator<Item = &RedisServer> {
     fleet.iter().enumerate().filter(move |(index, _)| !is_hurt(*index)).map(|(_, server)| server)
 }
 
-/// The clients of a server, without the one that asks.
+/// The number of a server's connections, apart from that of this query.
 fn connections(server: &RedisServer) -> Result<u64, ServerError> {
     let reply = server.command(&["INFO", "clients"])?;
     let clients =

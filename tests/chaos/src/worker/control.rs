@@ -1,17 +1,17 @@
-//! What the process that started a worker tells it.
+//! Reads the commands of a worker's parent from stdin.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::{io, process, thread};
 
-/// What stdin has said up to now.
+/// The commands so far.
 #[derive(Clone)]
 pub(super) struct Control {
     calm: Arc<AtomicBool>,
 }
 
 impl Control {
-    /// Reads stdin from now on; its end ends this process.
+    /// Starts a thread that reads stdin, and exits the process when stdin closes.
     pub(super) fn start() -> io::Result<Self> {
         let calm = Arc::new(AtomicBool::new(false));
         let told = Arc::clone(&calm);
@@ -21,13 +21,13 @@ impl Control {
                     told.store(true, Ordering::SeqCst);
                 }
             }
-            // Whoever started this process keeps the pipe open as long as it lives.
+            // The pipe closes only when the parent has died.
             process::exit(1);
         })?;
         Ok(Self { calm })
     }
 
-    /// Whether there are no faults any more.
+    /// Whether the faults have ended.
     pub(super) fn is_calm(&self) -> bool {
         self.calm.load(Ordering::SeqCst)
     }

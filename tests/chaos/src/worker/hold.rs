@@ -16,14 +16,14 @@ pub(super) struct Holding {
     pub(super) hold: HoldId,
     guard: LockGuard,
     journal: Journal,
-    /// Dropped, it ends the looks.
+    /// Dropping the sender stops the validity checks.
     looking: Sender<()>,
     looks: JoinHandle<io::Result<()>>,
     loss: JoinHandle<io::Result<()>>,
 }
 
 impl Holding {
-    /// Notes that it was acquired, and watches it. `None`: it is held no longer.
+    /// Records the acquire, and starts to watch the lock. Returns `None` if the lock is already invalid.
     pub(super) fn begin(hold: HoldId, guard: LockGuard, journal: &Journal) -> io::Result<Option<Self>> {
         if !journal.acquired(hold, &guard)? {
             return Ok(None);
@@ -48,12 +48,12 @@ impl Holding {
         &self.guard
     }
 
-    /// Lets go of it: by a release, or by dropping it.
+    /// Releases the lock, explicitly or by dropping its guard.
     pub(super) async fn end(self, explicitly: bool) -> io::Result<()> {
         let Self { hold, guard, journal, looking, looks, loss } = self;
         drop(looking);
         join(looks)?;
-        // The last look for certain; nothing after this is.
+        // Records the last time at which the lock was certainly held.
         journal.holds(hold, &guard)?;
         journal.note(ClientEvent::Releases { hold })?;
         let outcome = if explicitly {
@@ -70,7 +70,7 @@ impl Holding {
 fn note_loss(hold: HoldId, held: &Held, journal: &Journal) -> io::Result<()> {
     let reason = block_on(held.lost());
     let now = Instant::now();
-    // Without a reason it was released.
+    // A released lock has no reason for a loss.
     let Some(reason) = reason else { return Ok(()) };
     let valid_until = held.valid_until().as_nanos();
     journal.note_at(now, ClientEvent::Lost { hold, why: format!("{reason:?}"), valid_until })

@@ -1,4 +1,4 @@
-//! A worker that stands for an election, and updates the resource in every term of its own without a look at its leadership.
+//! A worker that campaigns, and updates the resource in each term without checking that it still leads.
 
 use std::io;
 use std::thread;
@@ -13,15 +13,15 @@ use super::update::update;
 use crate::history::{ClientEvent, HoldId, Journal};
 use crate::resource::ResourceClient;
 
-/// How long its leaderships last unless they are renewed.
+/// The TTL of a term.
 pub(crate) const TTL: Duration = Duration::from_secs(1);
 
-/// How much longer others are kept out when it has not resigned.
+/// The takeover delay after a leader that has not resigned.
 pub(crate) const DELAY: Duration = Duration::from_secs(1);
 
 const LOOKS: Duration = Duration::from_millis(20);
 
-/// Campaigns, leads and resigns until there are no faults any more.
+/// Campaigns, leads and resigns until the faults have ended.
 pub(super) fn lead(
     options: &Options,
     locks: &Locks,
@@ -67,7 +67,7 @@ pub(super) fn lead(
     Ok(())
 }
 
-/// Looks whether it leads, notes it if so, and says whether it does.
+/// Returns whether the term is valid, and records that if so.
 fn looks(hold: HoldId, term: &Term, journal: &Journal) -> io::Result<bool> {
     let now = Instant::now();
     let leads = !term.remaining().is_zero();
@@ -77,7 +77,7 @@ fn looks(hold: HoldId, term: &Term, journal: &Journal) -> io::Result<bool> {
     Ok(leads)
 }
 
-/// Looks again and again until the term has ended, and notes it if it was lost.
+/// Checks a term until it ends, and records a loss.
 fn watch(hold: HoldId, term: &Term, journal: &Journal) -> io::Result<()> {
     while looks(hold, term, journal)? {
         thread::sleep(LOOKS);

@@ -1,57 +1,55 @@
-//! What a worker is told when it starts.
+//! The command line of a worker.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-/// What a worker is told when it starts.
 #[derive(Debug, Clone, clap::Args)]
 pub struct Options {
-    /// Its number, from 0
+    /// The number of the client, from 0
     #[arg(long)]
     pub client: usize,
     /// The configuration of its locks (TOML)
     #[arg(long)]
     pub config: PathBuf,
-    /// The file that its history goes to; there must be none yet
+    /// The history file, which must not exist yet
     #[arg(long)]
     pub history: PathBuf,
-    /// The seed of all that it does at random
+    /// The seed of all random choices
     #[arg(long)]
     pub seed: u64,
-    /// How many locks there are: `chaos-0` and so on
+    /// The number of locks: `chaos-0` and so on
     #[arg(long)]
     pub names: usize,
-    /// The socket of the resource that the locks protect; none is used otherwise
+    /// The socket of the resource that the locks protect [default: no resource]
     #[arg(long)]
     pub resource: Option<PathBuf>,
-    /// Lacks this safeguard of the library
+    /// Disable this safeguard
     #[arg(long)]
     pub without: Option<String>,
-    /// How many tasks it has, each with locks of its own
+    /// The number of tasks
     #[arg(long, default_value_t = 1)]
     pub tasks: usize,
-    /// Stands for an election besides
+    /// Also campaign in an election
     #[arg(long)]
     pub stands: bool,
-    /// Wants a lock besides that nobody else wants
+    /// Also use an uncontested lock
     #[arg(long)]
     pub owns: bool,
-    /// What it does with its locks
+    /// The workload
     #[arg(long, value_enum, default_value_t)]
     pub habit: Habit,
 }
 
-/// What a worker does with its locks.
+/// The workload of a worker.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, clap::ValueEnum)]
 pub enum Habit {
-    /// Waits, tries and loses patience; keeps locks for a moment, for several TTLs, or unrenewed to their end; updates the
-    /// resource under most of them.
+    /// Waits for locks, tries them, and cancels waits. Holds them briefly, for several TTLs, or until they expire. Most
+    /// holds update the resource.
     #[default]
     Mixed,
-    /// Updates the resource under every lock, and lets two TTLs pass between its read and its write, without a look at the
-    /// lock.
+    /// Reads the resource in each hold, and writes it two TTLs later without checking the lock.
     Careless,
-    /// Stands for an election, and updates the resource in every term in the same way. Has one task.
+    /// Campaigns with one task, and updates the resource carelessly in each term.
     Leads,
 }
 

@@ -1,4 +1,4 @@
-//! The workers of a run, as the process that starts them sees them.
+//! Starts and controls the workers of a run.
 
 use std::io::{self, Write as _};
 use std::os::unix::process::CommandExt as _;
@@ -15,14 +15,14 @@ use super::options::Options;
 use crate::fault;
 use crate::history::Event;
 
-/// Worker processes, each one client of a run. Dropped, they are killed and gone.
+/// One worker process for each client. Dropping the pool kills them.
 pub struct WorkerPool {
     program: PathBuf,
     members: Vec<Mutex<Member>>,
 }
 
 struct Member {
-    /// Of its first process.
+    /// The options of the client's first process.
     options: Options,
     process: Process,
     histories: Vec<Log>,
@@ -40,12 +40,12 @@ impl WorkerPool {
         Ok(Self { program: program.to_owned(), members })
     }
 
-    /// Tells all that there are no faults any more. Those that stand still learn it when they go on.
+    /// Notifies all workers that the faults have ended. A paused worker reads that when it resumes.
     pub fn notify_repaired(&self) -> io::Result<()> {
         (0..self.members.len()).try_for_each(|client| self.member(client)?.process.say("calm"))
     }
 
-    /// Waits until all have ended, for so long at most; returns those that have not, and those that ended with an error.
+    /// Waits for all workers to exit. Returns those that failed or exceeded the limit.
     pub fn wait(&self, limit: Duration) -> io::Result<Vec<usize>> {
         let (started, mut failed) = (Instant::now(), Vec::new());
         for client in 0..self.members.len() {
@@ -59,7 +59,7 @@ impl WorkerPool {
         Ok(failed)
     }
 
-    /// The clients that have ended with an error up to now; what was wrong, they have said on stderr.
+    /// The clients that have exited with an error, which they have printed to stderr.
     pub fn failed(&self) -> io::Result<Vec<usize>> {
         let mut failed = Vec::new();
         for client in 0..self.members.len() {
@@ -69,7 +69,7 @@ impl WorkerPool {
         Ok(failed)
     }
 
-    /// What all of them have written up to now, in no order.
+    /// The events of all workers so far, unsorted.
     pub fn events(&self) -> io::Result<Vec<Event>> {
         let mut events = Vec::new();
         for client in 0..self.members.len() {
@@ -123,7 +123,7 @@ impl fault::ClientControl for WorkerPool {
         let generation = member.histories.len();
         let mut options = member.options.clone();
         options.history.as_mut_os_string().push(format!(".{generation}"));
-        // What it does must not be what the first one has done.
+        // The replacement must not repeat the choices of its predecessor.
         options.seed = options.seed.wrapping_add(1_000_003 * generation as u64);
         member.histories.push(Log::new(options.history.clone()));
         member.process = Process::start(&self.program, &options)?;
@@ -135,15 +135,14 @@ fn locked(member: &Mutex<Member>) -> MutexGuard<'_, Member> {
     member.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// One process, which ends with the one that started it, also while it stands still. It has a process group of its own: a
-/// Ctrl-C on the terminal is for this program to handle.
+/// A process that ends with its parent, even if it is paused. Its own process group keeps Ctrl-C from reaching it.
 struct Process {
     child: Child,
     watchdog: Child,
 }
 
-/// Its stdin is a pipe from this program. The pipe's end means that this program is gone, even by SIGKILL. A worker that
-/// runs sees that by itself; one that stands still does not.
+/// The script waits for the end of a pipe from this program, which closes even after SIGKILL. A paused worker cannot
+/// notice that itself.
 const WATCHDOG: &str = r#"read -r end; kill -KILL "$1""#;
 
 impl Process {
@@ -195,7 +194,7 @@ impl Process {
     }
 
     fn kill(&mut self) {
-        // The watchdog first: it must not find another process under this one's number.
+        // The watchdog ends first, so that it cannot kill a process that reuses the worker's id.
         let _ = self.watchdog.kill();
         let _ = self.watchdog.wait();
         let _ = self.child.kill();

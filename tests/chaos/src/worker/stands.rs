@@ -1,7 +1,7 @@
-//! A candidate beside the tasks of a worker: it leads whenever it can, and writes down when it led, and when its work went on.
+//! The candidate of a worker. It campaigns continually, and records its terms and its work.
 //!
-//! A term is written down as a hold of the election's name. While the work runs and the term is valid, that is [`Holds`]; when it runs
-//! although the term is over, it is [`Works`], which nobody excuses but a process that did not get the CPU.
+//! A term is recorded as a hold of the election's name. Work within a valid term is [`Holds`]. Work after the term is
+//! [`Works`], which is a violation unless the process got no CPU time.
 //!
 //! [`Holds`]: ClientEvent::Holds
 //! [`Works`]: ClientEvent::Works
@@ -24,10 +24,10 @@ use crate::history::{ClientEvent, ELECTION, HoldId, Journal};
 
 const STEP: Duration = Duration::from_millis(10);
 
-/// How long work takes to end that was told to stop: far longer than a late thread is excused.
+/// The time that the work needs to stop. This far exceeds the tolerance for scheduling delays.
 const TAIL: Duration = Duration::from_millis(300);
 
-/// Leads in turns until there are no faults any more; then once more.
+/// Campaigns until the faults have ended, and then leads once more.
 pub(super) struct Candidate {
     wish: Wish,
     random: StdRng,
@@ -37,7 +37,7 @@ pub(super) struct Candidate {
 #[derive(Debug, Clone, Copy, Default)]
 struct Wanted {
     hold: HoldId,
-    /// Whether there were no faults any more when it began to want it.
+    /// Whether the campaign began after the faults.
     in_calm: bool,
 }
 
@@ -58,7 +58,7 @@ impl Candidate {
         let wish = self.wish.clone();
         wish.anew();
         let end = wish.election.run(|term| self.work(term)).await;
-        // What it wanted behind its last term, or in vain.
+        // Records the end of the last campaign, which won no term.
         let why = end.as_ref().err().map_or_else(|| "has led".to_owned(), ToString::to_string);
         wish.note(ClientEvent::GaveUp { hold: wish.wanted().hold, why });
         // Every leadership has ended.
@@ -74,7 +74,7 @@ impl Candidate {
         let is_last = wish.wanted().in_calm;
         let ttl = term.valid_until().saturating_since(term.since());
         let (is_deaf, steps_down) = (self.random.random_bool(0.5), self.random.random_bool(0.5));
-        // Without a partition or two beyond a TTL nothing is shown of work that listens to nothing.
+        // Work that ignores the stop signal must last long enough to meet a partition of more than one TTL.
         let longest = if is_deaf { ttl * 3 } else { ttl };
         let length = if is_last { Duration::ZERO } else { longest.mul_f64(self.random.random()) };
         async move {
@@ -85,7 +85,7 @@ impl Candidate {
             while !over(began, length) && told.is_none_or(|told| is_deaf || !over(told, TAIL)) {
                 active.goes_on();
                 let stop = async {
-                    // It completes at once, and again and again.
+                    // After the stop signal, each wait for it would complete at once.
                     if told.is_some() {
                         std::future::pending().await
                     } else {
@@ -110,13 +110,13 @@ impl Candidate {
     }
 }
 
-/// What a candidate shares with the work of its terms.
+/// The state that a candidate shares with the work of its terms.
 #[derive(Clone)]
 struct Wish {
     election: Election,
     journal: Journal,
     control: Control,
-    /// Holds are counted in the process.
+    /// The next hold id of this process.
     next: Arc<AtomicU64>,
     wanted: Arc<Mutex<Wanted>>,
     watches: Arc<Mutex<Vec<JoinHandle<io::Result<()>>>>>,
@@ -146,10 +146,10 @@ struct ActiveTerm {
 }
 
 impl ActiveTerm {
-    /// Begins when the work is polled first. `None`: it was over by then, and nothing is noted of it.
+    /// Records the start of a term at the first poll of its work. Returns `None` if the term is already over.
     fn begin(term: Term, wish: Wish) -> Option<Self> {
         let hold = wish.wanted().hold;
-        // What is valid now has been valid ever since.
+        // A term that is valid now has been valid since its start.
         if term.remaining().is_zero() {
             return None;
         }
@@ -157,7 +157,7 @@ impl ActiveTerm {
         written(wish.journal.note_at(term.since(), ClientEvent::Acquired { hold, token, valid_until }));
         let (watched, notes) = (term.clone(), wish.journal.clone());
         let watch = move || match block_on(watched.lost()) {
-            // It was resigned.
+            // The leader has resigned.
             None => Ok(()),
             Some(why) => {
                 let valid_until = watched.valid_until().as_nanos();
@@ -170,7 +170,7 @@ impl ActiveTerm {
     }
 
     fn goes_on(&self) {
-        // Read before the look: validity has no gaps, so that it led then for certain, however long the look takes.
+        // The clock is read before the check. A validity has no gaps, so a valid term was also valid at that time.
         let (now, hold) = (redlock::Instant::now(), self.hold);
         let valid_until = self.term.valid_until().as_nanos();
         let leads = !self.term.remaining().is_zero();
@@ -184,7 +184,7 @@ impl Drop for ActiveTerm {
         let hold = self.hold;
         self.wish.note(ClientEvent::Releases { hold });
         self.wish.note(ClientEvent::Released { hold, outcome: "its work has ended".to_owned() });
-        // It may stand again; what it has is resigned first.
+        // The candidate may campaign again after it has resigned this term.
         self.wish.election.set_eligible(true);
         self.wish.anew();
     }
@@ -194,7 +194,7 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// A history with gaps would be misjudged.
+/// A failed write is fatal, because an incomplete history could get a wrong verdict.
 fn written<T>(result: io::Result<T>) -> T {
     result.unwrap_or_else(|error| {
         eprintln!("a worker cannot write down what it does: {error}");

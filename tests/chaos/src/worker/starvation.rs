@@ -1,4 +1,4 @@
-//! When this process did not get the CPU: it was stopped, or the machine is busy.
+//! Records the intervals in which this process got no CPU time, because of a pause or a busy machine.
 
 use std::time::Duration;
 use std::{io, process, thread};
@@ -9,7 +9,7 @@ use crate::history::{ClientEvent, Journal};
 
 const BEAT: Duration = Duration::from_millis(10);
 
-/// A thread that sleeps for a beat was away for so long: noted.
+/// The shortest gap between two heartbeats that is recorded.
 pub(crate) const THRESHOLD: Duration = Duration::from_millis(30);
 
 pub(super) fn watch(journal: Journal) -> io::Result<()> {
@@ -21,7 +21,7 @@ pub(super) fn watch(journal: Journal) -> io::Result<()> {
             if now.saturating_since(last) > THRESHOLD
                 && journal.note_at(now, ClientEvent::Starved { from: last.as_nanos() }).is_err()
             {
-                // A history with gaps would be misjudged.
+                // An incomplete history could get a wrong verdict.
                 process::exit(1);
             }
             last = now;

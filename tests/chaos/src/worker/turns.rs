@@ -1,4 +1,4 @@
-//! What a worker does all the time: it wants a lock, gets it or not, keeps it for a while, and lets go.
+//! The loop of a worker's task: acquire, hold and release.
 
 use std::io;
 use std::sync::Arc;
@@ -18,10 +18,10 @@ use super::update::update;
 use crate::history::{ClientEvent, HoldId, Journal, own_lock};
 use crate::resource::ResourceClient;
 
-/// How long it may take to acquire a lock when there are no faults any more.
+/// The time limit for an acquire after the faults.
 const CALM_LIMIT: Duration = Duration::from_secs(60);
 
-/// How often a holder looks whether it must stop.
+/// The time between two checks of a holder for the end of its hold.
 const STEP: Duration = Duration::from_millis(10);
 
 pub(super) struct Turns {
@@ -35,7 +35,7 @@ pub(super) struct Turns {
     resource: Option<ResourceClient>,
     control: Control,
     random: StdRng,
-    /// Holds are counted in the process.
+    /// The next hold id of this process.
     next: Arc<AtomicU64>,
 }
 
@@ -47,22 +47,22 @@ enum Way {
 
 enum Span {
     For(Duration),
-    /// So many hundredths of the TTL.
+    /// A percentage of the TTL.
     Ttls(u32),
     /// To the end of its validity, without renewal.
     Unrenewed,
 }
 
-/// What is done between the read and the write of an update.
+/// The wait between the read and the write of an update.
 #[derive(Clone, Copy)]
 struct Pause {
     time: Duration,
-    /// Whether the lock is looked at before the write: without it, a holder that was stopped writes after its time.
+    /// Whether the holder checks its lock before the write. Otherwise a paused holder writes after its validity.
     looks: bool,
 }
 
 impl Turns {
-    /// Those of one task of the process.
+    /// Creates the loop of one task.
     pub(super) fn new(
         options: &Options,
         task: u64,
@@ -78,7 +78,7 @@ impl Turns {
         Self { client, names, habit, process, locks, journal, resource, control, random, next }
     }
 
-    /// Turns until there are no faults any more; then every lock once.
+    /// Takes turns until the faults have ended, and then acquires every lock once.
     pub(super) async fn take(mut self) -> io::Result<()> {
         while !self.control.is_calm() {
             self.turn().await?;
@@ -95,8 +95,8 @@ impl Turns {
         Ok(())
     }
 
-    /// Takes the lock of its own again and again until there are no faults any more; then once more. Nobody else wants it, so that a
-    /// long wait for it means that the nodes give no locks.
+    /// Acquires the uncontested lock repeatedly, and once more after the faults. A long wait for it shows that the
+    /// nodes grant nothing.
     pub(super) async fn take_own(mut self) -> io::Result<()> {
         let name = own_lock(self.client);
         loop {
@@ -173,7 +173,7 @@ impl Turns {
         let held = holding.held();
         let token = held.fencing_token().map(FencingToken::get);
         let (fenced, unfenced) = update(resource, &held.name().to_string(), token, &element, || {
-            // It blocks the thread, as real work does. The watch over the hold has threads of its own.
+            // Blocks the thread, as real work does. Other threads watch the hold.
             thread::sleep(pause.time);
             !pause.looks || held.is_valid()
         });
@@ -223,7 +223,7 @@ impl Turns {
         Duration::from_millis(self.random.random_range(from..to))
     }
 
-    /// A random time, up to this.
+    /// Sleeps for a random time.
     async fn pause(&mut self, up_to: Duration) {
         tokio::time::sleep(up_to.mul_f64(self.random.random())).await;
     }

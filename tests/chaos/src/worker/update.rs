@@ -5,8 +5,8 @@ use std::io;
 use crate::history::Write;
 use crate::resource::{ResourceClient, SetKind};
 
-/// Reads both sets, and writes them with an element more if `pause`, which lets time pass, says so. How that ended, the fenced one
-/// first.
+/// Reads both sets, calls `pause`, and adds an element if that returns `true`. Returns the results for the fenced and
+/// the unfenced set.
 pub(super) fn update(
     resource: &mut ResourceClient,
     name: &str,

@@ -1,4 +1,4 @@
-//! The `chaos` command as people run it: the real binary, its exit codes, its report, and what it leaves behind.
+//! Runs the `redlock-chaos` binary, and checks its exit codes, its report and its cleanup.
 
 use std::fs;
 use std::path::Path;
@@ -29,7 +29,7 @@ const BRIEF: [&str; 8] = ["--clients", "2", "--nodes", "3", "--for", "4s", "--tt
 
 #[test]
 #[ignore = "second tier: depends on chance"]
-fn a_good_run_says_so_and_writes_its_report_and_its_history() {
+fn passed_run_writes_report_and_history() {
     let folder = tempfile::tempdir().unwrap();
     let arguments =
         [&BRIEF[..], &["--seed", "7", "--history", "h.jsonl", "--faults", "kill,partition"]].concat();
@@ -44,7 +44,7 @@ fn a_good_run_says_so_and_writes_its_report_and_its_history() {
 
 #[test]
 #[ignore = "second tier: depends on chance"]
-fn locks_withstand_what_operators_do_to_nodes() {
+fn locks_survive_node_maintenance() {
     let folder = tempfile::tempdir().unwrap();
     let operators = ["--faults", "outage,backup,replica,full", "--nodes", "3", "--clients", "3"];
     let brief = ["--for", "14s", "--ttl", "1s", "--seed", "5"];
@@ -57,7 +57,7 @@ fn locks_withstand_what_operators_do_to_nodes() {
 }
 
 #[track_caller]
-fn a_run_is_good_on(fleet: &str, server: &str) {
+fn assert_passes_on(fleet: &str, server: &str) {
     let folder = tempfile::tempdir().unwrap();
     // The timeouts follow the TTL, and these servers on a busy machine need long ones.
     let ttl = if fleet == "file" { "1s" } else { "4s" };
@@ -72,26 +72,26 @@ fn a_run_is_good_on(fleet: &str, server: &str) {
 
 #[test]
 #[ignore = "second tier: depends on chance"]
-fn locks_on_memcached_withstand_all_that_can_be_done_to_it() {
-    a_run_is_good_on("memcached", "memcached 1.");
+fn memcached_locks_survive_all_faults() {
+    assert_passes_on("memcached", "memcached 1.");
 }
 
 #[test]
 #[ignore = "second tier: depends on chance"]
-fn locks_on_etcd_withstand_all_that_can_be_done_to_it() {
-    a_run_is_good_on("etcd", "etcd 3.");
+fn etcd_locks_survive_all_faults() {
+    assert_passes_on("etcd", "etcd 3.");
 }
 
 #[test]
 #[ignore = "second tier: depends on chance"]
-fn locks_on_zookeeper_withstand_all_that_can_be_done_to_it() {
-    a_run_is_good_on("zookeeper", "zookeeper 3.");
+fn zookeeper_locks_survive_all_faults() {
+    assert_passes_on("zookeeper", "zookeeper 3.");
 }
 
 #[test]
 #[ignore = "second tier: depends on chance"]
-fn locks_in_files_withstand_all_that_can_be_done_to_their_clients() {
-    a_run_is_good_on("file", "files of this machine");
+fn file_locks_survive_client_faults() {
+    assert_passes_on("file", "files of this machine");
 }
 
 #[test]
@@ -109,7 +109,7 @@ fn built_in_clients_survive_a_sentinel_failover() {
 /// The run ends at its first violation, usually after a few seconds.
 #[test]
 #[ignore = "second tier: depends on chance"]
-fn a_run_without_a_safeguard_is_violated_and_shows_where() {
+fn disabled_safeguard_causes_a_reported_violation() {
     let folder = tempfile::tempdir().unwrap();
     let arguments = "--clients 5 --nodes 3 --names 1 --for 4m --ttl 1s --seed 3 --fail-fast \
                      --without release_owner_check --faults client-pause,delay --report r.html";
@@ -121,7 +121,7 @@ fn a_run_without_a_safeguard_is_violated_and_shows_where() {
 
 #[test]
 #[ignore = "second tier: depends on chance"]
-fn servers_of_somebody_else_are_used_and_left_as_they_were() {
+fn existing_servers_keep_their_data() {
     let folder = tempfile::tempdir().unwrap();
     let rights = "~redlock-chaos:* ~#redlock:* +@all";
     let fleet = RedisFleet::start_with(3, &RedisServer::options().rights(rights)).unwrap();
@@ -145,7 +145,7 @@ fn servers_of_somebody_else_are_used_and_left_as_they_were() {
 }
 
 #[test]
-fn what_cannot_be_done_is_said_and_nothing_is_started() {
+fn invalid_options_are_explained() {
     let folder = tempfile::tempdir().unwrap();
     for (arguments, expected) in [
         (&["--faults", "earthquake"][..], "expected one of kill"),
@@ -174,9 +174,9 @@ fn what_cannot_be_done_is_said_and_nothing_is_started() {
 
 #[test]
 #[ignore = "second tier: needs real time"]
-fn clients_that_cannot_work_end_the_run_with_what_they_said() {
+fn failed_client_ends_the_run_with_its_error() {
     let folder = tempfile::tempdir().unwrap();
-    // Who else locks there has agreed on another longest TTL.
+    // Another client of these servers has set a different maxExpiration.
     let fleet = RedisFleet::start(3).unwrap();
     let urls = fleet.admin_urls();
     let others = redlock::Locks::builder().nodes(urls.clone()).max_ttl(std::time::Duration::from_secs(30));
@@ -190,7 +190,7 @@ fn clients_that_cannot_work_end_the_run_with_what_they_said() {
 
 #[test]
 #[ignore = "second tier: depends on chance"]
-fn a_run_that_is_interrupted_heals_everything_and_writes_its_report() {
+fn interrupted_run_writes_its_report() {
     let folder = tempfile::tempdir().unwrap();
     let arguments = ["--clients", "2", "--nodes", "3", "--for", "300s", "--ttl", "1s", "--report", "r.html"];
     let tool = Process::start(chaos(&arguments, folder.path()));

@@ -1,5 +1,4 @@
-//! What is done to a fleet's nodes does what it says, as a client of them sees it: the same checks on native servers and on
-//! containers.
+//! Checks the effect of each action from a client's view, on local processes and on containers.
 
 mod abandoned;
 mod checks;
@@ -31,19 +30,19 @@ macro_rules! on_every_fleet {
 }
 
 on_every_fleet! {
-    a_killed_node_refuses_and_comes_back_with_its_keys on 1,
-    a_node_that_is_started_empty_has_forgotten_all on 1,
-    a_node_that_runs_is_not_started_empty on 1,
-    a_paused_node_takes_connections_and_does_not_answer on 1,
+    killed_node_restarts_with_its_keys on 1,
+    empty_start_loses_all_keys on 1,
+    running_node_refuses_an_empty_start on 1,
+    paused_node_accepts_connections_without_replying on 1,
     a_paused_node_can_be_killed on 1,
-    a_flush_takes_every_key_and_leaves_the_process on 1,
-    a_backup_leaves_keys_and_process_and_looks_like_a_replica on 1,
-    a_full_node_refuses_writes_and_forgets_nothing on 1,
+    flush_deletes_keys_without_a_restart on 1,
+    backup_acts_like_a_replica on 1,
+    full_node_refuses_writes_and_keeps_its_keys on 1,
     lock_keys_are_those_under_the_prefix on 1,
     an_action_hits_its_node_alone on 2,
     clients_lock_by_the_configuration on 3,
-    a_dropped_fleet_leaves_nobody_at_its_addresses on 2,
-    what_a_fleet_does_not_list_it_refuses on 1,
+    dropped_fleet_stops_its_servers on 2,
+    unsupported_actions_are_refused on 1,
 }
 
 fn process_fleet(nodes: usize) -> ProcessFleet {

@@ -1,4 +1,4 @@
-//! Forged histories: each rule finds what breaks it, and nothing that merely looks like it.
+//! Each rule finds its violations in forged histories, and accepts similar valid ones.
 
 pub(crate) mod forge;
 mod liveness;
@@ -45,7 +45,7 @@ fn tokens_that_do_not_rise_are_found() {
 }
 
 #[test]
-fn an_update_that_the_fenced_set_has_accepted_and_lost_is_found() {
+fn lost_fenced_update_is_found() {
     let with = |at, elements: &[&str]| {
         let mut forge = Forge::new(1);
         forge.acquires(20, 0, 0, 2, 120);
@@ -58,7 +58,7 @@ fn an_update_that_the_fenced_set_has_accepted_and_lost_is_found() {
         forge
     };
     with(100, &[]).assert_breaks(Rule::FencedUpdates);
-    // They were read before the update.
+    // The final sets were read before the update.
     with(24, &[]).assert_good();
     with(100, &["one"]).assert_good();
     let figures = with(100, &["one"]).verdict().figures;
@@ -66,7 +66,7 @@ fn an_update_that_the_fenced_set_has_accepted_and_lost_is_found() {
 }
 
 #[test]
-fn a_loss_that_is_told_late_is_found_unless_the_process_did_not_get_the_cpu() {
+fn late_loss_notification_fails_unless_starved() {
     let lost_at = |at, starved: Option<(u64, u64)>| {
         let mut forge = Forge::new(1);
         forge.acquires(10, 0, 0, 1, 1_000);
@@ -102,14 +102,14 @@ fn work_beyond_its_term_or_beside_the_next_leader_is_found() {
 }
 
 #[test]
-fn a_key_that_is_left_is_found() {
+fn leftover_key_is_found() {
     let mut forge = Forge::new(1);
     forge.run(10, RunEvent::LeftKey { node: 1, key: "redlock:a".to_owned() });
     assert!(forge.assert_breaks(Rule::NothingLeft).starts_with("redlock:a is still on node two"));
 }
 
 #[test]
-fn a_history_that_makes_no_sense_is_found() {
+fn malformed_history_is_found() {
     type Change = fn(&mut Forge);
     let changes: [(&str, Change); 10] = [
         ("with a lock that it does not have", |forge| forge.holds(20, 1, 0, 120)),
@@ -144,7 +144,7 @@ fn a_history_that_makes_no_sense_is_found() {
 }
 
 #[test]
-fn what_happened_is_counted() {
+fn statistics_count_the_events() {
     let mut forge = Forge::new(1);
     for (hold, wait) in (0..10).zip([1, 2, 3, 4, 5, 6, 7, 8, 9, 40]) {
         let at = 100 * (hold + 1);
@@ -163,7 +163,7 @@ fn what_happened_is_counted() {
 }
 
 #[test]
-fn a_history_has_every_event_at_once_and_one_that_was_cut_off_is_left_out() {
+fn history_file_keeps_all_complete_lines() {
     let directory = tempfile::tempdir().unwrap();
     let path = directory.path().join("client.jsonl");
     let journal = Journal::new(3, Arc::new(HistoryFile::create(&path).unwrap()));

@@ -1,4 +1,4 @@
-//! Other people's programs under the tool.
+//! Tests of runs with a user's program.
 
 mod bugs;
 mod containers;

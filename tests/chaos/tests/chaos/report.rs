@@ -21,7 +21,7 @@ pub(crate) fn page(forge: &Forge) -> String {
     String::from_utf8(page).expect("a page is text")
 }
 
-/// Two holders of one name at a time, after faults of every kind; this text is wherever a text can be.
+/// A history with two holders and every kind of fault. Each text field contains `text`.
 fn violated(text: &str) -> Forge {
     let mut forge = Forge::new(3);
     for (id, kind) in (0..).zip(FaultKind::ALL) {
@@ -50,7 +50,7 @@ fn violated(text: &str) -> Forge {
 }
 
 #[test]
-fn a_run_that_is_violated_says_so_and_shows_where() {
+fn failed_report_shows_the_violation() {
     let page = page(&violated("chaos-0"));
     assert!(page.contains("<h1>Failed</h1>") && page.contains("two holders of chaos-0"));
     assert_eq!(
@@ -70,7 +70,7 @@ fn a_run_that_is_violated_says_so_and_shows_where() {
 }
 
 #[test]
-fn hostile_text_stays_text_and_every_link_leads_somewhere() {
+fn text_is_escaped_and_links_resolve() {
     let page = page(&violated("<script>alert('x')</script>\"><img src=x onerror=alert(1)>&amp;"));
     assert!(!elements(&page).iter().any(|name| name == "img" || name == "script"));
     assert_eq!(page.matches("<script>").count(), 1, "only its own");
@@ -85,7 +85,7 @@ fn hostile_text_stays_text_and_every_link_leads_somewhere() {
 }
 
 #[test]
-fn a_run_with_more_holds_than_can_be_described_still_opens() {
+fn report_of_many_holds_stays_small() {
     let mut forge = Forge::new(1);
     for hold in 0..20_000 {
         forge.acquires(hold * 20, 0, hold, hold, hold * 20 + 1_000);
@@ -99,7 +99,7 @@ fn a_run_with_more_holds_than_can_be_described_still_opens() {
 }
 
 #[test]
-fn a_history_that_makes_no_sense_is_drawn_all_the_same() {
+fn malformed_history_is_still_drawn() {
     let mut forge = Forge::new(0);
     elements(&page(&forge));
     forge.client(5, 7, ClientEvent::Holds { hold: 3, valid_until: 0 });

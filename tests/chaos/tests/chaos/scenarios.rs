@@ -1,4 +1,4 @@
-//! Every scenario ends well with all safeguards on, and badly without any of those that it is about.
+//! Every scenario passes with all safeguards, and fails without each safeguard that it tests.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -11,7 +11,7 @@ fn scenario(module: &str) -> &'static Scenario {
     scenarios::all().find(|scenario| scenario.name == name).unwrap_or_else(|| panic!("no scenario {name}"))
 }
 
-/// On a fleet of this kind.
+/// Runs a scenario on a fleet of this kind.
 fn play(scenario: &Scenario, fleet: &str, protections: Protections) -> Outcome {
     let program = Path::new(env!("CARGO_BIN_EXE_redlock-chaos"));
     let outcome = scenario

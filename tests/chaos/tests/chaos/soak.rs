@@ -1,5 +1,4 @@
-//! The soak: briefly by default, to show that its machinery works; for as many seconds as `REDLOCK_SOAK` says, to judge whether
-//! anything grows:
+//! A short run checks that the soak test works. To look for leaks, set `REDLOCK_SOAK` to a length in seconds:
 //!
 //! ```text
 //! REDLOCK_SOAK=600 cargo test -p redlock-chaos --test chaos soak -- --ignored --nocapture
@@ -10,12 +9,12 @@ use std::time::Duration;
 use redlock_chaos::soak::{self, METRICS, judge};
 
 const BRIEFLY: Duration = Duration::from_secs(15);
-/// A shorter soak holds too few rounds of faults to be judged by its figures.
+/// A shorter run has too few rounds of faults for a verdict.
 const JUDGED_FROM: Duration = Duration::from_secs(120);
 
 #[test]
 #[ignore = "second tier: needs real time"]
-fn a_soak_ends_with_nothing_left_and_a_forged_leak_in_it_is_noticed() {
+fn soak_cleans_up_and_detects_a_forged_leak() {
     let length = std::env::var("REDLOCK_SOAK").map_or(BRIEFLY, |seconds| {
         Duration::from_secs(seconds.parse().expect("REDLOCK_SOAK is a number of seconds"))
     });
@@ -32,7 +31,7 @@ fn a_soak_ends_with_nothing_left_and_a_forged_leak_in_it_is_noticed() {
     }
 }
 
-/// The judgement of a metric in samples of a soak to which a leak was added: as much again as there is, from the middle on.
+/// Whether a metric still passes after a forged leak has doubled it in the second half.
 fn is_flat_with_a_leak_of(index: usize, samples: &[soak::Sample]) -> bool {
     let mut samples = samples.to_vec();
     let largest = samples.iter().filter_map(|sample| sample.values[index]).max().unwrap();

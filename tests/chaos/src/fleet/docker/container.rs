@@ -1,4 +1,4 @@
-//! One container, and what the engine is asked about it.
+//! Creates, controls and removes one container.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -23,7 +23,7 @@ use super::image::ImageName;
 
 /// The label that says which fleet a container belongs to.
 pub(super) const FLEET: &str = "redlock.fleet";
-/// The label that says which process of which machine has started it: `HOST:PID`.
+/// The label with the process that started a container, as `HOST:PID`.
 const OWNER: &str = "redlock.owner";
 
 const PORT: u16 = 6379;
@@ -41,7 +41,7 @@ pub(super) struct Plan {
 /// A container, which is removed when this is dropped.
 pub(super) struct Container(Option<ContainerAsync<GenericImage>>);
 
-/// Whether it runs. One that is paused does.
+/// A paused container also counts as running.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct State {
     pub(super) running: bool,
@@ -49,12 +49,12 @@ pub(super) struct State {
 }
 
 impl Container {
-    /// Creates and starts one whose server listens on this port of 127.0.0.1.
+    /// Creates and starts a container whose server listens on this port of 127.0.0.1.
     pub(super) fn create(plan: &Plan, port: u16) -> Result<Self, String> {
         let request = GenericImage::new(&plan.image.name, &plan.image.tag)
             .with_mapped_port(port, PORT.tcp())
             .with_host_config_modifier(|host| {
-                // Nobody but this machine has any business with it.
+                // Other machines must not reach the server.
                 for binding in host.port_bindings.iter_mut().flat_map(HashMap::values_mut).flatten().flatten()
                 {
                     binding.host_ip = Some("127.0.0.1".to_owned());
@@ -76,7 +76,7 @@ impl Container {
 impl Drop for Container {
     fn drop(&mut self) {
         if let Some(container) = self.0.take() {
-            // One that cannot be removed is left to the next fleet.
+            // If the removal fails, a later fleet tries again.
             let _ = wait(async move { container.rm().await.map_err(drop) });
         }
     }
@@ -100,7 +100,7 @@ pub(super) async fn state(docker: Docker, id: String) -> Result<State, String> {
     Ok(State { running: state.running.unwrap_or(false), paused: state.paused.unwrap_or(false) })
 }
 
-/// SIGKILL; returns once it is gone.
+/// Sends SIGKILL, and waits until the container has stopped.
 pub(super) async fn kill(docker: Docker, id: String) -> Result<(), String> {
     let options = KillContainerOptionsBuilder::default().signal("SIGKILL").build();
     docker.kill_container(&id, Some(options)).await.map_err(|error| chain(&error))?;
@@ -114,7 +114,7 @@ pub(super) async fn start(docker: Docker, id: String) -> Result<(), String> {
     docker.start_container(&id, None).await.map_err(|error| chain(&error))
 }
 
-/// The engine's cgroup freezer.
+/// Pauses a container with the cgroup freezer.
 pub(super) async fn pause(docker: Docker, id: String) -> Result<(), String> {
     docker.pause_container(&id).await.map_err(|error| chain(&error))
 }
@@ -135,7 +135,7 @@ pub(super) async fn remove_abandoned(docker: Docker) -> Result<(), String> {
     remove(docker, OWNER, &["created", "running", "paused", "exited", "dead"], is_abandoned).await
 }
 
-/// Removes what is left of starts that failed.
+/// Removes the containers that failed to start.
 pub(super) async fn remove_unstarted(docker: Docker, fleet: String) -> Result<(), String> {
     remove(docker, &format!("{FLEET}={fleet}"), &["created"], |_| true).await
 }
@@ -153,7 +153,7 @@ async fn remove(
         let (Some(id), true) = (container.id, which(&container.labels.unwrap_or_default())) else { continue };
         let options = RemoveContainerOptionsBuilder::default().force(true).v(true).build();
         match docker.remove_container(&id, Some(options)).await {
-            // Another fleet has just done it, or is about to.
+            // Another fleet is removing the container, or has removed it.
             Ok(()) | Err(Error::DockerResponseServerError { status_code: 404 | 409, .. }) => {}
             Err(error) => return Err(format!("cannot remove container {id}: {}", chain(&error))),
         }
@@ -162,7 +162,7 @@ async fn remove(
 }
 
 fn owner(pid: u32) -> String {
-    // Engines may be shared; what another machine, or a container, calls a process is not ours to judge.
+    // Several hosts may share an engine, and a process id has a meaning only on its own host.
     let host = fs::read_to_string("/proc/sys/kernel/hostname").unwrap_or_default();
     format!("{}:{pid}", host.trim())
 }
@@ -172,7 +172,7 @@ fn is_gone(pid: u32) -> bool {
     pid.is_some_and(|pid| test_kill_process(pid) == Err(Errno::SRCH))
 }
 
-/// An error with its causes, which these errors do not name themselves.
+/// Formats an error with all of its sources.
 pub(super) fn chain(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();

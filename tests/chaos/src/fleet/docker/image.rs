@@ -32,7 +32,7 @@ impl fmt::Display for ImageName {
     }
 }
 
-/// Whichever is there; otherwise the first that can be had.
+/// Prefers an existing image. Otherwise pulls one, or builds one if the pull fails.
 pub(super) async fn find_or_build(docker: Docker) -> Result<ImageName, String> {
     let compose = ImageName { name: COMPOSE.0.to_owned(), tag: COMPOSE.1.to_owned() };
     if is_there(&docker, &compose).await {
@@ -88,7 +88,7 @@ impl Program {
         ImageName { name: LOCAL.to_owned(), tag: self.version.clone() }
     }
 
-    /// Imports one of the program, the libraries that it loads and an empty directory, as `docker import` does.
+    /// Imports an image with the server, its shared libraries and an empty data directory.
     async fn import(&self, docker: &Docker) -> Result<ImageName, String> {
         let image = self.image();
         let wrong = |why: String| format!("cannot build {image}: {why}");
@@ -116,14 +116,14 @@ impl Program {
     }
 }
 
-/// Copies a file, not the link to it, to where it will be in the image.
+/// Copies a file to its path in the image, and follows symbolic links.
 fn copy(file: &Path, root: &Path, target: &Path) -> Result<(), String> {
     let target = root.join(target.strip_prefix("/").unwrap_or(target));
     let copied = target.parent().map_or(Ok(()), fs::create_dir_all).and_then(|()| fs::copy(file, &target));
     copied.map(drop).map_err(|error| format!("cannot copy {}: {error}", file.display()))
 }
 
-/// The paths in what ldd(1) prints: `NAME => PATH (ADDRESS)`, or `PATH (ADDRESS)` for the loader.
+/// Parses the paths in the output of ldd(1): `NAME => PATH (ADDRESS)`, or `PATH (ADDRESS)` for the loader.
 fn libraries(text: &str) -> Vec<String> {
     let words =
         text.lines().filter_map(|line| line.split_ascii_whitespace().find(|word| word.starts_with('/')));
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn libraries_and_the_loader_are_found_and_what_the_kernel_provides_is_left_out() {
+    fn ldd_output_gives_libraries_and_loader() {
         let text = "\tlinux-vdso.so.1 (0x00007ffd)\n\tlibm.so.6 => /lib/x86_64-linux-gnu/libm.so.6 (0x00007f)\n\
                     \t/lib64/ld-linux-x86-64.so.2 (0x00007f)\n";
         assert_eq!(libraries(text), ["/lib/x86_64-linux-gnu/libm.so.6", "/lib64/ld-linux-x86-64.so.2"]);

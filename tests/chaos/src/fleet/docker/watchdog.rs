@@ -1,18 +1,18 @@
-//! Removes a fleet's containers should this program end without having done so.
+//! Removes a fleet's containers if this program is killed.
 
 use std::os::unix::process::CommandExt as _;
 use std::process::{Child, Command, Stdio};
 
 use super::container::FLEET;
 
-/// Its stdin is a pipe from this program. The pipe's end means that this program is gone, even by SIGKILL.
+/// The script waits for the end of a pipe from this program. The pipe closes even after SIGKILL.
 const SCRIPT: &str = r#"read -r end; ids=$(docker ps -aq --filter "label=$1") && docker rm -f -v $ids"#;
 
-/// Dropping it calls it off.
+/// Dropping the watchdog cancels it.
 pub(super) struct Watchdog(Child);
 
 impl Watchdog {
-    /// None where there is no shell. Without the `docker` command it does nothing.
+    /// Returns `None` if there is no shell. The watchdog needs the `docker` command.
     pub(super) fn start(fleet: &str) -> Option<Self> {
         // A Ctrl-C on the terminal ends this program, and not its watchdog.
         let started = Command::new("sh")

@@ -1,4 +1,4 @@
-//! The thread that looks at the nodes' logs now and then.
+//! A thread that samples the lengths of the nodes' AOFs.
 
 use std::fmt;
 use std::io;
@@ -11,7 +11,7 @@ use super::written::Written;
 
 const INTERVAL: Duration = Duration::from_millis(100);
 
-/// The thread ends with its value.
+/// Dropping the sampler stops its thread.
 pub(super) struct Sampler {
     stop: Option<Sender<()>>,
     thread: Option<JoinHandle<()>>,
@@ -22,7 +22,7 @@ impl Sampler {
         let (stop, stopped) = mpsc::channel();
         let sample = move || {
             while stopped.recv_timeout(INTERVAL) == Err(RecvTimeoutError::Timeout) {
-                // One that is locked is just being started.
+                // The mutex is locked while the node starts.
                 for mut log in logs.iter().filter_map(|log| log.try_lock().ok()) {
                     // Without this sample a power loss goes back to an earlier one.
                     let _ = log.sample(Instant::now());

@@ -1,7 +1,7 @@
-//! How much of a node's log was there when: what is on disk after a power loss.
+//! Imitates a power loss by truncating a node's AOF to an earlier length.
 //!
-//! The log only grows, since the fleet's servers never rewrite it. So its length at a moment says what was written by then,
-//! and cutting it there leaves what a machine leaves that had synced it at that moment and not again.
+//! The fleet's servers never rewrite their AOF, so it only grows. Truncating it to a sampled length has the same result
+//! as a last sync at the time of that sample.
 
 use std::collections::VecDeque;
 use std::fs::{self, OpenOptions};
@@ -9,22 +9,22 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-/// How much a power loss takes: what `appendfsync everysec` promises to lose at most.
+/// The age of the oldest write that a power loss discards, as with `appendfsync everysec`.
 pub(super) const LOSS: Duration = Duration::from_secs(1);
 
-/// The length of each file of the log.
+/// The length of each file of the AOF.
 type Lengths = Vec<(PathBuf, u64)>;
 
-/// Samples of one node's log since it was started.
+/// The samples of one node's AOF since its start.
 #[derive(Debug)]
 pub(super) struct Written {
     directory: PathBuf,
-    /// The first is what a power loss leaves: the newest that is old enough, or that of the start.
+    /// A power loss returns to the first sample. That is the newest one of sufficient age, or the one from the start.
     samples: VecDeque<(Instant, Lengths)>,
 }
 
 impl Written {
-    /// Begins with what is there now, which no power loss takes any more.
+    /// Takes the first sample. The existing data survives every power loss.
     pub(super) fn begin(directory: &Path, now: Instant) -> io::Result<Self> {
         let directory = directory.to_owned();
         let samples = VecDeque::from([(now, lengths(&directory)?)]);
@@ -37,7 +37,7 @@ impl Written {
         Ok(())
     }
 
-    /// Cuts the log of a dead node to what was there [`LOSS`] ago, or when it was started if that is later.
+    /// Truncates the AOF of a dead node to its length of [`LOSS`] ago, or at its start if that is later.
     pub(super) fn lose(&mut self, now: Instant) -> io::Result<()> {
         self.forget(now);
         for (file, length) in self.samples.front().into_iter().flat_map(|(_, lengths)| lengths) {
@@ -56,7 +56,7 @@ impl Written {
     }
 }
 
-/// The files that grow: one in Redis 6.2, since then one beside those that stay as they are.
+/// Measures the growing files: the AOF of Redis 6.2, or the incremental AOF of later versions.
 fn lengths(directory: &Path) -> io::Result<Lengths> {
     let mut found = Vec::new();
     for folder in [directory.to_owned(), directory.join("appendonlydir")] {
@@ -80,7 +80,7 @@ fn lengths(directory: &Path) -> io::Result<Lengths> {
 mod tests {
     use super::*;
 
-    /// What is left of a log into which a number was written each tenth of a second.
+    /// Appends a number every 100 ms, and returns the content after a power loss.
     fn lose_after(tenths: u32) -> String {
         let directory = tempfile::tempdir().unwrap();
         let folder = directory.path().join("appendonlydir");
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_in_the_last_second_is_lost() {
+    fn power_loss_discards_the_last_second() {
         assert_eq!(lose_after(15), "start,1,2,3,4,5,");
         assert_eq!(lose_after(11), "start,1,");
     }

@@ -112,7 +112,7 @@ impl<'a> Acquisition<'a> {
         self.outcome == Outcome::Open && self.releases.is_none()
     }
 
-    /// Whether its process ended before it did.
+    /// Whether the process ended during the acquisition.
     pub(in crate::report) const fn died(&self) -> bool {
         self.died.is_some()
     }

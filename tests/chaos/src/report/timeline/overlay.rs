@@ -72,7 +72,7 @@ pub(super) fn before(timeline: &Timeline<'_>, verdict: &Verdict) -> Markup {
     }
 }
 
-/// Times between ticks: 1, 2 or 5 of a power of ten.
+/// The time between ticks: 1, 2 or 5 times a power of ten.
 fn step(timeline: &Timeline<'_>) -> u64 {
     let about = (timeline.scale.to - timeline.scale.from) / 12;
     let mut step = 1_000;

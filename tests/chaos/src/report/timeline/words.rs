@@ -16,7 +16,7 @@ impl Tokens {
             let same = common.bytes().zip(token.bytes()).take_while(|(one, other)| one == other).count();
             common.truncate(same);
         }
-        // A few digits are no gain, and a token that is alone keeps its last ones.
+        // A short prefix is not worth dropping. A single token keeps its last digits.
         let keep = common.len().min(13);
         common.truncate(if keep < 3 { 0 } else { keep });
         Self { common }

@@ -18,7 +18,7 @@ use redlock_testkit::network::{Direction, Network};
 const NODES: usize = 3;
 const CLIENTS: usize = 2;
 
-/// What is the matter with a node or a client.
+/// The active faults of a node or a client.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Ailment {
     dead: bool,
@@ -29,14 +29,14 @@ struct Ailment {
     rate: i32,
 }
 
-/// Nodes and clients on which every so-manieth action fails, if any does.
+/// Mock nodes and clients, on which every nth action can fail.
 #[derive(Debug, Default)]
 struct Mock {
     nodes: Mutex<[Ailment; NODES]>,
     clients: Mutex<[Ailment; CLIENTS]>,
     done: AtomicUsize,
     fails_every: Option<usize>,
-    /// Fails from then on for good.
+    /// All actions fail after this many.
     breaks_after: Option<usize>,
     lacks: Vec<Action>,
 }
@@ -101,7 +101,7 @@ impl Fleet for Mock {
                 assert!(!ailment.dead, "it is dead already");
                 ailment.dead = true;
             }
-            // What fails half-way leaves it down.
+            // A failed restart leaves the node down.
             Action::LosePower | Action::Promote => ailment.dead = fails,
             Action::Pause => {
                 assert!(!ailment.stopped && !ailment.dead, "there is nothing to stop");
@@ -149,7 +149,7 @@ impl ClientControl for Mock {
     }
 }
 
-/// Plays, and returns what it came to and what was recorded.
+/// Executes a schedule, and returns its result and its events.
 fn played(mock: &Mock, injections: &[Injection]) -> (Result<(), String>, Vec<RunEvent>) {
     let network = Network::start(&mock.addresses(), CLIENTS).unwrap();
     let injector = Injector { fleet: mock, network: &network, clients: mock };
@@ -184,11 +184,11 @@ fn brief() -> Plan {
     Plan { length: Duration::from_secs(1), ttl: Duration::from_millis(8), ..plan(0) }
 }
 
-/// Every kind, several times, within a moment.
+/// A short schedule with several faults of each kind.
 fn injections(seed: u64) -> Vec<Injection> {
     schedule(&plan(seed))
         .into_iter()
-        // The same in less time.
+        // Compresses the schedule.
         .map(|injection| Injection {
             after: injection.after / 60,
             lasts: injection.lasts.map(|lasts| lasts / 60),
@@ -203,7 +203,7 @@ fn one(id: u64, kind: FaultKind, target: Target, figures: Figures) -> Injection 
 }
 
 #[test]
-fn every_fault_that_lasts_is_undone() {
+fn lasting_faults_are_repaired() {
     let mock = Mock::default();
     let injections = injections(1);
     let (outcome, events) = played(&mock, &injections);
@@ -221,7 +221,7 @@ fn every_fault_that_lasts_is_undone() {
 }
 
 #[test]
-fn everything_is_healed_though_actions_fail() {
+fn faults_are_repaired_despite_failed_actions() {
     for every in 2..6 {
         let mock = Mock { fails_every: Some(every), ..Mock::default() };
         let (outcome, events) = played(&mock, &injections(every as u64));
@@ -232,7 +232,7 @@ fn everything_is_healed_though_actions_fail() {
 }
 
 #[test]
-fn what_cannot_be_healed_is_an_error_that_names_it() {
+fn failed_repair_is_named_in_the_error() {
     let mock = Mock { breaks_after: Some(1), ..Mock::default() };
     let injection = one(0, FaultKind::Kill, Target::Node(1), Figures::None);
     let injection = Injection { lasts: Some(Duration::from_millis(1)), ..injection };
@@ -242,7 +242,7 @@ fn what_cannot_be_healed_is_an_error_that_names_it() {
     assert!(events.iter().any(|event| matches!(event, RunEvent::Failed { id: 0, .. })));
 }
 
-/// One of each that lasts, for ever.
+/// One fault of each lasting kind, with a repair that is never due.
 fn lasting() -> Vec<Injection> {
     let way = Target::Way { client: 0, node: 0 };
     vec![
@@ -256,7 +256,7 @@ fn lasting() -> Vec<Injection> {
 }
 
 #[test]
-fn a_run_that_is_stopped_in_the_middle_is_healed() {
+fn stopped_run_repairs_its_faults() {
     let mock = Mock::default();
     let network = Network::start(&mock.addresses(), CLIENTS).unwrap();
     let injector = Injector { fleet: &mock, network: &network, clients: &mock };
@@ -277,7 +277,7 @@ fn a_run_that_is_stopped_in_the_middle_is_healed() {
 }
 
 #[test]
-fn a_panic_of_the_recorder_leaves_everything_healed() {
+fn faults_are_repaired_after_a_panic() {
     let mock = Mock::default();
     let network = Network::start(&mock.addresses(), CLIENTS).unwrap();
     let injector = Injector { fleet: &mock, network: &network, clients: &mock };
@@ -291,7 +291,7 @@ fn a_panic_of_the_recorder_leaves_everything_healed() {
 }
 
 #[test]
-fn a_fault_that_a_fleet_cannot_have_is_an_error_that_names_those_it_can() {
+fn unsupported_fault_lists_the_supported_ones() {
     let mock = Mock { lacks: vec![Action::LosePower, Action::ClockRate(0)], ..Mock::default() };
     let possible = possible(&mock);
     assert_eq!(possible.len(), FaultKind::ALL.len() - 2);

@@ -1,4 +1,4 @@
-//! What every schedule keeps to, counted here once more, in the simplest way.
+//! Checks the limits of schedules with a simple, independent implementation.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use redlock_chaos::fleet::Servers;
 use redlock_chaos::history::Target;
 use redlock_testkit::network::Protocol;
 
-/// What a quarantine lasts, all in.
+/// The length of a quarantine, including its margins.
 fn quarantine(plan: &Plan) -> Duration {
     plan.max_ttl + margin(plan)
 }
@@ -55,13 +55,13 @@ const OF_WAYS: [FaultKind; 4] =
     [FaultKind::Partition, FaultKind::Delay, FaultKind::Reset, FaultKind::ReplyLost];
 const OF_CLIENTS: [FaultKind; 2] = [FaultKind::ClientKill, FaultKind::ClientPause];
 
-/// How many different targets have a span (both ends included) over some moment, at most.
+/// The most targets whose spans overlap at one time. A span includes both ends.
 fn most(spans: &[(usize, Duration, Duration)]) -> usize {
     let at = |moment| {
         let over = spans.iter().filter(|&&(_, from, to)| from <= moment && moment <= to);
         over.map(|&(one, ..)| one).collect::<BTreeSet<_>>().len()
     };
-    // The most are at the beginning of one.
+    // The maximum is at the start of a span.
     spans.iter().map(|&(_, from, _)| at(from)).max().unwrap_or(0)
 }
 
@@ -84,7 +84,7 @@ fn away(plan: &Plan, injections: &[Injection]) -> Vec<(usize, Duration, Duration
     spans.collect()
 }
 
-/// For how long a majority is away, between the run's beginning and its end.
+/// The total time without a quorum.
 fn dark(plan: &Plan, injections: &[Injection]) -> Duration {
     let away = away(plan, injections);
     let mut moments: Vec<_> =
@@ -98,7 +98,7 @@ fn dark(plan: &Plan, injections: &[Injection]) -> Duration {
     moments.windows(2).filter(|pair| is_dark(pair[0], pair[1])).map(|pair| pair[1] - pair[0]).sum()
 }
 
-/// Whether both have the same thing in their hands.
+/// Whether two faults affect the same node, client or proxy.
 fn share(plan: &Plan, one: &Injection, other: &Injection) -> bool {
     let both = |kinds: &[FaultKind]| is_about(one, kinds) && is_about(other, kinds);
     if both(&OF_WAYS) {
@@ -143,11 +143,11 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 12, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
-    fn schedules_keep_to_what_the_library_promises_to_withstand(plan in plans()) {
+    fn schedules_stay_within_the_guarantees(plan in plans()) {
         let injections = schedule(&plan);
         let of = |kinds: &[FaultKind]| injections.iter().filter(|injection| is_about(injection, kinds)).collect::<Vec<_>>();
 
-        // Their kinds, their times and their targets are those of the plan.
+        // The kinds, times and targets are within the plan.
         for (index, injection) in injections.iter().enumerate() {
             prop_assert_eq!(injection.id, index as u64);
             prop_assert!(plan.kinds.contains(&injection.kind));
@@ -164,21 +164,21 @@ proptest! {
             || !matches!(injection.figures, Figures::ReplyTo(Some(_)));
         prop_assert!(injections.iter().all(is_understood));
 
-        // No two have the same thing in their hands.
+        // No target has two faults at once.
         for (index, one) in injections.iter().enumerate() {
             for other in injections[index + 1..].iter().take_while(|other| other.after <= one.ends()) {
                 prop_assert!(!share(&plan, one, other), "{:?} {:?}", one, other);
             }
         }
 
-        // Fewer than a quorum of clocks moves in any window: each of those ends where one of these spans is open.
+        // Fewer than a quorum of clocks move in any window. A fault counts for each window that ends within its span.
         let moved: Vec<_> = of(&CLOCKS).iter().map(|injection| match injection.target {
             Target::Node(node) => (node, injection.after, injection.ends() + quarantine(&plan)),
             _ => unreachable!("a clock is a node's"),
         }).collect();
         prop_assert!(most(&moved) < quorum(&plan));
 
-        // Some client is there.
+        // At least one client is healthy.
         let cut_off: Vec<_> = of(&[FaultKind::ClientPause, FaultKind::Partition, FaultKind::Delay]).iter()
             .filter_map(|injection| match injection.target {
                 Target::Client(client) => Some((client, injection.after, injection.ends())),
@@ -186,12 +186,12 @@ proptest! {
             }).collect();
         prop_assert!(plan.clients == 1 || most(&cut_off) < plan.clients);
 
-        // A majority is there, most of the time; the last span without one may not have a long one behind it.
+        // A quorum is available most of the time. The run may end soon after the last loss of the quorum.
         let longest = 4 * quarantine(&plan);
         let dark = dark(&plan, &injections);
         prop_assert!(dark <= plan.length * 2 / 5 + longest, "{:?} of {:?}", dark, plan.length);
 
-        // Where clocks are moved, the others know all tokens while a node has forgotten.
+        // With wrong clocks, the other nodes know all tokens whenever one node has lost its data.
         if !moved.is_empty() && plan.store.servers == Servers::Nodes {
             let away = away(&plan, &injections);
             for injection in of(&FORGETTING) {
@@ -214,9 +214,10 @@ proptest! {
         plan.length = (plan.max_ttl + 3 * plan.store.granularity) * rounds + Duration::from_secs(rounds.into());
         let injections = schedule(&plan);
         let mut left_out = left_out(&plan, &injections);
-        // Of two clocks none may be moved while the other forgets; of one clock none may be moved.
+        // The clock of a single node never moves. With two nodes, neither clock moves while the other node loses data.
         left_out.retain(|kind| plan.nodes > 1 || !CLOCKS.contains(kind));
-        // One is down and another one forgets: a majority must be left, and where clocks are moved one that knows all tokens.
+        // An outage affects two nodes, and must leave a majority. With wrong clocks, that majority must know all
+        // tokens.
         let moves_clocks = plan.nodes > 1 && plan.kinds.iter().any(|kind| CLOCKS.contains(kind));
         let least = if moves_clocks { 4 } else { 3 };
         left_out.retain(|kind| plan.nodes >= least || *kind != FaultKind::Outage);
@@ -241,7 +242,7 @@ fn plan(seed: u64) -> Plan {
 }
 
 #[test]
-fn the_short_runs_of_continuous_integration_have_room_for_every_kind() {
+fn short_ci_runs_include_every_kind() {
     const ONLY_PROCESSES: [FaultKind; 5] =
         [FaultKind::Power, FaultKind::Promote, FaultKind::Replica, FaultKind::Clock, FaultKind::Slew];
     let built_in = || FaultKind::ALL.into_iter().filter(|kind| !kind.waits_for_step());
@@ -281,7 +282,7 @@ fn a_default_run_has_splits_and_each_fault_at_a_step() {
     }
 }
 
-/// The nodes that are down for long and the one that is restarted meanwhile, of every outage.
+/// For each outage, the nodes that stay down and the node that restarts meanwhile.
 fn outages(injections: &[Injection]) -> Vec<(Vec<&Injection>, &Injection)> {
     let is_restart = |injection: &&Injection| matches!(injection.figures, Figures::While(_));
     let of_kind = || injections.iter().filter(|injection| injection.kind == FaultKind::Outage);
@@ -296,7 +297,7 @@ fn outages(injections: &[Injection]) -> Vec<(Vec<&Injection>, &Injection)> {
 }
 
 #[test]
-fn a_node_is_restarted_while_as_many_as_may_be_are_down_for_long() {
+fn outage_restarts_a_node_beside_a_dead_minority() {
     for (kinds, nodes, expected) in [
         (vec![FaultKind::Outage], 3, 1),
         (vec![FaultKind::Outage, FaultKind::Kill, FaultKind::Backup], 5, 2),

@@ -1,4 +1,4 @@
-//! The checks that hold for every fleet which can be hurt.
+//! The checks that local processes and containers share.
 
 use std::path::Path;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use redlock_testkit::support::{LIMIT, eventually};
 
 use super::client::{KEY, PATIENT, answers, connects, info, set, urls, value};
 
-pub(crate) fn a_killed_node_refuses_and_comes_back_with_its_keys(fleet: impl Fleet) {
+pub(crate) fn killed_node_restarts_with_its_keys(fleet: impl Fleet) {
     set(&fleet, 0, KEY, "kept");
     let (address, run) = (fleet.addresses(), info(&fleet, 0, "run_id"));
     fleet.act(0, Action::Kill).unwrap();
@@ -25,7 +25,7 @@ pub(crate) fn a_killed_node_refuses_and_comes_back_with_its_keys(fleet: impl Fle
     assert_eq!(info(&fleet, 0, "run_id"), second_run, "one that runs is left alone");
 }
 
-pub(crate) fn a_node_that_is_started_empty_has_forgotten_all(fleet: impl Fleet) {
+pub(crate) fn empty_start_loses_all_keys(fleet: impl Fleet) {
     set(&fleet, 0, KEY, "forgotten");
     for _ in 0..2 {
         fleet.act(0, Action::Kill).unwrap();
@@ -35,14 +35,14 @@ pub(crate) fn a_node_that_is_started_empty_has_forgotten_all(fleet: impl Fleet) 
     }
 }
 
-pub(crate) fn a_node_that_runs_is_not_started_empty(fleet: impl Fleet) {
+pub(crate) fn running_node_refuses_an_empty_start(fleet: impl Fleet) {
     set(&fleet, 0, KEY, "kept");
     let error = fleet.act(0, Action::StartEmpty).unwrap_err().to_string();
     assert!(error.contains("kill it first") && error.contains(&fleet.addresses()[0]), "{error}");
     assert_eq!(value(&fleet, 0).as_deref(), Some("kept"));
 }
 
-pub(crate) fn a_paused_node_takes_connections_and_does_not_answer(fleet: impl Fleet) {
+pub(crate) fn paused_node_accepts_connections_without_replying(fleet: impl Fleet) {
     set(&fleet, 0, KEY, "kept");
     let run = info(&fleet, 0, "run_id");
     fleet.act(0, Action::Pause).unwrap();
@@ -62,19 +62,19 @@ pub(crate) fn a_paused_node_can_be_killed(fleet: impl Fleet) {
     assert_eq!(value(&fleet, 0).as_deref(), Some("kept"));
 }
 
-pub(crate) fn a_flush_takes_every_key_and_leaves_the_process(fleet: impl Fleet) {
+pub(crate) fn flush_deletes_keys_without_a_restart(fleet: impl Fleet) {
     set(&fleet, 0, KEY, "flushed");
     let run = info(&fleet, 0, "run_id");
     fleet.act(0, Action::Flush).unwrap();
     assert_eq!(value(&fleet, 0), None);
     assert_eq!(info(&fleet, 0, "run_id"), run);
-    // The log has it too.
+    // The flush is in the AOF too.
     fleet.act(0, Action::Kill).unwrap();
     fleet.act(0, Action::Start).unwrap();
     assert_eq!(value(&fleet, 0), None);
 }
 
-pub(crate) fn a_backup_leaves_keys_and_process_and_looks_like_a_replica(fleet: impl Fleet) {
+pub(crate) fn backup_acts_like_a_replica(fleet: impl Fleet) {
     set(&fleet, 0, KEY, "kept");
     let (run, history) = (info(&fleet, 0, "run_id"), info(&fleet, 0, "master_replid"));
     fleet.act(0, Action::BackUp).unwrap();
@@ -84,7 +84,7 @@ pub(crate) fn a_backup_leaves_keys_and_process_and_looks_like_a_replica(fleet: i
     eventually("it is gone", || info(&fleet, 0, "connected_slaves") == "0");
 }
 
-pub(crate) fn a_full_node_refuses_writes_and_forgets_nothing(fleet: impl Fleet) {
+pub(crate) fn full_node_refuses_writes_and_keeps_its_keys(fleet: impl Fleet) {
     set(&fleet, 0, KEY, "kept");
     fleet.act(0, Action::Fill).unwrap();
     let refused = ask(&urls(&fleet)[0], &["SET", KEY, "new"], LIMIT).unwrap_err();
@@ -129,17 +129,17 @@ pub(crate) fn clients_lock_by_the_configuration(fleet: impl Fleet) {
     assert!((0..3).all(|node| fleet.lock_keys(node, "redlock").unwrap().is_empty()));
 }
 
-pub(crate) fn a_dropped_fleet_leaves_nobody_at_its_addresses(fleet: impl Fleet) {
+pub(crate) fn dropped_fleet_stops_its_servers(fleet: impl Fleet) {
     let addresses = fleet.addresses();
     assert!(addresses.iter().all(|address| connects(address)));
-    // Whatever state its nodes are in.
+    // The cleanup must work in any state of the nodes.
     fleet.act(0, Action::Pause).unwrap();
     fleet.act(1, Action::Kill).unwrap();
     drop(fleet);
     assert!(!addresses.iter().any(|address| connects(address)));
 }
 
-pub(crate) fn what_a_fleet_does_not_list_it_refuses(fleet: impl Fleet) {
+pub(crate) fn unsupported_actions_are_refused(fleet: impl Fleet) {
     let step = Duration::from_millis(1);
     let every = [
         Action::Pause,

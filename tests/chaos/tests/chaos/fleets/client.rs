@@ -13,7 +13,7 @@ pub(crate) const KEY: &str = "redlock:a";
 pub(crate) const PATIENT: &str =
     "expiration = \"30s\"\nmaxExpiration = \"30s\"\nnodeTimeout = \"10s\"\nconnectTimeout = \"10s\"\n";
 
-/// How a fleet's clients reach its nodes.
+/// The URLs in the fleet's configuration.
 pub(crate) fn urls(fleet: &dyn Fleet) -> Vec<String> {
     let text = fleet.config(&fleet.addresses());
     let table: toml::Table = text.parse().unwrap();
@@ -21,7 +21,7 @@ pub(crate) fn urls(fleet: &dyn Fleet) -> Vec<String> {
     nodes.iter().map(|url| url.as_str().unwrap().to_owned()).collect()
 }
 
-/// The answer as text; none for nil.
+/// The reply as text, or `None` for nil.
 pub(crate) fn get(fleet: &dyn Fleet, node: usize, command: &[&str]) -> Option<String> {
     ask(&urls(fleet)[node], command, LIMIT).unwrap().into_string()
 }
@@ -34,7 +34,7 @@ pub(crate) fn value(fleet: &dyn Fleet, node: usize) -> Option<String> {
     get(fleet, node, &["GET", KEY])
 }
 
-/// What INFO says of the server's process.
+/// A field of the reply to `INFO`.
 pub(crate) fn info(fleet: &dyn Fleet, node: usize, name: &str) -> String {
     let info = get(fleet, node, &["INFO"]).unwrap();
     let line = info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'));

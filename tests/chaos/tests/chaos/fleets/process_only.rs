@@ -1,4 +1,4 @@
-//! What only native servers let one do: power losses, lagging replicas, clocks, and a look for what is left of them.
+//! The actions that need local processes: power losses, replicas and clocks.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ const SECOND: Duration = Duration::from_secs(1);
 
 #[test]
 #[ignore = "second tier: needs real time"]
-fn a_power_loss_takes_the_newest_writes_and_leaves_those_from_before_the_start() {
+fn power_loss_discards_only_recent_writes() {
     let fleet = process_fleet(1);
     set(&fleet, 0, "redlock:old", "kept");
     fleet.act(0, Action::Kill).unwrap();
@@ -27,7 +27,7 @@ fn a_power_loss_takes_the_newest_writes_and_leaves_those_from_before_the_start()
 }
 
 #[test]
-fn a_promoted_replica_lags_and_is_another_process_at_the_same_address() {
+fn promotion_loses_writes_and_keeps_the_address() {
     let fleet = process_fleet(1);
     set(&fleet, 0, "redlock:old", "kept");
     let (addresses, run, url) = (fleet.addresses(), info(&fleet, 0, "run_id"), urls(&fleet));
@@ -60,7 +60,7 @@ fn pttl(fleet: &ProcessFleet) -> Duration {
 }
 
 #[test]
-fn a_node_s_clock_moves_what_is_left_of_a_ttl() {
+fn clock_jump_changes_the_remaining_ttl() {
     const TTL: &str = "3600000";
     let fleet = process_fleet(1);
     assert!(get(&fleet, 0, &["SET", KEY, "1", "PX", TTL]).is_some());
@@ -80,11 +80,11 @@ fn a_node_s_clock_moves_what_is_left_of_a_ttl() {
 }
 
 #[test]
-fn a_node_s_clock_gains_for_a_while() {
+fn fast_clock_gains_time() {
     let fleet = process_fleet(1);
     assert!(get(&fleet, 0, &["SET", KEY, "1", "PX", "1000000000"]).is_some());
     let before = pttl(&fleet);
-    // A thousand times as fast.
+    // The clock runs a thousand times as fast.
     fleet.act(0, Action::ClockRate(1_000_000_000)).unwrap();
     eventually("minutes have passed there", || before - pttl(&fleet) > SECOND * 300);
     fleet.act(0, Action::ClockRate(0)).unwrap();

@@ -7,7 +7,7 @@ fn refused(kind: &str, nodes: usize) -> String {
 }
 
 #[test]
-fn a_kind_that_there_is_not_is_refused_with_those_that_there_are() {
+fn unknown_fleet_lists_the_known_ones() {
     let text = refused("podman", 3);
     for expected in ["`podman`", "process", "docker", "redis://"] {
         assert!(text.contains(expected), "{text} lacks {expected}");
@@ -20,7 +20,7 @@ fn a_fleet_of_no_nodes_is_refused() {
 }
 
 #[test]
-fn a_url_that_is_none_asks_for_tls_or_does_not_answer_is_refused_without_its_password() {
+fn unusable_url_is_refused_without_its_password() {
     for (url, expected) in [
         ("rediss://user:secret-of-the-test@localhost:6379", "without TLS"),
         ("http://user:secret-of-the-test@localhost:6379", "URL 1"),

@@ -1,4 +1,4 @@
-//! Fleets of other stores than Redis: clients lock by their configuration, and what is done to the servers is done.
+//! Locks and actions on memcached, etcd, ZooKeeper and a directory.
 
 use std::path::Path;
 
@@ -26,7 +26,7 @@ fn keys(fleet: &dyn Fleet) -> Vec<String> {
     (0..fleet.addresses().len()).flat_map(|node| fleet.lock_keys(node, "redlock").unwrap()).collect()
 }
 
-/// Locks, and looks at what there is of it: so many keys while the lock is held, and none afterwards.
+/// Checks that a held lock has `copies` keys, and a released lock has none.
 fn locks_and_leaves_nothing(fleet: &dyn Fleet, copies: usize) {
     let locks = locks(fleet);
     let guard = block_on(locks.lock("a").wait_at_most(LIMIT).acquire()).unwrap();
@@ -44,7 +44,7 @@ fn refuses(fleet: &dyn Fleet, action: Action) {
 }
 
 #[test]
-fn memcached_forgets_what_it_had() {
+fn memcached_loses_its_data() {
     let fleet = MemcachedFleet::start(3).unwrap();
     assert_eq!(fleet.servers(), Servers::Nodes);
     locks_and_leaves_nothing(&fleet, 3);
@@ -70,8 +70,8 @@ fn memcached_forgets_what_it_had() {
     assert!(!addresses.iter().any(|address| connects(address)));
 }
 
-/// A majority is lost and comes back, in one order and the other, and the ensemble has what it had.
-fn keeps_what_it_had(fleet: &dyn Fleet) {
+/// Checks that the ensemble keeps its data when a majority fails and returns.
+fn assert_keeps_data(fleet: &dyn Fleet) {
     assert_eq!(fleet.servers(), Servers::Members);
     locks_and_leaves_nothing(fleet, 1);
     let leader = fleet.leader().unwrap();
@@ -79,7 +79,7 @@ fn keeps_what_it_had(fleet: &dyn Fleet) {
     fleet.act(leader, Action::Kill).unwrap();
     fleet.act(next, Action::Kill).unwrap();
     assert!(!connects(&fleet.addresses()[leader]));
-    // One alone of three cannot get ready, and is not waited for with the others down.
+    // One member of three cannot become ready, so its start must not wait for that.
     fleet.act(leader, Action::Start).unwrap();
     fleet.act(next, Action::Start).unwrap();
     fleet.act(next, Action::Pause).unwrap();
@@ -91,13 +91,13 @@ fn keeps_what_it_had(fleet: &dyn Fleet) {
 
 #[test]
 #[ignore = "second tier: needs real time"]
-fn members_of_etcd_come_back_with_what_they_had() {
-    keeps_what_it_had(&EtcdFleet::start(3).unwrap());
+fn etcd_members_restart_with_their_data() {
+    assert_keeps_data(&EtcdFleet::start(3).unwrap());
 }
 
-/// The members are dealt with as those of etcd are.
+/// The actions on members are shared with etcd, whose test covers them.
 #[test]
-fn of_zookeeper_the_locks_are_told_from_all_else() {
+fn zookeeper_lists_only_lock_znodes() {
     let fleet = ZooKeeperFleet::start(1).unwrap();
     assert_eq!((fleet.servers(), fleet.leader().unwrap()), (Servers::Members, 0));
     locks_and_leaves_nothing(&fleet, 1);
@@ -105,7 +105,7 @@ fn of_zookeeper_the_locks_are_told_from_all_else() {
 }
 
 #[test]
-fn a_directory_has_clients_to_hurt_and_nothing_else() {
+fn directory_supports_only_client_faults() {
     let fleet = FileFleet::start(1).unwrap();
     locks_and_leaves_nothing(&fleet, 1);
     assert_eq!(possible(&fleet), [FaultKind::ClientKill, FaultKind::ClientPause]);

@@ -1,10 +1,10 @@
-//! Servers of somebody else.
+//! A fleet of existing servers.
 
 use redlock::testing::servers::{RedisFleet, RedisServer};
 use redlock_chaos::fleet::{Action, Fleet as _, FleetError, UrlFleet, open};
 
 #[test]
-fn nothing_can_be_done_to_servers_of_somebody_else() {
+fn existing_servers_support_no_actions() {
     let servers = RedisFleet::start(3).unwrap();
     let fleet = open(&servers.urls().join(","), 0).unwrap();
     assert_eq!((fleet.kind(), fleet.actions()), ("urls", vec![]));
@@ -32,7 +32,7 @@ fn every_key_of_a_lock_is_found_among_many_others() {
 }
 
 #[test]
-fn a_user_who_may_not_look_through_the_keys_is_told_so() {
+fn missing_scan_permission_is_reported() {
     let server = RedisServer::start().unwrap();
     let fleet = UrlFleet::new(vec![server.url()]).unwrap();
     let text = fleet.lock_keys(0, "redlock").unwrap_err().to_string();

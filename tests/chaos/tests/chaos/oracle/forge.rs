@@ -1,4 +1,4 @@
-//! Histories out of nothing. All times are in milliseconds; the lock is `a`, and there are three nodes.
+//! Builds forged histories of the lock `a` on three nodes. All times are in milliseconds.
 
 use redlock_chaos::fault::FaultKind;
 use redlock_chaos::history::{ClientEvent, Event, History, HoldId, Run, RunEvent, Target};
@@ -13,7 +13,7 @@ pub(crate) struct Forge {
 }
 
 impl Forge {
-    /// So many clients, which have started.
+    /// A history in which all clients have started.
     pub(crate) fn new(clients: usize) -> Self {
         let nodes = ["node one", "node two", "node three"].map(str::to_owned).to_vec();
         let run = Run { nodes, restarts_forget: true, clients, max_ttl_millis: 100, ..Run::default() };
@@ -38,7 +38,7 @@ impl Forge {
         self.client(at, client, ClientEvent::Wants { hold, name: name.to_owned(), shared: false });
     }
 
-    /// Wants `a`, and has it at once.
+    /// Records an acquire of `a` without a wait.
     pub(crate) fn acquires(&mut self, at: u64, client: usize, hold: HoldId, token: u64, valid_until: u64) {
         self.acquires_name("a", at, client, hold, token, valid_until);
     }
@@ -75,7 +75,7 @@ impl Forge {
         self.client(to, client, ClientEvent::Starved { from: from * MILLI });
     }
 
-    /// A fault, undone then if it lasts.
+    /// Records a fault, and its repair at `healed`.
     pub(crate) fn fault(&mut self, at: u64, kind: FaultKind, target: Target, healed: Option<u64>) {
         let id = self.events.len() as u64;
         let (kind, detail) = (kind.name().to_owned(), String::new());
@@ -93,7 +93,7 @@ impl Forge {
         assert!(verdict.is_good(), "{verdict:#?}");
     }
 
-    /// That it breaks this rule, and no other; returns what the oracle says.
+    /// Asserts that only this rule is violated, and returns the description.
     #[track_caller]
     pub(crate) fn assert_breaks(&self, rule: Rule) -> String {
         let violations = self.verdict().violations;

@@ -1,4 +1,4 @@
-//! With a majority of nodes up, every client gets its lock after two of the longest TTL at most; after the faults, every lock.
+//! A client must acquire its uncontested lock once a majority has recovered, and every lock after the faults.
 
 use redlock_chaos::fault::FaultKind;
 use redlock_chaos::history::{ClientEvent, RunEvent, Target, own_lock};
@@ -6,9 +6,9 @@ use redlock_chaos::oracle::Rule;
 
 use super::forge::{Forge, MILLI};
 
-/// Twice the longest TTL of 100, and what the oracle allows for clocks and slow machines.
+/// Twice the longest TTL of 100, plus the margin for clocks and slow machines.
 const RECOVERY: u64 = 720;
-/// How long it may take to get a lock that is free.
+/// The time limit for acquiring a free lock.
 const PROMPT: u64 = 1_000;
 
 /// The second client gets its own lock five times, each time after this wait.
@@ -26,7 +26,7 @@ fn gets_own(forge: &mut Forge, client: usize, hold: u64, from: u64, at: u64) {
     forge.client(at, client, ClientEvent::Acquired { hold, token: Some(hold + 1), valid_until });
 }
 
-/// The first client wants its own lock from 1,000 on, and gets it then. Other waits take `usual`.
+/// The first client waits for its uncontested lock from 1,000 to `until`. Other waits take `usual`.
 fn waits_among(usual: u64, until: u64, what_happens: impl Fn(&mut Forge)) -> Forge {
     let mut forge = Forge::new(2);
     usual_waits(&mut forge, usual);
@@ -39,7 +39,7 @@ fn waits(until: u64, what_happens: impl Fn(&mut Forge)) -> Forge {
     waits_among(0, until, what_happens)
 }
 
-/// That a client may be kept waiting until then, and no longer.
+/// Asserts that a wait may last until `latest`, and no longer.
 #[track_caller]
 fn must_get_it_by(latest: u64, what_happens: impl Fn(&mut Forge)) {
     waits(latest, &what_happens).assert_good();
@@ -75,7 +75,7 @@ fn a_majority_must_grant_once_it_has_recovered() {
 }
 
 #[test]
-fn slow_round_trips_allow_time_to_read_a_changed_marker_up_to_a_limit() {
+fn slow_round_trips_extend_the_wait_limit() {
     for (round_trip, allowed) in [(1, 28), (25, 700), (500, 4_000)] {
         let latest = 1_000 + PROMPT + allowed;
         waits_among(round_trip, latest, |_| {}).assert_good();
@@ -84,13 +84,13 @@ fn slow_round_trips_allow_time_to_read_a_changed_marker_up_to_a_limit() {
 }
 
 #[test]
-fn only_faults_that_take_something_from_the_client_excuse_a_wait() {
+fn only_faults_affecting_the_client_excuse_a_wait() {
     let all = |kind: FaultKind| {
         move |forge: &mut Forge| (0..3).for_each(|node| forge.fault(1_100, kind, Target::Node(node), None))
     };
     must_get_it_by(1_000 + PROMPT, all(FaultKind::Backup));
     must_get_it_by(1_100 + RECOVERY + PROMPT, all(FaultKind::Flush));
-    // A node whose clock has jumped may keep locks for as much longer.
+    // A clock jump can extend a node's locks by its own length.
     may_wait_for_ever(all(FaultKind::Clock));
     let cut = |client: usize| {
         move |forge: &mut Forge| {
@@ -107,7 +107,7 @@ fn only_faults_that_take_something_from_the_client_excuse_a_wait() {
 }
 
 #[test]
-fn in_the_end_every_client_gets_every_lock_and_ends() {
+fn clients_must_acquire_and_exit_after_the_faults() {
     let faults_repaired = |second: &dyn Fn(&mut Forge)| {
         let mut forge = Forge::new(2);
         forge.run(100, RunEvent::FaultsRepaired);

@@ -1,4 +1,4 @@
-//! Histories of a lock that works, at random: always good. With one holder too many: always found.
+//! Random histories of a correct lock always pass, and always fail with an additional holder.
 
 use proptest::prelude::*;
 use redlock_chaos::history::ClientEvent;
@@ -8,19 +8,19 @@ use super::forge::Forge;
 
 const NAMES: usize = 2;
 const CLIENTS_OF_A_NAME: usize = 3;
-/// It works by the rules in no history but those that are made bad.
+/// The client that becomes the additional holder.
 const INTRUDER: usize = NAMES * CLIENTS_OF_A_NAME;
 const TTL: u64 = 100;
 
-/// How a hold ends.
+/// The end of a hold.
 #[derive(Debug, Clone, Copy)]
 enum End {
     Released,
-    /// It is not renewed; its client may be stopped by then, and hears of it late.
+    /// The lock expires. A paused client is notified late.
     Expires {
         stopped: bool,
     },
-    /// The nodes have lost it; its client hears of it so much later.
+    /// The nodes lose the lock, and the client is notified after a delay.
     Vanishes {
         late: u64,
     },
@@ -31,16 +31,16 @@ enum End {
 struct Turn {
     name: usize,
     client: usize,
-    /// Since the lock was free.
+    /// The time for which the lock was free before this turn.
     gap: u64,
-    /// How often it looks at its lock; it is renewed each time.
+    /// The number of validity checks, each with a renewal.
     looks: u64,
-    /// Between two looks.
+    /// The time between two checks.
     pace: u64,
     end: End,
 }
 
-/// When somebody holds it, or is promised it.
+/// An interval in which a lock is held or still valid.
 #[derive(Debug, Clone, Copy)]
 struct Taken {
     name: usize,
@@ -59,7 +59,7 @@ fn turn() -> impl Strategy<Value = Turn> {
         .prop_map(|(name, client, gap, looks, pace, end)| Turn { name, client, gap, looks, pace, end })
 }
 
-/// What a correct lock makes of these turns, and when it is taken.
+/// Returns the history of a correct lock for these turns, and the intervals in which it is held.
 fn play(turns: &[Turn]) -> (Forge, Vec<Taken>) {
     let mut forge = Forge::new(INTRUDER + 1);
     let (mut free, mut busy) = ([1; NAMES], [1; INTRUDER]);
@@ -67,7 +67,7 @@ fn play(turns: &[Turn]) -> (Forge, Vec<Taken>) {
     for (hold, turn) in (0..).zip(turns) {
         let client = turn.name * CLIENTS_OF_A_NAME + turn.client;
         let name = format!("name-{}", turn.name);
-        // The client may be stopped still when the lock is free.
+        // The client may still be paused when the lock becomes free.
         let from = free[turn.name].max(busy[client]) + turn.gap;
         forge.acquires_name(&name, from, client, hold, 10 + hold, from + TTL);
         for at in (1..=turn.looks).map(|look| from + look * turn.pace) {
@@ -111,7 +111,7 @@ fn play(turns: &[Turn]) -> (Forge, Vec<Taken>) {
 
 proptest! {
     #[test]
-    fn a_lock_that_works_is_always_good(turns in prop::collection::vec(turn(), 0..40)) {
+    fn correct_lock_always_passes(turns in prop::collection::vec(turn(), 0..40)) {
         let verdict = play(&turns).0.verdict();
         prop_assert!(verdict.is_good(), "{verdict:#?}");
         prop_assert_eq!(verdict.figures.acquired, turns.len());

@@ -40,7 +40,7 @@ fn a_writer_beside_a_reader_is_found() {
 }
 
 #[test]
-fn a_token_out_of_order_between_a_reader_and_a_writer_is_found() {
+fn tokens_must_rise_between_readers_and_writers() {
     history(&[(Exclusive, 1, 5, 2), (Shared, 10, 15, 2)]).assert_breaks(Rule::TokenOrder);
     history(&[(Shared, 1, 5, 3), (Shared, 10, 15, 1), (Exclusive, 20, 25, 2)])
         .assert_breaks(Rule::TokenOrder);

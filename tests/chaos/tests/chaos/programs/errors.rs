@@ -9,7 +9,7 @@ const HOLDS: &str = "while report enter job-$CHAOS_CLIENT; do sleep 0.1; report 
 
 #[test]
 #[ignore = "second tier: needs real time"]
-fn a_program_that_does_not_run_is_an_error_with_its_output() {
+fn failed_start_is_an_error_with_the_output() {
     Run::start("--nodes 1", &["./missing"], &[]).expect_reason("error", "cannot start ./missing");
     Run::script("", "echo no database; exit 3").expect_reason("error", "code 3. Its output:\n  no database");
     Run::script("--check true", "exit 0").expect_reason("error", "keeps exiting");
@@ -77,7 +77,7 @@ fn a_leader_that_keeps_its_lock_violates_no_liveness() {
 
 #[test]
 #[ignore = "second tier: needs real time"]
-fn a_program_that_ignores_the_nodes_gets_a_warning_before_the_faults() {
+fn unused_nodes_cause_an_early_warning() {
     let mut run = Run::script("--for 10m", HOLDS);
     eventually("the faults begin", || run.read("stderr").contains("injecting faults"));
     assert!(run.read("stderr").contains("warning: the program reports holds, but has not connected"));

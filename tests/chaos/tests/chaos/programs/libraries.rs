@@ -24,7 +24,7 @@ fn redlock_run(options: &str) -> Run {
 
 #[test]
 #[ignore = "second tier: depends on chance"]
-fn a_program_without_a_lock_fails_and_its_lock_name_stays_text() {
+fn missing_lock_fails_with_an_escaped_name() {
     let program = ["redlock-chaos", "hold", "<img/src=x>", "--", "sleep", "0.3"];
     let mut run = Run::start("--nodes 1 --fail-fast", &program, &[]);
     assert_eq!(status(&run.expect(1, "failed"), "mutual_exclusion"), "failed");
@@ -80,7 +80,7 @@ fn redlock_run_passes_when_a_majority_restarts_empty() {
 /// The counterpart of the test above: the same faults expose an unsafe lock that reports only through `hold`.
 #[test]
 #[ignore = "second tier: depends on chance"]
-fn a_plain_lock_in_a_script_fails_when_its_node_restarts_empty() {
+fn plain_shell_lock_fails_after_an_empty_restart() {
     let script = r#"
         redis() { (use_node; echo "$*" >&4; read -r reply <&4; [[ $reply == [+:]* ]]); }
         while sleep 0.1; do

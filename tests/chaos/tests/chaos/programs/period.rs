@@ -26,7 +26,7 @@ fn a_start_may_be_one_ttl_early() {
 }
 
 #[test]
-fn a_start_that_was_held_up_belongs_to_an_earlier_time() {
+fn delayed_start_counts_as_earlier() {
     let late_grant = |client| {
         starts(2_000, 2_700, |forge| {
             forge.fault(1_750, FaultKind::LateGrant, Target::Client(client), Some(1_990));

@@ -127,7 +127,7 @@ fn somebody_must_enter_after_the_faults() {
 }
 
 #[test]
-fn only_a_handover_to_a_competing_client_during_a_fault_is_evidence() {
+fn only_contested_handovers_under_faults_count() {
     let outcome = |client, healed| {
         let mut forge = with_competitor(hold(client, 400, &[], Some(410)), &[]);
         forge.run.min_handovers = 1;
@@ -160,7 +160,7 @@ fn work_after_a_delayed_reply_is_late_work() {
 }
 
 #[test]
-fn an_empty_restart_that_is_slow_or_misses_the_holds_is_inconclusive() {
+fn slow_or_mistimed_empty_restart_is_inconclusive() {
     let outcome = |down, back| {
         let mut forge = with_competitor(hold(0, 400, &[], Some(470)), &[]);
         forge.run.workload =
@@ -173,7 +173,7 @@ fn an_empty_restart_that_is_slow_or_misses_the_holds_is_inconclusive() {
 }
 
 #[test]
-fn a_pause_excuses_a_leader_only_until_it_has_had_time_to_stop() {
+fn paused_leader_must_stop_in_time() {
     let alive_until = |alive| {
         reported(&[leader(0, 100, alive), leader(1, 400, 9_000)], |forge| pause(forge, 0, &[(200, 500)]))
     };

@@ -1,6 +1,6 @@
-//! What is asked of a page.
+//! Inspects the HTML of a report.
 
-/// What a page says, without what it is styled and moved by.
+/// The page without its style and script.
 fn markup(page: &str) -> String {
     let without = |page: &str, tag: &str| {
         let (before, rest) = page.split_once(&format!("<{tag}>")).expect("the page has one");
@@ -10,7 +10,7 @@ fn markup(page: &str) -> String {
     without(&without(page, "style"), "script")
 }
 
-/// The elements' names, in order; panics where one is not closed as it was opened.
+/// The names of the elements, in order. Panics at a mismatched closing tag.
 pub(crate) fn elements(page: &str) -> Vec<String> {
     const VOID: [&str; 4] = ["meta", "input", "br", "!doctype"];
     let markup = markup(page);
