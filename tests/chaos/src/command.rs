@@ -22,7 +22,7 @@ The program locks on the Redis URLs in REDLOCK_NODES, with the TTL in CHAOS_TTL_
 With --fleet sentinel, it asks CHAOS_SENTINELS for the master CHAOS_MASTER_NAME.
 It sends lines to the TCP address in CHAOS_REPORT, and waits for `ok` after each:
   enter NAME [TOKEN]  after it has acquired a lock; a reader sends enter-shared
-  valid MS            the remaining validity (optional, repeatable)
+  valid MS            how long the lock is still valid (optional, repeatable)
   alive               a heartbeat in a long hold without `valid` (optional)
   leave               before it releases the lock
 

@@ -16,4 +16,5 @@ pub mod resource;
 pub mod scenarios;
 pub mod soak;
 mod text;
+mod value;
 pub mod worker;

@@ -1,6 +1,6 @@
 //! Tests the library without each safeguard. If no test fails, the safeguard is useless or untested.
 
-use std::fmt::Write as _;
+use std::fmt::{self, Write as _};
 use std::path::Path;
 
 use redlock::Protections;
@@ -40,6 +40,17 @@ impl Mutant {
 
     pub fn is_killed(&self) -> bool {
         self.simulated.is_some() || self.on_servers.is_some()
+    }
+}
+
+impl fmt::Display for Mutant {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "without {}: ", self.safeguard)?;
+        match self.simulated {
+            Some(seeds) => write!(f, "the simulation fails at seed {}", seeds - 1)?,
+            None => write!(f, "no failure in the simulation")?,
+        }
+        self.on_servers.map_or(Ok(()), |(name, seconds)| write!(f, "; {name} fails in {seconds:.1} s"))
     }
 }
 

@@ -230,7 +230,7 @@ fn keeps_out(scene: &Scene, held: &LockGuard, rival: &Lock) -> Result {
 fn gets_in(guard: &LockGuard, other: &Locks) -> Result {
     let gets_in = rivals::gets_in(guard, other);
     let left = guard.remaining();
-    bad_if(gets_in, format!("two clients hold the lock: the first one is promised it for another {left:.0?}"))
+    bad_if(gets_in, format!("two clients hold the lock: the first one is valid for another {left:.0?}"))
 }
 
 /// Fails if both guards are valid now.

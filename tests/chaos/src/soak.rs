@@ -85,7 +85,7 @@ impl Report {
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { holds, misses, restarts, hangs, .. } = self;
-        writeln!(f, "{holds} holds, {misses} attempts in vain, {restarts} restarts, {hangs} hangs")?;
+        writeln!(f, "{holds} holds, {misses} failed attempts, {restarts} restarts, {hangs} hangs")?;
         writeln!(
             f,
             "{:<28} {:>9} {:>9} {:>9} {:>10} {:>10} {:>9}  verdict",

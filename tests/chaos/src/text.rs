@@ -2,6 +2,29 @@
 
 use std::time::Duration;
 
+use console::measure_text_width;
+
+/// The width at which sentences wrap.
+const WIDTH: usize = 100;
+
+/// Breaks a text that starts at a column into lines with that indent.
+pub(crate) fn wrap(text: &str, indent: usize) -> String {
+    let (mut wrapped, mut column) = (String::new(), indent);
+    for word in text.split(' ') {
+        let width = measure_text_width(word);
+        if column > indent && column + 1 + width > WIDTH {
+            wrapped += &format!("\n{:indent$}", "");
+            column = indent;
+        } else if column > indent {
+            wrapped.push(' ');
+            column += 1;
+        }
+        wrapped += word;
+        column += width;
+    }
+    wrapped
+}
+
 /// A duration with about three digits.
 pub(crate) fn readable(time: Duration) -> String {
     let seconds = time.as_secs_f64();

@@ -26,7 +26,7 @@ pub(super) fn result(summary: &Summary<'_>) -> Value {
         "reason": verdict.reason(),
         "cause": cause,
         "remedy": cause.map(|cause| remedy(cause.kind)),
-        "untested": verdict.untested,
+        "untested": verdict.untested.as_ref().map(|text| format!("untested: {text}")),
         "warnings": verdict.warnings,
         "duration_seconds": summary.seconds(summary.history.span().1),
         "rules": verdict.rules,

@@ -1,11 +1,12 @@
 //! The options of a run, and their defaults.
 
+use std::convert::Infallible;
 use std::ffi::OsString;
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use clap::builder::PossibleValuesParser;
+use clap::builder::EnumValueParser;
 use clap::{Args, ValueEnum as _, value_parser};
 use humantime::format_duration;
 use redlock::backend::redis::RedisConfig;
@@ -13,6 +14,7 @@ use redlock::backend::redis::RedisConfig;
 use crate::fault::{self, FaultKind, Plan, Scope};
 use crate::fleet::{self, Fleet, UrlFleet};
 use crate::program::DockerRun;
+use crate::value::{Lenient, duration, items, normalise, one_of};
 
 /// The default faults for a program. Plain Redlock promises to survive them.
 const BASIC_FAULTS: [FaultKind; 8] = [
@@ -26,7 +28,6 @@ const BASIC_FAULTS: [FaultKind; 8] = [
     FaultKind::LateRelease,
 ];
 const MIN_HANDOVERS: usize = 20;
-const MAX_DURATION: Duration = Duration::from_secs(365 * 24 * 3600);
 
 const KINDS: &str = "\
 The faults to inject, separated by commas
@@ -61,29 +62,28 @@ pub struct Options {
     #[arg(last = true, conflicts_with_all = ["tasks", "names", "no_election", "without"])]
     pub program: Vec<OsString>,
     /// The faults to inject, separated by commas; --help lists them
-    #[arg(long, value_delimiter = ',', value_name = "KINDS", long_help = KINDS)]
-    faults: Vec<Faults>,
+    #[arg(long, value_parser = Lenient(fault_list), value_name = "KINDS", long_help = KINDS)]
+    faults: Vec<FaultList>,
     /// How many nodes fail together [default: mixed; majority for a PROGRAM if nodes lose data]
-    #[arg(long)]
+    #[arg(long, value_parser = Lenient(EnumValueParser::<Scope>::new()))]
     scope: Option<Scope>,
     /// The number of clients [default: 3; without a PROGRAM: 8]
-    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=64))]
+    #[arg(long, value_name = "N", value_parser = Lenient(value_parser!(u32).range(1..=64)))]
     clients: Option<u32>,
     /// How long to inject faults
     #[arg(long = "for", default_value = "60s", value_name = "DURATION", value_parser = duration)]
     pub length: Duration,
     /// The TTL of the locks. The length of the faults depends on it [default: 2s; with --fleet sentinel: 5s]
-    #[arg(long, default_value = "2s", value_name = "DURATION", value_parser = duration)]
-    #[arg(default_value_if("fleet", "sentinel", "5s"), hide_default_value = true)]
-    pub ttl: Duration,
+    #[arg(long, value_name = "DURATION", value_parser = duration)]
+    ttl: Option<Duration>,
     /// The seed of the fault schedule [default: random]
-    #[arg(long)]
+    #[arg(long, value_parser = Lenient(str::parse::<u64>))]
     pub seed: Option<u64>,
     /// Call the run inconclusive with fewer handovers under faults [default: 20]
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = Lenient(str::parse::<usize>))]
     min_handovers: Option<usize>,
     /// End the faults once the run is conclusive and has this many handovers under faults
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = Lenient(str::parse::<usize>))]
     pub until_handovers: Option<usize>,
     /// End the faults at the first violation
     #[arg(long)]
@@ -109,16 +109,17 @@ pub struct Options {
     /// A container in a Docker network needs the gateway of that network, such as 172.17.0.1. Everyone who reaches
     /// the address can use the nodes during the run.
     #[arg(long, default_value_t = Ipv4Addr::LOCALHOST, value_name = "IP", help_heading = "Your program")]
+    #[arg(value_parser = Lenient(str::parse::<Ipv4Addr>))]
     pub listen: Ipv4Addr,
 
     /// process (local Redis), docker, sentinel, memcached, etcd, zookeeper, file, or URLs of running Redis servers
     ///
     /// sentinel is one master with two replicas and three sentinels.
     /// URLs are separated by commas. With them, only the network and the clients fail.
-    #[arg(long, default_value = "process", value_name = "KIND|URLS", help_heading = "Nodes")]
+    #[arg(long, default_value = "process", value_name = "KIND|URLS", value_parser = fleet_name, help_heading = "Nodes")]
     pub fleet: String,
     /// The number of nodes [default: 5; etcd and zookeeper: 3; sentinel and file: 1]
-    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=9), help_heading = "Nodes")]
+    #[arg(long, value_name = "N", value_parser = Lenient(value_parser!(u32).range(1..=9)), help_heading = "Nodes")]
     nodes: Option<u32>,
     /// The maxExpiration of clients that use this library [default: the TTL]
     #[arg(long, value_name = "DURATION", value_parser = duration, help_heading = "Nodes")]
@@ -136,24 +137,40 @@ pub struct Options {
 
     /// The number of tasks in each client
     #[arg(long, default_value_t = 2, value_name = "N", help_heading = "Built-in clients")]
-    #[arg(value_parser = value_parser!(u32).range(1..=16))]
+    #[arg(value_parser = Lenient(value_parser!(u32).range(1..=16)))]
     pub tasks: u32,
     /// The number of contested locks
     #[arg(long, default_value_t = 3, value_name = "N", help_heading = "Built-in clients")]
-    #[arg(value_parser = value_parser!(u32).range(1..=1_000))]
+    #[arg(value_parser = Lenient(value_parser!(u32).range(1..=1_000)))]
     pub names: u32,
     /// Leave out the leader election
     #[arg(long, help_heading = "Built-in clients")]
     pub no_election: bool,
     /// Disable a safeguard of the library, such as quarantine
     #[arg(long, value_name = "SWITCH", hide_possible_values = true, help_heading = "Built-in clients")]
-    #[arg(value_parser = PossibleValuesParser::new(redlock::Protections::NAMES))]
+    #[arg(value_parser = one_of(redlock::Protections::NAMES))]
     pub without: Option<String>,
 }
 
-fn duration(text: &str) -> Result<Duration, String> {
-    let duration = humantime::parse_duration(text).map_err(|error| error.to_string())?;
-    (duration <= MAX_DURATION).then_some(duration).ok_or_else(|| "expected at most 365 days".to_owned())
+/// URLs keep their case, because they may contain passwords.
+fn fleet_name(text: &str) -> Result<String, Infallible> {
+    let url = |item: &str| match item.split_once("://") {
+        Some((scheme, rest)) => format!("{}://{rest}", normalise(scheme)),
+        None => item.to_owned(),
+    };
+    Ok(if text.contains("://") {
+        items(text).map(url).collect::<Vec<_>>().join(",")
+    } else {
+        normalise(text)
+    })
+}
+
+/// The value of one `--faults`. The alias keeps clap from treating the words as separate values.
+type FaultList = Vec<Faults>;
+
+fn fault_list(text: &str) -> Result<FaultList, String> {
+    let list: FaultList = items(text).map(str::parse).collect::<Result<_, _>>()?;
+    if list.is_empty() { Err("expected at least one fault, such as kill".to_owned()) } else { Ok(list) }
 }
 
 /// One word of `--faults`.
@@ -174,10 +191,10 @@ impl std::str::FromStr for Faults {
 impl Options {
     /// Finds mistakes before the run rather than after it.
     pub(super) fn validate(&self) -> Result<(), String> {
-        if self.ttl < Duration::from_millis(10) || self.longest_ttl() < self.ttl {
+        if self.ttl() < Duration::from_millis(10) || self.longest_ttl() < self.ttl() {
             return Err("--ttl must be at least 10ms, and at most --max-ttl".to_owned());
         }
-        if self.once_per.is_some_and(|period| period < 2 * self.ttl) {
+        if self.once_per.is_some_and(|period| period < 2 * self.ttl()) {
             return Err(
                 "--once-per must be at least twice --ttl, because the rule tolerates a start that is one TTL early; \
                         lower --ttl"
@@ -222,7 +239,8 @@ impl Options {
             FaultKind::Promote => fleet.sentinels().is_some(),
             kind => BASIC_FAULTS.contains(kind),
         };
-        let is_chosen = |kind: &FaultKind| match &self.faults[..] {
+        let named = self.faults.concat();
+        let is_chosen = |kind: &FaultKind| match &named[..] {
             [] => possible.contains(kind) && (!self.has_program() || is_basic(kind)),
             named => {
                 named.contains(&Faults::One(*kind)) || named.contains(&Faults::All) && possible.contains(kind)
@@ -254,9 +272,9 @@ impl Options {
     pub(super) fn fault_interval(&self) -> Duration {
         let shortest = Duration::from_millis(200);
         if self.has_program() {
-            self.ttl.max(shortest)
+            self.ttl().max(shortest)
         } else {
-            (self.ttl / 2).clamp(shortest, Duration::from_secs(2))
+            (self.ttl() / 2).clamp(shortest, Duration::from_secs(2))
         }
     }
 
@@ -268,8 +286,12 @@ impl Options {
         self.clients.unwrap_or(if self.has_program() { 3 } else { 8 }) as usize
     }
 
+    pub(super) fn ttl(&self) -> Duration {
+        self.ttl.unwrap_or(Duration::from_secs(if self.fleet == "sentinel" { 5 } else { 2 }))
+    }
+
     pub(super) fn longest_ttl(&self) -> Duration {
-        self.max_ttl.unwrap_or(self.ttl)
+        self.max_ttl.unwrap_or(self.ttl())
     }
 
     pub(super) fn min_handovers(&self) -> usize {
@@ -280,13 +302,13 @@ impl Options {
     pub(super) fn command(&self, plan: &Plan) -> String {
         let time = |duration| format_duration(duration).to_string().replace(' ', "");
         let name = |faults: &Faults| if let Faults::One(kind) = faults { kind.name() } else { "all" };
-        let faults: Vec<_> = self.faults.iter().map(name).collect();
+        let faults: Vec<_> = self.faults.iter().flatten().map(name).collect();
         // URLs may contain passwords.
         let fleet = if self.uses_existing_servers() { "URLS" } else { &self.fleet };
         let options = [
             ("seed", Some(plan.seed.to_string())),
             ("for", Some(time(self.length))),
-            ("ttl", Some(time(self.ttl))),
+            ("ttl", Some(time(self.ttl()))),
             ("timeout", self.has_program().then(|| time(self.timeout))),
             ("once-per", self.once_per.map(time)),
             ("max-ttl", self.max_ttl.map(time)),
@@ -341,9 +363,37 @@ fn quoted(word: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use clap::FromArgMatches as _;
+
+    use super::*;
+
+    fn parse(arguments: &[&str]) -> Options {
+        let command = Options::augment_args(clap::Command::new("test").no_binary_name(true));
+        Options::from_arg_matches(&command.try_get_matches_from(arguments).unwrap()).unwrap()
+    }
+
+    #[test]
+    fn case_and_padding_do_not_change_values() {
+        let plain = "--for=5m --ttl=30s --faults=kill,client-pause --scope=minority --fleet=sentinel --nodes=1 \
+                     --seed=7 --min-handovers=3 --listen=127.0.0.2 --without=quarantine";
+        for (flag, value) in plain.split(' ').map(|option| option.split_once('=').unwrap()) {
+            for end in ["", " ", "\r", ",", ", \r\n"] {
+                let typed = value.to_uppercase().replace(',', ", ") + end;
+                assert_eq!(format!("{:?}", parse(&[flag, &typed])), format!("{:?}", parse(&[flag, value])));
+            }
+        }
+        assert_eq!(parse(&["--fleet", "Sentinel "]).ttl(), Duration::from_secs(5));
+    }
+
+    #[test]
+    fn urls_keep_their_passwords() {
+        let options = parse(&["--fleet", "REDIS://App:SeCret@a, redis://b,\r\n"]);
+        assert_eq!(options.fleet, "redis://App:SeCret@a,redis://b");
+    }
+
     #[test]
     fn the_command_of_a_run_hides_logins_in_urls() {
-        let quoted = super::quoted("psql postgres://app:p@ss@db/x redis://cache a@b");
+        let quoted = quoted("psql postgres://app:p@ss@db/x redis://cache a@b");
         assert_eq!(quoted, "'psql postgres://LOGIN@db/x redis://cache a@b'");
     }
 }

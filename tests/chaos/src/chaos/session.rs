@@ -76,7 +76,7 @@ impl<'a> Session<'a> {
             store: Store { servers: fleet.servers(), protocol, granularity: Duration::ZERO },
             clients: options.clients(),
             length: options.length,
-            ttl: options.ttl,
+            ttl: options.ttl(),
             max_ttl: options.longest_ttl(),
             interval: options.fault_interval(),
         };

@@ -12,12 +12,13 @@ use crate::diagnosis::{Explanations, main_causes};
 use crate::history::{Event, History, ProgramRun, Workload};
 use crate::oracle::{Outcome, Percentiles, Status, Terms, Updates, Verdict};
 use crate::report::remedy;
-use crate::text::{count, grouped, readable};
+use crate::text::{count, grouped, readable, wrap};
 
 /// The number of violations that are printed for each rule.
 const MAX_EXAMPLES: usize = 3;
 /// The number of violations whose commands are printed. Each has another kind of cause.
 const MAX_EXPLAINED: usize = 2;
+const LABEL_WIDTH: usize = 18;
 
 pub(super) struct Summary<'a> {
     pub(super) history: &'a History,
@@ -36,7 +37,10 @@ impl fmt::Display for Summary<'_> {
             Outcome::Failed => title.red(),
             Outcome::Inconclusive => title.yellow(),
         };
-        writeln!(f, "{title}: {}", self.verdict.reason())?;
+        writeln!(f, "{title}: {}", wrap(&self.verdict.headline(), outcome.title().len() + 2))?;
+        if let Some(untested) = self.verdict.caveat() {
+            headline(f, "Not tested:", untested)?;
+        }
         if let Some((_, cause)) = main_causes(self.explanations).first() {
             headline(f, "Cause:", &cause.text)?;
             headline(f, "Remedy:", remedy(cause.kind))?;
@@ -49,11 +53,12 @@ impl fmt::Display for Summary<'_> {
         writeln!(f)?;
         self.explanations(f)?;
         self.statistics(f)?;
-        line(f, "repeat", &self.history.run.command)?;
+        // These lines are not wrapped, so that they can be copied.
+        row(f, "repeat", &self.history.run.command)?;
         if let Some(path) = self.history_file {
-            line(f, "history", path.display())?;
+            row(f, "history", path.display())?;
         }
-        line(f, "report", self.report.display())
+        row(f, "report", self.report.display())
     }
 }
 
@@ -78,11 +83,14 @@ impl Summary<'_> {
                 Status::Failed => status.red(),
                 Status::NotExercised => status.yellow(),
             };
-            line(f, result.rule.title(), format!("{status:<14} {}", result.evidence))?;
+            row(f, result.rule.title(), format!("{status:<14} {}", result.evidence))?;
             let violations = self.verdict.violations.iter().filter(|violation| violation.rule == result.rule);
             for violation in violations.take(MAX_EXAMPLES) {
-                let detail = violation.detail.replace('\n', "\n      ");
-                writeln!(f, "    at {:.1} s: {detail}", self.seconds(violation.span.0))?;
+                let time = format!("    at {:.1} s: ", self.seconds(violation.span.0));
+                let mut lines = violation.detail.lines();
+                writeln!(f, "{time}{}", wrap(lines.next().unwrap_or_default(), time.len()))?;
+                // Further lines are the output of `--check`.
+                lines.try_for_each(|output| writeln!(f, "      {output}"))?;
             }
             if result.violations > MAX_EXAMPLES {
                 writeln!(f, "    and {} more", grouped(result.violations - MAX_EXAMPLES))?;
@@ -94,6 +102,7 @@ impl Summary<'_> {
     fn explanations(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut shown: Vec<_> = main_causes(self.explanations).iter().map(|(index, _)| *index).collect();
         shown.truncate(MAX_EXPLAINED);
+        let main = shown.first().copied();
         // Each violated rule gets an explanation, even without a cause.
         let rule = |index: usize| self.verdict.violations[index].rule;
         for &index in self.explanations.keys() {
@@ -104,7 +113,7 @@ impl Summary<'_> {
         for index in shown {
             let (title, at) = (rule(index).title(), self.seconds(self.verdict.violations[index].span.0));
             writeln!(f, "{}", style(format!("Violation of {title} at {at:.3} s")).bold())?;
-            explanation::write(f, &self.explanations[&index])?;
+            explanation::write(f, &self.explanations[&index], main == Some(index))?;
             writeln!(f)?;
         }
         Ok(())
@@ -133,10 +142,13 @@ impl Summary<'_> {
             )?;
         }
         if figures.late_overlaps > 0 {
-            let overlaps = count(figures.late_overlaps, "overlap", "overlaps");
+            let overlaps = count(figures.late_overlaps, "overlap", "overlaps") + " with the next holder";
             let cause = match figures.unexplained_overlaps {
                 0 if !self.verdict.is_good() => " after a pause or expiry".to_owned(),
-                0 => " after a pause or expiry; only fencing stops these".to_owned(),
+                0 => {
+                    " after a pause or expiry; no lock prevents that, so protect the data with fencing tokens"
+                        .to_owned()
+                }
                 unexplained => format!(", {unexplained} of them without a pause"),
             };
             line(f, "late work", overlaps + &cause)?;
@@ -149,11 +161,7 @@ impl Summary<'_> {
                     "restarts",
                     format!("{failed_exits} after the program exited with an error, such as code {code}"),
                 )?;
-                line(
-                    f,
-                    "",
-                    "That is no violation, and faults can cause it. --show-output shows the messages.",
-                )
+                line(f, "", "Faults can cause such exits. --show-output shows the messages.")
             }
             Workload::Program(_) => Ok(()),
         }
@@ -175,11 +183,15 @@ impl Summary<'_> {
 }
 
 fn headline(f: &mut fmt::Formatter<'_>, label: &str, text: &str) -> fmt::Result {
-    writeln!(f, "{} {}", style(label).bold(), explanation::wrap(text, label.len() + 1))
+    writeln!(f, "{} {}", style(label).bold(), wrap(text, label.len() + 1))
 }
 
 fn line(f: &mut fmt::Formatter<'_>, label: &str, text: impl fmt::Display) -> fmt::Result {
-    writeln!(f, "  {label:<18} {text}")
+    row(f, label, wrap(&text.to_string(), LABEL_WIDTH + 3))
+}
+
+fn row(f: &mut fmt::Formatter<'_>, label: &str, text: impl fmt::Display) -> fmt::Result {
+    writeln!(f, "  {label:<LABEL_WIDTH$} {text}")
 }
 
 fn counts(counts: &[(String, usize)]) -> String {

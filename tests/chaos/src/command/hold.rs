@@ -9,6 +9,7 @@ use std::{env, io, thread};
 use clap::Args;
 
 use crate::program::{Reporter, keeper};
+use crate::value::Lenient;
 
 /// A hold that is killed, or never ends, counts until its last heartbeat.
 const HEARTBEAT: Duration = Duration::from_millis(50);
@@ -22,7 +23,7 @@ pub(crate) struct Options {
     #[arg(short, long)]
     shared: bool,
     /// The fencing token of the hold [default: REDLOCK_FENCING_TOKEN, if set]
-    #[arg(long)]
+    #[arg(long, value_parser = Lenient(str::parse::<u64>))]
     token: Option<u64>,
     /// The work to do. Its exit code is passed on
     #[arg(last = true, required = true)]

@@ -5,22 +5,23 @@ use redlock::Protections;
 use redlock_simulation::model::{self, BOUNDS, Bound};
 
 use crate::command::Good;
+use crate::value::{Lenient, one_of};
 
 #[derive(Args)]
 pub(crate) struct Options {
     /// The bounds to check [default: the small ones]
+    #[arg(value_parser = Lenient(str::parse::<String>))]
     bounds: Vec<String>,
     /// Check all bounds
     #[arg(long, conflicts_with = "bounds")]
     all: bool,
     /// Disable this safeguard
-    #[arg(long, value_name = "SWITCH")]
+    #[arg(long, value_name = "SWITCH", value_parser = one_of(Protections::NAMES))]
     without: Option<String>,
 }
 
 pub(crate) fn run(options: &Options) -> Good {
-    let on = options.without.as_deref().map_or(Some(Protections::default()), Protections::without);
-    let on = on.ok_or("there is no such safeguard")?;
+    let on = options.without.as_deref().and_then(Protections::without).unwrap_or_default();
     let mut is_good = true;
     for bound in chosen(options)? {
         let report = model::check(bound, on);

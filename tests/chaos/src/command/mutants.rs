@@ -10,6 +10,7 @@ use redlock_testkit::marked::Marks;
 
 use crate::command::Good;
 use crate::mutants::{Mutant, to_markdown};
+use crate::value::Lenient;
 
 #[derive(Args)]
 pub(crate) struct Options {
@@ -17,7 +18,7 @@ pub(crate) struct Options {
     #[arg(long)]
     fast: bool,
     /// How many seeds a mutant must survive in the simulation
-    #[arg(long, default_value_t = 10_000)]
+    #[arg(long, default_value_t = 10_000, value_parser = Lenient(str::parse::<u64>))]
     seeds: u64,
     /// Write the table into this file, between its markers
     #[arg(long, value_name = "FILE")]
@@ -30,7 +31,7 @@ pub(crate) fn run(options: &Options) -> Good {
         .iter()
         .filter(|safeguard| !(options.fast && ON_REAL_SERVERS.contains(safeguard)))
         .filter_map(|safeguard| Mutant::try_out(safeguard, options.seeds, chaos.as_deref()))
-        .inspect(|mutant| eprintln!("{mutant:?}"))
+        .inspect(|mutant| eprintln!("{mutant}"))
         .collect();
     let table = to_markdown(&mutants);
     print!("{table}");

@@ -8,19 +8,22 @@ use redlock::Protections;
 use crate::command::Good;
 use crate::fleet::FleetError;
 use crate::scenarios::{self, Finding, Scenario};
+use crate::text::wrap;
+use crate::value::{Lenient, one_of};
 
 #[derive(Args)]
 pub(crate) struct Options {
     /// The scenarios to run [default: all]
+    #[arg(value_parser = Lenient(str::parse::<String>))]
     names: Vec<String>,
     /// List the scenarios
     #[arg(long)]
     list: bool,
     /// The kind of nodes
-    #[arg(long, default_value = "process", value_parser = clap::builder::PossibleValuesParser::new(scenarios::KINDS))]
+    #[arg(long, default_value = "process", value_parser = one_of(scenarios::KINDS))]
     fleet: String,
     /// Disable this safeguard
-    #[arg(long, value_name = "SWITCH", value_parser = clap::builder::PossibleValuesParser::new(Protections::NAMES))]
+    #[arg(long, value_name = "SWITCH", value_parser = one_of(Protections::NAMES))]
     without: Option<String>,
 }
 
@@ -28,7 +31,11 @@ pub(crate) fn run(options: &Options) -> Good {
     let chosen = chosen(&options.names)?;
     if options.list {
         for scenario in chosen {
-            println!("{:<28} {} ({})", scenario.name, scenario.about, scenario.source);
+            println!(
+                "{:<28} {}",
+                scenario.name,
+                wrap(&format!("{} ({})", scenario.about, scenario.source), 29)
+            );
         }
         return Ok(true);
     }

@@ -8,20 +8,21 @@ use redlock::Protections;
 use redlock_simulation::simulation;
 
 use crate::command::Good;
+use crate::value::{Lenient, one_of};
 
 #[derive(Args)]
 pub(crate) struct Options {
     /// The number of seeds
-    #[arg(long, default_value_t = 20_000)]
+    #[arg(long, default_value_t = 20_000, value_parser = Lenient(str::parse::<u64>))]
     seeds: u64,
     /// The first seed
-    #[arg(long, default_value_t = 0)]
+    #[arg(long, default_value_t = 0, value_parser = Lenient(str::parse::<u64>))]
     from: u64,
     /// Run only this plan
-    #[arg(long, value_parser = clap::builder::PossibleValuesParser::new(simulation::plan_names()))]
+    #[arg(long, value_parser = one_of(simulation::plan_names()))]
     plan: Option<String>,
     /// Disable this safeguard
-    #[arg(long, value_name = "SWITCH", value_parser = clap::builder::PossibleValuesParser::new(Protections::NAMES))]
+    #[arg(long, value_name = "SWITCH", value_parser = one_of(Protections::NAMES))]
     without: Option<String>,
 }
 

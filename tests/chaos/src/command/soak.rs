@@ -6,11 +6,12 @@ use clap::Args;
 
 use crate::command::Good;
 use crate::soak;
+use crate::value::duration;
 
 #[derive(Args)]
 pub(crate) struct Options {
     /// The duration of the test
-    #[arg(long = "for", default_value = "10m", value_name = "DURATION", value_parser = humantime::parse_duration)]
+    #[arg(long = "for", default_value = "10m", value_name = "DURATION", value_parser = duration)]
     length: Duration,
 }
 

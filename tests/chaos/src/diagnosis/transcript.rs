@@ -197,11 +197,11 @@ impl Transcript<'_> {
     fn add_hold(&mut self, hold: &Hold<'_>) {
         let token = hold.token.map_or_else(String::new, |token| format!(" with token {token}"));
         let mode = if hold.is_shared { " as a reader" } else { "" };
-        self.add_event(hold.entered, hold.client, format!("enters {}{mode}{token}", hold.name));
+        self.add_event(hold.entered, hold.client, format!("starts work on {}{mode}{token}", hold.name));
         // An earlier end can be the tool's own estimate.
         let claim = (hold.valid_until > hold.ended).then(|| self.trace.timeline.time(hold.valid_until));
         let validity = claim.map_or_else(String::new, |time| format!(" (valid until {time})"));
-        self.add_event(hold.ended, hold.client, format!("ends its hold{validity}"));
+        self.add_event(hold.ended, hold.client, format!("ends its work{validity}"));
     }
 
     fn add_event(&mut self, at: u64, client: usize, note: String) {

@@ -7,7 +7,7 @@ use super::Action;
 #[non_exhaustive]
 pub enum FleetError {
     /// This kind of fleet does not support the action.
-    #[error("{fleet}: {action:?} cannot be done to such nodes")]
+    #[error("the fleet `{fleet}` does not support the action {action:?}")]
     Unsupported { fleet: &'static str, action: Action },
     /// The operation failed.
     #[error("{node}: {detail}")]

@@ -4,6 +4,7 @@ use super::{
     DockerFleet, EtcdFleet, FileFleet, Fleet, FleetError, MemcachedFleet, ProcessFleet, SentinelFleet,
     UrlFleet, ZooKeeperFleet,
 };
+use crate::value::items;
 
 /// The kinds of fleets that the tool can start, each with its default number of nodes.
 pub const KINDS: [(&str, usize); 7] = [
@@ -32,13 +33,13 @@ pub fn open(kind: &str, nodes: usize) -> Result<Box<dyn Fleet>, FleetError> {
         "zookeeper" => Ok(Box::new(ZooKeeperFleet::start(nodes)?)),
         "file" => Ok(Box::new(FileFleet::start(nodes)?)),
         urls if urls.contains("://") => {
-            let urls = urls.split(',').map(|url| url.trim().to_owned()).filter(|url| !url.is_empty());
+            let urls = items(urls).map(str::to_owned);
             Ok(Box::new(UrlFleet::with_prefix(urls.collect(), UrlFleet::PREFIX)?))
         }
         other => Err(FleetError::Failed {
             node: "--fleet".to_owned(),
             detail: format!(
-                "`{other}` is no kind of fleet; expected one of {}, or URLs such as \
+                "there is no fleet `{other}`; expected one of {}, or URLs such as \
                  redis://10.0.0.1:6379,redis://10.0.0.2:6379,redis://10.0.0.3:6379",
                 KINDS.map(|(name, _)| name).join(", ")
             ),

@@ -61,7 +61,7 @@ impl Fleet for ZooKeeperFleet {
     }
 
     fn config(&self, reached_at: &[String]) -> String {
-        // The setting below equals 5.5 ticks of 200 ms.
+        // `touchDelay` is 5.5 ticks of 200 ms.
         text::table("zookeeper", "addrs", reached_at, RedisConfig::DEFAULT_PREFIX)
             + "touchDelay = \"1100ms\"\n"
     }

@@ -14,20 +14,23 @@ pub(super) fn untested(history: &History, indexed: &IndexedHistory<'_>) -> Optio
     let ttl = from_millis(history.run.ttl_millis);
     let longest = indexed.holds.iter().map(|hold| hold.certain_until - hold.acquired_at).max()?;
     let renewal = if program.reports_validity {
-        (longest <= ttl).then_some("untested: renewal, because no valid hold outlasted the TTL")?
-    } else if indexed.holds.iter().any(|hold| hold.token.is_some()) {
-        "untested without `valid`: renewal, and validity and tokens after a pause"
+        (longest <= ttl)
+            .then_some("lock renewal, because no client held a lock for longer than its TTL")?
+            .to_owned()
     } else {
-        "untested without `valid`: renewal, and validity after a pause"
+        let has_tokens = indexed.holds.iter().any(|hold| hold.token.is_some());
+        format!(
+            "lock renewal, and {} after a client's pause. To test them, let your program report how long its lock is \
+             still valid (see --help)",
+            if has_tokens { "expiry and token order" } else { "expiry" }
+        )
     };
     // A second holder shows only if it enters during a hold, and short holds rarely overlap.
     let is_delay = |event: &Event| matches!(event, Event::Client { what: ClientEvent::Delayed { .. }, .. });
     Some(if longest < ttl / 4 && !history.events.iter().any(is_delay) {
-        format!(
-            "{renewal}; also untested: quorum and release, because all holds were short and the tool extended none"
-        )
+        format!("{renewal}. The holds were also too short to test quorum and release")
     } else {
-        renewal.to_owned()
+        renewal
     })
 }
 

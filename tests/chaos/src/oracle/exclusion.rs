@@ -62,9 +62,11 @@ fn violation(
 ) -> Violation {
     let (first, second) = (earlier.hold, later.hold);
     let from = second.acquired_at;
+    let task = if first.client == second.client { "another task of " } else { "" };
+    let (old, new) = (format!("{task}{}", holder(first)), holder(second));
     let detail = if from < first.certain_until {
         let both = match first.certain_until.min(second.certain_until) {
-            until if until > from => format!(", and both held it for at least {}", between(from, until)),
+            until if until > from => format!(" (overlap: {})", between(from, until)),
             _ => String::new(),
         };
         let renewed = |hold: &Hold<'_>| indexed.foreign_renewals.get(&(hold.client, hold.id));
@@ -77,12 +79,10 @@ fn violation(
         };
         let began = if second.is_continued { still_held(second) } else { "acquired it" };
         let held = if first.is_continued { still_held(first) } else { "held it" };
-        let (first, second) = (holder(first), holder(second));
-        format!("two holders of {name}: {second} {began} while {first} {held}{both}")
+        format!("two holders of {name}: {new} {began} while {old} {held}{both}")
     } else {
         let early = between(from, earlier.end);
-        let (first, second) = (holder(first), holder(second));
-        format!("two holders of {name}: {second} acquired it {early} before the validity of {first} ended")
+        format!("two holders of {name}: {new} acquired it {early} before the validity of {old} ended")
     };
     Violation {
         rule: Rule::MutualExclusion,

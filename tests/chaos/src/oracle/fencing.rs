@@ -16,7 +16,11 @@ pub(super) fn violations(indexed: &IndexedHistory<'_>) -> Vec<Violation> {
             if let Some(earlier) = conflicting.filter(|conflicting| hold.token <= conflicting.token) {
                 violations.push(Violation {
                     rule: Rule::TokenOrder,
-                    detail: format!("{name} was held by {} after {}", holder(hold), holder(earlier)),
+                    detail: format!(
+                        "the fencing token of {name} did not increase: {} held it after {}",
+                        holder(hold),
+                        holder(earlier)
+                    ),
                     span: (hold.acquired_at, hold.acquired_at),
                     holds: vec![(earlier.client, earlier.id), (hold.client, hold.id)],
                 });

@@ -59,15 +59,15 @@ impl<'h> Form<'h> {
             return;
         }
         let Some(process) = self.processes.get_mut(&client) else {
-            return self.reject(at, client, None, "does something before it has started");
+            return self.reject(at, client, None, "has an event before its start");
         };
         if process.ended && !matches!(what, ClientEvent::Starved { .. }) {
-            return self.reject(at, client, None, "does something after it has ended");
+            return self.reject(at, client, None, "has an event after it has ended");
         }
         let problem = match what {
             ClientEvent::Started { .. } => None,
             ClientEvent::Starved { from } => {
-                (*from > at).then_some((None, "was starved from a time to an earlier one"))
+                (*from > at).then_some((None, "recorded a wait for the CPU that ends before it begins"))
             }
             ClientEvent::Ended => {
                 process.ended = true;
@@ -75,7 +75,7 @@ impl<'h> Form<'h> {
                     matches!(state, HoldState::Wanted | HoldState::Held | HoldState::Releasing)
                 };
                 let left = process.holds.iter().find(|(_, state)| open(state));
-                left.map(|(hold, _)| (Some(*hold), "ended with a hold that has no end"))
+                left.map(|(hold, _)| (Some(*hold), "exited with an open hold"))
             }
             ClientEvent::Added { hold, element, fenced, unfenced } => {
                 if *fenced == Write::Done || *unfenced == Write::Done {
@@ -118,7 +118,7 @@ impl<'h> Form<'h> {
         if self.faults_repaired && !self.sets && self.accepted {
             self.report(
                 at,
-                "the resource was updated, and what it had in the end is missing".to_owned(),
+                "the resource was updated, but its final content is missing".to_owned(),
                 Vec::new(),
             );
         }
@@ -143,18 +143,16 @@ impl Process {
         let state = self.holds.get(&hold).copied();
         let (next, problem) = match (what, state) {
             (ClientEvent::Wants { .. }, None) => (Wanted, None),
-            (ClientEvent::Wants { .. }, Some(state)) => {
-                (state, Some("wants under a number that it has used"))
-            }
+            (ClientEvent::Wants { .. }, Some(state)) => (state, Some("reused the id of a hold")),
             (ClientEvent::GaveUp { .. }, Some(Wanted)) => (GivenUp, None),
             (ClientEvent::Acquired { valid_until, .. }, Some(Wanted)) => {
-                (Held, (*valid_until < at).then_some("acquired what was valid no longer"))
+                (Held, (*valid_until < at).then_some("acquired an expired lock"))
             }
             (ClientEvent::Holds { valid_until, .. }, Some(Held)) => {
                 let problem = if self.lost.contains(&hold) {
-                    Some("holds what it has lost")
+                    Some("holds a lost lock")
                 } else {
-                    (*valid_until < at).then_some("holds what is valid no longer")
+                    (*valid_until < at).then_some("holds an expired lock")
                 };
                 (Held, problem)
             }
@@ -173,10 +171,10 @@ impl Process {
             (ClientEvent::Releases { .. }, Some(Held)) => (Releasing, None),
             (ClientEvent::Released { .. }, Some(Releasing)) => (Released, None),
             (ClientEvent::Released { .. }, state) => {
-                (state.unwrap_or(Released), Some("has released what it did not begin to release"))
+                (state.unwrap_or(Released), Some("finished a release that it had not begun"))
             }
             (ClientEvent::GaveUp { .. } | ClientEvent::Acquired { .. }, state) => {
-                (state.unwrap_or(GivenUp), Some("got, or gave up, what it did not want"))
+                (state.unwrap_or(GivenUp), Some("finished an acquire that it had not begun"))
             }
             (_, state) => {
                 (state.unwrap_or(GivenUp), Some("does something with a lock that it does not have"))

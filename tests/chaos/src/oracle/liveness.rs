@@ -111,7 +111,7 @@ fn slow_waits(history: &History, indexed: &IndexedHistory<'_>) -> Vec<Violation>
             violations.push(Violation {
                 rule: Rule::Liveness,
                 detail: format!(
-                    "client {} has waited for {} for {} although a majority of nodes was up, and had been for {}",
+                    "client {} waited for the free lock {} for {}, although a majority of the nodes had been healthy for {}",
                     wait.client,
                     own_lock(wait.client),
                     between(from, to),
@@ -138,7 +138,7 @@ fn after_faults(indexed: &IndexedHistory<'_>) -> Vec<Violation> {
             }
         }
         if process.ended_at.is_none() {
-            violations.push(violation(process, faults_repaired, "did not end"));
+            violations.push(violation(process, faults_repaired, "did not exit"));
         }
     }
     violations
@@ -147,7 +147,7 @@ fn after_faults(indexed: &IndexedHistory<'_>) -> Vec<Violation> {
 fn violation(process: &Process<'_>, faults_repaired: u64, what: &str) -> Violation {
     Violation {
         rule: Rule::Liveness,
-        detail: format!("client {} {what} although there were no faults any more", process.client),
+        detail: format!("client {} {what} after the faults had ended", process.client),
         span: (faults_repaired, process.ended_at.unwrap_or(faults_repaired).max(faults_repaired)),
         holds: Vec::new(),
     }

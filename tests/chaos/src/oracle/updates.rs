@@ -16,7 +16,7 @@ fn violation(hold: &Hold<'_>, added: &Added<'_>) -> Violation {
     Violation {
         rule: Rule::FencedUpdates,
         detail: format!(
-            "the update {} of client {} {token} of {} was accepted, and is lost",
+            "the resource accepted the update {} of client {} {token} for {}, and then lost it",
             added.element, hold.client, hold.name
         ),
         span: (added.at, added.at),

@@ -36,8 +36,21 @@ impl Verdict {
         }
     }
 
-    /// The reason for the outcome, in one line.
+    /// The untested behaviour, if the run has passed.
+    pub(crate) fn caveat(&self) -> Option<&str> {
+        self.untested.as_deref().filter(|_| self.outcome() == Outcome::Passed)
+    }
+
+    /// The headline and the caveat, in one line.
     pub fn reason(&self) -> String {
+        match self.caveat() {
+            Some(untested) => format!("{}; untested: {untested}", self.headline()),
+            None => self.headline(),
+        }
+    }
+
+    /// The reason for the outcome.
+    pub(crate) fn headline(&self) -> String {
         let handovers = count(self.figures.handovers, "handover", "handovers");
         let is_checked =
             self.rules.iter().any(|result| result.rule == Rule::DataCheck && result.exercised > 0);
@@ -48,10 +61,7 @@ impl Verdict {
                 "the data check succeeded; the program reported no holds, so nothing else was tested"
                     .to_owned()
             }
-            None => match &self.untested {
-                Some(untested) => format!("no violation in {handovers} under faults; {untested}"),
-                None => format!("no violation in {handovers} under faults"),
-            },
+            None => format!("no violation in {handovers} under faults"),
         };
         match self.interrupted_after {
             Some(time) => format!("{reason} (interrupted after {:.0} s)", time.as_secs_f64()),

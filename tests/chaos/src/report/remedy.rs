@@ -5,14 +5,16 @@ use crate::diagnosis::CauseKind;
 pub(crate) const fn remedy(kind: CauseKind) -> &'static str {
     use CauseKind::*;
     match kind {
-        NoAcquire | TooFewGrants => "enter only if more than half of all nodes have granted the same attempt",
+        NoAcquire | TooFewGrants => {
+            "start work only if more than half of all nodes have granted the same attempt"
+        }
         StaleReply => "close a connection after a timeout",
         DifferentKeys => "use the same key and database in all clients",
         GrantedTwice | SetWithoutNx | CheckThenSet | NoTtl => {
             "acquire with one command, `SET key value NX PX ttl`"
         }
         LateGrant | TokenAfterExpiry => {
-            "read a clock before the acquire, and enter only if enough of the TTL is left"
+            "read a clock before the acquire, and start work only if enough of the TTL is left"
         }
         SameValue => "use a new random value for each attempt",
         DeleteWithoutCheck | IneffectiveOwnerCheck | CheckThenDelete | DeleteAfterFailedAttempt => {
@@ -22,7 +24,7 @@ pub(crate) const fn remedy(kind: CauseKind) -> &'static str {
         TtlShortened | IneffectiveRenewal | RenewalWithoutCheck | RenewalOverwrites => {
             "renew with one script that calls `PEXPIRE` only if the key still has your value"
         }
-        NodeLostKey => "let a node that may have lost keys grant nothing for the longest TTL",
+        NodeLostKey => "after a node has lost data, keep it out of the quorum for the longest TTL",
         ValidityTooLong | LateRenewal => {
             "count at most one TTL, on a monotonic clock, from before the command is sent"
         }

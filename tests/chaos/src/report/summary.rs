@@ -23,7 +23,7 @@ pub(super) fn headline(timeline: &Timeline<'_>, verdict: &Verdict) -> Markup {
             div {
                 h1 { (verdict.outcome().title()) }
                 p {
-                    (sentence(&verdict.reason())) ". The run took " (between(timeline.scale.from, timeline.scale.to)) ", with "
+                    (sentence(&verdict.headline())) ". The run took " (between(timeline.scale.from, timeline.scale.to)) ", with "
                     (count(run.clients, "client", "clients")) ", " (count(run.nodes.len(), "node", "nodes"))
                     " and " (count(faults, "fault", "faults")) "."
                 }
@@ -43,6 +43,7 @@ pub(super) fn headline(timeline: &Timeline<'_>, verdict: &Verdict) -> Markup {
 pub(super) fn notices(verdict: &Verdict) -> Markup {
     let figures = &verdict.figures;
     html! {
+        @if let Some(untested) = verdict.caveat() { p.notice { "Not tested: " (sentence(untested)) "." } }
         @for warning in &verdict.warnings { p.notice { "Warning: " (warning) "." } }
         // In a failed run, this advice would compete with the remedy.
         @if figures.late_overlaps > 0 && verdict.is_good() {

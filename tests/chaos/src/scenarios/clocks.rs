@@ -17,7 +17,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .source("Kleppmann 2016")
         .patient().kills(&["clock_guard"]),
     scenario("clocks-jump-together", clocks_jump_together)
-        .about("all nodes agree with each other that a lock has expired, for one wrong source of time has set all their clocks")
+        .about("one wrong time source advances all clocks, and the lock expires early on every node")
         .source("Kleppmann 2016")
         .patient().kills(&["own_clock"]),
     scenario("fast-nodes", fast_nodes)
@@ -32,7 +32,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .on("memcached")
         .patient(),
     scenario("memcached-stopped", memcached_stopped)
-        .about("a server that stood still runs what has queued up by the time at which it stopped, and the lock ends early")
+        .about("a paused server executes queued requests with its stale clock, and the lock expires early")
         .source("our own experiments: with relative exptimes two holders in 5 of 5 tries")
         .on("memcached").nodes(1).kills(&["stale_deadline"]),
 ];

@@ -21,29 +21,35 @@ use crate::worker::{DELAY, Habit, name_of};
 
 pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("leader-killed", leader_killed)
-        .about("a leader dies that has asked for some time to let what it has begun come to its end, and the next one leads without it")
+        .about("a leader dies, and the next one starts before the takeover delay has passed")
         .source("Chubby's and Consul's lock-delay")
-        .ttl(2_000).kills(&["takeover_delay"]),
+        .ttl(2_000)
+        .kills(&["takeover_delay"]),
     scenario("zookeeper-candidate-killed", leader_killed)
-        .about("a leader dies that has asked for some time to let what it has begun come to its end, and the next one leads without it")
+        .about("a leader dies, and the next one starts before the takeover delay has passed")
         .source("Chubby's and Consul's lock-delay")
-        .on("zookeeper").ttl(2_000),
+        .on("zookeeper")
+        .ttl(2_000),
     scenario("leader-cut-off", leader_cut_off)
         .about("a leader that no node answers any more works on while the next one leads")
         .source("Kubernetes; Chubby (sessions in jeopardy)")
-        .ttl(1_000).kills(&["stop_in_time"]),
+        .ttl(1_000)
+        .kills(&["stop_in_time"]),
     scenario("leader-steps-down", leader_steps_down)
         .about("a leader that steps down resigns first and ends its work later, beside the next leader's")
         .source("client-go's release on cancel (the work may go on behind it)")
-        .ttl(1_000).kills(&["await_work"]),
+        .ttl(1_000)
+        .kills(&["await_work"]),
     scenario("leader-kept", leader_kept)
         .about("two of five nodes die, and the leader changes, or there is none")
         .source("elections on one server, or on one with a replica")
-        .nodes(5).ttl(2_000),
+        .nodes(5)
+        .ttl(2_000),
     scenario("phantom-win", phantom_win)
         .about("a campaign returns a leadership that has ended already")
         .source("callbacks of elections that do not look at the time again")
-        .ttl(300).kills(&["campaign_recheck"]),
+        .ttl(300)
+        .kills(&["campaign_recheck"]),
 ];
 
 fn leader_killed(scene: &Scene) -> Result {
@@ -103,7 +109,7 @@ fn leader_steps_down(scene: &Scene) -> Result {
         Ok(_) if leader.works() => {
             return bad("a leader that steps down works on beside the next one");
         }
-        _ => return Err(Unplayed::TooSlow("the next candidate had lost its patience").into()),
+        _ => return Err(Unplayed::TooSlow("the next candidate had timed out").into()),
     }
     leader.may_end();
     let _next = block_on(other.election(NAME).wait_at_most(LIMIT).campaign())?;
@@ -118,7 +124,7 @@ fn leader_kept(scene: &Scene) -> Result {
     let impatient = other.election(NAME).wait_at_most(scene.ttl() * 3 / 2);
     match block_on(impatient.campaign()) {
         Err(CampaignError::Acquire(AcquireError::Busy { .. } | AcquireError::Unavailable { .. })) => {}
-        Ok(_) => return bad("another one leads"),
+        Ok(_) => return bad("the leader has changed"),
         Err(error) => return Err(error.into()),
     }
     let leads = leader.works() && !leader.term.remaining().is_zero();
@@ -146,7 +152,7 @@ fn phantom_win(scene: &Scene) -> Result {
         let is_past: Result<bool> =
             campaign.join().unwrap_or_else(|_| Err("a candidate has panicked".into()));
         is_held_up?;
-        bad_if(is_past?, "a candidate is told that it leads when that is over")
+        bad_if(is_past?, "a campaign returns a term that has ended")
     })
 }
 

@@ -19,15 +19,15 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .source("clients that stay with one member; an election takes a moment")
         .on("etcd").ttl(OUTLASTS_ELECTION),
     scenario("etcd-leader-stopped", leader_stopped)
-        .about("a leader that stood still, and does not know that there is another one, tells its client that the lock is still held")
+        .about("a paused leader misses the election of its successor, and confirms a lock that is lost")
         .source("etcd (a leader of old answers keep-alives); Jepsen's analysis of etcd 3.4.3")
         .on("etcd").ttl(2_000),
     scenario("etcd-leader-returns", leader_returns)
-        .about("a leader that stood still goes on, and revokes leases which have been kept alive with the others meanwhile")
+        .about("a paused leader resumes, and revokes leases that the other members have renewed")
         .source("etcd (3.4 and 3.5 before the end of 2023)")
         .on("etcd").ttl(6_000),
     scenario("etcd-cut-off", cut_off)
-        .about("a client that reaches no member any more believes in its lock when somebody else has it")
+        .about("a client that is cut off treats its lock as valid while another client holds it")
         .source("Kubernetes; etcd")
         .on("etcd").ttl(2_000),
     scenario("etcd-revoked", revoked)
@@ -39,11 +39,11 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .source("clients that stay with one member; an election takes a moment")
         .on("zookeeper").ttl(OUTLASTS_ELECTION),
     scenario("zookeeper-stopped", stopped)
-        .about("members that stood still end sessions as soon as they go on, by what they knew before, while a holder counts on more")
+        .about("paused members expire a session when they resume, before its lock's validity ends")
         .source("the documentation of ZooKeeper's sessions: members pass signs of life on twice a tick, not at once")
         .on("zookeeper"),
     scenario("zookeeper-cut-off", cut_off)
-        .about("a client that reaches no member any more believes in its lock when somebody else has it")
+        .about("a client that is cut off treats its lock as valid while another client holds it")
         .source("Curator: a client that is cut off is not told that its session is over")
         .on("zookeeper").ttl(2_000),
 ];
@@ -99,9 +99,7 @@ fn leader_returns(scene: &Scene) -> Result {
     })?;
     match (rival, guard.is_valid()) {
         (Some(rival), true) => both_hold(&guard, &rival),
-        (Some(_), false) | (None, false) => {
-            bad("a lock that was renewed is lost when the leader of old goes on")
-        }
+        (Some(_), false) | (None, false) => bad("a renewed lock is lost when the old leader resumes"),
         (None, true) => Ok(Finding::Good),
     }
 }

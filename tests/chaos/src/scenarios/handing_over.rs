@@ -15,7 +15,7 @@ use super::{Result, Scenario, Scene, bad, bad_if, scenario};
 
 pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("handed-over", handed_over)
-        .about("whose lock was handed on goes on believing that it is his, or shares his token with the next one")
+        .about("a guard stays valid after a hand-over, or shares its token with the next holder")
         .source("Dice, Marathe and Shavit 2012 (lock cohorting); our own randomized checker")
         .patient().kills(&["handoff_hold", "handoff_token"]),
     scenario("handed-over-late", handed_over_late)
@@ -23,7 +23,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .source("Dice, Marathe and Shavit 2012 (lock cohorting); our own randomized checker")
         .patient().kills(&["handoff_validity"]),
     scenario("handed-over-for-ever", handed_over_for_ever)
-        .about("the tasks of one process hand a lock on among themselves, and another process waits as long as they come")
+        .about("the tasks of one process keep handing a lock over, and another process starves")
         .source("Dice, Marathe and Shavit 2012 (lock cohorting); our own randomized checker")
         .ttl(3_000).kills(&["handoff_bound"]),
     scenario("forgotten-span", forgotten_span)

@@ -15,21 +15,29 @@ use super::{Result, Scenario, Scene, bad, bad_if, both_hold, scenario};
 
 pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("deleted-and-taken", deleted_and_taken)
-        .about("a holder whose lock was deleted by hand and taken by another renews it, and both believe in it")
+        .about(
+            "a holder whose lock was deleted by hand and taken by another renews it, and both believe in it",
+        )
         .source("aioredlock (extending brings a lock back); RedLock.net")
-        .patient().kills(&["extend_owner_check", "lost_on_majority"]),
+        .patient()
+        .kills(&["extend_owner_check", "lost_on_majority"]),
     scenario("deleted-and-held-in-between", deleted_and_held_in_between)
-        .about("a holder renews a lock that was deleted, held by another and released, and never learns of it")
+        .about(
+            "a holder renews a lock that was deleted, held by another and released, and never learns of it",
+        )
         .source("aioredlock; RedLock.net (an extension sets a missing key anew)")
-        .patient().kills(&["restore_new_only", "lost_on_majority"]),
+        .patient()
+        .kills(&["restore_new_only", "lost_on_majority"]),
     scenario("shortened", shortened)
-        .about("an extension that asks for little, or comes late, ends a lock before the time that its holder was promised")
+        .about("a short or late extension ends a lock before its validity ends")
         .source("whoever extends by a plain PEXPIRE: redsync, node-redlock, RedLock.net")
-        .patient().kills(&["never_shorten"]),
+        .patient()
+        .kills(&["never_shorten"]),
     scenario("told-late", told_late)
-        .about("a holder is told that its lock is lost when its time is over, and has none left to stop its work")
+        .about("a holder is notified of a loss only after its validity, and has no time to stop")
         .source("DistributedLock (seconds late); RedLock.net, Redisson (never)")
-        .ttl(1_000).kills(&["lost_ahead"]),
+        .ttl(1_000)
+        .kills(&["lost_ahead"]),
     scenario("failed-extension", failed_extension)
         .about("one extension that fails deletes the lock on all nodes, long before its time is over")
         .source("rslock")
@@ -104,7 +112,7 @@ fn told_late(scene: &Scene) -> Result {
         Instant::now() < guard.valid_until()
     })));
     let in_time = told.into_iter().filter(|&in_time| in_time).count();
-    bad_if(in_time == 0, format!("none of {LOCKS} losses was told before its time was over"))
+    bad_if(in_time == 0, format!("none of {LOCKS} holders was notified before its validity ended"))
 }
 
 fn failed_extension(scene: &Scene) -> Result {

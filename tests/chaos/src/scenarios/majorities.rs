@@ -102,7 +102,7 @@ fn majority_down(scene: &Scene) -> Result {
 }
 
 fn two_addresses(scene: &Scene) -> Result {
-    // The second address leads to the first server, so it needs that server's login.
+    // The second address leads to the first server, which must accept its password.
     let (config, second) = (scene.config(0), scene.way(0, 1).reached_at());
     let login = config.split_once(&format!("@{second}")).map_or("", |(before, _)| before);
     let password = login.rsplit_once(':').map_or("", |(_, password)| password);

@@ -14,16 +14,16 @@ use crate::fleet::Action;
 
 pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("amnesia", amnesia)
-        .about("nodes that crash and come back without their memory grant what somebody holds")
+        .about("nodes restart without their data, and grant a held lock")
         .source("Kleppmann 2016, \"How to do distributed locking\"; the delayed restarts of Redis' own page")
         .patient().kills(&["quarantine"]),
     scenario("flush", flush)
-        .about("nodes that were told FLUSHALL grant what somebody holds, for their processes are not new")
-        .source("whoever judges a node's memory by its uptime")
+        .about("nodes grant a held lock after FLUSHALL, because no restart shows the loss")
+        .source("clients that detect a loss of data by the uptime")
         // The lock must outlast two changes of the marker, each of which loads all scripts, on a busy machine.
         .ttl(10_000).kills(&["marker_check", "quarantine", "quarantine_from_marker"]),
     scenario("power-loss", power_loss)
-        .about("nodes whose logs are synced every second come back without the last second, and grant what somebody holds")
+        .about("nodes lose the last second of their AOF, and grant a held lock")
         .source("Redis' own page (fsync always, or delayed restarts); Kleppmann 2016")
         .ttl(10_000).kills(&["quarantine"]),
     scenario("promotion", promotion)
@@ -31,23 +31,23 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .source("Redis' own page (asynchronous replication); Kleppmann 2016")
         .patient().kills(&["quarantine"]),
     scenario("rolling-restart", rolling_restart)
-        .about("a lock that is renewed all the time is lost as its nodes are restarted one by one, for none is given it back")
+        .about("a rolling restart loses a held lock, because renewals do not restore its keys")
         .source("redsync")
         .ttl(2_000).kills(&["restore"]),
     scenario("restart-beside-dead-node", restart_beside_dead_node)
-        .about("with one node dead, the restart of another one ends all locks for good, although a majority is up")
-        .source("whoever waits for every node that may know what a restarted one has forgotten")
+        .about("with one node dead, the restart of another one blocks all locks permanently, although a majority is up")
+        .source("clients that need every other node to readmit a restarted one")
         .ttl(2_000),
     scenario("backup", |scene| goes_on_after(scene, &[Action::BackUp]))
-        .about("a backup of the nodes stops all locks, for it looks as if they had got other data")
-        .source("whoever takes a changed master_replid for other data; redis-cli --rdb")
+        .about("a backup of the nodes stops all locks, because it looks like a loss of data")
+        .source("clients that treat a new master_replid as a loss of data; redis-cli --rdb")
         .patient(),
     scenario("replica-for-a-moment", |scene| goes_on_after(scene, &[Action::Attach, Action::Detach]))
-        .about("replicas that are attached and removed stop all locks, for it looks as if the nodes had got other data")
-        .source("whoever takes a changed master_replid for other data")
+        .about("replicas that are attached and removed stop all locks, because that looks like a loss of data")
+        .source("clients that treat a new master_replid as a loss of data")
         .patient(),
     scenario("full-memory", full_memory)
-        .about("nodes that refuse writes are taken for others that hold the lock, or are out for longer than they refuse")
+        .about("full nodes make the lock look busy, or stay excluded after they have recovered")
         .source("Redis' documentation of maxmemory and noeviction")
         .patient(),
     scenario("evicting-nodes", evicting_nodes)
@@ -64,12 +64,12 @@ pub(super) const SCENARIOS: &[Scenario] = &[
             scene.act_on(0..3, Action::Start)
         })
     })
-        .about("three of five servers crash, come back without a memory, and grant what somebody holds")
+        .about("three of five servers restart empty, and grant a held lock")
         .source("memcached's own documentation (a cache, nothing more); due, which keeps locks on one")
         .on("memcached").nodes(5).ttl(3_000).kills(&["quarantine"]),
     scenario("memcached-flushed", |scene| two_hold(scene, || scene.act_on(0..2, Action::Flush)))
-        .about("servers that were told flush_all grant what somebody holds")
-        .source("whoever clears a cache and does not know that it has locks in it")
+        .about("servers grant a held lock after flush_all")
+        .source("operators who clear a cache that contains locks")
         .on("memcached").patient().kills(&["marker_check", "quarantine"]),
 ];
 

@@ -25,11 +25,11 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .source("Kleppmann 2016 and antirez' answer (read the clock again); node-redlock and Redisson do not")
         .ttl(3_000).kills(&["validity_check"]),
     scenario("late-extension", late_extension)
-        .about("a lock that everybody was told is lost is believed again when the replies to its renewal come late")
+        .about("a lost lock becomes valid again when the replies to its renewal arrive late")
         .source("pottery (an extension skips the check of the validity)")
         .ttl(900).kills(&["extend_in_time"]),
     scenario("delayed-request", delayed_request)
-        .about("nodes that stood still run the old request of a client that has gone, and keep everybody out")
+        .about("paused nodes execute the request of a dead client, which blocks the lock")
         .source("Kleppmann 2016 (delayed packets); a stopped server runs what its kernel has queued up")
         .kills(&["stale_deadline"]),
     scenario("late-release", late_release)

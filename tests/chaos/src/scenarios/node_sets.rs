@@ -12,7 +12,7 @@ use crate::fleet::Action;
 
 pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("replaced-node", replaced_node)
-        .about("a node is replaced by another one, and a client with the list of before gets what one with the new list holds")
+        .about("a node is replaced, and clients with the old and the new list hold the same lock")
         .source("docs/protocol.md: majorities of lists that differ by a swap need not meet")
         .nodes(4).ttl(2_000).kills(&["node_set_epoch"]),
     scenario("removed-holders", removed_holders)
@@ -24,11 +24,11 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .source("Kleppmann 2016 (fencing needs a counter that does not go back)")
         .ttl(800).kills(&["node_set_floor"]),
     scenario("added-nodes", added_nodes)
-        .about("two nodes are added past one that is cut off, which makes a quorum of the old list with one that has forgotten")
+        .about("two nodes are added while a third is cut off, which then forms an old quorum with an empty node")
         .source("docs/protocol.md: majorities of lists that differ by two nodes need not meet")
         .nodes(5).ttl(2_000).kills(&["node_set_closed"]),
     scenario("memcached-replaced-node", replaced_node)
-        .about("a node is replaced by another one, and a client with the list of before gets what one with the new list holds")
+        .about("a node is replaced, and clients with the old and the new list hold the same lock")
         .source("docs/protocol.md: majorities of lists that differ by a swap need not meet")
         .on("memcached").nodes(4).ttl(2_000).kills(&["node_set_epoch"]),
 ];

@@ -18,19 +18,19 @@ use crate::worker::{Habit, Options, WorkerPool, name_of};
 
 pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("paused-client", paused_client)
-        .about("a process that stood still beyond its lock's time writes as if it still had the lock, and the next holder's update is lost")
+        .about("a holder is paused beyond its validity, writes afterwards, and overwrites the next holder's update")
         .source("Kleppmann 2016 (the pause of a garbage collector; fencing tokens)")
         .ttl(1_000),
     scenario("file-killed-holder", file_killed_holder)
-        .about("a process is killed, and its lock file keeps everybody out for ever, or nobody until the time that it was promised")
+        .about("the lock file of a killed process blocks the lock permanently, or frees it before its validity ends")
         .source("lock files of every kind: whoever finds one has to guess whether its writer lives")
         .on("file").nodes(1).ttl(2_000),
     scenario("file-stopped-holder", paused_client)
-        .about("a process that stood still beyond its lock's time writes as if it still had the lock, and the next holder's update is lost")
+        .about("a holder is paused beyond its validity, writes afterwards, and overwrites the next holder's update")
         .source("Kleppmann 2016 (the pause of a garbage collector; fencing tokens)")
         .on("file").nodes(1).ttl(1_000),
     scenario("leader-stopped", leader_stopped)
-        .about("a leader that stood still beyond its time writes as if it still led, and the next leader's update is lost")
+        .about("a leader is paused beyond its term, writes afterwards, and overwrites the next leader's update")
         .source("Kleppmann 2016 (the pause of a garbage collector; fencing tokens)")
         .ttl(2_000),
 ];
@@ -75,7 +75,7 @@ pub(super) fn course(scene: &Scene, habit: Habit, rival: fn(&Locks) -> Result<Ri
             .any(|event| matches!(event, Event::Client { what: ClientEvent::Lost { hold: 0, .. }, .. })))
     })?;
     if !(rival.is_valid)() {
-        return Err(Unplayed::TooSlow("the client that stood still had gone on").into());
+        return Err(Unplayed::TooSlow("the paused client had resumed").into());
     }
     let RunEvent::Sets { fenced, unfenced } = resource.sets() else {
         return Err("the resource tells no sets".into());
@@ -89,7 +89,7 @@ pub(super) fn course(scene: &Scene, habit: Habit, rival: fn(&Locks) -> Result<Ri
     }
     bad_if(
         believes_after_waking(&pool.events()?),
-        "a process that stood still beyond its lock's time still believes in it",
+        "a holder is paused beyond its validity, writes afterwards, and overwrites the next holder's update",
     )
 }
 
@@ -139,7 +139,9 @@ fn file_killed_holder(scene: &Scene) -> Result {
     let acquired = redlock::Instant::now().as_nanos();
     match next {
         Err(error) => bad(format!("nobody gets the lock of a process that was killed: {error}")),
-        Ok(_) if acquired < promised => bad("somebody gets a lock that a killed process was still promised"),
+        Ok(_) if acquired < promised => {
+            bad("a client acquires a lock within the validity of a killed holder")
+        }
         Ok(next) => bad_if(Some(token_of(&next)?) <= token, "the next holder has no greater fencing token"),
     }
 }

@@ -32,19 +32,19 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .source("our own randomized checker")
         .patient().kills(&["fence_clamp"]),
     scenario("twice", twice)
-        .about("a request that arrives twice is taken for two, and counts the fencing counter up beyond what its holder knows")
+        .about("a duplicate request raises the fencing counter beyond the holder's token")
         .source("our own randomized checker; clients that repeat requests by themselves")
         .patient().kills(&["fence_once"]),
     scenario("absent-tokens", absent_tokens)
-        .about("a node forgets a token that is ahead of the time, and grants before that has passed it")
+        .about("a node loses a token that is ahead of its clock, and grants a lower one")
         .source("docs/protocol.md: a floor for the counters of a node that forgot")
         .ttl(5_000).kills(&["late_admission"]),
     scenario("absent-tokens-back", absent_tokens_back)
-        .about("the node that knows a token was back for a while, and the one that forgot it has not learned it")
+        .about("the only node with the highest token returns briefly, and an emptied node fails to copy it")
         .source("docs/protocol.md: a floor for the counters of a node that forgot")
         .ttl(1_000).kills(&["provisional_floor"]),
     scenario("absent-clock", absent_clock)
-        .about("a token comes from a node whose clock is an hour ahead, and is forgotten when that is away")
+        .about("a node whose clock is an hour ahead issues a token, and tokens decrease when it fails")
         .source("docs/protocol.md: a floor for the counters of a node that forgot")
         .ttl(1_000).kills(&["near_clocks"]),
 ];

@@ -21,7 +21,7 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .source("clients of Sentinel that take the first answer; Redis' guidelines for clients of Sentinel")
         .ttl(1_000).kills(&["sentinel_majority"]),
     on_its_own("moved-slot", moved_slot)
-        .about("a client takes a release at a Cluster's new master for the end of a request that the old one may still run")
+        .about("a client releases at a Cluster's new master, while the old one may still execute the acquire")
         .source("our own review; clients of Cluster that repeat commands elsewhere")
         .ttl(60_000).kills(&["settle_everywhere"]),
 ];

@@ -145,6 +145,46 @@ fn existing_servers_keep_their_data() {
 }
 
 #[test]
+fn subcommands_ignore_case_and_padding() {
+    let folder = tempfile::tempdir().unwrap();
+    for arguments in [
+        &["scenarios", "--list", "--fleet", "Process,", "--without", "QUARANTINE\r", "Amnesia "][..],
+        // Values are parsed before --help is reached.
+        &["simulate", "--plan=MIXED", "--seeds=1\r", "--from=2 ", "--help"],
+        &["model", "--without=Quarantine", "--help"],
+        &["mutants", "--seeds=1 ", "--help"],
+        &["soak", "--for=30S", "--help"],
+        &["hold", "--token=7\r", "--help"],
+    ] {
+        assert_eq!(run(arguments, folder.path()).0, Some(0), "{arguments:?}");
+    }
+}
+
+#[test]
+fn scenario_list_fits_100_columns() {
+    let (_, stdout, _) = run(&["scenarios", "--list"], Path::new("."));
+    assert!(stdout.contains("amnesia") && stdout.lines().all(|line| line.chars().count() <= 100));
+}
+
+#[test]
+#[ignore = "second tier: needs real time"]
+fn results_fit_100_columns() {
+    let folder = tempfile::tempdir().unwrap();
+    let script = "redis-cli -u $REDLOCK_NODES SET job $$ PX 60000; redlock-chaos hold job -- sleep 0.3";
+    for (options, code, part) in [
+        ("--clients=3 --for=3m --fail-fast", 1, "Cause: client"),
+        ("--clients=1 --for=5s --min-handovers=0", 0, "Not tested: lock renewal"),
+        ("--clients=1 --for=5s", 2, "use --clients 2"),
+    ] {
+        let common = ["--seed=1", "--nodes=1", "--faults=delay", "--", "sh", "-c", script];
+        let (found, stdout, _) = run(&options.split(' ').chain(common).collect::<Vec<_>>(), folder.path());
+        assert_eq!(found, Some(code));
+        assert!(stdout.split_whitespace().collect::<Vec<_>>().join(" ").contains(part));
+        assert!(stdout.lines().all(|line| line.chars().count() <= 100 || line.starts_with("  repeat")));
+    }
+}
+
+#[test]
 fn invalid_options_are_explained() {
     let folder = tempfile::tempdir().unwrap();
     for (arguments, expected) in [
@@ -153,6 +193,7 @@ fn invalid_options_are_explained() {
             &["--fleet", "elsewhere"],
             "expected one of process, docker, sentinel, memcached, etcd, zookeeper, file, or URLs",
         ),
+        (&["--faults", ","], "expected at least one fault"),
         (&["--faults", "stall"], "the fault `stall` needs a PROGRAM"),
         (&["--fleet", "file", "--nodes", "2"], "expected --nodes 1"),
         (&["--fleet", "file", "--faults", "kill"], "it can have: client-kill, client-pause"),

@@ -5,10 +5,15 @@ mod lookalikes;
 mod scripts;
 
 use fixture::{ALL, Fixture};
+use redlock::Instant;
 use redlock_chaos::diagnosis::CauseKind;
 use redlock_chaos::fault::FaultKind;
 use redlock_chaos::history::{ProgramRun, Target, Workload};
+use redlock_chaos::oracle::Rule;
 use redlock_chaos::report;
+use redlock_testkit::network::Stage;
+
+use crate::oracle::forge::{Forge, MILLI};
 
 const SET_A: &str = "SET a one NX PX 1000";
 const SET_B: &str = "SET a two NX PX 1000";
@@ -29,8 +34,10 @@ fn overlap(at: u64) -> Fixture {
 fn too_few_grants_are_counted() {
     let mut fixture = overlap(510);
     fixture.send(500, 1, SET_B, "OK nil ?");
-    fixture
-        .expect(CauseKind::TooFewGrants, "client 1 entered with 1 of 3 grants (1 refused, 1 did not reply)");
+    fixture.expect(
+        CauseKind::TooFewGrants,
+        "client 1 started work with 1 of 3 grants (1 refused, 1 did not reply)",
+    );
 }
 
 #[test]
@@ -66,6 +73,33 @@ fn a_third_client_deletes_the_key() {
 }
 
 #[test]
+fn late_release_deletes_the_clients_own_key() {
+    let mut fixture = overlap(510);
+    fixture.send(20, 0, "SET a old NX PX 50", ALL);
+    fixture.send_slowly(60, 400, 0, "DEL a", "1 1 1");
+    // The proxies hold the release back until the next acquire has succeeded.
+    for message in &mut fixture.messages {
+        if message.command.name == "DEL" && message.stage == Stage::Forwarded {
+            message.at = Instant::from_nanos(400 * MILLI);
+        }
+    }
+    fixture.send(500, 1, SET_B, ALL);
+    fixture.expect(
+        CauseKind::DeleteWithoutCheck,
+        "arrived late and deleted the key `a` of its own next acquire",
+    );
+}
+
+#[test]
+fn two_tasks_of_one_client_are_told_apart() {
+    let mut forge = Forge::new(1);
+    forge.acquires(10, 0, 0, 1, 110);
+    forge.acquires(20, 0, 1, 2, 120);
+    forge.holds(30, 0, 0, 110);
+    assert!(forge.assert_breaks(Rule::MutualExclusion).contains("while another task of client 0"));
+}
+
+#[test]
 fn one_value_defeats_the_owner_check() {
     let mut fixture = overlap(510);
     fixture.send(300, 1, SET_A, "nil nil nil");
@@ -81,7 +115,7 @@ fn a_grant_comes_after_its_ttl() {
     fixture.send(1_200, 1, SET_B, ALL);
     fixture.hold(1, 1_210, 1_900, 1);
     fixture.hold(0, 1_600, 1_650, 2);
-    fixture.expect(CauseKind::LateGrant, "client 0 entered 1.50 s after it had set `a`");
+    fixture.expect(CauseKind::LateGrant, "client 0 started work 1.50 s after it had set `a`");
 }
 
 #[test]

@@ -24,7 +24,7 @@ fn two_holders_at_a_time_are_found() {
     forge.holds(50, 0, 0, 110);
     assert_eq!(
         forge.assert_breaks(Rule::MutualExclusion),
-        "two holders of a: client 1 (token 2) acquired it while client 0 (token 1) held it, and both held it for at least 5.0 ms"
+        "two holders of a: client 1 (token 2) acquired it while client 0 (token 1) held it (overlap: 5.0 ms)"
     );
 }
 
@@ -117,18 +117,20 @@ fn malformed_history_is_found() {
             forge.releases(30, 0, 0);
             forge.releases(40, 0, 0);
         }),
-        ("did not want", |forge| forge.client(20, 1, ClientEvent::GaveUp { hold: 0, why: String::new() })),
-        ("holds what it has lost", |forge| {
+        ("an acquire that it had not begun", |forge| {
+            forge.client(20, 1, ClientEvent::GaveUp { hold: 0, why: String::new() })
+        }),
+        ("holds a lost lock", |forge| {
             forge.loses(30, 0, 0, "Missing", 110);
             forge.holds(31, 0, 0, 110);
         }),
-        ("holds what is valid no longer", |forge| forge.holds(111, 0, 0, 110)),
-        ("wants under a number that it has used", |forge| forge.wants("a", 30, 0, 0)),
+        ("holds an expired lock", |forge| forge.holds(111, 0, 0, 110)),
+        ("reused the id of a hold", |forge| forge.wants("a", 30, 0, 0)),
         ("after it has ended", |forge| {
             forge.client(30, 1, ClientEvent::Ended);
             forge.wants("a", 31, 1, 0);
         }),
-        ("ended with a hold that has no end", |forge| forge.client(30, 0, ClientEvent::Ended)),
+        ("exited with an open hold", |forge| forge.client(30, 0, ClientEvent::Ended)),
         ("is not one of 2", |forge| forge.starts(30, 2)),
         ("had not begun", |forge| forge.run(30, RunEvent::Healed { id: 3 })),
     ];

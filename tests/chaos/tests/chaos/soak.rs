@@ -31,7 +31,7 @@ fn soak_cleans_up_and_detects_a_forged_leak() {
     }
 }
 
-/// Whether a metric still passes after a forged leak has doubled it in the second half.
+/// Whether a metric still passes after a forged leak has raised it in the second half.
 fn is_flat_with_a_leak_of(index: usize, samples: &[soak::Sample]) -> bool {
     let mut samples = samples.to_vec();
     let largest = samples.iter().filter_map(|sample| sample.values[index]).max().unwrap();

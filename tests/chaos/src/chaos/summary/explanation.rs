@@ -5,10 +5,8 @@ use std::fmt;
 use console::{Alignment, measure_text_width, pad_str, style};
 
 use crate::diagnosis::{Explanation, Step};
-use crate::text::{abbreviate, shorten};
+use crate::text::{abbreviate, shorten, wrap};
 
-/// The width at which sentences wrap.
-const WIDTH: usize = 110;
 const LABEL_WIDTH: usize = 8;
 /// The most characters of a word of a command, of a whole command, of a reply and of a script.
 const MAX_WORD: usize = 28;
@@ -18,10 +16,15 @@ const MAX_SCRIPT: usize = 300;
 /// The number of scripts that are printed.
 const MAX_SCRIPTS: usize = 4;
 
-pub(super) fn write(f: &mut fmt::Formatter<'_>, explanation: &Explanation) -> fmt::Result {
+/// The main cause is left out, because the result begins with it.
+pub(super) fn write(
+    f: &mut fmt::Formatter<'_>,
+    explanation: &Explanation,
+    is_main_cause: bool,
+) -> fmt::Result {
     let Explanation { cause, notes, faults, blocking_keys, steps, scripts } = explanation;
-    let unknown = (!steps.is_empty()).then_some("the traffic does not show it");
-    list(f, "cause", cause.as_ref().map(|cause| cause.text.as_str()).or(unknown))?;
+    let unknown = (!steps.is_empty()).then_some("unknown; the Redis commands below do not show it");
+    list(f, "cause", cause.as_ref().map(|cause| cause.text.as_str()).or(unknown).filter(|_| !is_main_cause))?;
     list(f, "notes", notes)?;
     list(
         f,
@@ -61,24 +64,6 @@ fn list(
     Ok(())
 }
 
-/// Breaks a text that starts at a column into lines with that indent.
-pub(super) fn wrap(text: &str, indent: usize) -> String {
-    let (mut wrapped, mut column) = (String::new(), indent);
-    for word in text.split(' ') {
-        let width = measure_text_width(word);
-        if column > indent && column + 1 + width > WIDTH {
-            wrapped += &format!("\n{:indent$}", "");
-            column = indent;
-        } else if column > indent {
-            wrapped.push(' ');
-            column += 1;
-        }
-        wrapped += word;
-        column += width;
-    }
-    wrapped
-}
-
 fn table(f: &mut fmt::Formatter<'_>, steps: &[Step], nodes: usize) -> fmt::Result {
     let header = ["command".to_owned()].into_iter().chain((0..nodes).map(|node| format!("node {node}")));
     let header: Vec<_> = header.collect();
@@ -101,8 +86,11 @@ fn table(f: &mut fmt::Formatter<'_>, steps: &[Step], nodes: usize) -> fmt::Resul
         let line = format!("{start}  {}", join(row));
         if step.is_evidence { writeln!(f, "  > {}", style(line).bold()) } else { writeln!(f, "    {line}") }?;
         if !note.is_empty() {
-            writeln!(f, "{:24}{}", "", style(format!("* {note}")).yellow())?;
+            writeln!(f, "{:24}{}", "", style(format!("* {}", wrap(note, 26))).yellow())?;
         }
+    }
+    if steps.iter().any(|step| step.is_evidence) {
+        writeln!(f, "  {}", style("(> marks the commands that show the cause)").dim())?;
     }
     Ok(())
 }

@@ -124,13 +124,13 @@ impl<'t> Expiry<'_, 't> {
             sent < hold.entered && hold.entered - sent > self.ttl / 4 && self.counts_from(hold.entered);
         let text = if hold.entered >= self.at {
             let is_reply_late = self.majority_seen(grants).is_some_and(|seen| seen >= self.at);
-            let event = if is_reply_late { "got its grants and entered" } else { "entered" };
+            let event = if is_reply_late { "got its grants and started work" } else { "started work" };
             format!(
                 "client {client} {event} {delay} after it had set {key}, when the TTL of {ttl} had already ended"
             )
         } else if is_slow && self.renewals.is_empty() {
             format!(
-                "client {client} entered {delay} after it had set {key}, but counted the TTL of {ttl} from its entry"
+                "client {client} started work {delay} after it had set {key}, but counted the TTL of {ttl} from the start of the work"
             )
         } else {
             return None;
@@ -271,7 +271,7 @@ impl<'t> Expiry<'_, 't> {
         };
         let (kind, claim) = match self.claim.filter(|&claim| claim > self.at) {
             Some(claim) => {
-                (CauseKind::ValidityTooLong, format!("took it for valid until {}", timeline.time(claim)))
+                (CauseKind::ValidityTooLong, format!("treated it as valid until {}", timeline.time(claim)))
             }
             None => (CauseKind::NoRenewal, format!("worked on until {}", timeline.time(hold.ended))),
         };

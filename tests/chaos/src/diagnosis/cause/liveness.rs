@@ -26,7 +26,7 @@ pub(super) fn find<'t>(trace: &'t Trace<'t>, repaired: u64, keys: &[Key]) -> Opt
     if let Some(last) = timeline.holds.last() {
         let (entered, wait) = (timeline.time(last.entered), between(repaired, timeline.end));
         finding.notes.push(format!(
-            "client {} entered last, at {entered}; the tool waited for {wait} after the faults",
+            "client {} was the last to get the lock, at {entered}; the tool waited for {wait} after the faults",
             last.client
         ));
     }
@@ -185,6 +185,6 @@ fn without_entry<'t>(trace: &'t Trace<'t>, recent: &'t [Access<'t>]) -> Option<F
     }
     let best = all.iter().max_by_key(|round| applied(round).len())?;
     let (client, grants) = (best[0].client, applied(best).len());
-    let text = format!("client {client} got {grants} of {voters} grants for {key}, but did not enter");
+    let text = format!("client {client} got {grants} of {voters} grants for {key}, but did not start work");
     (2 * grants > voters).then(|| Finding::new(CauseKind::GrantsUnused, text, best.iter().copied()))
 }

@@ -54,7 +54,7 @@ fn too_few_grants<'t>(trace: &'t Trace<'t>, acquisition: &Acquisition<'t>) -> Op
         return Some(finding);
     }
     if attempt.is_empty() {
-        let text = format!("client {client} entered without an attempt to set {key}");
+        let text = format!("client {client} started work without an attempt to set {key}");
         return Some(Finding::new(CauseKind::NoAcquire, text, []));
     }
     if votes.granted >= acquisition.majority() {
@@ -62,13 +62,16 @@ fn too_few_grants<'t>(trace: &'t Trace<'t>, acquisition: &Acquisition<'t>) -> Op
             |access: &&Access<'_>| access.key() == *key && access.operation.effect == Effect::Delete;
         let release = own().rfind(is_release)?;
         let text = format!(
-            "client {client} released {key} {} before it entered",
+            "client {client} released {key} {} before it started work",
             elapsed(release.sent, hold.entered)?
         );
         return Some(Finding::new(CauseKind::EarlyRelease, text, attempt.iter().copied().chain([release])));
     }
-    let text =
-        format!("client {client} entered with {} of {voters} grants ({})", votes.granted, votes.others());
+    let text = format!(
+        "client {client} started work with {} of {voters} grants ({})",
+        votes.granted,
+        votes.others()
+    );
     let text = match &Decisions::new(trace, acquisition).rules()[..] {
         [rule] if votes.not_asked == 0 => format!("{text}; the clients decide as if {rule}"),
         _ => text,
@@ -150,7 +153,12 @@ pub(super) fn has_same_value(holder: &Acquisition<'_>, access: &Access<'_>) -> b
 
 pub(super) fn same_value(holder: &Acquisition<'_>, client: usize, consequence: &str) -> Finding {
     let (victim, value) = (holder.hold.client, holder.value().unwrap_or_default());
-    let text = format!("clients {client} and {victim} use the same value `{value}`, so {consequence}");
+    let users = if client == victim {
+        format!("two acquires of client {client}")
+    } else {
+        format!("clients {client} and {victim}")
+    };
+    let text = format!("{users} use the same value `{value}`, so {consequence}");
     Finding::new(CauseKind::SameValue, text, [])
 }
 
@@ -168,7 +176,11 @@ fn deleted<'t>(
         );
         return Some(Finding::new(CauseKind::EarlyRelease, text, []));
     }
-    let deletion = format!("deleted client {victim}'s key {key} on {place}");
+    let deletion = if client == victim {
+        format!("arrived late and deleted the key {key} of its own next acquire on {place}")
+    } else {
+        format!("deleted client {victim}'s key {key} on {place}")
+    };
     let read = preceding(trace, delete, |_| true).filter(|read| read.operation.effect == Effect::Read);
     let attempt = preceding(trace, delete, |access| access.is_acquire());
     let checks_owner = delete.operation.checks_owner;
@@ -183,9 +195,7 @@ fn deleted<'t>(
         ));
     }
     if checks_owner {
-        let text = format!(
-            "a release of client {client}'s earlier attempt had the same value as its new one, and {deletion}"
-        );
+        let text = format!("client {client} used the same value twice, and its first release {deletion}");
         return (client == victim && has_same_value(holder, delete))
             .then(|| Finding::new(CauseKind::SameValue, text, []));
     }
@@ -221,7 +231,11 @@ fn overwritten<'t>(
 ) -> Option<Finding> {
     let (client, victim, key) = (set.client, holder.hold.client, holder.key);
     let command = if set.is_script() { "SET in a script" } else { &set.command.name };
-    let effect = format!("overwrote client {victim}'s key {key} on {place}");
+    let effect = if client == victim {
+        format!("overwrote its own key {key} from another acquire on {place}")
+    } else {
+        format!("overwrote client {victim}'s key {key} on {place}")
+    };
     if trace
         .timeline
         .hold_before(client, set.sent)

@@ -45,7 +45,7 @@ pub(super) fn find<'t>(trace: &'t Trace<'t>, entry: &Acquisition<'t>) -> Option<
         || late_grants.len() + entry.grants.len() >= entry.majority()
         || rounds(own().filter(|access| access.is_acquire())).iter().any(is_discarded);
     let text = format!(
-        "client {client} entered without a majority, and decides as if it read the replies to earlier commands: it kept its {} to {} after its command of {} had timed out",
+        "client {client} started work without a majority, and decides as if it read the replies to earlier commands: it kept its {} to {} after its command of {} had timed out",
         if timeouts.len() == 1 { "connection" } else { "connections" },
         nodes(timeouts.iter().map(|access| access.node)),
         timeline.time(first),

@@ -113,18 +113,23 @@ fn wrong_time<'t>(
 ) -> Option<Finding> {
     let (client, token, taken) = (source.hold.client, source.token, source.access.executed());
     let asked = acquisition.grants.iter().map(|grant| grant.sent).min()?;
-    let (other, grants) = (earlier.client, acquisition.grants.iter().copied());
+    let grants = acquisition.grants.iter().copied();
+    let other = if earlier.client == client {
+        "another of its tasks".to_owned()
+    } else {
+        format!("client {}", earlier.client)
+    };
     if taken < asked && taken < earlier.entered {
         let gap = elapsed(taken, asked)?;
         let text = format!(
-            "client {client} took token {token} before it asked for the lock, and client {other} entered in between ({gap})"
+            "client {client} took token {token} before it asked for the lock, and {other} held the lock in between ({gap})"
         );
         return Some(Finding::new(CauseKind::TokenBeforeLock, text, grants));
     }
     let loss = losses(trace, acquisition, earlier.entered)?[0];
     (matches!(loss.end, End::Expired(_)) && loss.at < source.hold.entered).then(|| {
         let late = between(loss.at, source.hold.entered);
-        let text = format!("client {client} entered {late} after its key had expired, with token {token}, and client {other} entered in between");
+        let text = format!("client {client} started work {late} after its key had expired, with token {token}, and {other} held the lock in between");
         Finding::new(CauseKind::TokenAfterExpiry, text, grants)
     })
 }

@@ -104,7 +104,7 @@ fn a_long_validity_is_told_from_a_late_one() {
 #[test]
 fn stale_replies_need_a_timeout() {
     for (replied, kind, text) in [
-        (10, CauseKind::EarlyRelease, "before it entered"),
+        (10, CauseKind::EarlyRelease, "before it started work"),
         (40, CauseKind::StaleReply, "nodes 0, 1 and 2 after its command of 0.010 s had timed out"),
     ] {
         let mut fixture = overlap(510);

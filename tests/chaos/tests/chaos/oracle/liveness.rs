@@ -127,7 +127,7 @@ fn clients_must_acquire_and_exit_after_the_faults() {
         ends(forge);
     })
     .assert_good();
-    assert!(faults_repaired(&acquires).assert_breaks(Rule::Liveness).contains("did not end"));
+    assert!(faults_repaired(&acquires).assert_breaks(Rule::Liveness).contains("did not exit"));
     let gives_up = faults_repaired(&|forge| {
         forge.wants("a", 140, 1, 1);
         forge.client(150, 1, ClientEvent::GaveUp { hold: 1, why: "no quorum".to_owned() });

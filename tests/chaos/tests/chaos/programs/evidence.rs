@@ -177,7 +177,7 @@ fn renewing_a_foreign_key_prevents_a_pass() {
         at.into_iter().for_each(|at| holds[0].renewed_foreign_key(at * MILLI));
         reported(&holds, |forge| pause(forge, 0, &[(150, 500)]))
     };
-    assert_outcome(&renewed(None), Outcome::Passed, "untested without `valid`: renewal");
+    assert_outcome(&renewed(None), Outcome::Passed, "report how long its lock is still valid");
     assert!(renewed(Some(510)).assert_breaks(Rule::MutualExclusion).contains("renewed another client's key"));
     assert_outcome(&renewed(Some(610)), Outcome::Inconclusive, "client 0 renewed another client's key");
 }
