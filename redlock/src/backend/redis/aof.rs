@@ -54,7 +54,7 @@ impl Settings {
 pub(super) async fn read_settings(connection: &Arc<Connection>) -> Result<Settings, Failure> {
     let get = |name: &'static str| async move {
         let frame = connection.command("CONFIG", vec!["GET".into(), name.into()]).await;
-        frame.map_err(|failure| failure.about("trustAof needs to read the server's settings with CONFIG GET"))
+        frame.map_err(|failure| failure.about("trustAof needs to read the server's settings with CONFIG GET; allow that, or turn trustAof off"))
     };
     let (has_aof, fsync, pauses, repair_limit) =
         join4(get("appendonly"), get("appendfsync"), get("no-appendfsync-on-rewrite"), get(REPAIR_LIMIT))
