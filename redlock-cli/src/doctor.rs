@@ -138,7 +138,7 @@ impl Args {
             (report, readiness) = examine(&builder, self.json).await?;
         }
         attempt.iter().flat_map(Attempt::findings).for_each(|finding| report.add(finding));
-        variables::ignored().into_iter().for_each(|what| report.add(warning(what, variables::ADVICE)));
+        variables::ignored().into_iter().for_each(|(what, advice)| report.add(warning(what, advice)));
         let diagnosis = diagnose(&report, &readiness, self.fail_on.into());
         let out = io::stdout();
         if self.json {

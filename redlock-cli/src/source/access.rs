@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use redlock::config::Reader;
 use redlock::{LocksBuilder, TlsFiles};
 
+use super::variables::Ignored;
 use super::{PASSWORD, Source};
 use crate::exit::{self, CliError};
 use crate::typed;
@@ -61,7 +62,7 @@ impl Source {
     }
 
     /// A sentence for each of these variables that has no effect. `is_local` means that there are no servers.
-    pub(super) fn unused_variables(&self, is_local: bool) -> Vec<String> {
+    pub(super) fn unused_variables(&self, is_local: bool) -> Vec<Ignored> {
         let list = self
             .nodes
             .clone()
@@ -70,21 +71,23 @@ impl Source {
         let has_other_password = self.password_file.is_some() || password().is_some();
         let has_password = has_other_password || filled(PASSWORD_FILE).is_some();
         [
-            (PASSWORD_FILE, !has_other_password, "beside another password"),
+            (PASSWORD_FILE, !has_other_password, "beside another password", "unset one of them"),
             (
                 USERNAME,
                 has_password && list.as_deref().is_some_and(has_no_login),
                 "without a password and a list of URLs that have no login",
+                "correct them, or unset it",
             ),
             (
                 CA_FILE,
                 list.as_deref().is_some_and(has_only_tls),
-                "without a list of URLs that all have TLS (rediss://)",
+                "without a list of URLs that all have TLS",
+                "write rediss:// for each node, or unset it",
             ),
         ]
         .into_iter()
-        .filter(|(name, is_used, _)| !is_used && filled(name).is_some())
-        .map(|(name, _, condition)| format!("{name} is set, but has no effect {condition}"))
+        .filter(|(name, is_used, ..)| !is_used && filled(name).is_some())
+        .map(|(name, _, condition, advice)| (format!("{name} is set, but has no effect {condition}"), advice))
         .collect()
     }
 }

@@ -5,7 +5,8 @@ use std::sync::{Once, OnceLock};
 
 use crate::exit;
 
-pub(crate) const ADVICE: &str = "unset it, and use the configuration file or an option";
+/// A sentence about a variable that has no effect, and the advice. Both omit the value, which may be a secret.
+pub(crate) type Ignored = (String, &'static str);
 
 /// The keys of the configuration that have no variable, and other usual names for settings.
 const SETTINGS: &str = "ACQUIRE_INTERVAL ACQUIRE_MAX_RETRIES ACQUIRE_TIMEOUT ADDRS ALLOW_EVICTION CERT_FILE \
@@ -14,21 +15,28 @@ const SETTINGS: &str = "ACQUIRE_INTERVAL ACQUIRE_MAX_RETRIES ACQUIRE_TIMEOUT ADD
     SENTINEL_PASSWORD SENTINEL_PASSWORD_FILE SENTINEL_USERNAME SESSION_TIMEOUT START_WITHOUT_QUORUM \
     TAKEOVER_DELAY TLS TOUCH_DELAY TTL USER WAIT_QUEUE";
 
-/// A sentence for each such variable. It omits the value, which may be a secret.
-pub(crate) fn ignored() -> Vec<String> {
+fn advice(name: &str) -> &'static str {
+    match name {
+        "REDLOCK_USER" => "rename it to REDLOCK_USERNAME",
+        "REDLOCK_MAX_TTL" => "rename it to REDLOCK_MAX_EXPIRATION",
+        _ => "unset it, and put the setting into a configuration file (--config)",
+    }
+}
+
+pub(crate) fn ignored() -> Vec<Ignored> {
     let node_set = env::var_os("REDLOCK_NODES").is_none().then_some("NODE_SET");
     let names = SETTINGS.split(' ').chain(node_set).map(|setting| format!("REDLOCK_{setting}"));
     names
         .filter(|name| env::var_os(name).is_some())
-        .map(|name| format!("{name} is set, but has no effect"))
+        .map(|name| (format!("{name} is set, but has no effect"), advice(&name)))
         .chain(UNUSED.get().into_iter().flatten().cloned())
         .collect()
 }
 
-static UNUSED: OnceLock<Vec<String>> = OnceLock::new();
+static UNUSED: OnceLock<Vec<Ignored>> = OnceLock::new();
 
 /// Adds the sentences for variables that are read, but do not apply to the given nodes.
-pub(super) fn note(unused: Vec<String>) {
+pub(super) fn note(unused: Vec<Ignored>) {
     UNUSED.get_or_init(|| unused);
 }
 
@@ -36,7 +44,9 @@ static WARNED: Once = Once::new();
 
 /// Warns of them, unless they were reported already.
 pub(super) fn warn() {
-    WARNED.call_once(|| ignored().iter().for_each(|what| exit::warn(format_args!("{what}; {ADVICE}"))));
+    WARNED.call_once(|| {
+        ignored().iter().for_each(|(what, advice)| exit::warn(format_args!("{what}; {advice}")))
+    });
 }
 
 /// Records that they are reported in another way.

@@ -12,6 +12,7 @@ mod init;
 mod json;
 mod list;
 mod man;
+mod migrating;
 mod node_states;
 mod nodes;
 mod periods;

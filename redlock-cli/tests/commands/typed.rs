@@ -27,7 +27,9 @@ fn variables_suffice_for_tls_and_login() {
     drop(builder.tls(certificates.trusting()).init_blocking().unwrap());
     for mut job in jobs(&list) {
         job.env("REDLOCK_CA_FILE", certificates.text("ca.crt") + " ").env("REDLOCK_TRUST_AOF", "No\r");
-        job.env("REDLOCK_USERNAME", "App\r").env("REDLOCK_PASSWORD_FILE", &password);
+        job.env("REDLOCK_USER", "App").env("REDLOCK_PASSWORD_FILE", &password);
+        finish(&mut job).exits(78).reports("rename it to REDLOCK_USERNAME");
+        job.env_remove("REDLOCK_USER").env("REDLOCK_USERNAME", "App\r");
         assert_eq!(finish(&mut job).exits(0).stderr, "");
         job.env("REDLOCK_PASSWORD", "other").env_remove("REDLOCK_USERNAME");
         finish(&mut job).exits(0).reports("REDLOCK_PASSWORD_FILE is set, but has no effect");

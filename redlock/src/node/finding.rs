@@ -416,7 +416,7 @@ impl FindingKind {
             }
             Self::Slow { .. } => "raise the node timeout with the TTL, or use nodes that are nearer",
             Self::SameServer { .. } => "every node must be a separate server",
-            Self::NoQuorum { .. } => "no lock can be acquired until more of them answer",
+            Self::NoQuorum { .. } => "no lock can be acquired until more of them are usable",
             Self::SingleNode => "give three servers to tolerate one failure, five to tolerate two",
             Self::EvenNodes { .. } => "add one node or leave one out, unless a node is being replaced",
             Self::SameHost { .. } => "run every node on a machine of its own",

@@ -15,7 +15,7 @@ fn start_loop(sandbox: &Sandbox, fleet: &RedisFleet, max_ttl: Duration) -> Proce
     let page =
         std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/operations.md")).unwrap();
     let mut blocks = page.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
-    let script = blocks.find(|block| block.contains("for host in")).unwrap();
+    let script = blocks.find(|block| block.contains(r#"ssh "$host" sudo systemctl restart"#)).unwrap();
     let config = config(&fleet.urls(), &format!("expiration = '{max_ttl:?}'\nmaxExpiration = '{max_ttl:?}'"));
     let binaries = Path::new(env!("CARGO_BIN_EXE_redlock")).parent().unwrap();
     let mut shell = Command::new("sh");
@@ -23,6 +23,7 @@ fn start_loop(sandbox: &Sandbox, fleet: &RedisFleet, max_ttl: Duration) -> Proce
         .arg("-c")
         .arg(format!("ssh() {{ echo \"restart $1\"; read -r code; return \"$code\"; }}\n{script}"));
     shell.env_clear().env("PATH", format!("{}:{}", binaries.display(), env::var("PATH").unwrap()));
+    shell.current_dir(sandbox.path(""));
     Process::start(shell.env("REDLOCK_CONFIG", sandbox.write("etc.toml", &config)))
 }
 

@@ -22,7 +22,7 @@ const MEANINGS: &[(&[&str], &str)] = &[
     (
         // `BadSignature` comes from an authority with the name of a trusted one.
         &["UnknownIssuer", "BadSignature"],
-        "an authority that is not trusted here has issued the server's certificate; name that authority's file (caFile)",
+        "an authority that is not trusted here has issued the server's certificate; name that authority's file (caFile, REDLOCK_CA_FILE)",
     ),
     (
         &["CaUsedAsEndEntity"],
