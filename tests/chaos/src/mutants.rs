@@ -13,7 +13,7 @@ use crate::scenarios;
 pub struct Mutant {
     /// The name in [`Protections`].
     pub safeguard: &'static str,
-    /// The number of seeds until the simulation failed.
+    /// A seed of the simulation that fails without it.
     pub simulated: Option<u64>,
     /// The scenario that failed on real servers, and its duration in seconds.
     pub on_servers: Option<(&'static str, f64)>,
@@ -26,7 +26,9 @@ impl Mutant {
         let simulated = if ON_REAL_SERVERS.contains(&safeguard) {
             None
         } else {
-            simulation::first_violation(without, seeds).map(|(seed, _)| seed + 1)
+            let found = simulation::known_violation(safeguard)
+                .or_else(|| simulation::first_violation(without, seeds));
+            found.map(|(seed, _)| seed)
         };
         let on_servers = chaos.and_then(|program| {
             let mut killers = scenarios::all().filter(|scenario| scenario.kills.contains(&safeguard));
