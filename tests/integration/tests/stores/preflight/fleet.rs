@@ -77,7 +77,8 @@ fn report_is_sorted_by_severity_and_gives_advice() {
         "evicts locks when its memory is full (maxmemory-policy volatile-lru, maxmemory 100.0 MiB)"
     );
     assert!(lines[4].trim().starts_with("-> set maxmemory-policy to noeviction there"), "{}", lines[4]);
-    assert_eq!(lines[6], format!("warning  each of {}, {}", second.address(), third.address()));
+    assert!(lines[5].trim().starts_with("-> or accept lost locks"), "{}", lines[5]);
+    assert_eq!(lines[7], format!("warning  each of {}, {}", second.address(), third.address()));
     assert!(
         lines.iter().any(|line| line.starts_with("passed ") && line.contains(&second.address())),
         "{text}"

@@ -275,7 +275,8 @@ impl fmt::Display for Report {
                     None => writeln!(f, "\n{severity:COLUMN$}{text}")?,
                 }
                 if let Some(advice) = kind.advice() {
-                    writeln!(f, "{:COLUMN$}-> {advice}", "")?;
+                    let alternative = format!("\n{:COLUMN$}-> or ", "");
+                    writeln!(f, "{:COLUMN$}-> {}", "", advice.replace("; or ", &alternative))?;
                 }
             }
         }
