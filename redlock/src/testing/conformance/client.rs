@@ -128,7 +128,13 @@ impl Client {
     }
 
     pub(super) async fn ask_to_acquire(&self, request: AcquireRequest) -> TestResult<Timed<Reply>> {
-        self.reply("an acquire", self.node().acquire(request)).await
+        let sent = self.env.now();
+        let reply = self.reply("an acquire", self.node().acquire(request.clone())).await;
+        // A store that stalls for a whole TTL may rightly fail, because its grant could have ended.
+        if reply.is_err() && (request.ttl.get()..PATIENCE).contains(&self.env.now().saturating_since(sent)) {
+            return self.reply("an acquire", self.node().acquire(request)).await;
+        }
+        reply
     }
 
     pub(super) fn extension(&self, claim: &Claim, ttl: Ttl) -> ExtendRequest {

@@ -83,6 +83,10 @@ fn server_that_stops_syncing_loses_trust() {
         !is_noted(&server)
     });
     assert_eq!(incarnation(&locks), earlier, "nothing has been forgotten yet");
+    // With `everysec`, Redis delays a write while an earlier sync runs. A kill would lose it.
+    eventually("the marker is written", || {
+        server.command(&["INFO", "persistence"]).unwrap().text().unwrap().contains("aof_buffer_length:0\r")
+    });
     // The server restarts with the policy of its command line.
     server.restart().unwrap();
     eventually_forgotten(&locks, earlier);
