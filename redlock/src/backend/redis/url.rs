@@ -83,6 +83,7 @@ impl RedisConfig {
     }
 
     /// Parses `host`, `host:port` or `[IPv6]:port`. `None` for anything else.
+    #[cfg(feature = "config")]
     pub(crate) fn from_address(text: &str) -> Option<Self> {
         let endpoint = Endpoint::parse(text, RedisConfig::DEFAULT_PORT).ok()?;
         Some(Self::new(endpoint.host).port(endpoint.port))
