@@ -185,7 +185,8 @@ pub(crate) fn runbook_works_in_containers() {
         span.starts_with("redis-cli -")
             || first == first.to_uppercase() && known.lines().any(|name| name == first.to_lowercase())
     };
-    let is_new = |span: &&String| !span.starts_with("ACL SETUSER locker");
+    // The rotation has run the first kind, and the page forbids the second.
+    let is_new = |span: &&String| !span.starts_with("ACL SETUSER locker") && *span != "SWAPDB";
     let commands: Vec<&String> = spans.iter().filter(is_command).filter(is_new).collect();
     assert!(commands.iter().any(|command| *command == "FLUSHALL"), "{commands:?}");
     for command in commands {
