@@ -70,10 +70,11 @@
 //!
 //! # Why a restarted node waits
 //! A node that has forgotten a lock could complete a second quorum for it. So a node grants only under a valid *marker*:
-//! a key on the node, which a restart or a flush invalidates.
-//! `fleet/monitor/quarantine.rs` then writes a new marker with a quarantine: the longest TTL (`maxExpiration`) and its
+//! a key on the node, which a restart or a flush invalidates. With `trustAof`, it survives a restart that lost nothing.
+//! `fleet/monitor/quarantine.rs` replaces a lost marker, with a quarantine: the longest TTL (`maxExpiration`) and its
 //! drift allowance. By its end, each forgotten lock has expired, or its holder has renewed it on a quorum. The monitor
-//! then admits the node, with fencing counters above all earlier tokens. `protocol/safety/restart/guard.rs` has the rule.
+//! then admits the node, with fencing counters above all earlier tokens. If too few nodes with intact counters reply,
+//! it waits another `maxExpiration`. `protocol/safety/restart/guard.rs` has the rule.
 
 pub(crate) mod acquire;
 pub(crate) mod core;
