@@ -1,5 +1,6 @@
 //! Locks reach the AOF and the replicas. Wait queues stay in memory.
 
+use std::sync::Barrier;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use futures::FutureExt;
@@ -140,7 +141,9 @@ fn grant_to_a_waiter_is_durable(redis: RedisKind) {
 fn batch_is_durable_after_a_failed_leave(redis: RedisKind) {
     let master = durable(redis);
     let replica = master.start_replica().unwrap();
-    let node = connected(config(&master));
+    let env = real_env().unwrap();
+    let node = RedisNode::start(config(&master), Arc::clone(&env), Protections::default()).unwrap();
+    block_on(Arc::clone(&node).probe()).unwrap();
     line_up(&node, "a", 2);
     catch_up(&master, &replica);
     say(&master, &["CONFIG", "SET", "maxmemory", "1"]);
@@ -149,11 +152,18 @@ fn batch_is_durable_after_a_failed_leave(redis: RedisKind) {
         reply.map(|reply| assert_eq!(reply.unwrap_err().kind, NodeErrorKind::ReadOnly)).boxed()
     };
     block_on(failed_leave());
-    master.pause().unwrap();
+    // The I/O thread is blocked until the batch is complete. Otherwise it could send a part of it.
+    let barrier = Arc::new(Barrier::new(2));
+    let blocked = Arc::clone(&barrier);
+    env.spawn(Box::pin(async move {
+        blocked.wait();
+        blocked.wait();
+    }));
+    barrier.wait();
     let _starved = crowd(&node);
     let release = ReleaseRequest::new(name("a"), owner(0), None);
     let resume = std::iter::from_fn(|| {
-        master.resume().unwrap();
+        barrier.wait();
         None
     });
     let batch = [
