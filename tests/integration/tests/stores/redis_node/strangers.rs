@@ -1,6 +1,6 @@
 //! Servers that are not the expected Redis. `hostile` covers all kinds of false replies.
 
-use std::io::{Read, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 use std::thread;
@@ -69,13 +69,13 @@ fn listen(serve: fn(TcpStream)) -> RedisConfig {
             thread::spawn(move || serve(stream));
         }
     });
-    RedisConfig::new("127.0.0.1").port(port)
+    RedisConfig::new("127.0.0.1").port(port).connect_timeout(CONNECT_TIMEOUT)
 }
 
-/// Sends the same reply to every request.
-fn repeat(mut stream: TcpStream, answer: &str) {
-    while stream.read(&mut [0; 4_096]).is_ok_and(|read| read > 0) {
-        if stream.write_all(answer.as_bytes()).is_err() {
+/// Sends the same reply to every request. One read can contain several requests of a pipeline.
+fn repeat(stream: TcpStream, answer: &str) {
+    for line in BufReader::new(&stream).split(b'\n').map_while(Result::ok) {
+        if line.starts_with(b"*") && (&stream).write_all(answer.as_bytes()).is_err() {
             return;
         }
     }
@@ -83,24 +83,26 @@ fn repeat(mut stream: TcpStream, answer: &str) {
 
 #[test]
 fn non_redis_server_is_reported() {
+    use NodeErrorKind::{NotReady, Protocol, Unreachable};
     let silent = listen(|stream| {
         thread::park();
         drop(stream);
     });
-    for (config, what) in [
-        (listen(drop), ""),
-        (listen(|mut stream| drop(stream.read(&mut [0]))), ""),
-        (listen(|mut stream| while stream.write_all(&[0xff; 4_096]).is_ok() {}), ""),
-        (listen(|stream| repeat(stream, "HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\n\r\n")), ""),
-        (listen(|stream| repeat(stream, "+PONG\r\n")), ""),
-        (listen(|stream| repeat(stream, ":7\r\n")), ""),
-        (listen(|stream| repeat(stream, "-ERR no\r\n")), ""),
-        (silent.connect_timeout(millis(100)), "no reply within 100ms"),
+    let flooding = listen(|mut stream| while stream.write_all(&[0xff; 4_096]).is_ok() {});
+    let http = listen(|stream| repeat(stream, "HTTP/1.1 400 Bad Request\r\nContent-Length: 0\r\n\r\n"));
+    for (config, kind, what) in [
+        (listen(drop), Unreachable, "closed the connection"),
+        (listen(|mut stream| drop(stream.read(&mut [0]))), Unreachable, "closed the connection"),
+        (flooding, Protocol, "exceeds the size limit"),
+        (http, Protocol, "an unknown reply type"),
+        (listen(|stream| repeat(stream, "+PONG\r\n")), Protocol, "no usable redis_version"),
+        (listen(|stream| repeat(stream, ":7\r\n")), Protocol, "its reply to INFO is not text"),
+        // A proxy without its server replies like this, and may recover.
+        (listen(|stream| repeat(stream, "-ERR no\r\n")), NotReady, "refused INFO: ERR no"),
+        (silent.connect_timeout(millis(100)), Unreachable, "no reply within 100ms"),
     ] {
         let error = probe(config).unwrap_err();
-        assert_eq!(error.effect, Effect::None);
-        let kinds = [NodeErrorKind::Protocol, NodeErrorKind::Unreachable];
-        assert!(kinds.contains(&error.kind) && error.to_string().contains(what), "{error}");
-        assert!(error.to_string().len() > "127.0.0.1:65535: ".len() + 10, "{error}");
+        assert_eq!((error.kind, error.effect), (kind, Effect::None), "{error}");
+        assert!(error.to_string().contains(what), "expected {what:?}: {error}");
     }
 }
