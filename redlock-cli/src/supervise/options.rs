@@ -21,26 +21,35 @@ pub(crate) struct SignalArgs {
     ///
     /// The command gets that same signal, and a process that waits for the lock exits. Repeat the option for
     /// several signals, or separate them by commas.
-    #[arg(long, value_name = "SIGNAL", value_parser = parse, value_delimiter = ',')]
-    stop_signal: Vec<Signal>,
+    #[arg(long, value_name = "SIGNAL", value_parser = |text: &str| parse_list(text, parse))]
+    stop_signal: Vec<Signals>,
     /// Treat this signal as a reload: the command gets it, and a process that waits for the lock ignores it
     ///
     /// For `redlock elect`, HUP, USR1 and USR2 are reload signals too, unless --stop-signal names them. Repeat
     /// the option for several signals, or separate them by commas.
-    #[arg(long, value_name = "SIGNAL", value_parser = parse_reload, value_delimiter = ',')]
-    reload_signal: Vec<Signal>,
+    #[arg(long, value_name = "SIGNAL", value_parser = |text: &str| parse_list(text, parse_reload))]
+    reload_signal: Vec<Signals>,
 }
+
+/// The value of one option. Without the alias, clap would expect a parser of single signals.
+type Signals = Vec<Signal>;
 
 impl SignalArgs {
     pub(super) fn rule(&self, workload: Workload) -> Result<Rule, CliError> {
-        match self.stop_signal.iter().find(|signal| self.reload_signal.contains(signal)) {
+        let (stop, reload) = (self.stop_signal.concat(), self.reload_signal.concat());
+        match stop.iter().find(|signal| reload.contains(signal)) {
             Some(&both) => Err(CliError::Usage(format!(
                 "--stop-signal and --reload-signal both name {}; remove it from one of them",
                 rule::name(both)
             ))),
-            None => Ok(Rule { workload, stop: self.stop_signal.clone(), reload: self.reload_signal.clone() }),
+            None => Ok(Rule { workload, stop, reload }),
         }
     }
+}
+
+/// Parses signals that are separated by commas. A comma may follow the last one.
+fn parse_list(text: &str, parse: fn(&str) -> Result<Signal, String>) -> Result<Signals, String> {
+    crate::typed::trim(text).trim_end_matches(',').split(',').map(parse).collect()
 }
 
 /// Parses a name in any case, with or without `SIG`, or a number. The signals of job control keep their meaning.
@@ -72,6 +81,12 @@ mod tests {
         for text in ["HUP", "SIGHUP", "hup", "SigHup", "1"] {
             assert_eq!(parse(text), Ok(Signal::HUP), "{text}");
         }
+    }
+
+    #[test]
+    fn list_may_end_with_a_comma() {
+        assert_eq!(parse_list("hup, usr1,\r\n", parse), Ok(vec![Signal::HUP, Signal::USR1]));
+        assert!(["", ",", "hup,kill,"].iter().all(|text| parse_list(text, parse).is_err()));
     }
 
     #[test]

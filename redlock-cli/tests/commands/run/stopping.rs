@@ -104,6 +104,7 @@ fn wrong_signals_are_usage_errors() {
         (&["--stop-signal", "KILL"][..], "expected one of HUP, "),
         (&["--reload-signal", "15"], "TERM is always a request to stop"),
         (&["--stop-signal", "winch,hup", "--reload-signal", "1"], "both name HUP"),
+        (&["--stop-signal", "winch,", "--stop-signal", "hup", "--reload-signal", "1,"], "both name HUP"),
     ] {
         for subcommand in ["run", "elect"] {
             finish(sandbox.redlock(subcommand, &[options, &["a", "true"]].concat())).exits(64).reports(why);
