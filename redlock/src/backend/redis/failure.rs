@@ -187,6 +187,8 @@ pub(super) fn is_for(text: &str, wanted: &str) -> bool {
 
 /// An error reply without the hash and the line of our script. Redis 6.2 ends some replies with a line break.
 fn without_script(text: &str) -> &str {
+    // This advice is meant for the authors of clients.
+    let text = text.trim_end_matches(" Please use EVAL.");
     let from = reason(text).and_then(|(lead, _)| text.find(lead)).unwrap_or(0);
     let told = text.get(from..).unwrap_or(text);
     told.split_once(" script: ").map_or(told, |(told, _)| told).trim_end_matches(['\r', '\n', '.'])
@@ -251,6 +253,9 @@ pub(super) fn refused_by_server(
             "; the key holds a value that is not a lock, choose another prefix or name".to_owned()
         }
         Some(NodeErrorKind::Denied) => format!("; the ACL user needs {}", rights()),
+        _ if is_for(text, "NOSCRIPT") => {
+            "; the server has lost the scripts, and the client reloads them: try again".to_owned()
+        }
         _ => remedy(text).to_owned(),
     };
     let detail = format!("{operation} was refused: {}{hint}", without_script(text));

@@ -16,6 +16,7 @@ fn flushed_scripts_are_reloaded() {
     server.command(&["SCRIPT", "FLUSH"]).unwrap();
     let error = acquire(&node, "a", 1, 60_000).unwrap_err();
     assert_eq!((error.kind, error.effect), (NodeErrorKind::NotReady, Effect::None), "{error}");
+    assert!(error.to_string().contains("No matching script; the server has lost the scripts"), "{error}");
     assert!(server.keys().unwrap().is_empty());
     eventually("the scripts are loaded", || acquire(&node, "a", 1, 60_000).is_ok());
     assert_eq!(connections(&server), before, "on the same connection");
