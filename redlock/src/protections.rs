@@ -217,4 +217,6 @@ protections! {
     prompt_restore,
     /// Each process of a server must pass the preflight checks, not only the first at its address.
     process_check,
+    /// A reply of Redis counts only for the call whose id it returns, not for the one whose turn it is.
+    reply_id,
 }

@@ -92,8 +92,8 @@ fn queue_that_stores_nothing_is_named() {
 
 #[test]
 fn failing_renewal_of_a_reader_is_an_error() {
-    // Only the renewal of a reader sends the action 1, followed by an owner.
-    let prelude = r"if string.sub(ARGV[1] or '', 1, 2) == '\1\217' then error('no renewal') end";
+    // Only the renewal of a reader sends the action 1 and an owner behind the call id and its base.
+    let prelude = r"if string.sub(ARGV[1] or '', 19, 20) == '\1\217' then error('no renewal') end";
     let (server, proxy) = with_prelude(RedisServer::start().unwrap(), prelude);
     assert_failed(&[proxy.url()], "shared locks").prints("no renewal");
     doctor(&[proxy.url()], &["--fail-on", "error"]).exits(1);

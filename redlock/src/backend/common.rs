@@ -28,11 +28,15 @@ pub(crate) mod login;
 pub(crate) mod main_key;
 pub(crate) mod marker_change;
 pub(crate) mod marker_text;
+#[cfg(test)]
+pub(crate) mod misorder;
 pub(crate) mod period;
 #[cfg(any(feature = "redis", feature = "memcached", feature = "etcd", feature = "zookeeper"))]
 pub(crate) mod reconnect;
 #[cfg(any(feature = "memory", feature = "file"))]
 pub(crate) mod rules;
+#[cfg(any(feature = "redis", feature = "memcached"))]
+pub(crate) mod silence;
 pub(crate) mod small_file;
 pub(crate) mod spelling;
 pub(crate) mod task;

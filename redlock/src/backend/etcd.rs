@@ -209,7 +209,9 @@ impl Node for EtcdNode {
     }
 
     fn extend(self: Arc<Self>, request: ExtendRequest) -> NodeFuture<Reply> {
-        let (name, until) = (request.name.clone(), self.until(Some(request.deadline)));
+        // A holder with a long TTL can wait for a slow ensemble.
+        let limit = self.core.env.now().saturating_add(self.core.timeout.max(request.ttl.get() / 3));
+        let (name, until) = (request.name.clone(), request.deadline.min(limit));
         self.run(Some(name), until, |core, until| core.extend(request, until))
     }
 

@@ -10,6 +10,7 @@ mod ask;
 mod auxiliary;
 #[cfg(feature = "testing")]
 mod bench;
+mod call_id;
 mod callback;
 mod carry_over;
 mod client;
@@ -34,6 +35,7 @@ mod overflow;
 mod packed;
 mod period;
 mod readers;
+mod reload;
 mod reply;
 mod request;
 mod roster;
@@ -58,6 +60,7 @@ use wake::{Until, Wakeups};
 
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::reconnect::{ConnectionState, Connectivity};
+use crate::backend::common::silence::Ttls;
 use crate::backend::common::task::Task;
 use crate::env::{Env, Process, lock};
 use crate::id::{Instant, LockName};
@@ -104,8 +107,8 @@ use crate::telemetry;
 /// The server tells waiters when a lock is deleted or expires, by client-side caching (`CLIENT TRACKING`).
 /// This takes a second connection, in RESP3, which is opened for the first waiter and closed some seconds
 /// after the last. If the server refuses it, or a proxy does not speak RESP3, waiters poll, and another
-/// attempt follows after half a minute or more. A waiter in the queue costs the server one script call and one
-/// `PTTL` every 0.7 s. The first waiter costs the same for each renewal of the holder.
+/// attempt follows after half a minute or more. A waiter in the queue costs the server two script calls
+/// every 0.7 s. The first waiter costs the same for each renewal of the holder.
 pub struct RedisNode {
     address: Arc<str>,
     process: Process,
@@ -155,7 +158,9 @@ impl RedisNode {
             clock: Mutex::new(NodeClock::default()),
             judged: Mutex::new(Instant::from_nanos(0)),
             patience: 1.into(),
+            ttls: Ttls::default(),
             is_new: true.into(),
+            has_failed: false.into(),
             state: Connectivity::new(),
             telemetry: telemetry::Link::new(&address),
         });
@@ -289,7 +294,13 @@ impl Node for RedisNode {
     }
 
     fn leave_queue(self: Arc<Self>, place: QueuePlace) -> NodeFuture<()> {
-        self.await_reply(move |node, callback| node.send_leave(&place, callback))
+        Box::pin(async move {
+            let leave = || {
+                let place = place.clone();
+                Arc::clone(&self).await_reply(move |node, callback| node.send_leave(&place, callback))
+            };
+            self.despite_lost_scripts(&self.session()?, leave).await
+        })
     }
 
     fn watch_blocker(self: Arc<Self>, blocker: Blocker) -> NodeFuture<Watch> {

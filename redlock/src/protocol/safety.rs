@@ -114,8 +114,10 @@
 //! | `backend/redis/marker.rs` | A marker is valid only with both ids of the server, which detects a restart | |
 //! | `backend/redis/aof.rs`, `backend/redis/sign.lua` | Only with `trustAof`: only a durable process gets a signature, and only in its AOF | |
 //! | `backend/redis/marking.rs`, `backend/redis/carry_over.rs` | A node grants only with the marker that the client has judged | `marker_check`, `quarantine_from_marker` |
-//! | `backend/redis/connection.rs`, `backend/redis/connection`, `backend/redis/reply.rs`, `backend/redis/decode.rs`, `backend/redis/callback.rs` | Each reply reaches its own request. A grant names the marker and the process of its session | |
-//! | `backend/redis/period.lua`, `backend/redis/period.rs` | Only a greater version replaces a record | `period_order` |
+//! | `backend/redis/call_id.rs`, `backend/redis/connection/matching.rs`, `backend/redis/echo.lua` | A reply counts only for the call whose id it returns, or that its echo follows. The tests `hostile::order` lose, repeat and swap replies | `reply_id` |
+//! | `backend/redis/connection.rs`, `backend/redis/connection`, `backend/redis/reply.rs`, `backend/redis/decode.rs`, `backend/redis/callback.rs` | Each operation of a batch gets its own reply. A grant names the marker and the process of its session | |
+//! | `backend/redis/reload.rs` | A request is repeated only in the same process and memory, and only if it creates no lock | |
+//! | `backend/redis/scripts/period.lua`, `backend/redis/period.rs` | Only a greater version replaces a record | `period_order` |
 //! | `backend/common/dial/moves.rs` | A client leaves a server whose name has moved | `moved_name` |
 //! | `backend/redis/sentinel.rs`, `backend/redis/cluster.rs`, `backend/redis/cluster/map.rs` | Only with Sentinel or Cluster: requests reach the right master | `sentinel_majority`, `settle_everywhere` |
 

@@ -39,6 +39,11 @@ pub(crate) fn wakeups_refused(node: &str, reason: &str) {
 }
 
 #[cfg(feature = "redis")]
+pub(crate) fn wakeups_mismatched(node: &str, reason: &str) {
+    warn!(target: NODE, node, reason, "connection for release notifications got a wrong reply");
+}
+
+#[cfg(feature = "redis")]
 pub(crate) fn slots_unknown(node: &str, reason: &str) {
     debug!(target: NODE, node, reason, "slots of Cluster are not known");
 }

@@ -18,6 +18,7 @@ mod node_sets;
 mod periods;
 mod processes;
 mod readers;
+mod replies;
 mod scene;
 mod sharing;
 mod tokens;
@@ -176,6 +177,7 @@ pub fn all() -> impl Iterator<Item = &'static Scenario> {
         fleets::SCENARIOS,
         clocks::SCENARIOS,
         messages::SCENARIOS,
+        replies::SCENARIOS,
         holders::SCENARIOS,
         tokens::SCENARIOS,
         handing_over::SCENARIOS,

@@ -1,5 +1,5 @@
 //! A TCP proxy, called a way, between each client and each node. It can be cut, delayed, reset or redirected,
-//! and can lose or falsify a reply.
+//! and can lose, repeat, swap or falsify a reply.
 //!
 //! The [`Protocol`] splits a stream into messages. RESP (2, 3 and inline) is parsed, so messages can be
 //! [observed](Network::observe) and exactly one reply can be lost. In any other stream, such as TLS, each

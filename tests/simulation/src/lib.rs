@@ -15,4 +15,5 @@ pub const ON_REAL_SERVERS: &[&str] = &[
     "max_ttl_lowered",
     "reader_clock_shift",
     "prompt_restore",
+    "reply_id",
 ];

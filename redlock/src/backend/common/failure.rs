@@ -28,6 +28,14 @@ impl Failure {
         Self::new(NodeErrorKind::Unsupported, format!("{what} needs Linux or macOS; {advice}"))
     }
 
+    /// The end of a connection on which a reply did not name its request. A new connection mends that.
+    #[cfg(any(feature = "redis", feature = "memcached"))]
+    pub(crate) fn reply_mismatch() -> Self {
+        let detail =
+            "the server or a proxy has omitted, repeated or swapped a reply, so the connection was closed";
+        Self::new(NodeErrorKind::Unreachable, detail)
+    }
+
     pub(crate) fn with_effect(self, effect: Effect) -> Self {
         Self { effect, ..self }
     }

@@ -9,7 +9,6 @@ use std::time::Duration;
 use futures::future::{Either, select};
 use tokio::sync::{Notify, watch};
 
-use super::access::Access;
 use super::failure::Failure;
 use super::task::within;
 use crate::env::Env;
@@ -22,11 +21,6 @@ const LONGEST_PAUSE: Duration = Duration::from_secs(2);
 /// The pause before an early attempt grows by this much with each of them.
 const EARLY_PAUSE_STEP: Duration = Duration::from_millis(20);
 const LONGEST_EARLY_PAUSE: Duration = Duration::from_millis(400);
-/// A connection with waiting requests is closed after this time without a reply, or after a longer node timeout.
-const MIN_SILENCE: Duration = Duration::from_secs(1);
-const CHECK_EVERY: Duration = Duration::from_millis(250);
-/// An idle connection is tested after this many checks.
-const IDLE_CHECKS: u32 = 20;
 
 /// Whether a server can be used.
 #[derive(Debug)]
@@ -255,48 +249,6 @@ pub(crate) fn pause(failures: u32, random: u64) -> Duration {
 fn below(limit: Duration, random: u64) -> Duration {
     let nanos = u64::try_from(limit.as_nanos()).unwrap_or(u64::MAX);
     Duration::from_nanos(random % nanos.max(1))
-}
-
-/// Completes when a connection has become silent. `ping` sends a request and waits for its reply. It
-/// fails when the connection has ended.
-pub(crate) async fn until_silent<F: Future<Output = Result<(), Failure>>>(
-    env: &dyn Env,
-    access: &Access,
-    has_waiting: impl Fn() -> bool,
-    replies: impl Fn() -> u64,
-    ping: impl Fn() -> F,
-) -> Failure {
-    let limit = access.reply_timeout(MIN_SILENCE);
-    let mut idle = 0;
-    loop {
-        // All connections are checked at the same moments, so that the threads wake up once.
-        env.sleep_until(env.now().next_tick(CHECK_EVERY)).await;
-        idle += 1;
-        if !has_waiting() && idle < IDLE_CHECKS {
-            continue;
-        }
-        idle = 0;
-        // Replies may have arrived but be unread. A ping shows whether the server still replies.
-        let mut ping = std::pin::pin!(ping());
-        let (mut silent, mut seen) = (Duration::ZERO, replies());
-        loop {
-            match within(env, CHECK_EVERY, &mut ping).await {
-                Some(Ok(())) => break,
-                Some(Err(failure)) => return failure,
-                None => {
-                    // Checks are counted and not time: after a pause of this process the replies may be here,
-                    // unread.
-                    let now = replies();
-                    silent = if now == seen { silent + CHECK_EVERY } else { Duration::ZERO };
-                    seen = now;
-                    if silent >= limit {
-                        let detail = format!("no reply to any request within {limit:?}");
-                        return Failure::new(NodeErrorKind::Unreachable, detail);
-                    }
-                }
-            }
-        }
-    }
 }
 
 #[cfg(test)]

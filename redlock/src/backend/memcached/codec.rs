@@ -7,10 +7,16 @@
 //! CAS value. They are *stored* by the classic `add` and `cas`. A meta `ms` that finds no free memory deletes
 //! the existing item (1.6.18, "avoid stale data"), so on a full server a mere attempt to lock would free
 //! somebody else's lock.
+//!
+//! Each meta command sends an id as its opaque value, and its reply returns it. Classic commands have none, so an
+//! *echo* follows them where no meta command does: the deletion of a key that is never stored.
 
 use std::io::Write as _;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use smallvec::SmallVec;
+
+use super::keys;
 
 /// The longest line of a reply; memcached's own are far shorter.
 const LONGEST_LINE: usize = 2_048;
@@ -22,8 +28,20 @@ const MOST_STATS: usize = 1_000;
 /// Asks how the server is set up.
 pub(super) const SETTINGS: &str = "stats settings";
 
-/// The name of each request of a pipeline. Each has one reply.
-pub(super) type Commands = SmallVec<[&'static str; 5]>;
+/// Logs in.
+const LOGIN: &str = "set";
+
+/// A request of a pipeline. Each has one reply.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Command {
+    pub(super) name: &'static str,
+    /// Only meta commands have one.
+    pub(super) id: Option<u32>,
+    /// Nobody reads the reply to an echo.
+    pub(super) is_echo: bool,
+}
+
+pub(super) type Commands = SmallVec<[Command; 5]>;
 
 /// Requests that are sent at once.
 pub(super) struct Pipeline {
@@ -60,17 +78,17 @@ impl Pipeline {
 
     /// Reads an item: [`Response::Item`] or [`Response::Missing`].
     pub(super) fn get(self, key: &[u8]) -> Self {
-        self.push("mg", key, format_args!(" v c t\r\n"))
+        self.push_meta("mg", key, format_args!(" v c t"))
     }
 
     /// Reads an item without a trace: the server does not note that it was read.
     pub(super) fn peek(self, key: &[u8]) -> Self {
-        self.push("mg", key, format_args!(" v c t u\r\n"))
+        self.push_meta("mg", key, format_args!(" v c t u"))
     }
 
     /// Deletes the item with this CAS value: [`Response::Deleted`], [`Response::Changed`] or [`Response::Missing`].
     pub(super) fn delete(self, key: &[u8], cas: u64) -> Self {
-        self.push("md", key, format_args!(" C{cas}\r\n"))
+        self.push_meta("md", key, format_args!(" C{cas}"))
     }
 
     /// Puts an item that has expired in place of the one with this CAS value. That is as good as deleting it, but needs memory:
@@ -92,21 +110,51 @@ impl Pipeline {
     /// Logs in: [`Response::Stored`].
     pub(super) fn log_in(self, user: &str, password: &str) -> Self {
         let length = user.len() + 1 + password.len();
-        self.push("set", b"auth", format_args!(" 0 0 {length}\r\n{user} {password}\r\n"))
+        self.push(LOGIN, b"auth", format_args!(" 0 0 {length}\r\n{user} {password}\r\n"))
     }
 
-    fn push(mut self, command: &'static str, key: &[u8], rest: std::fmt::Arguments<'_>) -> Self {
-        let space: &[u8] = if key.is_empty() { b"" } else { b" " };
-        [command.as_bytes(), space, key].iter().for_each(|part| self.bytes.extend_from_slice(part));
-        // Writing to memory cannot fail.
-        let _ = self.bytes.write_fmt(rest);
-        self.commands.push(command);
+    /// Appends a classic command. `rest` includes the end of the line.
+    fn push(mut self, name: &'static str, key: &[u8], rest: std::fmt::Arguments<'_>) -> Self {
+        if self.commands.last().is_some_and(|last| last.id.is_none()) {
+            self = self.echo();
+        }
+        self.write(name, key, rest);
+        self.commands.push(Command { name, id: None, is_echo: false });
         self
     }
 
-    /// The bytes to send, and the requests in them.
-    pub(super) fn into_parts(self) -> (Vec<u8>, Commands) {
-        (self.bytes, self.commands)
+    fn push_meta(mut self, name: &'static str, key: &[u8], flags: std::fmt::Arguments<'_>) -> Self {
+        static NEXT_ID: AtomicU32 = AtomicU32::new(0);
+        let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
+        self.write(name, key, flags);
+        let mut digits = itoa::Buffer::new();
+        [" O", digits.format(id), "\r\n"]
+            .iter()
+            .for_each(|part| self.bytes.extend_from_slice(part.as_bytes()));
+        self.commands.push(Command { name, id: Some(id), is_echo: key == keys::UNUSED });
+        self
+    }
+
+    fn echo(self) -> Self {
+        self.push_meta("md", keys::UNUSED, format_args!(""))
+    }
+
+    fn write(&mut self, name: &str, key: &[u8], rest: std::fmt::Arguments<'_>) {
+        let space: &[u8] = if key.is_empty() { b"" } else { b" " };
+        [name.as_bytes(), space, key].iter().for_each(|part| self.bytes.extend_from_slice(part));
+        // Writing to memory cannot fail.
+        let _ = self.bytes.write_fmt(rest);
+    }
+
+    /// The bytes to send, and the requests in them. The last reply has an id, except for a login.
+    /// Older servers return no id if `mg` finds no item, so `misses_have_ids` is false until one was seen.
+    pub(super) fn into_parts(self, misses_have_ids: bool) -> (Vec<u8>, Commands) {
+        let whole = match self.commands.last().map(|last| last.name) {
+            Some("md" | LOGIN) => self,
+            Some("mg") if misses_have_ids => self,
+            _ => self.echo(),
+        };
+        (whole.bytes, whole.commands)
     }
 }
 
@@ -163,6 +211,8 @@ pub(super) struct Decoder {
     /// An item whose value has not fully come, and the number of missing bytes.
     body: Option<(Item, usize)>,
     stats: Vec<(String, String)>,
+    /// The id in the latest reply.
+    pub(super) id: Option<u32>,
 }
 
 impl Decoder {
@@ -221,6 +271,12 @@ impl Decoder {
         if word != "STAT" && word != "END" && !self.stats.is_empty() {
             return Err(ProtocolError("an unexpected line in its statistics"));
         }
+        self.id = match word {
+            "VA" | "EN" | "HD" | "NF" | "EX" => {
+                rest.rsplit(' ').find_map(|flag| flag.strip_prefix('O')?.parse().ok())
+            }
+            _ => None,
+        };
         Ok(Some(match word {
             "STORED" => Response::Stored,
             "NOT_STORED" => Response::NotStored,

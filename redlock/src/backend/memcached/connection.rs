@@ -1,17 +1,18 @@
 //! One connection, and the requests that wait on it.
 //!
 //! A connection is used once. When it breaks, every request on it fails, and nothing is ever sent twice.
-//! Replies come in the order of the requests. A reply that nobody waits for is read and thrown away.
+//! The replies to a pipeline are delivered together, once each id has arrived in its place. A reply that nobody
+//! waits for is read and thrown away.
 
 use std::collections::VecDeque;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 
 use tokio::io::{AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::{mpsc, oneshot};
 
-use super::codec::{Commands, Decoder, Pipeline, Response, SETTINGS};
+use super::codec::{Command, Commands, Decoder, Pipeline, Response, SETTINGS};
 use super::failure;
 use crate::backend::common::dial::Stream;
 use crate::backend::common::failure::Failure;
@@ -32,6 +33,8 @@ pub(super) struct Connection {
     waiting: Arc<AtomicUsize>,
     /// How many replies have come. This tells a slow server from a silent one.
     reply_count: Arc<AtomicU64>,
+    /// The server has returned the id of a read that found no item.
+    misses_have_ids: Arc<AtomicBool>,
     pub(super) control: Control,
 }
 
@@ -41,6 +44,9 @@ pub(super) struct Inbox {
     expected: VecDeque<Expected>,
     waiting: Arc<AtomicUsize>,
     reply_count: Arc<AtomicU64>,
+    misses_have_ids: Arc<AtomicBool>,
+    /// Whether any reply had an id. Otherwise the server may be no memcached.
+    has_seen_id: bool,
 }
 
 #[derive(Debug)]
@@ -52,7 +58,9 @@ struct Request {
 #[derive(Debug)]
 struct Expected {
     commands: Commands,
-    /// The replies that have come so far.
+    /// The number of replies so far.
+    received: usize,
+    /// Those replies, without the echoes.
     replies: Vec<Response>,
     sent: Instant,
     tell: oneshot::Sender<Outcome>,
@@ -79,15 +87,17 @@ pub(super) struct Exchange {
 /// The two sides of a new connection.
 pub(super) fn pair() -> (Arc<Connection>, Inbox) {
     let (sender, requests) = mpsc::unbounded_channel();
-    let (waiting, reply_count) = (Arc::default(), Arc::default());
+    let (waiting, reply_count, misses_have_ids) = Default::default();
     let inbox = Inbox {
         requests,
         expected: VecDeque::new(),
         waiting: Arc::clone(&waiting),
         reply_count: Arc::clone(&reply_count),
+        misses_have_ids: Arc::clone(&misses_have_ids),
+        has_seen_id: false,
     };
     let control = Control::default();
-    (Arc::new(Connection { requests: sender, waiting, reply_count, control }), inbox)
+    (Arc::new(Connection { requests: sender, waiting, reply_count, misses_have_ids, control }), inbox)
 }
 
 fn ended() -> Failure {
@@ -97,10 +107,10 @@ fn ended() -> Failure {
 impl Connection {
     /// Sends at once, behind all earlier requests. Dropping the returned future only abandons the replies.
     pub(super) fn call(&self, pipeline: Pipeline, env: &dyn Env) -> impl Future<Output = Outcome> + use<> {
-        let (bytes, commands) = pipeline.into_parts();
+        let (bytes, commands) = pipeline.into_parts(self.misses_have_ids.load(Ordering::Relaxed));
         let (tell, told) = oneshot::channel();
         let replies = Vec::with_capacity(commands.len());
-        let expected = Expected { commands, replies, sent: env.now(), tell };
+        let expected = Expected { commands, received: 0, replies, sent: env.now(), tell };
         self.waiting.fetch_add(1, Ordering::AcqRel);
         let sent = self.requests.send(Request { bytes, expected }).is_ok();
         if !sent {
@@ -180,8 +190,8 @@ impl Inbox {
     /// Passes the decoded replies to their callers.
     fn deliver(&mut self, decoder: &mut Decoder, env: &dyn Env) -> Result<(), Failure> {
         while let Some(reply) = decoder.next().map_err(|why| failure::protocol_error(why.0))? {
-            let asked = self.expected.front().and_then(|asked| asked.commands.get(asked.replies.len()));
-            match (&reply, asked.copied().unwrap_or_default()) {
+            let asked = self.expected.front().and_then(|asked| asked.commands.get(asked.received)).copied();
+            match (&reply, asked.map_or("", |asked| asked.name)) {
                 // The server may take the rest of the pipeline for commands now.
                 (Response::Unsupported(text), command) => return Err(failure::unsupported(text, command)),
                 (Response::Refused(text), "mg" | "stats" | SETTINGS) => {
@@ -189,12 +199,20 @@ impl Inbox {
                 }
                 _ => {}
             }
-            let Some(expected) = self.expected.front_mut() else {
-                return Err(failure::protocol_error("it sent an unsolicited reply"));
+            self.has_seen_id |= decoder.id.is_some();
+            let asked = asked.filter(|asked| self.answers(&reply, decoder.id, asked));
+            let (Some(asked), Some(expected)) = (asked, self.expected.front_mut()) else {
+                return Err(match self.has_seen_id {
+                    true => Failure::reply_mismatch(),
+                    false => failure::protocol_error("its replies do not match the requests"),
+                });
             };
             self.reply_count.fetch_add(1, Ordering::AcqRel);
-            expected.replies.push(reply);
-            if expected.replies.len() >= expected.commands.len()
+            expected.received += 1;
+            if !asked.is_echo {
+                expected.replies.push(reply);
+            }
+            if expected.received >= expected.commands.len()
                 && let Some(Expected { replies, sent, tell, .. }) = self.expected.pop_front()
             {
                 self.waiting.fetch_sub(1, Ordering::AcqRel);
@@ -203,6 +221,19 @@ impl Inbox {
             }
         }
         Ok(())
+    }
+
+    /// Whether a reply with this id can belong to the command.
+    fn answers(&self, reply: &Response, id: Option<u32>, asked: &Command) -> bool {
+        match (reply, asked.name, id) {
+            (Response::Missing, "mg", None) => !self.misses_have_ids.load(Ordering::Relaxed),
+            (Response::Missing, "mg", Some(_)) => {
+                self.misses_have_ids.store(true, Ordering::Relaxed);
+                id == asked.id
+            }
+            (Response::Refused(_), "md", None) => !asked.is_echo,
+            _ => id == asked.id,
+        }
     }
 
     /// Fails all pending requests, because the connection has ended.
@@ -221,4 +252,86 @@ impl Inbox {
 /// Writes some bytes. With nothing left to write it flushes, and returns `None`.
 async fn write(writer: &mut (impl AsyncWrite + Unpin), output: &[u8]) -> io::Result<Option<usize>> {
     if output.is_empty() { writer.flush().await.map(|()| None) } else { writer.write(output).await.map(Some) }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+    use proptest::test_runner::{RngSeed, TestRunner};
+
+    use super::*;
+    use crate::backend::common::misorder::{Fault, faults, misorder};
+    use crate::env::RealEnv;
+
+    /// The true reply to a command. `number` is the value of an item or a statistic, and 0 means that there is none.
+    fn reply_to(command: &Command, number: u8, misses_have_ids: bool) -> String {
+        match (command.name, command.id, number) {
+            ("md", Some(id), _) => format!("NF O{id}\r\n"),
+            (_, Some(id), 0) if misses_have_ids => format!("EN O{id}\r\n"),
+            (_, Some(_), 0) => "EN\r\n".to_owned(),
+            (_, Some(id), _) => format!("VA 0 c{number} t1 O{id}\r\n\r\n"),
+            (_, None, _) => format!("STAT number {number}\r\nEND\r\n"),
+        }
+    }
+
+    fn number_of(reply: &Response) -> u8 {
+        match reply {
+            Response::Item(item) => item.cas as u8,
+            Response::Stats(stats) => stats[0].1.parse().unwrap(),
+            _ => 0,
+        }
+    }
+
+    #[test]
+    fn no_pipeline_gets_the_reply_of_another_command() {
+        let env = RealEnv::start(|_| ()).unwrap();
+        let config = ProptestConfig {
+            rng_seed: RngSeed::Fixed(1),
+            failure_persistence: None,
+            ..ProptestConfig::with_cases(2_000)
+        };
+        let pipelines = vec(vec((any::<bool>(), 0..4_u8), 1..4), 1..4);
+        let run = TestRunner::new(config).run(
+            &(pipelines, any::<bool>(), faults()),
+            |(pipelines, is_recent, faults)| {
+                let (connection, mut inbox) = pair();
+                let (mut outcomes, mut replies) = (Vec::new(), Vec::new());
+                for asked in &pipelines {
+                    let add = |pipeline: Pipeline, &(is_meta, _): &_| {
+                        if is_meta { pipeline.get(b"a") } else { pipeline.stats() }
+                    };
+                    outcomes.push(connection.call(asked.iter().fold(Pipeline::default(), add), &env));
+                    let (request, mut numbers) =
+                        (inbox.requests.try_recv().unwrap(), asked.iter().map(|asked| asked.1));
+                    replies.extend(request.expected.commands.iter().map(|command| {
+                        reply_to(
+                            command,
+                            if command.is_echo { 0 } else { numbers.next().unwrap() },
+                            is_recent,
+                        )
+                    }));
+                    inbox.expect(request, &mut Vec::new());
+                }
+                let mut decoder = Decoder::default();
+                decoder.feed(misorder(replies, &faults).concat().as_bytes());
+                let _ = inbox.deliver(&mut decoder, &env);
+                let count = faults.iter().filter(|fault| **fault != Fault::None).count();
+                for (asked, outcome) in pipelines.iter().zip(outcomes) {
+                    let Some(Outcome::Replied(exchange)) = outcome.now_or_never() else {
+                        prop_assert!(count > 0);
+                        continue;
+                    };
+                    for (&(is_meta, number), reply) in asked.iter().zip(&exchange.replies) {
+                        // Several faults in a row can misplace a reply that has no id.
+                        let is_beyond_the_proof = count > 1 && !(is_meta && is_recent);
+                        prop_assert!(number_of(reply) == number || is_beyond_the_proof);
+                    }
+                }
+                Ok(())
+            },
+        );
+        run.unwrap();
+    }
 }

@@ -19,7 +19,8 @@ use crate::backend::common::dial::Stream;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::incarnation_of;
 use crate::backend::common::marker_text;
-use crate::backend::common::reconnect::{ConnectionState, ControlRequest, keep_connected, until_silent};
+use crate::backend::common::reconnect::{ConnectionState, ControlRequest, keep_connected};
+use crate::backend::common::silence::until_silent;
 use crate::env::random_number;
 use crate::node::NodeErrorKind;
 
@@ -312,8 +313,14 @@ async fn watch_over(shard: &Shard, connection: &Arc<Connection>) -> Failure {
         Ok(())
     };
     let (has_waiting, replies) = (|| connection.is_waited_for(), || connection.reply_count());
-    let mut silence =
-        std::pin::pin!(until_silent(&*shard.env, &shard.config.access, has_waiting, replies, ping));
+    let mut silence = std::pin::pin!(until_silent(
+        &*shard.env,
+        &shard.config.access,
+        &shard.ttls,
+        has_waiting,
+        replies,
+        ping
+    ));
     loop {
         let request = match select(std::pin::pin!(connection.control.next()), silence.as_mut()).await {
             Either::Left((request, _)) => request,

@@ -14,6 +14,7 @@ use crate::backend::common::dial::Dialer;
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::marker_text::MarkerState;
 use crate::backend::common::reconnect::{ConnectionState, Connectivity, ControlRequest};
+use crate::backend::common::silence::Ttls;
 use crate::env::{Env, lock};
 use crate::id::{Incarnation, OwnerToken, Ttl};
 use crate::node::{Effect, NodeError, NodeErrorKind};
@@ -38,6 +39,7 @@ pub(super) struct Shard {
     clock: Mutex<ServerClock>,
     pub(super) state: Connectivity<Session>,
     pub(super) telemetry: telemetry::Link,
+    pub(super) ttls: Ttls,
     connections: AtomicU64,
     pending: Mutex<Pending>,
 }
@@ -109,6 +111,7 @@ impl Shard {
             env: Arc::clone(env),
             clock: Mutex::default(),
             state: Connectivity::new(),
+            ttls: Ttls::default(),
             connections: AtomicU64::new(0),
             pending: Mutex::default(),
         })
@@ -177,6 +180,7 @@ impl Shard {
                 format!("a TTL of {:?} is longer than the 30 days that memcached can keep", ttl.get());
             return Err(unsupported(detail));
         }
+        self.ttls.note(ttl);
         let end = self.clock().end(self.env.now(), ttl.get());
         if end > LATEST_END {
             return Err(unsupported("memcached cannot store an expiry after January 2038".to_owned()));

@@ -10,8 +10,14 @@ use crate::protections::Protections;
 /// The key is the lock's. With a fencing token another one beside it follows. The argument is the owner's 40
 /// characters for a release, and else [`script_argument`]. A number is a success.
 pub fn script_texts() -> [String; 3] {
-    [Script::Acquire, Script::Extend, Script::Release]
-        .map(|script| script.render("benchmark", Guard::Off, &Protections::default()))
+    const UNPACK: &str = "cmsgpack.unpack(ARGV[1])";
+    [(Script::Acquire, UNPACK), (Script::Extend, UNPACK), (Script::Release, "ARGV[1]")].map(
+        |(script, values)| {
+            let text = script.render("benchmark", Guard::Off, &Protections::default());
+            // These calls send no id and no base.
+            text.replacen(UNPACK, &format!("0, now - 1, {values}"), 1)
+        },
+    )
 }
 
 /// The argument that the scripts of [`script_texts`] need to acquire or extend for 30 s. `hint` is the server's time in

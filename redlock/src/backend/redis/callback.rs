@@ -7,9 +7,12 @@ use super::connection::Outcome;
 use super::decode::{Decoded, Decoder};
 use super::link::Session;
 use super::reply::{Returned, ScriptReply};
+use super::request::Attempt;
 use super::scripts::Script;
-use crate::id::Instant;
-use crate::node::{Grant, Released, Reply, ReplyTo};
+use crate::node::{Grant, NodeRequest, ReleaseRequest, Released, Reply, ReplyTo};
+
+/// Builds a vote's request again.
+pub(super) type Repeat = Box<dyn FnOnce(ReplyTo<Reply>) -> NodeRequest + Send>;
 
 /// Runs once, on any thread, and under no lock. Votes and releases are variants, which saves an allocation.
 pub(super) enum Callback {
@@ -17,12 +20,12 @@ pub(super) enum Callback {
     Vote {
         origin: Origin,
         proposed: Option<u64>,
+        repeat: Option<Repeat>,
         reply_to: ReplyTo<Reply>,
     },
-    /// Requests that timed out may run until `unsettled`.
     Release {
         origin: Origin,
-        unsettled: Option<Instant>,
+        request: ReleaseRequest,
         reply_to: ReplyTo<Released>,
     },
     Other(Box<dyn FnOnce(Outcome<ScriptReply>) + Send>),
@@ -33,6 +36,7 @@ pub(super) struct Origin {
     pub(super) node: Arc<RedisNode>,
     pub(super) session: Arc<Session>,
     pub(super) script: Script,
+    pub(super) attempt: Attempt,
 }
 
 impl Origin {
@@ -48,25 +52,37 @@ impl Callback {
 
     pub(super) fn call(self, outcome: Outcome<ScriptReply>) {
         match self {
-            Self::Vote { origin, proposed, reply_to } => {
+            Self::Vote { origin, proposed, repeat, reply_to } => {
                 let decoder = if proposed.is_some() { Returned::fenced_vote } else { Returned::vote };
-                reply_to(origin.decode(outcome, decoder).map(|(reply, _)| match reply {
-                    Reply::Granted(grant) => {
+                match (origin.decode(outcome, decoder), repeat) {
+                    (Ok((Reply::Granted(grant), _)), _) => {
                         let process = origin.session.process;
                         let grant = Grant { counter: grant.counter.or(proposed), process, ..grant };
-                        Reply::Granted(origin.session.marker.sign(grant, origin.session.incarnation()))
+                        reply_to(Ok(Reply::Granted(
+                            origin.session.marker.sign(grant, origin.session.incarnation()),
+                        )));
                     }
-                    refused @ Reply::Refused(_) => refused,
-                }));
+                    (Err(error), Some(repeat)) => origin.repeat_or_fail(error, reply_to, repeat),
+                    (decoded, _) => reply_to(decoded.map(|(refused, _)| refused)),
+                }
             }
-            Self::Release { origin, unsettled, reply_to } => {
-                reply_to(origin.decode(outcome, Returned::was_held).map(|(was_held, clock)| {
+            Self::Release { origin, request, reply_to } => match origin.decode(outcome, Returned::was_held) {
+                Ok((was_held, clock)) => {
                     // Without any stated deadline, no request was sent that could still run.
-                    let settled_after = unsettled.and_then(|until| origin.node.times().settled_after(until));
+                    let settled_after =
+                        request.unsettled.and_then(|until| origin.node.times().settled_after(until));
                     let settled = settled_after.is_none_or(|settled| clock > Some(settled));
-                    Released { was_held, settled, has_left: origin.script == Script::ReleaseAndLeave }
-                }));
-            }
+                    reply_to(Ok(Released {
+                        was_held,
+                        settled,
+                        has_left: origin.script == Script::ReleaseAndLeave,
+                    }));
+                }
+                Err(error) => {
+                    origin
+                        .repeat_or_fail(error, reply_to, |reply_to| NodeRequest::Release(request, reply_to));
+                }
+            },
             Self::Other(callback) => callback(outcome),
         }
     }

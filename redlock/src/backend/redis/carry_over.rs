@@ -10,7 +10,7 @@ use super::handshake::Facts;
 use super::identity::{Server, field};
 use super::link::Core;
 use super::marker::{self, Marker};
-use super::marking::arguments;
+use super::marking::mark_call;
 use super::scripts::{Guard, Script};
 use super::{aof, loading, reply};
 use crate::backend::common::failure::Failure;
@@ -79,10 +79,10 @@ async fn update(
         String::new(),
     ];
     let call = |hash| {
-        join(connection.command("EVALSHA", arguments(hash, texts.clone())), marker::read(connection, server))
+        join(connection.call_numbered(mark_call(&hash, texts.clone())), marker::read(connection, server))
     };
     let (updated, stored) = loading::load_and_call(connection, mark, call).await?;
-    updated.and(stored)
+    updated.of_command("EVALSHA", false).and(stored)
 }
 
 /// Whether this process may have been a replica within the last `max_ttl`, and so may have replaced its data.

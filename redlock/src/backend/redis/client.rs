@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use fred::bytes_utils::Str;
 use fred::clients::Client as FredClient;
 use fred::interfaces::{AuthInterface, ClientLike, Resp3Frame};
 #[cfg(feature = "_tls")]
@@ -16,6 +17,7 @@ use fred::types::{ConnectHandle, CustomCommand, RespVersion, Value};
 use futures::future::{Either, FutureExt, select};
 use tokio::sync::Notify;
 
+use super::call_id::CallId;
 use super::config::RedisConfig;
 use super::connection::{MAX_PENDING, Outcome, Peer};
 use super::{failure, login, reply};
@@ -30,6 +32,8 @@ pub(super) struct Client {
     /// The number of commands sent, and the number of the latest one with a reply.
     sent: AtomicU64,
     replied: AtomicU64,
+    /// The number of call ids so far.
+    calls: AtomicU64,
     closed: OnceLock<Failure>,
     closing: Notify,
     pub(super) control: Control,
@@ -83,6 +87,7 @@ impl Running {
             fred: fred_client(settings, config.access.connect_timeout),
             sent: AtomicU64::new(0),
             replied: AtomicU64::new(0),
+            calls: AtomicU64::new(0),
             closed: OnceLock::new(),
             closing: Notify::new(),
             control: Control::default(),
@@ -127,8 +132,14 @@ impl Drop for Running {
 }
 
 impl Client {
-    /// Sends a command at the first poll.
-    pub(super) async fn call(&self, command: &'static str, arguments: Vec<Value>) -> Outcome {
+    /// Calls `echo.lua` with a key at the first poll.
+    pub(super) async fn call_echo(&self, hash: &Str, key: &[u8]) -> Outcome {
+        let id = CallId::nth(self.calls.fetch_add(1, Ordering::Relaxed));
+        self.call("EVALSHA", vec![hash.clone().into(), 1.into(), key.into(), id.get().into()], Some(id)).await
+    }
+
+    /// Sends a command at the first poll. Its reply must be an error, or name exactly `id`.
+    async fn call(&self, command: &'static str, arguments: Vec<Value>, id: Option<CallId>) -> Outcome {
         // Made before the look at `closed`, so that a close in between is not missed.
         let closing = std::pin::pin!(self.closing.notified());
         if let Some(why) = self.closed.get() {
@@ -144,6 +155,12 @@ impl Client {
         let pending = std::pin::pin!(self.fred.custom_raw(command, arguments));
         // After its connection has ended, fred keeps new commands for ever. The second signal ends them.
         let why = match select(pending, closing).await {
+            Either::Left((Ok(frame), _)) if CallId::of(&frame) != id && reply::error(&frame).is_none() => {
+                self.close(Failure::reply_mismatch());
+                self.control.ask(ControlRequest::Close);
+                String::new()
+            }
+            Either::Left((Ok(_), _)) if self.closed.get().is_some() => String::new(),
             Either::Left((Ok(frame), _)) => {
                 self.replied.fetch_max(number, Ordering::AcqRel);
                 if reply::error(&frame).is_some_and(|text| failure::is_for(&text, "NOAUTH")) {
@@ -164,11 +181,16 @@ impl Client {
         name: &'static str,
         arguments: Vec<Value>,
     ) -> Result<Resp3Frame, Failure> {
-        self.call(name, arguments).await.of_command(name, self.replied() == 0)
+        self.call(name, arguments, None).await.of_command(name, self.replied() == 0)
     }
 
     fn replied(&self) -> u64 {
         self.replied.load(Ordering::Acquire)
+    }
+
+    /// Why it has ended, if it has.
+    pub(super) fn end(&self) -> Option<&Failure> {
+        self.closed.get()
     }
 
     /// Ends every command on the connection. The first reason stays.

@@ -1,6 +1,6 @@
 //! The connection for votes, and for the commands that check its server.
 //!
-//! Commands go out in order, and replies come back in that order. The caller writes its command to the socket
+//! Commands go out in order, and each reply must [prove](matching) which one it answers. The caller writes its command to the socket
 //! itself, in its own thread, which saves waking another one. A [`Reader`] on the library's I/O thread takes the
 //! replies and runs their callbacks. No waker and no callback runs while the output is locked.
 //!
@@ -11,6 +11,7 @@ mod encoded;
 mod flush;
 #[cfg(fuzzing)]
 pub mod fuzz;
+mod matching;
 mod output;
 mod queue;
 mod reader;
@@ -22,6 +23,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
+use fred::bytes_utils::Str;
 use fred::interfaces::Resp3Frame;
 use fred::types::Value;
 use tokio::sync::{Notify, oneshot};
@@ -39,9 +41,10 @@ use crate::env::{Env, lock};
 use crate::id::{Instant, LockName};
 use crate::node::NodeErrorKind;
 use flush::{Flush, Flusher};
+use matching::{Awaited, Proof};
 use output::Output;
 pub(super) use queue::MAX_PENDING;
-use queue::{Awaited, Waiting};
+use queue::Waiting;
 pub(super) use reader::Reader;
 
 /// The socket at which a server was reached.
@@ -68,6 +71,8 @@ pub(super) struct Connection {
     timer_needed: Notify,
     /// The number of replies so far. Tells a slow server from a silent one.
     replies: AtomicU64,
+    /// Just before the server's time in the latest reply of a script. The next one counts from here.
+    base: AtomicU64,
     /// Why the server refused the last script, if it did.
     script_refusal: Mutex<Option<Failure>>,
     /// Why it ended.
@@ -83,6 +88,24 @@ pub(super) struct Request<'a> {
     pub(super) prefix: &'a str,
     pub(super) name: &'a LockName,
     pub(super) operation: &'a Operation,
+}
+
+/// A call of a script that is never part of a batch.
+#[derive(Clone)]
+pub(super) struct ScriptCall {
+    pub(super) hash: Str,
+    pub(super) keys: Vec<Vec<u8>>,
+    /// The values that follow the call id in the first argument.
+    pub(super) packed: Vec<u8>,
+    /// The further arguments.
+    pub(super) texts: Vec<String>,
+}
+
+impl ScriptCall {
+    pub(super) fn new(hash: &Str, keys: impl IntoIterator<Item: Into<Vec<u8>>>) -> Self {
+        let keys = keys.into_iter().map(Into::into).collect();
+        Self { hash: hash.clone(), keys, packed: Vec::new(), texts: Vec::new() }
+    }
 }
 
 /// How a request ended.
@@ -128,12 +151,13 @@ impl Connection {
             flusher: Flusher::new(connection.clone()),
             timer_needed: Notify::new(),
             replies: AtomicU64::new(0),
+            base: AtomicU64::new(0),
             script_refusal: Mutex::default(),
             closed: OnceLock::new(),
             closing: Notify::new(),
             control: Control::default(),
         });
-        let reader = Reader::new(Arc::clone(&connection), input, dialer.access.tls.is_some());
+        let reader = Reader::new(Arc::clone(&connection), input, dialer);
         (connection, reader)
     }
 
@@ -151,21 +175,57 @@ impl Connection {
 
     /// The same, however many requests wait.
     pub(super) async fn call_unbounded(&self, command: &'static str, arguments: Vec<Value>) -> Outcome {
+        self.exchange(move |output, now, awaited| {
+            output.send_command(now, (command, &arguments), Proof::Echo, awaited)
+        })
+        .await
+    }
+
+    /// Sends one of the first commands, whose reply counts for nothing: PING or the login.
+    pub(super) async fn call_first(&self, command: &'static str, arguments: Vec<Value>) -> Outcome {
+        self.exchange(move |output, now, awaited| {
+            output.send_command(now, (command, &arguments), Proof::NotNeeded, awaited)
+        })
+        .await
+    }
+
+    /// Calls a script at the first poll, and returns its reply without the call id.
+    pub(super) async fn call_numbered(&self, call: ScriptCall) -> Outcome {
+        if let Err(why) = self.output_with_room() {
+            return Outcome::NotSent(why);
+        }
+        self.exchange(move |output, now, awaited| output.send_script(now, &call, self.base(), awaited)).await
+    }
+
+    async fn exchange(&self, send: impl FnOnce(&mut Output, Instant, Awaited) -> Flush) -> Outcome {
         let (sender, receiver) = oneshot::channel();
         let now = self.env.now();
         let flush = match self.open_output() {
-            Ok(mut output) => output.send_command(now, command, &arguments, Awaited::Command(sender)),
+            Ok(mut output) => send(&mut output, now, Awaited::Command(sender)),
             Err(why) => return Outcome::NotSent(why),
         };
         self.flusher.arrange(flush);
-        drop(arguments);
         // Every request gets an outcome before its sender is dropped.
         receiver.await.unwrap_or_else(|_| Outcome::Lost(String::new()))
     }
 
-    /// Calls a script that is about no name.
-    pub(super) async fn call_script(&self, arguments: Vec<Value>) -> Outcome<ScriptReply> {
-        match self.call("EVALSHA", arguments).await {
+    fn base(&self) -> u64 {
+        self.base.load(Ordering::Relaxed)
+    }
+
+    /// Sets the hash of `echo.lua`, which the server has or is about to get.
+    pub(super) fn set_echo_script(&self, hash: Option<Str>) {
+        lock(&self.output).echo_script = hash;
+    }
+
+    /// Delivers replies by their position alone, as without the safeguard `reply_id`.
+    pub(super) fn trust_order(&self) {
+        lock(&self.output).queue.sent.trusts_order = true;
+    }
+
+    /// Calls a script, and reacts to its reply.
+    pub(super) async fn call_script(&self, call: ScriptCall) -> Outcome<ScriptReply> {
+        match self.call_numbered(call).await {
             Outcome::Replied(frame) => {
                 let reply = ScriptReply::of_one(&frame);
                 self.handle(&reply);
@@ -184,7 +244,7 @@ impl Connection {
             Ok(output) => output,
             Err(why) => return callback.call(Outcome::NotSent(why)),
         };
-        let flush = output.send_operation(now, request, Waiting::new(now, give_up_at, callback));
+        let flush = output.send_operation(now, request, self.base(), Waiting::new(now, give_up_at, callback));
         let has_timer_moved = output.queue.advance_timer(give_up_at);
         drop(output);
         if has_timer_moved {
@@ -236,7 +296,6 @@ impl Connection {
             ScriptReply::Returned(returned) if returned.is_unmarked() => {
                 self.control.ask(ControlRequest::SetUp)
             }
-            // After an unexpected reply, no later one can be matched to its request.
             ScriptReply::ProtocolError(_) => self.control.ask(ControlRequest::Close),
             ScriptReply::Returned(_) | ScriptReply::Refused(_) => {}
         }
@@ -244,6 +303,7 @@ impl Connection {
 
     /// Asks for a set-up that loads the scripts. It reads the ids first, because the process may be another one.
     pub(super) fn on_missing_script(&self) {
+        self.set_echo_script(None);
         self.lacks_script.store(true, Ordering::Release);
         self.control.ask(ControlRequest::SetUp);
     }

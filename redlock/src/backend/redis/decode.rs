@@ -89,7 +89,7 @@ impl RedisNode {
         NodeError::without_effect(&self.address, NodeErrorKind::NotReady, detail)
     }
 
-    /// After an unexpected reply, no later one can be matched to its request, so the connection is closed.
+    /// A server that sends a malformed reply loses its connection.
     fn protocol_error(&self, session: &Session, script: Script, why: &ProtocolError) -> NodeError {
         session.connection.control.ask(ControlRequest::Close);
         let detail =

@@ -185,6 +185,11 @@ pub(super) fn is_for(text: &str, wanted: &str) -> bool {
     reason(text).is_some_and(|(found, _)| found == wanted)
 }
 
+/// Whether the server closes the connection after this error reply.
+pub(super) fn is_final(text: &str) -> bool {
+    is_for(text, "max number of clients") || is_for(text, "DENIED")
+}
+
 /// An error reply without the hash and the line of our script. Redis 6.2 ends some replies with a line break.
 fn without_script(text: &str) -> &str {
     // This advice is meant for the authors of clients.

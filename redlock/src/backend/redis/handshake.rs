@@ -1,6 +1,6 @@
 //! Sets up a session, in two round trips if the server has a valid marker and our scripts.
 //!
-//! 1. The login, and the reads: the clock, the ids, the marker and the evidence on the AOF.
+//! 1. The login, the load of `echo.lua` if that may be missing, and the reads: the clock, the ids, the marker and the evidence on the AOF.
 //! 2. The test for the scripts, the signature and the first probe. Then the process id is read again.
 //!
 //! A command is sent when it is first polled, so each `join` is a pipeline in the order of its arguments.
@@ -12,12 +12,12 @@ use futures::future::{FutureExt as _, OptionFuture, join, join3, join4, try_join
 
 use super::carry_over::carry_over;
 use super::config::RedisConfig;
-use super::connection::Connection;
+use super::connection::{Connection, Outcome, ScriptCall};
 use super::examine::{self, Preview};
 use super::failure::not_redis;
 use super::identity::Server;
 use super::link::{Core, Session, judge, read_clock};
-use super::loading::{Bundle, load};
+use super::loading::{Bundle, load_echo};
 use super::marker::{self, Marker};
 use super::reply::{self, ScriptReply};
 use super::scripts::{Hashes, Script};
@@ -85,9 +85,14 @@ async fn read(core: &Core, connection: &Arc<Connection>) -> Result<Facts, Failur
     let stored = OptionFuture::from(config.restart_guard.then(|| marker::read_text(connection)));
     let evidence = (config.restart_guard && config.trust_aof)
         .then(|| join(aof::read_settings(connection), aof::read_replay(connection)));
+    let is_new = core.is_new.load(Ordering::Relaxed);
+    // After a failed attempt, the server has probably restarted and lost its scripts.
+    let loaded = OptionFuture::from(
+        (is_new || core.has_failed.load(Ordering::Relaxed)).then(|| load_echo(connection)),
+    );
     let identify = join3(select, read_clock(core, connection), judge(connection));
-    let ((selected, clock, server), stored, evidence) =
-        join3(identify, stored, OptionFuture::from(evidence)).await;
+    let (loaded, (selected, clock, server), stored, evidence) =
+        join4(loaded, identify, stored, OptionFuture::from(evidence)).await;
     // The server's identity comes first, since it explains why other commands fail.
     let server = server?;
     let clock = selected.transpose().and(clock)?;
@@ -98,6 +103,8 @@ async fn read(core: &Core, connection: &Arc<Connection>) -> Result<Facts, Failur
     let aof = settings.transpose()?.map_or(AofMode::Unsynced, |settings| settings.mode(&server));
     let compare = |stored| marker::compare(stored, &server.run_id, &server.history);
     let marker = stored.transpose()?.map_or(Marker::Unguarded, compare);
+    // A user that may not load scripts must fail now, and not only after the server's next restart.
+    loaded.filter(|_| is_new).transpose()?;
     Ok(Facts { server, marker, aof, replay, clock })
 }
 
@@ -115,10 +122,7 @@ async fn open(
         if must_load {
             return bundle.load(connection).await.map(Some);
         }
-        // A user that may not load scripts must fail now, and not only after the server's next restart.
-        let trial = core.is_new.load(Ordering::Relaxed).then(|| load(connection, "-- redlock\n".to_owned()));
-        let (trial, is_loaded) = join(OptionFuture::from(trial), bundle.is_loaded(connection)).await;
-        trial.transpose().map(|_| is_loaded.then(|| bundle.hashes.clone()))
+        Ok(bundle.is_loaded(connection).await.then(|| bundle.hashes.clone()))
     };
     // These may fail. `keep_signed`, the probe and the examination then ask again.
     let calls = join3(
@@ -136,6 +140,7 @@ async fn open(
     }
     let clocks = [facts.clock, clock?];
     let Some(hashes) = hashes? else { return Ok(None) };
+    connection.set_echo_script(Some(hashes.echo.clone()));
     // A server or proxy that edits scripts names other hashes than those that were called.
     let (identity, permissions) = if hashes == bundle.hashes {
         (identity, permissions)
@@ -161,9 +166,10 @@ async fn probe(connection: &Arc<Connection>, facts: &Facts, hashes: &Hashes) -> 
     if facts.marker == Marker::Unguarded {
         return Some(facts.server.identity());
     }
-    let look = connection.command("EVALSHA", marking::look_arguments(hashes));
+    let look = connection.call_numbered(marking::look_call(hashes));
     let (looked, roster) = join(look, roster::read(connection)).await;
-    let ScriptReply::Returned(returned) = ScriptReply::of_one(&looked.ok()?) else { return None };
+    let Outcome::Replied(looked) = looked else { return None };
+    let ScriptReply::Returned(returned) = ScriptReply::of_one(&looked) else { return None };
     Some(Identity {
         ceiling: returned.counter_bound().ok()?,
         roster: roster.ok()?,
@@ -173,7 +179,6 @@ async fn probe(connection: &Arc<Connection>, facts: &Facts, hashes: &Hashes) -> 
 
 /// Reads keys of several slots, so that the connection learns of a sharding proxy before a lock is refused.
 async fn detect_shards(connection: &Connection, hashes: &Hashes) {
-    let keys = [b"0", b"1", b"2"].map(|name| keys::auxiliary(name)[..].into());
-    let arguments = [hashes.of(Script::Inspect).clone().into(), 3.into()].into_iter().chain(keys);
-    connection.call_script(arguments.collect()).await;
+    let keys = [b"0", b"1", b"2"].map(|name| keys::auxiliary(name));
+    connection.call_script(ScriptCall::new(hashes.of(Script::Inspect), keys)).await;
 }

@@ -1,7 +1,7 @@
 //! Keeps a node connected: one task per node that connects, watches the connection, and connects again.
 
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicBool, AtomicU32};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -18,12 +18,11 @@ use super::marker::Marker;
 use super::opened::Opened;
 use super::scripts::Hashes;
 use super::topology::Topology;
-use super::{acl, aof, login, reply, sentinel};
+use super::{acl, aof, loading, login, reply, sentinel};
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::failure::Failure;
-use crate::backend::common::reconnect::{
-    ConnectionState, Connectivity, ControlRequest, keep_connected, until_silent,
-};
+use crate::backend::common::reconnect::{ConnectionState, Connectivity, ControlRequest, keep_connected};
+use crate::backend::common::silence::{Ttls, until_silent};
 use crate::env::{Env, lock};
 use crate::id::{Incarnation, Instant};
 use crate::node::clock::NodeClock;
@@ -44,8 +43,11 @@ pub(super) struct Core {
     pub(super) judged: Mutex<Instant>,
     /// The next set-up waits for its scripts for this many connect timeouts.
     pub(super) patience: AtomicU32,
+    pub(super) ttls: Ttls,
     /// No set-up has succeeded yet.
     pub(super) is_new: AtomicBool,
+    /// The latest attempt to connect has failed.
+    pub(super) has_failed: AtomicBool,
     pub(super) state: Connectivity<Session>,
     pub(super) telemetry: telemetry::Link,
 }
@@ -119,6 +121,10 @@ async fn live(core: &Arc<Core>) -> Failure {
             if is_other_port { config.access.advise_scheme(failure) } else { failure }
         })?;
         core.state.on_opened();
+        loading::expect_echo(&connection);
+        if !core.protections.reply_id() {
+            connection.trust_order();
+        }
         let noted = Arc::clone(core);
         let opened =
             Opened::start(&core.dialer, connection, reader, move |micros, sent| noted.sample(micros, sent));
@@ -141,7 +147,9 @@ async fn live(core: &Arc<Core>) -> Failure {
         }
         Ok((opened, session, credentials.and_then(|credentials| credentials.valid_for)))
     };
-    let mut failure = match opened.await {
+    let opened = opened.await;
+    core.has_failed.store(opened.is_err(), Ordering::Relaxed);
+    let mut failure = match opened {
         Ok((opened, session, valid_for)) => {
             core.dialer.on_accepted();
             core.state.set(ConnectionState::Connected(Arc::new(session)));
@@ -220,7 +228,7 @@ async fn watch_over(
         tokio::select! {
             biased;
             why = connection.ended() => why,
-            why = until_silent(&*core.env, &core.config.access, has_waiting, replies, ping) => why,
+            why = until_silent(&*core.env, &core.config.access, &core.ttls, has_waiting, replies, ping) => why,
             why = sentinel::moved(core, config) => why,
             why = until_moved(core, config, connection) => why,
             never = aof::keep_signed(core) => match never {},

@@ -18,9 +18,12 @@ use super::{aof, examine, reply};
 use crate::backend::common::failure::Failure;
 use crate::node::NodeErrorKind;
 
+/// The same on every server, because it grants nothing.
+const ECHO: &str = include_str!("echo.lua");
+
 /// The scripts for one server process and marker.
 pub(super) struct Bundle {
-    /// Begins with [`Script::ALL`] and `sign.lua`, and ends with the receipt.
+    /// Begins with `echo.lua`, [`Script::ALL`] and `sign.lua`, and ends with the receipt.
     texts: Vec<String>,
     receipt: Str,
     is_guarded: bool,
@@ -34,17 +37,18 @@ impl Bundle {
         let (operations, others) = (Script::ALL.map(render), [aof::script(server), examine::script(server)]);
         let hashes = operations.each_ref().map(|text| hash_of(text));
         let [sign, check] = others.each_ref().map(|text| hash_of(text));
+        let echo = hash_of(ECHO);
         let mut receipt = format!("-- redlock {}", server.run_id);
-        for hash in hashes.iter().chain([&sign, &check]) {
+        for hash in hashes.iter().chain([&sign, &check, &echo]) {
             receipt.extend([" ", hash]);
         }
         receipt.push('\n');
         let is_guarded = core.config.restart_guard;
         Self {
             receipt: hash_of(&receipt),
-            texts: operations.into_iter().chain(others).chain([receipt]).collect(),
+            texts: [ECHO.to_owned()].into_iter().chain(operations).chain(others).chain([receipt]).collect(),
             is_guarded,
-            hashes: Hashes::new(hashes, sign, is_guarded),
+            hashes: Hashes::new(hashes, [sign, echo], is_guarded),
         }
     }
 
@@ -55,12 +59,23 @@ impl Bundle {
 
     /// Returns the hashes that the server has named.
     pub(super) async fn load(&self, connection: &Arc<Connection>) -> Result<Hashes, Failure> {
+        expect_echo(connection);
         let hashes = try_join_all(self.texts.iter().map(|text| load(connection, text.clone()))).await?;
-        let Some((hashes, [sign, ..])) = hashes.split_first_chunk() else {
+        let split = hashes.split_first().and_then(|(echo, rest)| Some((echo, rest.split_first_chunk()?)));
+        let Some((echo, (hashes, [sign, ..]))) = split else {
             return Err(not_redis("it has lost a script"));
         };
-        Ok(Hashes::new(hashes.clone(), sign.clone(), self.is_guarded))
+        Ok(Hashes::new(hashes.clone(), [sign.clone(), echo.clone()], self.is_guarded))
     }
+}
+
+/// Lets a new connection call `echo.lua`. The server has that script, or the set-up loads it first.
+pub(super) fn expect_echo(connection: &Connection) {
+    connection.set_echo_script(Some(hash_of(ECHO)));
+}
+
+pub(super) async fn load_echo(connection: &Arc<Connection>) -> Result<Str, Failure> {
+    load(connection, ECHO.to_owned()).await
 }
 
 /// Loads an idempotent script, and calls it in the same round trip. Fails if the load does.

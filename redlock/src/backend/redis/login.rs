@@ -7,7 +7,9 @@ use fred::interfaces::Resp3Frame;
 use fred::types::Value;
 
 use super::config::RedisConfig;
+use super::connection;
 use super::failure::NO_PASSWORD;
+use super::opened::Opened;
 use crate::backend::common::credentials::Credentials;
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::failure::Failure;
@@ -75,6 +77,10 @@ async fn log_in_again<F: Future<Output = Result<Resp3Frame, Failure>>>(
     auth: impl Fn(Vec<Value>) -> F,
 ) -> Result<Option<Duration>, Failure> {
     let Some(credentials) = credentials(dialer, config).await? else { return Ok(None) };
+    // Redis from 7.2 may omit its reply to a refused AUTH on a busy connection, which then has to close. So a new
+    // connection tries the token first.
+    let (connection, reader) = connection::open(config, dialer).await?;
+    Opened::start(dialer, connection, reader, |_, _| ()).log_in(dialer, Some(&credentials)).await?;
     log_in(dialer, &credentials, auth).await?;
     Ok(credentials.valid_for)
 }

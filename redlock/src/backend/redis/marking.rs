@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fred::bytes_utils::Str;
-use fred::types::Value;
 use futures::future::join;
 
+use super::connection::ScriptCall;
 use super::link::{self, Session};
 use super::marker::Marker;
 use super::reply::Returned;
@@ -29,7 +29,7 @@ impl RedisNode {
             return join(clock, self.judge_again(session, None)).await.1;
         }
         let looked =
-            self.call_script(session, Script::Look, look_arguments(&session.hashes), Returned::counter_bound);
+            self.call_script(session, Script::Look, look_call(&session.hashes), Returned::counter_bound);
         let (looked, roster) = join(looked, roster::read(&session.connection)).await;
         let is_recent = self.core.last_judged() < JUDGE_EVERY;
         let identity = match looked {
@@ -50,7 +50,7 @@ impl RedisNode {
             Arc::clone(&self).await_reply(move |node, callback| node.send_inspect(&name, callback))
         };
         let session = self.session()?;
-        match ask(name.clone()).await {
+        match self.despite_lost_scripts(&session, || ask(name.clone())).await {
             Err(error) if error == self.unmarked() => {}
             reply => return reply,
         }
@@ -110,23 +110,21 @@ impl RedisNode {
             marker_text::tail(session.aof.is_synced(), &session.server.run_id, &session.server.history),
             new.not_before.map(|point| point.to_string()).unwrap_or_default(),
         ];
-        let all = arguments(session.hashes.of(Script::Mark).clone(), texts);
+        let call = mark_call(session.hashes.of(Script::Mark), texts);
         // Another client may have been first. What is stored now counts.
-        self.call_script(&session, Script::Mark, all, Returned::marked).await?;
+        self.call_script(&session, Script::Mark, call, Returned::marked).await?;
         let set_up = || session.connection.control.ask(ControlRequest::SetUp);
         self.core.state.refresh(&session, set_up, |now| now.marker != session.marker).await;
         Ok(self.session()?.marker.status())
     }
 }
 
-/// The arguments of EVALSHA that compare the marker and read the counter bound.
-pub(super) fn look_arguments(hashes: &Hashes) -> Vec<Value> {
-    vec![hashes.of(Script::Look).clone().into(), 2.into(), keys::MARKER.into(), keys::TOP.into()]
+/// The call that compares the marker and reads the counter bound.
+pub(super) fn look_call(hashes: &Hashes) -> ScriptCall {
+    ScriptCall::new(hashes.of(Script::Look), [keys::MARKER, keys::TOP])
 }
 
-/// The arguments of EVALSHA that change the marker.
-pub(super) fn arguments(hash: Str, texts: [String; 8]) -> Vec<Value> {
-    let mut all: Vec<Value> = vec![hash.into(), 2.into(), keys::MARKER.into(), keys::AUXILIARY_LEAD.into()];
-    all.extend(texts.map(Value::from));
-    all
+/// The call that changes the marker.
+pub(super) fn mark_call(hash: &Str, texts: [String; 8]) -> ScriptCall {
+    ScriptCall { texts: texts.into(), ..ScriptCall::new(hash, [keys::MARKER, keys::AUXILIARY_LEAD]) }
 }

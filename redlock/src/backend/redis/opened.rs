@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use super::connection::{Connection, Outcome, Peer, Reader};
-use super::failure::is_for;
+use super::failure::is_final;
 use super::login;
 use crate::backend::common::credentials::Credentials;
 use crate::backend::common::dial::Dialer;
@@ -63,15 +63,20 @@ impl Opened {
         credentials: Option<&Credentials>,
     ) -> Result<(), Failure> {
         let Some(credentials) = credentials else { return Ok(()) };
-        login::log_in(dialer, credentials, |arguments| self.connection.command("AUTH", arguments)).await
+        let auth = |arguments| async {
+            self.connection
+                .call_first("AUTH", arguments)
+                .await
+                .of_command("AUTH", self.connection.replies() == 0)
+        };
+        login::log_in(dialer, credentials, auth).await
     }
 
     /// Succeeds if the server speaks Redis's protocol. An error reply such as NOAUTH shows that too.
     async fn ping(&self) -> Result<(), Failure> {
-        let outcome = self.connection.call("PING", Vec::new()).await;
+        let outcome = self.connection.call_first("PING", Vec::new()).await;
         let has_replied = matches!(outcome, Outcome::Replied(_));
-        // The server closes the connection after these, so the login would not learn the reason.
-        let is_final = |text: &str| is_for(text, "max number of clients") || is_for(text, "DENIED");
+        // After a final error, the login would not learn the reason.
         match outcome.of_command("PING", true) {
             Err(failure) if !has_replied || is_final(&failure.detail) => Err(failure),
             _ => Ok(()),

@@ -1,9 +1,9 @@
 //! Operations on a name, encoded as the arguments of a script or as an entry of a batch.
 
 use fred::bytes_utils::Str;
-use fred::types::Value;
 
 use super::auxiliary::with_counter_text;
+use super::connection::ScriptCall;
 use super::keys::Siblings;
 use super::packed::Packed;
 use super::readers::{Action, stored_description};
@@ -190,20 +190,19 @@ impl Operation {
         all.len()
     }
 
-    /// The arguments of EVALSHA that run it alone on this main key.
-    pub(super) fn alone(&self, hash: &Str, key: &[u8], guard_keys: &[&'static str]) -> Vec<Value> {
-        let bytes = |bytes: Vec<u8>| Value::Bytes(bytes.into());
-        let mut all = Vec::with_capacity(6 + guard_keys.len());
-        all.push(hash.clone().into());
-        let key_count = self.keys(key, |key| all.push(bytes(key.concat()))) + guard_keys.len();
-        all.insert(1, Value::Integer(key_count as i64));
-        all.extend(guard_keys.iter().copied().map(Value::from_static_str));
-        all.push(bytes(self.argument()));
-        all
+    /// The call that runs it alone on this main key.
+    pub(super) fn alone(&self, hash: &Str, key: &[u8], guard_keys: &[&'static str]) -> ScriptCall {
+        let mut keys = Vec::new();
+        self.keys(key, |key| keys.push(key.concat()));
+        keys.extend(guard_keys.iter().map(|key| key.as_bytes().to_vec()));
+        ScriptCall { packed: self.argument(), ..ScriptCall::new(hash, keys) }
     }
 
-    /// Appends its entry in a batch.
+    /// Appends its entry in a batch. A release needs no more than its owner.
     pub(super) fn pack_entry(&self, key_count: usize, packed: &mut Packed) {
+        if let Self::Release { owner, .. } = self {
+            return packed.raw(&owner.hex());
+        }
         if let Some(number) = self.number() {
             packed.number(number);
             packed.number(key_count as u64);
@@ -223,7 +222,7 @@ impl Operation {
         }
     }
 
-    /// Its argument when it is sent alone.
+    /// Its argument when it is sent alone, without the call id.
     pub(super) fn argument(&self) -> Vec<u8> {
         let mut packed = Packed::default();
         self.pack(&mut packed);
@@ -231,7 +230,7 @@ impl Operation {
     }
 
     /// Appends `owner, ttl, deadline, keep, token_text, token, span`, and `ticket` or `restore`,
-    /// as far as it needs them. A release needs no more than the owner.
+    /// as far as it needs them.
     pub(super) fn pack(&self, packed: &mut Packed) {
         match self {
             Self::Acquire { terms, fence, queue } => {
@@ -274,13 +273,12 @@ impl Operation {
                     packed.short_text(ticket.as_bytes());
                 }
             }
-            Self::ReleaseShared { owner } => packed.owner(owner),
+            Self::Release { owner, .. } | Self::ReleaseShared { owner } => packed.owner(owner),
             Self::Leave { ticket } => packed.short_text(ticket.as_bytes()),
             Self::ReleaseAndLeave { owner, ticket } => {
                 packed.owner(owner);
                 packed.short_text(ticket.as_bytes());
             }
-            Self::Release { owner, .. } => packed.raw(&owner.hex()),
             Self::Inspect => packed.nothing(1),
         }
     }

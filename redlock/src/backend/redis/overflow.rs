@@ -5,10 +5,10 @@
 
 use std::sync::Arc;
 
-use fred::types::Value;
-
 use super::RedisNode;
+use super::connection::ScriptCall;
 use super::keys::Siblings;
+use super::packed::Packed;
 use super::reply::Returned;
 use super::scripts::Script;
 use super::wake::Until;
@@ -20,14 +20,14 @@ impl RedisNode {
         let session = self.session()?;
         let main = self.key(&place.queue);
         let keys = Siblings::of(&main);
-        let arguments = vec![
-            session.hashes.of(Script::Overflow).clone().into(),
-            Value::Integer(2),
-            Value::from(&keys.queue().concat()[..]),
-            Value::from(&keys.overflow().concat()[..]),
-            Value::from(place.ticket.as_bytes()),
-        ];
-        match self.call_script(&session, Script::Overflow, arguments, Returned::ahead).await?.0 {
+        let mut ticket = Packed::default();
+        ticket.short_text(place.ticket.as_bytes());
+        let lists = [keys.queue().concat(), keys.overflow().concat()];
+        let call = ScriptCall {
+            packed: ticket.bytes().to_vec(),
+            ..ScriptCall::new(session.hashes.of(Script::Overflow), lists)
+        };
+        match self.call_script(&session, Script::Overflow, call, Returned::ahead).await?.0 {
             Some(ahead) => self.wakeups.watch(&self.address, keys.left(&ahead), Until::Set).await,
             None => Ok(Box::pin(std::future::ready(Ok(())))),
         }

@@ -74,6 +74,14 @@ impl Packed {
         self.raw(&value.min(MAX_NUMBER).to_be_bytes());
     }
 
+    /// Two numbers of a fixed length, to precede other packed values.
+    pub(super) fn pair(first: u64, second: u64) -> [u8; 18] {
+        let mut bytes = [NUMBER; 18];
+        bytes[1..9].copy_from_slice(&first.min(MAX_NUMBER).to_be_bytes());
+        bytes[10..].copy_from_slice(&second.min(MAX_NUMBER).to_be_bytes());
+        bytes
+    }
+
     /// In decimal digits.
     pub(super) fn text(&mut self, value: u64) {
         self.short_text(itoa::Buffer::new().format(value).as_bytes());

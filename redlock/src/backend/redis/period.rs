@@ -3,10 +3,12 @@
 //! A record is valid in any memory of the server, so these requests ignore the restart guard.
 
 use fred::interfaces::Resp3Frame;
-use fred::types::Value;
 
-use super::failure::not_redis;
-use super::{RedisNode, acl, keys, loading};
+use super::connection::ScriptCall;
+use super::failure::{is_for, not_redis};
+use super::link::Session;
+use super::scripts::Script;
+use super::{RedisNode, acl, keys};
 use crate::backend::common::failure::Failure;
 use crate::backend::common::period::parse;
 use crate::id::millis_up;
@@ -18,40 +20,38 @@ impl RedisNode {
         prefix: &str,
         request: PeriodRequest,
     ) -> Result<Option<PeriodRecord>, NodeError> {
-        let result = self.send_period(prefix, request).await;
-        result.map_err(|failure| acl::with_rule(failure, &self.core.config).to_error(&self.address))
+        let to_error = |failure| acl::with_rule(failure, &self.core.config).to_error(&self.address);
+        // A new process has its lock before a distant node is connected. That node should get the record too.
+        let session = self.core.state.first().await.map_err(to_error)?;
+        let send = || async { self.send_period(&session, prefix, &request).await.map_err(to_error) };
+        self.despite_lost_scripts(&session, send).await
     }
 
     async fn send_period(
         &self,
+        session: &Session,
         prefix: &str,
-        request: PeriodRequest,
+        request: &PeriodRequest,
     ) -> Result<Option<PeriodRecord>, Failure> {
-        // A new process has its lock before a distant node is connected. That node should get the record too.
-        let session = self.core.state.first().await?;
         let key = keys::Siblings::of(&keys::main(prefix, &request.name)).period();
-        let reply = match request.write {
-            None => session.connection.command("GET", vec![Value::from(&key[..])]).await,
-            Some(write) => {
-                // Few clients need this script, so it is loaded only now.
-                let hash = loading::load(&session.connection, include_str!("period.lua").to_owned()).await?;
-                let mut arguments = vec![
-                    hash.into(),
-                    Value::Integer(1),
-                    Value::from(&key[..]),
-                    write.record.to_text().into(),
-                    millis_up(write.retention()).to_string().into(),
-                ];
-                if self.core.protections.period_order() {
-                    arguments.push(PeriodRecord::HEADER_BYTES.to_string().into());
-                }
-                let reply = session.connection.command("EVALSHA", arguments).await;
-                reply.map_err(|failure| failure.with_effect(Effect::Unknown))
+        let mut call = ScriptCall::new(session.hashes.of(Script::Period), [key.clone()]);
+        if let Some(write) = &request.write {
+            call.texts = vec![write.record.to_text(), millis_up(write.retention()).to_string()];
+            call.texts
+                .extend(self.core.protections.period_order().then(|| PeriodRecord::HEADER_BYTES.to_string()));
+        }
+        let reply = session.connection.call_numbered(call).await.of_command(Script::Period.name(), false);
+        let reply = reply.map_err(|failure| {
+            if is_for(&failure.detail, "NOSCRIPT") {
+                session.connection.on_missing_script();
             }
-        };
-        match reply.map_err(|failure| failure.about(&String::from_utf8_lossy(&key)))? {
-            Resp3Frame::Null => Ok(None),
-            Resp3Frame::BlobString { data, .. } => parse(&key, &data).map(Some),
+            let effect = if request.write.is_some() { Effect::Unknown } else { Effect::None };
+            failure.with_effect(effect).about(&String::from_utf8_lossy(&key))
+        })?;
+        let stored = if let Resp3Frame::Array { data, .. } = &reply { data.get(1) } else { None };
+        match stored {
+            Some(Resp3Frame::Null) => Ok(None),
+            Some(Resp3Frame::BlobString { data, .. }) => parse(&key, data).map(Some),
             _ => Err(not_redis("the period record in its reply is not a string")),
         }
     }

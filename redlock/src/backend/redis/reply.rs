@@ -1,4 +1,4 @@
-//! Reads the replies of the scripts. A server may send anything, and only an exact reply is a grant.
+//! Reads the replies of the scripts, after their call id was removed. A server may send anything, and only an exact reply is a grant.
 
 use std::slice::from_ref;
 use std::sync::Arc;
@@ -94,6 +94,9 @@ pub(super) fn of_batch(frame: &Resp3Frame, count: usize) -> Batch {
                 |_| ScriptReply::Returned(Returned { code: code::DONE, clock, ..Returned::default() });
             return Ok((0..count).map(success).collect());
         }
+        let [Resp3Frame::Number { data: code::DONE, .. }, Resp3Frame::Array { data, .. }] = &data[..] else {
+            return Err(UNEXPECTED);
+        };
         if data.len() != count {
             return Err(ProtocolError("an array of another length than the batch"));
         }
@@ -452,18 +455,16 @@ mod tests {
 
     #[test]
     fn batch_reply_is_all_or_nothing() {
-        let read = |frames: Vec<Resp3Frame>, count| of_batch(&array(frames), count);
+        let read = |frames: Vec<Resp3Frame>, count| of_batch(&array(vec![int(0), array(frames)]), count);
         let told = read(vec![int(NOW), ints(&[0, NOW, 7]), ints(&[1, NOW, 5]), string("WRONGTYPE x")], 4);
         assert_eq!(told.clock, u64::try_from(NOW).ok());
         let returned = |numbers: &[i64]| ScriptReply::Returned(Returned::read(&ints(numbers)).unwrap());
         let refused = ScriptReply::Refused("WRONGTYPE x".into());
         assert_eq!(told.each, [returned(&[0, NOW]), returned(&[0, NOW, 7]), returned(&[1, NOW, 5]), refused]);
-        assert_eq!(of_batch(&ints(&[8, NOW, 2]), 2), of_batch(&ints(&[NOW, NOW]), 2));
-        for (odd, count) in [
-            (vec![int(8), int(NOW), int(2)], 3),
-            (vec![int(8), int(-1), int(2)], 2),
-            (vec![int(8), int(1), int(2)], 2),
-            (vec![int(0), int(NOW), int(2)], 2),
+        assert_eq!(of_batch(&ints(&[8, NOW, 2]), 2), read(vec![int(NOW), int(NOW)], 2));
+        let summaries = [([8, NOW, 2], 3), ([8, -1, 2], 2), ([8, 1, 2], 2), ([0, NOW, 2], 2)];
+        let summaries = summaries.map(|(summary, count)| (of_batch(&ints(&summary), count), count));
+        let lists = [
             (vec![], 1),
             (vec![int(NOW), int(NOW)], 1),
             (vec![int(0)], 1),
@@ -472,8 +473,9 @@ mod tests {
             (vec![int(NOW), array(vec![])], 2),
             (vec![int(NOW), ints(&[1, NOW, 2, 3, 4, 5])], 2),
             (vec![int(NOW), array(vec![string("1"), int(NOW)])], 2),
-        ] {
-            let told = read(odd, count);
+        ];
+        for (told, count) in lists.map(|(odd, count)| (read(odd, count), count)).into_iter().chain(summaries)
+        {
             assert!(told.clock.is_none() && told.each.len() == count);
             assert!(told.each.iter().all(|told| matches!(told, ScriptReply::ProtocolError(_))), "{told:?}");
         }

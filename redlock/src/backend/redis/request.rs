@@ -3,11 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use fred::types::Value;
 use tokio::sync::oneshot;
 
-use super::callback::{Callback, Origin};
-use super::connection::Request;
+use super::callback::{Callback, Origin, Repeat};
+use super::connection::{Request, ScriptCall};
 use super::decode::{Decoded, Decoder};
 use super::link::Session;
 use super::loading;
@@ -22,20 +21,43 @@ use crate::node::{
     Raise, RaiseRequest, ReleaseRequest, Released, Reply, ReplyTo, RevokeRequest,
 };
 
+/// One sending of a request.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Attempt {
+    /// `None` if the caller has its own timeout.
+    pub(super) give_up_at: Option<Instant>,
+    /// The number of earlier attempts, which found no script.
+    pub(super) repeats: u8,
+}
+
 impl RedisNode {
     /// Sends a request at once, in the caller's thread.
     pub(super) fn submit_request(self: &Arc<Self>, request: NodeRequest, give_up_at: Option<Instant>) {
+        self.submit_attempt(request, Attempt { give_up_at, repeats: 0 });
+    }
+
+    pub(super) fn submit_attempt(self: &Arc<Self>, request: NodeRequest, attempt: Attempt) {
         match request {
             NodeRequest::Acquire(request, callback) => {
-                self.send_vote(&request.name, self.encode_acquire(&request), give_up_at, callback);
+                self.send_vote(&request.name, self.encode_acquire(&request), attempt, None, callback);
             }
             NodeRequest::Extend(request, callback) => {
-                self.send_vote(&request.name, self.encode_extend(&request), give_up_at, callback);
+                let (name, encoded) = (request.name.clone(), self.encode_extend(&request));
+                let repeat =
+                    (!request.restore).then(|| Box::new(|to| NodeRequest::Extend(request, to)) as Repeat);
+                self.send_vote(&name, encoded, attempt, repeat, callback);
             }
             NodeRequest::Raise(request, callback) => {
-                self.send_vote(&request.name, self.encode_raise(&request), give_up_at, callback);
+                let (name, encoded) = (request.name.clone(), self.encode_raise(&request));
+                self.send_vote(
+                    &name,
+                    encoded,
+                    attempt,
+                    Some(Box::new(|to| NodeRequest::Raise(request, to))),
+                    callback,
+                );
             }
-            NodeRequest::Release(request, callback) => self.send_release(&request, give_up_at, callback),
+            NodeRequest::Release(request, callback) => self.send_release(&request, attempt, callback),
         }
     }
 
@@ -61,7 +83,8 @@ impl RedisNode {
         self: &Arc<Self>,
         name: &LockName,
         encoded: Result<(Arc<Session>, Operation), NodeError>,
-        give_up_at: Option<Instant>,
+        attempt: Attempt,
+        repeat: Option<Repeat>,
         callback: ReplyTo<Reply>,
     ) {
         let (session, operation) = match encoded {
@@ -69,9 +92,10 @@ impl RedisNode {
             Err(error) => return callback(Err(error)),
         };
         let proposed = operation.counter();
-        self.send_script(&session, name, operation, give_up_at, |origin| Callback::Vote {
+        self.send_script(&session, name, operation, attempt, |origin| Callback::Vote {
             origin,
             proposed,
+            repeat,
             reply_to: callback,
         });
     }
@@ -79,7 +103,7 @@ impl RedisNode {
     fn send_release(
         self: &Arc<Self>,
         request: &ReleaseRequest,
-        give_up_at: Option<Instant>,
+        attempt: Attempt,
         callback: ReplyTo<Released>,
     ) {
         let session = match self.session() {
@@ -92,9 +116,9 @@ impl RedisNode {
             (LockMode::Exclusive, ..) => Operation::Release { owner, tells_time: unsettled.is_some() },
             (LockMode::Shared, ..) => Operation::ReleaseShared { owner },
         };
-        self.send_script(&session, name, operation, give_up_at, |origin| Callback::Release {
+        self.send_script(&session, name, operation, attempt, |origin| Callback::Release {
             origin,
-            unsettled,
+            request: request.clone(),
             reply_to: callback,
         });
     }
@@ -117,7 +141,7 @@ impl RedisNode {
         callback: ReplyTo<T>,
     ) {
         match self.session() {
-            Ok(session) => self.send_script(&session, name, operation, None, |origin| {
+            Ok(session) => self.send_script(&session, name, operation, Attempt::default(), |origin| {
                 Callback::other(move |outcome| {
                     callback(origin.decode(outcome, decoder).map(|(value, _)| value))
                 })
@@ -132,36 +156,43 @@ impl RedisNode {
         session: &Arc<Session>,
         name: &LockName,
         operation: Operation,
-        give_up_at: Option<Instant>,
+        attempt: Attempt,
         callback: impl FnOnce(Origin) -> Callback,
     ) {
-        let origin =
-            Origin { node: Arc::clone(self), session: Arc::clone(session), script: operation.script() };
+        let origin = Origin {
+            node: Arc::clone(self),
+            session: Arc::clone(session),
+            script: operation.script(),
+            attempt,
+        };
         let request = Request {
             hashes: &session.hashes,
             prefix: &self.core.config.prefix,
             name,
             operation: &operation,
         };
-        session.connection.request(request, give_up_at, callback(origin));
+        session.connection.request(request, attempt.give_up_at, callback(origin));
     }
 
-    /// Calls a script that is never part of a batch. `arguments` are those of EVALSHA.
+    /// Calls a script that is never part of a batch.
     pub(super) async fn call_script<T>(
         &self,
-        session: &Session,
+        session: &Arc<Session>,
         script: Script,
-        arguments: Vec<Value>,
+        call: ScriptCall,
         decoder: Decoder<T>,
     ) -> Decoded<T> {
-        let sent = self.core.env.now();
-        let outcome = session.connection.call_script(arguments).await;
-        let decoded = self.decode_reply(session, script, outcome, decoder);
-        // A reply that is read late may come from a server that is not the node any more.
-        if let (Ok((_, Some(clock))), None) = (&decoded, session.connection.end()) {
-            self.core.sample(*clock, sent);
-        }
-        decoded
+        let ask = || async {
+            let sent = self.core.env.now();
+            let outcome = session.connection.call_script(call.clone()).await;
+            let decoded = self.decode_reply(session, script, outcome, decoder);
+            // A reply that is read late may come from a server that is not the node any more.
+            if let (Ok((_, Some(clock))), None) = (&decoded, session.connection.end()) {
+                self.core.sample(*clock, sent);
+            }
+            decoded
+        };
+        self.despite_lost_scripts(session, ask).await
     }
 
     fn encode_acquire(&self, request: &AcquireRequest) -> Result<(Arc<Session>, Operation), NodeError> {
@@ -228,8 +259,8 @@ impl RedisNode {
             let revoke =
                 Operation::Shared { action: Action::Revoke, terms, fence: None, description, ticket: None };
             let (script, hashes) = (revoke.script(), &session.hashes);
-            let all = revoke.alone(hashes.of(script), &self.key(&name), hashes.guard_keys(script));
-            return Ok(self.call_script(&session, script, all, Returned::vote).await?.0);
+            let call = revoke.alone(hashes.of(script), &self.key(&name), hashes.guard_keys(script));
+            return Ok(self.call_script(&session, script, call, Returned::vote).await?.0);
         }
         let fence = Least { description, ..least(ttl, &Raise::new(0, retention)) };
         let text =
@@ -238,8 +269,8 @@ impl RedisNode {
         let hash = hash.map_err(|failure| failure.to_error(&self.address))?;
         let guard_keys = session.hashes.guard_keys(Script::Revoke);
         // The script takes the arguments of a raise.
-        let all = Operation::Raise { terms, fence }.alone(&hash, &self.key(&name), guard_keys);
-        Ok(self.call_script(&session, Script::Revoke, all, Returned::fenced_vote).await?.0)
+        let call = Operation::Raise { terms, fence }.alone(&hash, &self.key(&name), guard_keys);
+        Ok(self.call_script(&session, Script::Revoke, call, Returned::fenced_vote).await?.0)
     }
 
     pub(super) fn key(&self, name: &LockName) -> Vec<u8> {
@@ -248,6 +279,7 @@ impl RedisNode {
 
     /// The terms of a vote, in the server's time.
     fn terms(&self, owner: OwnerToken, ttl: Ttl, deadline: Instant) -> Result<Terms, NodeError> {
+        self.core.ttls.note(ttl);
         Ok(Terms { owner, ttl: ttl.as_millis_up(), deadline: self.deadline(deadline)? })
     }
 

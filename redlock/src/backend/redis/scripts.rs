@@ -10,8 +10,9 @@
 //!
 //! Every call declares all keys that its script may touch. The keys of the restart guard come last.
 //!
-//! A success replies with the server's clock in microseconds. Any other reply is `{code, clock}` with up to
-//! five values behind, as [`super::reply`] reads them. A script that fails leaves nothing behind: it reads before it
+//! The first argument is packed, and begins with the [call id](super::call_id) and a recent time of the server, the *base*.
+//! A success replies with the id plus the microseconds since the base. Any other reply is `{id + code, clock}` with up
+//! to five values behind, as [`super::reply`] reads them. A script that fails leaves nothing behind: it reads before it
 //! writes, or restores what it has changed. Redis lets a script that has written finish whatever the memory limit
 //! says.
 //!
@@ -29,7 +30,7 @@ use std::sync::OnceLock;
 use fred::bytes_utils::Str;
 
 use super::readers::Action;
-use super::{keys, readers};
+use super::{call_id, keys, readers};
 use crate::backend::common::marker_text::{self, MarkerState};
 use crate::node::{Marker, QueuePlace, ReaderEntry, Ticket};
 use crate::protections::Protections;
@@ -72,12 +73,15 @@ pub(super) enum Script {
     ReleaseAndLeave,
     /// Lists a ticket behind a full wait queue.
     Overflow,
+    /// Reads or writes a period record.
+    Period,
     /// Loaded when somebody revokes, and not before.
     Revoke,
 }
 
 /// The first element of a script's reply.
 pub(super) mod code {
+    /// A success. In the reply to a batch, the array of the operations' replies follows.
     pub(in super::super) const DONE: i64 = 0;
     pub(in super::super) const HELD: i64 = 1;
     pub(in super::super) const MISSING: i64 = 2;
@@ -102,7 +106,7 @@ pub(super) enum Run {
 
 impl Script {
     /// The scripts that every connection loads.
-    pub(super) const ALL: [Self; 14] = [
+    pub(super) const ALL: [Self; 15] = [
         Self::Acquire,
         Self::Extend,
         Self::Raise,
@@ -117,6 +121,7 @@ impl Script {
         Self::ReleaseShared,
         Self::ReleaseAndLeave,
         Self::Overflow,
+        Self::Period,
     ];
 
     /// The scripts that a batch contains as functions.
@@ -145,6 +150,7 @@ impl Script {
             Self::ReleaseShared => "release_shared",
             Self::ReleaseAndLeave => "release_and_leave",
             Self::Overflow => "a wait behind a full queue",
+            Self::Period => "a period request",
             Self::Look => "a read of the marker",
             Self::Mark => "a change of the marker",
             Self::Batch => "a batch",
@@ -164,6 +170,7 @@ impl Script {
             Self::ReleaseShared => include_str!("scripts/release_shared.lua"),
             Self::ReleaseAndLeave => include_str!("scripts/release_and_leave.lua"),
             Self::Overflow => include_str!("scripts/overflow.lua"),
+            Self::Period => include_str!("scripts/period.lua"),
             Self::Look => include_str!("scripts/look.lua"),
             Self::Mark => include_str!("scripts/mark.lua"),
             Self::Batch => include_str!("scripts/batch.lua"),
@@ -171,24 +178,41 @@ impl Script {
         }
     }
 
-    /// The Lua expression that stands for `...` in the file. `KEYS[2]` is the counter's key only if the
-    /// operation has a counter, and `KEYS[3]` the queue's only if it has a ticket.
-    fn arguments(self) -> &'static str {
-        match self {
-            Self::Acquire | Self::Shared | Self::Leave => {
-                "KEYS[1], KEYS[2], KEYS[3], cmsgpack.unpack(ARGV[1])"
+    /// The Lua statements that set the parameters of the file, and `id`, `base` and `success`. The keys come first.
+    /// `KEYS[2]` is the counter's key only if the operation has a counter, and `KEYS[3]` the queue's only if it has a ticket.
+    fn declarations(self) -> String {
+        let parameters: Vec<_> = self.parts().0.split(", ").filter(|name| !name.is_empty()).collect();
+        let key_count = match self {
+            Self::Batch => return format!("local {} = KEYS, ARGV\n", parameters.join(", ")),
+            Self::Look => 0,
+            Self::Release | Self::Settle | Self::Period => 1,
+            Self::Extend | Self::Raise | Self::Revoke | Self::ReleaseShared | Self::Overflow | Self::Mark => {
+                2
             }
-            Self::Extend | Self::Raise | Self::Revoke | Self::ReleaseShared => {
-                "KEYS[1], KEYS[2], cmsgpack.unpack(ARGV[1])"
+            Self::Acquire | Self::Shared | Self::Leave | Self::Inspect => 3,
+            Self::ReleaseAndLeave => 4,
+        };
+        let (keys, values) = parameters.split_at(key_count.min(parameters.len()));
+        // Stored texts can be too long to be packed.
+        let (packed, texts) =
+            if matches!(self, Self::Mark | Self::Period) { (&[][..], values) } else { (values, &[][..]) };
+        let mut lua =
+            format!("local {} = cmsgpack.unpack(ARGV[1])\n", [&["id", "base"], packed].concat().join(", "));
+        for (names, table, first) in [(keys, "KEYS", 1), (texts, "ARGV", 2)] {
+            for (name, index) in names.iter().zip(first..) {
+                lua += &format!("local {name} = {table}[{index}]\n");
             }
-            Self::Release | Self::Settle => "KEYS[1], ARGV[1]",
-            Self::ReleaseAndLeave => "KEYS[1], KEYS[2], KEYS[3], KEYS[4], cmsgpack.unpack(ARGV[1])",
-            Self::Overflow => "KEYS[1], KEYS[2], ARGV[1]",
-            Self::Inspect => "KEYS[1], KEYS[2], KEYS[3]",
-            Self::Mark => "KEYS[1], KEYS[2], (table.unpack or unpack)(ARGV)",
-            Self::Batch => "KEYS, ARGV",
-            Self::Look => "",
         }
+        lua + if self.reads_clock() {
+            include_str!("scripts/lib/success.lua")
+        } else {
+            "local success = id\n"
+        }
+    }
+
+    /// Reading the clock would cost as much as the rest of a release.
+    fn reads_clock(self) -> bool {
+        !matches!(self, Self::Release | Self::Leave | Self::ReleaseAndLeave | Self::Period)
     }
 
     /// The script for one server process.
@@ -223,15 +247,9 @@ impl Script {
         const CLOCK: &str = include_str!("scripts/lib/clock.lua");
         const MARKER: &str = include_str!("scripts/lib/marker.lua");
         let mut source = "local call = redis.call\n".to_owned();
-        match self {
-            // Reading the clock would cost as much as the rest of a release.
-            Self::Release | Self::Leave | Self::ReleaseAndLeave => source.push_str("local now = -1\n"),
-            Self::Settle | Self::ReleaseShared | Self::Inspect | Self::Look | Self::Mark | Self::Overflow => {
-                source.push_str(CLOCK)
-            }
-            Self::Acquire | Self::Extend | Self::Raise | Self::Shared | Self::Revoke | Self::Batch => {
-                source.extend([CLOCK, MARKER]);
-            }
+        source += if self.reads_clock() { CLOCK } else { "local now = -1\n" };
+        if let Self::Acquire | Self::Extend | Self::Raise | Self::Shared | Self::Revoke | Self::Batch = self {
+            source += MARKER;
         }
         let operations: &[Self] = match self {
             Self::Batch => &Self::BATCHED,
@@ -243,14 +261,13 @@ impl Script {
             let (parameters, body) = operation.parts();
             functions.extend(["local function ", operation.name(), "(", parameters, ")", body, "end\n"]);
         }
-        let file = self.file().replacen(" = ...", &format!(" = {}", self.arguments()), 1);
-        source + &file.replacen("-- include: operations", &functions, 1)
+        source + &self.declarations() + &self.parts().1.replacen("-- include: operations", &functions, 1)
     }
 
     /// Splits the file at its first statement, `local a, b = ...`, into the parameters and the body.
     fn parts(self) -> (&'static str, &'static str) {
         let code = self.file().split_once("\nlocal ").and_then(|(_, code)| code.split_once(" = ..."));
-        code.unwrap_or_default()
+        code.unwrap_or(("", self.file()))
     }
 }
 
@@ -293,16 +310,18 @@ impl<'a> Guard<'a> {
 
 /// The constants that the scripts share with the Rust code.
 fn rust_constants() -> Constants {
+    let with_id = |code| format!("id + {code}");
     vec![
+        ("ID_STEP", call_id::STEP.to_string()),
         ("MARKER_KEY", quoted(keys::MARKER)),
         ("TOP_KEY", quoted(keys::TOP)),
-        ("DONE", code::DONE.to_string()),
-        ("HELD", code::HELD.to_string()),
-        ("MISSING", code::MISSING.to_string()),
-        ("STALE", code::STALE.to_string()),
-        ("EXHAUSTED", code::EXHAUSTED.to_string()),
-        ("QUARANTINED", code::QUARANTINED.to_string()),
-        ("QUEUED", code::QUEUED.to_string()),
+        ("DONE", with_id(code::DONE)),
+        ("HELD", with_id(code::HELD)),
+        ("MISSING", with_id(code::MISSING)),
+        ("STALE", with_id(code::STALE)),
+        ("EXHAUSTED", with_id(code::EXHAUSTED)),
+        ("QUARANTINED", with_id(code::QUARANTINED)),
+        ("QUEUED", with_id(code::QUEUED)),
         ("ALL_DONE", code::ALL_DONE.to_string()),
         ("RUN_OF_ROWS", (Run::Rows as u8).to_string()),
         ("RUN_OF_RELEASES", (Run::Releases as u8).to_string()),
@@ -311,7 +330,7 @@ fn rust_constants() -> Constants {
         ("LEAD", QueuePlace::LEAD.to_string()),
         ("MAX_OVERFLOW", QueuePlace::MAX_OVERFLOW.to_string()),
         ("MAX_ENTRY_MILLIS", QueuePlace::MAX_LIFETIME.as_millis().to_string()),
-        ("UNMARKED", code::UNMARKED.to_string()),
+        ("UNMARKED", with_id(code::UNMARKED)),
         ("SHARED_HEADER", quoted(&readers::HEADER.escape_ascii().to_string())),
         ("SHARED_HEADER_LENGTH", readers::HEADER.len().to_string()),
         ("MAX_READERS", ReaderEntry::MAX_PER_NAME.to_string()),
@@ -333,12 +352,14 @@ pub(super) struct Hashes {
     hashes: [Str; Script::ALL.len()],
     /// The hash of `sign.lua`.
     pub(super) sign: Str,
+    /// The hash of `echo.lua`.
+    pub(super) echo: Str,
     is_guarded: bool,
 }
 
 impl Hashes {
-    pub(super) fn new(hashes: [Str; Script::ALL.len()], sign: Str, is_guarded: bool) -> Self {
-        Self { hashes, sign, is_guarded }
+    pub(super) fn new(hashes: [Str; Script::ALL.len()], [sign, echo]: [Str; 2], is_guarded: bool) -> Self {
+        Self { hashes, sign, echo, is_guarded }
     }
 
     pub(super) fn of(&self, script: Script) -> &Str {
@@ -391,7 +412,8 @@ mod tests {
 
     #[test]
     fn hashes_are_found_under_the_script_they_belong_to() {
-        let hashes = Hashes::new(Script::ALL.map(|script| format!("{script:?}").into()), Str::new(), false);
+        let hashes =
+            Hashes::new(Script::ALL.map(|script| format!("{script:?}").into()), Default::default(), false);
         for script in Script::ALL {
             assert_eq!(&hashes.of(script)[..], format!("{script:?}"));
         }

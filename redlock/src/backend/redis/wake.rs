@@ -2,7 +2,8 @@
 //!
 //! This uses a connection of its own. A server tells of changes to the keys that a connection has read, and
 //! the scripts on the other connection read keys all the time. To watch a key is to read it with `PTTL`,
-//! which says whether the lock is free and requests the next notification.
+//! which says whether the lock is free and requests the next notification. `echo.lua` does that, so that each reply
+//! has a call id.
 //!
 //! The connection is opened for the first waiter, and closed when nobody has waited for a while.
 
@@ -208,6 +209,9 @@ impl WakeupConnection {
         };
         if let Some(why) = failure {
             telemetry::events::wakeups_unavailable(&self.core.config.address(), &why.detail);
+            if why == Failure::reply_mismatch() {
+                telemetry::events::wakeups_mismatched(&self.core.config.address(), &why.detail);
+            }
             let refused = other.filter(|_| is_refusal(why.kind));
             if refused.is_some() && !self.is_refusal_logged.swap(true, Ordering::Relaxed) {
                 telemetry::events::wakeups_refused(&self.core.config.address(), &why.detail);
@@ -270,7 +274,9 @@ impl WakeupConnection {
                     biased;
                     ended = self.listen(&mut running, told) => ended,
                     // The node may be another server from now on.
-                    why = votes.ended() => Some(Failure::new(NodeErrorKind::Unreachable, why.detail)),
+                    why = votes.ended() => {
+                        Some(Failure::new(NodeErrorKind::Unreachable, why.detail).about("the connection for votes has ended"))
+                    }
                     never = logins => match never {},
                 }
             }
@@ -302,7 +308,7 @@ impl WakeupConnection {
                 }
                 _ = client.control.next() => {
                     let why = "the server does not answer";
-                    return Some(Failure::new(NodeErrorKind::Unreachable, why));
+                    return Some(client.end().cloned().unwrap_or_else(|| Failure::new(NodeErrorKind::Unreachable, why)));
                 }
                 () = &mut idle => return None,
             }

@@ -115,6 +115,7 @@ scenarios! {
     forgotten_counters [fence_extend];
     forgotten_tokens [fence_floor];
     wrong_hint [fence_clamp];
+    repeated_reply [reply_id]: native;
     twice [fence_once];
     handed_over [handoff_hold handoff_token];
     handed_over_late [handoff_validity];

@@ -7,6 +7,7 @@ mod catalogue;
 mod configuration;
 mod floods;
 mod handshake;
+mod order;
 mod quorum;
 mod urls;
 mod wakeups;

@@ -16,7 +16,11 @@ use futures::executor::block_on;
 use redlock::node::{Node, NodeError};
 use redlock::testing::servers::RedisServer;
 use redlock::{LockGuard, Locks, LocksBuilder};
+use redlock_testkit::on_every_redis;
+use redlock_testkit::redis_kind::RedisKind;
 use redlock_testkit::support::{CONNECT_TIMEOUT, SHORT_TTL, eventually, patient, steady_cluster};
+
+use crate::busy::Busy;
 
 /// A client of one node, with timeouts that suit a busy machine.
 fn client(url: &str) -> LocksBuilder {
@@ -30,6 +34,13 @@ fn without_nodes() -> LocksBuilder {
 fn hold(builder: LocksBuilder) -> LockGuard {
     let locks = block_on(builder.build()).unwrap();
     block_on(locks.lock("job").wait_at_most(Duration::from_secs(30)).acquire()).unwrap()
+}
+
+/// As [`hold`], on a connection that is kept busy.
+fn hold_while_busy(server: &RedisServer, builder: LocksBuilder) -> (LockGuard, Busy) {
+    let locks = block_on(builder.build()).unwrap();
+    let busy = Busy::start(server, Arc::clone(&locks.nodes()[0]));
+    (block_on(locks.lock("job").wait_at_most(Duration::from_secs(30)).acquire()).unwrap(), busy)
 }
 
 /// The builder's first node, after one attempt to connect.

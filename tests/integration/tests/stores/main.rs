@@ -1,5 +1,6 @@
 //! Each store on real servers.
 
+mod busy;
 mod conformance;
 mod connecting;
 #[cfg(feature = "etcd")]
@@ -11,5 +12,6 @@ mod outages;
 mod preflight;
 mod redis_node;
 mod skipping;
+mod slow_replies;
 mod topology;
 mod zookeeper_node;

@@ -7,6 +7,7 @@ mod batches;
 mod described;
 mod faults;
 mod full;
+mod lost_scripts;
 mod persistence;
 mod refusals;
 mod rights;

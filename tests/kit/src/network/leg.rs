@@ -143,6 +143,8 @@ async fn read_replies(
     let mut command = None;
     // A reply that is to be falsified is held back until it is complete.
     let mut withheld = Vec::new();
+    // Earlier replies that are sent before the next one, and behind it.
+    let (mut repeated, mut swapped) = (Vec::new(), Vec::new());
     while let Some(mut chunk) = reader.next().await {
         if let Some(translator) = &mut translator {
             chunk = translator.translate(&chunk);
@@ -165,6 +167,9 @@ async fn read_replies(
                 }
             }
             let answered = command.take_if(|_| scanned.ends).filter(|_| !scanner.is_opaque());
+            if begins.is_some() && !repeated.is_empty() {
+                inlet.put(mem::take(&mut repeated), Some(way.count()), Mark::Nothing, None).await;
+            }
             if deed == Deed::Pass {
                 let observed = answered.map(|command| {
                     let reply = scanner.reply(&command);
@@ -174,7 +179,13 @@ async fn read_replies(
             } else {
                 withheld.extend_from_slice(part);
             }
+            let overtaken = if scanned.ends { mem::take(&mut swapped) } else { Vec::new() };
             if scanned.ends && deed != Deed::Pass {
+                match deed {
+                    Deed::Repeat => repeated.clone_from(&withheld),
+                    Deed::Swap => swapped.clone_from(&withheld),
+                    _ => {}
+                }
                 let drained = async {
                     while reader.next().await.is_some() {
                         unanswered.words().clear();
@@ -185,6 +196,9 @@ async fn read_replies(
                 if deed.apply(&mem::take(&mut withheld), &way, &inlet, drained).await.is_break() {
                     return inlet.end();
                 }
+            }
+            if !overtaken.is_empty() {
+                inlet.put(overtaken, Some(way.count()), Mark::Nothing, None).await;
             }
             if scanner.is_opaque() {
                 // Commands must not pile up, because no later reply can be matched.

@@ -16,6 +16,12 @@ use super::way::Way;
 pub enum Deed {
     Pass,
     Replace(Vec<u8>),
+    /// Omits the reply, and keeps the connection open.
+    Lose,
+    /// Sends the reply again, just before the next one.
+    Repeat,
+    /// Sends the reply behind the next one.
+    Swap,
     /// Sends these unsolicited bytes before the reply.
     Precede(Vec<u8>),
     /// Sends these bytes after the reply.
@@ -72,7 +78,8 @@ impl Deed {
     ) -> ControlFlow<()> {
         let send = |bytes: &[u8]| client.put(bytes.to_vec(), Some(way.count()), Mark::Nothing, None);
         let first = match &self {
-            Self::Pass => reply,
+            Self::Pass | Self::Repeat => reply,
+            Self::Lose | Self::Swap => return ControlFlow::Continue(()),
             Self::Late(by) => {
                 sleep(*by).await;
                 reply

@@ -9,13 +9,14 @@
 //! | entries | packed: the operation's number, the number of its keys, and its arguments | |
 //!
 //! Two packed values follow. The *details* have the deadline, token and ticket of each row, and are read only if a row
-//! needs `acquire.lua`. The *summary* has the runs, and the [`Settings`] and the extremes of the rows.
+//! needs `acquire.lua`. The *summary* has the call id, the runs, and the [`Settings`] and the extremes of the rows.
 
 use fred::bytes_utils::Str;
 
 use super::Request;
 use super::encoded::{Encoded, Form};
 use super::resp::Call;
+use crate::backend::redis::call_id::CallId;
 use crate::backend::redis::operation::Operation;
 use crate::backend::redis::packed::Packed;
 use crate::backend::redis::scripts::{Hashes, Run, Script};
@@ -147,9 +148,10 @@ impl Batch {
     }
 
     /// Appends the command to `out`, and empties the batch.
-    pub(super) fn finish(&mut self, out: &mut Vec<u8>) {
+    pub(super) fn finish(&mut self, id: CallId, out: &mut Vec<u8>) {
         let summary = &mut self.summary;
         summary.clear();
+        summary.wide_number(id.get().unsigned_abs());
         summary.array(2 * self.runs.len() as u16);
         for (kind, length) in self.runs.drain(..) {
             summary.number(kind as u64);

@@ -5,11 +5,13 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker, ready};
 
+use fred::bytes_utils::Str;
 use fred::types::Value;
 use tokio::io::AsyncWrite as _;
 
-use super::queue::{Awaited, Route, SendQueue, Waiting};
-use super::{Flush, Request, resp};
+use super::matching::{Awaited, Proof};
+use super::queue::{Route, SendQueue, Waiting};
+use super::{Flush, Request, ScriptCall, resp};
 use crate::backend::common::dial::WriteHalf;
 use crate::id::Instant;
 
@@ -17,6 +19,8 @@ pub(super) struct Output {
     /// `None` once the connection is closed.
     pub(super) stream: Option<WriteHalf>,
     pub(super) queue: SendQueue,
+    /// The hash of `echo.lua`, while the server is expected to run it.
+    pub(super) echo_script: Option<Str>,
     unsent: Vec<u8>,
     /// The number of bytes of `unsent` that were written.
     written: usize,
@@ -27,25 +31,70 @@ pub(super) struct Output {
 impl Output {
     pub(super) fn new(stream: WriteHalf) -> Self {
         let queue = SendQueue::default();
-        Self { stream: Some(stream), queue, unsent: Vec::new(), written: 0, is_blocked: false }
+        Self {
+            stream: Some(stream),
+            queue,
+            echo_script: None,
+            unsent: Vec::new(),
+            written: 0,
+            is_blocked: false,
+        }
     }
 
+    /// Sends a command whose reply has no id.
     pub(super) fn send_command(
         &mut self,
         now: Instant,
-        name: &str,
-        arguments: &[Value],
+        (name, arguments): (&str, &[Value]),
+        proof: Proof,
         awaited: Awaited,
     ) -> Flush {
-        self.queue.sent(now, awaited);
+        self.queue.sent(now, proof, awaited);
         resp::encode(&mut self.unsent, name, arguments);
+        match (proof, &self.echo_script) {
+            (Proof::Echo, Some(hash)) => {
+                let id = self.queue.sent.next_id();
+                self.queue.sent(now, Proof::Id { id, base: 0 }, Awaited::ScriptEcho);
+                resp::encode(&mut self.unsent, "EVALSHA", &[hash.clone().into(), 0.into(), id.get().into()]);
+                self.try_write()
+            }
+            (Proof::Echo, None) => self.send_error_echo(now),
+            _ => self.try_write(),
+        }
+    }
+
+    pub(super) fn send_error_echo(&mut self, now: Instant) -> Flush {
+        let id = self.queue.sent.next_id();
+        self.queue.sent(now, Proof::Id { id, base: 0 }, Awaited::ErrorEcho);
+        resp::encode(&mut self.unsent, &id.unknown_command(), &[]);
         self.try_write()
     }
 
-    pub(super) fn send_operation(&mut self, now: Instant, request: Request<'_>, waiting: Waiting) -> Flush {
+    pub(super) fn send_script(
+        &mut self,
+        now: Instant,
+        call: &ScriptCall,
+        base: u64,
+        awaited: Awaited,
+    ) -> Flush {
+        let mut encoded = resp::Call::default();
+        call.keys.iter().for_each(|key| encoded.keys.push(&[key]));
+        encoded.values.push(&[&self.queue.sent_script(now, base, awaited), &call.packed]);
+        call.texts.iter().for_each(|text| encoded.values.push(&[text.as_bytes()]));
+        encoded.finish(&call.hash, &[], &mut self.unsent);
+        self.try_write()
+    }
+
+    pub(super) fn send_operation(
+        &mut self,
+        now: Instant,
+        request: Request<'_>,
+        base: u64,
+        waiting: Waiting,
+    ) -> Flush {
         match self.queue.route(request.operation.script(), now) {
             Route::Alone => {
-                self.queue.send_alone(request, waiting, &mut self.unsent);
+                self.queue.send_alone(request, base, waiting, &mut self.unsent);
                 self.try_write()
             }
             Route::Batch(flush) => {

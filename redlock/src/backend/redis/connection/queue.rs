@@ -6,14 +6,16 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use tokio::sync::oneshot;
+use fred::interfaces::Resp3Frame;
 
 use super::batch::Batch;
 use super::encoded::{Encoded, Form};
+use super::matching::{Awaited, Matcher, Proof, Sent};
 use super::resp::Call;
 use super::{Flush, Outcome, Request};
 use crate::backend::common::failure::Failure;
 use crate::backend::redis::callback::Callback;
+use crate::backend::redis::packed::Packed;
 use crate::backend::redis::reply::ScriptReply;
 use crate::backend::redis::scripts::Script;
 use crate::id::Instant;
@@ -35,13 +37,13 @@ pub(super) enum Route {
 
 #[derive(Default)]
 pub(super) struct SendQueue {
-    /// The calls and commands without a reply, in order.
-    sent: VecDeque<Sent>,
+    /// The calls and commands without a delivered reply.
+    pub(super) sent: Matcher,
     /// In the order of their first operations; none is empty.
     collected: VecDeque<Batch>,
     /// The operations of `sent` and then those of `collected`, in order, including those that have timed out.
     operations: VecDeque<Waiting>,
-    /// The number of commands in `sent`.
+    /// The number of commands in `sent`, without echoes.
     commands: usize,
     /// The number of single operations in `sent`.
     alone: usize,
@@ -56,19 +58,6 @@ pub(super) struct SendQueue {
     /// Empty buffers for the next single operation, and for the next batch.
     single: Call,
     spare: Batch,
-}
-
-/// A command without a reply so far.
-pub(super) struct Sent {
-    pub(super) at: Instant,
-    pub(super) awaited: Awaited,
-}
-
-pub(super) enum Awaited {
-    Command(oneshot::Sender<Outcome>),
-    Alone,
-    /// A batch with this number of operations.
-    Batch(usize),
 }
 
 /// The callback and the timeout of an operation.
@@ -129,39 +118,55 @@ impl SendQueue {
     }
 
     /// Records a call or command that is being sent.
-    pub(super) fn sent(&mut self, at: Instant, awaited: Awaited) {
+    pub(super) fn sent(&mut self, at: Instant, proof: Proof, awaited: Awaited) {
         match &awaited {
             Awaited::Command(_) => self.commands += 1,
             Awaited::Alone => self.alone += 1,
-            Awaited::Batch(_) => {}
+            Awaited::Batch(_) | Awaited::ScriptEcho | Awaited::ErrorEcho => {}
         }
-        self.sent.push_back(Sent { at, awaited });
+        self.sent.push(Sent { at, proof, awaited });
     }
 
-    /// Takes the oldest call or command, to which the next reply belongs. Moves its operations to `operations`.
-    pub(super) fn take_oldest(&mut self, operations: &mut Vec<Waiting>) -> Option<Sent> {
-        let sent = self.sent.pop_front()?;
-        match sent.awaited {
+    /// Records a script call that is being sent. Returns the start of its first argument: its id, and `base`.
+    pub(super) fn sent_script(&mut self, at: Instant, base: u64, awaited: Awaited) -> [u8; 18] {
+        let id = self.sent.next_id();
+        self.sent(at, Proof::Id { id, base }, awaited);
+        Packed::pair(id.get().unsigned_abs(), base)
+    }
+
+    /// Takes the oldest call or command with its proven reply. Moves its operations to `operations`.
+    pub(super) fn take_proven(&mut self, operations: &mut Vec<Waiting>) -> Option<(Sent, Resp3Frame)> {
+        self.sent.take_proven().inspect(|(sent, _)| self.remove(&sent.awaited, operations))
+    }
+
+    fn remove(&mut self, awaited: &Awaited, operations: &mut Vec<Waiting>) {
+        match *awaited {
             Awaited::Command(_) => self.commands -= 1,
             Awaited::Alone => {
                 self.alone -= 1;
                 operations.extend(self.operations.pop_front());
             }
             Awaited::Batch(size) => operations.extend(self.operations.drain(..size)),
+            Awaited::ScriptEcho | Awaited::ErrorEcho => {}
         }
-        Some(sent)
     }
 
     /// Appends the call of a single operation to `out`. No operation may be collected.
-    pub(super) fn send_alone(&mut self, request: Request<'_>, waiting: Waiting, out: &mut Vec<u8>) {
+    pub(super) fn send_alone(
+        &mut self,
+        request: Request<'_>,
+        base: u64,
+        waiting: Waiting,
+        out: &mut Vec<u8>,
+    ) {
         debug_assert!(self.collected.is_empty(), "replies are assigned in the order of `operations`");
         let (hashes, script) = (request.hashes, request.operation.script());
+        let head = self.sent_script(waiting.since, base, Awaited::Alone);
         Encoded::with(request, Form::Alone, |encoded| {
             self.single.keys.extend(&encoded.keys);
-            self.single.values.push(&[encoded.packed.bytes()]);
+            self.single.values.push(&[&head, encoded.packed.bytes()]);
         });
         self.single.finish(hashes.of(script), hashes.guard_keys(script), out);
-        self.sent(waiting.since, Awaited::Alone);
         self.operations.push_back(waiting);
     }
 
@@ -185,8 +190,9 @@ impl SendQueue {
     pub(super) fn send_batches(&mut self, now: Instant, out: &mut Vec<u8>) {
         while let Some(mut batch) = self.collected.pop_front() {
             (self.last_size, self.last_batch) = (batch.size(), now);
-            self.sent(now, Awaited::Batch(batch.size()));
-            batch.finish(out);
+            let id = self.sent.next_id();
+            self.sent(now, Proof::Id { id, base: 0 }, Awaited::Batch(batch.size()));
+            batch.finish(id, out);
             self.spare = batch;
         }
     }
@@ -194,7 +200,8 @@ impl SendQueue {
     /// Ends all requests without a reply. This runs their callbacks, so the output must be unlocked.
     pub(super) fn fail_all(mut self, why: &Failure) {
         let mut lost = Vec::new();
-        while let Some(sent) = self.take_oldest(&mut lost) {
+        while let Some(sent) = self.sent.abandon_oldest() {
+            self.remove(&sent.awaited, &mut lost);
             if let Awaited::Command(sender) = sent.awaited {
                 drop(sender.send(Outcome::Lost(why.detail.clone())));
             }

@@ -11,11 +11,14 @@ use fred::interfaces::Resp3Frame;
 use futures::future::{Either, join3, select};
 use tokio::io::AsyncReadExt as _;
 
-use super::queue::{Awaited, Sent, Waiting};
+use super::matching::{Arrival, Awaited, Mismatch, Sent};
+use super::queue::Waiting;
 use super::{Connection, Outcome, resp};
-use crate::backend::common::dial::ReadHalf;
+use crate::backend::common::dial::{Dialer, ReadHalf};
 use crate::backend::common::failure::Failure;
-use crate::backend::redis::failure::{closed_early, is_closed, is_for, not_redis, of_io};
+use crate::backend::redis::failure::{
+    closed_early, is_closed, is_final, is_for, not_redis, of_io, refused_command, server_error,
+};
 use crate::backend::redis::reply::{self, ScriptReply};
 use crate::env::lock;
 use crate::id::Instant;
@@ -29,6 +32,8 @@ pub(in super::super) struct Reader {
     connection: Arc<Connection>,
     input: ReadHalf,
     has_tls: bool,
+    /// An earlier connection of this node was set up.
+    was_redis: bool,
 }
 
 /// Why nothing more is read.
@@ -37,11 +42,12 @@ enum End {
     LoginExpired,
     Broken(io::Error),
     Nonsense(&'static str),
+    Mismatch(Mismatch),
 }
 
 impl Reader {
-    pub(super) fn new(connection: Arc<Connection>, input: ReadHalf, has_tls: bool) -> Self {
-        Self { connection, input, has_tls }
+    pub(super) fn new(connection: Arc<Connection>, input: ReadHalf, dialer: &Dialer) -> Self {
+        Self { connection, input, has_tls: dialer.access.tls.is_some(), was_redis: dialer.was_accepted() }
     }
 
     /// Reads until the connection ends, and closes it then. `on_clock` gets the server's clock, in microseconds,
@@ -58,7 +64,17 @@ impl Reader {
             Either::Left((Ok(never), _)) => match never {},
             Either::Right((never, _)) => match never.0 {},
         };
+        let last_words =
+            lock(&connection.output).queue.sent.first_held().and_then(reply::error).unwrap_or_default();
         connection.close(match end {
+            // A server at its limit of clients, or in protected mode, says so and closes the connection.
+            End::Closed | End::Broken(_) if is_final(&last_words) => {
+                refused_command("the connection", &last_words)
+            }
+            End::Mismatch(Mismatch { has_seen_id }) if has_seen_id || self.was_redis => {
+                Failure::reply_mismatch()
+            }
+            End::Mismatch(_) => not_redis("its replies do not match the requests"),
             End::Nonsense(why) => not_redis(why),
             End::Closed if connection.replies() == 0 => closed_early("no reply to any request"),
             End::Closed => Failure::new(NodeErrorKind::Unreachable, "the server closed the connection"),
@@ -71,7 +87,7 @@ impl Reader {
 
     async fn deliver(&mut self, on_clock: impl Fn(u64, Instant)) -> Result<Infallible, End> {
         let mut input = Vec::with_capacity(READ_AT_ONCE);
-        let mut operations = Vec::new();
+        let (mut proven, mut operations) = (Vec::new(), Vec::new());
         loop {
             if self.input.read_buf(&mut input).await.map_err(End::Broken)? == 0 {
                 return Err(End::Closed);
@@ -84,9 +100,11 @@ impl Reader {
                 {
                     return Err(End::LoginExpired);
                 }
-                let sent = self.connection.take_oldest(&mut operations);
-                let sent = sent.ok_or(End::Nonsense("it sent an unsolicited reply"))?;
-                self.connection.dispatch(sent, operations.drain(..), frame, &on_clock);
+                self.connection.receive(frame, &mut proven, &mut operations).map_err(End::Mismatch)?;
+                let mut operations = operations.drain(..);
+                for (sent, frame) in proven.drain(..) {
+                    self.connection.dispatch(sent, &mut operations, frame, &on_clock);
+                }
             }
             input.drain(..read);
             if input.len() >= READ_AT_ONCE {
@@ -98,27 +116,51 @@ impl Reader {
 }
 
 impl Connection {
-    /// Takes the call that a reply belongs to, and moves its operations to `operations`.
-    fn take_oldest(&self, operations: &mut Vec<Waiting>) -> Option<Sent> {
-        let oldest = lock(&self.output).queue.take_oldest(operations);
+    /// Takes a reply. Moves the calls that it proves to `proven`, and their operations to `operations`.
+    fn receive(
+        &self,
+        frame: Resp3Frame,
+        proven: &mut Vec<(Sent, Resp3Frame)>,
+        operations: &mut Vec<Waiting>,
+    ) -> Result<(), Mismatch> {
         self.replies.fetch_add(1, Ordering::AcqRel);
-        oldest
+        let mut output = lock(&self.output);
+        let is_echo =
+            output.queue.sent.expected().is_some_and(|sent| matches!(sent.awaited, Awaited::ScriptEcho));
+        if is_echo && reply::error(&frame).is_some_and(|text| !ends_by_itself(&text)) {
+            output.echo_script = None;
+        }
+        match output.queue.sent.receive(frame)? {
+            Arrival::Proven => proven.extend(std::iter::from_fn(|| output.queue.take_proven(operations))),
+            Arrival::Held => {}
+            Arrival::NeedsEcho => {
+                let flush = output.send_error_echo(self.env.now());
+                drop(output);
+                self.flusher.arrange(flush);
+            }
+        }
+        Ok(())
     }
 
     fn dispatch(
         &self,
         sent: Sent,
-        mut operations: Drain<'_, Waiting>,
+        operations: &mut Drain<'_, Waiting>,
         frame: Resp3Frame,
         on_clock: impl Fn(u64, Instant),
     ) {
+        let on_clock = |clock: u64| {
+            self.base.store(clock.saturating_sub(1), Ordering::Relaxed);
+            on_clock(clock, sent.at);
+        };
         match sent.awaited {
+            Awaited::ScriptEcho | Awaited::ErrorEcho => {}
             // The send fails if the caller has gone.
             Awaited::Command(sender) => drop(sender.send(Outcome::Replied(frame))),
             Awaited::Alone => {
                 let reply = ScriptReply::of_one(&frame);
                 if let ScriptReply::Returned(returned) = &reply {
-                    returned.clock.into_iter().for_each(|clock| on_clock(clock, sent.at));
+                    returned.clock.into_iter().for_each(on_clock);
                 }
                 self.handle(&reply);
                 if let Some(waiting) = operations.next() {
@@ -127,9 +169,13 @@ impl Connection {
             }
             Awaited::Batch(size) => {
                 let batch = reply::of_batch(&frame, size);
-                batch.clock.into_iter().for_each(|clock| on_clock(clock, sent.at));
+                batch.clock.into_iter().for_each(on_clock);
                 batch.each.iter().for_each(|reply| self.handle(reply));
-                operations.zip(batch.each).for_each(|(waiting, reply)| waiting.end(Outcome::Replied(reply)));
+                batch
+                    .each
+                    .into_iter()
+                    .zip(operations)
+                    .for_each(|(reply, waiting)| waiting.end(Outcome::Replied(reply)));
             }
         }
     }
@@ -149,4 +195,9 @@ impl Connection {
             late.into_iter().for_each(|(callback, waited)| callback.call(Outcome::GivenUp(waited)));
         }
     }
+}
+
+/// Whether the server will run a refused script again without a set-up, as after BUSY or LOADING.
+fn ends_by_itself(refusal: &str) -> bool {
+    server_error(refusal) == Some(NodeErrorKind::NotReady) && !is_for(refusal, "NOSCRIPT")
 }

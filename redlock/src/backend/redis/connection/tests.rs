@@ -5,6 +5,7 @@ use std::sync::mpsc;
 use futures::FutureExt as _;
 use futures::executor::block_on;
 
+use super::matching::Arrival;
 use super::queue::{Route, SendQueue};
 use super::*;
 use crate::backend::redis::scripts::Script;
@@ -42,6 +43,14 @@ fn inspect(send: impl FnOnce(Request<'_>)) {
 
 fn waiting() -> Waiting {
     Waiting::new(Instant::from_nanos(0), None, Callback::other(drop))
+}
+
+/// Gives the oldest script call its reply, and moves its operations to `operations`.
+fn reply_to_oldest(queue: &mut SendQueue, operations: &mut Vec<Waiting>) -> Option<Awaited> {
+    let Proof::Id { id, .. } = queue.sent.expected()?.proof else { panic!("no script") };
+    let reply = Resp3Frame::Number { data: id.get(), attributes: None };
+    assert_eq!(queue.sent.receive(reply), Ok(Arrival::Proven));
+    queue.take_proven(operations).map(|(sent, _)| sent.awaited)
 }
 
 /// Sends an operation. Its outcome comes through the channel.
@@ -146,7 +155,7 @@ async fn batch_waits_while_it_grows() {
     // The reader does not run, so no timer sends the batch.
     let (connection, _reader) = open(&config, &config.dialer(&env).unwrap()).await.unwrap();
     let collect = || inspect(|request| lock(&connection.output).queue.collect(request, waiting()));
-    let sent = || lock(&connection.output).queue.take_oldest(&mut Vec::new()).map(|sent| sent.awaited);
+    let sent = || reply_to_oldest(&mut lock(&connection.output).queue, &mut Vec::new());
     connection.flusher.arrange(Flush::ByCaller);
     for _ in 0..10 {
         collect();
@@ -175,13 +184,13 @@ fn route_follows_the_load() {
     let (mut queue, mut out) = (SendQueue::default(), Vec::new());
     queue.allow_batches(true);
     assert_eq!(routes(&queue, 100), [Route::Alone, Route::Alone]);
-    inspect(|request| queue.send_alone(request, waiting(), &mut out));
+    inspect(|request| queue.send_alone(request, 0, waiting(), &mut out));
     assert_eq!(routes(&queue, 100), [Route::Batch(Flush::ByReader), Route::Alone]);
     (0..2).for_each(|_| inspect(|request| queue.collect(request, waiting())));
     assert_eq!(routes(&queue, 100), batch(), "behind collected operations");
     queue.send_batches(at(100), &mut out);
     assert_eq!(routes(&queue, 101), [Route::Batch(Flush::ByCaller), Route::Batch(Flush::ByCaller)]);
-    while queue.take_oldest(&mut Vec::new()).is_some() {}
+    while reply_to_oldest(&mut queue, &mut Vec::new()).is_some() {}
     assert_eq!(routes(&queue, 200), [Route::Alone, Route::Alone]);
 }
 
@@ -194,17 +203,17 @@ fn each_call_ends_its_own_operations() {
         Waiting::new(now, None, Callback::other(move |outcome| tell.send((number, outcome)).unwrap()))
     };
     let (mut queue, mut out) = (SendQueue::default(), Vec::new());
-    inspect(|request| queue.send_alone(request, numbered(0), &mut out));
+    inspect(|request| queue.send_alone(request, 0, numbered(0), &mut out));
     for batch in [1..3, 3..5] {
         batch.for_each(|number| inspect(|request| queue.collect(request, numbered(number))));
         // A command overtakes collected operations.
-        queue.sent(now, Awaited::Command(oneshot::channel().0));
+        queue.sent_script(now, 0, Awaited::Command(oneshot::channel().0));
         queue.send_batches(now, &mut out);
     }
     inspect(|request| queue.collect(request, numbered(5)));
     for expected in [&[0][..], &[], &[1, 2]] {
         let mut operations = Vec::new();
-        queue.take_oldest(&mut operations).unwrap();
+        reply_to_oldest(&mut queue, &mut operations).unwrap();
         operations.into_iter().for_each(|waiting| waiting.end(Outcome::GivenUp(Duration::ZERO)));
         assert_eq!(told.try_iter().map(|(number, _)| number).collect::<Vec<_>>(), expected);
     }

@@ -3,7 +3,10 @@
 local keys, values = ...
 
 local pcall, decode = pcall, cmsgpack.unpack
-local runs, ttl, keep, span, has_tickets, details_length, deadline, first, last = decode(values[#values])
+local batch_id, runs, ttl, keep, span, has_tickets, details_length, deadline, first, last = decode(values[#values])
+
+-- The reply has the call id once, so the operations reply without one.
+local id, success = 0, now
 
 -- The guards of acquire.lua, for the earliest deadline and the whole range of tokens. If these pass, every row would.
 local may_grant = ttl and now <= deadline and marker == MARKER and FLOOR and first > FLOOR
@@ -59,7 +62,7 @@ for run = 1, #runs, 2 do
                 local acquire, ends, token, ticket = load_scripts().acquire, decode(details)
                 _, reply = pcall(acquire, key, counter_key, queue_key, owner, ttl, ends, keep, text, token, span, ticket)
             end
-            if reply ~= now then replies[index] = reply.err or reply end
+            if reply ~= success then replies[index] = reply.err or reply end
             rows, key_at, value_at = rows + 1, key_at + (has_tickets and 3 or 2), value_at + 2
         end
     elseif kind == RUN_OF_RELEASES then
@@ -67,7 +70,7 @@ for run = 1, #runs, 2 do
         if are_freed ~= true then
             for offset = 0, count - 1 do
                 local _, reply = pcall(load_scripts().release, keys[key_at + offset], values[value_at + offset])
-                if reply ~= now then replies[done + 1 + offset] = reply.err or reply end
+                if reply ~= success then replies[done + 1 + offset] = reply.err or reply end
             end
         end
         key_at, value_at = key_at + count, value_at + count
@@ -75,13 +78,13 @@ for run = 1, #runs, 2 do
         local run_entry = load_scripts().run_entry
         for index = done + 1, done + count do
             local key_count, _, reply = run_entry(key_at, decode(values[value_at]))
-            if reply ~= now then replies[index] = reply.err or reply end
+            if reply ~= success then replies[index] = reply.err or reply end
             key_at, value_at = key_at + key_count, value_at + 1
         end
     end
     done = done + count
 end
 
-if not next(replies) then return {ALL_DONE, now, done} end
-for index = 1, done do replies[index] = replies[index] or now end
-return replies
+if not next(replies) then return {batch_id + ALL_DONE, now, done} end
+for index = 1, done do replies[index] = replies[index] or success end
+return {batch_id + DONE, replies}

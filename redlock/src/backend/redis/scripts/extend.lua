@@ -13,7 +13,7 @@ if not holder and not restore then return {MISSING, now} end
 if not keep or (token <= now + MAX_HINT_SKEW and call('GET', counter_key) == token_text) then
     set_owner(key, holder, owner, ttl)
     if keep then call('PEXPIRE', counter_key, keep) end
-    return now
+    return success
 end
 
 -- include: lib/counter.lua

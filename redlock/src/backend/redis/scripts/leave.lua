@@ -18,4 +18,4 @@ elseif at then
     set_in_memory(call, overflow_key, listed, 'PX', OVERFLOW_MILLIS)
 end
 set_in_memory(call, left_key, '', 'PX', MAX_ENTRY_MILLIS)
-return now
+return success

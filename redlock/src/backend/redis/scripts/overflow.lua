@@ -4,7 +4,7 @@ local queue_key, overflow_key, ticket = ...
 
 -- include: lib/queue.lua
 local earlier = last_live_entry((split_queue(valid_queue(redis.pcall('GET', queue_key)), ticket)))
-if earlier == '' then return now end
+if earlier == '' then return success end
 local listed = redis.pcall('GET', overflow_key)
 if type(listed) ~= 'string' or #listed % TICKET_LENGTH ~= 0 then listed = '' end
 
@@ -32,7 +32,7 @@ for _ = 1, LEAD do
     local one = ticket_of(earlier, in_queue, ENTRY_LENGTH)
     local other = in_list > passed and ticket_of(listed, in_list, TICKET_LENGTH)
     ahead = one and other and one ~= other and is_behind(other, 1, one) and other or one or other
-    if not ahead then return now end
+    if not ahead then return success end
     if one == ahead then in_queue = in_queue - ENTRY_LENGTH end
     if other == ahead then in_list = in_list - TICKET_LENGTH end
 end

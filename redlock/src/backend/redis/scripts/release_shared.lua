@@ -6,13 +6,13 @@ local find, first = string.find, SHARED_HEADER_LENGTH + 1
 -- Fast path for the only reader. It creates no string.
 if find(value, owner, first, true) == first and find(value, '\n', first, true) == #value then
     call('DEL', key)
-    return now
+    return success
 end
 
 -- include: lib/readers.lua
 if string.sub(value, 1, SHARED_HEADER_LENGTH) ~= SHARED_HEADER then return {MISSING, now} end
 local others, latest, own = read_readers(key, value, owner)
 if not own then return {MISSING, now} end
-if #others > 0 then write_readers(key, others, latest, own); return now end -- safeguard: reader_release
+if #others > 0 then write_readers(key, others, latest, own); return success end -- safeguard: reader_release
 call('DEL', key)
-return now
+return success

@@ -32,10 +32,10 @@ if action == ACQUIRE and not queue and (not keep or (counter == token and token 
     if call('SET', key, value, 'NX', 'PXAT', ends_text) then
         -- As lib/token.lua, but readers leave bare counters. Trying the other pattern first costs a cycle 3 % more.
         local replaced = keep and redis.pcall('SET', counter_key, token_text, 'PX', keep, 'GET')
-        if not replaced then return now end
+        if not replaced then return success end
         if not replaced.err then
             local digits = string.match(replaced, BARE_COUNTER) or string.match(replaced, DESCRIBED_COUNTER)
-            if digits and digits + 0 < token then return now end
+            if digits and digits + 0 < token then return success end
             call('SET', counter_key, replaced)
         end
         call('DEL', key)
@@ -85,7 +85,7 @@ if action ~= RAISE then
     ends = math.max(ends, latest) -- safeguard: reader_expiry
     write_readers(key, others, ends, own)
 end
-if not keep then return now end
+if not keep then return success end
 -- The counter must outlast every reader, not only this one.
 write_counter(counter_key, counter, math.max(keep + 0, call('PTTL', counter_key)), token, token_text, '')
 return granted(counter, token)

@@ -13,7 +13,7 @@ use crate::backend::common::watchers::Watcher;
 use crate::backend::redis::acl;
 use crate::backend::redis::client::Client;
 use crate::backend::redis::connection::Outcome;
-use crate::backend::redis::failure::refused_by_server;
+use crate::backend::redis::failure::{is_for, refused_by_server};
 use crate::backend::redis::reply;
 use crate::id::Instant;
 use crate::node::{NodeError, NodeErrorKind};
@@ -34,21 +34,17 @@ pub(super) enum KeyState {
 }
 
 impl KeyState {
-    /// The reply to `PTTL`.
+    /// Reads the reply of `echo.lua`: the call id, and the result of `PTTL`.
     fn read(frame: &Resp3Frame) -> Option<Self> {
-        match frame {
-            Resp3Frame::Number { data: -2, .. } => Some(Self::Free),
-            Resp3Frame::Number { data, .. } => {
-                Some(Self::Held(u64::try_from(*data).ok().map(Duration::from_millis)))
+        let Resp3Frame::Array { data, .. } = frame else { return None };
+        match data[..] {
+            [_, Resp3Frame::Number { data: -2, .. }] => Some(Self::Free),
+            [_, Resp3Frame::Number { data, .. }] => {
+                Some(Self::Held(u64::try_from(data).ok().map(Duration::from_millis)))
             }
             _ => None,
         }
     }
-}
-
-/// Reads a key, which requests a notification of its next change.
-fn look(client: &Client, key: &[u8]) -> impl Future<Output = Outcome> {
-    client.call("PTTL", vec![key.to_vec().into_boxed_slice().into()])
 }
 
 /// Limits the rate of reads in the long run.
@@ -83,13 +79,16 @@ impl Look {
         Self { node, key, client, watcher, pace: Pace::default(), user }
     }
 
-    /// Reads the key.
+    /// Reads the key, which requests a notification of its next change.
     pub(super) async fn once(&mut self) -> Result<KeyState, NodeError> {
         // This comes before the request is sent, so that later notifications are not mistaken for earlier
         // ones.
         self.watcher.skip_earlier();
         let core = &self.user.0.core;
-        let looked = std::pin::pin!(look(&self.client, &self.key));
+        let session = core.state.now().session().cloned();
+        let lost = || Failure::new(NodeErrorKind::Unreachable, "the connection for votes has ended");
+        let session = session.ok_or_else(|| cannot_tell(&self.node, &lost()))?;
+        let looked = std::pin::pin!(self.client.call_echo(&session.hashes.echo, &self.key));
         let patience = core.config.access.connect_timeout;
         let limit = core.env.sleep_until(core.env.now().saturating_add(patience));
         let outcome = match select(looked, limit).await {
@@ -108,6 +107,9 @@ impl Look {
             Outcome::GivenUp(waited) => return Err(cannot_tell(&self.node, &not_in_time(waited))),
         };
         if let Some(text) = reply::error(&frame) {
+            if is_for(&text, "NOSCRIPT") {
+                session.connection.on_missing_script();
+            }
             let rights = || acl::rule(&core.config);
             return Err(refused_by_server(&self.node, "watch", &text, rights));
         }
@@ -161,7 +163,10 @@ mod tests {
 
     #[test]
     fn only_minus_two_is_free() {
-        let seen = |data| KeyState::read(&Resp3Frame::Number { data, attributes: None });
+        let seen = |left| {
+            let data = [0, left].map(|data| Resp3Frame::Number { data, attributes: None }).into();
+            KeyState::read(&Resp3Frame::Array { data, attributes: None })
+        };
         assert_eq!(seen(-2), Some(KeyState::Free));
         for endless in [-1, -3, i64::MIN] {
             assert_eq!(seen(endless), Some(KeyState::Held(None)));

@@ -101,12 +101,14 @@ impl Lease {
         }
     }
 
-    /// The node timeout of a renewal. After a failure it includes the retry pause, because clients with longer timeouts
-    /// may keep a queue on the nodes that this lease's timeout does not cover.
+    /// The node timeout of a renewal. After a failure it includes a retry pause for each step of a request, because
+    /// the nodes may be slow. Clients with longer timeouts may keep a queue on them, for example.
     pub(super) fn renewal_timeout(&self) -> Duration {
         let inner = self.inner();
         let pause = inner.failed_renewal.as_ref().map(|_| retry_pause(inner.machine.ttl().get()));
-        self.node_timeout.saturating_add(pause.unwrap_or_default())
+        drop(inner);
+        let steps = || self.driver.nodes().iter().map(|node| node.abilities().steps).max().unwrap_or(1);
+        self.node_timeout.saturating_add(pause.map_or(Duration::ZERO, |pause| pause.saturating_mul(steps())))
     }
 
     /// Waits for new servers, for one node timeout at most. Returns whether another round is worthwhile.

@@ -8,6 +8,7 @@ use futures::future::{BoxFuture, join_all};
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::test_runner::TestRunner;
+use redlock::Protections;
 use redlock::backend::redis::RedisNode;
 use redlock::env::Env;
 use redlock::node::{
@@ -16,10 +17,10 @@ use redlock::node::{
 use redlock::testing::servers::RedisServer;
 use redlock_testkit::asking::{RETENTION, acquisition, extension, from_now, name, owner, raising};
 use redlock_testkit::hostile::{Deed, HostileServer};
-use redlock_testkit::support::eventually;
+use redlock_testkit::support::{eventually, redis_config};
 
 use crate::hostile::catalogue::{lies, silences};
-use crate::hostile::{assert_heals, assert_no_panic, cases, ends, environment, start};
+use crate::hostile::{assert_heals, assert_no_panic, cases, count_panics, ends, environment};
 
 /// The result of an operation, as far as it matters to a holder.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,10 +63,12 @@ fn answered<T>(result: Result<T, NodeError>) -> Came {
     result.map_or(Came::Failed, |_| Came::Answered)
 }
 
-/// A node that has connected while the server was honest.
+/// A node that has connected while the server was honest. It checks no call ids, so false replies reach its decoder.
 fn connected(server: &HostileServer, env: &Arc<dyn Env>) -> Arc<RedisNode> {
     server.be_honest();
-    let node = start(server, env);
+    count_panics();
+    let without = Protections::without("reply_id").unwrap();
+    let node = RedisNode::start(redis_config(&server.url()), Arc::clone(env), without).unwrap();
     ends(env, "connecting", Arc::clone(&node).probe()).unwrap();
     node
 }

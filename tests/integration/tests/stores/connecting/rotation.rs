@@ -33,9 +33,9 @@ struct SecuredRedis {
 }
 
 impl SecuredRedis {
-    fn start() -> Self {
+    fn start(kind: RedisKind) -> Self {
         let files = Certificates::new();
-        let server = RedisServer::options().tls(files.server(true)).start().unwrap();
+        let server = kind.options().tls(files.server(true)).start().unwrap();
         set_password(&server, "first");
         Self { server, files, password: password_file("first\n") }
     }
@@ -46,10 +46,15 @@ impl SecuredRedis {
     }
 }
 
-#[test]
-fn a_redis_holder_outlasts_a_rotation_of_all_secrets() {
-    let redis = SecuredRedis::start();
-    let guard = hold(redis.client());
+on_every_redis!(
+    a_redis_holder_outlasts_a_rotation_of_all_secrets,
+    half_written_files_do_not_replace_working_secrets,
+    a_refusal_during_a_rotation_is_transient_only_at_first,
+);
+
+fn a_redis_holder_outlasts_a_rotation_of_all_secrets(kind: RedisKind) {
+    let redis = SecuredRedis::start(kind);
+    let (guard, _busy) = hold_while_busy(&redis.server, redis.client());
     let waiter = node(&redis.client());
     let watches = || block_on(Arc::clone(&waiter).watch(LockName::new("job").unwrap())).is_ok();
     assert!(watches());
@@ -63,10 +68,9 @@ fn a_redis_holder_outlasts_a_rotation_of_all_secrets() {
     eventually("the connection for wake-ups is back", watches);
 }
 
-#[test]
-fn half_written_files_do_not_replace_working_secrets() {
-    let redis = SecuredRedis::start();
-    let guard = hold(redis.client());
+fn half_written_files_do_not_replace_working_secrets(kind: RedisKind) {
+    let redis = SecuredRedis::start(kind);
+    let (guard, _busy) = hold_while_busy(&redis.server, redis.client());
     fs::write(&redis.password, "").unwrap();
     // A new certificate beside the old key, and then a torn file.
     for certificate in [fs::read(Certificates::new().path("client.crt")).unwrap(), b"-----BEGIN".to_vec()] {
@@ -76,11 +80,11 @@ fn half_written_files_do_not_replace_working_secrets() {
     }
 }
 
-#[test]
-fn a_refusal_during_a_rotation_is_transient_only_at_first() {
-    let redis = SecuredRedis::start();
+fn a_refusal_during_a_rotation_is_transient_only_at_first(kind: RedisKind) {
+    let redis = SecuredRedis::start(kind);
     let node = node(&redis.client());
     probe(&node).unwrap();
+    let _busy = Busy::start(&redis.server, Arc::clone(&node));
     fs::write(&redis.password, "").unwrap();
     set_password(&redis.server, "second");
     cut_connections(&redis.server);

@@ -4,13 +4,19 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use redlock::{Credentials, LockName};
-use redlock_testkit::network::Network;
+use redlock_testkit::network::{Deed, Network};
 
 use super::*;
 
-#[test]
-fn open_connections_log_in_again_before_the_token_expires() {
-    let server = RedisServer::start().unwrap();
+on_every_redis!(
+    open_connections_log_in_again_before_the_token_expires,
+    refused_token_closes_no_connection,
+    holder_outlasts_an_omitted_reply_to_its_login,
+    a_holder_logs_in_again_after_noauth,
+);
+
+fn open_connections_log_in_again_before_the_token_expires(redis: RedisKind) {
+    let server = redis.options().start().unwrap();
     // Each token is of another user, so the server shows which one a connection has.
     for user in ["first", "second"] {
         server.command(&["ACL", "SETUSER", user, "on", ">token", "~*", "+@all"]).unwrap();
@@ -32,6 +38,7 @@ fn open_connections_log_in_again_before_the_token_expires() {
     let _watch = block_on(Arc::clone(&node).watch(LockName::new("job").unwrap())).unwrap();
     let before = connections(&server, "first");
     assert_eq!(before.len(), 2, "one for votes and one for wake-ups");
+    let _busy = Busy::start(&server, node);
 
     *user.lock().unwrap() = Err("the token service is down");
     eventually("the provider is called again", || failures.load(Ordering::SeqCst) >= 4);
@@ -39,16 +46,67 @@ fn open_connections_log_in_again_before_the_token_expires() {
     eventually("the same connections have the new token", || connections(&server, "second") == before);
 }
 
-#[test]
-fn a_holder_logs_in_again_after_noauth() {
-    let server = RedisServer::options().arg("--requirepass", "secret").start().unwrap();
+/// A client whose provider returns the current `token`, valid for half a second. Also returns the number of its calls.
+fn client_with(address: &str, token: &Arc<Mutex<&'static str>>) -> (LocksBuilder, Arc<AtomicUsize>) {
+    let (token, calls) = (Arc::clone(token), Arc::new(AtomicUsize::new(0)));
+    let counted = Arc::clone(&calls);
+    let provider = move |_| {
+        counted.fetch_add(1, Ordering::SeqCst);
+        let credentials = Credentials::new(*token.lock().unwrap()).username("locker");
+        async move { std::io::Result::Ok(credentials.valid_for(Duration::from_millis(500))) }
+    };
+    (client(address).credentials_provider(provider), calls)
+}
+
+fn refused_token_closes_no_connection(redis: RedisKind) {
+    let (server, token) = (redis.options().start().unwrap(), Arc::new(Mutex::new("first")));
+    set_password(&server, "first");
+    let (builder, calls) = client_with(&server.address(), &token);
+    let (guard, _busy) = hold_while_busy(&server, builder);
+    *token.lock().unwrap() = "not known yet";
+    let earlier = calls.load(Ordering::SeqCst);
+    eventually("three tokens are refused", || calls.load(Ordering::SeqCst) > earlier + 3);
+    // No new connection can log in, so this is the first one.
+    block_on(guard.extend()).unwrap();
+}
+
+/// Redis from 7.2 does that if it refuses a token on a busy connection.
+fn holder_outlasts_an_omitted_reply_to_its_login(redis: RedisKind) {
+    let (server, token) = (redis.options().start().unwrap(), Arc::new(Mutex::new("first")));
+    set_password(&server, "first");
+    let network = Network::start(&[server.address()], 1).unwrap();
+    let (guard, _busy) = hold_while_busy(&server, client_with(&network.way(0, 0).reached_at(), &token).0);
+    let mut open = Vec::new();
+    eventually("only the connection for votes is open", || {
+        open = connections(&server, "locker");
+        open.len() == 1
+    });
+    // Each token is sent twice: on a new connection, and then on the open one.
+    let logins = AtomicUsize::new(0);
+    network.way(0, 0).falsify(move |request| {
+        let is_lost = request[0] == "AUTH" && matches!(logins.fetch_add(1, Ordering::SeqCst), 1 | 3);
+        if is_lost { Deed::Lose } else { Deed::Pass }
+    });
+    eventually("the connection is closed", || !connections(&server, "locker").contains(&open[0]));
+    assert_renews(&guard);
+}
+
+fn a_holder_logs_in_again_after_noauth(redis: RedisKind) {
+    let server = redis.options().arg("--requirepass", "secret").start().unwrap();
     let network = Network::start(&[server.address()], 2).unwrap();
-    let guard = hold(client(&network.way(0, 0).reached_at()).password("secret"));
+    let builder = || client(&network.way(0, 0).reached_at()).password("secret");
+    let guard = hold(builder());
     // The client stays connected, but the proxy's new connection to the server is not logged in.
     network.way(0, 0).lead_to(&network.way(1, 0).reached_at());
     assert_renews(&guard);
     let errors = server.command(&["INFO", "errorstats"]).unwrap();
     assert!(errors.text().unwrap().contains("NOAUTH"), "{errors:?}");
+
+    // A batch is too long for a connection without a login, so the server closes that one instead.
+    drop(guard);
+    let (guard, _busy) = hold_while_busy(&server, builder());
+    network.way(0, 0).lead_to(&server.address());
+    assert_renews(&guard);
 }
 
 #[test]

@@ -76,11 +76,11 @@ fn lua_files(folder: &Path) -> Vec<PathBuf> {
 fn statement(line: &str) -> Option<&str> {
     let code = line.trim().split("-- ").next()?.trim_end();
     let is_declaration = ["local function ", "return function"].iter().any(|start| code.starts_with(start))
-        || code.starts_with("local ") && !code.contains('=');
+        || code.starts_with("local ") && (!code.contains('=') || code.ends_with(" = ..."));
     Some(code).filter(|code| !is_declaration && !["", "--", "end", "else"].contains(code))
 }
 
-/// Whether a line of a script comes from this line of a file. The assembly replaces constants and `...`.
+/// Whether a line of a script comes from this line of a file. The assembly replaces constants.
 fn is_source_of(line: &str, assembled: &str) -> bool {
     let mut rest = assembled;
     let mut parts = line.split(|letter: char| letter.is_ascii_uppercase() || ['_', '.'].contains(&letter));

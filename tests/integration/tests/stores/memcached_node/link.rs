@@ -63,7 +63,7 @@ fn listen(serve: impl Fn(TcpStream) + Copy + Send + 'static) -> MemcachedConfig 
 #[test]
 fn non_memcached_server_is_reported() {
     const OLD: &[u8] =
-        b"STAT pid 1\r\nSTAT uptime 1\r\nSTAT time 1700000000\r\nSTAT version 1.4.39\r\nEND\r\nSTAT a b\r\nEND\r\n";
+        b"STAT pid 1\r\nSTAT uptime 1\r\nSTAT time 1700000000\r\nSTAT version 1.4.39\r\nEND\r\nERROR\r\n";
     for (answer, closes, kind) in [
         (&b"HTTP/1.1 400 Bad Request\r\n\r\n"[..], true, NodeErrorKind::Protocol),
         (b"\xff\xfe\x00\r\n", false, NodeErrorKind::Protocol),
@@ -95,14 +95,19 @@ fn non_memcached_server_is_reported() {
 
 /// Imitates memcached until a lock is requested, and then sends `answer`.
 fn betray(stream: TcpStream, answer: &[u8]) {
-    let mut writer = stream.try_clone().unwrap();
+    let (mut writer, mut has_betrayed) = (stream.try_clone().unwrap(), false);
     for line in BufReader::new(stream).lines().map_while(Result::ok) {
+        let echo = format!("NF {}\r\n", line.rsplit(' ').next().unwrap());
         let reply: &[u8] = match line.split(' ').next() {
             Some("stats") if line == "stats" => {
                 b"STAT pid 1\r\nSTAT uptime 9\r\nSTAT time 1700000000\r\nSTAT version 1.6.18\r\nEND\r\n"
             }
             Some("stats") => b"END\r\n",
-            Some("add") => answer,
+            Some("md") if !has_betrayed => echo.as_bytes(),
+            Some("add") => {
+                has_betrayed = true;
+                answer
+            }
             _ => continue,
         };
         if writer.write_all(reply).is_err() {

@@ -42,6 +42,26 @@ fn flush_all_but_the_marker(server: &MemcachedServer) {
 }
 
 #[test]
+fn repeated_reply_fails_the_request_and_closes_the_connection() {
+    let (server, _) = server();
+    let repeats: Rewrite = |line| (line == "NOT_STORED").then(|| format!("{line}\r\n{line}"));
+    let node = connected(config(relay(&server, AS_IT_IS, repeats)).restart_guard(false));
+    assert!(is_granted(&acquire(&node, "a", 1, 60_000)));
+    let error = acquire(&node, "a", 2, 60_000).unwrap_err();
+    assert!(error.effect == Effect::Unknown && error.detail.contains("repeated or swapped"), "{error}");
+    eventually("it is connected again", || is_granted(&extend(&node, "a", 1, 60_000)));
+}
+
+#[test]
+fn server_that_returns_no_id_with_a_miss_works() {
+    let (server, _) = server();
+    let strips: Rewrite = |line| line.starts_with("EN ").then(|| "EN".to_owned());
+    let node = connected(config(relay(&server, AS_IT_IS, strips)).restart_guard(false));
+    assert!(!look(&node, "a").held && is_granted(&acquire(&node, "a", 1, 60_000)));
+    assert!(release(&node, "a", 1).unwrap().was_held && !release(&node, "a", 1).unwrap().was_held);
+}
+
+#[test]
 fn a_flush_that_spares_the_marker_is_seen() {
     let (server, _) = server();
     let port = relay(&server, AS_IT_IS, NEW);

@@ -103,12 +103,13 @@ fn description_costs_no_extra_command() {
             release(&node, "a", number).unwrap();
         }
         let stats = say(&server, &["INFO", "commandstats"]);
-        // TIME is left out, because the client also sends it to test an idle connection.
-        ["evalsha", "get", "set", "del", "pttl"].map(|command| {
+        let [scripts, time, others @ ..] = ["evalsha", "time", "get", "set", "del", "pttl"].map(|command| {
             let of = format!("cmdstat_{command}:calls=");
             let calls = stats.lines().find_map(|line| line.strip_prefix(&of)?.split(',').next());
-            calls.map_or(0, |calls| calls.parse::<u32>().unwrap())
-        })
+            calls.map_or(0, |calls| calls.parse::<i32>().unwrap())
+        });
+        // The client also sends TIME and its echo to test the connection.
+        (scripts - time, others)
     };
     // The first acquisition creates the counter.
     commands(None);

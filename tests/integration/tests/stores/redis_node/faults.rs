@@ -10,19 +10,6 @@ use redlock_testkit::support::eventually;
 use super::*;
 
 #[test]
-fn flushed_scripts_are_reloaded() {
-    let (server, node) = server();
-    let before = connections(&server);
-    server.command(&["SCRIPT", "FLUSH"]).unwrap();
-    let error = acquire(&node, "a", 1, 60_000).unwrap_err();
-    assert_eq!((error.kind, error.effect), (NodeErrorKind::NotReady, Effect::None), "{error}");
-    assert!(error.to_string().contains("No matching script; the server has lost the scripts"), "{error}");
-    assert!(server.keys().unwrap().is_empty());
-    eventually("the scripts are loaded", || acquire(&node, "a", 1, 60_000).is_ok());
-    assert_eq!(connections(&server), before, "on the same connection");
-}
-
-#[test]
 fn node_reconnects_to_a_restarted_server() {
     let (server, node) = server();
     let before = block_on(Arc::clone(&node).probe()).unwrap();
@@ -47,18 +34,6 @@ fn closed_connection_is_reopened() {
     assert_eq!(say(&server, &["CLIENT", "KILL", "TYPE", "normal"]), "1");
     eventually("it is connected again", || acquire(&node, "a", 1, 60_000).is_ok());
     eventually("one connection is left", || connections(&server).len() == 1);
-}
-
-#[test]
-fn a_new_connection_loads_scripts_only_if_they_are_missing() {
-    let (server, node) = server();
-    say(&server, &["CONFIG", "RESETSTAT"]);
-    say(&server, &["CLIENT", "KILL", "TYPE", "normal"]);
-    eventually("it is connected again", || acquire(&node, "a", 1, 60_000).is_ok());
-    assert!(!say(&server, &["INFO", "commandstats"]).contains("cmdstat_script"));
-    say(&server, &["SCRIPT", "FLUSH"]);
-    say(&server, &["CLIENT", "KILL", "TYPE", "normal"]);
-    eventually("the scripts are loaded", || acquire(&node, "b", 1, 60_000).is_ok());
 }
 
 #[test]

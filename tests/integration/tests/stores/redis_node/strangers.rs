@@ -38,7 +38,10 @@ fn assert_takeover_is_noticed(server: &RedisServer, read: u32) {
 fn malformed_reply_has_an_unknown_effect() {
     let server = RedisServer::start().unwrap();
     let way = HostileServer::before(&server);
-    let node = connected(redis_config(&way.url()));
+    // These replies have no call id, which would end each request before its decoder.
+    let without = Protections::without("reply_id").unwrap();
+    let node = RedisNode::start(redis_config(&way.url()), real_env().unwrap(), without).unwrap();
+    block_on(Arc::clone(&node).probe()).unwrap();
     for odd in [
         "+OK\r\n",
         "*2\r\n:0\r\n:0\r\n",
@@ -95,8 +98,8 @@ fn non_redis_server_is_reported() {
         (listen(|mut stream| drop(stream.read(&mut [0]))), Unreachable, "closed the connection"),
         (flooding, Protocol, "exceeds the size limit"),
         (http, Protocol, "an unknown reply type"),
-        (listen(|stream| repeat(stream, "+PONG\r\n")), Protocol, "no usable redis_version"),
-        (listen(|stream| repeat(stream, ":7\r\n")), Protocol, "its reply to INFO is not text"),
+        (listen(|stream| repeat(stream, "+PONG\r\n")), Protocol, "its replies do not match the requests"),
+        (listen(|stream| repeat(stream, ":7\r\n")), Protocol, "its replies do not match the requests"),
         // A proxy without its server replies like this, and may recover.
         (listen(|stream| repeat(stream, "-ERR no\r\n")), NotReady, "refused INFO: ERR no"),
         (silent.connect_timeout(millis(100)), Unreachable, "no reply within 100ms"),

@@ -1,4 +1,4 @@
--- Reply codes and the constants that describe the server's marker come from scripts.rs.
+-- Reply codes and the constants that describe the server's marker come from scripts.rs. A code includes the call id.
 local MICROS_PER_SECOND = 1000000
 local MICROS_PER_MILLI = 1000
 -- A client's hint for a fencing token is followed up to this far from the server's clock, in microseconds.

@@ -1,6 +1,6 @@
 -- Builds the reply for a grant. The counter is left out if it is the one that the client asked for.
 local function granted(counter, token)
-    if counter == token then return now end
+    if counter == token then return success end
     return {DONE, now, counter}
 end
 

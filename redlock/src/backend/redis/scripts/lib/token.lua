@@ -1,10 +1,10 @@
 -- Follows the SET of a free `key`. Stores the proposed token and returns the grant, if the counter was below `first`.
 -- Otherwise it undoes both writes, and the script goes on.
 local replaced = redis.pcall('SET', counter_key, token_text, 'PX', keep, 'GET')
-if not replaced then return now end
+if not replaced then return success end
 if not replaced.err then
     local digits = string.match(replaced, DESCRIBED_COUNTER) or string.match(replaced, BARE_COUNTER)
-    if digits and digits + 0 < first then return now end
+    if digits and digits + 0 < first then return success end
     call('SET', counter_key, replaced)
 end
 call('DEL', key)

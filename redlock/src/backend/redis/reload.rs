@@ -1,0 +1,80 @@
+//! Repeats a request if the server has lost its scripts, as after `SCRIPT FLUSH`.
+//!
+//! NOSCRIPT proves that the request did nothing, and starts a set-up that loads the scripts. A repeated request can run
+//! behind a later one. So a request that creates a lock is never repeated here: the engine begins a new round instead.
+
+use std::sync::Arc;
+
+use super::RedisNode;
+use super::callback::Origin;
+use super::failure::is_for;
+use super::link::Session;
+use super::request::Attempt;
+use crate::backend::common::reconnect::ConnectionState;
+use crate::backend::common::task::until;
+use crate::id::Instant;
+use crate::node::{NodeError, NodeRequest, ReplyTo};
+
+/// A flush can hit the load that the previous flush has caused.
+const MAX_REPEATS: u8 = 3;
+
+impl RedisNode {
+    /// Calls `ask`, and again if only a script was missing.
+    pub(super) async fn despite_lost_scripts<T, F: Future<Output = Result<T, NodeError>>>(
+        &self,
+        session: &Arc<Session>,
+        ask: impl Fn() -> F,
+    ) -> Result<T, NodeError> {
+        for _ in 0..MAX_REPEATS {
+            let current = self.session().ok().filter(|current| has_same_scripts(current, session));
+            match (ask().await, current) {
+                (Err(error), Some(current))
+                    if lacks_script(&error) && self.has_reloaded(&current, None).await => {}
+                (result, _) => return result,
+            }
+        }
+        ask().await
+    }
+
+    /// Waits for the next session. Returns whether it has the same scripts.
+    async fn has_reloaded(&self, old: &Arc<Session>, give_up_at: Option<Instant>) -> bool {
+        let is_next =
+            |state: &ConnectionState<Session>| !state.session().is_some_and(|now| Arc::ptr_eq(now, old));
+        // Each step of a set-up has its own timeout, so the wait ends without `give_up_at` too.
+        let deadline = give_up_at.unwrap_or(Instant::from_nanos(u64::MAX));
+        let next = until(&*self.core.env, deadline, self.core.state.wait_for(is_next)).await;
+        next.is_some_and(|next| next.is_ok_and(|next| has_same_scripts(&next, old)))
+    }
+}
+
+impl Origin {
+    /// Passes an error on, unless only a script was missing. Then it sends `request` again.
+    #[cold]
+    pub(super) fn repeat_or_fail<T: 'static>(
+        self,
+        error: NodeError,
+        reply_to: ReplyTo<T>,
+        request: impl FnOnce(ReplyTo<T>) -> NodeRequest + Send + 'static,
+    ) {
+        let Self { node, session, attempt: Attempt { give_up_at, repeats }, .. } = self;
+        if repeats == MAX_REPEATS || !lacks_script(&error) {
+            return reply_to(Err(error));
+        }
+        Arc::clone(&node.core.env).spawn(Box::pin(async move {
+            match node.has_reloaded(&session, give_up_at).await {
+                true => node.submit_attempt(request(reply_to), Attempt { give_up_at, repeats: repeats + 1 }),
+                false => reply_to(Err(error)),
+            }
+        }));
+    }
+}
+
+fn has_same_scripts(one: &Session, other: &Session) -> bool {
+    Arc::ptr_eq(&one.connection, &other.connection)
+        && one.server.is_same(&other.server)
+        && one.marker == other.marker
+}
+
+fn lacks_script(error: &NodeError) -> bool {
+    is_for(&error.detail, "NOSCRIPT")
+}

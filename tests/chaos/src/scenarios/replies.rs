@@ -1,0 +1,32 @@
+//! Replies that reach another request than their own.
+
+use futures::executor::block_on;
+use redlock_testkit::network::Deed;
+use redlock_testkit::support::LIMIT;
+
+use super::{Finding, Result, Scenario, Scene, both_hold, scenario};
+
+pub(super) const SCENARIOS: &[Scenario] = &[scenario("repeated-reply", repeated_reply)
+    .about("the grant of a free lock arrives twice, and its copy counts as the grant of a held one")
+    .source("Redis issue 15640 (an omitted reply to AUTH shifts all later ones)")
+    .nodes(1)
+    .patient()
+    .kills(&["reply_id"])];
+
+fn repeated_reply(scene: &Scene) -> Result {
+    let guard = scene.acquire(&scene.locks(0)?)?;
+    // A probe of the node may get the copy instead.
+    for trial in 0..5 {
+        let (locks, free) = (scene.locks(1)?, format!("free-{trial}"));
+        let name = free.clone();
+        scene.way(1, 0).falsify(move |request| match request.get(3) {
+            Some(key) if key.ends_with(&name) => Deed::Repeat,
+            _ => Deed::Pass,
+        });
+        let _free = block_on(locks.lock(free).wait_at_most(LIMIT).acquire())?;
+        if let Some(rival) = scene.take(&locks) {
+            return both_hold(&guard, &rival);
+        }
+    }
+    Ok(Finding::Good)
+}
