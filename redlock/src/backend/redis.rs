@@ -86,6 +86,7 @@ use crate::telemetry;
 /// | with the restart guard, which is on by default | `~#redlock:marker` `~#redlock:top` |
 /// | with `trustAof` | `+config\|get` |
 /// | in another database than 0 | `+select` |
+/// | behind sentinels | `+wait` |
 ///
 /// With another prefix `~prefix:*` takes the place of `~redlock:*`. With an empty prefix `~*` takes the place
 /// of all patterns. This is the usual user, on each node:
@@ -97,8 +98,8 @@ use crate::telemetry;
 /// [`preflight`](crate::preflight) finds out more if the user also has `+config|get` and `+acl|getuser`.
 /// Without `+client|tracking` waiters poll, and on Redis 6.0 also without `+hello`. A connection for wake-ups
 /// begins with `CLIENT ID`; without `+client|id` each one leaves an entry in the server's `ACL LOG`. A user at
-/// sentinels needs `+sentinel|get-master-addr-by-name`, `+client|id` and `+info`. A user of a Cluster also needs
-/// `+cluster|slots`.
+/// sentinels needs `+sentinel|get-master-addr-by-name`, `+sentinel|replicas`, `+client|id` and `+info`. A user of a
+/// Cluster also needs `+cluster|slots`.
 ///
 /// # Wake-ups
 /// The server tells waiters when a lock is deleted or expires, by client-side caching (`CLIENT TRACKING`).
@@ -150,6 +151,7 @@ impl RedisNode {
             config,
             dialer,
             queries: ask::Queries::default(),
+            replicas: sentinel::Replicas::default(),
             protections,
             env,
             clock: Mutex::new(NodeClock::default()),

@@ -2,6 +2,7 @@
 
 use super::RedisConfig;
 use super::keys;
+use super::topology::Topology;
 use crate::backend::common::failure::Failure;
 
 /// The commands that every node needs.
@@ -25,6 +26,8 @@ const COMMANDS: [&str; 12] = [
 const TRUST_AOF: &str = "+config|get";
 /// Another database than 0 is selected.
 const DATABASE: &str = "+select";
+/// A renewal behind sentinels waits for the replicas.
+const SENTINEL: &str = "+wait";
 
 /// The least rule, as ACL SETUSER takes it: one word for each right.
 pub(super) fn rule(config: &RedisConfig) -> String {
@@ -42,6 +45,7 @@ pub(super) fn rule(config: &RedisConfig) -> String {
     words.extend(COMMANDS.map(str::to_owned));
     words.extend((config.restart_guard && config.trust_aof).then(|| TRUST_AOF.to_owned()));
     words.extend((config.database() != 0).then(|| DATABASE.to_owned()));
+    words.extend(matches!(config.topology, Topology::Sentinel { .. }).then(|| SENTINEL.to_owned()));
     words.join(" ")
 }
 

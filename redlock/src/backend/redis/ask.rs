@@ -6,6 +6,7 @@ use std::sync::Mutex;
 
 use fred::interfaces::Resp3Frame;
 use fred::types::{RespVersion, Value};
+use futures::future::join;
 
 use super::client::Running;
 use super::config::RedisConfig;
@@ -39,6 +40,18 @@ impl Queries {
         name: &'static str,
         arguments: Vec<Value>,
     ) -> Result<Resp3Frame, Failure> {
+        Ok(self.ask_after(config, dialer, name, None, arguments).await?.1)
+    }
+
+    /// As [`ask`](Self::ask), after the same command with the arguments `optional`, whose failure is ignored.
+    pub(super) async fn ask_after(
+        &self,
+        config: &RedisConfig,
+        dialer: &Dialer,
+        name: &'static str,
+        optional: Option<Vec<Value>>,
+        arguments: Vec<Value>,
+    ) -> Result<(Option<Resp3Frame>, Resp3Frame), Failure> {
         let server = config.endpoint();
         let addresses = dialer.resolve(&server).await?;
         let credentials = login::credentials(dialer, config).await?;
@@ -55,7 +68,9 @@ impl Queries {
         let peer = Peer::Tcp(address);
         let running =
             Running::connect_as(config, dialer, &peer, RespVersion::RESP2, credentials.clone()).await?;
-        let reply = dialer.step(name, running.client.command(name, arguments)).await?;
+        let send = |arguments| dialer.step(name, running.client.command(name, arguments));
+        let (first, reply) = join(async { send(optional?).await.ok() }, send(arguments)).await;
+        let reply = (first, reply?);
         if let Some(credentials) = credentials {
             self.store_login(address, credentials);
         }

@@ -37,6 +37,7 @@ pub(super) struct Core {
     pub(super) config: RedisConfig,
     pub(super) dialer: Arc<Dialer>,
     pub(super) queries: Queries,
+    pub(super) replicas: sentinel::Replicas,
     pub(super) protections: Protections,
     pub(super) env: Arc<dyn Env>,
     pub(super) clock: Mutex<NodeClock>,
@@ -98,7 +99,8 @@ impl Core {
 pub(super) async fn keep(core: Arc<Core>) {
     let timeout = core.config.access.connect_timeout;
     let connection = || async { core.dialer.on_failure(Box::pin(live(&core)).await) };
-    keep_connected(&*core.env, timeout, &core.telemetry, &core.state, connection).await;
+    let connected = keep_connected(&*core.env, timeout, &core.telemetry, &core.state, connection);
+    join(connected, sentinel::confirm_grants(&core)).await;
 }
 
 /// Opens a connection and serves it. Returns the failure that ended it.

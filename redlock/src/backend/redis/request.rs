@@ -68,6 +68,11 @@ impl RedisNode {
             Ok(encoded) => encoded,
             Err(error) => return callback(Err(error)),
         };
+        let is_renewal = matches!(
+            operation,
+            Operation::Extend { .. } | Operation::Shared { action: Action::Extend | Action::Restore, .. }
+        );
+        let callback = self.confirming(&session, is_renewal, callback);
         let proposed = operation.counter();
         self.send_script(&session, name, operation, give_up_at, |origin| Callback::Vote {
             origin,

@@ -1,7 +1,9 @@
 //! Which server is the master now, as Redis Sentinel has it.
 //!
 //! All sentinels are asked at once, and the majority decides. A sentinel that was cut off together with a
-//! former master goes on naming it.
+//! former master goes on naming it. [`replicas`] covers the time until the sentinels name a promoted replica.
+
+mod replicas;
 
 use std::time::Duration;
 
@@ -17,22 +19,26 @@ use super::reply;
 use super::topology::Topology;
 use crate::backend::common::endpoint::{Endpoint, join};
 use crate::backend::common::failure::{Failure, permanent_kind};
+use crate::backend::common::task::{sleep, within};
 use crate::node::NodeErrorKind;
+pub(super) use replicas::{Replicas, confirm_grants};
 
-/// About how often sentinels are asked whether the master is still the one that we are connected to.
+/// The longest pause between two queries whether the master is still the one that we are connected to.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
+/// The same during a failover. It then grows with the failover's length.
+const LOOK_DURING_FAILOVER: Duration = Duration::from_millis(200);
 
 /// Where to connect to now: the configuration of that one server.
 pub(super) async fn find(core: &Core) -> Result<RedisConfig, Failure> {
     let Topology::Sentinel { master_name, sentinels } = &core.config.topology else {
         return Ok(core.config.clone());
     };
-    let replies = ask_all(core, master_name, sentinels).await;
+    let mut replies = ask_all(core, master_name, sentinels, true).await;
+    let listed = std::mem::take(&mut replies.replicas);
     let random = usize::try_from(core.env.jitter()).unwrap_or(0);
-    replies
-        .master(random)
-        .map(|master| core.config.at(&master))
-        .map_err(|why| why.say(master_name, sentinels))
+    let master = replies.master(random).map_err(|why| why.say(master_name, sentinels))?;
+    core.replicas.expect(&master, listed);
+    Ok(core.config.at(&master))
 }
 
 /// Completes when most sentinels name another master than the one at `current`.
@@ -41,24 +47,42 @@ pub(super) async fn moved(core: &Core, current: &RedisConfig) -> Failure {
         return pending().await;
     };
     let current = current.endpoint();
-    for turn in core.env.jitter() % 64.. {
-        let mut pause = LOOK_EVERY / 2 + Duration::from_nanos(core.env.jitter() % 2_500_000_000);
+    let first = usize::try_from(core.env.jitter() % 64).unwrap_or(0);
+    for one in sentinels.iter().cycle().skip(first) {
+        let suspected_for = core.replicas.suspected_for(core.env.now());
+        let longest =
+            suspected_for.map_or(LOOK_EVERY, |time| (time / 4).clamp(LOOK_DURING_FAILOVER, LOOK_EVERY));
+        let mut pause =
+            longest / 2 + longest / 2 * u32::try_from(core.env.jitter() % 1_024).unwrap_or(0) / 1_024;
         if sentinels.iter().any(Endpoint::is_name) {
             // Each query resolves the name again, and so notices that it has moved to other sentinels.
             pause = pause.min(core.config.access.resolve_interval);
         }
-        core.env.sleep_until(core.env.now().saturating_add(pause)).await;
-        // One sentinel is asked at a time. The others are asked only if it names another master.
-        let Some(one) = sentinels.get(usize::try_from(turn).unwrap_or(0) % sentinels.len().max(1)) else {
-            break;
+        let look = async {
+            sleep(&*core.env, pause).await;
+            // A client without grants must learn of new replicas too.
+            core.replicas.request_check();
+            // One sentinel is asked at a time. The others are asked only if it names another master, or delays a failover.
+            let reply = ask_one(core, master_name, one, false);
+            let reply = match suspected_for {
+                Some(_) => within(&*core.env, replicas::patience(core), reply).await,
+                None => Some(reply.await),
+            };
+            if reply.is_none_or(|reply| matches!(reply, Ok((Some(master), _)) if master != current))
+                && let Some(master) = ask_all(core, master_name, sentinels, false).await.named_by_most()
+                && master != current
+            {
+                return Some(master);
+            }
+            replicas::ask_suspects(core).await;
+            None
         };
-        match ask_one(core, master_name, one).await {
-            Ok(Some(master)) if master != current => {}
-            _ => continue,
-        }
-        if let Some(master) = ask_all(core, master_name, sentinels).await.named_by_most()
-            && master != current
-        {
+        let master = tokio::select! {
+            biased;
+            master = look => master,
+            () = core.replicas.suspected.notified() => None,
+        };
+        if let Some(master) = master {
             let detail = format!("the sentinels name {master} as the master, and no longer {current}");
             return Failure::new(NodeErrorKind::Unreachable, detail);
         }
@@ -67,14 +91,18 @@ pub(super) async fn moved(core: &Core, current: &RedisConfig) -> Failure {
 }
 
 /// Asks all at once; returns when more than half of them agree, or all have replied or failed.
-async fn ask_all(core: &Core, master_name: &str, sentinels: &[Endpoint]) -> Replies {
-    let ask = |sentinel| ask_one(core, master_name, sentinel).map(move |reply| (sentinel, reply));
+async fn ask_all(core: &Core, master_name: &str, sentinels: &[Endpoint], with_replicas: bool) -> Replies {
+    let ask =
+        |sentinel| ask_one(core, master_name, sentinel, with_replicas).map(move |reply| (sentinel, reply));
     let mut asked: FuturesUnordered<_> = sentinels.iter().map(ask).collect();
     let mut replies = Replies { asked: sentinels.len(), ..Replies::default() };
     while let Some((sentinel, reply)) = asked.next().await {
         match reply {
-            Ok(Some(master)) => replies.count(master),
-            Ok(None) => replies.unknown += 1,
+            Ok((Some(master), replicas)) => {
+                replies.count(master);
+                replies.replicas.extend(replicas);
+            }
+            Ok((None, _)) => replies.unknown += 1,
             Err(failure) => replies.failed.push((sentinel.clone(), failure)),
         }
         let first_is_enough = !core.protections.sentinel_majority() && !replies.named.is_empty();
@@ -85,19 +113,25 @@ async fn ask_all(core: &Core, master_name: &str, sentinels: &[Endpoint]) -> Repl
     replies
 }
 
-/// `None`: it does not know a master of that name.
-async fn ask_one(core: &Core, master_name: &str, sentinel: &Endpoint) -> Result<Option<Endpoint>, Failure> {
-    let arguments = vec!["get-master-addr-by-name".into(), master_name.into()];
+/// Returns the master, if the sentinel knows that name. Also returns its replicas, if they are wanted and permitted.
+async fn ask_one(
+    core: &Core,
+    master_name: &str,
+    sentinel: &Endpoint,
+    with_replicas: bool,
+) -> Result<(Option<Endpoint>, Vec<Endpoint>), Failure> {
+    let query = |subcommand: &str| vec![subcommand.into(), master_name.into()];
+    // The replicas come first. A sentinel that switches in between would name the old master, and omit the new one.
+    let (first, second) = (with_replicas.then(|| query("replicas")), query("get-master-addr-by-name"));
     let config = core.config.at_sentinel(sentinel);
-    let frame =
-        core.queries.ask(&config, &core.dialer, "SENTINEL", arguments).await.map_err(|mut failure| {
-            if failure.kind == NodeErrorKind::Denied {
-                failure.detail +=
-                    " (sentinels have their own login: sentinelPassword or sentinelPasswordFile)";
-            }
-            failure
-        })?;
-    read(&frame)
+    let replies = core.queries.ask_after(&config, &core.dialer, "SENTINEL", first, second).await;
+    let (replicas, master) = replies.map_err(|mut failure| {
+        if failure.kind == NodeErrorKind::Denied {
+            failure.detail += " (sentinels have their own login: sentinelPassword or sentinelPasswordFile)";
+        }
+        failure
+    })?;
+    Ok((read(&master)?, replicas.as_ref().map(read_replicas).unwrap_or_default()))
 }
 
 fn read(frame: &Resp3Frame) -> Result<Option<Endpoint>, Failure> {
@@ -108,9 +142,23 @@ fn read(frame: &Resp3Frame) -> Result<Option<Endpoint>, Failure> {
         _ => return Err(malformed()),
     };
     let [host, port] = data else { return Err(malformed()) };
-    let port = reply::text(port).and_then(|port| port.parse().ok());
-    let address = reply::text(host).zip(port).and_then(|(host, port)| Endpoint::from_server(host, port));
-    address.map(Some).ok_or_else(malformed)
+    endpoint(reply::text(host), reply::text(port)).map(Some).ok_or_else(malformed)
+}
+
+/// The replicas in a reply to `SENTINEL REPLICAS`, apart from those that are down. Sentinels never forget one.
+fn read_replicas(frame: &Resp3Frame) -> Vec<Endpoint> {
+    let Resp3Frame::Array { data, .. } = frame else { return Vec::new() };
+    let replica = |frame| {
+        let fields = reply::texts(frame)?;
+        let value = |name| fields.chunks_exact(2).find(|pair| pair[0] == name).map(|pair| pair[1]);
+        endpoint(value("ip"), value("port"))
+            .filter(|_| !value("flags").is_some_and(|flags| flags.contains("s_down")))
+    };
+    data.iter().filter_map(replica).collect()
+}
+
+fn endpoint(host: Option<&str>, port: Option<&str>) -> Option<Endpoint> {
+    Endpoint::from_server(host?, port?.parse().ok()?)
 }
 
 /// The replies of several sentinels.
@@ -119,6 +167,7 @@ struct Replies {
     asked: usize,
     /// Each master that was named, and by how many.
     named: Vec<(Endpoint, usize)>,
+    replicas: Vec<Endpoint>,
     /// How many know no master of that name.
     unknown: usize,
     failed: Vec<(Endpoint, Failure)>,

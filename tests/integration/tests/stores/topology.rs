@@ -8,6 +8,7 @@ mod refused;
 mod sentinel;
 mod sentinels_down;
 mod strangers;
+mod switchover;
 mod tls;
 
 use std::sync::Arc;
