@@ -44,6 +44,8 @@ pub enum FaultKind {
     Flush,
     /// Node: a lagging replica takes its place.
     Promote,
+    /// Node: the sentinels promote a replica, while the old master still accepts writes.
+    Switchover,
     /// Nodes: some are down for long, and another one is restarted meanwhile.
     Outage,
     /// Node: a replica follows it for a while.
@@ -78,13 +80,14 @@ pub enum FaultKind {
 }
 
 impl FaultKind {
-    pub const ALL: [Self; 21] = [
+    pub const ALL: [Self; 22] = [
         Self::Kill,
         Self::Amnesia,
         Self::Power,
         Self::Pause,
         Self::Flush,
         Self::Promote,
+        Self::Switchover,
         Self::Outage,
         Self::Replica,
         Self::Backup,
@@ -110,6 +113,7 @@ impl FaultKind {
             Self::Pause => "pause",
             Self::Flush => "flush",
             Self::Promote => "promote",
+            Self::Switchover => "switchover",
             Self::Outage => "outage",
             Self::Replica => "replica",
             Self::Backup => "backup",
@@ -132,7 +136,13 @@ impl FaultKind {
     pub const fn lasts(self) -> bool {
         !matches!(
             self,
-            Self::Power | Self::Flush | Self::Promote | Self::Backup | Self::Reset | Self::ClientKill
+            Self::Power
+                | Self::Flush
+                | Self::Promote
+                | Self::Switchover
+                | Self::Backup
+                | Self::Reset
+                | Self::ClientKill
         )
     }
 
@@ -143,7 +153,7 @@ impl FaultKind {
 
     /// Whether clients must assume a loss of data. They cannot tell a clean restart from another one.
     pub const fn may_lose_data(self) -> bool {
-        self.loses_data() || matches!(self, Self::Kill | Self::Outage)
+        self.loses_data() || matches!(self, Self::Kill | Self::Outage | Self::Switchover)
     }
 
     /// Whether it waits for a client to reach a step of its locking. That needs Redis and a program.

@@ -164,6 +164,8 @@ pub enum Action {
     /// A lagging replica replaces it, at the same address or through the sentinels. Without `Lag`, the replica
     /// misses a moment of writes.
     Promote,
+    /// The sentinels promote a replica that has all data. The old master accepts writes for some seconds more.
+    SwitchOver,
     /// Starts a replica, and waits until that has all data.
     Attach,
     /// Removes that replica, if there is one.

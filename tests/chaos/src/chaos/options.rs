@@ -41,6 +41,7 @@ amnesia       a node restarts empty
 power         a node restarts without its last second of writes
 flush         a node is emptied
 promote       a failover: a lagging replica replaces a node
+switchover    a planned failover by sentinels: the old master still accepts writes
 replica       a replica follows a node
 backup        all nodes are backed up
 full          a node is out of memory

@@ -175,6 +175,7 @@ impl<'a> Draw<'a> {
             FaultKind::Power
             | FaultKind::Flush
             | FaultKind::Promote
+            | FaultKind::Switchover
             | FaultKind::Backup
             | FaultKind::Reset
             | FaultKind::ClientKill => return None,

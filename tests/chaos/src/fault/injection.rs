@@ -199,6 +199,7 @@ impl Injector<'_> {
             (FaultKind::Pause, _) => self.act(injection, Action::Pause),
             (FaultKind::Flush, _) => self.act(injection, Action::Flush),
             (FaultKind::Promote, _) => self.act(injection, Action::Promote),
+            (FaultKind::Switchover, _) => self.act(injection, Action::SwitchOver),
             (FaultKind::Replica, _) => self.act(injection, Action::Attach),
             (FaultKind::Backup, _) => self.act(injection, Action::BackUp),
             (FaultKind::Full, _) => self.act(injection, Action::Fill),
@@ -254,6 +255,7 @@ impl Injector<'_> {
             FaultKind::Power
             | FaultKind::Flush
             | FaultKind::Promote
+            | FaultKind::Switchover
             | FaultKind::Backup
             | FaultKind::Reset
             | FaultKind::ClientKill

@@ -201,7 +201,9 @@ impl<'a> Active<'a> {
             self.broken.pop();
             self.lasting.extend(injection.lasts.map(|_| injection.clone()));
             // A failover by sentinels takes time, which the rules must know.
-            if injection.kind == FaultKind::Promote && self.injector.fleet.sentinels().is_some() {
+            if matches!(injection.kind, FaultKind::Promote | FaultKind::Switchover)
+                && self.injector.fleet.sentinels().is_some()
+            {
                 record(RunEvent::Healed { id: injection.id });
             }
         } else if let Err(why) = begun {

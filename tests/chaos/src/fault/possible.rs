@@ -47,6 +47,7 @@ const fn needs(kind: FaultKind) -> &'static [Action] {
         FaultKind::Pause => &[Action::Pause, Action::Resume],
         FaultKind::Flush => &[Action::Flush],
         FaultKind::Promote => &[Action::Promote],
+        FaultKind::Switchover => &[Action::SwitchOver],
         FaultKind::Replica => &[Action::Attach, Action::Detach],
         FaultKind::Backup => &[Action::BackUp],
         FaultKind::Full => &[Action::Fill, Action::Free],

@@ -194,6 +194,7 @@ impl ProcessNode {
             Action::ClockBack(by) => server.step_clock(ClockStep::Back(by)),
             Action::ClockRight => server.set_clock(SystemTime::now()),
             Action::ClockRate(ppm) => server.slew_clock(ppm),
+            Action::SwitchOver => return Err(FleetError::Unsupported { fleet: "process", action }),
         };
         done.map_err(|error| failed(&address, error))
     }

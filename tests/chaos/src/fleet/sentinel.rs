@@ -1,6 +1,6 @@
 //! A Redis master with two replicas and three sentinels. The group is one node, and actions hit its current master.
 //!
-//! The sentinels are patient except during [`Action::Promote`]. So neither another fault nor a busy machine causes
+//! The sentinels are patient except during [`Action::Promote`] and [`Action::SwitchOver`]. So neither another fault nor a busy machine causes
 //! a failover that the history does not show.
 
 use std::net::{Ipv4Addr, SocketAddr};
@@ -28,6 +28,8 @@ const NEVER: &str = "86400000";
 const TIMERS: [&str; 6] = ["SENTINEL", "DEBUG", "ask-period", "50", "tilt-trigger", NEVER];
 /// Leaves room for several elections, and for the TILT mode of Redis 6.2.
 const TIMEOUT: Duration = Duration::from_secs(90);
+/// The time after which a planned failover is ordered again.
+const SWITCH_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug)]
 pub struct SentinelFleet {
@@ -101,15 +103,37 @@ impl SentinelFleet {
         self.master().restart().and_then(|()| self.master().promote())
     }
 
-    fn start_lag(&self) -> Result<(), FleetError> {
+    fn await_replicas(&self) -> Result<(), FleetError> {
         let port = self.master().port().to_string();
         let is_in_sync = |replica: &RedisServer| {
             let info = replica.command(&["INFO", "replication"]).ok();
             let field = |name| text::field(info.as_ref()?.text()?, name);
             field("master_port") == Some(&port) && field("master_link_status") == Some("up")
         };
-        wait_for("the replicas did not follow the master", || self.replicas().all(is_in_sync).then_some(()))?;
+        wait_for("the replicas did not follow the master", || self.replicas().all(is_in_sync).then_some(()))
+    }
+
+    fn start_lag(&self) -> Result<(), FleetError> {
+        self.await_replicas()?;
         send(self.replicas(), &["CLIENT", "PAUSE", NEVER, "WRITE"])
+    }
+
+    /// Orders a failover, and waits until the sentinels have demoted the old master by themselves.
+    fn switch_over(&self) -> Result<(), FleetError> {
+        self.await_replicas()?;
+        let old = self.master();
+        // A sentinel refuses while it knows no suitable replica, and gives up if the promotion takes too long.
+        wait_for("the sentinels did not begin a failover", || {
+            let _ = self.group.fail_over();
+            poll(
+                SWITCH_TIMEOUT,
+                || self.group.master().filter(|new| new.port() != old.port()),
+                Option::is_some,
+            )
+        })?;
+        wait_for("the failover did not end", || self.is_settled().then_some(()))?;
+        self.follow_sentinels(Some(old))?;
+        self.await_replicas()
     }
 
     /// Kills the master, and waits until the sentinels have replaced it. It then returns as a replica.
@@ -174,7 +198,7 @@ impl Fleet for SentinelFleet {
 
     fn actions(&self) -> Vec<Action> {
         use Action::*;
-        vec![Kill, Start, StartEmpty, Pause, Resume, Flush, Lag, Promote, BackUp, Fill, Free]
+        vec![Kill, Start, StartEmpty, Pause, Resume, Flush, Lag, Promote, SwitchOver, BackUp, Fill, Free]
     }
 
     fn act(&self, node: usize, action: Action) -> Result<(), FleetError> {
@@ -208,6 +232,7 @@ impl Fleet for SentinelFleet {
             }
             Action::Lag => return self.start_lag().map(|()| *replication = Replication::Lagging),
             Action::Promote => return self.fail_over(before),
+            Action::SwitchOver => return self.switch_over(),
             action => return Err(FleetError::Unsupported { fleet: self.kind(), action }),
         };
         done.map_err(|error| failed(&address, error))

@@ -40,6 +40,7 @@ impl<'a> Fault<'a> {
             Ok(
                 Kind::Flush
                 | Kind::Promote
+                | Kind::Switchover
                 | Kind::Replica
                 | Kind::Backup
                 | Kind::Full

@@ -83,6 +83,7 @@ impl Fleet for Mock {
             Resume,
             Flush,
             Promote,
+            SwitchOver,
             Attach,
             Detach,
             BackUp,
@@ -117,7 +118,7 @@ impl Fleet for Mock {
             Action::ClockRate(rate) => ailment.rate = rate,
             Action::ClockForward(_) | Action::ClockBack(_) => ailment.is_wrong = true,
             Action::ClockRight => ailment.is_wrong = false,
-            Action::Flush | Action::BackUp | Action::Lag => assert!(!ailment.dead),
+            Action::Flush | Action::BackUp | Action::Lag | Action::SwitchOver => assert!(!ailment.dead),
         }
         match fails {
             true => Err(FleetError::Failed { node: node.to_string(), detail: "it failed".to_owned() }),

@@ -27,7 +27,8 @@ fn is_about(injection: &Injection, kinds: &[FaultKind]) -> bool {
     kinds.contains(&injection.kind)
 }
 
-const FORGETTING: [FaultKind; 6] = [
+const FORGETTING: [FaultKind; 7] = [
+    FaultKind::Switchover,
     FaultKind::Kill,
     FaultKind::Amnesia,
     FaultKind::Power,
@@ -37,7 +38,8 @@ const FORGETTING: [FaultKind; 6] = [
 ];
 const HARMLESS: [FaultKind; 2] = [FaultKind::Replica, FaultKind::Backup];
 const CLOCKS: [FaultKind; 2] = [FaultKind::Clock, FaultKind::Slew];
-const OF_NODES: [FaultKind; 12] = [
+const OF_NODES: [FaultKind; 13] = [
+    FaultKind::Switchover,
     FaultKind::Kill,
     FaultKind::Amnesia,
     FaultKind::Power,
@@ -245,7 +247,8 @@ fn plan(seed: u64) -> Plan {
 fn short_ci_runs_include_every_kind() {
     const ONLY_PROCESSES: [FaultKind; 5] =
         [FaultKind::Power, FaultKind::Promote, FaultKind::Replica, FaultKind::Clock, FaultKind::Slew];
-    let built_in = || FaultKind::ALL.into_iter().filter(|kind| !kind.waits_for_step());
+    let built_in =
+        || FaultKind::ALL.into_iter().filter(|&kind| !kind.waits_for_step() && kind != FaultKind::Switchover);
     let in_containers = built_in().filter(|kind| !ONLY_PROCESSES.contains(kind)).collect();
     for (kinds, clients, seconds) in [(built_in().collect::<Vec<_>>(), 8, 30), (in_containers, 4, 20)] {
         for seed in 0..20 {

@@ -64,6 +64,21 @@ fn failover_loses_writes_and_keeps_clients_behind_proxies() {
 }
 
 #[test]
+#[ignore = "second tier: needs real time"]
+fn switchover_leaves_the_old_master_writable_for_a_while() {
+    let fleet = SentinelFleet::start(1).unwrap();
+    let (sentinel, old) = (fleet::direct_addresses(&fleet).remove(0), fleet.addresses().remove(0));
+    send(&old, &["SET", "copied", "1"]);
+    std::thread::scope(|scope| {
+        scope.spawn(|| fleet.act(0, Action::SwitchOver).unwrap());
+        eventually("the sentinel names another master", || master(&sentinel) != old);
+        assert_eq!(send(&old, &["SET", "lost", "1"]).as_deref(), Some("OK"));
+    });
+    assert!(send(&old, &["INFO", "replication"]).unwrap().contains("role:slave"));
+    assert_eq!(fleet.lock_keys(0, "").unwrap(), ["copied"]);
+}
+
+#[test]
 fn several_nodes_are_refused() {
     assert!(SentinelFleet::start(3).unwrap_err().to_string().starts_with("--nodes: "));
 }

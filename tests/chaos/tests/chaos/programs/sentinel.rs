@@ -29,6 +29,17 @@ fn redlock_run_passes_a_failover() {
 }
 
 #[test]
+#[ignore = "second tier: needs real time"]
+fn redlock_run_passes_a_switchover_without_the_restart_guard() {
+    built("redlock");
+    let job = r#"grep -v restartGuard "$REDLOCK_CONFIG" >$$.toml
+        exec redlock run --config $$.toml job -- redlock-chaos hold job -- sleep 4"#;
+    let options = format!("{OPTIONS} --faults switchover --ttl 1s --until-handovers 2");
+    let result = Run::start(&options, &["sh", "-c", job], &[]).expect(0, "passed");
+    assert!(result["faults"]["switchover"].as_u64() > Some(0), "{result}");
+}
+
+#[test]
 fn the_manual_shows_the_tested_client() {
     let client = include_str!("../../../examples/sentinel.py");
     let setup = &client[client.find("addresses =").unwrap()..client.find("ttl =").unwrap()];
