@@ -234,6 +234,19 @@ tests:
       - expr: 'group by (alertname) (ALERTS{alertstate="firing"})'
         eval_time: 17m
         exp_samples: []
+  - name: a node that begins to evict keys pages once, until it is corrected
+    interval: 15s
+    input_series:
+      - {series: 'redlock_node_unsafe{job="a", instance="1", node="n1"}', values: '0x20 1x20 0x20'}
+      - {series: 'redlock_node_unsafe{job="a", instance="2", node="n1"}', values: '0x21 1x19 0x20'}
+      - {series: 'redlock_node_unsafe{job="a", instance="1", node="n2"}', values: '0x62'}
+    promql_expr_test:
+      - {expr: 'ALERTS', eval_time: 4m, exp_samples: []}
+      - expr: 'count by (alertname, node, severity) (ALERTS{alertstate="firing"})'
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="RedlockNodeUnsafe", node="n1", severity="page"}', value: 1}
+      - {expr: 'ALERTS', eval_time: 12m, exp_samples: []}
   - name: a quarantine that does not end leaves no node to spare
     interval: 15s
     input_series:

@@ -130,6 +130,12 @@ groups:
         annotations:
           summary: "The clock of {{ $labels.instance }} moved against those of a quorum, or the machine stood still"
           description: "Every lock was given up. What was done under locks at that time may have overlapped."
+      - alert: RedlockNodeUnsafe
+        expr: max by (job, node) (redlock_node_unsafe) > 0
+        labels: {severity: page}
+        annotations:
+          summary: "Lock node {{ $labels.node }} has a setting that can lose held locks, such as eviction"
+          description: "Running clients still count its votes, and new ones refuse to start. `redlock doctor` says what to change."
       - alert: RedlockNodeUnfit
         # A restart or a node change can cause a few votes of the kinds in the last line.
         expr: >-

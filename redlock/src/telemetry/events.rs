@@ -74,6 +74,14 @@ pub(super) fn node_accepts_again(node: &str) {
     info!(target: NODE, node, "node accepts locks again");
 }
 
+pub(super) fn node_unsafe(node: &str, finding: &str, advice: &str) {
+    warn!(target: NODE, node, finding, advice, "node has become unsafe, and its votes still count");
+}
+
+pub(super) fn node_safe_again(node: &str) {
+    info!(target: NODE, node, "node is safe again");
+}
+
 pub(crate) fn node_lags(node: &str) {
     warn!(target: NODE, node, "node cannot keep up and skips requests");
 }

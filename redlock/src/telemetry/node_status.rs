@@ -1,8 +1,8 @@
-//! Reports whether a node can vote, once for each change.
+//! Reports whether a node can vote and is safe, once for each change.
 
 use super::facade::Gauge;
 use super::{events, names};
-use crate::node::{NodeError, NodeErrorKind};
+use crate::node::{FindingKind, NodeError, NodeErrorKind};
 
 /// The reason why a node cannot vote.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -41,13 +41,31 @@ pub(crate) struct NodeStatus {
     gauges: [Gauge; NodeFault::LABELS.len()],
     fault: Option<NodeFault>,
     has_warned: bool,
+    unsafe_gauge: Gauge,
+    is_unsafe: bool,
 }
 
 impl NodeStatus {
     pub(crate) fn new(node: &str) -> Self {
         let gauges =
             NodeFault::LABELS.map(|reason| names::NODE_FAULTS.gauge([("node", node), ("reason", reason)]));
-        Self { node: node.to_owned(), gauges, fault: None, has_warned: false }
+        let unsafe_gauge = names::NODE_UNSAFE.gauge([("node", node)]);
+        Self { node: node.to_owned(), gauges, fault: None, has_warned: false, unsafe_gauge, is_unsafe: false }
+    }
+
+    /// Records the finding that makes the node unsafe, if there is one.
+    pub(crate) fn set_unsafe(&mut self, finding: Option<&FindingKind>) {
+        match (std::mem::replace(&mut self.is_unsafe, finding.is_some()), finding) {
+            (false, Some(finding)) => {
+                self.unsafe_gauge.increment(1);
+                events::node_unsafe(&self.node, &finding.to_string(), &finding.advice().unwrap_or_default());
+            }
+            (true, None) => {
+                self.unsafe_gauge.decrement(1);
+                events::node_safe_again(&self.node);
+            }
+            (false, None) | (true, Some(_)) => {}
+        }
     }
 
     /// Warns of a node that replies, but refuses locks.
@@ -76,5 +94,8 @@ impl NodeStatus {
 impl Drop for NodeStatus {
     fn drop(&mut self) {
         self.count(None);
+        if self.is_unsafe {
+            self.unsafe_gauge.decrement(1);
+        }
     }
 }

@@ -1,14 +1,15 @@
 //! Checks the readiness of the nodes regularly, and reports it in the log and the metrics.
 //!
 //! Votes alone do not show every fault: an idle client asks for none, and a full Redis still renews locks.
+//! A server can also get an unsafe setting, such as eviction, after it was vetted.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::engine::fleet::Driver;
-use crate::engine::fleet::readiness::ObstacleKind;
-use crate::engine::fleet::voting::preflight::{self, Criteria};
-use crate::node::{MemoryStatus, NodeErrorKind};
+use crate::engine::fleet::readiness::{Obstacle, ObstacleKind};
+use crate::engine::fleet::voting::preflight::{self, Criteria, Report};
+use crate::node::{FindingKind, MemoryStatus, NodeErrorKind, Severity};
 use crate::telemetry::{NodeFault, NodeStatus};
 
 const INTERVAL: Duration = Duration::from_secs(15);
@@ -32,8 +33,13 @@ async fn keep_reporting(driver: &Driver, criteria: Criteria, mut statuses: Vec<N
     let mut pause = INTERVAL;
     loop {
         driver.env.sleep_until(driver.env.now().saturating_add(pause)).await;
-        let obstacles = Box::pin(preflight::run_on_driver(driver, criteria)).await.readiness().obstacles;
-        for (node, status) in driver.nodes().iter().zip(&mut statuses) {
+        let report = Box::pin(preflight::run_on_driver(driver, criteria)).await;
+        let obstacles = report.readiness().obstacles;
+        for (index, (node, status)) in driver.nodes().iter().zip(&mut statuses).enumerate() {
+            // A server that vetting has refused has no vote, and is logged there.
+            if !driver.checks.is_unfit(index) {
+                report_safety(&report, node.address(), status);
+            }
             match obstacles.iter().find(|obstacle| *obstacle.node == *node.address()).map(|found| &found.kind)
             {
                 None => status.set(None),
@@ -53,5 +59,17 @@ async fn keep_reporting(driver: &Driver, criteria: Criteria, mut statuses: Vec<N
             }
         }
         pause = if obstacles.is_empty() { INTERVAL } else { SHORT_INTERVAL };
+    }
+}
+
+/// A node is unsafe if it has an error that stops a new client, but not its votes. A node without a reply keeps its state.
+fn report_safety(report: &Report, node: &str, status: &mut NodeStatus) {
+    let findings = || report.findings().iter().filter(|finding| finding.node.as_deref() == Some(node));
+    if !findings()
+        .any(|found| matches!(found.kind, FindingKind::Unreachable { .. } | FindingKind::Unusable { .. }))
+    {
+        let found =
+            findings().find(|found| found.severity() == Severity::Error && Obstacle::found(found).is_none());
+        status.set_unsafe(found.map(|found| &found.kind));
     }
 }

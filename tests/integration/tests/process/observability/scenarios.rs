@@ -86,6 +86,8 @@ scenarios! {
     settings {
         a_node_becomes_foreign,
         idle_client_reports_a_full_node,
+        #[ignore = "second tier: needs real time"]
+        eviction_at_run_time_is_reported_once,
         late_node_is_unsupported,
         two_latecomers_are_one_server,
         duplicate_server_is_reported_once,

@@ -152,3 +152,29 @@ pub(super) fn idle_client_reports_a_full_node(stage: &Stage) {
         stage.only(event, "node", &node);
     }
 }
+
+pub(super) fn eviction_at_run_time_is_reported_once(stage: &Stage) {
+    const UNSAFE: &str = "node has become unsafe, and its votes still count";
+    let fleet = fleet(3);
+    let _locks = stage.connect(support::builder(&fleet));
+    let _tolerant = Stage::new().connect(support::builder(&fleet).allow_eviction(true));
+    let [first, second, third] = [0, 1, 2].map(|index| fleet.server(index));
+    let set = |server: &RedisServer, policy| {
+        server.command(&["CONFIG", "SET", "maxmemory", "1gb"]).unwrap();
+        server.command(&["CONFIG", "SET", "maxmemory-policy", policy]).unwrap();
+    };
+    let gauge =
+        |server: &RedisServer| stage.recorder.value("redlock_node_unsafe", &[("node", &server.address())]);
+    [first, second].into_iter().for_each(|server| set(server, "volatile-ttl"));
+    // A node that is down makes the next check come sooner.
+    third.kill();
+    eventually("both count as unsafe", || [first, second].map(gauge) == [1.0, 1.0]);
+    set(second, "noeviction");
+    stage.only("node is safe again", "node", &second.address());
+    assert_eq!([first, second, third].map(gauge), [1.0, 0.0, 0.0]);
+    let said = stage.only(UNSAFE, "node", &first.address());
+    assert!(
+        said.field("finding").contains("volatile-ttl") && said.field("advice").contains("noeviction"),
+        "{said:?}"
+    );
+}
