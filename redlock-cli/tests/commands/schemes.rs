@@ -1,13 +1,15 @@
-//! Lists in which only one node has a scheme.
+//! Lists with a missing or repeated scheme, and settings that ask for TLS where a node has none.
 
 use std::io::Read as _;
 use std::net::TcpListener;
+use std::process::Command;
 use std::sync::mpsc::{Receiver, channel};
 
-use redlock::testing::servers::{MemcachedServer, RedisFleet, RedisServer};
+use redlock::backend::redis::RedisConfig;
+use redlock::testing::servers::{EtcdEnsemble, MemcachedServer, RedisFleet, RedisServer, ZooKeeperEnsemble};
 use redlock_testkit::support::Certificates;
 
-use crate::support::{at, client, configured, finish, redlock};
+use crate::support::{Sandbox, at, client, configured, finish, redlock};
 
 const PASSWORD: &str = "sesame";
 
@@ -76,11 +78,83 @@ fn mixed_list_works_only_on_plain_ports() {
     assert!(!advised.stderr.contains("without TLS"), "{advised}");
 }
 
+/// Each way to give this URL or table to a job, beside a setting that asks for TLS.
+fn jobs_that_expect_tls(url: &str, table: &str, sandbox: &Sandbox, ca: &str) -> Vec<Command> {
+    let job = |option: &[&str]| redlock([&["run", "-n"], option, &["a", "true"]].concat());
+    let file = |name, text: String| sandbox.write(name, &text).display().to_string();
+    let plain = file("plain.toml", table.to_owned());
+    let mut jobs = vec![job(&["--nodes", url]), job(&["--config", &plain]), job(&[]), job(&[])];
+    jobs[2].env("REDLOCK_NODES", url);
+    jobs[3].env("REDLOCK_CONFIG", &plain);
+    jobs.iter_mut().for_each(|job| _ = job.env("REDLOCK_CA_FILE", ca));
+    if !url.starts_with("redis") {
+        let keys = format!("[lock.redlock]\nnodes = ['{url}']\ncaFile = '{ca}'\nrestartGuard = false");
+        jobs.push(job(&["--config", &file("ca.toml", keys)]));
+    }
+    jobs
+}
+
+/// The schemes of the stores in this build, with the names of their tables.
+fn stores() -> impl Iterator<Item = (&'static str, &'static str)> {
+    let stores =
+        [("redis", "redis"), ("memcached", "memcache"), ("zookeeper", "zookeeper"), ("etcd", "etcd")];
+    stores.into_iter().filter(|&(scheme, _)| scheme != "etcd" || cfg!(feature = "etcd"))
+}
+
 #[test]
-fn ca_variable_without_scheme_sends_no_password() {
-    let (address, seen) = recorder();
-    let variables =
-        [("REDLOCK_NODES", &*address), ("REDLOCK_PASSWORD", PASSWORD), ("REDLOCK_CA_FILE", "ca.crt")];
-    finish(redlock(["run", "a", "true"]).envs(variables)).exits(69).reports("no password was sent");
-    assert!(!seen.try_iter().any(|bytes| bytes.contains(PASSWORD)));
+fn expected_tls_keeps_every_password_off_the_wire() {
+    let (certificates, sandbox) = (Certificates::new(), Sandbox::new());
+    let ca = certificates.text("ca.crt");
+    for (scheme, table) in stores() {
+        let (address, seen) = recorder();
+        let url = format!("{scheme}://app:{PASSWORD}@{address}");
+        let table =
+            format!("[lock.{table}]\naddrs = ['{address}']\nusername = 'app'\npassword = '{PASSWORD}'");
+        let mut jobs = jobs_that_expect_tls(&url, &table, &sandbox, &ca);
+        if scheme == "redis" {
+            let sentinels = format!("{table}\nmasterName = 'm'\nsentinelPassword = '{PASSWORD}'");
+            let sentinels = sandbox.write("sentinels.toml", &sentinels).display().to_string();
+            for option in [["--nodes", &address], ["--config", &sentinels]] {
+                let mut job = redlock([&["run", "-n"][..], &option, &["a", "true"]].concat());
+                job.env("REDLOCK_CA_FILE", &ca).env("REDLOCK_PASSWORD", PASSWORD);
+                jobs.push(job);
+            }
+        }
+        for job in jobs {
+            finish(job).exits(69).reports("no password was sent");
+        }
+        let builder = client(&[]).redis(RedisConfig::new("127.0.0.1").port(1).tls(certificates.trusting()));
+        let error = builder.nodes([url]).build_blocking().unwrap_err();
+        assert!(error.to_string().contains("no password was sent"), "{error}");
+        let seen: String = seen.try_iter().collect();
+        assert!(!seen.is_empty() && !seen.contains(PASSWORD), "{seen}");
+    }
+}
+
+#[test]
+#[ignore = "second tier: starts every store"]
+fn plain_servers_get_their_password_after_a_reply() {
+    let (certificates, sandbox) = (Certificates::new(), Sandbox::new());
+    let memcached = MemcachedServer::options().user("app", PASSWORD).start().unwrap();
+    let (zookeeper, etcd) =
+        (ZooKeeperEnsemble::start(1).unwrap(), EtcdEnsemble::options().auth().start(1).unwrap());
+    // The first member is down.
+    let members = format!("zookeeper://app:{PASSWORD}@127.0.0.1:1,{}", zookeeper.addresses()[0]);
+    for url in [memcached.url(), members].into_iter().chain(cfg!(feature = "etcd").then(|| etcd.url())) {
+        assert!(url.contains('@'), "it has a login");
+        let file =
+            sandbox.write("plain.toml", &format!("[lock.redlock]\nnodes = ['{url}']\nrestartGuard = false"));
+        let mut job = redlock(["run", "-w", "30", "--config", &file.display().to_string(), "a", "true"]);
+        finish(job.env("REDLOCK_CA_FILE", certificates.text("ca.crt"))).exits(0);
+    }
+}
+
+#[test]
+#[cfg(feature = "etcd")]
+fn ensemble_as_several_nodes_leads_to_its_spelling() {
+    let etcd = EtcdEnsemble::start(1).unwrap();
+    let member = &etcd.addresses()[0];
+    let list = format!("etcd://{member},etcd://{}", member.replace("127.0.0.1", "localhost"));
+    finish(redlock(["run", "--nodes", &list, "a", "true"])).exits(78).reports("etcd://A,B,C");
+    finish(redlock(["run", "--nodes", &list.replace(",etcd://", ","), "a", "true"])).exits(0);
 }

@@ -115,6 +115,7 @@ fn addresses(entry: &Entry<'_>, texts: &[(&str, Option<usize>)]) -> Result<Vec<R
     }
     let address = |&(text, line): &(&str, Option<usize>)| {
         let refused = |problem: &str| entry.error(ConfigErrorKind::InvalidValue, problem).on_line(line);
+        RedisConfig::refuse_sentinel_format(text).map_err(|error| refused(&error.to_string()))?;
         RedisConfig::refuse_foreign_format(text)
             .map_err(|error| refused(&format!("{error} in nodes of [lock.redlock]")))?;
         if text.contains("://") {

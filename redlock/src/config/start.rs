@@ -37,6 +37,13 @@ impl Config {
         Ok(self)
     }
 
+    /// Records that a setting outside of this configuration asks for TLS. A node without TLS must then reply in plain
+    /// text before it gets its password. This is for the command, which reads `REDLOCK_CA_FILE` itself.
+    #[doc(hidden)]
+    pub fn expect_tls(&mut self) {
+        self.nodes.iter_mut().for_each(NodeConfig::expect_tls);
+    }
+
     /// A builder with the nodes and settings of this configuration. Nothing is connected yet.
     ///
     /// # Errors

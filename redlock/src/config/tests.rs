@@ -9,6 +9,7 @@ mod etcd;
 #[cfg(feature = "file")]
 mod file;
 mod leaks;
+mod lists;
 #[cfg(feature = "memcached")]
 mod memcache;
 mod pasted;

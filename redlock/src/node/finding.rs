@@ -415,7 +415,10 @@ impl FindingKind {
                  fencing token"
             }
             Self::Slow { .. } => "raise the node timeout with the TTL, or use nodes that are nearer",
-            Self::SameServer { .. } => "every node must be a separate server",
+            Self::SameServer { .. } => {
+                "every node must be a separate server, and the members of one ensemble share one URL: etcd://A,B,C or \
+                 zookeeper://A,B,C/PATH"
+            }
             Self::NoQuorum { .. } => "no lock can be acquired until more of them are usable",
             Self::SingleNode => "give three servers to tolerate one failure, five to tolerate two",
             Self::EvenNodes { .. } => "add one node or leave one out, unless a node is being replaced",

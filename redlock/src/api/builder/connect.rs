@@ -191,6 +191,8 @@ impl LocksBuilder {
     ) -> Result<Vec<Arc<dyn Node>>, BuildError> {
         let mut nodes: Vec<Arc<dyn Node>> = Vec::with_capacity(self.nodes.len());
         let scheme = self.likely_scheme();
+        #[cfg(feature = "redis")]
+        self.refuse_omitted_database()?;
         for (index, source) in self.nodes.iter().enumerate() {
             let start = |config: NodeConfig| {
                 config

@@ -126,7 +126,12 @@ impl NodeConfig {
 
     /// The scheme of its URL, if the node is a server on the network.
     pub(super) fn scheme(&mut self) -> Option<&'static str> {
-        let schemes = match self {
+        self.schemes().map(|(plain, tls)| if self.has_tls() { tls } else { plain })
+    }
+
+    /// The schemes of its store, without and with TLS.
+    pub(super) fn schemes(&self) -> Option<(&'static str, &'static str)> {
+        match self {
             #[cfg(feature = "redis")]
             Self::Redis(config) if config.socket.is_none() => Some(("redis", "rediss")),
             #[cfg(feature = "memcached")]
@@ -136,8 +141,7 @@ impl NodeConfig {
             #[cfg(feature = "zookeeper")]
             Self::ZooKeeper(_) => Some(("zookeeper", "zookeepers")),
             _ => None,
-        };
-        schemes.map(|(plain, tls)| if self.has_tls() { tls } else { plain })
+        }
     }
 
     /// Whether a password without a user is a login.

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::failure::Failure;
 use super::login::Login;
+use super::spelling::is_ensemble;
 use super::tls_files::TlsFiles;
 use crate::protections::Protections;
 
@@ -23,9 +24,12 @@ pub(crate) struct Access {
     pub(crate) node_timeout: Option<Duration>,
     /// How often the host name of an open connection is resolved again.
     pub(crate) resolve_interval: Duration,
-    /// The scheme of another node in the list, which may have been meant for this one too. The server must then reply
-    /// in plain text before it gets the password.
+    /// A scheme that other settings suggest for this node. The server must then reply in plain text before it gets the
+    /// password.
     pub(crate) likely_scheme: Option<&'static str>,
+    /// The request for that reply, which the dialer sends on a connection of its own. Redis needs none, because its
+    /// connections begin with `PING`.
+    pub(crate) greeting: Option<&'static [u8]>,
 }
 
 impl Default for Access {
@@ -37,6 +41,7 @@ impl Default for Access {
             node_timeout: None,
             resolve_interval: MAX_RESOLVE_INTERVAL,
             likely_scheme: None,
+            greeting: None,
         }
     }
 }
@@ -44,11 +49,23 @@ impl Default for Access {
 impl Access {
     /// Adds the likely scheme to the failure of a server that has not replied.
     pub(crate) fn advise_scheme(&self, mut failure: Failure) -> Failure {
-        if let Some(scheme) = self.likely_scheme {
-            failure.detail += &format!(
-                " (no password was sent; if this is no plain Redis, repeat the scheme for each node: {scheme}://A,{scheme}://B)"
-            );
-        }
+        let advice = match self.likely_scheme {
+            None => return failure,
+            Some(scheme) if self.greeting.is_some() => {
+                format!("if this port has TLS, write {scheme}:// or set caFile")
+            }
+            Some(scheme) if is_ensemble(scheme) => {
+                format!(
+                    "if this is a member of the ensemble, name all in one URL, without spaces: {scheme}://A,B,C"
+                )
+            }
+            Some(scheme) => {
+                format!(
+                    "if this is no plain Redis, repeat the scheme for each node: {scheme}://A,{scheme}://B"
+                )
+            }
+        };
+        failure.detail += &format!(" (no password was sent; {advice})");
         failure
     }
 

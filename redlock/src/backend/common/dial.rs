@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 use super::access::Access;
@@ -138,6 +139,11 @@ impl Dialer {
             let stream = self.step("the TLS handshake; does the server speak TLS?", handshake).await?;
             return Ok((Stream::Tls(Box::new(stream)), peer));
         }
+        if let Some(greeting) = self.access.greeting {
+            let greeted = self.step("the check for plain text", greet(stream, greeting)).await;
+            greeted.map_err(|failure| self.access.advise_scheme(failure))?;
+            return Ok((Stream::Tcp(self.open_tcp(vec![peer]).await?.0), peer));
+        }
         Ok((Stream::Tcp(stream), peer))
     }
 
@@ -180,6 +186,15 @@ impl Dialer {
         let connecting =
             async { tokio::net::UnixStream::connect(path).await.map(Stream::Unix).map_err(failed) };
         self.step("the connect to the socket", connecting).await
+    }
+}
+
+/// Succeeds if the server replies in plain text. A port with TLS closes the connection, or sends an alert.
+async fn greet(mut stream: TcpStream, greeting: &[u8]) -> Result<(), Failure> {
+    const TLS_ALERT: u8 = 0x15;
+    match stream.write_all(greeting).await.and(stream.read_u8().await) {
+        Ok(first) if first != TLS_ALERT => Ok(()),
+        _ => Err(Failure::new(NodeErrorKind::Unreachable, "the server does not reply in plain text")),
     }
 }
 

@@ -51,6 +51,36 @@ pub(crate) fn quotation_marks(text: &str) -> Option<String> {
         .then(|| "it has a quotation mark around it, which only a shell takes away: leave it out".to_owned())
 }
 
+/// Whether a URL with this scheme names all members of an ensemble.
+pub(crate) fn is_ensemble(scheme: &str) -> bool {
+    ["etcd", "etcds", "zookeeper", "zookeepers"].iter().any(|known| scheme.eq_ignore_ascii_case(known))
+}
+
+/// The spelling of an ensemble with this scheme.
+fn ensemble(scheme: &str) -> String {
+    let scheme = scheme.to_ascii_lowercase();
+    let path = if scheme.starts_with("zookeeper") { "/PATH" } else { "" };
+    format!("the members of one ensemble share one URL, without spaces: {scheme}://A,B,C{path}")
+}
+
+/// Names the spelling if an invalid item without a scheme follows the URL of an ensemble.
+pub(crate) fn torn_ensemble(earlier: &[&str], item: &str) -> Option<String> {
+    let (scheme, _) = earlier.iter().rev().find_map(|url| trim(url).split_once("://"))?;
+    (is_ensemble(scheme) && !item.contains("://"))
+        .then(|| format!("it is no host:port; {}", ensemble(scheme)))
+}
+
+/// Names our spelling for a scheme of other libraries.
+fn foreign_scheme(scheme: &str) -> Option<String> {
+    let spelling = match scheme.to_ascii_lowercase().as_str() {
+        "zk" => "zookeeper://A,B,C/PATH",
+        "etcd3" | "etcdv3" => "etcd://A,B,C",
+        "memcache" => "memcached://A,memcached://B,memcached://C",
+        _ => return None,
+    };
+    Some(format!("its scheme is that of another library; write {spelling}"))
+}
+
 /// Names a common mistake in a URL that could not be read. The text repeats no part of the URL, which may
 /// hold a password.
 pub(crate) fn mistake_in_url(url: &str) -> Option<String> {
@@ -64,8 +94,12 @@ pub(crate) fn mistake_in_url(url: &str) -> Option<String> {
     if let Some(character) = look_alike(url) {
         return Some(format!("one of its characters is wrong: {character}"));
     }
+    let scheme = url.split_once("://").map_or("", |(scheme, _)| scheme);
+    if let Some(spelling) = foreign_scheme(scheme) {
+        return Some(spelling);
+    }
     if url.matches("://").count() > 1 || url.rsplit('@').next()?.contains(';') {
-        return Some(SEVERAL.to_owned());
+        return Some(if is_ensemble(scheme) { ensemble(scheme) } else { SEVERAL.to_owned() });
     }
     let Some((_, rest)) = url.split_once("://") else {
         let has_scheme = [":/", "//", ":\\"].iter().any(|separator| url.contains(separator));

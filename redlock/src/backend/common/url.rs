@@ -46,6 +46,11 @@ impl<'a> ServerUrl<'a> {
         });
         Ok(Self { scheme: scheme.to_ascii_lowercase(), login, endpoints, path, trailing })
     }
+
+    /// Whether a later host has a scheme too, whose slashes look like the start of the path.
+    pub(crate) fn repeats_scheme(&self) -> bool {
+        self.endpoints.ends_with(':') && self.path.starts_with("//")
+    }
 }
 
 /// Decodes `%XX`. Returns `None` if a `%` lacks its two hexadecimal digits.

@@ -14,6 +14,11 @@ pub(super) fn parse(text: &str) -> Result<EtcdConfig, EtcdConfigError> {
         "etcds" => Some(TlsFiles::platform()),
         _ => return Err(EtcdConfigError::Scheme),
     };
+    if url.repeats_scheme() {
+        return Err(EtcdConfigError::Trailing {
+            part: "second scheme (members share one, as in etcd://A,B,C)",
+        });
+    }
     let has_path = !matches!(url.path, "" | "/");
     if let Some(part) = url.trailing.or(has_path.then_some("path (/)")) {
         return Err(EtcdConfigError::Trailing { part });

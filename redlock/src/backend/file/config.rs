@@ -97,6 +97,14 @@ impl FileConfig {
         if path.contains(['?', '#']) {
             return Err(refused("it has a query or a fragment (write %3F for ?, %23 for #)"));
         }
+        // The rest of a list would become part of the path, and so name other locks.
+        let is_url = |rest: &str| rest.starts_with('/') || rest.contains("://");
+        if path.ends_with([',', ';']) || path.split([',', ';', ' ', '\n']).skip(1).any(is_url) {
+            return Err(refused(
+                "it looks like a list; give each directory as a node of its own (in a path, %2C is a comma, %3B a \
+                 semicolon and %20 a space)",
+            ));
+        }
         Ok(Self::new(decode(path).ok_or_else(|| refused("it has a % without two hexadecimal digits"))?))
     }
 

@@ -36,7 +36,7 @@ pub struct RedisConfig {
     /// A Unix socket, which replaces host and port.
     pub(crate) socket: Option<PathBuf>,
     /// `None`: nobody has named one, which means 0.
-    pub(super) db: Option<u32>,
+    pub(crate) db: Option<u32>,
     pub(crate) prefix: String,
     pub(crate) access: Access,
     pub(super) topology: Topology,
@@ -87,13 +87,17 @@ impl RedisConfig {
     /// All sentinels are asked at every connection attempt, and now and then while connected. The node
     /// connects to the master that most of them name, and uses it only if it says itself that it is a master.
     ///
+    /// A grant counts only if no replica of the master has been promoted, which costs one more round trip. A renewal
+    /// also waits for the replicas. So in a planned failover the holder follows the new master, or loses the lock
+    /// before its key ends there.
+    ///
     /// # What it does not guarantee
     /// Replication is asynchronous, so **a failover can lose a lock that was granted**. With the [restart
     /// guard](crate::LocksBuilder::restart_guard) the promoted replica grants nothing new until such locks
     /// have ended; a failover then costs `maxExpiration`. Without it the lock can have two holders for up to
     /// the TTL.
     ///
-    /// In either case, a replaced master that still runs, cut off from the sentinels, goes on granting locks
+    /// In either case, a replaced master that still runs, cut off from its replicas, goes on granting locks
     /// to clients that reach only it. Where that must not happen, use a quorum of independent masters
     /// ([`nodes`](crate::LocksBuilder::nodes)), or let the resource compare fencing tokens.
     ///

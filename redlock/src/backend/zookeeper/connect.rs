@@ -44,7 +44,7 @@ pub(super) async fn connect(
     credentials: Option<&Credentials>,
 ) -> Result<Client, Failure> {
     let timeout = core.config.access.connect_timeout;
-    let targets = targets(core, addresses);
+    let targets = targets(core, trusted_members(core, addresses).await?);
     let mut connector = Client::connector()
         .with_session_timeout(core.config.requested())
         .with_connection_timeout(silence_limit(core, targets.len()))
@@ -78,14 +78,33 @@ pub(super) async fn connect(
     }
 }
 
+/// The members that may get the password, with their addresses. The client library sends it before any reply.
+async fn trusted_members<'a>(
+    core: &'a Core,
+    addresses: &'a Addresses,
+) -> Result<Vec<(&'a Endpoint, &'a Vec<SocketAddr>)>, Failure> {
+    let members = core.config.members.iter().zip(addresses);
+    if core.config.access.greeting.is_none() {
+        return Ok(members.collect());
+    }
+    let greeted =
+        join_all(members.map(|member| core.dialer.open(member.0).map(move |opened| opened.map(|_| member))));
+    let greeted = greeted.await;
+    match greeted.first() {
+        Some(Err(failure)) if greeted.iter().all(Result::is_err) => Err(failure.clone()),
+        _ => Ok(greeted.into_iter().flatten().collect()),
+    }
+}
+
 /// The client library resolves a name at each attempt, but never gets past an address that drops packets. So
 /// several addresses of a name are also listed one by one, unless TLS needs the name.
-fn targets(core: &Core, addresses: &Addresses) -> Vec<String> {
-    let members = core.config.members.iter();
+fn targets(core: &Core, trusted: Vec<(&Endpoint, &Vec<SocketAddr>)>) -> Vec<String> {
+    let members = trusted.iter().map(|&(member, _)| member);
     if core.config.access.tls.is_some() {
         return members.map(|member| format!("tcp+tls://{member}")).collect();
     }
-    let several = addresses.iter().filter(|addresses| addresses.len() > 1).flatten();
+    let several =
+        trusted.iter().map(|&(_, addresses)| addresses).filter(|addresses| addresses.len() > 1).flatten();
     let targets = members.map(Endpoint::to_string).chain(several.map(SocketAddr::to_string));
     targets.map(|target| format!("tcp://{target}")).collect()
 }

@@ -18,6 +18,13 @@ pub(super) fn parse(text: &str) -> Result<ZooKeeperConfig, ZooKeeperConfigError>
     if let Some(part) = url.trailing {
         return Err(ZooKeeperConfigError::Trailing { part });
     }
+    // The rest of a list would become part of the path, and so name other locks.
+    if url.path.contains([',', ';', ' ']) || url.repeats_scheme() {
+        let reason = "it follows the path or repeats the scheme; write each once, as in zookeeper://A,B,C/PATH (in a \
+                      path, %2C is a comma, %3B a semicolon and %20 a space)";
+        let position = url.endpoints.split(',').count() + usize::from(!url.repeats_scheme());
+        return Err(ZooKeeperConfigError::Member { position, reason });
+    }
     let login = match url.login {
         None => Login::default(),
         Some((_, None)) => return Err(ZooKeeperConfigError::Login),

@@ -59,6 +59,13 @@ pub(super) fn set_username(
     }
 }
 
+/// The CA file shows that the user expects TLS, also where it has no effect.
+pub(super) fn note_ca_file(lookup: impl Fn(&str) -> Option<OsString>, config: &mut Config) {
+    if filled(lookup(CA_FILE)).is_some() {
+        config.expect_tls();
+    }
+}
+
 pub(super) fn set_ca_file(
     lookup: impl Fn(&str) -> Option<OsString>,
     config: &mut Config,
@@ -73,8 +80,6 @@ pub(super) fn set_ca_file(
             "it needs URLs with TLS",
             "write rediss:// for each node, or unset it",
         );
-        // The user may expect TLS, and a TLS port must not get the password in plain text.
-        servers.iter_mut().for_each(|server| server.likely_scheme = Some("rediss"));
         return Ok(());
     }
     let path = small_file::absolute(Path::new(&path));

@@ -44,8 +44,11 @@ pub(in crate::config) fn parse<'a>(
         let (kind, index) = (ConfigErrorKind::InvalidValue, texts.len());
         return Err(InvalidNodes { kind, index, problem: error.to_string() });
     }
-    for (index, text) in texts.into_iter().enumerate() {
-        let node = parse_node(text, common, password).map_err(|problem| InvalidNodes {
+    for (index, &text) in texts.iter().enumerate() {
+        let node = parse_node(text, common, password)
+            .map_err(|problem| spelling::torn_ensemble(&texts[..index], text).unwrap_or(problem))
+            .and_then(|node| node.refuse_omitted_database(text, &nodes).map(|()| node));
+        let node = node.map_err(|problem| InvalidNodes {
             kind: ConfigErrorKind::InvalidValue,
             index,
             problem: format!("node {}: {problem}", index + 1),
@@ -80,7 +83,10 @@ fn read_node(text: &str, common: &RedisConfig, password: Option<&Password>) -> R
     match backend_of(text) {
         Some("redis") | None => Ok(NodeConfig::Redis(Box::new(parse_redis(text, common, password)?))),
         Some(_) => {
-            let node = NodeConfig::from_url_with(text, password).map_err(|error| error.to_string())?;
+            let mut node = NodeConfig::from_url_with(text, password).map_err(|error| error.to_string())?;
+            if common.has_tls() {
+                node.expect_tls();
+            }
             Ok(node.prefix(&common.prefix))
         }
     }

@@ -113,7 +113,10 @@ pub(crate) fn same_server(
 }
 
 pub(crate) fn same_server_text(first: &str, second: &str) -> String {
-    format!("{first} and {second} are the same server; every node must be a separate server")
+    format!(
+        "{first} and {second} are the same server; every node must be a separate server, and the members of one ensemble \
+         share one URL: etcd://A,B,C or zookeeper://A,B,C/PATH"
+    )
 }
 
 /// Whether the node is a replica, or refuses the login or the TLS handshake. That happens to single nodes during

@@ -12,8 +12,20 @@ use crate::backend::redis::{RedisConfig, RedisConfigError};
 const AZURE_TLS_PORT: u16 = 6380;
 
 impl RedisConfig {
-    /// Fails if the text is a `redis-cli` command or a connection string. The error has no password.
+    /// Fails if the text names a master behind sentinels, which no URL does here.
+    pub(crate) fn refuse_sentinel_format(text: &str) -> Result<(), RedisConfigError> {
+        if !names_sentinels(text) {
+            return Ok(());
+        }
+        let url = "addrs = [\"HOST:26379\", ...] and masterName = \"NAME\" in [lock.redis] of a configuration file, or \
+                   call RedisConfig::sentinel";
+        Err(RedisConfigError::ForeignFormat { format: "a notation for Redis Sentinel", url: url.to_owned() })
+    }
+
+    /// Fails if the text is a `redis-cli` command, a connection string or a notation for Sentinel. The error has no
+    /// password.
     pub(crate) fn refuse_foreign_format(text: &str) -> Result<(), RedisConfigError> {
+        Self::refuse_sentinel_format(text)?;
         let found = command_line(text)
             .map(|url| ("a redis-cli command", url))
             .or_else(|| connection_string(text).map(|url| ("an Azure or .NET connection string", url)));
@@ -22,6 +34,20 @@ impl RedisConfig {
             None => Ok(()),
         }
     }
+}
+
+/// Recognises schemes such as `redis+sentinel://`, options that name a master, and the address that this library prints.
+fn names_sentinels(text: &str) -> bool {
+    let text = text.trim().to_ascii_lowercase();
+    let has_scheme = match text.split_once("://") {
+        Some((scheme, _)) => !scheme.contains([',', ' ', '\n', ':']) && scheme.contains("sentinel"),
+        None => text.starts_with("sentinel:") && text.contains('@'),
+    };
+    // A password may contain anything.
+    let after_login = if text.contains("://") { text.rsplit('@').next().unwrap_or_default() } else { &text };
+    let keys = after_login.split(['?', '&', ',']).skip(1).filter_map(|option| option.split_once('='));
+    let mut keys = keys.map(|(key, _)| key.trim().replace(['_', '-'], ""));
+    has_scheme || keys.any(|key| matches!(&*key, "mastername" | "servicename") || key.starts_with("sentinel"))
 }
 
 /// The parts of the suggested URL. A part that does not parse is shown as a placeholder.
