@@ -3,6 +3,7 @@
 //! All sentinels are asked at once, and the majority decides. A sentinel that was cut off together with a
 //! former master goes on naming it. [`replicas`] covers the time until the sentinels name a promoted replica.
 
+mod known;
 mod replicas;
 
 use std::time::Duration;
@@ -37,7 +38,7 @@ pub(super) async fn find(core: &Core) -> Result<RedisConfig, Failure> {
     let listed = std::mem::take(&mut replies.replicas);
     let random = usize::try_from(core.env.jitter()).unwrap_or(0);
     let master = replies.master(random).map_err(|why| why.say(master_name, sentinels))?;
-    core.replicas.expect(&master, listed);
+    core.replicas.known().expect(&master, listed);
     Ok(core.config.at(&master))
 }
 
@@ -49,7 +50,7 @@ pub(super) async fn moved(core: &Core, current: &RedisConfig) -> Failure {
     let current = current.endpoint();
     let first = usize::try_from(core.env.jitter() % 64).unwrap_or(0);
     for one in sentinels.iter().cycle().skip(first) {
-        let suspected_for = core.replicas.suspected_for(core.env.now());
+        let suspected_for = core.replicas.known().suspected_for(core.env.now());
         let longest =
             suspected_for.map_or(LOOK_EVERY, |time| (time / 4).clamp(LOOK_DURING_FAILOVER, LOOK_EVERY));
         let mut pause =

@@ -73,6 +73,19 @@ fn lost_or_returned_replicas_fail_no_grant() {
 }
 
 #[test]
+fn promoted_replica_that_stalls_stops_grants() {
+    let group = slow_sentinels();
+    let builder = patient().restart_guard(false).ttl(LONG).connect_timeout(Duration::from_secs(4));
+    let locks = block_on(builder.redis(by_sentinels(&group)).build()).unwrap();
+    let guard = block_on(locks.lock("a").acquire()).unwrap();
+    group.server(1).promote().unwrap();
+    group.server(1).pause().unwrap();
+    await_replicas(group.server(0), 1);
+    let error = block_on(guard.extend()).unwrap_err().to_string();
+    assert!(error.contains("a failover") && error.contains(&group.server(1).address()), "{error}");
+}
+
+#[test]
 fn renewal_at_the_moment_of_promotion_fails() {
     let master = RedisServer::start().unwrap();
     let replica = Arc::new(master.start_replica().unwrap());
