@@ -95,7 +95,6 @@ impl Source {
         };
         let Some(config) = config else { return Ok(None) };
         let mut config = config.map_err(BuildError::from)?;
-        access::note_ca_file(&mut config);
         if let Some((on, origin)) = self.stated_trust_aof()? {
             config = config.with_trust_aof(on, origin).map_err(BuildError::from)?;
         }

@@ -20,6 +20,7 @@
 //! The rest of this page is `docs/configuration.md`.
 //!
 //! [choosing]: ../backend/file/index.html
+//! [planned failover]: ../backend/redis/struct.RedisConfig.html#method.sentinel
 //! [persistence]: ../struct.LocksBuilder.html#method.trust_aof
 #![doc = include_str!(concat!(env!("OUT_DIR"), "/configuration.md"))]
 

@@ -4,7 +4,7 @@ use std::env;
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use redlock::config::{Config, Reader};
+use redlock::config::Reader;
 use redlock::{LocksBuilder, TlsFiles};
 
 use super::variables::Ignored;
@@ -89,13 +89,6 @@ impl Source {
         .filter(|(name, is_used, ..)| !is_used && filled(name).is_some())
         .map(|(name, _, condition, advice)| (format!("{name} is set, but has no effect {condition}"), advice))
         .collect()
-    }
-}
-
-/// The CA file shows that the user expects TLS, also where it has no effect.
-pub(super) fn note_ca_file(config: &mut Config) {
-    if filled(CA_FILE).is_some() {
-        config.expect_tls();
     }
 }
 

@@ -19,6 +19,7 @@ use crate::backend::common::spelling;
 #[cfg(feature = "redis")]
 use crate::backend::redis::RedisConfig;
 use crate::telemetry::events;
+pub(super) use access::expects_tls;
 
 const CA_FILE: &str = "REDLOCK_CA_FILE";
 const CONFIG: &str = "REDLOCK_CONFIG";
@@ -38,7 +39,6 @@ pub(super) fn load(
     let (reader, file) = access::with_password(&lookup, reader)?;
     let Some(mut config) = load_nodes(&lookup, &reader)? else { return Ok(None) };
     file.map_or(Ok(()), |file| access::validate_if_used(&file, &mut config))?;
-    access::note_ca_file(&lookup, &mut config);
     let config = match lookup(TRUST_AOF).map(|text| trimmed(&text).to_ascii_lowercase()).as_deref() {
         None => config,
         Some("true" | "yes" | "on" | "1") => config.with_trust_aof(true, TRUST_AOF)?,

@@ -37,23 +37,22 @@ impl Config {
         Ok(self)
     }
 
-    /// Records that a setting outside of this configuration asks for TLS. A node without TLS must then reply in plain
-    /// text before it gets its password. This is for the command, which reads `REDLOCK_CA_FILE` itself.
-    #[doc(hidden)]
-    pub fn expect_tls(&mut self) {
-        self.nodes.iter_mut().for_each(NodeConfig::expect_tls);
-    }
-
     /// A builder with the nodes and settings of this configuration. Nothing is connected yet.
+    ///
+    /// If `REDLOCK_CA_FILE` is set, a node without TLS must reply in plain text before it gets its password. That holds
+    /// for every source of the nodes.
     ///
     /// # Errors
     /// [`BuildError::NotBuilt`] if the program was built without the cargo feature of the backend.
-    pub fn into_builder(self) -> Result<LocksBuilder, BuildError> {
+    pub fn into_builder(mut self) -> Result<LocksBuilder, BuildError> {
         for node in &self.nodes {
             #[allow(irrefutable_let_patterns, reason = "a build without backends has no others")]
             if let NodeConfig::NotBuilt(feature) = node {
                 return Err(BuildError::NotBuilt { feature });
             }
+        }
+        if super::environment::expects_tls() {
+            self.nodes.iter_mut().for_each(NodeConfig::expect_tls);
         }
         let builder = LocksBuilder::with_settings(self.settings);
         let builder = if self.start_without_quorum { builder.start_without_quorum() } else { builder };

@@ -59,11 +59,9 @@ pub(super) fn set_username(
     }
 }
 
-/// The CA file shows that the user expects TLS, also where it has no effect.
-pub(super) fn note_ca_file(lookup: impl Fn(&str) -> Option<OsString>, config: &mut Config) {
-    if filled(lookup(CA_FILE)).is_some() {
-        config.expect_tls();
-    }
+/// Whether the variable shows that the user expects TLS, even if it has no effect on the given nodes.
+pub(in crate::config) fn expects_tls() -> bool {
+    filled(std::env::var_os(CA_FILE)).is_some()
 }
 
 pub(super) fn set_ca_file(

@@ -94,7 +94,7 @@ fn other_settings_override_access_variables() {
     let path = format!("{}\r", file.path().display());
     let all = [("PASSWORD_FILE", "missing"), ("USERNAME", "u"), ("CA_FILE", "missing")];
     for (given, added) in [
-        (&[("CONFIG", &*path)][..], &all[..2]),
+        (&[("CONFIG", &*path)][..], &all[..]),
         (&[("NODES", "redis://:pw@a")], &all[..2]),
         (&[("NODES", "a"), ("PASSWORD", "pw")], &all[..1]),
         (&[("NODES", "rediss://a")], &all.map(|(name, _)| (name, ""))),
