@@ -19,6 +19,7 @@ use crate::backend::common::spelling;
 #[cfg(feature = "redis")]
 use crate::backend::redis::RedisConfig;
 use crate::telemetry::events;
+pub(super) use access::expects_tls;
 
 const CA_FILE: &str = "REDLOCK_CA_FILE";
 const CONFIG: &str = "REDLOCK_CONFIG";

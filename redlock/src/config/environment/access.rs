@@ -59,6 +59,11 @@ pub(super) fn set_username(
     }
 }
 
+/// Whether the variable shows that the user expects TLS, even if it has no effect on the given nodes.
+pub(in crate::config) fn expects_tls() -> bool {
+    filled(std::env::var_os(CA_FILE)).is_some()
+}
+
 pub(super) fn set_ca_file(
     lookup: impl Fn(&str) -> Option<OsString>,
     config: &mut Config,
@@ -73,8 +78,6 @@ pub(super) fn set_ca_file(
             "it needs URLs with TLS",
             "write rediss:// for each node, or unset it",
         );
-        // The user may expect TLS, and a TLS port must not get the password in plain text.
-        servers.iter_mut().for_each(|server| server.likely_scheme = Some("rediss"));
         return Ok(());
     }
     let path = small_file::absolute(Path::new(&path));

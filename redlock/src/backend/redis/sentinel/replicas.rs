@@ -1,0 +1,226 @@
+//! Lets a grant count only while no replica of its master has been promoted.
+//!
+//! In a planned failover the old master accepts writes for about 10 s more, and the sentinels name it for about 1 s
+//! more. So their replies cannot make a grant safe. But a promoted replica leaves its master at once:
+//!
+//! 1. After a grant, the master lists its replicas (`INFO`). Concurrent grants share one check.
+//! 2. A replica that has left is asked for its history. If it was promoted, grants fail until the sentinels name it.
+//! 3. A renewal also waits until the replicas have it (`WAIT`). Otherwise a renewal at the moment of the promotion would
+//!    move the validity beyond the end of the key on the new master.
+//!
+//! A replica that lags, has stopped or is unreachable fails no grant, because that is no reason for an outage.
+
+use std::convert::Infallible;
+use std::mem::take;
+use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use fred::interfaces::Resp3Frame;
+use fred::types::Value;
+use futures::future::join_all;
+use tokio::sync::Notify;
+
+use super::known::{Inquiry, Known, Listing};
+use crate::backend::common::endpoint::Endpoint;
+use crate::backend::common::failure::Failure;
+use crate::backend::common::task::within;
+use crate::backend::redis::connection::{Connection, Outcome};
+use crate::backend::redis::failure::{is_for, not_redis};
+use crate::backend::redis::link::{Core, Session};
+use crate::backend::redis::opened::Opened;
+use crate::backend::redis::topology::Topology;
+use crate::backend::redis::{RedisNode, login, reply};
+use crate::env::lock;
+use crate::node::{Effect, NodeErrorKind, Reply, ReplyTo};
+
+/// The timeout of `WAIT` in milliseconds. It delays all later requests, and the server may add 100 ms.
+const WAIT_MILLIS: u32 = 25;
+/// A replica is slow if it misses this many.
+const WAIT_ATTEMPTS: u32 = 4;
+/// Renewals do not wait for a slow replica again within this time.
+const SKIP_SLOW_FOR: Duration = Duration::from_secs(10);
+
+/// The replicas of the current master, and the grants that wait for a check.
+#[derive(Default)]
+pub(in super::super) struct Replicas {
+    known: Mutex<Known>,
+    grants: Mutex<Vec<Unconfirmed>>,
+    check_due: Notify,
+    /// Notifies of a replica that has left, and may be the next master.
+    pub(super) suspected: Notify,
+}
+
+struct Unconfirmed {
+    session: Arc<Session>,
+    is_renewal: bool,
+    grant: Reply,
+    callback: ReplyTo<Reply>,
+}
+
+impl RedisNode {
+    /// Wraps the callback of a vote, so that a grant behind sentinels is checked first.
+    pub(in super::super) fn confirming(
+        &self,
+        session: &Arc<Session>,
+        is_renewal: bool,
+        callback: ReplyTo<Reply>,
+    ) -> ReplyTo<Reply> {
+        if !matches!(self.core.config.topology, Topology::Sentinel { .. }) {
+            return callback;
+        }
+        let (core, session) = (Arc::clone(&self.core), Arc::clone(session));
+        Box::new(move |reply| match reply {
+            Ok(grant @ Reply::Granted(_)) => {
+                lock(&core.replicas.grants).push(Unconfirmed { session, is_renewal, grant, callback });
+                core.replicas.request_check();
+            }
+            other => callback(other),
+        })
+    }
+}
+
+impl Replicas {
+    pub(super) fn known(&self) -> MutexGuard<'_, Known> {
+        lock(&self.known)
+    }
+
+    pub(super) fn request_check(&self) {
+        self.check_due.notify_one();
+    }
+}
+
+/// Checks the grants, and runs their callbacks.
+pub(in super::super) async fn confirm_grants(core: &Core) -> Infallible {
+    let address: Arc<str> = core.config.address().into();
+    loop {
+        core.replicas.check_due.notified().await;
+        let grants = take(&mut *lock(&core.replicas.grants));
+        let session = core.state.now().session().cloned();
+        let is_current = |grant: &Unconfirmed| {
+            session.as_ref().is_some_and(|now| Arc::ptr_eq(&now.connection, &grant.session.connection))
+        };
+        let has_renewal = grants.iter().any(|grant| grant.is_renewal);
+        let checked = match &session {
+            Some(session) => Box::pin(check(core, session, has_renewal)).await,
+            None => Err(ended()),
+        };
+        for one in grants {
+            let result = if is_current(&one) { checked.clone() } else { Err(ended()) };
+            let error = |why: Failure| why.with_effect(Effect::Unknown).to_error(&address);
+            (one.callback)(result.map(|()| one.grant).map_err(error));
+        }
+    }
+}
+
+fn ended() -> Failure {
+    Failure::new(NodeErrorKind::Disconnected, "the connection ended before the grant was confirmed")
+}
+
+async fn check(core: &Core, session: &Session, has_renewal: bool) -> Result<(), Failure> {
+    let mut online = check_listing(core, session).await?;
+    for attempt in 1..=WAIT_ATTEMPTS {
+        let prompt = core.replicas.known().prompt.filter(|&(_, until)| core.env.now() < until);
+        let expected = prompt.map_or(online, |(prompt, _)| prompt.min(online));
+        if !has_renewal || expected == 0 {
+            break;
+        }
+        let arguments = vec![Value::from(expected.to_string()), Value::from(WAIT_MILLIS.to_string())];
+        let (confirmed, skip_for) =
+            match in_time(core, "WAIT", session.connection.call_unbounded("WAIT", arguments)).await? {
+                Outcome::Replied(Resp3Frame::Number { data, .. }) => {
+                    (usize::try_from(data).unwrap_or(0), (attempt == WAIT_ATTEMPTS).then_some(SKIP_SLOW_FOR))
+                }
+                // The user lacks the permission. Each further attempt would leave an entry in the `ACL LOG`.
+                Outcome::Replied(frame)
+                    if reply::error(&frame).is_some_and(|text| is_for(&text, "NOPERM")) =>
+                {
+                    (0, Some(Duration::MAX))
+                }
+                Outcome::Replied(_) => (0, Some(SKIP_SLOW_FOR)),
+                _ => return Err(ended()),
+            };
+        if confirmed >= expected {
+            break;
+        }
+        online = check_listing(core, session).await?;
+        if let Some(time) = skip_for {
+            core.replicas.known().prompt = Some((confirmed, core.env.now().saturating_add(time)));
+        }
+    }
+    Ok(())
+}
+
+/// Fails if a replica may have been promoted. Otherwise returns the number of replicas that are online.
+async fn check_listing(core: &Core, session: &Session) -> Result<usize, Failure> {
+    let listing = Listing::read(&in_time(core, "INFO", replication(&session.connection)).await??)?;
+    let online = listing.online;
+    // The next connection may have another master, whose replicas are known by now.
+    let ensure_open = || session.connection.end().map_or(Ok(()), |_| Err(ended()));
+    ensure_open()?;
+    let left = core.replicas.known().update(listing, core.env.now());
+    if !left.is_empty() {
+        ask(core, left).await;
+        if core.replicas.known().suspected_for(core.env.now()).is_some() {
+            core.replicas.suspected.notify_one();
+        }
+        ensure_open()?;
+    }
+    let objection = core.replicas.known().objection(core.env.now());
+    objection.map_or(Ok(online), |why| Err(Failure::new(NodeErrorKind::NotReady, why)))
+}
+
+/// Asks all suspects again. A failover can be abandoned, and a silent replica can reply later.
+pub(super) async fn ask_suspects(core: &Core) {
+    let suspects = core.replicas.known().suspects();
+    ask(core, suspects).await;
+}
+
+async fn ask(core: &Core, replicas: Vec<Endpoint>) {
+    let ask_one = |replica: Endpoint| async move {
+        let inquiry = inquire(core, &replica).await;
+        core.replicas.known().judge(&replica, &inquiry);
+    };
+    join_all(replicas.into_iter().map(ask_one)).await;
+}
+
+async fn inquire(core: &Core, replica: &Endpoint) -> Inquiry {
+    const SLICES: u32 = 4;
+    let limit = patience(core).min(core.config.access.connect_timeout / 2);
+    let mut reach = pin!(async { core.dialer.open_tcp(core.dialer.resolve(replica).await?).await });
+    // Slices are counted and not time: after a pause of this process the connection may be there, unnoticed.
+    for _ in 0..SLICES {
+        let address = match within(&*core.env, limit / SLICES, &mut reach).await {
+            None => continue,
+            Some(Ok((_, address))) => address,
+            Some(Err(failure)) if failure.is_connection_refused() => return Inquiry::Stopped,
+            Some(Err(_)) => break,
+        };
+        let query = async {
+            let credentials = login::credentials(&core.dialer, &core.config.at(replica)).await?;
+            let (opened, _) =
+                Opened::connect(&core.dialer, replica, vec![address], credentials.as_ref()).await?;
+            replication(&opened.connection).await
+        };
+        let reply = within(&*core.env, limit, query).await;
+        return reply.map_or(Inquiry::Silent, |reply| reply.map_or(Inquiry::Unreachable, Inquiry::Replied));
+    }
+    Inquiry::Unreachable
+}
+
+/// The timeout of a query: one node timeout each for the connect, TLS, the login and the command.
+pub(super) fn patience(core: &Core) -> Duration {
+    core.config.access.reply_timeout(Duration::from_millis(125)).saturating_mul(4)
+}
+
+async fn in_time<T>(core: &Core, name: &str, reply: impl Future<Output = T>) -> Result<T, Failure> {
+    let limit = core.config.access.reply_timeout(Duration::from_millis(250));
+    let late = || Failure::new(NodeErrorKind::Timeout, format!("no reply to {name} within {limit:?}"));
+    within(&*core.env, limit, reply).await.ok_or_else(late)
+}
+
+async fn replication(connection: &Connection) -> Result<String, Failure> {
+    let frame =
+        connection.call_unbounded("INFO", vec!["replication".into()]).await.of_command("INFO", false)?;
+    reply::text(&frame).map(str::to_owned).ok_or_else(|| not_redis("its reply to INFO is not text"))
+}
