@@ -120,6 +120,7 @@
 //! | `backend/redis/scripts/period.lua`, `backend/redis/period.rs` | Only a greater version replaces a record | `period_order` |
 //! | `backend/common/dial/moves.rs` | A client leaves a server whose name has moved | `moved_name` |
 //! | `backend/redis/sentinel.rs`, `backend/redis/cluster.rs`, `backend/redis/cluster/map.rs` | Only with Sentinel or Cluster: requests reach the right master | `sentinel_majority`, `settle_everywhere` |
+//! | `backend/redis/sentinel` | Only with Sentinel: a grant counts only if no replica was promoted, and a renewal waits for the replicas. The tests `topology::switchover` show it | |
 
 pub(crate) mod admit;
 pub(crate) mod aof;

@@ -95,7 +95,7 @@ impl RedisNode {
             operation,
             Operation::Extend { .. } | Operation::Shared { action: Action::Extend | Action::Restore, .. }
         );
-        let callback = self.confirming(&session, is_renewal, callback);
+        let callback = self.confirming(&session, is_renewal, attempt.give_up_at, callback);
         let proposed = operation.counter();
         self.send_script(&session, name, operation, attempt, |origin| Callback::Vote {
             origin,

@@ -1,17 +1,24 @@
 //! A holder with default timeouts keeps its lock while all replies are late by a small part of the TTL.
 
 use futures::executor::block_on;
-use redlock::Locks;
-use redlock::testing::servers::{MemcachedServer, RedisServer, ZooKeeperEnsemble};
+use redlock::backend::redis::RedisConfig;
+use redlock::testing::servers::{MemcachedServer, RedisSentinels, RedisServer, ZooKeeperEnsemble};
+use redlock::{Locks, LocksBuilder};
 use redlock_testkit::asking::millis;
-use redlock_testkit::network::{Network, Protocol};
-use redlock_testkit::support::{LIMIT, eventually};
+use redlock_testkit::network::{Network, Protocol, SentinelGroup, Way};
+use redlock_testkit::support::{LIMIT, eventually, steady_sentinels};
 
 #[track_caller]
 fn assert_renews_despite_late_replies(scheme: &str, address: String) {
     let network = Network::start_for(Protocol::Bytes, &[address], 1).unwrap();
-    let (way, ttl) = (network.way(0, 0), millis(20_000));
-    let builder = Locks::builder().nodes([format!("{scheme}://{}", way.reached_at())]).max_ttl(ttl).ttl(ttl);
+    let way = network.way(0, 0);
+    assert_renews(Locks::builder().nodes([format!("{scheme}://{}", way.reached_at())]), way);
+}
+
+#[track_caller]
+fn assert_renews(builder: LocksBuilder, way: &Way) {
+    let ttl = millis(20_000);
+    let builder = builder.max_ttl(ttl).ttl(ttl);
     let locks = block_on(builder.init()).unwrap();
     let guard = block_on(locks.lock("a").wait_at_most(LIMIT).acquire()).unwrap();
     // Each round trip exceeds the second after which a connection with a short TTL is closed.
@@ -28,6 +35,16 @@ fn assert_renews_despite_late_replies(scheme: &str, address: String) {
 fn on_redis() {
     let server = RedisServer::start().unwrap();
     assert_renews_despite_late_replies("redis", server.address());
+}
+
+#[test]
+#[ignore = "second tier: needs real time"]
+fn behind_sentinels() {
+    let sentinels = steady_sentinels(RedisSentinels::start().unwrap());
+    let network =
+        Network::start_with_sentinels([127, 0, 0, 1].into(), &SentinelGroup::of(&sentinels), 1).unwrap();
+    let config = RedisConfig::sentinel(RedisSentinels::MASTER_NAME, network.reached_at(0)).unwrap();
+    assert_renews(Locks::builder().redis(config), network.way(0, 0));
 }
 
 #[test]

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use redlock::testing::servers::RedisSentinels;
+
 /// The host of the servers and sentinels behind the proxies.
 const SERVER_HOST: &str = "127.0.0.1";
 
@@ -13,6 +15,18 @@ pub struct SentinelGroup {
     pub master_name: String,
     pub servers: Vec<SocketAddr>,
     pub sentinels: Vec<SocketAddr>,
+}
+
+impl SentinelGroup {
+    /// # Panics
+    /// If an address is no IP address.
+    pub fn of(group: &RedisSentinels) -> Self {
+        Self {
+            master_name: RedisSentinels::MASTER_NAME.to_owned(),
+            servers: group.servers().map(|server| server.address().parse().unwrap()).collect(),
+            sentinels: group.sentinel_addresses().iter().map(|address| address.parse().unwrap()).collect(),
+        }
+    }
 }
 
 #[derive(Debug, Clone)]

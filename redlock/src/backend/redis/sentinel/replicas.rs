@@ -32,6 +32,7 @@ use crate::backend::redis::opened::Opened;
 use crate::backend::redis::topology::Topology;
 use crate::backend::redis::{RedisNode, login, reply};
 use crate::env::lock;
+use crate::id::Instant;
 use crate::node::{Effect, NodeErrorKind, Reply, ReplyTo};
 
 /// The timeout of `WAIT` in milliseconds. It delays all later requests, and the server may add 100 ms.
@@ -54,6 +55,8 @@ pub(in super::super) struct Replicas {
 struct Unconfirmed {
     session: Arc<Session>,
     is_renewal: bool,
+    /// The timeout of its request. That of a repeated renewal exceeds the node timeout.
+    timeout: Duration,
     grant: Reply,
     callback: ReplyTo<Reply>,
 }
@@ -64,15 +67,23 @@ impl RedisNode {
         &self,
         session: &Arc<Session>,
         is_renewal: bool,
+        give_up_at: Option<Instant>,
         callback: ReplyTo<Reply>,
     ) -> ReplyTo<Reply> {
         if !matches!(self.core.config.topology, Topology::Sentinel { .. }) {
             return callback;
         }
         let (core, session) = (Arc::clone(&self.core), Arc::clone(session));
+        let timeout = give_up_at.unwrap_or_default().saturating_since(core.env.now());
         Box::new(move |reply| match reply {
             Ok(grant @ Reply::Granted(_)) => {
-                lock(&core.replicas.grants).push(Unconfirmed { session, is_renewal, grant, callback });
+                lock(&core.replicas.grants).push(Unconfirmed {
+                    session,
+                    is_renewal,
+                    timeout,
+                    grant,
+                    callback,
+                });
                 core.replicas.request_check();
             }
             other => callback(other),
@@ -101,8 +112,10 @@ pub(in super::super) async fn confirm_grants(core: &Core) -> Infallible {
             session.as_ref().is_some_and(|now| Arc::ptr_eq(&now.connection, &grant.session.connection))
         };
         let has_renewal = grants.iter().any(|grant| grant.is_renewal);
+        let shortest = core.config.access.reply_timeout(Duration::from_millis(250));
+        let limit = grants.iter().map(|grant| grant.timeout).fold(shortest, Duration::max);
         let checked = match &session {
-            Some(session) => Box::pin(check(core, session, has_renewal)).await,
+            Some(session) => Box::pin(check(core, session, has_renewal, limit)).await,
             None => Err(ended()),
         };
         for one in grants {
@@ -117,8 +130,9 @@ fn ended() -> Failure {
     Failure::new(NodeErrorKind::Disconnected, "the connection ended before the grant was confirmed")
 }
 
-async fn check(core: &Core, session: &Session, has_renewal: bool) -> Result<(), Failure> {
-    let mut online = check_listing(core, session).await?;
+/// `limit` is the timeout of each command.
+async fn check(core: &Core, session: &Session, has_renewal: bool, limit: Duration) -> Result<(), Failure> {
+    let mut online = check_listing(core, session, limit).await?;
     for attempt in 1..=WAIT_ATTEMPTS {
         let prompt = core.replicas.known().prompt.filter(|&(_, until)| core.env.now() < until);
         let expected = prompt.map_or(online, |(prompt, _)| prompt.min(online));
@@ -127,7 +141,7 @@ async fn check(core: &Core, session: &Session, has_renewal: bool) -> Result<(), 
         }
         let arguments = vec![Value::from(expected.to_string()), Value::from(WAIT_MILLIS.to_string())];
         let (confirmed, skip_for) =
-            match in_time(core, "WAIT", session.connection.call_unbounded("WAIT", arguments)).await? {
+            match in_time(core, "WAIT", limit, session.connection.call_unbounded("WAIT", arguments)).await? {
                 Outcome::Replied(Resp3Frame::Number { data, .. }) => {
                     (usize::try_from(data).unwrap_or(0), (attempt == WAIT_ATTEMPTS).then_some(SKIP_SLOW_FOR))
                 }
@@ -143,7 +157,7 @@ async fn check(core: &Core, session: &Session, has_renewal: bool) -> Result<(), 
         if confirmed >= expected {
             break;
         }
-        online = check_listing(core, session).await?;
+        online = check_listing(core, session, limit).await?;
         if let Some(time) = skip_for {
             core.replicas.known().prompt = Some((confirmed, core.env.now().saturating_add(time)));
         }
@@ -152,8 +166,8 @@ async fn check(core: &Core, session: &Session, has_renewal: bool) -> Result<(), 
 }
 
 /// Fails if a replica may have been promoted. Otherwise returns the number of replicas that are online.
-async fn check_listing(core: &Core, session: &Session) -> Result<usize, Failure> {
-    let listing = Listing::read(&in_time(core, "INFO", replication(&session.connection)).await??)?;
+async fn check_listing(core: &Core, session: &Session, limit: Duration) -> Result<usize, Failure> {
+    let listing = Listing::read(&in_time(core, "INFO", limit, replication(&session.connection)).await??)?;
     let online = listing.online;
     // The next connection may have another master, whose replicas are known by now.
     let ensure_open = || session.connection.end().map_or(Ok(()), |_| Err(ended()));
@@ -213,9 +227,13 @@ pub(super) fn patience(core: &Core) -> Duration {
     core.config.access.reply_timeout(Duration::from_millis(125)).saturating_mul(4)
 }
 
-async fn in_time<T>(core: &Core, name: &str, reply: impl Future<Output = T>) -> Result<T, Failure> {
-    let limit = core.config.access.reply_timeout(Duration::from_millis(250));
-    let late = || Failure::new(NodeErrorKind::Timeout, format!("no reply to {name} within {limit:?}"));
+async fn in_time<T>(
+    core: &Core,
+    name: &str,
+    limit: Duration,
+    reply: impl Future<Output = T>,
+) -> Result<T, Failure> {
+    let late = || Failure::new(NodeErrorKind::Timeout, format!("no reply to {name} within {limit:.1?}"));
     within(&*core.env, limit, reply).await.ok_or_else(late)
 }
 

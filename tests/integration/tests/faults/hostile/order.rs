@@ -150,11 +150,7 @@ fn cluster_gives_no_request_the_result_of_another() {
 #[test]
 fn sentinel_gives_no_request_the_result_of_another() {
     let sentinels = steady_sentinels(RedisSentinels::start().unwrap());
-    let group = SentinelGroup {
-        master_name: RedisSentinels::MASTER_NAME.to_owned(),
-        servers: sentinels.servers().map(|server| server.address().parse().unwrap()).collect(),
-        sentinels: sentinels.sentinel_addresses().iter().map(|address| address.parse().unwrap()).collect(),
-    };
+    let group = SentinelGroup::of(&sentinels);
     let network = Network::start_with_sentinels([127, 0, 0, 1].into(), &group, 1).unwrap();
     let config = RedisConfig::sentinel(RedisSentinels::MASTER_NAME, network.reached_at(0)).unwrap();
     let (config, env) = (config.connect_timeout(CONNECT_TIMEOUT), environment());

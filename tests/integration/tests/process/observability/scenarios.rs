@@ -44,6 +44,7 @@ scenarios! {
         nobody_can_have_it,
         counters_are_behind,
         node_sends_no_notifications,
+        replies_are_misplaced,
         a_lock_is_handed_over,
         #[ignore = "second tier: needs real time"]
         holder_acquires_its_own_lock,

@@ -19,8 +19,10 @@ fn slow_sentinels() -> RedisSentinels {
     group
 }
 
+/// A sentinel closes all connections of the replica that it promotes, so a command can fail once.
 fn info(server: &RedisServer, section: &str) -> String {
-    server.command(&["INFO", section]).unwrap().text().unwrap().to_owned()
+    let ask = || server.command(&["INFO", section]);
+    ask().or_else(|_| ask()).unwrap().text().unwrap().to_owned()
 }
 
 fn await_replicas(master: &RedisServer, count: usize) {

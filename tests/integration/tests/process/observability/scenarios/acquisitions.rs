@@ -8,6 +8,8 @@ use redlock::backend::redis::RedisConfig;
 use redlock::testing::faulty::{Fault, Op};
 use redlock::testing::servers::RedisServer;
 use redlock::{AcquireError, Locks, Protections};
+use redlock_testkit::asking::{acquire, name};
+use redlock_testkit::hostile::{Deed, HostileServer};
 use redlock_testkit::support::{self, CONNECT_TIMEOUT, eventually};
 
 use super::{Stage, faulty, first, fleet};
@@ -100,6 +102,24 @@ pub(super) fn node_sends_no_notifications(stage: &Stage) {
         stage.said("node refuses release notifications; waiters poll, in no order", "node", &server.address())
     };
     eventually("it is said", || (&mut waiting).now_or_never().is_none() && said() == 1);
+}
+
+/// Each connection gets one warning.
+pub(super) fn replies_are_misplaced(stage: &Stage) {
+    let server = RedisServer::start().unwrap();
+    let proxy = HostileServer::before(&server);
+    let locks = stage.build(support::patient().restart_guard(false).nodes([proxy.url()]));
+    let node = &locks.nodes()[0];
+    proxy.behave(|request| if request.contains(&"redlock:a".to_owned()) { Deed::Repeat } else { Deed::Pass });
+    let watches = ["a", "b"].map(|lock| block_on(node.clone().watch(name(lock))).is_ok());
+    assert_eq!(watches, [true, false]);
+    acquire(node, "a", 1, 1_000).unwrap();
+    // This request or a probe gets the copy.
+    let _ = acquire(node, "b", 1, 1_000);
+    for text in ["connection for release notifications got a wrong reply", "node is down"] {
+        let warning = stage.only(text, "node", node.address());
+        assert!(warning.field("reason").contains("omitted, repeated or swapped a reply"), "{warning:?}");
+    }
 }
 
 /// A lock passes between two tasks of one client.
