@@ -27,6 +27,7 @@
 //!
 //! Files get the permissions of the directory. A directory that the node creates is for its user alone. For
 //! several users, create it beforehand for a group of theirs: `install -d -m 2770 -g GROUP /run/lock/orders`.
+//! Files of root also get the directory's owner. Symbolic links in the directory are refused.
 
 mod carry;
 mod clock_folder;
@@ -34,6 +35,7 @@ mod config;
 mod directory;
 mod failure;
 mod file_system;
+mod folder;
 #[cfg(fuzzing)]
 pub mod fuzz;
 mod machine;
@@ -43,6 +45,7 @@ mod notify;
 mod open;
 mod period;
 mod record;
+mod root;
 mod table;
 
 use std::sync::Arc;
@@ -66,10 +69,11 @@ use crate::node::{
 };
 use crate::protections::Protections;
 use carry::carried;
-use directory::{LEAD, OpenDirectory, Root};
+use directory::{LEAD, OpenDirectory};
 use failure::{Result, cannot};
 use name::Key;
 use open::LazyDirectory;
+use root::Root;
 use table::Found;
 
 /// A directory as a node. See the [module](self).
@@ -168,7 +172,7 @@ impl FileNode {
             if !place.is_in_place() {
                 // The directory was moved or removed, so nobody else finds what was written there.
                 if self.env.now() > give_up_at {
-                    return Err(failed(cannot("use", &place.folder)(Errno::NOENT)));
+                    return Err(failed(cannot("use", &place.folder.path)(Errno::NOENT)));
                 }
                 continue;
             }

@@ -7,22 +7,19 @@
 //! stamp of another boot is replaced, unless a process uses it. Clients up to 0.2.0 write no stamp, so a folder
 //! without one may be of this boot, and stays.
 
-use std::fs;
-use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{FlockOperation, Mode, OFlags, flock, open};
+use rustix::fs::{FlockOperation, OFlags, flock, renameat};
 use rustix::io::Errno;
 
-use super::directory::replace;
-use super::failure::{Result, cannot, cannot_io};
+use super::failure::{Result, cannot};
 use super::file_system::FileSystem;
+use super::folder::Folder;
 use super::machine::{FOLDER, Machine};
 use crate::backend::common::failure::Failure;
-use crate::backend::common::small_file;
 use crate::node::NodeErrorKind;
 
-/// The folders of a directory of locks.
+/// The names of the folders in a directory of locks.
 pub(super) struct Folders {
     /// The folder of this clock, which need not exist yet.
     pub(super) own: PathBuf,
@@ -46,39 +43,32 @@ pub(super) enum Stamp {
 const STAMP: &str = "boot";
 
 impl Folders {
-    /// Removes the locks of other clocks.
-    pub(super) fn clear(&self) -> Result<()> {
-        let remove = |path: &PathBuf| fs::remove_dir_all(path).map_err(cannot_io("remove", path));
-        self.abandoned.iter().try_for_each(remove)?;
+    /// Removes the locks of other clocks, and opens the own folder with its stamp.
+    pub(super) fn prepare(&self, root: &Folder, machine: &Machine) -> Result<Folder> {
+        self.abandoned.iter().try_for_each(|name| root.remove(name))?;
         if self.stamp == Stamp::Outdated {
             // A kill must not leave a part of the records under the name that is in use.
             let old = self.own.with_extension("old");
-            fs::rename(&self.own, &old).map_err(cannot_io("remove", &self.own))?;
-            remove(&old)?;
+            renameat(root, &self.own, root, &old).map_err(cannot("remove", &root.path.join(&self.own)))?;
+            root.remove(&old)?;
         }
-        Ok(())
-    }
-
-    /// Stamps the own folder, which must exist. The stamp is synced, because the next boot reads it.
-    pub(super) fn write_stamp(&self, machine: &Machine, mode: Mode) -> Result<()> {
-        match machine.stamp() {
-            Some(boot) if self.stamp != Stamp::Current => {
-                replace(&self.own.join(STAMP), boot.as_bytes(), mode, true)
-            }
-            _ => Ok(()),
+        let (own, _) = root.make_folder(&self.own)?;
+        if let Some(boot) = machine.stamp().filter(|_| self.stamp != Stamp::Current) {
+            // The stamp is synced, because the next boot reads it.
+            own.replace(STAMP, boot.as_bytes(), true)?;
         }
+        Ok(own)
     }
 }
 
 /// Finds the folder of this clock. A folder of another clock is an error if a process uses it. The caller must have
 /// locked the whole directory.
-pub(super) fn find(root: &Path, machine: &Machine, file_system: FileSystem) -> Result<Folders> {
-    let own = root.join(machine.folder());
+pub(super) fn find(root: &Folder, machine: &Machine, file_system: FileSystem) -> Result<Folders> {
+    let own = PathBuf::from(machine.folder());
     let (mut used, mut unused) = (Vec::new(), Vec::new());
-    for entry in fs::read_dir(root).map_err(cannot_io("read", root))? {
-        let path = entry.map_err(cannot_io("read", root))?.path();
-        if path.file_name().and_then(|name| name.to_str()).is_some_and(|name| name.starts_with(FOLDER)) {
-            if is_in_use(&path)? { used.push(path) } else { unused.push(path) }
+    for name in root.names()?.into_iter().map(PathBuf::from) {
+        if name.to_str().is_some_and(|name| name.starts_with(FOLDER)) {
+            if is_in_use(root, &name)? { used.push(name) } else { unused.push(name) }
         }
     }
     // A container may have its own boot id and still share the kernel's clock. A process whose lock we see
@@ -88,22 +78,18 @@ pub(super) fn find(root: &Path, machine: &Machine, file_system: FileSystem) -> R
     let found = match used.as_slice() {
         [] => own,
         [only] if is_ours(only) => only.clone(),
-        [other, ..] => return Err(foreign(root, other)),
+        [other, ..] => return Err(foreign(&root.path, other)),
     };
     unused.retain(|path| *path != found);
     let stamp = match machine.stamp() {
         None => Stamp::Current,
-        Some(boot) => judge(read_stamp(&found)?.as_deref(), boot, !used.is_empty()),
+        Some(boot) => judge(read_stamp(root, &found)?.as_deref(), boot, !used.is_empty()),
     };
     Ok(Folders { own: found, abandoned: unused, stamp })
 }
 
-fn read_stamp(folder: &Path) -> Result<Option<Vec<u8>>> {
-    let path = folder.join(STAMP);
-    match small_file::read(&path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        stamp => stamp.map(Some).map_err(cannot_io("read", &path)),
-    }
+fn read_stamp(root: &Folder, name: &Path) -> Result<Option<Vec<u8>>> {
+    root.folder(name)?.map_or(Ok(None), |folder| folder.read(STAMP))
 }
 
 /// A folder in use is of this boot, whatever its stamp says.
@@ -116,16 +102,13 @@ fn judge(stored: Option<&[u8]>, boot: &str, is_in_use: bool) -> Stamp {
 }
 
 /// Whether a process has the locks in this folder open.
-fn is_in_use(folder: &Path) -> Result<bool> {
-    let path = folder.join("alive");
-    let alive = match open(&path, OFlags::RDWR | OFlags::CLOEXEC, Mode::empty()) {
-        // Without that file it was never used.
-        Err(Errno::NOENT) => return Ok(false),
-        file => file.map_err(cannot("open", &path))?,
-    };
+fn is_in_use(root: &Folder, name: &Path) -> Result<bool> {
+    let Some(folder) = root.folder(name)? else { return Ok(false) };
+    // Without that file it was never used.
+    let Some(alive) = folder.open("alive", OFlags::RDWR)? else { return Ok(false) };
     match flock(&alive, FlockOperation::NonBlockingLockExclusive) {
         Err(Errno::WOULDBLOCK) => Ok(true),
-        locked => locked.map(|()| false).map_err(cannot("lock", &path)),
+        locked => locked.map(|()| false).map_err(cannot("lock", &folder.path.join("alive"))),
     }
 }
 
@@ -134,16 +117,19 @@ fn foreign(root: &Path, folder: &Path) -> Failure {
         "{} is in use by processes with another clock ({} is locked): a time namespace, or another \
          machine; they cannot share locks, so use another directory",
         root.display(),
-        folder.join("alive").display()
+        root.join(folder).join("alive").display()
     );
     Failure::new(NodeErrorKind::Foreign, problem)
 }
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use tempfile::TempDir;
 
-    use super::super::directory::{Access, OpenDirectory, Root};
+    use super::super::directory::{Access, OpenDirectory};
+    use super::super::root::Root;
     use super::*;
 
     fn open_as(root: &TempDir, machine: &Machine, access: Access) -> Option<OpenDirectory> {
@@ -156,7 +142,7 @@ mod tests {
     }
 
     fn add_record(directory: &OpenDirectory) -> PathBuf {
-        let record = directory.folder.join("locks/job");
+        let record = directory.folder.path.join("locks/job");
         fs::write(&record, "").unwrap();
         record
     }
@@ -184,7 +170,7 @@ mod tests {
         let root = TempDir::new().unwrap();
         let released = || open_as(&root, &Machine::new("any".to_owned(), 0), Access::Write).unwrap();
         let record = add_record(&released());
-        assert_eq!(on_boot(&root, "A").folder, released().folder);
+        assert_eq!(on_boot(&root, "A").folder.path, released().folder.path);
         assert!(record.exists(), "a folder without a stamp may be of this boot");
 
         let user = released();

@@ -20,6 +20,25 @@ pub(super) fn damaged(path: &Path, what: &str) -> Failure {
     Failure::new(NodeErrorKind::WrongType, detail)
 }
 
+/// A symbolic link inside the directory.
+pub(super) fn link(path: &Path) -> Failure {
+    let detail = format!(
+        "{} is a symbolic link, which is not followed in a directory of locks; remove it",
+        path.display()
+    );
+    Failure::new(NodeErrorKind::Unsupported, detail)
+}
+
+/// A user's symbolic link on the path to the directory.
+pub(super) fn foreign_link(path: &Path, user: u32) -> Failure {
+    let detail = format!(
+        "{} leads through a symbolic link of user {user} to a folder of another owner, so root does not use it; \
+         run this as that user, or give the real path",
+        path.display()
+    );
+    Failure::new(NodeErrorKind::Denied, detail)
+}
+
 /// A failure that the operating system reports: `cannot open /run/a/b: no space left on device`.
 pub(super) fn cannot(what: &'static str, path: &Path) -> impl FnOnce(Errno) -> Failure {
     let path: PathBuf = path.to_owned();
@@ -46,7 +65,7 @@ fn judge(errno: Errno) -> (NodeErrorKind, &'static str) {
         Errno::ACCESS | Errno::PERM => (
             NodeErrorKind::Denied,
             "; run all programs that share its locks as one user, or give the directory to a group of theirs with \
-             chmod 2770 before its first use",
+             chmod 2770 before its first use; `redlock doctor` names files that need another owner",
         ),
         Errno::NOSPC | Errno::DQUOT => (NodeErrorKind::ReadOnly, "; make room there"),
         Errno::ROFS => (NodeErrorKind::ReadOnly, "; it must be writable"),

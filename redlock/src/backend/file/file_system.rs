@@ -1,7 +1,7 @@
 //! Classifies the file system of the directory: whether other machines share it, whose flock(2) is
 //! visible there, and who clears it.
 
-use std::os::fd::OwnedFd;
+use std::os::fd::AsFd;
 use std::path::Path;
 
 use super::failure::{Result, cannot};
@@ -49,7 +49,7 @@ pub(super) struct FileSystem(u64);
 impl FileSystem {
     /// Refused if other machines may share it.
     #[cfg(target_os = "linux")]
-    pub(super) fn of(directory: &OwnedFd, root: &Path) -> Result<Self> {
+    pub(super) fn of(directory: impl AsFd, root: &Path) -> Result<Self> {
         let kind = rustix::fs::fstatfs(directory).map_err(cannot("inspect", root))?.f_type;
         // Magic numbers have 32 bits; some machines read them with a sign.
         #[allow(
@@ -63,7 +63,7 @@ impl FileSystem {
 
     /// Refused if other machines may share it. macOS has no magic numbers, so nothing else is known of it.
     #[cfg(target_os = "macos")]
-    pub(super) fn of(directory: &OwnedFd, root: &Path) -> Result<Self> {
+    pub(super) fn of(directory: impl AsFd, root: &Path) -> Result<Self> {
         const { assert!(MNT_LOCAL == libc::MNT_LOCAL.cast_unsigned()) };
         let found = rustix::fs::fstatfs(directory).map_err(cannot("inspect", root))?;
         let name = found.f_fstypename.map(i8::cast_unsigned);

@@ -7,9 +7,10 @@ use tokio::sync::oneshot;
 
 use super::LEAD;
 use super::carry::carried;
-use super::directory::{Access, OpenDirectory, Root};
+use super::directory::{Access, OpenDirectory};
 use super::failure::{Result, cannot};
 use super::machine::Machine;
+use super::root::Root;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::incarnation_of;
 use crate::env::{Env, lock};

@@ -14,12 +14,10 @@ use std::process;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use rustix::fs::{
-    AtFlags, Dir, FlockOperation, Mode, OFlags, flock, fstat, linkat, openat, statat, unlinkat,
-};
+use rustix::fs::{AtFlags, Dir, FlockOperation, OFlags, flock, fstat, linkat, statat, unlinkat};
 use rustix::io::Errno;
 
-use super::directory::{OpenDirectory, allow};
+use super::directory::OpenDirectory;
 use super::failure::{Result, cannot, cannot_io, damaged};
 use super::name::Key;
 use crate::backend::common::failure::Failure;
@@ -64,11 +62,7 @@ impl OpenDirectory {
     /// Locks and reads the record of `key`. `now` reads the time after the lock was taken.
     pub(super) fn take(&self, key: &Key, now: impl Fn() -> Instant) -> Result<Found> {
         let path = self.path(key);
-        let flags = OFlags::RDWR | OFlags::CLOEXEC | OFlags::NOFOLLOW;
-        let file = match openat(&self.locks, &key.file, flags, Mode::empty()) {
-            Err(Errno::NOENT) => return Ok(Found::Nothing),
-            file => File::from(file.map_err(cannot("open", &path))?),
-        };
+        let Some(file) = self.locks.open(&key.file, OFlags::RDWR)? else { return Ok(Found::Nothing) };
         match flock(&file, FlockOperation::NonBlockingLockExclusive) {
             Err(Errno::WOULDBLOCK | Errno::INTR) => return Ok(Found::Busy),
             locked => locked.map_err(cannot("lock", &path))?,
@@ -93,20 +87,15 @@ impl OpenDirectory {
     /// `None`: another process was first.
     pub(super) fn create(&self, key: &Key, record: Record) -> Result<Option<Locked>> {
         let name = format!("{}-{}", process::id(), self.made.fetch_add(1, Ordering::Relaxed));
-        let path = self.folder.join("new").join(&name);
-        let flags = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC | OFlags::NOFOLLOW;
-        let file = match openat(&self.new, &name, flags, Mode::from_raw_mode(0o600)) {
-            // A process of another PID namespace, or an earlier one with this number, has left it.
-            Err(Errno::EXIST) => return Ok(None),
-            file => File::from(file.map_err(cannot("create", &path))?),
-        };
+        let path = self.new.path.join(&name);
+        // A process of another PID namespace, or an earlier one with this number, may have left that name.
+        let Some(file) = self.new.create_new(&name)? else { return Ok(None) };
         let is_there = (|| {
             match flock(&file, FlockOperation::NonBlockingLockExclusive) {
                 // Another process takes the file for a left-over, and is removing it.
                 Err(Errno::WOULDBLOCK) => return Ok(false),
                 locked => locked.map_err(cannot("lock", &path))?,
             }
-            allow(&file, self.mode);
             file.write_all_at(&record.encode(key), 0).map_err(cannot_io("write", &path))?;
             match linkat(&self.new, &name, &self.locks, &key.file, AtFlags::empty()) {
                 // There is a lock of this name, or another process has removed the file as a left-over.
@@ -144,29 +133,17 @@ impl OpenDirectory {
 
     /// The texts of all keys that have a record. They never change, so no file is locked for this.
     pub(super) fn key_texts(&self) -> Result<Vec<String>> {
-        let path = self.folder.join("locks");
         let mut texts = Vec::new();
-        for entry in Dir::read_from(&self.locks).map_err(cannot("read", &path))? {
-            let entry = entry.map_err(cannot("read", &path))?;
-            let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NOFOLLOW | OFlags::NONBLOCK;
-            match openat(&self.locks, entry.file_name(), flags, Mode::empty()) {
-                _ if entry.file_name().to_bytes().starts_with(b".") => {}
-                // The file was removed meanwhile.
-                Err(Errno::NOENT) => {}
-                file => {
-                    let file = File::from(file.map_err(cannot("open", &path))?);
-                    texts.extend(Record::key_text(&read(&file, &path)?));
-                }
-            }
+        for name in self.locks.names()?.iter().filter(|name| !name.as_encoded_bytes().starts_with(b".")) {
+            // The file may have been removed meanwhile.
+            texts.extend(self.locks.read(name)?.and_then(|bytes| Record::key_text(&bytes)));
         }
         Ok(texts)
     }
 
     fn forget(&self, file_name: &str, now: Instant) -> Result<()> {
-        let path = self.folder.join("locks").join(file_name);
-        let flags = OFlags::RDWR | OFlags::CLOEXEC | OFlags::NOFOLLOW;
-        let file =
-            File::from(openat(&self.locks, file_name, flags, Mode::empty()).map_err(cannot("open", &path))?);
+        let path = self.locks.path.join(file_name);
+        let Some(file) = self.locks.open(file_name, OFlags::RDWR)? else { return Ok(()) };
         flock(&file, FlockOperation::NonBlockingLockExclusive).map_err(cannot("lock", &path))?;
         if !self.is_at(&file, file_name, &path)? {
             return Ok(());
@@ -196,7 +173,7 @@ impl OpenDirectory {
     }
 
     pub(super) fn path(&self, key: &Key) -> PathBuf {
-        self.folder.join("locks").join(&key.file)
+        self.locks.path.join(&key.file)
     }
 }
 

@@ -1,0 +1,135 @@
+//! The path of the directory, and how it is opened.
+//!
+//! A user who may write to a folder on that path can replace the rest of it by a symbolic link. So root resolves the
+//! path step by step, and refuses a user's link to anything that this user does not own.
+
+use std::ffi::OsStr;
+use std::fs::DirBuilder;
+use std::io::ErrorKind;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{
+    AtFlags, CWD, Dir, FileType, Mode, OFlags, fstat, mkdirat, openat, readlinkat, stat, statat,
+};
+use rustix::io::Errno;
+use rustix::process::geteuid;
+
+use super::failure::{Result, cannot, cannot_io, foreign_link};
+use super::file_system::FileSystem;
+use super::folder::{Folder, Permissions};
+use crate::node::FindingKind;
+
+const READ: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::CLOEXEC);
+/// Root of a user namespace may have no permission to read the folders on the path.
+#[cfg(target_os = "linux")]
+const PASS: OFlags = READ.union(OFlags::PATH);
+#[cfg(not(target_os = "linux"))]
+const PASS: OFlags = READ;
+/// The limit of Linux for links that lead to links.
+const MAX_LINKS: u32 = 40;
+
+/// Where a directory of locks is, or is to be.
+#[derive(Debug, Clone)]
+pub(super) struct Root {
+    pub(super) path: PathBuf,
+    pub(super) may_be_created: bool,
+}
+
+/// Why root cannot resolve a path.
+enum Obstacle {
+    Failed(Errno),
+    /// A link of this user.
+    Link(u32),
+}
+
+impl From<Errno> for Obstacle {
+    fn from(errno: Errno) -> Self {
+        Self::Failed(errno)
+    }
+}
+
+impl Root {
+    /// Opens the directory. `None` if it is missing, and `creates` is false.
+    pub(super) fn open(&self, creates: bool) -> Result<Option<Folder>> {
+        let path = &self.path;
+        let is_missing = match path.metadata() {
+            Ok(found) => !found.is_dir(),
+            Err(error) if creates || error.kind() == ErrorKind::NotFound => true,
+            Err(error) => return Err(cannot_io("open", path)(error)),
+        };
+        if is_missing && !creates {
+            return Ok(None);
+        }
+        let directory = if geteuid().is_root() {
+            match resolve(CWD, path, is_missing, MAX_LINKS) {
+                Ok(found) => openat(found, ".", READ, Mode::empty()),
+                Err(Obstacle::Link(user)) => return Err(foreign_link(path, user)),
+                Err(Obstacle::Failed(errno)) if is_missing => return Err(cannot("create", path)(errno)),
+                Err(Obstacle::Failed(errno)) => Err(errno),
+            }
+        } else {
+            if is_missing {
+                DirBuilder::new()
+                    .recursive(true)
+                    .mode(0o700)
+                    .create(path)
+                    .map_err(cannot_io("create", path))?;
+            }
+            openat(CWD, path, READ, Mode::empty())
+        };
+        Folder::top(directory.map_err(cannot("open", path))?, path).map(Some)
+    }
+
+    /// How long the directory lasts, for preflight.
+    pub(super) fn lifetime(&self) -> Result<FindingKind> {
+        let directory = self.open(false)?.ok_or_else(|| cannot("open", &self.path)(Errno::NOENT))?;
+        let path = self.path.canonicalize().map_err(cannot_io("open", &self.path))?;
+        let user = stat(path.join("lock")).or_else(|_| fstat(&directory)).map_or(0, |found| found.st_uid);
+        // As sd_booted(3) tells it.
+        let has_logind = Path::new("/run/systemd/system").is_dir();
+        Ok(FileSystem::of(&directory, &path)?.lifetime(&path, user, has_logind))
+    }
+}
+
+/// Opens a path for root. A folder that it creates gets the owner of its parent.
+fn resolve(start: BorrowedFd<'_>, path: &Path, creates: bool, links: u32) -> Result<OwnedFd, Obstacle> {
+    let mut current: Option<OwnedFd> = None;
+    for name in path {
+        let parent = current.as_ref().map_or(start, AsFd::as_fd);
+        let made = if creates { mkdirat(parent, name, Mode::RWXU) } else { Err(Errno::NOENT) };
+        let flags = if made.is_ok() { READ } else { PASS };
+        let folder = match openat(parent, name, flags | OFlags::NOFOLLOW, Mode::empty()) {
+            // The parent's owner may have put another folder in its place. A new one lists only `.` and `..`.
+            Ok(folder) if made.is_ok() && Dir::read_from(&folder)?.nth(2).is_none() => {
+                Permissions::of(&statat(parent, ".", AtFlags::empty())?).hand_over(&folder);
+                folder
+            }
+            Ok(folder) => folder,
+            Err(Errno::NOENT) => return Err(made.err().unwrap_or(Errno::NOENT).into()),
+            Err(_) => follow(parent, name.as_ref(), links)?,
+        };
+        current = Some(folder);
+    }
+    current.ok_or(Errno::NOENT.into())
+}
+
+/// Follows a link, unless a user leads root out of that user's own folders with it.
+fn follow(parent: BorrowedFd<'_>, name: &Path, links: u32) -> Result<OwnedFd, Obstacle> {
+    let link = statat(parent, name, AtFlags::SYMLINK_NOFOLLOW)?;
+    // The kernel follows it, because the text of a link in /proc may name another place.
+    let target = openat(parent, name, PASS, Mode::empty())?;
+    if link.st_uid != 0 && fstat(&target)?.st_uid != link.st_uid {
+        return Err(Obstacle::Link(link.st_uid));
+    }
+    if FileType::from_raw_mode(link.st_mode) != FileType::Symlink || links == 0 {
+        return Err(Errno::LOOP.into());
+    }
+    let text = readlinkat(parent, name, Vec::new())?;
+    match resolve(parent, Path::new(OsStr::from_bytes(text.as_bytes())), false, links - 1) {
+        Err(further @ Obstacle::Link(_)) => Err(further),
+        _ => Ok(target),
+    }
+}
