@@ -1,12 +1,18 @@
 //! Files that other programs may read at any time.
 
+use std::fs::{self, File, Permissions};
+use std::io::{self, Write as _};
 use std::path::Path;
-use std::{fs, io};
 
-/// Replaces the content of a file in one step: readers see the old text or the new one, never a part.
-pub(crate) fn replace(file: &Path, text: &[u8]) -> io::Result<()> {
+/// Replaces the content of a file in one step: readers see the old text or the new one, never a part. Without
+/// `permissions`, the umask decides them.
+pub(crate) fn replace(file: &Path, text: &[u8], permissions: Option<Permissions>) -> io::Result<()> {
     let mut new = file.as_os_str().to_owned();
     new.push(".new");
-    fs::write(&new, text)?;
-    fs::rename(new, file)
+    // Another user may have left a file or a link with that name.
+    let _ = fs::remove_file(&new);
+    let mut written = File::create_new(&new)?;
+    // Some file systems have no permissions.
+    let _ = permissions.map(|permissions| written.set_permissions(permissions));
+    written.write_all(text).and_then(|()| fs::rename(&new, file)).inspect_err(|_| drop(fs::remove_file(&new)))
 }

@@ -1,6 +1,7 @@
 //! `redlock doctor`: examines the nodes, and says what is wrong with them and what to do about it.
 
 mod attempt;
+mod files;
 mod memory;
 mod restart;
 mod text;
@@ -107,6 +108,7 @@ async fn examine(builder: &LocksBuilder, is_json: bool) -> Result<(Report, Readi
     let mut findings = memory::findings(&nodes, is_normal && !is_json);
     findings.retain(|finding| finding.severity() == Severity::Good || !is_unusable(&finding.node));
     findings.extend(readiness.obstacles.iter().filter_map(|obstacle| lost_vote(obstacle, &report)));
+    findings.extend(nodes.iter().filter_map(|node| files::finding(node.address())));
     if has_none_to_spare(&readiness) {
         let advice = "bring the other nodes back, and restart none until `redlock wait` ends";
         findings.push(warning(format!("no node to spare: {readiness}"), advice));

@@ -4,6 +4,7 @@
 //! manager.
 
 mod check;
+mod executable;
 mod explain;
 mod health;
 mod priority;
@@ -116,11 +117,9 @@ pub(crate) fn run(args: &Args) -> ExitCode {
             let most = Term::MAX_VALUE_BYTES;
             CliError::Usage(format!("--value: the text has more than {most} bytes; shorten it")).report()
         }
-        Ok(()) => {
-            let code = supervise::front(&args.signals, Workload::Service);
+        Ok(()) => supervise::front(&args.signals, Workload::Service, || {
             args.health_file.iter().for_each(|file| health::withdraw(file));
-            code
-        }
+        }),
         Err(error) => error.report(),
     }
 }
@@ -141,6 +140,7 @@ impl Args {
     }
 
     async fn elect(&self, name: &LockName, keeper: &mut Keeper) -> Result<ExitCode, CliError> {
+        self.warn_of_missing_program(keeper);
         // A candidate waits for a quorum. If it exited, a service manager would only start it again.
         let builder = self.source.builder()?.start_without_quorum().holder_pid(keeper.front_pid());
         let locks = keeper.unless_interrupted(|| builder.clone().build()).await??;
@@ -162,6 +162,14 @@ impl Args {
         reporter.flush().await;
         locks.shutdown(Duration::from_secs(1)).await;
         result
+    }
+
+    /// A standby would notice it only at the failover. It is no error, because the program may be installed until then.
+    fn warn_of_missing_program(&self, keeper: &mut Keeper) {
+        let Some(program) = self.words.first().and_then(|program| program.to_str()) else { return };
+        if let Err(why) = executable::require(program, "install it, or correct the command") {
+            keeper.warn(format!("this candidate will fail when it leads: {why}"));
+        }
     }
 
     async fn campaign(

@@ -1,10 +1,10 @@
 //! How the command ends: exit codes and error messages.
 
-use std::fmt;
 use std::future::Future;
 use std::io::{self, Write as _};
 use std::process::ExitCode;
 use std::time::Duration;
+use std::{env, fmt};
 
 use redlock::node::NodeError;
 use redlock::{AcquireError, BuildError};
@@ -12,6 +12,8 @@ use rustix::io::Errno;
 use tracing::Level;
 
 use crate::output;
+use crate::source::PASSWORD;
+use crate::supervise::LOCK_NAME;
 use crate::telemetry::log;
 use crate::terminal;
 
@@ -33,9 +35,8 @@ pub(crate) const HELP: &str = "Exit codes: 0 success, 1 failure, 64 usage, 69 no
 /// Prints what clap reports: an error, or the help or version that was asked for.
 pub(crate) fn print_clap(error: &clap::Error) -> ExitCode {
     let text = error.to_string();
-    let hidden = std::env::args_os()
-        .skip(1)
-        .fold(text.clone(), |text, word| without_login(text, &word.to_string_lossy()));
+    let hidden =
+        env::args_os().skip(1).fold(text.clone(), |text, word| without_login(text, &word.to_string_lossy()));
     let escaped = terminal::escape(&hidden);
     if escaped == text {
         // Clap colours its text.
@@ -176,9 +177,20 @@ impl CliError {
     /// Prints the message and returns the exit code.
     pub(crate) fn report(self) -> ExitCode {
         if !matches!(self, Self::Interrupted(_)) {
-            tell(Level::ERROR, self.message());
+            tell(Level::ERROR, format_args!("{}{}", self.message(), nested_login_hint(self.message())));
         }
         self.exit_code()
+    }
+}
+
+/// Explains a missing login under another `run` or `elect`, which has removed the password from the environment.
+fn nested_login_hint(message: &str) -> &'static str {
+    let is_nested = env::var_os(LOCK_NAME).is_some() && env::var_os(PASSWORD).is_none();
+    match is_nested && message.contains("NOAUTH") {
+        true => {
+            "; the outer redlock does not pass REDLOCK_PASSWORD on to its command, so set REDLOCK_PASSWORD_FILE instead"
+        }
+        false => "",
     }
 }
 

@@ -18,6 +18,7 @@ mod init;
 mod leading;
 mod list;
 mod man;
+mod mounts;
 mod nodes;
 mod observe;
 mod output;
@@ -60,6 +61,8 @@ enum Command {
     ElectCheck(elect::CheckProcessArgs),
     #[command(name = "exec-command", hide = true)]
     Exec(supervise::ExecArgs),
+    #[command(hide = true)]
+    Witness,
     Leading(leading::Args),
     Observe(observe::Args),
     Init(init::Args),
@@ -94,6 +97,7 @@ fn main() -> ExitCode {
         Command::ElectKeeper(args) => elect::run_keeper(&args),
         Command::ElectCheck(args) => elect::run_check_process(&args),
         Command::Exec(args) => supervise::exec(args),
+        Command::Witness => supervise::witness(),
         Command::Leading(args) => leading::run(&args),
         Command::Observe(args) => observe::run(args),
         Command::Init(args) => init::run(args),

@@ -15,7 +15,7 @@ use crate::duration;
 use crate::exit::{self, CliError};
 use crate::source::LockSource;
 use crate::supervise::{self, EndReason, Job, Keeper, Margins, Outcome, SignalArgs, Workload};
-use crate::telemetry::TelemetryArgs;
+use crate::telemetry::{TelemetryArgs, log};
 use crate::typed::Lenient;
 pub(crate) use explain::warn_of_self_deadlock;
 
@@ -36,7 +36,7 @@ pub(crate) use explain::warn_of_self_deadlock;
 /// Signals are passed on to the command. TERM, INT and QUIT ask it to stop, also behind `sh -c`. It has no time limit for that, unless you
 /// give --stop-timeout. These signals end the wait for the lock, and so do HUP, USR1, USR2 and ALRM.
 ///
-/// Ctrl-C on a terminal reaches its whole process group. A command that is stopped with Ctrl-Z keeps its
+/// On a terminal, keys and pipelines work as under flock(1). A command that is stopped with Ctrl-Z keeps its
 /// lock. redlock cannot stop a process of another user, so write `sudo redlock run NAME COMMAND`, not `redlock run NAME sudo COMMAND`.
 /// Nor can it stop work that the command has started elsewhere, as with curl, ssh or `docker exec`.
 #[derive(Debug, clap::Args)]
@@ -146,7 +146,7 @@ pub(crate) struct Args {
 pub(crate) fn run(args: &Args) -> ExitCode {
     args.telemetry.start_log(args.verbose);
     match args.lock_name() {
-        Ok(_) => supervise::front(&args.signals, Workload::Job),
+        Ok(_) => supervise::front(&args.signals, Workload::Job, || ()),
         Err(error) => error.report(),
     }
 }
@@ -264,7 +264,9 @@ impl Args {
 
     /// Prints nothing by default, like `flock`.
     fn not_acquired(&self, why: &str) -> ExitCode {
-        if self.verbose {
+        if log::is_on() {
+            exit::say(format_args!("the command is skipped: {why}"));
+        } else if self.verbose {
             exit::say(why);
         }
         self.conflict_exit_code.into()

@@ -4,11 +4,17 @@
 //!
 //! * The **front** is the process that the user called. It forwards signals to the keeper, is suspended with the command, and
 //!   exits with the command's exit code.
-//! * The **keeper** is its child. It holds the lock, starts the command, and waits until everything of the command has ended. It has a
-//!   process group of its own, so signals to the front's group do not reach it, and it renews the lock while the front is stopped.
+//! * The **keeper** is its child. It holds the lock, starts the command, and waits until everything of the command has ended. It runs outside of
+//!   the front's process group, so signals to that group do not reach it, and it renews the lock while the front is stopped.
 //!   When the front dies, the socket between them closes. The keeper then kills the command at once and releases the lock.
-//! * The **command** first asks the kernel to kill it when the keeper dies. Then it takes the terminal and calls `exec`. If stdin
-//!   is not the terminal, the command gets the terminal only when it asks for it.
+//! * The **command** first asks the kernel to kill it when the keeper dies, and then calls `exec`.
+//!
+//! On a terminal, the command of `run` stays in the caller's process group, as under flock(1). So it shares the terminal with
+//! scripts and pipelines. The keeper waits in that group too, and leaves the session once it has started the command. A fourth
+//! process, the [`witness`], tells which signals the command has got without the keeper.
+//!
+//! Otherwise the command has a group of its own, because only that reaches its workers where `/proc` does not show them.
+//! It takes the terminal at its start. In a pipeline, it gets the terminal only when it asks for it.
 //!
 //! On Linux, orphans of the command become children of the keeper, or of the front if the keeper is dead (`PR_SET_CHILD_SUBREAPER`).
 //! This includes processes that have started a session of their own. So keeper and front can find every process of the command, and
@@ -40,6 +46,7 @@ mod rule;
 mod signals;
 mod stop;
 mod supervisor;
+mod witness;
 
 use std::ffi::OsString;
 use std::process::Command;
@@ -56,6 +63,7 @@ pub(crate) use rule::Workload;
 pub(crate) use signals::Signals;
 pub(crate) use signals::without_signals;
 pub(crate) use supervisor::{EndReason, Outcome};
+pub(crate) use witness::witness;
 
 /// This very program, even if its file has been replaced since it started.
 pub(crate) fn this_program() -> std::io::Result<Command> {

@@ -4,12 +4,14 @@ pub(crate) mod log;
 #[cfg(feature = "metrics")]
 mod metrics_file;
 
-use std::path::PathBuf;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use redlock::LockName;
+use rustix::io::Errno;
 use tokio::time::{sleep, timeout};
 
 use crate::exit::{self, CliError};
@@ -29,7 +31,7 @@ pub(crate) struct TelemetryArgs {
     /// Write metrics to this file, for node_exporter's textfile collector (*.prom)
     ///
     /// Counters continue from run to run. Each name needs its own file, and its metrics have the label lock="NAME". The alerts in examples/deploy
-    /// use these metrics.
+    /// use these metrics. Every user may read the file. A full disk causes only a warning.
     #[arg(long, value_name = "FILE")]
     metrics_file: Option<PathBuf>,
     /// Write a log to stderr, as text or JSON lines; with --verbose it includes failed attempts
@@ -55,8 +57,8 @@ impl TelemetryArgs {
         self.start_log(verbose);
         let metrics = self.start_metrics(name).await?;
         let result = work.await;
-        if let Some((file, thread)) = metrics {
-            let written = thread.run(move || write(&file, MetricsFile::write_last));
+        if let Some((writer, thread)) = metrics {
+            let written = thread.run(move || lock(&writer).write(MetricsFile::write_last));
             let _ = timeout(WRITE_TIMEOUT, written).await;
         }
         result
@@ -66,14 +68,14 @@ impl TelemetryArgs {
     async fn start_metrics(
         &self,
         name: &LockName,
-    ) -> Result<Option<(Arc<Mutex<MetricsFile>>, FileThread)>, CliError> {
+    ) -> Result<Option<(Arc<Mutex<Writer>>, FileThread)>, CliError> {
         let Some(path) = &self.metrics_file else { return Ok(None) };
         let refused = |why| CliError::Misconfigured(format!("--metrics-file: {}: {why}", path.display()));
-        let file = Arc::new(Mutex::new(MetricsFile::create(path, name).map_err(refused)?));
-        let shared = Arc::clone(&file);
+        let file = MetricsFile::create(path, name).map_err(refused)?;
+        let writer = Arc::new(Mutex::new(Writer { file, path: path.clone(), is_failing: false }));
+        let shared = Arc::clone(&writer);
         let thread = FileThread::start("--metrics-file")?;
-        let first = thread.run(move || shared.lock().unwrap_or_else(PoisonError::into_inner).write());
-        match timeout(WRITE_TIMEOUT, first).await {
+        match timeout(WRITE_TIMEOUT, thread.run(move || lock(&shared).write_first())).await {
             Ok(Ok(written)) => written.map_err(refused)?,
             _ => exit::warn(format_args!(
                 "--metrics-file: {}: not written within {WRITE_TIMEOUT:?}; going on. Check that it is a regular file, \
@@ -81,25 +83,82 @@ impl TelemetryArgs {
                 path.display()
             )),
         }
-        let (shared, writer) = (Arc::clone(&file), thread.clone());
+        let (shared, queue) = (Arc::clone(&writer), thread.clone());
         tokio::spawn(async move {
             // The first write comes early, so that the file soon shows that the lock is held.
             let mut pause = WRITE_INTERVAL / 5;
             loop {
                 sleep(pause).await;
                 pause = WRITE_INTERVAL;
-                let file = Arc::clone(&shared);
-                let _ = writer.run(move || write(&file, MetricsFile::write)).await;
+                let writer = Arc::clone(&shared);
+                let _ = queue.run(move || lock(&writer).write(MetricsFile::write)).await;
             }
         });
-        Ok(Some((file, thread)))
+        Ok(Some((writer, thread)))
     }
 }
 
-fn write(file: &Mutex<MetricsFile>, write: fn(&mut MetricsFile) -> Result<(), String>) {
-    if let Err(why) = write(&mut file.lock().unwrap_or_else(PoisonError::into_inner)) {
-        tracing::warn!(target: "redlock::command", why, "metrics were not written");
+/// Writes the file of metrics, and warns once for each series of failures.
+struct Writer {
+    file: MetricsFile,
+    path: PathBuf,
+    is_failing: bool,
+}
+
+impl Writer {
+    /// Fails only for a wrong path. A disk that is full or broken must not stop the job, which may be its clean-up.
+    fn write_first(&mut self) -> Result<(), String> {
+        let written = self.file.write();
+        match &written {
+            Err(error) if is_wrong_path(error, &self.path) => {
+                return Err(format!("{error}{}", advice(error)));
+            }
+            _ => self.note(written),
+        }
+        Ok(())
     }
+
+    fn write(&mut self, write: fn(&mut MetricsFile) -> io::Result<()>) {
+        let written = write(&mut self.file);
+        self.note(written);
+    }
+
+    fn note(&mut self, written: io::Result<()>) {
+        let was_failing = std::mem::replace(&mut self.is_failing, written.is_err());
+        if let (Err(error), false) = (written, was_failing) {
+            let (path, advice) = (self.path.display(), advice(&error));
+            exit::warn(format_args!("--metrics-file: {path}: metrics were not written: {error}{advice}"));
+        }
+    }
+}
+
+fn is_wrong_path(error: &io::Error, path: &Path) -> bool {
+    match Errno::from_io_error(error) {
+        // A file system turns read-only after an error of its disk.
+        Some(Errno::ROFS) => !path.exists(),
+        Some(
+            Errno::NOENT
+            | Errno::NOTDIR
+            | Errno::ISDIR
+            | Errno::LOOP
+            | Errno::NAMETOOLONG
+            | Errno::ACCESS
+            | Errno::PERM,
+        ) => true,
+        _ => error.kind() == ErrorKind::InvalidData,
+    }
+}
+
+fn advice(error: &io::Error) -> &'static str {
+    match error.kind() {
+        ErrorKind::StorageFull | ErrorKind::QuotaExceeded => "; make room there",
+        ErrorKind::ReadOnlyFilesystem => "; under systemd, add its directory to ReadWritePaths",
+        _ => "",
+    }
+}
+
+fn lock(writer: &Mutex<Writer>) -> MutexGuard<'_, Writer> {
+    writer.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Stands in where metrics are not built in.
@@ -108,15 +167,15 @@ struct MetricsFile;
 
 #[cfg(not(feature = "metrics"))]
 impl MetricsFile {
-    fn create(_: &std::path::Path, _: &LockName) -> Result<Self, String> {
+    fn create(_: &Path, _: &LockName) -> Result<Self, String> {
         Err("this redlock was built without metrics: install it with `cargo install --path redlock-cli --locked`".to_owned())
     }
 
-    fn write(&mut self) -> Result<(), String> {
+    fn write(&mut self) -> io::Result<()> {
         Ok(())
     }
 
-    fn write_last(&mut self) -> Result<(), String> {
+    fn write_last(&mut self) -> io::Result<()> {
         Ok(())
     }
 }

@@ -103,7 +103,7 @@ impl Report {
     }
 
     pub(super) fn write(&self, file: &Path) -> io::Result<()> {
-        atomic_file::replace(file, format!("{self}\n").as_bytes())
+        atomic_file::replace(file, format!("{self}\n").as_bytes(), None)
     }
 
     /// The role of a healthy candidate, or why it is unhealthy. Read `now` after the file.

@@ -10,6 +10,7 @@ use redlock::{AcquireError, LockGuard, LockName, Locks};
 use tokio::time::sleep;
 
 use super::Args;
+use crate::telemetry::log;
 use crate::{exit, supervise};
 
 impl Args {
@@ -60,7 +61,7 @@ impl Args {
     }
 
     pub(super) async fn explain_skip(&self, locks: &Locks, name: &LockName) -> String {
-        if self.verbose
+        if (self.verbose || log::is_on())
             && self.once_per.is_some()
             && let Ok(Some(period)) = locks.period(name).await
         {
@@ -76,7 +77,8 @@ impl Args {
             None => {}
         }
         // The nodes are asked only if somebody reads the result.
-        let view = if self.explains() { locks.look(name.as_bytes()).await.ok() } else { None };
+        let view =
+            if self.explains() || log::is_on() { locks.look(name.as_bytes()).await.ok() } else { None };
         let is_reserved = view.as_ref().is_some_and(|view| view.is_free() && view.waiters() > Some(0));
         let is_free = view.as_ref().is_some_and(|view| view.is_free());
         match view.and_then(|view| view.holder()) {

@@ -14,7 +14,8 @@ use std::path::{Path, PathBuf};
 use redlock::backend::file::FileConfig;
 use rustix::process::geteuid;
 
-use crate::exit::CliError;
+use crate::exit::{self, CliError};
+use crate::mounts::{self, Mount};
 
 const PREFERRED: &str = "/run/lock";
 /// For systems without `/run/lock`, or where only root may write there.
@@ -23,7 +24,16 @@ const FALLBACK: &str = "/var/tmp";
 /// This user's directory for locks. It is created if it is missing.
 pub(super) fn directory() -> Result<FileConfig, CliError> {
     let user = geteuid().as_raw();
-    let directory = parent_directory(user).join(format!("redlock-{user}"));
+    let parent = parent_directory(user);
+    let directory = parent.join(format!("redlock-{user}"));
+    let [own, first] = ["self", "1"].map(|process| mounts::containing(parent, process));
+    if own.is_some_and(|own| is_private_mount(parent, &own, first.as_ref())) {
+        exit::warn(format_args!(
+            "--local: this process has a private {}, as with systemd's PrivateTmp, so processes outside do not see its locks \
+             and can hold them too; give all of them --nodes file:///DIRECTORY with a directory that they share",
+            parent.display()
+        ));
+    }
     match ensure_private(&directory, user) {
         Ok(()) => Ok(FileConfig::new(directory)),
         Err(why) => Err(CliError::Misconfigured(format!("--local: {}: {why}", directory.display()))),
@@ -35,6 +45,21 @@ fn parent_directory(user: u32) -> &'static Path {
     let may_write = symlink_metadata(PREFERRED)
         .is_ok_and(|found| found.is_dir() && (user == 0 || found.mode() & 0o1002 == 0o1002));
     Path::new(if may_write { PREFERRED } else { FALLBACK })
+}
+
+/// Whether other processes of the machine have another folder at this path. `first` is its mount in the first process,
+/// unless `/proc` hides that.
+fn is_private_mount(path: &Path, own: &Mount, first: Option<&Mount>) -> bool {
+    let place = |mount: &Mount| {
+        (mount.device.clone(), mount.root.join(path.strip_prefix(&mount.point).unwrap_or(path)))
+    };
+    let is_of_systemd = own.root.to_string_lossy().contains("/systemd-private-");
+    let differs = match first {
+        Some(first) => place(first) != place(own),
+        // PrivateTmp=disconnected mounts a file system in memory.
+        None => path == Path::new(FALLBACK) && own.file_system.starts_with("tmpfs "),
+    };
+    own.point == path && (is_of_systemd || differs)
 }
 
 /// Creates the directory if it is missing, and refuses one that another user can change.
@@ -64,6 +89,28 @@ mod tests {
     use std::os::unix::fs::{PermissionsExt as _, symlink};
 
     use super::*;
+
+    #[test]
+    fn private_mount_is_recognised() {
+        let mount = |device: &str, root: &str, point: &str, kind: &str| Mount {
+            device: device.into(),
+            root: root.into(),
+            point: point.into(),
+            file_system: format!("{kind} none rw"),
+        };
+        let (disk, memory) = (mount("8:1", "/", "/", "ext4"), mount("0:9", "/", FALLBACK, "tmpfs"));
+        let (same, unit) = (
+            mount("8:1", FALLBACK, FALLBACK, "ext4"),
+            mount("8:1", "/var/tmp/systemd-private-a/tmp", FALLBACK, "ext4"),
+        );
+        let is_private = |own, first| is_private_mount(Path::new(FALLBACK), own, first);
+        assert!(is_private(&unit, None) && is_private(&memory, Some(&disk)) && is_private(&memory, None));
+        assert!(
+            !is_private(&disk, None)
+                && !is_private(&same, Some(&disk))
+                && !is_private(&memory, Some(&memory))
+        );
+    }
 
     #[test]
     fn only_a_private_directory_is_accepted() {

@@ -42,6 +42,6 @@ fn prepare(args: &Args) -> io::Result<()> {
     if getppid() != Pid::from_raw(args.keeper) {
         return Err(io::Error::other("the process that holds the lock has exited"));
     }
-    foreground::pass_if_stdin_is_terminal(Pid::from_raw(args.front_group), foreground::own_group());
+    foreground::pass_outside_pipeline(Pid::from_raw(args.front_group), foreground::own_group());
     foreground::unblock_sigttou()
 }

@@ -5,6 +5,7 @@ use std::io;
 
 use nix::sys::signal::{SigSet, Signal};
 use nix::unistd::{getpgid, getpgrp, getppid};
+use rustix::fs::{FileType, Stat, fstat};
 use rustix::process::Pid;
 use rustix::termios::{isatty, tcgetpgrp, tcsetpgrp};
 
@@ -54,9 +55,14 @@ pub(super) fn pass(from: Option<Pid>, to: Option<Pid>) -> bool {
     is(from) && controlling_terminal().zip(to).is_some_and(|(terminal, to)| tcsetpgrp(&terminal, to).is_ok())
 }
 
-/// Does the same only if stdin is the terminal. A command that reads something else may never need the terminal, and others might.
-pub(super) fn pass_if_stdin_is_terminal(from: Option<Pid>, to: Option<Pid>) {
-    if isatty(io::stdin()) {
+/// Does the same only if stdin is the terminal, and no output goes to a pipe. Other programs of a pipeline may need the terminal.
+pub(super) fn pass_outside_pipeline(from: Option<Pid>, to: Option<Pid>) {
+    let is_pipe =
+        |found: Stat| matches!(FileType::from_raw_mode(found.st_mode), FileType::Fifo | FileType::Socket);
+    if isatty(io::stdin())
+        && !fstat(io::stdout()).is_ok_and(is_pipe)
+        && !fstat(io::stderr()).is_ok_and(is_pipe)
+    {
         pass(from, to);
     }
 }

@@ -1,5 +1,7 @@
 //! The process that the user called.
 
+mod caller;
+
 use std::env;
 use std::io::{self, ErrorKind};
 use std::os::fd::OwnedFd;
@@ -10,22 +12,22 @@ use std::time::Duration;
 
 use redlock::Instant;
 use rustix::io::Errno;
-use rustix::process::{
-    Pid, Resource, Signal, WaitOptions, WaitStatus, getpid, getrlimit, kill_current_process_group,
-    kill_process, wait,
-};
+use rustix::process::{Pid, Resource, Signal, WaitOptions, WaitStatus, getrlimit, wait};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
 use super::channel::{self, Channel};
-use super::messages::{ToFront, ToKeeper};
+use super::messages::ToFront;
 use super::notify::Notifier;
 use super::options::SignalArgs;
-use super::process::Process;
+use super::process::{self, Process};
 use super::rule::{self, Workload};
-use super::signals::Signals;
+use super::signals::{SignalSet, Signals, without_signals};
+use super::witness::Witness;
 use super::{adopt_orphans, descendants, foreground, this_program};
 use crate::exit::{self, CliError};
+use crate::telemetry::log;
+use caller::Death;
 
 /// The shortest pause between two checks of the keeper.
 const MIN_PAUSE: Duration = Duration::from_millis(10);
@@ -38,23 +40,29 @@ const MIN_OPEN_FILES: u64 = 15;
 /// The exit code of a Rust program that has panicked.
 const PANICKED: u8 = 101;
 
-/// Starts the keeper, which is a hidden subcommand with the same arguments, and exits as it does.
-pub(crate) fn front(options: &SignalArgs, workload: Workload) -> ExitCode {
+/// Starts the keeper, which is a hidden subcommand with the same arguments, and exits as it does. Calls `clean_up` before
+/// that, because the process may die of a signal instead.
+pub(crate) fn front(options: &SignalArgs, workload: Workload, clean_up: impl FnOnce()) -> ExitCode {
     if let Some(limit) = getrlimit(Resource::Nofile).current.filter(|&limit| limit < MIN_OPEN_FILES) {
         return CliError::Misconfigured(format!(
             "the limit of {limit} open files is too low; raise it: ulimit -n 1024"
         ))
         .report();
     }
-    exit::block_on_supervising(async {
+    let mut death = None;
+    let code = exit::block_on_supervising(async {
         options.rule(workload)?;
         require_proc()?;
-        let keeper = match workload {
-            Workload::Job => "run-keeper",
-            Workload::Service => "elect-keeper",
-        };
-        run(keeper, options.stop_timeout).await
-    })
+        let code;
+        (code, death) = run(workload, options.stop_timeout).await?;
+        Ok(code.into())
+    });
+    clean_up();
+    if let Some(death) = death {
+        log::flush();
+        death.die();
+    }
+    code
 }
 
 /// Refuses to run a command whose processes could not be found, and so could outlive the lock.
@@ -69,18 +77,24 @@ fn require_proc() -> Result<(), CliError> {
     Ok(())
 }
 
-async fn run(keeper: &str, stop_timeout: Option<Duration>) -> Result<ExitCode, CliError> {
+async fn run(workload: Workload, stop_timeout: Option<Duration>) -> Result<(u8, Option<Death>), CliError> {
     adopt_orphans();
-    let mut signals = Signals::catch_handled()?;
+    let (witness, signals) = without_signals(|| {
+        // Without a witness, the command gets a group of its own.
+        let witness = foreground::has_terminal().then(Witness::start).and_then(Result::ok);
+        (witness.unwrap_or_default(), Signals::catch_handled())
+    });
+    let mut signals = signals?;
     let mut children = signal(SignalKind::child())?;
-    let mut front = Front::start(keeper, stop_timeout)?;
+    let mut front = Front::start(workload, stop_timeout, witness, signals.ignored())?;
     // The keeper and the command must inherit the ignored signals, so handlers are installed after the start.
     signals.catch_ignored()?;
     loop {
         front.reap();
         front.handle_messages();
         if let (Some(status), true) = (front.keeper_status, front.channel.is_closed()) {
-            return Ok(front.finish(status));
+            let code = front.finish(status)?;
+            return Ok((code, front.death(code)));
         }
         front.notice_a_stop();
         front.ping_watchdog();
@@ -88,7 +102,7 @@ async fn run(keeper: &str, stop_timeout: Option<Duration>) -> Result<ExitCode, C
         tokio::select! {
             biased;
             () = front.channel.wait(), if !front.channel.is_closed() => {}
-            signal = signals.next() => front.send(signal),
+            signal = signals.next() => front.forward(signal),
             _ = children.recv() => {}
             () = sleep(pause) => front.check_keeper(),
         }
@@ -110,18 +124,47 @@ struct Front {
     catching_up_until: Instant,
     is_lost: bool,
     notifier: Option<Notifier>,
+    /// The id of the running command, and of its own process group if it has one.
+    command: Option<Pid>,
+    /// Whether the command starts in the group of this process.
+    shares_group: bool,
+    witness: Witness,
+    had_terminal: bool,
+    /// The signals that this process ignored at its start.
+    ignored: SignalSet,
+    /// How many SIGCONT the keeper was sent.
+    resumes: u64,
+    /// That number at the last suspension.
+    suspended_at: Option<u64>,
+    /// Whether the whole group got SIGTSTP, and no SIGCONT since.
+    is_group_suspended: bool,
+    /// The signal of a key that has killed the last command, while that had the terminal.
+    typed: Option<i32>,
 }
 
 impl Front {
-    fn start(keeper: &str, stop_timeout: Option<Duration>) -> io::Result<Self> {
+    fn start(
+        workload: Workload,
+        stop_timeout: Option<Duration>,
+        witness: Witness,
+        ignored: SignalSet,
+    ) -> io::Result<Self> {
         let (ours, theirs) = UnixStream::pair()?;
         let mut program = this_program()?;
         let notifier = Notifier::start(&mut program, stop_timeout);
+        // A keeper that has left the session could not start the command of a second term in it.
+        let shares_group = workload == Workload::Job && witness.is_running() && process::shows_all();
+        if !shares_group {
+            program.process_group(0);
+        }
+        let keeper = match workload {
+            Workload::Job => "run-keeper",
+            Workload::Service => "elect-keeper",
+        };
         let child = program
             .arg(keeper)
             .args(env::args_os().skip(2))
             .stdin(Stdio::from(OwnedFd::from(theirs)))
-            .process_group(0)
             .spawn()?;
         // The keeper's end of the socket must close when the keeper ends.
         drop(program);
@@ -130,9 +173,8 @@ impl Front {
             Err(error) if error.kind() == ErrorKind::BrokenPipe => {}
             sent => sent?,
         }
-        let keeper = i32::try_from(child.id()).ok().and_then(Pid::from_raw);
         Ok(Self {
-            keeper: keeper.ok_or(ErrorKind::InvalidData)?,
+            keeper: Pid::from_child(&child),
             channel: Channel::new(ours)?,
             keeper_status: None,
             until: None,
@@ -141,6 +183,15 @@ impl Front {
             catching_up_until: Instant::from_nanos(0),
             is_lost: false,
             notifier,
+            command: None,
+            shares_group,
+            witness,
+            had_terminal: foreground::has_terminal(),
+            ignored,
+            resumes: 0,
+            suspended_at: None,
+            is_group_suspended: false,
+            typed: None,
         })
     }
 
@@ -155,34 +206,22 @@ impl Front {
                 }
                 Some(ToFront::Standby) => self.notifier.iter().for_each(Notifier::standby),
                 Some(ToFront::Stopping) => self.notifier.iter().for_each(Notifier::stopping),
-                Some(ToFront::Free) => self.until = None,
+                Some(ToFront::Started(pid)) => {
+                    (self.command, self.typed) = (Pid::from_raw(pid), None);
+                    self.witness.set_has_command(true);
+                }
+                Some(ToFront::Free) => {
+                    self.witness.set_has_command(false);
+                    self.reclaim_terminal();
+                    (self.until, self.command) = (None, None);
+                }
                 Some(ToFront::Say(text)) => exit::say(text),
                 Some(ToFront::Warn(text)) => exit::warn(text),
-                Some(ToFront::Stopped(number)) => self.stop(number),
+                Some(ToFront::Stopped { number, resumes }) => self.suspend(number, resumes),
+                Some(ToFront::Typed(number)) => self.typed = Some(number),
                 None => {}
             }
         }
-    }
-
-    /// Stops like the command, so that the caller notices.
-    fn stop(&mut self, number: i32) {
-        // The first process of a PID namespace cannot stop itself.
-        if std::process::id() == 1 || descendants::is_orphaned_group() {
-            // No shell could continue this process. The kernel ignores Ctrl-Z in such a group, so the command goes on too.
-            if number == Signal::TSTP.as_raw() {
-                self.send(Signal::CONT);
-            }
-            return;
-        }
-        // A terminal would have stopped the whole group: a pipeline or a script. After SIGCONT the program goes on here.
-        let _ = match foreground::has_terminal() {
-            true => kill_current_process_group(Signal::STOP),
-            false => kill_process(getpid(), Signal::STOP),
-        };
-    }
-
-    fn send(&mut self, signal: Signal) {
-        self.channel.send(&ToKeeper(signal).to_string());
     }
 
     fn ping_watchdog(&mut self) {
@@ -234,32 +273,35 @@ impl Front {
     }
 
     /// Makes sure that nothing is left running, and returns the exit code.
-    fn finish(mut self, keeper: WaitStatus) -> ExitCode {
+    fn finish(&mut self, keeper: WaitStatus) -> Result<u8, CliError> {
         // A keeper that died without saying that the lock is free has not released it.
         let code = keeper.exit_status().and_then(|code| u8::try_from(code).ok());
-        self.is_lost |= code.is_none_or(|code| code == PANICKED) && self.until.is_some();
+        self.is_lost |=
+            code.is_none_or(|code| code == PANICKED) && (self.until.is_some() || self.command.is_some());
         if self.is_lost {
-            match &kill_orphans()[..] {
+            let refused = kill_orphans(self.command);
+            self.reclaim_terminal();
+            match &refused[..] {
                 [] => exit::warn("the process that held the lock was killed, and the command with it"),
                 refused => exit::warn(descendants::cannot_kill(refused)),
             }
-            return exit::TRY_LATER.into();
+            return Ok(exit::TRY_LATER);
         }
-        // Ctrl-C reaches the whole group, and so the keeper until it has a group of its own.
+        // Ctrl-C reaches the whole group, and so the keeper until it has caught signals or left the group.
         let signal = keeper
             .terminating_signal()
             .filter(|&number| Signal::from_named_raw(number).is_some_and(rule::is_fatal));
-        match code.or_else(|| signal.map(exit::signal_code)) {
-            Some(code) => code.into(),
-            None => CliError::Internal("the process that waited for the lock was killed".to_owned()).report(),
-        }
+        code.or_else(|| signal.map(exit::signal_code))
+            .ok_or_else(|| CliError::Internal("the process that waited for the lock was killed".to_owned()))
     }
 }
 
-/// Kills and collects every process below this one. Returns those that may not be killed.
-pub(crate) fn kill_orphans() -> Vec<String> {
+/// Kills and collects every process below this one. Returns those that may not be killed. The command's
+/// process group may have workers that `/proc` hides.
+pub(crate) fn kill_orphans(group: Option<Pid>) -> Vec<String> {
     let mut killer = descendants::Killer::default();
     loop {
+        group.into_iter().for_each(descendants::kill_group);
         let delivery = killer.kill_all();
         match wait(WaitOptions::NOHANG) {
             Err(Errno::CHILD) => return Vec::new(),

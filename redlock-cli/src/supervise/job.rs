@@ -10,7 +10,7 @@ use std::time::Duration;
 use redlock::{FencingToken, LockName};
 use rustix::process::Pid;
 
-use super::this_program;
+use super::{foreground, this_program};
 use crate::source::PASSWORD;
 
 /// The variable that tells a command the name of its lock.
@@ -55,7 +55,7 @@ impl Job {
         Self { max_time: limit.filter(|limit| !limit.is_zero()), ..self }
     }
 
-    /// Starts the command in a new process group and returns the group's id.
+    /// Starts the command and returns its id. It gets a new process group, unless the keeper is in the front's group.
     pub(super) fn start(&self, token: Option<FencingToken>, front_group: Option<Pid>) -> io::Result<Pid> {
         let mut program = this_program()?;
         program
@@ -65,8 +65,10 @@ impl Job {
             .arg("--")
             .args(&self.command_line)
             .env(LOCK_NAME, &self.lock_name)
-            .env_remove(PASSWORD)
-            .process_group(0);
+            .env_remove(PASSWORD);
+        if foreground::own_group() != front_group {
+            program.process_group(0);
+        }
         let numbers = [
             (FENCING_TOKEN, token.map(|token| token.get().to_string())),
             (SLOT, self.slot.map(|slot| slot.to_string())),
@@ -78,8 +80,6 @@ impl Job {
                 None => program.env_remove(variable),
             };
         }
-        let child = program.spawn()?;
-        let group = i32::try_from(child.id()).ok().and_then(Pid::from_raw);
-        group.ok_or_else(|| io::ErrorKind::InvalidData.into())
+        Ok(Pid::from_child(&program.spawn()?))
     }
 }

@@ -15,8 +15,9 @@ use tokio::time::sleep;
 use super::channel::{self, Channel};
 use super::messages::{ToFront, ToKeeper};
 use super::options::SignalArgs;
+use super::process::Process;
 use super::rule::{Context, Meaning, Rule, Workload};
-use super::signals::Signals;
+use super::signals::{SignalSet, Signals};
 use super::{adopt_orphans, descendants, foreground, notify};
 use crate::exit::{self, CliError};
 
@@ -26,13 +27,24 @@ pub(crate) struct Keeper {
     front_group: Option<Pid>,
     rule: Rule,
     stop_timeout: Option<Duration>,
-    had_terminal: bool,
+    /// How many SIGCONT the front has passed on.
+    resumes: u64,
+    /// Set once this process has left the front's group.
+    unpaired: Option<Unpaired>,
     /// Until when the command may run.
     until: Option<Instant>,
     /// The value of `until` that the front was last told.
     reported: Option<Instant>,
     /// `killall redlock` signals the keeper as well as the front, which forwards the signal. So the keeper itself ignores it.
     signals: Signals,
+}
+
+/// `killall redlock` signals the witness too, so the front takes it for a signal to the group. Only that one also reaches the
+/// keeper. These signals wait for their counterpart, which may come before or after them.
+#[derive(Default)]
+struct Unpaired {
+    reported: SignalSet,
+    received: SignalSet,
 }
 
 impl Keeper {
@@ -49,7 +61,8 @@ impl Keeper {
             front_group: foreground::parent_group()?,
             rule: options.rule(workload)?,
             stop_timeout: options.stop_timeout,
-            had_terminal: foreground::has_terminal(),
+            resumes: 0,
+            unpaired: None,
             until: None,
             reported: None,
             signals: Signals::catch_handled()?,
@@ -90,7 +103,7 @@ impl Keeper {
                     }
                 }
             }
-            self.send(&ToFront::Stopped(Signal::TSTP.as_raw()));
+            self.report_stop(Signal::TSTP.as_raw());
             self.wait_as_standby(Meaning::Resume).await?;
         }
     }
@@ -99,10 +112,10 @@ impl Keeper {
     /// signals are ignored here, so that a standby keeps its place in the queue.
     async fn wait_as_standby(&mut self, wanted: Meaning) -> Result<(), CliError> {
         loop {
-            let signal = self.next().await.ok_or(CliError::Interrupted(ExitCode::FAILURE))?;
-            match self.meaning(signal, None) {
+            let received = self.next().await.ok_or(CliError::Interrupted(ExitCode::FAILURE))?;
+            match self.meaning(received, None) {
                 Meaning::Stop | Meaning::Fatal => {
-                    return Err(CliError::Interrupted(exit::signal_code(signal.as_raw()).into()));
+                    return Err(CliError::Interrupted(exit::signal_code(received.signal.as_raw()).into()));
                 }
                 meaning if meaning == wanted => return Ok(()),
                 _ => {}
@@ -111,21 +124,28 @@ impl Keeper {
     }
 
     /// The meaning of a signal at this moment, with the id of the command if it runs.
-    pub(super) fn meaning(&self, signal: Signal, command: Option<Pid>) -> Meaning {
-        let is_ignored = self.signals.was_ignored(signal)
+    pub(super) fn meaning(&self, received: ToKeeper, command: Option<Pid>) -> Meaning {
+        let ToKeeper { signal, has_hung_up, .. } = received;
+        let is_ignored = self.signals.ignored().contains(signal)
             && command
                 .and_then(descendants::find)
                 .is_none_or(|command| command.is_hidden || command.ignored.contains(signal));
-        let has_hung_up = self.had_terminal && !foreground::has_terminal();
         self.rule.meaning(signal, Context { is_ignored, has_hung_up })
     }
 
     /// The next signal that the front has received; `None` once it is dead. Cancel safe.
-    pub(super) async fn next(&mut self) -> Option<Signal> {
+    pub(super) async fn next(&mut self) -> Option<ToKeeper> {
         loop {
             while let Some(line) = self.channel.next_line() {
-                if let Some(ToKeeper(signal)) = ToKeeper::parse(&line) {
-                    return Some(signal);
+                if let Some(mut received) = ToKeeper::parse(&line) {
+                    self.resumes += u64::from(received.signal == Signal::CONT);
+                    if let Some(unpaired) = self.unpaired.as_mut().filter(|_| received.has_reached_command) {
+                        match unpaired.received.take(received.signal) {
+                            true => received.has_reached_command = false,
+                            false => unpaired.reported = unpaired.reported.with(received.signal),
+                        }
+                    }
+                    return Some(received);
                 }
             }
             if self.channel.is_closed() {
@@ -133,7 +153,15 @@ impl Keeper {
             }
             tokio::select! {
                 biased;
-                signal = self.signals.next() => self.warn_of_kill_mode(signal),
+                signal = self.signals.next() => {
+                    self.warn_of_kill_mode(signal);
+                    if let Some(unpaired) = &mut self.unpaired {
+                        if unpaired.reported.take(signal) {
+                            return Some(ToKeeper { signal, has_reached_command: false, has_hung_up: false });
+                        }
+                        unpaired.received = unpaired.received.with(signal);
+                    }
+                }
                 () = self.channel.wait() => self.report_until(),
             }
         }
@@ -154,6 +182,27 @@ impl Keeper {
         if self.rule.workload == Workload::Service || notify::is_main_process(self.front_pid) {
             self.send(&ToFront::Standby);
         }
+    }
+
+    /// Reports the start of the command. Returns its process group in `/proc`, if it shares that of the front.
+    ///
+    /// The keeper then leaves the whole session. As a parent in the session it would keep the group from being orphaned, and
+    /// a suspended job would outlive its shell.
+    pub(super) fn report_start(&mut self, command: Pid) -> Option<i32> {
+        self.send(&ToFront::Started(command.as_raw_pid()));
+        if foreground::own_group() != self.front_group {
+            return None;
+        }
+        let group = Process::own().map(|own| own.group);
+        // This fails only for the leader of a group.
+        let _ = rustix::process::setsid();
+        self.unpaired = Some(Unpaired::default());
+        group
+    }
+
+    /// Tells the front that this signal has suspended the command or the wait.
+    pub(super) fn report_stop(&mut self, number: i32) {
+        self.send(&ToFront::Stopped { number, resumes: self.resumes });
     }
 
     /// Tells the front until when the command may run.

@@ -7,11 +7,19 @@ use rustix::process::Signal;
 
 /// From the front to the keeper: a signal that the front has received.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct ToKeeper(pub(super) Signal);
+pub(super) struct ToKeeper {
+    pub(super) signal: Signal,
+    /// The signal went to the whole process group, which the command shares.
+    pub(super) has_reached_command: bool,
+    /// The terminal that the front was started on has closed.
+    pub(super) has_hung_up: bool,
+}
 
 /// From the keeper to the front.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum ToFront {
+    /// The command has started with this process id.
+    Started(i32),
     /// The command must have ended by then, unless a later time is reported before.
     Until(Instant),
     /// Nothing runs under the lock any more.
@@ -20,8 +28,10 @@ pub(super) enum ToFront {
     Standby,
     /// The command was asked to stop, or has exited.
     Stopping,
-    /// This signal has suspended the command.
-    Stopped(i32),
+    /// This signal has suspended the command, after the keeper had got so many SIGCONT from the front.
+    Stopped { number: i32, resumes: u64 },
+    /// The command had the terminal in the place of the front, and died of this signal of a key.
+    Typed(i32),
     /// Print this. The keeper does not print it itself, so that the messages keep their order.
     Say(String),
     /// As `Say`, for a problem.
@@ -30,7 +40,7 @@ pub(super) enum ToFront {
 
 impl fmt::Display for ToKeeper {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "signal {}", self.0.as_raw())
+        write!(f, "signal {} {} {}", self.signal.as_raw(), self.has_reached_command, self.has_hung_up)
     }
 }
 
@@ -41,7 +51,9 @@ impl fmt::Display for ToFront {
             Self::Free => f.write_str("free"),
             Self::Stopping => f.write_str("stopping"),
             Self::Standby => f.write_str("standby"),
-            Self::Stopped(number) => write!(f, "stopped {number}"),
+            Self::Started(pid) => write!(f, "started {pid}"),
+            Self::Stopped { number, resumes } => write!(f, "stopped {number} {resumes}"),
+            Self::Typed(number) => write!(f, "typed {number}"),
             Self::Warn(text) => write!(f, "warn {}", text.replace('\n', " ")),
             Self::Say(text) => write!(f, "say {}", text.replace('\n', " ")),
         }
@@ -50,7 +62,12 @@ impl fmt::Display for ToFront {
 
 impl ToKeeper {
     pub(super) fn parse(line: &str) -> Option<Self> {
-        Signal::from_named_raw(line.strip_prefix("signal ")?.parse().ok()?).map(Self)
+        let mut words = line.strip_prefix("signal ")?.split(' ');
+        Some(Self {
+            signal: Signal::from_named_raw(words.next()?.parse().ok()?)?,
+            has_reached_command: words.next()?.parse().ok()?,
+            has_hung_up: words.next()?.parse().ok()?,
+        })
     }
 }
 
@@ -58,7 +75,12 @@ impl ToFront {
     pub(super) fn parse(line: &str) -> Option<Self> {
         match line.split_once(' ') {
             Some(("until", nanos)) => nanos.parse().ok().map(|nanos| Self::Until(Instant::from_nanos(nanos))),
-            Some(("stopped", number)) => number.parse().ok().map(Self::Stopped),
+            Some(("started", pid)) => pid.parse().ok().map(Self::Started),
+            Some(("stopped", numbers)) => {
+                let (number, resumes) = numbers.split_once(' ')?;
+                Some(Self::Stopped { number: number.parse().ok()?, resumes: resumes.parse().ok()? })
+            }
+            Some(("typed", number)) => number.parse().ok().map(Self::Typed),
             Some(("warn", text)) => Some(Self::Warn(text.to_owned())),
             Some(("say", text)) => Some(Self::Say(text.to_owned())),
             None if line == "standby" => Some(Self::Standby),
@@ -75,7 +97,8 @@ mod tests {
 
     #[test]
     fn every_message_survives_being_written_and_read() {
-        for message in [Signal::TERM, Signal::CONT].map(ToKeeper) {
+        for (signal, flag) in [(Signal::TERM, true), (Signal::CONT, false)] {
+            let message = ToKeeper { signal, has_reached_command: flag, has_hung_up: !flag };
             assert_eq!(ToKeeper::parse(&message.to_string()), Some(message));
         }
         for message in [
@@ -83,7 +106,9 @@ mod tests {
             ToFront::Free,
             ToFront::Standby,
             ToFront::Stopping,
-            ToFront::Stopped(20),
+            ToFront::Started(7),
+            ToFront::Stopped { number: 20, resumes: 3 },
+            ToFront::Typed(2),
             ToFront::Warn("lost".to_owned()),
             ToFront::Say("two words".to_owned()),
         ] {

@@ -6,11 +6,13 @@
 //! With `hidepid`, `/proc` hides even a process of the same user that has switched core dumps off. The kernel still lists
 //! it among the children of its parent.
 
+use std::path::Path;
 use std::{fmt, fs};
 
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::signals::SignalSet;
+use crate::mounts;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Process {
@@ -105,6 +107,11 @@ impl Process {
         }
         if self.is_alive() { kill_process(pid, signal) } else { Err(rustix::io::Errno::SRCH) }
     }
+}
+
+/// Whether `/proc` shows every process.
+pub(super) fn shows_all() -> bool {
+    mounts::containing(Path::new("/proc"), "self").is_some_and(|proc| !proc.file_system.contains("hidepid="))
 }
 
 /// The ids of a process's children, hidden ones included. Empty on a kernel without `CONFIG_PROC_CHILDREN`.

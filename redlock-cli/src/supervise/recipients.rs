@@ -52,7 +52,7 @@ impl<'a> Search<'a> {
 
     fn is_wrapper(&self, process: &Process) -> bool {
         match (process.caught.contains(self.signal), process.ignored.contains(self.signal)) {
-            (false, false) => true,
+            (false, false) => !self.dumps(process),
             _ if self.defers(process) => true,
             // A shell under `nohup` ignores the signal, and its service may still handle it.
             (_, is_ignored) => is_ignored && self.meaning == Meaning::Reload && (self.is_shell)(process),
@@ -70,11 +70,17 @@ impl<'a> Search<'a> {
         is_built_in && !process.caught.contains(Signal::TERM) && (self.is_shell)(process)
     }
 
+    /// Whether the default action is wanted: SIGABRT asks a service that hangs for a core dump.
+    fn dumps(&self, process: &Process) -> bool {
+        self.signal == Signal::ABORT && !(self.is_shell)(process)
+    }
+
     fn reacts(&self, process: &Process) -> bool {
         // Shells and `nohup` make background processes ignore other stop signals. Waiting for these would never end.
         let chose_to_ignore = self.meaning == Meaning::Reload || self.signal == Signal::TERM;
         (process.caught.contains(self.signal) && !self.defers(process))
             || (process.ignored.contains(self.signal) && chose_to_ignore)
+            || self.dumps(process)
     }
 }
 

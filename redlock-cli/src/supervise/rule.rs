@@ -2,12 +2,13 @@
 
 use rustix::process::Signal;
 
-/// The signals that redlock handles, by name. SIGTTIN and SIGTTOU are not among them: they concern the
-/// foreground group, which is the command's.
-pub(super) const HANDLED: [(&str, Signal); 12] = [
+/// The signals that redlock handles, by name. SIGTTIN and SIGTTOU are not among them: they concern only the
+/// group that uses the terminal.
+pub(super) const HANDLED: [(&str, Signal); 13] = [
     ("HUP", Signal::HUP),
     ("INT", Signal::INT),
     ("QUIT", Signal::QUIT),
+    ("ABRT", Signal::ABORT),
     ("TERM", Signal::TERM),
     ("USR1", Signal::USR1),
     ("USR2", Signal::USR2),
@@ -75,7 +76,7 @@ impl Rule {
             Signal::HUP if context.has_hung_up && !context.is_ignored => Meaning::Stop,
             _ if self.reload.contains(&signal) => Meaning::Reload,
             _ => match default_meaning(signal, self.workload) {
-                Meaning::Stop | Meaning::Fatal if context.is_ignored => Meaning::Ignored,
+                Meaning::Stop | Meaning::Fatal | Meaning::Suspend if context.is_ignored => Meaning::Ignored,
                 meaning => meaning,
             },
         }
@@ -84,7 +85,8 @@ impl Rule {
 
 fn default_meaning(signal: Signal, workload: Workload) -> Meaning {
     match signal {
-        Signal::TERM | Signal::INT | Signal::QUIT => Meaning::Stop,
+        // systemd's watchdog sends SIGABRT.
+        Signal::TERM | Signal::INT | Signal::QUIT | Signal::ABORT => Meaning::Stop,
         Signal::HUP | Signal::USR1 | Signal::USR2 if workload == Workload::Service => Meaning::Reload,
         Signal::HUP | Signal::USR1 | Signal::USR2 | Signal::ALARM => Meaning::Fatal,
         Signal::TSTP => Meaning::Suspend,

@@ -2,9 +2,10 @@
 
 use std::future::poll_fn;
 use std::io;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
 
-use nix::sys::signal::{SigSet, SigmaskHow};
+use nix::sys::signal::{self as system, SaFlags, SigAction, SigHandler, SigSet, SigmaskHow};
 use rustix::process::Signal;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -50,9 +51,9 @@ impl Signals {
         })
     }
 
-    /// Whether this process ignored the signal at its start.
-    pub(super) fn was_ignored(&self, signal: Signal) -> bool {
-        self.ignored.contains(signal)
+    /// The signals that this process ignored at its start.
+    pub(super) fn ignored(&self) -> SignalSet {
+        self.ignored
     }
 
     /// The next signal. Cancel safe.
@@ -79,6 +80,43 @@ pub(crate) fn without_signals<T>(work: impl FnOnce() -> T) -> T {
     result
 }
 
+/// Runs `send`, which sends this signal. The signal then has its default action, although this process catches it.
+pub(super) fn with_default_action(signal: Signal, send: impl FnOnce()) {
+    let caught = set_action(signal, &SigAction::new(SigHandler::SigDfl, SaFlags::empty(), SigSet::empty()));
+    without_signals(send);
+    if let Ok(caught) = caught {
+        let _ = set_action(signal, &caught);
+    }
+}
+
+static RECORDED: AtomicU64 = AtomicU64::new(0);
+
+/// Records the signals of the rule from now on, and unblocks them. Unlike [`Signals`], this has no delay.
+pub(super) fn record_handled() -> io::Result<()> {
+    extern "C" fn record(number: i32) {
+        RECORDED.fetch_or(Signal::from_named_raw(number).map_or(0, bit), Ordering::SeqCst);
+    }
+    let action = SigAction::new(SigHandler::Handler(record), SaFlags::SA_RESTART, SigSet::empty());
+    for (_, signal) in HANDLED {
+        set_action(signal, &action)?;
+        SigSet::from(system::Signal::try_from(signal.as_raw())?).thread_unblock()?;
+    }
+    Ok(())
+}
+
+/// The mask of the signals that were recorded since the last call.
+pub(super) fn take_recorded() -> u64 {
+    RECORDED.swap(0, Ordering::SeqCst)
+}
+
+/// Returns the previous action.
+#[allow(unsafe_code, reason = "sigaction has no safe wrapper")]
+fn set_action(signal: Signal, action: &SigAction) -> nix::Result<SigAction> {
+    let signal = system::Signal::try_from(signal.as_raw())?;
+    // SAFETY: The action is the default, a handler that only changes an atomic, or the one that was installed before.
+    unsafe { system::sigaction(signal, action) }
+}
+
 /// A set of signals.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct SignalSet(u64);
@@ -91,6 +129,17 @@ impl SignalSet {
 
     pub(super) fn with(self, signal: Signal) -> Self {
         Self(self.0 | bit(signal))
+    }
+
+    pub(super) fn extend(&mut self, other: Self) {
+        self.0 |= other.0;
+    }
+
+    /// Removes a signal, and returns whether it was there.
+    pub(super) fn take(&mut self, signal: Signal) -> bool {
+        let was_there = self.contains(signal);
+        self.0 &= !bit(signal);
+        was_there
     }
 
     pub(super) fn contains(self, signal: Signal) -> bool {

@@ -25,7 +25,7 @@ pub(super) enum Alive {
     Others,
 }
 
-/// The progress of a stop. It only moves down this list.
+/// The progress of a stop. It only moves down this list, except in [`Stop::backdate_request`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stage {
     Running,
@@ -98,6 +98,13 @@ impl Stop {
         }
         if self.stage == Stage::Running {
             self.stage = Stage::Asked;
+        }
+    }
+
+    /// Records that the command has died of a signal that was reported too late. Its processes are no orphans then.
+    pub(super) fn backdate_request(&mut self) {
+        if matches!(self.stage, Stage::Orphans(_)) {
+            self.stage = Stage::Running;
         }
     }
 

@@ -79,12 +79,15 @@ impl Job {
         let mut watch = Some(Box::pin(watch));
         let mut children = signal(SignalKind::child())?;
         let group = self.start(lease.token(), keeper.front_group())?;
+        let shared_group = keeper.report_start(group);
         let mut supervisor = Supervisor {
             lease,
             margins,
             stop: Stop::new(margins.grace, keeper.stop_timeout()),
             keeper,
             group,
+            shared_group,
+            group_signals: SignalSet::default(),
             leaves_services: self.leaves_services,
             exit_code: None,
             reason: EndReason::Normal,
@@ -129,8 +132,8 @@ impl Job {
                     supervisor.stop_before_expiry(None, warning);
                     supervisor.report_renewal_error();
                 }
-                signal = supervisor.keeper.next(), if has_front => match signal {
-                    Some(signal) => supervisor.forward(signal),
+                received = supervisor.keeper.next(), if has_front => match received {
+                    Some(received) => supervisor.forward(received),
                     None => {
                         has_front = false;
                         supervisor.kill_all(EndReason::FrontDied);
@@ -151,8 +154,12 @@ struct Supervisor<'a, L> {
     lease: &'a L,
     margins: Margins,
     keeper: &'a mut Keeper,
-    /// The command's process group, which is also the id of the command itself.
+    /// The id of the command, and of its own process group if it has one.
     group: Pid,
+    /// The caller's process group in `/proc`, if the command was started in it.
+    shared_group: Option<i32>,
+    /// The signals that last came to that whole group, and not to the front alone.
+    group_signals: SignalSet,
     leaves_services: bool,
     /// Known once the command itself has ended.
     exit_code: Option<u8>,
@@ -205,6 +212,11 @@ impl<L: Lease> Supervisor<'_, L> {
         } else if let Some(number) = status.terminating_signal() {
             self.exit_code = Some(exit::signal_code(number));
             if let Some(signal) = Signal::from_named_raw(number) {
+                let is_typed =
+                    matches!(signal, Signal::INT | Signal::QUIT) && self.stop_signal != Some(signal);
+                if is_typed && foreground::is(Some(self.group)) {
+                    self.keeper.send(&ToFront::Typed(number));
+                }
                 self.command_died_of(signal);
             }
         } else if let Some(number) = status.stopping_signal() {
@@ -222,7 +234,8 @@ impl<L: Lease> Supervisor<'_, L> {
             self.signal_job(Signal::CONT);
         } else if self.is_job_control(number) {
             // The front stops as well, so that its caller notices. The lock is still renewed.
-            self.keeper.send(&ToFront::Stopped(number));
+            let is_asked = self.is_suspending && !wants_terminal(number);
+            self.keeper.report_stop(if is_asked { Signal::TSTP.as_raw() } else { number });
         }
     }
 
@@ -230,6 +243,8 @@ impl<L: Lease> Supervisor<'_, L> {
     fn is_job_control(&self, number: i32) -> bool {
         match number == Signal::STOP.as_raw() {
             _ if self.is_suspending => true,
+            // The terminal has stopped the front itself. Only the front can judge the other stops.
+            _ if self.shared_group.is_some() => !wants_terminal(number),
             // Some programs catch Ctrl-Z, and then stop themselves with SIGSTOP.
             true => foreground::is(Some(self.group)),
             false => foreground::has_terminal(),

@@ -3,8 +3,9 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
-use std::fs::{self, File};
-use std::io::ErrorKind;
+use std::fs::{self, File, Permissions};
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -16,6 +17,10 @@ use crate::atomic_file;
 
 /// Upper bounds in seconds, as in docs/monitoring.md.
 const BUCKETS: [f64; 11] = [0.0005, 0.001, 0.002, 0.005, 0.01, 0.05, 0.1, 0.5, 1.0, 5.0, 30.0];
+/// Upper bounds of the other histograms, which count rounds. A summary could not be added up over runs.
+const COUNT_BUCKETS: [f64; 7] = [1.0, 2.0, 3.0, 5.0, 10.0, 30.0, 100.0];
+/// The collector runs as another user. The file holds no secret.
+const MODE: u32 = 0o644;
 /// A killed command leaves its gauges in the file. Alerts ignore them when this timestamp stops changing.
 const TIMESTAMP: &str = "redlock_file_timestamp_seconds";
 
@@ -32,6 +37,7 @@ impl MetricsFile {
         let seconds = Matcher::Suffix("_seconds".to_owned());
         let builder = PrometheusBuilder::new()
             .set_buckets_for_metric(seconds, &BUCKETS)
+            .and_then(|builder| builder.set_buckets(&COUNT_BUCKETS))
             .map_err(|error| error.to_string())?
             .add_global_label("lock", name.to_string());
         let handle = builder.install_recorder().map_err(|error| error.to_string())?;
@@ -39,29 +45,29 @@ impl MetricsFile {
         Ok(Self { path: path.to_owned(), handle, written: Families::default() })
     }
 
-    pub(super) fn write(&mut self) -> Result<(), String> {
+    pub(super) fn write(&mut self) -> io::Result<()> {
         self.add(true)
     }
 
     /// Leaves the gauges out: they describe a running process.
-    pub(super) fn write_last(&mut self) -> Result<(), String> {
+    pub(super) fn write_last(&mut self) -> io::Result<()> {
         self.add(false)
     }
 
-    fn add(&mut self, with_gauges: bool) -> Result<(), String> {
+    fn add(&mut self, with_gauges: bool) -> io::Result<()> {
         metrics::gauge!(TIMESTAMP).set(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default());
-        let now = Families::parse(&self.handle.render())?;
+        let now = Families::parse(&self.handle.render()).map_err(io::Error::other)?;
         let folder = self.path.parent().filter(|folder| !folder.as_os_str().is_empty());
         // Other processes may update the file at the same time.
-        let folder = File::open(folder.unwrap_or(Path::new("."))).map_err(|error| error.to_string())?;
-        flock(&folder, FlockOperation::LockExclusive).map_err(|error| error.to_string())?;
+        let folder = File::open(folder.unwrap_or(Path::new(".")))?;
+        flock(&folder, FlockOperation::LockExclusive)?;
         let there = match fs::read_to_string(&self.path) {
-            Ok(text) => Families::parse(&text)?,
+            Ok(text) => Families::stored(&text).map_err(|why| io::Error::new(ErrorKind::InvalidData, why))?,
             Err(error) if error.kind() == ErrorKind::NotFound => Families::default(),
-            Err(error) => return Err(error.to_string()),
+            Err(error) => return Err(error),
         };
         let text = there.with(&now, &self.written, with_gauges).render();
-        atomic_file::replace(&self.path, text.as_bytes()).map_err(|error| error.to_string())?;
+        atomic_file::replace(&self.path, text.as_bytes(), Some(Permissions::from_mode(MODE)))?;
         self.written = now;
         Ok(())
     }
@@ -80,6 +86,12 @@ struct Family {
 }
 
 impl Families {
+    /// The metrics in a file. They begin anew if a power failure has cut the file, or left zeros in it.
+    fn stored(text: &str) -> Result<Self, String> {
+        let is_ours = text.starts_with("# HELP redlock_") || text.bytes().all(|byte| byte == 0);
+        if is_ours && !text.ends_with('\n') { Ok(Self::default()) } else { Self::parse(text) }
+    }
+
     fn parse(text: &str) -> Result<Self, String> {
         let mut families = Self::default();
         let mut last = String::new();
@@ -118,6 +130,10 @@ impl Families {
                 continue;
             }
             let family = self.0.entry(name.clone()).or_default();
+            // Clients up to 0.2.2 have added up the quantiles of a summary.
+            if family.kind != counted.kind {
+                family.samples.clear();
+            }
             (family.help, family.kind) = (counted.help.clone(), counted.kind.clone());
             for (series, value) in &counted.samples {
                 let more = value - before.value(name, series);

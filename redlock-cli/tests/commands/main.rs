@@ -5,6 +5,7 @@ mod advice;
 mod cold_start;
 mod demo;
 mod demo_view;
+mod directories;
 mod doctor;
 mod doctor_screen;
 mod doctor_try;

@@ -5,6 +5,7 @@ mod cleanup;
 mod codes;
 mod elect;
 mod hidden;
+mod like_flock;
 mod loss;
 mod notify;
 mod orphans;

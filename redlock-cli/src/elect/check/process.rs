@@ -61,7 +61,7 @@ pub(crate) fn run(args: &Args) -> ExitCode {
         adopt_orphans();
         let mut keeper = UnixStream::from_std(io::stdin().as_fd().try_clone_to_owned()?.into())?;
         let result = run_until_cancelled(args, &mut keeper).await;
-        kill_orphans();
+        kill_orphans(None);
         let result =
             result.unwrap_or_else(|error| format!("{} cannot be started: {error}", args.program.display()));
         // The keeper may have stopped waiting.

@@ -3,30 +3,51 @@
 use rustix::process::{Signal, kill_process, kill_process_group};
 
 use super::super::lease::Lease;
+use super::super::messages::ToKeeper;
 use super::super::process::Process;
 use super::super::recipients::{Recipients, Search};
 use super::super::rule::Meaning;
 use super::super::stop::{Cause, Stage};
 use super::super::{descendants, foreground};
 use super::Supervisor;
+use crate::exit;
 
 impl<L: Lease> Supervisor<'_, L> {
     /// Handles a signal that the front has received.
-    pub(super) fn forward(&mut self, signal: Signal) {
+    pub(super) fn forward(&mut self, received: ToKeeper) {
+        let signal = received.signal;
+        // A process may not have stopped yet for the SIGTSTP that the keeper has sent.
+        let is_our_stop =
+            signal == Signal::CONT && self.is_suspending && !self.group_signals.contains(Signal::TSTP);
+        self.group_signals.take(signal);
+        if received.has_reached_command && !is_our_stop {
+            self.group_signals = self.group_signals.with(signal);
+        }
+        let has_died_of_it =
+            received.has_reached_command && self.exit_code == Some(exit::signal_code(signal.as_raw()));
+        if has_died_of_it {
+            self.stop.backdate_request();
+        }
         let front = self.keeper.front_group();
         // The terminal would have sent Ctrl-C to the command's whole group.
         let is_typed = matches!(signal, Signal::INT | Signal::QUIT) && foreground::is(front);
-        let meaning = self.keeper.meaning(signal, self.exit_code.is_none().then_some(self.group));
+        let meaning = self.keeper.meaning(received, self.exit_code.is_none().then_some(self.group));
         match meaning {
             Meaning::Stop => {
                 self.was_told_to_end = true;
                 self.begin_stop(Cause::Signal, signal);
             }
             Meaning::Fatal => self.fatal_signals = self.fatal_signals.with(signal),
-            Meaning::Suspend => self.is_suspending = true,
+            Meaning::Suspend => {
+                self.is_suspending = true;
+                // The calling script is suspended already, whatever the command does.
+                if received.has_reached_command {
+                    self.keeper.report_stop(signal.as_raw());
+                }
+            }
             Meaning::Resume => {
                 self.is_suspending = false;
-                foreground::pass_if_stdin_is_terminal(front, Some(self.group));
+                foreground::pass_outside_pipeline(front, Some(self.group));
             }
             Meaning::Reload | Meaning::Ignored | Meaning::Notice => {}
         }
@@ -40,6 +61,21 @@ impl<L: Lease> Supervisor<'_, L> {
         if meaning == Meaning::Stop {
             self.resume_stopped();
         }
+        if has_died_of_it {
+            self.command_died_of(signal);
+        }
+    }
+
+    /// Whether a process has got the signal with the caller's group. A second one often aborts a clean-up.
+    pub(super) fn has_got(&self, process: &Process, signal: Signal) -> bool {
+        self.shared_group == Some(process.group)
+            && self.group_signals.contains(signal)
+            && !(signal == Signal::CONT && process.may_be_stopped)
+    }
+
+    /// Sends a signal unless the process has got it. Returns whether it has it now.
+    fn deliver(&self, process: &Process, signal: Signal) -> bool {
+        self.has_got(process, signal) || process.send(signal).is_ok()
     }
 
     /// Stops the processes of a command that died of a forwarded signal. It was probably their wrapper.
@@ -68,7 +104,7 @@ impl<L: Lease> Supervisor<'_, L> {
             wrappers.clear();
         }
         for process in wrappers.into_iter().chain(service) {
-            if process.send(signal).is_ok() && signal == Signal::TERM {
+            if self.deliver(process, signal) && signal == Signal::TERM {
                 self.terminated.push(process.clone());
             }
         }
@@ -94,8 +130,10 @@ impl<L: Lease> Supervisor<'_, L> {
     }
 
     pub(super) fn signal_command(&self, signal: Signal) {
+        let has_got = self.group_signals.contains(signal)
+            && descendants::find(self.group).is_some_and(|command| self.has_got(&command, signal));
         // Once the command was waited for, its process id may be used again.
-        if self.exit_code.is_none() {
+        if self.exit_code.is_none() && !has_got {
             let _ = kill_process(self.group, signal);
         }
     }
@@ -105,13 +143,21 @@ impl<L: Lease> Supervisor<'_, L> {
         if self.exit_code.is_none() || !cfg!(target_os = "linux") {
             let _ = kill_process_group(self.group, signal);
         }
+        // The shared group also has the caller's processes.
+        if let Some(group) = self.shared_group.filter(|_| self.exit_code.is_none()) {
+            for process in descendants::all().iter().filter(|process| process.group == group) {
+                self.deliver(process, signal);
+            }
+        }
     }
 
     /// Signals the command's process group, or the processes that the command has left.
     pub(super) fn signal_job(&self, signal: Signal) {
         self.signal_group(signal);
         if self.exit_code.is_some() {
-            descendants::signal_all(signal);
+            for process in descendants::all() {
+                self.deliver(&process, signal);
+            }
         }
     }
 }

@@ -57,8 +57,13 @@ impl<L: Lease> Supervisor<'_, L> {
         if is_first {
             self.steps = steps(&tree, &service, Reach::All, Process::is_shell).into_iter().cloned().collect();
         }
-        self.service
-            .extend(service.into_iter().filter(|process| process.local_pid() != Some(self.group)).cloned());
+        // A signal to the caller's group has asked each process in it.
+        let asked: Vec<_> =
+            tree.iter().filter(|process| cause == Cause::Signal && self.has_got(process, signal)).collect();
+        self.terminated.extend(asked.iter().copied().filter(|_| signal == Signal::TERM).cloned());
+        let service =
+            service.into_iter().chain(asked.into_iter().filter(|process| !process.ignored.contains(signal)));
+        self.service.extend(service.filter(|process| process.local_pid() != Some(self.group)).cloned());
         tree
     }
 

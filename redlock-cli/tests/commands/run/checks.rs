@@ -6,7 +6,7 @@ use std::os::unix::fs::{PermissionsExt as _, symlink};
 use rustix::process::Signal;
 
 use super::probes::{candidate, leading, liveness};
-use crate::processes::{children, is_alive, until_gone};
+use crate::processes::{children, is_alive, keeper, until_gone};
 use crate::support::{Sandbox, eventually, finish, redlock};
 
 const SERVE: &str = "echo $$; read go";
@@ -83,7 +83,7 @@ fn checks_leave_no_processes_behind() {
     eventually("checks pass", || lines(&sandbox, "pids").len() > 5);
     let earlier = &lines(&sandbox, "pids")[..5];
     assert!(!earlier.iter().any(|pid| fs::exists(format!("/proc/{pid}")).unwrap()), "not even a zombie");
-    eventually("only the command is left", || children(children(leader.pid())[0]).len() == 1);
+    eventually("only the command is left", || children(keeper(leader.pid())).len() == 1);
 }
 
 #[test]

@@ -2,8 +2,10 @@
 
 use std::fs::{self, File};
 
+use redlock::testing::servers::RedisServer;
+
 use crate::processes::hold;
-use crate::support::{Process, Sandbox, finish, redlock};
+use crate::support::{Process, Sandbox, client, finish, redlock};
 
 #[test]
 fn the_exit_code_is_that_of_the_command() {
@@ -125,6 +127,21 @@ fn nested_run_on_the_same_lock_is_reported() {
     let sandbox = Sandbox::new();
     let inner = format!("{} run -w 0.5 a true", env!("CARGO_BIN_EXE_redlock"));
     finish(sandbox.run(&["a", "-c", &inner])).exits(1).reports("waits for itself: it runs under a already");
+}
+
+#[test]
+fn nested_run_is_told_how_to_get_the_password() {
+    let server = RedisServer::options().arg("--requirepass", "sesame").start().unwrap();
+    drop(client(&[format!("redis://:sesame@{}", server.address())]).init_blocking().unwrap());
+    let nested = || {
+        let mut run =
+            redlock(["run", "-w", "60", "a", env!("CARGO_BIN_EXE_redlock"), "run", "-w", "60", "b", "true"]);
+        run.env("REDLOCK_NODES", server.address());
+        run
+    };
+    finish(nested().env("REDLOCK_PASSWORD", "sesame")).exits(78).reports("set REDLOCK_PASSWORD_FILE");
+    let sandbox = Sandbox::new();
+    finish(nested().env("REDLOCK_PASSWORD_FILE", sandbox.write("password", "sesame"))).exits(0);
 }
 
 #[test]

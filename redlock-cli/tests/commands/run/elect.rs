@@ -157,3 +157,14 @@ fn candidate_fails_when_node_settings_change() {
     let ended = leader.finish().exits(78).reports("WARN redlock::command: the lock ");
     ended.reports("ERROR redlock::command: this candidate cannot win: ").reports("maxExpiration");
 }
+
+#[test]
+fn standby_warns_of_a_missing_program() {
+    let sandbox = Sandbox::new();
+    let mut leader = crate::processes::hold(&sandbox);
+    let standby = Process::start(sandbox.redlock("elect", &["a", "./service"]));
+    standby.wait_for_stderr("will fail when it leads: ./service is not an executable file; install it");
+    std::os::unix::fs::symlink("/bin/true", sandbox.path("service")).unwrap();
+    leader.close_stdin();
+    standby.finish().exits(0);
+}

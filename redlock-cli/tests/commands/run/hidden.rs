@@ -2,6 +2,9 @@
 
 use std::process::Command;
 
+use rustix::process::Signal;
+
+use crate::processes::{children, keeper, send};
 use crate::support::{Process, Sandbox, finish, wrapped};
 
 /// A worker that survives SIGTERM, and holds a lock on the file `alive` until it dies. Its arguments select its habits.
@@ -70,6 +73,17 @@ fn unknown_worker_dies_with_its_group_in_pid_namespace() {
     let (job, overlaps) = replace(&sandbox, with_hidepid(NESTED, &job(&sandbox, "run", "hidden")));
     assert!(!overlaps);
     job.wait_for_stdout("code 75");
+}
+
+#[test]
+fn unknown_worker_dies_with_the_keeper_in_pid_namespace() {
+    let sandbox = Sandbox::new();
+    let mut job = Process::start(with_hidepid(NESTED, &job(&sandbox, "run", "hidden")));
+    assert_eq!(job.line(), "ready");
+    let front = (0..3).fold(job.pid(), |pid, _| children(pid)[0]);
+    send(keeper(front), Signal::KILL);
+    job.wait_for_stdout("code 75");
+    finish(Command::new("flock").arg("-n").arg(sandbox.path("alive")).arg("true")).exits(0);
 }
 
 #[test]

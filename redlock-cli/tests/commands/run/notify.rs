@@ -9,7 +9,7 @@ use std::time::Duration;
 use rustix::net::{RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, recvmsg, sockopt};
 use rustix::process::Signal;
 
-use crate::processes::{children, hold, send};
+use crate::processes::{hold, keeper, send};
 use crate::support::{Process, Sandbox, finish};
 
 /// A service that sends its argument as a notification, and then waits for the end of its stdin.
@@ -116,6 +116,6 @@ fn default_kill_mode_is_explained() {
     let mut unit = sandbox.redlock("elect", &["a", "sh", "-c", "echo ready; exec sleep 1000"]);
     let mut unit = Process::start(unit.env("INVOCATION_ID", "1").env_remove("SYSTEMD_EXEC_PID"));
     assert_eq!(unit.line(), "ready");
-    send(children(unit.pid())[0], Signal::TERM);
+    send(keeper(unit.pid()), Signal::TERM);
     unit.wait_for_stderr("set KillMode=mixed");
 }

@@ -2,7 +2,7 @@
 
 use rustix::process::Signal;
 
-use crate::processes::{children, send, until_gone};
+use crate::processes::{keeper, send, until_gone};
 use crate::support::{Finished, Process, Sandbox, eventually, finish, redlock};
 
 /// Starts a candidate with this health file.
@@ -63,7 +63,7 @@ fn both_probes_fail_after_a_crash() {
     for kills_keeper in [true, false] {
         let sandbox = Sandbox::new();
         let leader = leader(&sandbox, &[], SERVE);
-        let processes = [leader.pid(), children(leader.pid())[0]];
+        let processes = [leader.pid(), keeper(leader.pid())];
         send(processes[usize::from(kills_keeper)], Signal::KILL);
         until_gone(&processes);
         leading(&sandbox, "leader").exits(1).reports("has ended");
@@ -75,7 +75,7 @@ fn both_probes_fail_after_a_crash() {
 fn a_frozen_leader_is_not_leading_when_the_next_one_starts() {
     let sandbox = Sandbox::new();
     let frozen = leader(&sandbox, &["--ttl", "8"], SERVE);
-    let processes = [frozen.pid(), children(frozen.pid())[0]];
+    let processes = [frozen.pid(), keeper(frozen.pid())];
     for pid in processes {
         send(pid, Signal::STOP);
     }

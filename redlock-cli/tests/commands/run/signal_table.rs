@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 
 use rustix::process::Signal;
 
-use crate::processes::{children, hold, is_suspended, send};
+use crate::processes::{children, hold, is_suspended, keeper, send};
 use crate::support::{Process, Sandbox, eventually, finish, wrapped};
 
 /// A service that prints each signal, and exits with 7 when its stdin is closed.
@@ -135,7 +135,7 @@ impl Case<'_> {
         send(leader.front, Signal::TERM);
         assert_eq!(leader.running.line(), "TERM");
         if self.setting == Setting::BehindShell {
-            let keeper = children(leader.front)[0];
+            let keeper = keeper(leader.front);
             eventually("the shell has ended", || {
                 children(keeper).into_iter().all(|pid| children(pid).is_empty())
             });

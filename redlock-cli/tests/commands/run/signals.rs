@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process_group};
 
-use crate::processes::{children, hold, is_alive, is_suspended, send, until_gone};
+use crate::processes::{children, hold, is_alive, is_suspended, keeper, send, until_gone};
 use crate::support::{Process, Sandbox, eventually, finish, wrapped};
 
 /// A command that prints the process ids of itself, of a child, and of a process in another session. All ignore what can be ignored.
@@ -23,12 +23,6 @@ fn start_family(sandbox: &Sandbox, ttl: &str) -> (Process, [i32; 3]) {
     let mut command = Process::start(sandbox.run(&["--ttl", ttl, "a", "bash", "-c", FAMILY]));
     let pids = [command.number(), command.number(), command.number()];
     (command, pids)
-}
-
-/// The process that holds the lock.
-fn keeper(command: &Process) -> i32 {
-    let [keeper] = children(command.pid())[..] else { panic!("there is not one keeper") };
-    keeper
 }
 
 /// Waits for the lock `a` with a `redlock run`, and fails if one of these processes still runs then.
@@ -168,7 +162,7 @@ fn killed_front_stops_everything_and_releases_the_lock() {
 fn killed_keeper_stops_everything_and_loses_the_lock() {
     let sandbox = Sandbox::new();
     let (command, family) = start_family(&sandbox, "30");
-    send(keeper(&command), Signal::KILL);
+    send(keeper(command.pid()), Signal::KILL);
     command.finish().exits(75).reports("was killed");
     assert!(!family.into_iter().any(is_alive));
     assert!(!sandbox.is_free("a"), "nobody has released it");
@@ -179,7 +173,7 @@ fn when_both_are_killed_the_command_dies_too() {
     let sandbox = Sandbox::new();
     let mut command = Process::start(sandbox.run(&["a", "sh", "-c", "echo $$; exec sleep 1000"]));
     let pid = command.number();
-    let keeper = keeper(&command);
+    let keeper = keeper(command.pid());
     // A stopped process cannot react to the death of the other one.
     send(keeper, Signal::STOP);
     command.signal(Signal::STOP);
@@ -192,7 +186,7 @@ fn when_both_are_killed_the_command_dies_too() {
 fn stopped_keeper_is_killed_with_the_command() {
     let sandbox = Sandbox::new();
     let (command, family) = start_family(&sandbox, "6");
-    send(keeper(&command), Signal::STOP);
+    send(keeper(command.pid()), Signal::STOP);
     command.finish().exits(75).reports("has stalled");
     assert!(!family.into_iter().any(is_alive));
 }
@@ -203,7 +197,7 @@ fn command_of_a_stopped_keeper_dies_before_a_takeover() {
     let sandbox = Sandbox::new();
     // The longer the TTL, the earlier everything is killed.
     let (command, family) = start_family(&sandbox, "10");
-    send(keeper(&command), Signal::STOP);
+    send(keeper(command.pid()), Signal::STOP);
     assert_none_runs(&family, sandbox.run(&[]));
     command.finish().exits(75);
 }
@@ -229,7 +223,7 @@ fn killed_keeper_of_a_waiter_is_75() {
     for subcommand in ["run", "elect"] {
         let waiter = Process::start(sandbox.redlock(subcommand, &["-v", "a", "true"]));
         waiter.wait_for_stderr("waits");
-        send(keeper(&waiter), Signal::KILL);
+        send(keeper(waiter.pid()), Signal::KILL);
         waiter.finish().exits(75).reports("was killed");
     }
 }
@@ -248,5 +242,22 @@ fn paused_service_suspends_nothing_else() {
         assert!(!sandbox.is_free("a") && !is_suspended(front));
         send(front, Signal::TERM);
         supervisor.finish().exits(143);
+    }
+}
+
+#[test]
+fn abort_reaches_the_service_and_frees_the_lock() {
+    let sandbox = Sandbox::new();
+    // The service hangs behind a wrapper, and has no handler for the watchdog's signal.
+    let script = "ulimit -c 0; ./service -c 'trap \"\" TERM; echo $$; kill -STOP $$; sleep 1000'; exit";
+    finish(Command::new("cp").arg("/bin/dash").arg(sandbox.path("service"))).exits(0);
+    for subcommand in ["run", "elect"] {
+        let mut leader =
+            Process::start(sandbox.redlock(subcommand, &["--ttl", "30", "a", "sh", "-c", script]));
+        let service = leader.number();
+        eventually("the service hangs", || is_suspended(service));
+        leader.signal(Signal::ABORT);
+        assert_eq!(leader.finish().exits(134).stderr, "", "nothing needs SIGKILL");
+        assert!(!is_alive(service) && sandbox.is_free("a"));
     }
 }

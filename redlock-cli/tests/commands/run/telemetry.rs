@@ -1,10 +1,12 @@
 //! The file of metrics, and the log.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 
 use serde_json::Value;
 
-use crate::support::{Process, Sandbox, eventually, finish, fleet, on};
+use crate::processes::hold;
+use crate::support::{Process, Sandbox, eventually, finish, fleet, on, wrapped};
 
 #[test]
 fn metrics_of_all_runs_add_up_in_one_file() {
@@ -22,6 +24,7 @@ fn metrics_of_all_runs_add_up_in_one_file() {
     for line in [
         format!("redlock_acquire_seconds_count{{{lock},outcome=\"acquired\"}} 3"),
         format!("redlock_acquire_seconds_count{{{lock},outcome=\"unavailable\"}} 0"),
+        format!("redlock_acquire_rounds_bucket{{{lock},le=\"1\"}} 3"),
         format!("redlock_losses_total{{{lock},reason=\"expired\"}} 0"),
         format!("redlock_releases_total{{{lock},outcome=\"confirmed\"}} 3"),
     ] {
@@ -68,4 +71,56 @@ fn text_and_json_logs_include_command_messages() {
     // A lock name cannot inject a log field.
     let ran = holder.finish().reports(r#"lock="q\" reason=\"x""#);
     ran.reports("WARN redlock::node: node is down node=\"");
+}
+
+#[test]
+fn summed_quantiles_and_damaged_files_are_replaced() {
+    let sandbox = Sandbox::new();
+    let summary = "# HELP redlock_acquire_rounds Rounds\n# TYPE redlock_acquire_rounds summary\n\
+                   redlock_acquire_rounds{lock=\"a\",quantile=\"0.5\"} 5\nredlock_acquire_rounds_count{lock=\"a\"} 5\n";
+    for old in [summary, &summary[..summary.len() - 9], "\0\0\0"] {
+        let file = sandbox.write("a.prom", old);
+        finish(sandbox.run(&["--metrics-file", "a.prom", "a", "true"])).exits(0);
+        let text = fs::read_to_string(file).unwrap();
+        assert!(!text.contains("quantile") && text.contains("rounds_count{lock=\"a\"} 1\n"), "{text}");
+    }
+}
+
+#[test]
+fn metrics_are_readable_under_any_umask() {
+    let sandbox = Sandbox::new();
+    let other = sandbox.write("other", "text");
+    std::os::unix::fs::symlink(&other, sandbox.path("a.prom.new")).unwrap();
+    let run = sandbox.run(&["--metrics-file", "a.prom", "a", "true"]);
+    finish(wrapped(&["sh", "-c", "umask 077; exec \"$@\"", "sh"], &run)).exits(0);
+    assert_eq!(fs::metadata(sandbox.path("a.prom")).unwrap().permissions().mode() & 0o777, 0o644);
+    assert_eq!(fs::read_to_string(other).unwrap(), "text", "a link is not followed");
+}
+
+#[test]
+fn broken_disk_of_metrics_stops_no_job_in_pid_namespace() {
+    let sandbox = Sandbox::new();
+    let run = sandbox.run(&["--metrics-file", "disk/a.prom", "a", "echo", "ran"]);
+    let after = |fault: &str| {
+        let script = format!(
+            "mkdir -p disk; mount -t tmpfs -o size=256k none disk; \"$@\" >/dev/null; {fault}; \"$@\""
+        );
+        finish(wrapped(&["unshare", "--user", "--map-root-user", "--mount", "sh", "-c", &script, "sh"], &run))
+    };
+    let ran = after("cat /dev/zero >disk/log 2>/dev/null").exits(0).prints("ran").reports("make room");
+    assert_eq!(ran.stderr.lines().count(), 1, "{ran}");
+    after("mount -o remount,bind,ro disk").exits(0).prints("ran").reports("metrics were not written");
+    after("rm disk/*; mount -o remount,bind,ro disk").exits(78).reports("ReadWritePaths");
+    finish(sandbox.run(&["--metrics-file", "missing/a.prom", "a", "true"])).exits(78);
+}
+
+#[test]
+fn skipped_run_is_logged() {
+    let sandbox = Sandbox::new();
+    let _holder = hold(&sandbox);
+    let ran = finish(sandbox.run(&["--log", "text", "-n", "a", "true"])).exits(1);
+    ran.reports("the command is skipped: a is held by");
+    let mut daily = sandbox.run(&["--log", "json", "--once-per", "1h", "b", "true"]);
+    finish(&mut daily).exits(0);
+    finish(daily).exits(1).reports("the command is skipped: ").reports("due");
 }

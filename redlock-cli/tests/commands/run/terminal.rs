@@ -2,8 +2,10 @@
 
 use std::process::Command;
 
-use crate::processes::hold;
-use crate::support::{Process, Sandbox, config};
+use rustix::process::{Pid, Signal, kill_process_group};
+
+use crate::processes::{children, hold, is_suspended, send, until_gone};
+use crate::support::{Process, Sandbox, config, eventually, finish};
 use crate::terminal::Terminal;
 
 const CTRL_C: &str = "\u{3}";
@@ -15,7 +17,7 @@ const NO_JOB_CONTROL: &str = "-c";
 /// A terminal with a shell in a session of its own.
 struct Session {
     terminal: Terminal,
-    _shell: Process,
+    shell: Process,
 }
 
 impl Session {
@@ -27,7 +29,7 @@ impl Session {
         let file = sandbox.write("etc.toml", &config(&[sandbox.nodes()], ""));
         shell.env("RUN", format!("{} run --config {}", env!("CARGO_BIN_EXE_redlock"), file.display()));
         shell.stdin(terminal.stdio()).stdout(terminal.stdio()).stderr(terminal.stdio());
-        Self { terminal, _shell: Process::spawn(shell) }
+        Self { terminal, shell: Process::spawn(shell) }
     }
 
     /// Waits for each text and types what follows it.
@@ -65,6 +67,8 @@ fn ctrl_c_ends_command_or_wait_and_frees_the_lock() {
             "echo data | $RUN a bash -c 'sh -c \"echo ready; exec sleep 1000\"; echo never'; echo code-$?",
         ),
     ] {
+        // The shell gets Ctrl-C too.
+        let script = &format!("trap : INT; {script}");
         Session::start(&sandbox, options, script).converse(&[("ready", CTRL_C), ("code-130", "")]);
         assert!(sandbox.is_free("a"), "{script}");
     }
@@ -74,7 +78,7 @@ fn ctrl_c_ends_command_or_wait_and_frees_the_lock() {
 fn a_command_may_handle_ctrl_c() {
     let sandbox = Sandbox::new();
     // The sleep is short: a signal just before it is handled only after it.
-    let script = "$RUN a bash -c 'trap \"echo caught; exit 5\" INT; echo ready; while :; do sleep 0.2; done'; echo code-$?";
+    let script = "trap : INT; $RUN a bash -c 'trap \"echo caught; exit 5\" INT; echo ready; while :; do sleep 0.2; done'; echo code-$?";
     Session::start(&sandbox, NO_JOB_CONTROL, script).converse(&[
         ("ready", CTRL_C),
         ("caught", ""),
@@ -138,4 +142,84 @@ fn command_that_suspends_itself_returns_the_terminal() {
     let sandbox = Sandbox::new();
     let script = "$RUN a sh -c 'kill -STOP $$; exit 3'; echo stopped-$?; fg; echo code-$?";
     Session::start(&sandbox, JOB_CONTROL, script).converse(&[("stopped-1", ""), ("code-3", "")]);
+}
+
+/// A service that prints each signal.
+const COUNTER: &str = "import signal
+signals = {signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGURG}
+for number in signals: signal.signal(number, print)
+signal.pthread_sigmask(signal.SIG_BLOCK, signals)
+print('ready', flush=True)
+while True: print('got', signal.Signals(signal.sigwait(signals)).name, flush=True)";
+
+#[test]
+fn command_gets_each_signal_once() {
+    let sandbox = Sandbox::new();
+    let counter = sandbox.write("counter.py", COUNTER);
+    let mut session =
+        Session::start(&sandbox, JOB_CONTROL, &format!("$RUN a python3 {}; exit", counter.display()));
+    session.terminal.shows("ready");
+    let front = children(session.shell.pid())[0];
+    let to_group = |signal| kill_process_group(Pid::from_raw(front).unwrap(), signal).unwrap();
+    let by_name = |signal| children(front).into_iter().chain([front]).for_each(|pid| send(pid, signal));
+    let to_front = |signal| send(front, signal);
+    let senders: [&dyn Fn(Signal); 4] = [&to_group, &to_front, &by_name, &to_front];
+    let signals = [(Signal::INT, "SIGINT"), (Signal::TERM, "SIGTERM"), (Signal::HUP, "SIGHUP")];
+    for (sender, (signal, name)) in senders.iter().flat_map(|sender| signals.map(|signal| (sender, signal))) {
+        sender(signal);
+        session.terminal.shows(name);
+        // A copy would be forwarded before this one.
+        send(front, Signal::URG);
+        session.terminal.shows("SIGURG");
+    }
+    let output = session.terminal.output();
+    assert_eq!(signals.map(|(_, name)| output.matches(name).count()), [senders.len(); 3], "{output}");
+    send(front, Signal::KILL);
+}
+
+#[test]
+fn ctrl_c_reaches_a_command_that_has_left_the_group() {
+    let sandbox = Sandbox::new();
+    let script = "trap : INT; $RUN a timeout 1000 sh -c 'echo ready; exec sleep 1000'; echo code-$?";
+    Session::start(&sandbox, NO_JOB_CONTROL, script).converse(&[("ready", CTRL_C), ("code-130", "")]);
+}
+
+#[test]
+fn clean_up_outlasts_the_wrapper_after_ctrl_c() {
+    let sandbox = Sandbox::new();
+    // Without the signal, the service would be a left-over, and get SIGTERM after the grace.
+    let service =
+        "trap 'trap - INT; sleep 0.3; echo cleaned; exit' INT; echo ready; while :; do sleep 0.05; done";
+    let service = sandbox.write("service", service);
+    let script =
+        format!("trap : INT; $RUN --grace 0.01 a xargs -a /dev/null sh {}; echo code-$?", service.display());
+    Session::start(&sandbox, NO_JOB_CONTROL, &script).converse(&[
+        ("ready", CTRL_C),
+        ("cleaned", ""),
+        ("code-130", ""),
+    ]);
+}
+
+#[test]
+fn suspended_job_ends_with_its_shell() {
+    let sandbox = Sandbox::new();
+    let script = "$RUN --ttl 30 a sh -c 'echo ready; exec sleep 1000'; echo stopped; read x";
+    let mut session = Session::start(&sandbox, JOB_CONTROL, script);
+    session.converse(&[("ready", CTRL_Z), ("stopped", "")]);
+    let front = children(session.shell.pid())[0];
+    eventually("the job is suspended", || is_suspended(front));
+    session.shell.kill();
+    until_gone(&[front]);
+    assert!(sandbox.is_free("a"));
+}
+
+#[test]
+fn lost_lock_kills_the_workers_but_not_the_caller() {
+    let sandbox = Sandbox::new();
+    let worker = "trap \"\" TERM; (sleep 1000 &); setsid sleep 1000 & echo ready; wait";
+    let script = format!("$RUN --ttl 4 --grace 0.1 a sh -c '{worker}' | cat; echo all-have-ended");
+    let mut session = Session::start(&sandbox, NO_JOB_CONTROL, &script);
+    session.terminal.shows("ready");
+    finish(sandbox.redlock("revoke", &["a"])).exits(0);
+    session.terminal.shows("all-have-ended");
 }

@@ -1,0 +1,78 @@
+//! Finds the files in a directory of locks that its user cannot use. Each would fail only the lock that needs it.
+
+use std::fs::{self, Metadata};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use redlock::preflight::{Finding, FindingKind, Severity};
+use rustix::fs::{Access, access};
+use rustix::io::Errno;
+use rustix::process::geteuid;
+
+/// How many files a finding names.
+const NAMED: usize = 5;
+
+/// The finding for the node with this address, if it is a directory with such files. Root checks for the directory's owner.
+pub(super) fn finding(address: &str) -> Option<Finding> {
+    // An address escapes quotes.
+    let directory = PathBuf::from(address.strip_prefix("file://")?.replace("\\'", "'").replace("\\\"", "\""));
+    // The library reports a directory that this user may not use at all.
+    access(&directory, Access::WRITE_OK).ok()?;
+    let top = directory.metadata().ok()?;
+    let mut files = Vec::new();
+    entries(&directory).filter(|path| is_ours(path)).for_each(|path| collect(path, &top, &mut files));
+    files.sort();
+    let names: Vec<_> = files.iter().take(NAMED).map(|file| file.display().to_string()).collect();
+    let more = match files.len() {
+        0 => return None,
+        1..=NAMED => String::new(),
+        count => format!(" and {} more", count - NAMED),
+    };
+    let (severity, user) = match geteuid() {
+        user if user.is_root() => (Severity::Warning, top.uid()),
+        user => (Severity::Error, user.as_raw()),
+    };
+    let what = format!("user {user} cannot use {}{more}, so locks that need them fail", names.join(", "));
+    let kind = FindingKind::Other { severity, what, advice: Some(remedy(&directory, &top)) };
+    Some(Finding::new(Some(address.into()), kind))
+}
+
+fn remedy(directory: &Path, top: &Metadata) -> String {
+    let path = format!("'{}/'", directory.display().to_string().replace('\'', r"'\''"));
+    let classes = [(0o200, "u"), (0o020, "g"), (0o002, "o")];
+    let users: String =
+        classes.iter().filter(|(write, _)| top.mode() & write != 0).map(|(_, class)| *class).collect();
+    format!("run as root: chown -hR {}:{} {path} && chmod -R {users}+rwX {path}", top.uid(), top.gid())
+}
+
+fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path())
+}
+
+/// The directory may have other entries, such as `lost+found`.
+fn is_ours(path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    ["lock", "mark", "periods"].contains(&&*name) || name.starts_with("clock-")
+}
+
+fn collect(path: PathBuf, top: &Metadata, unusable: &mut Vec<PathBuf>) {
+    let Some(found) = path.symlink_metadata().ok().filter(|found| !found.is_symlink()) else { return };
+    if !is_usable(&path, &found, top) {
+        unusable.push(path);
+    } else if found.is_dir() {
+        entries(&path).for_each(|path| collect(path, top, unusable));
+    }
+}
+
+fn is_usable(path: &Path, found: &Metadata, top: &Metadata) -> bool {
+    if !geteuid().is_root() {
+        let search = if found.is_dir() { Access::EXEC_OK } else { Access::EXISTS };
+        return access(path, Access::READ_OK | Access::WRITE_OK | search) != Err(Errno::ACCESS);
+    }
+    let class = match (found.uid() == top.uid(), found.gid() == top.gid()) {
+        (true, _) => 6,
+        (false, true) => 3,
+        (false, false) => 0,
+    };
+    top.uid() == 0 || (found.mode() >> class) & 0o6 == 0o6
+}

@@ -1,0 +1,45 @@
+//! The mounts that a process sees. Other systems than Linux show none.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+/// A line of `mountinfo` in proc(5).
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Mount {
+    pub(crate) device: String,
+    /// The folder of the file system that is mounted.
+    pub(crate) root: PathBuf,
+    pub(crate) point: PathBuf,
+    /// The type, source and options of the file system.
+    pub(crate) file_system: String,
+}
+
+/// The mount that has this path, as a process sees it: `self`, or an id.
+pub(crate) fn containing(path: &Path, process: &str) -> Option<Mount> {
+    find(path, &String::from_utf8_lossy(&fs::read(format!("/proc/{process}/mountinfo")).ok()?))
+}
+
+/// The last of several mounts at one mount point hides the others.
+fn find(path: &Path, table: &str) -> Option<Mount> {
+    let mounts = table.lines().filter_map(|line| {
+        let (mount, file_system) = line.split_once(" - ")?;
+        let mut fields = mount.split(' ').skip(2);
+        let (device, root, point) = (fields.next()?.into(), fields.next()?.into(), fields.next()?.into());
+        Some(Mount { device, root, point, file_system: file_system.to_owned() })
+    });
+    mounts.filter(|mount| path.starts_with(&mount.point)).max_by_key(|mount| mount.point.as_os_str().len())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn innermost_and_latest_mount_is_found() {
+        let table = "2 1 0:5 / /var/tmp rw - tmpfs none rw\n\
+                     3 2 8:1 /private /var/tmp rw shared:1 - ext4 /dev/a rw\n\
+                     1 0 8:1 / / rw - ext4 /dev/a rw\n";
+        let root = |path: &str| find(path.as_ref(), table).unwrap().root;
+        assert_eq!([root("/var/tmp"), root("/var/tmp2")], ["/private", "/"].map(PathBuf::from));
+    }
+}

@@ -1,0 +1,137 @@
+//! Tells signals to the front's whole process group, such as Ctrl-C or `kill %1`, from signals to the front alone.
+//!
+//! The kernel does not say which it was. So a child in the same group records the signals that it gets. It runs only on a terminal.
+
+use std::io::{self, Read as _, Write as _};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::process::{Child, ExitCode, Stdio};
+use std::time::Duration;
+
+use rustix::process::Signal;
+
+use super::signals::{self, SignalSet};
+use super::this_program;
+
+/// Only a witness that was stopped alone takes so long.
+const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The processes that got a signal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Audience {
+    Front,
+    /// The front's group, while no command ran.
+    Group,
+    GroupWithCommand,
+}
+
+/// The front's side. Without the process, every signal counts as one to the front alone.
+#[derive(Debug, Default)]
+pub(super) struct Witness {
+    process: Option<(Child, UnixStream)>,
+    has_command: bool,
+    /// All signals to the group so far.
+    seen: SignalSet,
+    /// Those that the front has yet to handle.
+    pending: SignalSet,
+    /// Those that came since a command last started or ended.
+    recent: SignalSet,
+    /// The pending ones that came while a command ran.
+    with_command: SignalSet,
+}
+
+impl Witness {
+    /// Starts the process. Call it while signals are blocked, so that they wait for its handlers.
+    pub(super) fn start() -> io::Result<Self> {
+        let (ours, theirs) = UnixStream::pair()?;
+        ours.set_read_timeout(Some(REPLY_TIMEOUT))?;
+        let mut program = this_program()?;
+        program.arg("witness").stdin(OwnedFd::from(theirs.try_clone()?)).stdout(OwnedFd::from(theirs));
+        let mut witness = Self::default();
+        witness.process = Some((program.stderr(Stdio::null()).spawn()?, ours));
+        Ok(witness)
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        self.process.is_some()
+    }
+
+    /// Records that a command has started or ended.
+    pub(super) fn set_has_command(&mut self, has_command: bool) {
+        self.update();
+        (self.has_command, self.recent) = (has_command, SignalSet::default());
+    }
+
+    /// The audience of a signal that the front has received. Call it once for each.
+    pub(super) fn claim(&mut self, signal: Signal) -> Audience {
+        self.update();
+        match (self.pending.take(signal), self.with_command.take(signal)) {
+            (true, true) => Audience::GroupWithCommand,
+            (true, false) => Audience::Group,
+            (false, _) => Audience::Front,
+        }
+    }
+
+    /// Whether the group got this signal, and the front has yet to handle it.
+    pub(super) fn is_pending(&mut self, signal: Signal) -> bool {
+        self.update();
+        self.pending.contains(signal)
+    }
+
+    /// Whether the group ever got this signal.
+    pub(super) fn has_seen(&mut self, signal: Signal) -> bool {
+        self.update();
+        self.seen.contains(signal)
+    }
+
+    /// Whether the group got this signal when no command was left to handle it.
+    pub(super) fn came_too_late(&mut self, signal: Signal) -> bool {
+        self.update();
+        !self.has_command && self.recent.contains(signal)
+    }
+
+    fn update(&mut self) {
+        let Some((_, socket)) = &mut self.process else { return };
+        let mut reply = [0; 8];
+        if socket.write_all(b"?").and_then(|()| socket.read_exact(&mut reply)).is_err() {
+            return self.end();
+        }
+        let new = SignalSet::from_mask(u64::from_ne_bytes(reply));
+        for set in [&mut self.seen, &mut self.pending, &mut self.recent] {
+            set.extend(new);
+        }
+        if self.has_command {
+            self.with_command.extend(new);
+        }
+    }
+
+    fn end(&mut self) {
+        // The front may have collected it already.
+        if let Some((mut child, _)) = self.process.take()
+            && matches!(child.try_wait(), Ok(None))
+        {
+            let _ = child.kill().and_then(|()| child.wait());
+        }
+    }
+}
+
+impl Drop for Witness {
+    fn drop(&mut self) {
+        self.end();
+    }
+}
+
+/// Replies to each byte with the signals since the last reply. Their handlers have run before the read returns.
+pub(crate) fn witness() -> ExitCode {
+    let serve = || -> io::Result<()> {
+        signals::record_handled()?;
+        loop {
+            io::stdin().read_exact(&mut [0])?;
+            io::stdout().write_all(&signals::take_recorded().to_ne_bytes())?;
+            io::stdout().flush()?;
+        }
+    };
+    // The front has exited.
+    let _ = serve();
+    ExitCode::SUCCESS
+}

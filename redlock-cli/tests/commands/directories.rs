@@ -1,0 +1,124 @@
+//! Directories of locks that root shares with a service user, and `--local` in a private `/var/tmp`.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::process::Command;
+
+use crate::support::{Finished, Sandbox, finish};
+
+/// A folder `home` of a service user, and a folder `private` of root with the file `secret`.
+struct Machine(Sandbox);
+
+impl Machine {
+    fn new() -> Self {
+        let machine = Self(Sandbox::new());
+        let copy = format!("cp {} redlock", env!("CARGO_BIN_EXE_redlock"));
+        machine.root(&format!("chmod 755 .; {copy}; install -d -o 65534 -g 65534 home")).exits(0);
+        machine.root("mkdir -m 700 private; echo text >private/secret; chmod 400 private/secret").exits(0);
+        machine
+    }
+
+    fn script(&self, shell: &[&str], script: &str) -> Finished {
+        let mut command = Command::new(shell[0]);
+        command
+            .args(&shell[1..])
+            .args(["-ec", script])
+            .current_dir(self.0.path(""))
+            .env_remove("REDLOCK_CONFIG");
+        finish(command.env("REDLOCK_NODES", format!("file://{}", self.0.path("home/state/locks").display())))
+    }
+
+    fn root(&self, script: &str) -> Finished {
+        self.script(&["sh"], script)
+    }
+
+    fn user(&self, script: &str) -> Finished {
+        self.script(&["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "sh"], script)
+    }
+}
+
+const JOBS: &str = "./redlock run -w 20 a true; ./redlock run -w 20 --once-per 1h b true; ./redlock reset b";
+
+#[test]
+fn run_as_root_locks_no_user_out() {
+    // Root may be the first to use the directory, or even create it.
+    for before in ["true", "mkdir -p home/state/locks", "./redlock run other true"] {
+        let machine = Machine::new();
+        machine.user(before).exits(0);
+        machine.root(&format!("{JOBS}; ./redlock doctor --try")).exits(0);
+        assert_eq!(machine.root("find home ! -user 65534 -o ! -group 65534").exits(0).stdout, "");
+        machine.user(&format!("{JOBS}; ./redlock doctor")).exits(0);
+    }
+}
+
+#[test]
+fn links_of_a_user_are_not_followed_as_root() {
+    let machine = Machine::new();
+    let state =
+        || machine.root("find private -printf '%p %U %m %s %T@\\n'; cat private/secret").exits(0).stdout;
+    let before = state();
+    for (place, target) in [
+        ("home/state", "private"),
+        ("home/state/locks", "private"),
+        ("home/state/locks/lock", "private/secret"),
+        ("home/state/locks/mark", "private/secret"),
+        ("home/state/locks/periods", "private"),
+        ("home/state/locks/periods/lock", "private/new"),
+        ("home/state/locks/periods/*.period", "private/secret"),
+        ("home/state/locks/clock-*", "private"),
+        ("home/state/locks/clock-*/alive", "private/secret"),
+        ("home/state/locks/clock-*/new", "private"),
+        ("home/state/locks/clock-*/locks", "private"),
+        ("home/state/locks/clock-*/locks/*", "private/secret"),
+    ] {
+        let link = format!("set -- {place}; rm -r $1; ln -s $PWD/{target} $1");
+        machine.user(&format!("rm -rf home/*; ./redlock run --once-per 10ms b true; {link}")).exits(0);
+        machine.root("./redlock run --once-per 10ms b true").exits(78).reports("symbolic link");
+        assert_eq!(state(), before, "{place}");
+    }
+
+    // Left-overs are removed, and never opened. A user can make a hard link unless the kernel's setting forbids it.
+    machine
+        .user("rm -rf home/*; ./redlock run a true; cd home/state/locks; rm mark; mkdir clock-old")
+        .exits(0);
+    machine.user("ln -s $PWD/private home/state/locks/clock-old/locks").exits(0);
+    machine.root("ln private/secret home/state/locks/mark.new; ./redlock run a true").exits(0);
+    assert_eq!(state(), before);
+
+    // A link of root does not hide one of the user.
+    machine.root("ln -s home/link outer").exits(0);
+    machine.user("ln -s ../private home/link").exits(0);
+    machine.root("./redlock run --nodes file://$PWD/outer a true").exits(78).reports("link of user 65534");
+    machine.user("ln -sfn state/locks home/link").exits(0);
+    machine.root("./redlock run --nodes file://$PWD/outer a true").exits(0);
+}
+
+#[test]
+fn doctor_names_files_that_were_left_as_root() {
+    let machine = Machine::new();
+    machine.user(JOBS).exits(0);
+    // Clients up to 0.2.2 have left such files.
+    machine.root("chown 0:0 home/state/locks/clock-*/locks/*a home/state/locks/periods").exits(0);
+    machine.user("./redlock run a true").exits(78).reports("`redlock doctor` names");
+    machine.root("./redlock doctor").exits(1).prints("user 65534 cannot use");
+    let report = machine.user("./redlock doctor --json --fail-on error").exits(1).json();
+    let error =
+        report["findings"].as_array().unwrap().iter().find(|finding| finding["severity"] == "error").unwrap();
+    let [found, advice] = ["found", "advice"].map(|key| error[key].as_str().unwrap());
+    assert!(found.contains("/locks/redlock:a, ") && found.contains("/periods"), "{found}");
+    machine.root(advice.strip_prefix("run as root: ").unwrap()).exits(0);
+    machine.user(&format!("{JOBS}; ./redlock doctor")).exits(0);
+    assert_eq!(fs::metadata(machine.0.path("home/state/locks")).unwrap().mode() & 0o777, 0o700);
+}
+
+#[test]
+fn private_var_tmp_gets_a_warning_in_pid_namespace() {
+    // The program stays open, because it may lie below /var/tmp. The inner namespace makes its user an ordinary one.
+    let script = r#"exec 3<"$0"; mount -t tmpfs -o mode=755 none /run/lock; mount -t tmpfs none /var/tmp
+        mkdir -p /var/tmp/unit/tmp; run='unshare --user --map-user=1000 /proc/self/fd/3 run --local a true'
+        $run 2>&1; unshare --mount sh -ec "mount --bind /var/tmp/unit/tmp /var/tmp; $run""#;
+    let mut command = Command::new("unshare");
+    command.args(["--user", "--map-root-user", "--pid", "--fork", "--mount-proc", "sh", "-ec", script]);
+    let ran = finish(command.arg(env!("CARGO_BIN_EXE_redlock")).current_dir("/")).exits(0);
+    assert_eq!(ran.reports("has a private /var/tmp").reports("--nodes file:///").stdout, "");
+}

@@ -1,0 +1,149 @@
+//! Types the same lines into bash and dash, with flock(1) and with `redlock run`, and compares the screens.
+
+mod session;
+
+use session::Step::{Feed, Hold, Release, See, Type, Waiting};
+use session::{Step, Wrapper, screen};
+
+const CTRL_C: Step = Type("\u{3}");
+const CTRL_BACKSLASH: Step = Type("\u{1c}");
+const CTRL_Z: Step = Type("\u{1a}");
+/// The prompt shows the last exit code.
+const PROMPT: Step = See(">>");
+const SUCCESS: Step = See("code=0>>");
+const INTERRUPTED: Step = See("code=130>>");
+const SUSPENDED: Step = See("code=148>>");
+const RUNS: Step = See("a runs");
+const END: Step = Feed("end");
+const FG: Step = Type("fg\n");
+const ASKS: Step = See("password:");
+const PASSWORD: Step = Type("secret\n");
+const PAGE: Step = See("More");
+
+/// A line, and what the user then does. `locked` is the wrapper; `session.rs` has the other programs.
+type Row = (&'static str, &'static [Step]);
+
+/// These rows also hold for a command in a process group of its own.
+const BASIC: &[Row] = &[
+    ("locked work a", &[RUNS, CTRL_C, INTERRUPTED]),
+    ("locked work a", &[RUNS, CTRL_Z, SUSPENDED, FG, END, SUCCESS]),
+    ("for host in a b; do locked work $host; done", &[RUNS, CTRL_C, INTERRUPTED]),
+    ("$SHELL deploy", &[RUNS, CTRL_C, INTERRUPTED]),
+    ("$SHELL deploy", &[Hold, Waiting, CTRL_C, INTERRUPTED]),
+    ("locked seq 99999 | more", &[PAGE, Type("q"), SUCCESS]),
+    ("locked seq 99999 | { read first; ask; }", &[ASKS, PASSWORD, See("got secret"), SUCCESS]),
+    ("echo | locked ask", &[ASKS, PASSWORD, See("got secret"), SUCCESS]),
+];
+
+const KEYS: &[Row] = &[
+    ("locked work a", &[RUNS, CTRL_BACKSLASH, See("code=131>>")]),
+    ("locked work a", &[RUNS, CTRL_Z, SUSPENDED, Type("bg; wait\n"), END, SUCCESS]),
+    ("locked work a", &[RUNS, CTRL_Z, SUSPENDED, FG, Feed("on"), See("fed on"), CTRL_C, INTERRUPTED]),
+    (
+        "locked work a",
+        &[RUNS, CTRL_Z, SUSPENDED, FG, Feed("on"), See("fed on"), CTRL_Z, SUSPENDED, FG, END, SUCCESS],
+    ),
+    ("locked work a", &[Hold, Waiting, CTRL_C, INTERRUPTED]),
+    ("locked work a", &[Hold, Waiting, CTRL_BACKSLASH, See("code=131>>")]),
+    ("locked work a", &[Hold, Waiting, CTRL_Z, SUSPENDED, Release, FG, RUNS, END, SUCCESS]),
+    ("locked work a", &[Hold, Waiting, CTRL_Z, SUSPENDED, Release, Type("bg; wait\n"), RUNS, END, SUCCESS]),
+    ("locked sh -c 'trap \"\" TSTP; exec work a'", &[RUNS, CTRL_Z, SUSPENDED, FG, See("TSTP"), END, SUCCESS]),
+];
+
+const CALLERS: &[Row] = &[
+    ("for host in a b; do locked work $host; done", &[Hold, Waiting, CTRL_C, INTERRUPTED]),
+    ("for host in a b; do locked sh -c 'trap \"exit 130\" INT; work a'; done", &[RUNS, CTRL_C, INTERRUPTED]),
+    (
+        "for host in a b; do locked sh -c 'ask; exec work a'; done",
+        &[ASKS, PASSWORD, RUNS, CTRL_C, INTERRUPTED],
+    ),
+    ("$SHELL deploy", &[RUNS, END, See("b runs"), END, SUCCESS]),
+    ("$SHELL deploy", &[RUNS, CTRL_Z, SUSPENDED, FG, END, See("b runs"), CTRL_C, INTERRUPTED]),
+    ("$SHELL deploy", &[Hold, Waiting, CTRL_Z, SUSPENDED, Release, FG, RUNS, CTRL_C, INTERRUPTED]),
+    ("$SHELL -c 'locked sh -c \"kill -INT \\$\\$\"; echo went on'", &[See("went on"), SUCCESS]),
+    ("$SHELL -c 'locked ask; ask'", &[ASKS, PASSWORD, ASKS, PASSWORD, SUCCESS]),
+    ("make -sk", &[RUNS, CTRL_C, INTERRUPTED]),
+    ("make -sk", &[Hold, Waiting, CTRL_C, INTERRUPTED]),
+    ("make -s", &[RUNS, CTRL_Z, SUSPENDED, FG, END, See("b runs"), END, SUCCESS]),
+    ("echo a b | xargs -n1 locked work", &[RUNS, CTRL_C, INTERRUPTED]),
+    ("xargs -a hosts -n1 locked work", &[RUNS, CTRL_C, INTERRUPTED]),
+    ("xargs -a hosts -n1 locked work", &[RUNS, CTRL_Z, SUSPENDED, FG, END, See("b runs"), END, SUCCESS]),
+];
+
+const PIPELINES: &[Row] = &[
+    ("locked work a | cat", &[RUNS, CTRL_C, INTERRUPTED]),
+    ("locked work a | cat", &[RUNS, CTRL_Z, SUSPENDED, FG, END, SUCCESS]),
+    ("cat | locked cat | cat", &[Type("through\n"), See("through"), CTRL_C, INTERRUPTED]),
+    ("cat | locked cat | cat", &[Type("through\n"), See("through"), Type("\u{4}"), SUCCESS]),
+    ("ask | locked cat", &[ASKS, PASSWORD, See("got secret"), SUCCESS]),
+    ("echo | locked work a", &[RUNS, CTRL_C, INTERRUPTED]),
+    ("seq 99999 | locked cat | more", &[PAGE, Type("q"), SUCCESS]),
+    ("seq 99999 | locked more", &[PAGE, Type("q"), SUCCESS]),
+    (
+        "$SHELL -c 'locked sh -c \"ask; seq 99999\" | { read first; more; }'",
+        &[ASKS, PASSWORD, PAGE, Type("q"), SUCCESS],
+    ),
+    ("word=$(locked ask); echo \"[$word]\"", &[ASKS, PASSWORD, See("[got secret]"), SUCCESS]),
+    ("word=$(locked work a >&2); echo went on", &[RUNS, CTRL_C, INTERRUPTED]),
+    ("word=$(locked work a >&2)", &[RUNS, CTRL_Z, END, SUCCESS]),
+];
+
+const BACKGROUND: &[Row] = &[
+    ("locked work a >log & read line; wait", &[Feed("end"), Type("mine\n"), SUCCESS]),
+    ("locked work a >log & work b", &[See("b runs"), CTRL_C, INTERRUPTED, Type("wait\n"), END, SUCCESS]),
+    (
+        "locked sh -c 'read line; echo got $line' & stopped $!",
+        &[PROMPT, FG, Type("typed\n"), See("got typed"), SUCCESS],
+    ),
+    ("locked work a", &[RUNS, CTRL_Z, SUSPENDED, Type("bg; kill %1; wait %1\n"), See("code=143>>")]),
+];
+
+fn compare(rows: &[Row], wrapper: Wrapper) {
+    for (line, steps) in rows {
+        for shell in ["bash", "dash"] {
+            let [expected, found] =
+                [Wrapper::Flock, wrapper].map(|wrapper| screen(shell, wrapper, line, steps));
+            assert_eq!(found, expected, "{shell}: {line}");
+        }
+    }
+}
+
+#[test]
+fn loops_end_and_pagers_work() {
+    compare(BASIC, Wrapper::Run);
+}
+
+#[test]
+fn loops_end_and_pagers_work_with_elect() {
+    compare(BASIC, Wrapper::Elect);
+}
+
+#[test]
+fn keys_have_the_same_effect() {
+    compare(KEYS, Wrapper::Run);
+}
+
+#[test]
+fn callers_get_the_keys_too() {
+    compare(CALLERS, Wrapper::Run);
+}
+
+#[test]
+fn pipelines_share_the_terminal() {
+    compare(PIPELINES, Wrapper::Run);
+}
+
+#[test]
+fn background_jobs_leave_the_terminal_alone() {
+    compare(BACKGROUND, Wrapper::Run);
+}
+
+#[test]
+fn command_that_handles_ctrl_c_decides_the_exit_code() {
+    let line = "locked sh -c 'trap \"exit 5\" INT; work a'";
+    screen("bash", Wrapper::Flock, line, &[RUNS, CTRL_C, INTERRUPTED]);
+    screen("bash", Wrapper::Run, line, &[RUNS, CTRL_C, See("code=5>>")]);
+    // The manual's advice for such a loop.
+    let line = "for host in a b; do locked sh -c 'trap \"exit 5\" INT; work $0' $host || break; done";
+    assert!(!screen("bash", Wrapper::Run, line, &[RUNS, CTRL_C, PROMPT]).contains("b runs"));
+}

@@ -1,0 +1,147 @@
+//! An interactive shell on a terminal, with the programs that the rows call.
+
+use std::fs::{self, File};
+use std::io::Write as _;
+use std::process::Command;
+
+use crate::processes::children;
+use crate::support::{Process, Sandbox, config, eventually, finish};
+use crate::terminal::Terminal;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Wrapper {
+    Flock,
+    Run,
+    Elect,
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Step {
+    /// Another process holds the lock before the line is typed.
+    Hold,
+    Release,
+    /// Waits until the wrapper waits for the lock.
+    Waiting,
+    See(&'static str),
+    Type(&'static str),
+    /// Gives `work` a word. It exits after `end`.
+    Feed(&'static str),
+}
+
+/// Writes the programs. A child of another test could inherit a file that this process writes, and keep it from being executed.
+const SET_UP: &str = r#"
+program() { printf '#!/bin/sh\n%s\n' "$2" >"$1"; chmod +x "$1"; }
+program locked 'echo $$ >pid; exec $WRAPPER "$@"'
+program work 'echo "$1 runs"; while read -r word && [ "$word" != end ]; do echo "fed $word"; done <food; echo "$1 ends"'
+program ask 'stty -echo </dev/tty; printf password: >/dev/tty; read -r word </dev/tty; echo "got $word"'
+program stopped 'until grep -q "^State:.T" "/proc/$1/status"; do sleep 0.01; done'
+echo 'for host in a b; do locked work $host; done' >deploy
+printf 'all: a b\na b:\n\tlocked work $@\n' >Makefile
+echo a b >hosts
+mkfifo food"#;
+
+/// Typed text is not echoed, because the echo may come before or after the output.
+const START: &str = "ulimit -c 0; stty -echo noflsh; exec \"$@\"";
+
+struct Session {
+    sandbox: Sandbox,
+    wrapper: Wrapper,
+    terminal: Option<Terminal>,
+    title: String,
+}
+
+impl Session {
+    fn command(&self, program: &str) -> Command {
+        let redlock = env!("CARGO_BIN_EXE_redlock");
+        let wrapper = match self.wrapper {
+            Wrapper::Flock => "flock file".to_owned(),
+            Wrapper::Run => format!("{redlock} run --config etc.toml --ttl 30 a"),
+            Wrapper::Elect => format!("{redlock} elect --config etc.toml --ttl 30 a"),
+        };
+        let path = format!("{}:{}", self.sandbox.path("").display(), std::env::var("PATH").unwrap());
+        let mut command = Command::new(program);
+        command.env_clear().env("PATH", path).env("WRAPPER", wrapper).current_dir(self.sandbox.path(""));
+        command
+    }
+
+    fn is_waiting(&self) -> bool {
+        let Ok(Ok(pid)) = fs::read_to_string(self.sandbox.path("pid")).map(|pid| pid.trim().parse()) else {
+            return false;
+        };
+        let has_thread = |pid: i32, name: &str| {
+            let mut threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+            threads.any(|thread| {
+                fs::read_to_string(thread.path().join("comm")).is_ok_and(|found| found.trim() == name)
+            })
+        };
+        has_thread(pid, "flock") || children(pid).into_iter().any(|child| has_thread(child, "redlock-io"))
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        if let Some(terminal) = &self.terminal {
+            eprintln!("{}\n{}", self.title, terminal.output());
+        }
+    }
+}
+
+/// Types a line, takes the steps, and returns the words on the screen. The lock must be free then, and no process left.
+pub(super) fn screen(shell: &str, wrapper: Wrapper, line: &str, steps: &[Step]) -> String {
+    let title = format!("{wrapper:?} in {shell}: {line} {steps:?}");
+    let mut session = Session { sandbox: Sandbox::new(), wrapper, terminal: None, title };
+    session.sandbox.write("etc.toml", &config(&[session.sandbox.nodes()], ""));
+    finish(session.command("sh").args(["-ec", SET_UP])).exits(0);
+    let mut food = File::options().read(true).write(true).open(session.sandbox.path("food")).unwrap();
+    let mut holder = matches!(steps[0], Step::Hold).then(|| {
+        let mut holder =
+            Process::start(session.command("sh").args(["-c", "exec $WRAPPER sh -c 'echo held; read go'"]));
+        assert_eq!(holder.line(), "held");
+        holder
+    });
+    let mut release = || {
+        if let Some(mut holder) = holder.take() {
+            holder.say("go");
+            holder.finish().exits(0);
+        }
+    };
+
+    let (terminal, mut start) = (Terminal::new(80), session.command("setsid"));
+    start.args(["--ctty", "sh", "-c", START, "sh", "env", "PS1=code=$?>> ", shell]);
+    start.args(if shell == "bash" { &["--norc", "--noediting", "-i"][..] } else { &["-i"] });
+    start.env("SHELL", format!("/bin/{shell}")).env("TERM", "dumb").env("HISTFILE", "");
+    let mut shell =
+        Process::spawn(start.stdin(terminal.stdio()).stdout(terminal.stdio()).stderr(terminal.stdio()));
+    drop(start);
+    let terminal = session.terminal.insert(terminal);
+    terminal.shows(">>");
+    terminal.type_in(&format!("{line}\n"));
+    for step in steps {
+        match step {
+            Step::Hold => {}
+            Step::Release => release(),
+            Step::Waiting => eventually("the wrapper waits for the lock", || session.is_waiting()),
+            Step::See(text) => session.terminal.as_mut().unwrap().shows(text),
+            Step::Type(keys) => session.terminal.as_mut().unwrap().type_in(keys),
+            Step::Feed(word) => food.write_all(format!("{word}\n").as_bytes()).unwrap(),
+        }
+    }
+    release();
+    // With xargs or dash as its caller, the prompt may return before redlock has exited. A lock that stays lasts for 30 s.
+    if wrapper != Wrapper::Flock {
+        finish(session.sandbox.run(&["-w", "20", "a", "true"])).exits(0);
+    }
+    session.terminal.as_mut().unwrap().type_in("exit\n");
+    shell.wait();
+    words(&session.terminal.take().unwrap().finish().written)
+}
+
+/// Leaves out process ids, core dumps, and redlock's explanation of a wait that a busy machine has made long.
+fn words(screen: &str) -> String {
+    let lines = screen
+        .lines()
+        .map(|line| line.split("redlock: waits: ").next().unwrap().replace("(core dumped)", ""));
+    let text = lines.collect::<Vec<_>>().join(" ");
+    let words = text.split_whitespace().map(|word| if word.parse::<u32>().is_ok() { "N" } else { word });
+    words.collect::<Vec<_>>().join(" ")
+}
