@@ -136,8 +136,6 @@ struct Front {
     resumes: u64,
     /// That number at the last suspension.
     suspended_at: Option<u64>,
-    /// Whether the whole group got SIGTSTP, and no SIGCONT since.
-    is_group_suspended: bool,
     /// The signal of a key that has killed the last command, while that had the terminal.
     typed: Option<i32>,
 }
@@ -190,7 +188,6 @@ impl Front {
             ignored,
             resumes: 0,
             suspended_at: None,
-            is_group_suspended: false,
             typed: None,
         })
     }

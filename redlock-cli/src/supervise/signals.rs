@@ -94,9 +94,15 @@ static RECORDED: AtomicU64 = AtomicU64::new(0);
 /// Records the signals of the rule from now on, and unblocks them. Unlike [`Signals`], this has no delay.
 pub(super) fn record_handled() -> io::Result<()> {
     extern "C" fn record(number: i32) {
-        RECORDED.fetch_or(Signal::from_named_raw(number).map_or(0, bit), Ordering::SeqCst);
+        let Some(signal) = Signal::from_named_raw(number) else { return };
+        RECORDED.fetch_or(bit(signal), Ordering::SeqCst);
+        if signal == Signal::TSTP {
+            RECORDED.fetch_or(bit(Signal::STOP), Ordering::SeqCst);
+        } else if signal == Signal::CONT {
+            RECORDED.fetch_and(!bit(Signal::STOP), Ordering::SeqCst);
+        }
     }
-    let action = SigAction::new(SigHandler::Handler(record), SaFlags::SA_RESTART, SigSet::empty());
+    let action = SigAction::new(SigHandler::Handler(record), SaFlags::SA_RESTART, SigSet::all());
     for (_, signal) in HANDLED {
         set_action(signal, &action)?;
         SigSet::from(system::Signal::try_from(signal.as_raw())?).thread_unblock()?;
@@ -104,7 +110,7 @@ pub(super) fn record_handled() -> io::Result<()> {
     Ok(())
 }
 
-/// The mask of the signals that were recorded since the last call.
+/// The mask of the signals that were recorded since the last call. It has SIGSTOP if no SIGCONT has followed a SIGTSTP.
 pub(super) fn take_recorded() -> u64 {
     RECORDED.swap(0, Ordering::SeqCst)
 }

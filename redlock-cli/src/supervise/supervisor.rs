@@ -88,6 +88,7 @@ impl Job {
             group,
             shared_group,
             group_signals: SignalSet::default(),
+            repeats_job_control: false,
             leaves_services: self.leaves_services,
             exit_code: None,
             reason: EndReason::Normal,
@@ -160,6 +161,8 @@ struct Supervisor<'a, L> {
     shared_group: Option<i32>,
     /// The signals that last came to that whole group, and not to the front alone.
     group_signals: SignalSet,
+    /// Whether the keeper has had to pass SIGTSTP or SIGCONT on.
+    repeats_job_control: bool,
     leaves_services: bool,
     /// Known once the command itself has ended.
     exit_code: Option<u8>,

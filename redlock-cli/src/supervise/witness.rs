@@ -16,20 +16,13 @@ use super::this_program;
 /// Only a witness that was stopped alone takes so long.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The processes that got a signal.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Audience {
-    Front,
-    /// The front's group, while no command ran.
-    Group,
-    GroupWithCommand,
-}
-
 /// The front's side. Without the process, every signal counts as one to the front alone.
 #[derive(Debug, Default)]
 pub(super) struct Witness {
     process: Option<(Child, UnixStream)>,
     has_command: bool,
+    /// Whether the group got SIGTSTP, and no SIGCONT since. The front receives the two in any order.
+    is_suspended: bool,
     /// All signals to the group so far.
     seen: SignalSet,
     /// Those that the front has yet to handle.
@@ -49,6 +42,8 @@ impl Witness {
         program.arg("witness").stdin(OwnedFd::from(theirs.try_clone()?)).stdout(OwnedFd::from(theirs));
         let mut witness = Self::default();
         witness.process = Some((program.stderr(Stdio::null()).spawn()?, ours));
+        // A witness that starts late could not tell whether a signal came before the command did.
+        witness.update();
         Ok(witness)
     }
 
@@ -62,20 +57,25 @@ impl Witness {
         (self.has_command, self.recent) = (has_command, SignalSet::default());
     }
 
-    /// The audience of a signal that the front has received. Call it once for each.
-    pub(super) fn claim(&mut self, signal: Signal) -> Audience {
+    /// Whether a signal that the front has received went to the whole group while a command ran. Call it once for each.
+    pub(super) fn claim(&mut self, signal: Signal) -> bool {
         self.update();
-        match (self.pending.take(signal), self.with_command.take(signal)) {
-            (true, true) => Audience::GroupWithCommand,
-            (true, false) => Audience::Group,
-            (false, _) => Audience::Front,
+        if !self.pending.take(signal) && signal == Signal::CONT {
+            // The keeper continues the command.
+            self.is_suspended = false;
         }
+        self.with_command.take(signal)
     }
 
     /// Whether the group got this signal, and the front has yet to handle it.
     pub(super) fn is_pending(&mut self, signal: Signal) -> bool {
         self.update();
         self.pending.contains(signal)
+    }
+
+    pub(super) fn is_suspended(&mut self) -> bool {
+        self.update();
+        self.is_suspended
     }
 
     /// Whether the group ever got this signal.
@@ -97,6 +97,7 @@ impl Witness {
             return self.end();
         }
         let new = SignalSet::from_mask(u64::from_ne_bytes(reply));
+        self.is_suspended = new.contains(Signal::STOP) || (self.is_suspended && !new.contains(Signal::CONT));
         for set in [&mut self.seen, &mut self.pending, &mut self.recent] {
             set.extend(new);
         }

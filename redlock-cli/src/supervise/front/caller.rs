@@ -4,7 +4,6 @@ use rustix::process::{Signal, getpid, kill_current_process_group, kill_process};
 
 use super::super::messages::ToKeeper;
 use super::super::signals::{with_default_action, without_signals};
-use super::super::witness::Audience;
 use super::super::{descendants, foreground, rule};
 use super::Front;
 use crate::exit;
@@ -36,11 +35,12 @@ fn raise(signal: Signal, is_for_group: bool) {
 impl Front {
     /// Passes a signal that this process has received to the keeper.
     pub(super) fn forward(&mut self, signal: Signal) {
-        let audience = self.witness.claim(signal);
-        if matches!(signal, Signal::TSTP | Signal::CONT) {
-            self.is_group_suspended = signal == Signal::TSTP && audience != Audience::Front;
+        let has_reached_command = self.witness.claim(signal) && self.shares_group;
+        self.send(signal, has_reached_command);
+        // The group may have been suspended again, and the keeper must get that last.
+        if signal == Signal::CONT && self.witness.is_suspended() {
+            self.send(Signal::TSTP, has_reached_command);
         }
-        self.send(signal, self.shares_group && audience == Audience::GroupWithCommand);
     }
 
     fn send(&mut self, signal: Signal, has_reached_command: bool) {
@@ -57,6 +57,8 @@ impl Front {
             && number == Signal::STOP.as_raw()
             && !foreground::is(foreground::own_group())
             && !foreground::is(self.command);
+        // A terminal would have stopped the whole group: a pipeline or a script. The check for SIGCONT must follow this one.
+        let is_for_group = foreground::has_terminal() && !self.witness.is_suspended();
         if is_outdated || is_pause || self.witness.is_pending(Signal::CONT) {
             return;
         }
@@ -70,9 +72,6 @@ impl Front {
             }
             return;
         }
-        // A terminal would have stopped the whole group: a pipeline or a script.
-        let is_for_group =
-            foreground::has_terminal() && !self.is_group_suspended && !self.witness.is_pending(Signal::TSTP);
         self.suspended_at = Some(resumes);
         with_default_action(signal, || {
             raise(signal, is_for_group);

@@ -16,11 +16,11 @@ impl<L: Lease> Supervisor<'_, L> {
     /// Handles a signal that the front has received.
     pub(super) fn forward(&mut self, received: ToKeeper) {
         let signal = received.signal;
-        // A process may not have stopped yet for the SIGTSTP that the keeper has sent.
-        let is_our_stop =
-            signal == Signal::CONT && self.is_suspending && !self.group_signals.contains(Signal::TSTP);
+        // A signal of the keeper may arrive after the group's next one, and undo that. So it then repeats all later ones too.
+        let is_job_control = matches!(signal, Signal::TSTP | Signal::CONT);
+        self.repeats_job_control |= is_job_control && !received.has_reached_command;
         self.group_signals.take(signal);
-        if received.has_reached_command && !is_our_stop {
+        if received.has_reached_command && !(is_job_control && self.repeats_job_control) {
             self.group_signals = self.group_signals.with(signal);
         }
         let has_died_of_it =
@@ -38,13 +38,7 @@ impl<L: Lease> Supervisor<'_, L> {
                 self.begin_stop(Cause::Signal, signal);
             }
             Meaning::Fatal => self.fatal_signals = self.fatal_signals.with(signal),
-            Meaning::Suspend => {
-                self.is_suspending = true;
-                // The calling script is suspended already, whatever the command does.
-                if received.has_reached_command {
-                    self.keeper.report_stop(signal.as_raw());
-                }
-            }
+            Meaning::Suspend => self.is_suspending = true,
             Meaning::Resume => {
                 self.is_suspending = false;
                 foreground::pass_outside_pipeline(front, Some(self.group));
@@ -61,16 +55,20 @@ impl<L: Lease> Supervisor<'_, L> {
         if meaning == Meaning::Stop {
             self.resume_stopped();
         }
+        // The calling script is suspended already, whatever the command does.
+        if meaning == Meaning::Suspend && received.has_reached_command {
+            self.keeper.report_stop(signal.as_raw());
+        }
         if has_died_of_it {
             self.command_died_of(signal);
         }
+        // The keeper's own SIGCONT must reach every process.
+        self.group_signals.take(Signal::CONT);
     }
 
     /// Whether a process has got the signal with the caller's group. A second one often aborts a clean-up.
     pub(super) fn has_got(&self, process: &Process, signal: Signal) -> bool {
-        self.shared_group == Some(process.group)
-            && self.group_signals.contains(signal)
-            && !(signal == Signal::CONT && process.may_be_stopped)
+        self.shared_group == Some(process.group) && self.group_signals.contains(signal)
     }
 
     /// Sends a signal unless the process has got it. Returns whether it has it now.

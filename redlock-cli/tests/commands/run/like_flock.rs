@@ -2,7 +2,7 @@
 
 mod session;
 
-use session::Step::{Feed, Hold, Release, See, Type, Waiting};
+use session::Step::{Feed, Hold, Release, See, Stopped, Type, Waiting};
 use session::{Step, Wrapper, screen};
 
 const CTRL_C: Step = Type("\u{3}");
@@ -45,8 +45,11 @@ const KEYS: &[Row] = &[
     ),
     ("locked work a", &[Hold, Waiting, CTRL_C, INTERRUPTED]),
     ("locked work a", &[Hold, Waiting, CTRL_BACKSLASH, See("code=131>>")]),
-    ("locked work a", &[Hold, Waiting, CTRL_Z, SUSPENDED, Release, FG, RUNS, END, SUCCESS]),
-    ("locked work a", &[Hold, Waiting, CTRL_Z, SUSPENDED, Release, Type("bg; wait\n"), RUNS, END, SUCCESS]),
+    ("locked work a", &[Hold, Waiting, CTRL_Z, SUSPENDED, Stopped, Release, FG, RUNS, END, SUCCESS]),
+    (
+        "locked work a",
+        &[Hold, Waiting, CTRL_Z, SUSPENDED, Stopped, Release, Type("bg; wait\n"), RUNS, END, SUCCESS],
+    ),
     ("locked sh -c 'trap \"\" TSTP; exec work a'", &[RUNS, CTRL_Z, SUSPENDED, FG, See("TSTP"), END, SUCCESS]),
 ];
 
@@ -59,11 +62,12 @@ const CALLERS: &[Row] = &[
     ),
     ("$SHELL deploy", &[RUNS, END, See("b runs"), END, SUCCESS]),
     ("$SHELL deploy", &[RUNS, CTRL_Z, SUSPENDED, FG, END, See("b runs"), CTRL_C, INTERRUPTED]),
-    ("$SHELL deploy", &[Hold, Waiting, CTRL_Z, SUSPENDED, Release, FG, RUNS, CTRL_C, INTERRUPTED]),
+    ("$SHELL deploy", &[Hold, Waiting, CTRL_Z, SUSPENDED, Stopped, Release, FG, RUNS, CTRL_C, INTERRUPTED]),
     ("$SHELL -c 'locked sh -c \"kill -INT \\$\\$\"; echo went on'", &[See("went on"), SUCCESS]),
     ("$SHELL -c 'locked ask; ask'", &[ASKS, PASSWORD, ASKS, PASSWORD, SUCCESS]),
-    ("make -sk", &[RUNS, CTRL_C, INTERRUPTED]),
-    ("make -sk", &[Hold, Waiting, CTRL_C, INTERRUPTED]),
+    // The message and the code of an interrupted make depend on timing.
+    ("make -sk 2>/dev/null | cat", &[RUNS, CTRL_C, INTERRUPTED]),
+    ("make -sk 2>/dev/null | cat", &[Hold, Waiting, CTRL_C, INTERRUPTED]),
     ("make -s", &[RUNS, CTRL_Z, SUSPENDED, FG, END, See("b runs"), END, SUCCESS]),
     ("echo a b | xargs -n1 locked work", &[RUNS, CTRL_C, INTERRUPTED]),
     ("xargs -a hosts -n1 locked work", &[RUNS, CTRL_C, INTERRUPTED]),

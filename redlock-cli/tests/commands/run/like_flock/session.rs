@@ -4,8 +4,8 @@ use std::fs::{self, File};
 use std::io::Write as _;
 use std::process::Command;
 
-use crate::processes::children;
-use crate::support::{Process, Sandbox, config, eventually, finish};
+use crate::processes::{children, is_alive, is_suspended};
+use crate::support::{Process, Sandbox, client, config, eventually, finish};
 use crate::terminal::Terminal;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,6 +22,8 @@ pub(super) enum Step {
     Release,
     /// Waits until the wrapper waits for the lock.
     Waiting,
+    /// Waits until it is suspended. A script is reported before that.
+    Stopped,
     See(&'static str),
     Type(&'static str),
     /// Gives `work` a word. It exits after `end`.
@@ -30,14 +32,15 @@ pub(super) enum Step {
 
 /// Writes the programs. A child of another test could inherit a file that this process writes, and keep it from being executed.
 const SET_UP: &str = r#"
-program() { printf '#!/bin/sh\n%s\n' "$2" >"$1"; chmod +x "$1"; }
+program() { printf '#!/bin/sh\n%s\n' "$2" >"$1"; }
 program locked 'echo $$ >pid; exec $WRAPPER "$@"'
 program work 'echo "$1 runs"; while read -r word && [ "$word" != end ]; do echo "fed $word"; done <food; echo "$1 ends"'
 program ask 'stty -echo </dev/tty; printf password: >/dev/tty; read -r word </dev/tty; echo "got $word"'
-program stopped 'until grep -q "^State:.T" "/proc/$1/status"; do sleep 0.01; done'
+program stopped 'while grep -q "^State:.[^T]" /proc/$1/task/*/status; do sleep 0.01; done'
 echo 'for host in a b; do locked work $host; done' >deploy
 printf 'all: a b\na b:\n\tlocked work $@\n' >Makefile
 echo a b >hosts
+chmod +x locked work ask stopped
 mkfifo food"#;
 
 /// Typed text is not echoed, because the echo may come before or after the output.
@@ -64,10 +67,13 @@ impl Session {
         command
     }
 
+    /// The process id of the latest wrapper.
+    fn pid(&self) -> Option<i32> {
+        fs::read_to_string(self.sandbox.path("pid")).ok()?.trim().parse().ok()
+    }
+
     fn is_waiting(&self) -> bool {
-        let Ok(Ok(pid)) = fs::read_to_string(self.sandbox.path("pid")).map(|pid| pid.trim().parse()) else {
-            return false;
-        };
+        let Some(pid) = self.pid() else { return false };
         let has_thread = |pid: i32, name: &str| {
             let mut threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
             threads.any(|thread| {
@@ -121,26 +127,33 @@ pub(super) fn screen(shell: &str, wrapper: Wrapper, line: &str, steps: &[Step]) 
             Step::Hold => {}
             Step::Release => release(),
             Step::Waiting => eventually("the wrapper waits for the lock", || session.is_waiting()),
+            Step::Stopped => {
+                eventually("the wrapper is suspended", || session.pid().is_some_and(is_suspended))
+            }
             Step::See(text) => session.terminal.as_mut().unwrap().shows(text),
             Step::Type(keys) => session.terminal.as_mut().unwrap().type_in(keys),
             Step::Feed(word) => food.write_all(format!("{word}\n").as_bytes()).unwrap(),
         }
     }
+    // With xargs or dash as its caller, the prompt may return before the wrapper has exited.
+    eventually("the wrapper has exited", || !session.pid().is_some_and(is_alive));
     release();
-    // With xargs or dash as its caller, the prompt may return before redlock has exited. A lock that stays lasts for 30 s.
     if wrapper != Wrapper::Flock {
-        finish(session.sandbox.run(&["-w", "20", "a", "true"])).exits(0);
+        let locks = client(&[session.sandbox.nodes()]).build_blocking().unwrap();
+        assert!(locks.lock("a").try_acquire().unwrap().is_some(), "the lock is free");
     }
     session.terminal.as_mut().unwrap().type_in("exit\n");
     shell.wait();
     words(&session.terminal.take().unwrap().finish().written)
 }
 
-/// Leaves out process ids, core dumps, and redlock's explanation of a wait that a busy machine has made long.
+/// Leaves out process ids, core dumps, and two notices that depend on timing: of a long wait, and of a finished job.
 fn words(screen: &str) -> String {
-    let lines = screen
-        .lines()
-        .map(|line| line.split("redlock: waits: ").next().unwrap().replace("(core dumped)", ""));
+    let lines = screen.lines().map(|line| {
+        let notice =
+            if line.contains(" Done ") || line.contains(" Terminated ") { "[1]" } else { "redlock: waits: " };
+        line.split(notice).next().unwrap().replace("(core dumped)", "").replace("Terminated", "")
+    });
     let text = lines.collect::<Vec<_>>().join(" ");
     let words = text.split_whitespace().map(|word| if word.parse::<u32>().is_ok() { "N" } else { word });
     words.collect::<Vec<_>>().join(" ")
