@@ -67,10 +67,10 @@ impl Witness {
         self.with_command.take(signal)
     }
 
-    /// Whether the group got this signal, and the front has yet to handle it.
-    pub(super) fn is_pending(&mut self, signal: Signal) -> bool {
+    /// Whether the group runs again after a SIGCONT that the front has yet to handle.
+    pub(super) fn was_continued(&mut self) -> bool {
         self.update();
-        self.pending.contains(signal)
+        self.pending.contains(Signal::CONT) && !self.is_suspended
     }
 
     pub(super) fn is_suspended(&mut self) -> bool {

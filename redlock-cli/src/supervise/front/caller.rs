@@ -59,7 +59,7 @@ impl Front {
             && !foreground::is(self.command);
         // A terminal would have stopped the whole group: a pipeline or a script. The check for SIGCONT must follow this one.
         let is_for_group = foreground::has_terminal() && !self.witness.is_suspended();
-        if is_outdated || is_pause || self.witness.is_pending(Signal::CONT) {
+        if is_outdated || is_pause || self.witness.was_continued() {
             return;
         }
         let signal =
@@ -79,7 +79,7 @@ impl Front {
                 self.witness.claim(signal);
             }
             // The calling script may have been stopped and continued already. A later SIGCONT cancels the stop by itself.
-            if self.witness.is_pending(Signal::CONT) {
+            if self.witness.was_continued() {
                 raise(Signal::CONT, false);
             }
         });

@@ -60,6 +60,8 @@ const CALLERS: &[Row] = &[
         "for host in a b; do locked sh -c 'ask; exec work a'; done",
         &[ASKS, PASSWORD, RUNS, CTRL_C, INTERRUPTED],
     ),
+    ("bash deploy", &[RUNS, CTRL_BACKSLASH, See("b runs"), END, SUCCESS]),
+    ("dash deploy", &[RUNS, CTRL_BACKSLASH, See("code=131>>")]),
     ("$SHELL deploy", &[RUNS, END, See("b runs"), END, SUCCESS]),
     ("$SHELL deploy", &[RUNS, CTRL_Z, SUSPENDED, FG, END, See("b runs"), CTRL_C, INTERRUPTED]),
     ("$SHELL deploy", &[Hold, Waiting, CTRL_Z, SUSPENDED, Stopped, Release, FG, RUNS, CTRL_C, INTERRUPTED]),
