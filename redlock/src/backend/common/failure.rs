@@ -6,6 +6,10 @@ use std::sync::Arc;
 use super::credentials::Credentials;
 use crate::node::{Effect, NodeError, NodeErrorKind};
 
+/// The reason for a server whose first replies have no ids in the right places. One misplaced reply looks the same,
+/// so a second connection must confirm it.
+pub(crate) const UNMATCHED: &str = "its replies do not match the requests";
+
 /// A [`NodeError`] without its node.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{detail}")]

@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures::future::{Either, select};
 use tokio::sync::{Notify, watch};
 
-use super::failure::Failure;
+use super::failure::{Failure, UNMATCHED};
 use super::task::within;
 use crate::env::Env;
 use crate::node::{NodeErrorKind, NodeFuture};
@@ -221,6 +221,12 @@ pub(crate) async fn keep_connected<S, F: Future<Output = Failure>>(
             None => failures = failures.saturating_add(1),
         }
     }
+}
+
+/// Runs a connection, and a second one at once if the first has ended with [`UNMATCHED`].
+pub(crate) async fn confirm_unmatched<F: Future<Output = Failure>>(connection: impl Fn() -> F) -> Failure {
+    let failure = connection().await;
+    if failure.detail.contains(UNMATCHED) { connection().await } else { failure }
 }
 
 /// Whether a restart of the server causes such a failure. An early attempt does not help against a wrong password.

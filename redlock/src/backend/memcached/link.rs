@@ -19,7 +19,7 @@ use crate::backend::common::dial::Stream;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::incarnation_of;
 use crate::backend::common::marker_text;
-use crate::backend::common::reconnect::{ConnectionState, ControlRequest, keep_connected};
+use crate::backend::common::reconnect::{ConnectionState, ControlRequest, confirm_unmatched, keep_connected};
 use crate::backend::common::silence::until_silent;
 use crate::env::random_number;
 use crate::node::NodeErrorKind;
@@ -45,7 +45,10 @@ impl From<Failure> for End {
 /// Keeps the server connected until this future is dropped.
 pub(super) async fn keep(shard: Arc<Shard>) {
     let timeout = shard.config.access.connect_timeout;
-    keep_connected(&*shard.env, timeout, &shard.telemetry, &shard.state, || connect(&shard)).await;
+    keep_connected(&*shard.env, timeout, &shard.telemetry, &shard.state, || {
+        confirm_unmatched(|| connect(&shard))
+    })
+    .await;
 }
 
 /// Opens a connection and serves it. Returns the failure that ended it.

@@ -157,7 +157,7 @@ impl Connection {
             closing: Notify::new(),
             control: Control::default(),
         });
-        let reader = Reader::new(Arc::clone(&connection), input, dialer);
+        let reader = Reader::new(Arc::clone(&connection), input, dialer.access.tls.is_some());
         (connection, reader)
     }
 

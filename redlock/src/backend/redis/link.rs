@@ -21,7 +21,9 @@ use super::topology::Topology;
 use super::{acl, aof, loading, login, reply, sentinel};
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::failure::Failure;
-use crate::backend::common::reconnect::{ConnectionState, Connectivity, ControlRequest, keep_connected};
+use crate::backend::common::reconnect::{
+    ConnectionState, Connectivity, ControlRequest, confirm_unmatched, keep_connected,
+};
 use crate::backend::common::silence::{Ttls, until_silent};
 use crate::env::{Env, lock};
 use crate::id::{Incarnation, Instant};
@@ -100,7 +102,7 @@ impl Core {
 /// Runs until the node is dropped.
 pub(super) async fn keep(core: Arc<Core>) {
     let timeout = core.config.access.connect_timeout;
-    let connection = || async { core.dialer.on_failure(Box::pin(live(&core)).await) };
+    let connection = || async { core.dialer.on_failure(confirm_unmatched(|| Box::pin(live(&core))).await) };
     let connected = keep_connected(&*core.env, timeout, &core.telemetry, &core.state, connection);
     join(connected, sentinel::confirm_grants(&core)).await;
 }

@@ -95,13 +95,10 @@ impl RedisNode {
             operation,
             Operation::Extend { .. } | Operation::Shared { action: Action::Extend | Action::Restore, .. }
         );
-        let callback = self.confirming(&session, is_renewal, attempt.give_up_at, callback);
         let proposed = operation.counter();
-        self.send_script(&session, name, operation, attempt, |origin| Callback::Vote {
-            origin,
-            proposed,
-            repeat,
-            reply_to: callback,
+        self.send_confirmed(&session, is_renewal, attempt.give_up_at, callback, |reply_to| {
+            let vote = |origin| Callback::Vote { origin, proposed, repeat, reply_to };
+            self.send_script(&session, name, operation, attempt, vote);
         });
     }
 

@@ -82,7 +82,7 @@ impl Flusher {
 }
 
 impl Connection {
-    pub(super) fn send_collected(&self) {
+    pub(in super::super) fn send_collected(&self) {
         let now = self.env.now();
         let flush = lock(&self.output).send_collected(now);
         self.flusher.arrange(flush);

@@ -33,7 +33,7 @@ pub(super) enum Proof {
     Id { id: CallId, base: u64 },
     /// The next request is an echo.
     Echo,
-    /// The command opens the connection, and its reply counts for nothing.
+    /// The command opens the connection, and its reply is a status that counts for nothing.
     NotNeeded,
 }
 
@@ -109,7 +109,7 @@ impl Matcher {
             }
             _ if self.trusts_order => Arrival::Proven,
             (Proof::Echo, None) => Arrival::Held,
-            (Proof::NotNeeded, None) if self.arrived.is_empty() => Arrival::Proven,
+            (Proof::NotNeeded, None) if self.arrived.is_empty() && is_status(&frame) => Arrival::Proven,
             (Proof::Id { .. }, None) if is_error(&frame) => self.on_refusal().ok_or(mismatch)?,
             _ => return Err(mismatch),
         };
@@ -144,6 +144,10 @@ impl Matcher {
         self.arrived.clear();
         self.sent.pop_front()
     }
+}
+
+fn is_status(frame: &Resp3Frame) -> bool {
+    matches!(frame, Resp3Frame::SimpleString { .. }) || is_error(frame)
 }
 
 fn is_error(frame: &Resp3Frame) -> bool {

@@ -14,8 +14,8 @@ use tokio::io::AsyncReadExt as _;
 use super::matching::{Arrival, Awaited, Mismatch, Sent};
 use super::queue::Waiting;
 use super::{Connection, Outcome, resp};
-use crate::backend::common::dial::{Dialer, ReadHalf};
-use crate::backend::common::failure::Failure;
+use crate::backend::common::dial::ReadHalf;
+use crate::backend::common::failure::{Failure, UNMATCHED};
 use crate::backend::redis::failure::{
     closed_early, is_closed, is_final, is_for, not_redis, of_io, refused_command, server_error,
 };
@@ -32,8 +32,6 @@ pub(in super::super) struct Reader {
     connection: Arc<Connection>,
     input: ReadHalf,
     has_tls: bool,
-    /// An earlier connection of this node was set up.
-    was_redis: bool,
 }
 
 /// Why nothing more is read.
@@ -46,8 +44,8 @@ enum End {
 }
 
 impl Reader {
-    pub(super) fn new(connection: Arc<Connection>, input: ReadHalf, dialer: &Dialer) -> Self {
-        Self { connection, input, has_tls: dialer.access.tls.is_some(), was_redis: dialer.was_accepted() }
+    pub(super) fn new(connection: Arc<Connection>, input: ReadHalf, has_tls: bool) -> Self {
+        Self { connection, input, has_tls }
     }
 
     /// Reads until the connection ends, and closes it then. `on_clock` gets the server's clock, in microseconds,
@@ -71,10 +69,8 @@ impl Reader {
             End::Closed | End::Broken(_) if is_final(&last_words) => {
                 refused_command("the connection", &last_words)
             }
-            End::Mismatch(Mismatch { has_seen_id }) if has_seen_id || self.was_redis => {
-                Failure::reply_mismatch()
-            }
-            End::Mismatch(_) => not_redis("its replies do not match the requests"),
+            End::Mismatch(Mismatch { has_seen_id: true }) => Failure::reply_mismatch(),
+            End::Mismatch(_) => not_redis(UNMATCHED),
             End::Nonsense(why) => not_redis(why),
             End::Closed if connection.replies() == 0 => closed_early("no reply to any request"),
             End::Closed => Failure::new(NodeErrorKind::Unreachable, "the server closed the connection"),

@@ -43,7 +43,7 @@ enum Standing {
     Promoted,
 }
 
-/// The result of asking a suspect for `INFO replication`.
+/// The result of asking a suspect for `INFO`.
 #[derive(Debug)]
 pub(super) enum Inquiry {
     Replied(String),
@@ -63,7 +63,7 @@ pub(super) struct Listing {
     /// The replicas that have been silent for long. The master drops them after a while.
     stalled: Vec<Endpoint>,
     /// The number of replicas that have finished their first copy, and have not stalled.
-    pub(super) online: usize,
+    online: usize,
 }
 
 impl Known {
@@ -102,8 +102,7 @@ impl Known {
         };
         let standing = &mut self.suspects[index].standing;
         match inquiry {
-            // A promotion keeps the old master's id as the second one.
-            Inquiry::Replied(info) if field(info, "master_replid2") == Some(&self.listing.history) => {
+            Inquiry::Replied(info) if is_successor(info, &self.listing.history) => {
                 *standing = Standing::Promoted;
             }
             Inquiry::Stopped | Inquiry::Silent | Inquiry::Unreachable if *standing == Standing::Promoted => {}
@@ -111,6 +110,12 @@ impl Known {
             Inquiry::Silent => *standing = Standing::Silent,
             Inquiry::Unreachable => *standing = Standing::Unreachable,
         }
+    }
+
+    /// The number of replicas that must confirm a renewal.
+    pub(super) fn expected(&self, now: Instant) -> usize {
+        let prompt = self.prompt.filter(|&(_, until)| now < until);
+        prompt.map_or(self.listing.online, |(prompt, _)| prompt.min(self.listing.online))
     }
 
     pub(super) fn suspects(&self) -> Vec<Endpoint> {
@@ -133,6 +138,12 @@ impl Known {
             Standing::Silent | Standing::Unreachable => None,
         })
     }
+}
+
+/// A promotion keeps the old master's id as the second one. From Redis 7.0 a restart from a snapshot does that too,
+/// but such a process has received nothing from a master.
+fn is_successor(info: &str, history: &str) -> bool {
+    field(info, "master_replid2") == Some(history) && field(info, "total_net_repl_input_bytes") != Some("0")
 }
 
 impl Suspect {
@@ -197,6 +208,7 @@ mod tests {
             (replied("role:master\r\nmaster_replid2:old"), true, true),
             (replied("role:master\r\nmaster_replid:older\r\nmaster_replid2:000"), false, false),
             (replied("role:slave\r\nmaster_replid:old\r\nmaster_replid2:older"), false, false),
+            (replied("role:master\r\nmaster_replid2:old\r\ntotal_net_repl_input_bytes:0"), false, false),
             (Inquiry::Stopped, false, false),
             (Inquiry::Silent, true, true),
             (Inquiry::Unreachable, false, true),

@@ -3,22 +3,22 @@
 //! In a planned failover the old master accepts writes for about 10 s more, and the sentinels name it for about 1 s
 //! more. So their replies cannot make a grant safe. But a promoted replica leaves its master at once:
 //!
-//! 1. After a grant, the master lists its replicas (`INFO`). Concurrent grants share one check.
+//! 1. After a grant, the master lists its replicas (`INFO`). Concurrent grants share one check. The check of a renewal
+//!    follows it in the same pipeline, so it costs no round trip.
 //! 2. A replica that has left is asked for its history. If it was promoted, grants fail until the sentinels name it.
 //! 3. A renewal also waits until the replicas have it (`WAIT`). Otherwise a renewal at the moment of the promotion would
 //!    move the validity beyond the end of the key on the new master.
 //!
-//! A replica that lags, has stopped or is unreachable fails no grant, because that is no reason for an outage.
+//! A replica that lags, has stopped or is unreachable is no reason for an outage. It only delays some renewals.
 
 use std::convert::Infallible;
-use std::mem::take;
 use std::pin::pin;
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
 use std::time::Duration;
 
 use fred::interfaces::Resp3Frame;
 use fred::types::Value;
-use futures::future::join_all;
+use futures::future::{join, join_all};
 use tokio::sync::Notify;
 
 use super::known::{Inquiry, Known, Listing};
@@ -34,6 +34,7 @@ use crate::backend::redis::{RedisNode, login, reply};
 use crate::env::lock;
 use crate::id::Instant;
 use crate::node::{Effect, NodeErrorKind, Reply, ReplyTo};
+use crate::telemetry::events;
 
 /// The timeout of `WAIT` in milliseconds. It delays all later requests, and the server may add 100 ms.
 const WAIT_MILLIS: u32 = 25;
@@ -46,48 +47,90 @@ const SKIP_SLOW_FOR: Duration = Duration::from_secs(10);
 #[derive(Default)]
 pub(in super::super) struct Replicas {
     known: Mutex<Known>,
-    grants: Mutex<Vec<Unconfirmed>>,
+    checks: Mutex<Checks>,
     check_due: Notify,
     /// Notifies of a replica that has left, and may be the next master.
     pub(super) suspected: Notify,
 }
 
+/// Checks run one at a time, and are numbered from 1.
+#[derive(Default)]
+struct Checks {
+    started: u64,
+    finished: u64,
+    /// The needs of the next check, if one is due.
+    next: Option<Needs>,
+    grants: Vec<Unconfirmed>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Needs {
+    has_renewal: bool,
+    /// The timeout of the request. That of a repeated renewal exceeds the node timeout.
+    timeout: Duration,
+}
+
 struct Unconfirmed {
     session: Arc<Session>,
-    is_renewal: bool,
-    /// The timeout of its request. That of a repeated renewal exceeds the node timeout.
-    timeout: Duration,
+    /// The number of a check that is sent behind its request.
+    check: u64,
     grant: Reply,
     callback: ReplyTo<Reply>,
 }
 
 impl RedisNode {
-    /// Wraps the callback of a vote, so that a grant behind sentinels is checked first.
-    pub(in super::super) fn confirming(
+    /// Sends a vote with `send`. Behind sentinels, a grant is checked before it reaches `callback`.
+    #[inline]
+    pub(in super::super) fn send_confirmed(
         &self,
         session: &Arc<Session>,
         is_renewal: bool,
         give_up_at: Option<Instant>,
         callback: ReplyTo<Reply>,
-    ) -> ReplyTo<Reply> {
+        send: impl FnOnce(ReplyTo<Reply>),
+    ) {
         if !matches!(self.core.config.topology, Topology::Sentinel { .. }) {
-            return callback;
+            return send(callback);
         }
         let (core, session) = (Arc::clone(&self.core), Arc::clone(session));
         let timeout = give_up_at.unwrap_or_default().saturating_since(core.env.now());
-        Box::new(move |reply| match reply {
+        let (needs, early) = (Needs { has_renewal: is_renewal, timeout }, Arc::new(OnceLock::new()));
+        let known_check = Arc::clone(&early);
+        send(Box::new(move |reply| match reply {
             Ok(grant @ Reply::Granted(_)) => {
-                lock(&core.replicas.grants).push(Unconfirmed {
-                    session,
-                    is_renewal,
-                    timeout,
-                    grant,
-                    callback,
-                });
-                core.replicas.request_check();
+                let mut checks = lock(&core.replicas.checks);
+                let check = known_check.get().copied().filter(|&check| check > checks.finished);
+                let check = check.unwrap_or_else(|| checks.request(needs));
+                checks.grants.push(Unconfirmed { session, check, grant, callback });
+                drop(checks);
+                core.replicas.check_due.notify_one();
             }
             other => callback(other),
-        })
+        }));
+        if is_renewal {
+            early.get_or_init(|| lock(&self.core.replicas.checks).request(needs));
+            self.core.replicas.check_due.notify_one();
+        }
+    }
+}
+
+impl Checks {
+    /// Returns the number of a check that has not started yet.
+    fn request(&mut self, needs: Needs) -> u64 {
+        let next = self.next.get_or_insert_default();
+        next.has_renewal |= needs.has_renewal;
+        next.timeout = next.timeout.max(needs.timeout);
+        self.started + 1
+    }
+
+    fn start(&mut self) -> Option<Needs> {
+        self.next.take().inspect(|_| self.started += 1)
+    }
+
+    /// Returns the grants that the running check covers.
+    fn finish(&mut self) -> Vec<Unconfirmed> {
+        self.finished = self.started;
+        self.grants.extract_if(.., |grant| grant.check <= self.finished).collect()
     }
 }
 
@@ -97,6 +140,7 @@ impl Replicas {
     }
 
     pub(super) fn request_check(&self) {
+        lock(&self.checks).request(Needs::default());
         self.check_due.notify_one();
     }
 }
@@ -106,20 +150,17 @@ pub(in super::super) async fn confirm_grants(core: &Core) -> Infallible {
     let address: Arc<str> = core.config.address().into();
     loop {
         core.replicas.check_due.notified().await;
-        let grants = take(&mut *lock(&core.replicas.grants));
+        let Some(needs) = lock(&core.replicas.checks).start() else { continue };
         let session = core.state.now().session().cloned();
-        let is_current = |grant: &Unconfirmed| {
-            session.as_ref().is_some_and(|now| Arc::ptr_eq(&now.connection, &grant.session.connection))
-        };
-        let has_renewal = grants.iter().any(|grant| grant.is_renewal);
-        let shortest = core.config.access.reply_timeout(Duration::from_millis(250));
-        let limit = grants.iter().map(|grant| grant.timeout).fold(shortest, Duration::max);
         let checked = match &session {
-            Some(session) => Box::pin(check(core, session, has_renewal, limit)).await,
+            Some(session) => Box::pin(check(core, session, needs)).await,
             None => Err(ended()),
         };
+        let grants = lock(&core.replicas.checks).finish();
         for one in grants {
-            let result = if is_current(&one) { checked.clone() } else { Err(ended()) };
+            let is_current =
+                session.as_ref().is_some_and(|now| Arc::ptr_eq(&now.connection, &one.session.connection));
+            let result = if is_current { checked.clone() } else { Err(ended()) };
             let error = |why: Failure| why.with_effect(Effect::Unknown).to_error(&address);
             (one.callback)(result.map(|()| one.grant).map_err(error));
         }
@@ -130,45 +171,60 @@ fn ended() -> Failure {
     Failure::new(NodeErrorKind::Disconnected, "the connection ended before the grant was confirmed")
 }
 
-/// `limit` is the timeout of each command.
-async fn check(core: &Core, session: &Session, has_renewal: bool, limit: Duration) -> Result<(), Failure> {
-    let mut online = check_listing(core, session, limit).await?;
+async fn check(core: &Core, session: &Session, needs: Needs) -> Result<(), Failure> {
+    let limit = core.config.access.reply_timeout(Duration::from_millis(250)).max(needs.timeout);
+    let expected = || if needs.has_renewal { core.replicas.known().expected(core.env.now()) } else { 0 };
+    // A command would overtake the renewals that wait for their batch.
+    session.connection.send_collected();
     for attempt in 1..=WAIT_ATTEMPTS {
-        let prompt = core.replicas.known().prompt.filter(|&(_, until)| core.env.now() < until);
-        let expected = prompt.map_or(online, |(prompt, _)| prompt.min(online));
-        if !has_renewal || expected == 0 {
+        let (waited, listed) =
+            join(wait(core, session, expected(), limit), check_listing(core, session, limit)).await;
+        let (confirmed, skip_for) = listed.and(waited)?;
+        if confirmed >= expected() {
             break;
         }
-        let arguments = vec![Value::from(expected.to_string()), Value::from(WAIT_MILLIS.to_string())];
-        let (confirmed, skip_for) =
-            match in_time(core, "WAIT", limit, session.connection.call_unbounded("WAIT", arguments)).await? {
-                Outcome::Replied(Resp3Frame::Number { data, .. }) => {
-                    (usize::try_from(data).unwrap_or(0), (attempt == WAIT_ATTEMPTS).then_some(SKIP_SLOW_FOR))
-                }
-                // The user lacks the permission. Each further attempt would leave an entry in the `ACL LOG`.
-                Outcome::Replied(frame)
-                    if reply::error(&frame).is_some_and(|text| is_for(&text, "NOPERM")) =>
-                {
-                    (0, Some(Duration::MAX))
-                }
-                Outcome::Replied(_) => (0, Some(SKIP_SLOW_FOR)),
-                _ => return Err(ended()),
-            };
-        if confirmed >= expected {
-            break;
-        }
-        online = check_listing(core, session, limit).await?;
-        if let Some(time) = skip_for {
+        if let Some(time) = skip_for.or((attempt == WAIT_ATTEMPTS).then_some(SKIP_SLOW_FOR)) {
             core.replicas.known().prompt = Some((confirmed, core.env.now().saturating_add(time)));
+            break;
         }
     }
     Ok(())
 }
 
-/// Fails if a replica may have been promoted. Otherwise returns the number of replicas that are online.
-async fn check_listing(core: &Core, session: &Session, limit: Duration) -> Result<usize, Failure> {
-    let listing = Listing::read(&in_time(core, "INFO", limit, replication(&session.connection)).await??)?;
-    let online = listing.online;
+/// Returns the number of replicas that have confirmed all earlier writes. If the server refuses the command, also
+/// returns the time for which it is not sent again.
+async fn wait(
+    core: &Core,
+    session: &Session,
+    expected: usize,
+    limit: Duration,
+) -> Result<(usize, Option<Duration>), Failure> {
+    if expected == 0 {
+        return Ok((0, None));
+    }
+    let arguments = vec![Value::from(expected.to_string()), Value::from(WAIT_MILLIS.to_string())];
+    match in_time(core, "WAIT", limit, session.connection.call_unbounded("WAIT", arguments)).await? {
+        Outcome::Replied(Resp3Frame::Number { data, .. }) => Ok((usize::try_from(data).unwrap_or(0), None)),
+        // Each further attempt would leave an entry in the `ACL LOG`.
+        Outcome::Replied(frame) if reply::error(&frame).is_some_and(|text| is_for(&text, "NOPERM")) => {
+            let finding = "the user may not run WAIT, so a planned failover can lose a renewal";
+            events::preflight_warning(
+                &core.config.address(),
+                finding,
+                "add the permission +wait, and restart the client",
+            );
+            Ok((0, Some(Duration::MAX)))
+        }
+        Outcome::Replied(_) => Ok((0, Some(SKIP_SLOW_FOR))),
+        _ => Err(ended()),
+    }
+}
+
+/// Fails if a replica may have been promoted.
+async fn check_listing(core: &Core, session: &Session, limit: Duration) -> Result<(), Failure> {
+    let listing = Listing::read(
+        &in_time(core, "INFO", limit, info(&session.connection, vec!["replication".into()])).await??,
+    )?;
     // The next connection may have another master, whose replicas are known by now.
     let ensure_open = || session.connection.end().map_or(Ok(()), |_| Err(ended()));
     ensure_open()?;
@@ -181,7 +237,7 @@ async fn check_listing(core: &Core, session: &Session, limit: Duration) -> Resul
         ensure_open()?;
     }
     let objection = core.replicas.known().objection(core.env.now());
-    objection.map_or(Ok(online), |why| Err(Failure::new(NodeErrorKind::NotReady, why)))
+    objection.map_or(Ok(()), |why| Err(Failure::new(NodeErrorKind::NotReady, why)))
 }
 
 /// Asks all suspects again. A failover can be abandoned, and a silent replica can reply later.
@@ -214,7 +270,7 @@ async fn inquire(core: &Core, replica: &Endpoint) -> Inquiry {
             let credentials = login::credentials(&core.dialer, &core.config.at(replica)).await?;
             let (opened, _) =
                 Opened::connect(&core.dialer, replica, vec![address], credentials.as_ref()).await?;
-            replication(&opened.connection).await
+            info(&opened.connection, Vec::new()).await
         };
         let reply = within(&*core.env, limit, query).await;
         return reply.map_or(Inquiry::Silent, |reply| reply.map_or(Inquiry::Unreachable, Inquiry::Replied));
@@ -237,8 +293,7 @@ async fn in_time<T>(
     within(&*core.env, limit, reply).await.ok_or_else(late)
 }
 
-async fn replication(connection: &Connection) -> Result<String, Failure> {
-    let frame =
-        connection.call_unbounded("INFO", vec!["replication".into()]).await.of_command("INFO", false)?;
+async fn info(connection: &Connection, sections: Vec<Value>) -> Result<String, Failure> {
+    let frame = connection.call_unbounded("INFO", sections).await.of_command("INFO", false)?;
     reply::text(&frame).map(str::to_owned).ok_or_else(|| not_redis("its reply to INFO is not text"))
 }

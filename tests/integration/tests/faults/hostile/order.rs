@@ -172,9 +172,8 @@ fn fault_in_a_handshake_costs_one_attempt() {
         server
             .behave(move |_| if asked.fetch_add(1, SeqCst) == position { fault.clone() } else { Deed::Pass });
         let node = start();
-        let error = ends(&env, &what, Arc::clone(&node).probe()).expect_err(&what);
-        // Before the first reply with an id, the server may be no Redis at all.
-        assert!(error.kind.is_transient() || position < 3, "{what}: {error}");
+        let error = ends(&env, &what, Arc::clone(&node).probe()).err();
+        assert!(error.as_ref().is_none_or(|error| error.kind.is_transient()), "{what}: {error:?}");
         eventually(&what, || {
             ends(&env, &what, Arc::clone(&node).probe()).is_ok_and(|it| it.instance == truth)
         });

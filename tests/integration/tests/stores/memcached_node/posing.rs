@@ -1,5 +1,7 @@
 //! Other versions and services, imitated by a proxy that rewrites single lines.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use redlock::node::{Effect, Incarnation, Mark, MemoryStatus, NodeErrorKind};
 use redlock_testkit::network::{Network, Protocol, Rewrite};
 
@@ -50,6 +52,16 @@ fn repeated_reply_fails_the_request_and_closes_the_connection() {
     let error = acquire(&node, "a", 2, 60_000).unwrap_err();
     assert!(error.effect == Effect::Unknown && error.detail.contains("repeated or swapped"), "{error}");
     eventually("it is connected again", || is_granted(&extend(&node, "a", 1, 60_000)));
+}
+
+#[test]
+fn misplaced_first_reply_costs_no_start() {
+    static IS_FIRST: AtomicBool = AtomicBool::new(true);
+    let (server, _) = server();
+    let repeats: Rewrite =
+        |line| (line == "END" && IS_FIRST.swap(false, Ordering::SeqCst)).then(|| "END\r\nEND".to_owned());
+    connected(config(relay(&server, AS_IT_IS, repeats)));
+    assert!(!IS_FIRST.load(Ordering::SeqCst));
 }
 
 #[test]

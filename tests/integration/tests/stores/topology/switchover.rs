@@ -75,6 +75,20 @@ fn lost_or_returned_replicas_fail_no_grant() {
 }
 
 #[test]
+fn replica_that_restarts_as_a_master_fails_no_grant() {
+    let group = slow_sentinels();
+    let replica = group.server(0).start_replica().unwrap();
+    let node = connected(by_sentinels(&group));
+    assert!(is_granted(&acquire(&node, "a", 1)));
+    // The snapshot has the master's id.
+    replica.command(&["SAVE"]).unwrap();
+    replica.restart().unwrap();
+    await_replicas(group.server(0), 2);
+    assert!(info(&replica, "replication").contains("role:master"));
+    assert!(is_granted(&extend(&node, "a", 1, TTL)));
+}
+
+#[test]
 fn promoted_replica_that_stalls_stops_grants() {
     let group = slow_sentinels();
     let builder = patient().restart_guard(false).ttl(LONG).connect_timeout(Duration::from_secs(4));
