@@ -12,6 +12,9 @@ use rustix::process::geteuid;
 /// How many files a finding names.
 const NAMED: usize = 5;
 
+/// Precedes the command that mends the files.
+pub(super) const RUN_AS_ROOT: &str = "run as root:";
+
 /// The finding for the node with this address, if it is a directory with such files. Root checks for the directory's owner.
 pub(super) fn finding(address: &str) -> Option<Finding> {
     // An address escapes quotes.
@@ -42,7 +45,7 @@ fn remedy(directory: &Path, top: &Metadata) -> String {
     let classes = [(0o200, "u"), (0o020, "g"), (0o002, "o")];
     let users: String =
         classes.iter().filter(|(write, _)| top.mode() & write != 0).map(|(_, class)| *class).collect();
-    format!("run as root: chown -hR {}:{} {path} && chmod -R {users}+rwX {path}", top.uid(), top.gid())
+    format!("{RUN_AS_ROOT} chown -hR {}:{} {path} && chmod -R {users}+rwX {path}", top.uid(), top.gid())
 }
 
 fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {

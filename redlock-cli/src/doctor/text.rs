@@ -6,7 +6,7 @@ use redlock::Readiness;
 use redlock::preflight::{Report, Severity};
 
 use super::attempt::{self, Attempt};
-use super::restart;
+use super::{files, restart};
 use crate::readiness;
 use crate::terminal::{self, Colours, Tone, wrap};
 
@@ -32,6 +32,8 @@ pub(super) fn report(report: &Report, colours: Colours, width: Option<usize>) ->
     };
     let wrapped = text.lines().map(|line| {
         let is_advice = line.trim_start().starts_with("->");
+        // A broken command could not be pasted.
+        let width = width.filter(|_| !line.contains(files::RUN_AS_ROOT));
         wrap(line, width, if is_advice { ADVICE_INDENT } else { INDENT }) + "\n"
     });
     let wrapped: String = wrapped.collect();

@@ -144,7 +144,7 @@ impl Front {
     fn start(
         workload: Workload,
         stop_timeout: Option<Duration>,
-        witness: Witness,
+        mut witness: Witness,
         ignored: SignalSet,
     ) -> io::Result<Self> {
         let (ours, theirs) = UnixStream::pair()?;
@@ -164,6 +164,7 @@ impl Front {
             .args(env::args_os().skip(2))
             .stdin(Stdio::from(OwnedFd::from(theirs)))
             .spawn()?;
+        witness.keeper = Some(Pid::from_child(&child));
         // The keeper's end of the socket must close when the keeper ends.
         drop(program);
         match channel::send_file(&ours, io::stdin()) {

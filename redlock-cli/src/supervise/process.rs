@@ -39,6 +39,16 @@ impl fmt::Display for Process {
     }
 }
 
+/// Whether a signal has ended this process, and its parent has not collected it yet.
+pub(super) fn was_killed(pid: i32) -> bool {
+    const EXIT_STATUS_FIELD: usize = 52;
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
+    // The third field follows the program's name.
+    let fields: Vec<_> = stat.rsplit(") ").next().unwrap_or_default().split_whitespace().collect();
+    let status = fields.get(EXIT_STATUS_FIELD - 3).and_then(|status| status.parse::<i32>().ok());
+    fields.first() == Some(&"Z") && status.is_some_and(|status| status & 0x7f != 0)
+}
+
 impl Process {
     pub(super) fn own() -> Option<Self> {
         read("self")

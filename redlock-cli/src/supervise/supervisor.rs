@@ -218,6 +218,7 @@ impl<L: Lease> Supervisor<'_, L> {
                 let is_typed =
                     matches!(signal, Signal::INT | Signal::QUIT) && self.stop_signal != Some(signal);
                 if is_typed && foreground::is(Some(self.group)) {
+                    self.was_told_to_end = true;
                     self.keeper.send(&ToFront::Typed(number));
                 }
                 self.command_died_of(signal);

@@ -1,25 +1,33 @@
 //! Tells signals to the front's whole process group, such as Ctrl-C or `kill %1`, from signals to the front alone.
 //!
 //! The kernel does not say which it was. So a child in the same group records the signals that it gets. It runs only on a terminal.
+//!
+//! Ctrl-Z does not suspend that child. So it also wakes a suspended front if the keeper dies, because workers may still run.
 
 use std::io::{self, Read as _, Write as _};
-use std::os::fd::OwnedFd;
+use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::process::{Child, ExitCode, Stdio};
 use std::time::Duration;
 
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, getppid, kill_process};
 
+use super::process;
 use super::signals::{self, SignalSet};
 use super::this_program;
 
 /// Only a witness that was stopped alone takes so long.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The pause between two checks of the keeper.
+const CHECK_EVERY: Duration = Duration::from_millis(250);
+
 /// The front's side. Without the process, every signal counts as one to the front alone.
 #[derive(Debug, Default)]
 pub(super) struct Witness {
     process: Option<(Child, UnixStream)>,
+    /// Each request names it, once it has started.
+    pub(super) keeper: Option<Pid>,
     has_command: bool,
     /// Whether the group got SIGTSTP, and no SIGCONT since. The front receives the two in any order.
     is_suspended: bool,
@@ -39,7 +47,7 @@ impl Witness {
         let (ours, theirs) = UnixStream::pair()?;
         ours.set_read_timeout(Some(REPLY_TIMEOUT))?;
         let mut program = this_program()?;
-        program.arg("witness").stdin(OwnedFd::from(theirs.try_clone()?)).stdout(OwnedFd::from(theirs));
+        program.arg("witness").stdin(OwnedFd::from(theirs)).stdout(Stdio::null());
         let mut witness = Self::default();
         witness.process = Some((program.stderr(Stdio::null()).spawn()?, ours));
         // A witness that starts late could not tell whether a signal came before the command did.
@@ -93,7 +101,11 @@ impl Witness {
     fn update(&mut self) {
         let Some((_, socket)) = &mut self.process else { return };
         let mut reply = [0; 8];
-        if socket.write_all(b"?").and_then(|()| socket.read_exact(&mut reply)).is_err() {
+        if socket
+            .write_all(&Pid::as_raw(self.keeper).to_ne_bytes())
+            .and_then(|()| socket.read_exact(&mut reply))
+            .is_err()
+        {
             return self.end();
         }
         let new = SignalSet::from_mask(u64::from_ne_bytes(reply));
@@ -122,14 +134,21 @@ impl Drop for Witness {
     }
 }
 
-/// Replies to each byte with the signals since the last reply. Their handlers have run before the read returns.
+/// Replies to each request with the signals since the last reply. Their handlers have run before the read returns.
 pub(crate) fn witness() -> ExitCode {
     let serve = || -> io::Result<()> {
         signals::record_handled()?;
+        let (mut socket, mut keeper) = (UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?), [0; 4]);
+        socket.set_read_timeout(Some(CHECK_EVERY))?;
         loop {
-            io::stdin().read_exact(&mut [0])?;
-            io::stdout().write_all(&signals::take_recorded().to_ne_bytes())?;
-            io::stdout().flush()?;
+            match socket.read_exact(&mut keeper) {
+                Ok(()) => socket.write_all(&signals::take_recorded().to_ne_bytes())?,
+                Err(error) if error.kind() != io::ErrorKind::WouldBlock => return Err(error),
+                Err(_) if process::was_killed(i32::from_ne_bytes(keeper)) => {
+                    let _ = getppid().map(|front| kill_process(front, Signal::CONT));
+                }
+                Err(_) => {}
+            }
         }
     };
     // The front has exited.

@@ -106,6 +106,7 @@ fn doctor_names_files_that_were_left_as_root() {
         report["findings"].as_array().unwrap().iter().find(|finding| finding["severity"] == "error").unwrap();
     let [found, advice] = ["found", "advice"].map(|key| error[key].as_str().unwrap());
     assert!(found.contains("/locks/redlock:a, ") && found.contains("/periods"), "{found}");
+    machine.user("COLUMNS=40 ./redlock doctor").exits(1).prints(advice);
     machine.root(advice.strip_prefix("run as root: ").unwrap()).exits(0);
     machine.user(&format!("{JOBS}; ./redlock doctor")).exits(0);
     assert_eq!(fs::metadata(machine.0.path("home/state/locks")).unwrap().mode() & 0o777, 0o700);

@@ -153,3 +153,18 @@ fn command_that_handles_ctrl_c_decides_the_exit_code() {
     let line = "for host in a b; do locked sh -c 'trap \"exit 5\" INT; work $0' $host || break; done";
     assert!(!screen("bash", Wrapper::Run, line, &[RUNS, CTRL_C, PROMPT]).contains("b runs"));
 }
+
+#[test]
+fn worker_of_a_suspended_job_dies_with_the_keeper() {
+    // The lock stays until it expires, so it has another name.
+    let line = "${WRAPPER% a} b sh -c 'trap \"\" TSTP; echo $PPID >keeper; work a; :'";
+    let kill = Type("kill -9 $(cat keeper)\n");
+    let steps =
+        [RUNS, CTRL_Z, SUSPENDED, kill, See("was killed, and the command with it"), Type("wait\n"), PROMPT];
+    screen("bash", Wrapper::Run, line, &steps);
+}
+
+#[test]
+fn ctrl_c_restarts_no_service() {
+    screen("bash", Wrapper::Elect, "${WRAPPER% a} --restart a work a", &[RUNS, CTRL_C, INTERRUPTED]);
+}
