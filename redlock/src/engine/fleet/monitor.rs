@@ -113,8 +113,11 @@ impl<'a> NodeMonitor<'a> {
         let needs_floor = |node: usize| self.health.guard.needs_floor(before[node], self.time_of(node, now));
         let quarantine_over: Vec<bool> = nodes.clone().map(needs_floor).collect();
         let is_at_risk = self.health.state().short_quarantines.end.is_some();
-        let must_ask_all =
-            is_at_risk || self.health.state().clocks.any_moved() || quarantine_over.contains(&true);
+        let is_divided = self.health.state().verdicts.is_divided();
+        let must_ask_all = is_at_risk
+            || is_divided
+            || self.health.state().clocks.any_moved()
+            || quarantine_over.contains(&true);
         // A node that has never replied is left to `vetting`, so that it does not delay the start.
         let known: Vec<usize> =
             nodes.clone().filter(|&node| self.driver.checks.has_ever_passed(node)).collect();

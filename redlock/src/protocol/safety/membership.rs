@@ -163,7 +163,7 @@ pub(crate) fn judge(
             (MemoryStatus::Unknown, ..) => Step::Rest,
             (_, Some(Stray::Member { fleet }), _) => Step::Foreign(ConfigMismatch::Astray { fleet }),
             (_, Some(Stray::Divided), _) => {
-                let config = agreed.marks.filter(|config| may_unite(config, list));
+                let config = agreed.marks.filter(|config| may_unite(node, config, list));
                 return (config.map_or(Step::Wait, Step::Quarantine), Some(ConfigMismatch::Divided));
             }
             (MemoryStatus::Marked(marker), ..) if has_returned(entry) => {
@@ -183,10 +183,23 @@ pub(crate) fn judge(
     Judgement { seen, agreed, steps, exclusions, mixed }
 }
 
-/// Whether a quorum replies, and the rosters that show a divided fleet are those of the present servers.
-fn may_unite(config: &NodeSetConfig, list: &[Entry<'_>]) -> bool {
+/// Whether a node of a divided fleet may lose its vote. The latest replies must show that its own fleet has no quorum.
+/// A silent node counts for that fleet, because other clients may reach it.
+///
+/// A quorum must reply, and the rosters that show the division must be those of the present servers.
+fn may_unite(node: usize, config: &NodeSetConfig, list: &[Entry<'_>]) -> bool {
+    let seen: Vec<_> = list.iter().map(|entry| entry.seen).collect();
+    let fleet_of = |node: usize| seen[node].status.marker().map(|marker| marker.charter.fleet);
+    // Only a node that has just replied has a counter bound.
+    let has_left = |other: usize| {
+        seen[other].counter_bound.is_some()
+            && seen[other].status != MemoryStatus::Unguarded
+            && fleet_of(other) != fleet_of(node)
+            && !is_duplicate(other, &seen)
+    };
     let replying = || list.iter().filter(|entry| entry.seen.status != MemoryStatus::Unknown);
-    replying().count() >= config.quorum as usize
+    (0..list.len()).filter(|&other| !has_left(other)).count() < config.quorum as usize
+        && replying().count() >= config.quorum as usize
         && !replying().any(|entry| entry.seen.status.may_grant() && entry.has_stale_roster())
 }
 

@@ -9,7 +9,7 @@ mod tests;
 use super::admit::Membership;
 use super::fleet::{Candidate, Home, Leases, ProbedMarker};
 use super::membership::{self, Entry, Judgement, RosterCopy, ServerHistory};
-use super::restart::{ConfigMismatch, ObservedNode, RestartGuard, Step, mismatch_except_fleet};
+use super::restart::{ConfigMismatch, ObservedNode, RestartGuard, mismatch_except_fleet};
 use crate::id::{Incarnation, Instant, Members, MemoryStatus, NodeSetConfig, Roster};
 
 /// The incarnation and the configuration in the marker under which a node has replied.
@@ -87,8 +87,6 @@ pub(crate) struct Verdicts {
     judged_by: Option<u64>,
     /// The node that shows that the list is mixed.
     mixed: Option<usize>,
-    /// The time from which every judgement has shown a divided fleet.
-    divided_since: Option<Instant>,
 }
 
 impl Verdicts {
@@ -99,15 +97,7 @@ impl Verdicts {
     ) -> Self {
         let nodes =
             addresses.map(|address| Record { address: address.to_owned(), ..Record::default() }).collect();
-        Self {
-            guard,
-            keeps_history,
-            nodes,
-            home: Home::default(),
-            judged_by: None,
-            mixed: None,
-            divided_since: None,
-        }
+        Self { guard, keeps_history, nodes, home: Home::default(), judged_by: None, mixed: None }
     }
 
     /// The verdict on a reply under this marker. It needs no request.
@@ -157,8 +147,7 @@ impl Verdicts {
 
     /// Judges all nodes. An unreachable one keeps its verdict.
     pub(crate) fn judge(&mut self, seen: &[ObservedNode], now: Instant) -> (Judgement, Effects) {
-        let mut judgement = self.judgement(seen);
-        self.delay_reunion(&mut judgement, now);
+        let judgement = self.judgement(seen);
         self.judged_by = Some(judgement.agreed.ours.fleet);
         let leases = self.home.follow(self.candidate(seen, &judgement), &self.guard, now);
         let was_mixed = std::mem::replace(&mut self.mixed, judgement.mixed).is_some();
@@ -177,21 +166,6 @@ impl Verdicts {
             }
         }
         (judgement, effects)
-    }
-
-    /// Leaves a divided fleet alone for the time of a quarantine, unless a quorum is admitted in one fleet. A node that is
-    /// only slow may complete a quorum of the other fleet, whose holders would lose their locks.
-    fn delay_reunion(&mut self, judgement: &mut Judgement, now: Instant) {
-        let divided = Some(ConfigMismatch::Divided);
-        self.divided_since =
-            judgement.exclusions.contains(&divided).then(|| self.divided_since.unwrap_or(now));
-        let is_recent =
-            self.divided_since.is_some_and(|since| now.saturating_since(since) < self.guard.quarantine);
-        let admitted = judgement.seen.iter().filter(|seen| seen.status.may_grant());
-        if is_recent && admitted.count() < self.guard.quorum.size() {
-            let nodes = judgement.steps.iter_mut().zip(&judgement.exclusions);
-            nodes.filter(|(_, exclusion)| **exclusion == divided).for_each(|(step, _)| *step = Step::Wait);
-        }
     }
 
     fn members(&self) -> Members {
@@ -264,6 +238,11 @@ impl Verdicts {
     /// The reason why the latest server at this address was excluded.
     pub(crate) fn exclusion(&self, node: usize) -> Option<ConfigMismatch> {
         if let Verdict::Excluded(_, mismatch) = self.nodes[node].verdict { Some(mismatch) } else { None }
+    }
+
+    /// Whether a node is in another fleet of the same list.
+    pub(crate) fn is_divided(&self) -> bool {
+        (0..self.nodes.len()).any(|node| self.exclusion(node) == Some(ConfigMismatch::Divided))
     }
 
     /// The number and the members of the set that a client needs in order to resolve this node's mismatch.

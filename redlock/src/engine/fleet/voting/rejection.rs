@@ -148,7 +148,8 @@ impl fmt::Display for ConfigMismatch {
             Self::Divided => write!(
                 f,
                 "the nodes of this list are in different fleets, because a majority lost its data while the others were \
-                 cut off; running clients unite them, and it votes after a quarantine"
+                 cut off; it votes after a quarantine, which a client begins once it sees that this node's fleet has no \
+                 quorum. Make all nodes reachable, and start an empty server for any that is lost"
             ),
             Self::Stranger { ours } => write!(
                 f,

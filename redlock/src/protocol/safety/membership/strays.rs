@@ -3,7 +3,7 @@
 //!
 //! | the address of the node | result |
 //! |---|---|
-//! | is in a list that all admitted nodes have as their whole roster, with equal settings | divided: it gets a quarantine |
+//! | is in a list that all admitted nodes have as their whole roster, with equal settings | divided: it gets a quarantine, unless its fleet may have a quorum |
 //! | led to a member while this client ran | astray |
 //! | is in its own fleet's roster, beside members that ours lacks | mixed: two lists claim it |
 //! | is in our fleet's roster | astray |

@@ -3,7 +3,7 @@ use std::time::Duration;
 use super::*;
 use crate::id::{Marker, Stage};
 use crate::protections::Protections;
-use crate::protocol::safety::restart::DEFAULT_MAX_TTL;
+use crate::protocol::safety::restart::{DEFAULT_MAX_TTL, Step};
 use crate::protocol::{DriftFactor, Quorum};
 
 const MEMBER: Membership = Membership::Member { wait: Duration::ZERO, token_floor: 0 };
@@ -57,6 +57,7 @@ impl Client {
             ((MemoryStatus::Unknown, MemoryStatus::Marked(marker)), Some(self.second * SECOND));
         self.verdicts
             .record_probe(node, Probe { status, roster, counter_bound: time, sent: self.now(), time });
+        self.seen[node].counter_bound = time;
         self.see(node, status.1)
     }
 
@@ -199,13 +200,21 @@ fn roster_of_an_earlier_server_shows_no_division() {
 }
 
 #[test]
-fn divided_fleet_without_a_quorum_waits_for_the_third_node() {
+fn fleet_that_may_have_a_quorum_keeps_its_votes() {
     let mut client = Client::after_probes(1, OURS);
     client.connect(1, admitted(7, 2, 0), OURS);
-    client.second += 30;
+    client.second += 3_600;
     assert!(client.quarantined().is_empty());
-    client.second += 1;
-    assert_eq!(client.quarantined(), [1]);
+    client.connect(2, admitted(8, 2, 0), OURS);
+    assert_eq!(client.quarantined(), [0]);
+}
+
+#[test]
+fn old_reply_rules_out_no_quorum() {
+    let mut client = Client::after_probes(2, OURS);
+    client.connect(2, admitted(7, 2, 0), OURS);
+    client.seen[1].counter_bound = None;
+    assert!(client.quarantined().is_empty());
 }
 
 #[test]

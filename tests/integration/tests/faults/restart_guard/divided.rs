@@ -43,12 +43,18 @@ fn third_node_joins_a_fleet_whose_roster_was_overwritten() {
     drop(block_on(locks.lock("job").wait_at_most(LONG).acquire()).unwrap());
 }
 
+/// The client cannot tell a dead server from one that completes the quorum of other clients.
 #[test]
-fn two_fleets_without_a_quorum_unite() {
+fn two_fleets_without_a_quorum_unite_beside_an_empty_server() {
     let fleet = divided_fleet();
     fleet.server(0).kill();
     fleet.server(2).resume().unwrap();
     let locks = block_on(builder(&fleet).build()).unwrap();
-    await_one_fleet(&locks, &[1, 2]);
+    eventually("the error gives the advice", || {
+        let error = block_on(locks.lock("job").try_acquire()).err();
+        error.is_some_and(|error| error.to_string().contains("start an empty server"))
+    });
+    fleet.server(0).restart().unwrap();
+    await_one_fleet(&locks, &[0, 1, 2]);
     drop(block_on(locks.lock("job").wait_at_most(LONG).acquire()).unwrap());
 }
