@@ -287,6 +287,44 @@ fn slower_route_costs_no_calls(round_trip: u32, limit: Duration) {
     fleet.assert_recovers_in(SECOND);
 }
 
+cases!(varying_delay_costs_no_calls:
+    alternating_routes(&[(140..141, 850), (2..3, 150)]),
+    bursts(&[(140..141, 600), (2..3, 600)]),
+    jitter(&[(2..140, 1_000)])
+);
+
+/// The phases repeat. Each has a range of round trips and a length, in milliseconds.
+fn varying_delay_costs_no_calls(phases: &[(Range<u32>, u32)]) {
+    let fleet = Fleet::start([(2, FAST); 3], 1);
+    let calls = fleet.offer(0..600, 5 * MS, |locks, index| error_within(400 * MS, locks, index));
+    fleet.world.sim.advance(100 * MS);
+    for (round_trips, length) in phases.iter().cycle().take(6) {
+        let delay = Fault::delay(round_trips.start * MS..round_trips.end * MS, Duration::ZERO);
+        fleet.links().for_each(|link| link.set(delay.clone()));
+        fleet.world.sim.advance(*length * MS);
+    }
+    let failed = fleet.world.within(HOUR, calls).iter().flatten().count();
+    assert!(failed <= 6, "{failed} of 600 calls have failed");
+    fleet.assert_recovers_in(SECOND);
+}
+
+/// One slow reply widens the windows, but only until the queue shows that the nodes are saturated.
+#[test]
+fn overload_after_a_stall_keeps_a_short_queue() {
+    let fleet = Fleet::start(NEAR, 1);
+    fleet.set_round_trip(200 * MS);
+    fleet.burst(10_000..10_001, cycle);
+    fleet.set_round_trip(2 * MS);
+    let calls = fleet.offer(0..2_500, MS, |locks, index| error_within(WAIT, locks, index));
+    for step in 0..50 {
+        fleet.world.sim.advance(50 * MS);
+        let (backlog, limit) = (fleet.servers[0].backlog(), if step < 40 { 300 * MS } else { 100 * MS });
+        assert!(backlog < limit, "{backlog:?} at step {step}");
+    }
+    fleet.world.within(HOUR, calls);
+    fleet.assert_recovers_in(SECOND);
+}
+
 #[test]
 fn busy_clients_do_not_take_their_queue_for_distance() {
     let fleet = Fleet::start(NEAR, 8);

@@ -76,6 +76,8 @@ pub(crate) struct Sent {
     pub(super) position: usize,
     /// The number of releases and raises among those requests.
     pub(super) follow_ups: usize,
+    /// Whether the window had room for a while before.
+    pub(super) had_room: bool,
     class: Class,
 }
 
@@ -144,13 +146,13 @@ impl<T> Outbox<T> {
 
     fn send(&mut self, envelope: &Envelope, now: Instant) -> Sent {
         let (class, node_timeout) = (envelope.kind.class(), envelope.node_timeout);
-        self.window.on_send(node_timeout, envelope.wait_limit, now);
+        let had_room = self.window.on_send(node_timeout, envelope.wait_limit, now);
         if self.in_flight() == 0 {
             self.busy_since = now;
         }
         self.in_flight[class as usize] += 1;
         let follow_ups = self.in_flight[Class::FollowUps as usize];
-        Sent { at: now, node_timeout, position: self.in_flight(), follow_ups, class }
+        Sent { at: now, node_timeout, position: self.in_flight(), follow_ups, had_room, class }
     }
 
     pub(super) fn on_end(&mut self, sent: &Sent) {

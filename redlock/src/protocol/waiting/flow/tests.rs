@@ -42,6 +42,12 @@ impl Fixture {
         departures.filter_map(|(request, sent)| sent.map(|_| request)).collect()
     }
 
+    fn ask_once(&mut self, round_trip: Duration) {
+        let sent = self.flow.try_send(0, &Envelope::new(RequestKind::Query, TIMEOUT, self.now), self.now);
+        self.pass(round_trip);
+        self.end(0, Vec::from_iter(sent), RequestEnd::Replied);
+    }
+
     /// Fills the window ten times, on a node that takes `cost` for each request. Returns its last size.
     fn saturate(&mut self, distance: Duration, cost: Duration) -> u32 {
         let mut size = 0;
@@ -74,6 +80,33 @@ fn distance_does_not_shrink_the_window() {
     assert!(fixture.saturate(100 * MS, Duration::ZERO) > 200);
     assert_eq!(fixture.saturate(100 * MS, Duration::ZERO), 4_096);
     assert!(Fixture::new(1).saturate(400 * MS, Duration::ZERO) > 100);
+}
+
+#[test]
+fn fast_reply_leaves_the_peak() {
+    let size_after = |pause: Duration| {
+        let mut fixture = Fixture::new(1);
+        for took in [MS, 100 * MS, MS] {
+            fixture.ask_once(took);
+        }
+        fixture.pass(pause);
+        fixture.ask_once(MS);
+        for sent in fixture.fill(0, RequestKind::Query) {
+            fixture.pass(3 * MS);
+            fixture.end(0, vec![sent], RequestEnd::Replied);
+        }
+        fixture.flow.room_for_calls(fixture.now)
+    };
+    assert!(size_after(2 * TIMEOUT) > 64);
+    assert!(size_after(22 * TIMEOUT) <= 32, "the peak has not expired");
+}
+
+#[test]
+fn stall_allows_a_queue_of_half_a_timeout_at_most() {
+    let mut fixture = Fixture::new(1);
+    fixture.ask_once(MS);
+    fixture.ask_once(TIMEOUT);
+    assert!(fixture.saturate(MS, MS) * MS <= TIMEOUT / 2 + 10 * MS);
 }
 
 #[test]

@@ -8,6 +8,11 @@
 //! A route that has become slower looks like a queue. So a window whose replies stay slow *drains*, as in BBR: it
 //! admits fewer requests with each round trip. A queue shrinks then, because all busy processes see it and do the
 //! same. The first fast reply ends the drain. If even a single request is slow, its round trip is the new distance.
+//!
+//! A delay that varies would need a drain after each fast reply. So the window serves the recent *peak* of the round
+//! trips, which no fast reply lowers. A queue grows with each request, while jitter and other routes make the delay
+//! jump. So only a jump beside a window with room is a peak. The start of a drain forgets it, because the node is
+//! saturated then.
 
 use super::Sent;
 use crate::id::Instant;
@@ -31,7 +36,7 @@ const MAX_GROWTH: u64 = 4;
 const NOISE: Nanos = 20 * MILLISECOND;
 /// A wait limit counts as at least this long, so that one hasty caller does not slow down all others.
 const MIN_WAIT_LIMIT: Nanos = 50 * MILLISECOND;
-/// A timeout is remembered for this multiple of itself. By default that is the TTL, so it lasts until the next renewal.
+/// A timeout or a peak is remembered for this many timeouts. By default that is the TTL, so it lasts until the next renewal.
 const MEMORY: u64 = 20;
 
 #[derive(Debug)]
@@ -39,8 +44,16 @@ pub(super) struct Window {
     size: usize,
     /// The time of the latest reply that has confirmed the size.
     measured_at: Instant,
-    /// The round trip without a queue.
+    /// The latest time at which the window was nearly full.
+    full_at: Instant,
+    /// The shortest round trip without a queue.
     distance: Option<Nanos>,
+    /// The longest one that was seen recently, or zero.
+    peak: Nanos,
+    /// The latest time at which a reply has confirmed the peak.
+    peak_at: Instant,
+    /// The latest round trip.
+    latest: Nanos,
     drain: Drain,
     /// A moving average of the round trips, without those that a stall has delayed.
     typical: Nanos,
@@ -85,7 +98,11 @@ impl Default for Window {
         Self {
             size: FIRST_SIZES.0,
             measured_at: Instant::default(),
+            full_at: Instant::default(),
             distance: None,
+            peak: 0,
+            peak_at: Instant::default(),
+            latest: 0,
             drain: Drain::Off,
             typical: 0,
             shortest: RecentTimeout::default(),
@@ -105,7 +122,7 @@ impl Window {
     /// The timeout that the window serves.
     pub(super) fn timeout(&self) -> Nanos {
         // A timeout close to the distance would leave too small a window for the renewals of other locks.
-        let least = self.distance.unwrap_or_default().saturating_mul(3);
+        let least = self.delay().saturating_mul(3);
         self.shortest.length.max(least).min(self.longest.length)
     }
 
@@ -125,7 +142,8 @@ impl Window {
         }
     }
 
-    pub(super) fn on_send(&mut self, node_timeout: Nanos, wait_limit: Option<Nanos>, now: Instant) {
+    /// Returns whether the window has had room for a while, so that no backlog is being sent.
+    pub(super) fn on_send(&mut self, node_timeout: Nanos, wait_limit: Option<Nanos>, now: Instant) -> bool {
         let distance = self.distance.unwrap_or_default();
         self.longest.record(node_timeout, node_timeout >= self.longest.length, now);
         let timeout = wait_limit.map_or(node_timeout, |limit| limit.max(MIN_WAIT_LIMIT).min(node_timeout));
@@ -133,6 +151,10 @@ impl Window {
         if self.distance.is_some() && now.nanos_since(self.measured_at) / 2 > self.timeout() {
             self.size = self.size.min(first_size(distance));
         }
+        if now.nanos_since(self.peak_at) / MEMORY > self.timeout() {
+            self.peak = 0;
+        }
+        now.nanos_since(self.full_at) > NOISE
     }
 
     /// A request has its reply. `in_flight` requests had none until now.
@@ -148,9 +170,13 @@ impl Window {
         // The cap keeps busy processes from taking each other's queues for distance.
         let distance = took.min(if is_alone { known.max(self.timeout() / 4) } else { known });
         self.distance = Some(distance);
+        self.follow_peak(sent, took, now);
+        if in_flight >= self.size() - self.size() / 4 {
+            self.full_at = now;
+        }
         let mut target = self.target();
         // The window hardly grows in the last third of the target.
-        if took <= target - (target - distance) / 3 {
+        if took <= target - (target - self.delay()) / 3 {
             self.drain = Drain::Off;
         } else {
             self.advance_drain(sent, load, now);
@@ -167,25 +193,40 @@ impl Window {
         }
     }
 
+    /// Raises the peak if the delay has jumped from a level that needed no queue to explain it.
+    fn follow_peak(&mut self, sent: &Sent, took: Nanos, now: Instant) {
+        let before = std::mem::replace(&mut self.latest, took);
+        if !sent.had_room {
+            return;
+        }
+        if took.saturating_sub(before) > NOISE && before.saturating_sub(NOISE) <= self.delay() {
+            // The cap bounds the queue if a stall or another process has caused the jump.
+            self.peak = self.peak.max(took.min(self.longest.length / 4).min(self.shortest.length));
+        }
+        if took > self.peak / 2 {
+            self.peak_at = now;
+        }
+    }
+
     /// Takes a slow reply.
     #[cold]
     fn advance_drain(&mut self, sent: &Sent, load: usize, now: Instant) {
-        let (took, distance, target) =
-            (now.nanos_since(sent.at), self.distance.unwrap_or_default(), self.target());
+        let (took, distance) = (now.nanos_since(sent.at), self.distance.unwrap_or_default());
         self.drain = match self.drain {
             Drain::Off => Drain::Pending(now),
             Drain::Pending(since)
                 if sent.at.nanos_since(since) >= took && load >= self.size - self.size / 4 =>
             {
+                self.peak = 0;
                 // This keeps the node busy. A goal just below the distance also finds a route that has become faster.
-                let goal = (target / 2).max(distance - distance / 8);
+                let goal = (self.target() / 2).max(distance - distance / 8);
                 Drain::Running {
                     limit: ((load as u64).saturating_mul(goal) / took).max(2) as usize,
                     since: now,
                 }
             }
             Drain::Running { limit: 1, since } if sent.at >= since => {
-                self.distance = Some(took);
+                (self.distance, self.peak, self.peak_at) = (Some(took), took, now);
                 Drain::Off
             }
             Drain::Running { limit, since } if sent.at >= since => {
@@ -221,10 +262,15 @@ impl Window {
         }
     }
 
+    /// The time that a request may take without a queue.
+    fn delay(&self) -> Nanos {
+        self.distance.unwrap_or_default().max(self.peak)
+    }
+
     fn target(&self) -> Nanos {
-        let distance = self.distance.unwrap_or_default();
-        let queueing = (self.timeout() / 8).max(NOISE).max(distance.saturating_add(distance / 2));
-        distance.saturating_add(queueing.min(self.timeout().saturating_sub(distance) / 3))
+        let delay = self.delay();
+        let queueing = (self.timeout() / 8).max(NOISE).max(delay.saturating_add(delay / 2));
+        delay.saturating_add(queueing.min(self.timeout().saturating_sub(delay) / 3))
     }
 }
 
