@@ -135,8 +135,12 @@ impl Dispatcher {
         }
     }
 
-    pub(crate) fn note_probe(&self, node: usize, round_trip: Duration) {
+    pub(crate) fn note_probe(&self, node: usize, round_trip: Option<Duration>) {
         self.state().flow.on_probe(node, round_trip, self.env.now());
+    }
+
+    pub(crate) fn note_failed_probe(&self, node: usize, sent: Instant) {
+        self.state().flow.on_failed_probe(node, sent);
     }
 
     /// As [`Flow::on_abstention`].

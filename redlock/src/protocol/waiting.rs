@@ -1,5 +1,6 @@
 //! Decides when to ask. These rules can refuse or delay a request, and never grant a lock.
 
+mod absences;
 pub(super) mod backoff;
 pub(super) mod failure;
 pub(super) mod flow;

@@ -36,9 +36,9 @@ impl Dispatcher {
         Some(NodeError::without_effect(&self.addresses[node], NodeErrorKind::Timeout, detail))
     }
 
-    /// Whether too few nodes reply for a quorum.
-    pub(crate) fn has_outage(&self) -> bool {
-        self.state().flow.has_outage()
+    /// As [`Flow::dead_at`](crate::protocol::Flow::dead_at).
+    pub(crate) fn dead_at(&self, nodes: &[usize]) -> Option<Instant> {
+        self.state().flow.dead_at(nodes)
     }
 
     /// Whether the node's latest request has failed, or it has stopped replying.

@@ -40,7 +40,13 @@ impl Driver {
         timeout: Duration,
     ) -> Vec<IndexedReply<Identity>> {
         let probes: Vec<_> = nodes.into_iter().map(|node| (node, self.probe(node).boxed())).collect();
-        self.ask_each(probes.into_iter(), timeout).await
+        let sent = self.env.now();
+        let replies = self.ask_each(probes.into_iter(), timeout).await;
+        // A thread of the parent may have held the dispatcher's mutex at the fork.
+        for (node, _) in replies.iter().filter(|(_, reply)| reply.is_err() && !self.was_left_by_fork()) {
+            self.dispatcher.note_failed_probe(*node, sent);
+        }
+        replies
     }
 
     /// Inspects a name on every node, until the replies are enough. They are in no order.

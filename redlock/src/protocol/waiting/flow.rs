@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use smallvec::SmallVec;
 
+use super::absences::Absences;
 use crate::id::{Instant, LockName, nanos};
 use crate::protocol::Quorum;
 use outbox::Outbox;
@@ -88,6 +89,7 @@ struct NodeFlow<T> {
 pub(crate) struct Flow<T> {
     quorum: Quorum,
     nodes: Vec<NodeFlow<T>>,
+    absences: Absences,
     /// A fixed limit for the open calls on a node, for tests.
     pub(crate) max_calls: usize,
     /// The time of the latest early renewal.
@@ -110,6 +112,7 @@ impl<T> Flow<T> {
         Self {
             quorum,
             nodes: (0..quorum.nodes()).map(node).collect(),
+            absences: Absences::new(quorum.nodes()),
             max_calls: usize::MAX,
             restored_at: never,
         }
@@ -147,6 +150,10 @@ impl<T> Flow<T> {
 
     /// Frees the room of a request. Returns the releases of a silent node, whose callers would wait for a TTL.
     pub(crate) fn on_end(&mut self, node: usize, sent: Sent, end: RequestEnd, now: Instant) -> Departures<T> {
+        match end {
+            RequestEnd::Replied => self.absences.on_reply(node, now),
+            RequestEnd::TimedOut | RequestEnd::Failed => self.absences.on_failure(node, sent.at),
+        }
         let (node, mut dropped) = (&mut self.nodes[node], Vec::new());
         let (took, in_flight) = (now.nanos_since(sent.at), node.outbox.in_flight());
         node.outbox.on_end(&sent);
@@ -182,8 +189,25 @@ impl<T> Flow<T> {
         dropped
     }
 
-    pub(crate) fn on_probe(&mut self, node: usize, round_trip: Duration, now: Instant) {
-        self.nodes[node].outbox.window.on_probe(nanos(round_trip), now);
+    /// Records the reply to a probe. A node without a clock shows no round trip.
+    pub(crate) fn on_probe(&mut self, node: usize, round_trip: Option<Duration>, now: Instant) {
+        self.absences.on_reply(node, now);
+        if let Some(round_trip) = round_trip {
+            self.nodes[node].outbox.window.on_probe(nanos(round_trip), now);
+        }
+    }
+
+    pub(crate) fn on_failed_probe(&mut self, node: usize, sent: Instant) {
+        self.absences.on_failure(node, sent);
+    }
+
+    /// The time from which all these nodes count as dead. `None` if one of them replies, or no quorum does.
+    pub(crate) fn dead_at(&self, nodes: &[usize]) -> Option<Instant> {
+        let latest = nodes.iter().try_fold(Instant::default(), |latest, &node| {
+            let round_trip = Duration::from_nanos(self.nodes[node].outbox.window.typical());
+            Some(latest.max(self.absences.dead_at(node, round_trip)?))
+        });
+        latest.filter(|_| !self.has_outage())
     }
 
     /// Records a reply whose vote does not count, such as that of a node in quarantine.

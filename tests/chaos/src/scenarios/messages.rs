@@ -13,7 +13,7 @@ use redlock::env::{Env, RandomError};
 use redlock::testing::faulty::{Fault, Op};
 use redlock::testing::real_env;
 use redlock_testkit::network::{Direction, Way};
-use redlock_testkit::support::{LIMIT, try_eventually};
+use redlock_testkit::support::LIMIT;
 
 use super::scene::{KEY, NAME, PATIENCE, arrivals, built};
 use super::{Finding, Result, Scenario, Scene, Unplayed, bad_if, both_hold, joined, keeps_out, scenario};
@@ -231,8 +231,6 @@ fn lost_reply(scene: &Scene) -> Result {
     scene.eventually("the releases are given up", || Ok(Instant::now().saturating_since(failed) > SLOW))?;
     scene.ways(0).for_each(Way::reset);
     scene.ways(0).for_each(Way::mend);
-    // A shutdown does not wait for a minority that has yet to reconnect. This wait ends well before the keys expire.
-    try_eventually(Duration::from_secs(3), || scene.with_lock().map(|left| left == 0))?;
     scene.leaves_nothing(&locks)
 }
 

@@ -24,9 +24,7 @@ impl Driver {
         let store = &self.nodes[node];
         let (status, sent) = (store.standing(), self.env.now());
         let identity = Arc::clone(store).probe().await?;
-        if let Some(reading) = store.clock() {
-            self.dispatcher.note_probe(node, reading.error().saturating_mul(2));
-        }
+        self.dispatcher.note_probe(node, store.clock().map(|reading| reading.error().saturating_mul(2)));
         self.checks.observe(node, Processes { ids: &identity.processes, memory: store.incarnation() });
         if self
             .health

@@ -9,6 +9,7 @@ use super::subscription::{Subscriber, Subscription, Topic};
 use crate::engine::deadline::before;
 use crate::engine::fleet::report::{NodeVote, Nodes};
 use crate::engine::hold::error::{ReleaseError, release_end};
+use crate::id::Instant;
 use crate::node::{Refusal, RefusalReason};
 use crate::protocol::safety::lease::{Event, Outcome, State};
 use crate::protocol::safety::session::ReleaseState;
@@ -21,6 +22,8 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 const EARLY_RETRIES: u32 = 4;
 /// Later ones come at multiples of this time. An outage leaves many releases, which so share a timer and a batch.
 const TICK: Duration = Duration::from_millis(500);
+/// The same while a node may be reconnecting. Not every store reports its return.
+const RECONNECT_TICK: Duration = Duration::from_millis(100);
 
 impl Lease {
     /// Sends the releases at once. The future completes when a quorum has confirmed, or no longer can. The rest goes
@@ -87,23 +90,23 @@ impl Lease {
         while self.inner().machine.session().release_state() != ReleaseState::Settled {
             let retry_at = match early_retries.next() {
                 Some(_) => env.now().saturating_add(backoff.pause(RoundFailure::Unreachable, env.jitter())),
+                None if self.dead_at() > Some(env.now()) => env.now().next_tick(RECONNECT_TICK),
                 None => env.now().next_tick(TICK),
             };
             // A restarted server may still have the key, which keeps others from a quorum.
             before(env, Some(retry_at), self.driver.disconnected().until_reconnected()).await;
-            // One failure may be a broken connection, so each node gets a second chance.
-            if early_retries.start > 1 && self.is_left_on_dead_minority() {
+            // One slow failure can use up a node's time, so each node gets a second chance.
+            if early_retries.start > 1 && self.dead_at().is_some_and(|at| at <= env.now()) {
                 self.allow_shutdown();
             }
             self.step(Event::RetryReleases);
         }
     }
 
-    /// Whether a quorum is up, and only nodes that are down are unsettled. Their keys keep nobody from that quorum.
-    fn is_left_on_dead_minority(&self) -> bool {
+    /// The time from which only a dead minority is unsettled. Its keys keep nobody from a quorum.
+    fn dead_at(&self) -> Option<Instant> {
         let nodes = self.inspect(|machine, now| machine.session().unsettled_nodes(now));
-        let dispatcher = &self.driver.dispatcher;
-        nodes.iter().all(|&node| dispatcher.is_down(node)) && !dispatcher.has_outage()
+        self.driver.dispatcher.dead_at(&nodes)
     }
 
     pub(super) fn allow_shutdown(&self) {

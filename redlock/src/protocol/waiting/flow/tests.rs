@@ -113,7 +113,7 @@ fn stall_allows_a_queue_of_half_a_timeout_at_most() {
 fn releases_widen_the_window_half_as_much() {
     let sizes = [RequestKind::Acquire(owner(1)), RequestKind::Release(owner(1))].map(|kind| {
         let mut fixture = Fixture::new(1);
-        fixture.flow.on_probe(0, 80 * MS, fixture.now);
+        fixture.flow.on_probe(0, Some(80 * MS), fixture.now);
         let all = fixture.fill(0, kind);
         fixture.pass(80 * MS);
         fixture.end(0, all, RequestEnd::Replied);
@@ -142,8 +142,8 @@ fn short_timeout_leaves_a_distant_node_room_for_jitter() {
 #[test]
 fn only_a_distant_node_starts_with_a_large_window() {
     let mut fixture = Fixture::new(3);
-    fixture.flow.on_probe(0, 2 * MS, fixture.now);
-    fixture.flow.on_probe(1, 100 * MS, fixture.now);
+    fixture.flow.on_probe(0, Some(2 * MS), fixture.now);
+    fixture.flow.on_probe(1, Some(100 * MS), fixture.now);
     assert_eq!([0, 1, 2].map(|node| fixture.fill(node, RequestKind::Query).len()), [32, 200, 32]);
 }
 

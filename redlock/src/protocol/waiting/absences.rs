@@ -1,0 +1,68 @@
+//! Tells a node that may be reconnecting from one that is dead. A shutdown waits only for the former.
+
+use std::time::Duration;
+
+use crate::id::Instant;
+
+/// A reconnect gets this time for its pause, and [`ROUND_TRIPS`] on top.
+const PAUSE: Duration = Duration::from_millis(500);
+/// The round trips of TCP, TLS, the handshake of a store, and the repeated request.
+const ROUND_TRIPS: u32 = 6;
+
+#[derive(Debug, Clone, Copy)]
+enum Presence {
+    RepliedAt(Instant),
+    /// No request that was sent from `since` on got a reply. The time to reconnect counts from `awaited_from`.
+    Absent {
+        since: Instant,
+        awaited_from: Instant,
+    },
+}
+
+/// The nodes whose requests and probes fail.
+#[derive(Debug)]
+pub(super) struct Absences(Vec<Presence>);
+
+impl Absences {
+    pub(super) fn new(nodes: usize) -> Self {
+        Self(vec![Presence::RepliedAt(Instant::default()); nodes])
+    }
+
+    pub(super) fn on_failure(&mut self, node: usize, sent: Instant) {
+        if matches!(self.0[node], Presence::RepliedAt(at) if at <= sent) {
+            self.0[node] = Presence::Absent { since: sent, awaited_from: sent };
+        }
+    }
+
+    /// Nodes that have failed together with this one get new time, because their common cause has just ended.
+    pub(super) fn on_reply(&mut self, node: usize, now: Instant) {
+        let before = std::mem::replace(&mut self.0[node], Presence::RepliedAt(now));
+        let Presence::Absent { since: failed_at, .. } = before else { return };
+        for other in &mut self.0 {
+            if let Presence::Absent { since, awaited_from } = other
+                && failed_at.saturating_since(*since) < PAUSE
+            {
+                *awaited_from = now;
+            }
+        }
+    }
+
+    /// The time from which a node counts as dead. `None` if it replies.
+    pub(super) fn dead_at(&self, node: usize, round_trip: Duration) -> Option<Instant> {
+        let Presence::Absent { awaited_from, .. } = self.0[node] else { return None };
+        Some(awaited_from.saturating_add(PAUSE).saturating_add(round_trip.saturating_mul(ROUND_TRIPS)))
+    }
+}
+
+#[test]
+fn return_of_a_node_gives_time_only_to_those_that_failed_with_it() {
+    let second = |second: u64| Instant::from_nanos(second * 1_000_000_000);
+    let mut absences = Absences::new(3);
+    for (node, sent) in [(0, 1), (0, 5), (1, 5), (2, 5)] {
+        absences.on_failure(node, second(sent));
+    }
+    absences.on_reply(2, second(9));
+    absences.on_failure(2, second(8));
+    let dead_at = [0, 1, 2].map(|node| absences.dead_at(node, Duration::ZERO));
+    assert_eq!(dead_at, [Some(second(1) + PAUSE), Some(second(9) + PAUSE), None]);
+}
