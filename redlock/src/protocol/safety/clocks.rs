@@ -174,8 +174,9 @@ impl Clocks {
             return Trust::Trusted;
         }
         let distance = self.distance_from_median(node, now);
-        let near = distance
-            .is_some_and(|distance| distance.abs() <= self.budget.least / 2 || self.agrees_with_all(watch));
+        let near = distance.is_some_and(|distance| {
+            distance.abs() <= self.budget.least / 2 || self.agrees_with_all(watch, now)
+        });
         let counts = watch.agreement_counts_from.is_none_or(|from| now >= from);
         if near && counts { Trust::Trusted } else { Trust::Unwatched(distance) }
     }
@@ -183,11 +184,13 @@ impl Clocks {
     /// Whether no reading of any clock certainly differs from the latest one of this clock.
     ///
     /// The median takes the middle of each round trip. Late replies of the other nodes shift it away from a correct clock.
-    fn agrees_with_all(&self, watch: &Watch) -> bool {
+    /// A reading that is older than a TTL may also differ by the drift of our own clock.
+    fn agrees_with_all(&self, watch: &Watch, now: Instant) -> bool {
         let Some(own) = watch.latest.filter(|_| !watch.is_suspect) else { return false };
         let gap =
             |other: &Slot| own.least.saturating_sub(other.most).max(other.least.saturating_sub(own.most));
-        self.watches.iter().flat_map(|watch| &watch.slots).all(|other| gap(other) <= self.budget.least / 2)
+        let limit = |other: &Slot| self.budget.honest_change(now.saturating_since(other.from)) / 2;
+        self.watches.iter().flat_map(|watch| &watch.slots).all(|other| gap(other) <= limit(other))
     }
 
     /// The distance of a node's clock from the median, if it is more than `limit` in either direction.

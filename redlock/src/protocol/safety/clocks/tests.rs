@@ -173,3 +173,20 @@ fn late_replies_do_not_blame_a_prompt_clock() {
 fn one_slow_reading_hides_no_step() {
     assert!(!is_trusted_beside(300_000, &[(-200, 200), (-900_000, 900_000)]));
 }
+
+/// Our clock gains 0.45 % for 20 s. The latest replies of the other nodes are late.
+#[test]
+fn own_drift_and_late_replies_do_not_blame_a_prompt_clock() {
+    for (error, is_trusted) in [(0, true), (-60_000, false)] {
+        let mut world = World::new();
+        for second in 0..20 {
+            world.offsets = [-4_500 * second; 5];
+            world.offsets[0] += error;
+            world.watch(1);
+        }
+        for node in 1..5 {
+            world.clocks.observe(node, world.offsets[node] - 200, world.offsets[node] + 200_000, world.now);
+        }
+        assert_eq!(world.trusted().contains(&0), is_trusted, "{error}");
+    }
+}
