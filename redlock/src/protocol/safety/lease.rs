@@ -106,7 +106,9 @@ impl LeaseMachine {
     /// Applies an event. Read `now` under the lock of the machine: an earlier time could revive a lost lease.
     pub(crate) fn step(&mut self, event: Event, now: Instant) -> Actions {
         let (before, held_since, was_closing) = (self.state, self.held_since, self.session.is_closing());
+        let (token, valid_until) = (self.token, self.session.valid_until());
         let outcome = self.apply(event, now);
+        self.assert_invariants(before, token, valid_until);
         let change = match (before, self.state) {
             (State::Acquiring, State::Undelivered | State::Offered) => Some(Change::Granted),
             (State::Acquiring | State::Lost { .. } | State::Released, _) => None,
@@ -122,6 +124,25 @@ impl LeaseMachine {
             requests: self.session.next_requests(now),
             release: self.session.advance_release(now),
         }
+    }
+
+    /// Compares the lease with its state, token and validity before a step. Does nothing in release builds.
+    fn assert_invariants(&self, before: State, token: Option<FencingToken>, valid_until: Instant) {
+        let has_ended = |state| matches!(state, State::Lost { .. } | State::Released);
+        debug_assert!(!has_ended(before) || has_ended(self.state), "an ended lease is revived");
+        debug_assert!(
+            !has_ended(self.state) || self.session.valid_until() == valid_until,
+            "an ended lease is extended"
+        );
+        debug_assert!(self.session.valid_until() >= valid_until, "the validity is shortened");
+        debug_assert!(has_ended(self.state) || !self.session.is_closing(), "a valid lease is being released");
+        debug_assert!(self.token >= token, "the fencing token falls");
+        debug_assert!(
+            self.token.map(|token| token.get().saturating_add(self.handovers.unwrap_or(0).into()))
+                <= self.top.map(FencingToken::get),
+            "a hold can get a token beyond the span"
+        );
+        debug_assert!(!self.terms.is_shared || self.former.is_empty(), "a reader's lease is handed over");
     }
 
     fn apply(&mut self, event: Event, now: Instant) -> Outcome {

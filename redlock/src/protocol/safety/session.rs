@@ -170,6 +170,7 @@ impl LockSession {
 
     pub(crate) fn record_key_effect(&mut self, node: usize, left: KeyEffect) {
         if let Some(node) = self.nodes.get_mut(node) {
+            debug_assert!(node.awaits_reply() || !self.on.adopt_stragglers(), "a reply has no request");
             node.replied(left);
         }
     }
@@ -230,6 +231,10 @@ impl LockSession {
             return Some(Conclusion::Failed);
         };
         let conclusion = round.conclusion(now, &self.on)?;
+        debug_assert!(
+            !matches!(conclusion, Conclusion::Held { .. }) || round.votes.has_quorum(),
+            "a minority grants the lock"
+        );
         let is_new = matches!(round.kind, Kind::Acquire { .. });
         self.forget(id);
         let Conclusion::Held { valid_until, token } = conclusion else { return Some(conclusion) };
@@ -238,6 +243,7 @@ impl LockSession {
         if !may_hold || !is_in_time || self.is_closing() {
             return Some(Conclusion::Failed);
         }
+        debug_assert!(now < valid_until || !self.on.validity_check(), "a late quorum grants the lock");
         self.valid_until = self.valid_until.max(valid_until);
         Some(Conclusion::Held { valid_until: self.valid_until, token })
     }

@@ -155,6 +155,10 @@ impl Verdicts {
         let mut effects = Effects { ends_leases, ..Effects::default() };
         for (node, seen) in seen.iter().enumerate().filter(|(_, seen)| seen.status != MemoryStatus::Unknown) {
             let verdict = self.verdict(node, seen.status, judgement.exclusions[node]);
+            debug_assert!(
+                !matches!(verdict, Verdict::Member(_)) || self.probed(node, seen.status).is_some(),
+                "a server votes before its probe"
+            );
             let record = &mut self.nodes[node];
             effects.has_changed |= std::mem::replace(&mut record.verdict, verdict) != verdict;
             if let Verdict::Member(subject) = verdict {

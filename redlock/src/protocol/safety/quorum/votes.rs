@@ -53,7 +53,9 @@ impl VoteTally {
             Vote::NotGranted => &mut self.not_granted,
             Vote::Unknown => &mut self.unknown,
         };
-        is_first && cast.insert(node)
+        let is_counted = is_first && cast.insert(node);
+        debug_assert!(!(self.has_quorum() && self.is_blocked()), "a node has two votes");
+        is_counted
     }
 
     /// The vote of this node.

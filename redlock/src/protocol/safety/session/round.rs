@@ -35,6 +35,7 @@ pub(super) enum Kind {
 impl Round {
     /// Records a reply.
     pub(super) fn note(&mut self, node: usize, counter: Option<u64>) {
+        debug_assert!(self.open > 0, "a round counts more replies than requests");
         self.open = self.open.saturating_sub(1);
         if let (Kind::Acquire { fencing: Some(fencing), .. }, Some(counter)) = (&mut self.kind, counter) {
             fencing.record(node, counter);
