@@ -27,6 +27,9 @@
 //! 4. Write its promise as a function in `invariants/`, and add a situation that shows that it ran.
 //! 5. Break the feature by hand, and check that a seed fails.
 //!
+//! Draw a new kind of fault with `World::side_dice`, so that most seeds keep their runs. Give each fault that a seed
+//! has found a scripted test in `past_faults/`.
+//!
 //! `seeds/mutants.rs` keeps a failing seed for each safeguard, and one for `init --force`. If those tests get
 //! slow after a change, `./run-tests --quick mutants -- --nocapture` prints the new seeds.
 

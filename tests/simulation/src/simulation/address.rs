@@ -3,6 +3,8 @@
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use redlock::Instant;
+use redlock::env::Env as _;
 use redlock::node::{Node, NodeError, NodeErrorKind, NodeFuture};
 use redlock::testing::faulty::FaultyNode;
 use redlock::testing::virtual_env::ClientEnv;
@@ -26,12 +28,14 @@ struct Connection {
     has_reply: bool,
     /// The server has refused the latest request.
     is_refused: bool,
+    /// Requests fail until this time of the client's clock.
+    reconnects_at: Instant,
 }
 
 impl Connection {
     fn open(binding: Binding, env: &Arc<ClientEnv>, ways: &[Arc<dyn Node>]) -> Self {
         let node = env.reach(Arc::clone(&ways[binding.node]));
-        Self { binding, node, has_reply: false, is_refused: false }
+        Self { binding, node, has_reply: false, is_refused: false, reconnects_at: Instant::default() }
     }
 }
 
@@ -82,6 +86,10 @@ impl Address {
         self.connection().is_refused
     }
 
+    pub(crate) fn disconnect_until(&self, until: Instant) {
+        self.connection().reconnects_at = until;
+    }
+
     /// Sends a request with its first poll. The reply is lost if the address moves meanwhile.
     pub(crate) fn send<T: Send + 'static>(
         self: &Arc<Self>,
@@ -91,6 +99,10 @@ impl Address {
         Box::pin(async move {
             let (binding, node) = {
                 let connection = address.connection();
+                if address.env.now() < connection.reconnects_at {
+                    let (kind, detail) = (NodeErrorKind::Disconnected, "not connected");
+                    return Err(NodeError::without_effect(&address.name, kind, detail));
+                }
                 (connection.binding, Arc::clone(&connection.node))
             };
             let reply = request(node).await;

@@ -87,7 +87,7 @@ impl Health {
         }
     }
 
-    fn hold_up(&mut self, client: usize, node: usize, until: Instant) {
+    pub(crate) fn hold_up(&mut self, client: usize, node: usize, until: Instant) {
         self.held_up[client][node] = self.held_up[client][node].max(until);
     }
 

@@ -58,6 +58,7 @@ pub(crate) fn before() -> Vec<(&'static str, Rule)> {
         ("members", Box::new(members::quorum_of_members)),
         ("mixed list", Box::new(fleets::mixed_list)),
         ("own fleet", fleets::own_fleet()),
+        ("serving quorum", Box::new(fleets::serving_quorum)),
         ("one list", Box::new(members::one_list)),
         ("periods copied", Box::new(members::periods_copied)),
         ("promised time", promises::promised_time()),

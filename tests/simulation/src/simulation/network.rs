@@ -1,13 +1,17 @@
 //! The connections between clients and nodes. Every change is recorded in [`super::health`].
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use redlock::env::Env as _;
 use redlock::testing::faulty::{Fault, Op};
 
 use super::event::Event;
 use super::health::{Link, MAX_ROUND_TRIP};
 use super::setting::Network;
 use super::world::World;
+
+const MAX_RECONNECT_MILLIS: u64 = 350;
 
 /// The ways in which a connection stops working.
 #[derive(Debug, Clone, Copy)]
@@ -41,7 +45,11 @@ impl World {
 
     /// Removes all faults from all connections. Their latency stays.
     pub(crate) fn heal(&self) {
-        self.links().for_each(|(client, node)| self.connect(client, node, Network::Slow));
+        (0..self.clients.len()).for_each(|client| self.heal_client(client));
+    }
+
+    pub(crate) fn heal_client(&self, client: usize) {
+        (0..self.nodes.len()).for_each(|node| self.connect(client, node, Network::Slow));
     }
 
     /// Lets a client reach these nodes and no others.
@@ -125,6 +133,24 @@ impl World {
         self.clients[client].ways[node].break_connection();
     }
 
+    /// Breaks one connection of a process, which needs a while to reconnect.
+    pub(crate) fn disconnect(&self, process: usize) {
+        let (dice, client) = (self.side_dice(), self.ledger.now().scene.processes[process].client);
+        let node = dice.one_of(&self.ledger.now().scene.members_of(process));
+        let time = dice.millis_in(&(0..MAX_RECONNECT_MILLIS));
+        self.ledger.tell(&Event::Fault(format_args!("client {client} needs {time:.1?} to reconnect")));
+        self.ledger.count("a reset before a shutdown");
+        let env = &self.clients[client].env;
+        let until = env.now() + time;
+        self.ledger.now().scene.health.hold_up(client, node, env.true_time(until));
+        for spy in self.spies() {
+            if spy.process() == Some(process) && spy.address.binding().node == node {
+                spy.address.disconnect_until(until);
+            }
+        }
+        self.reset(client, node);
+    }
+
     fn connect(&self, client: usize, node: usize, network: Network) {
         let ms = Duration::from_millis;
         let distance = self.distance(client, node);
@@ -132,7 +158,11 @@ impl World {
             Some(distance) => distance..distance + distance / 5,
             None => ms(0)..ms(3),
         };
-        let slow = Fault::delay(latency(), latency());
+        let slow = match distance.filter(|_| self.has_jitter.load(Ordering::Relaxed)) {
+            // Requests keep their order, and so do the replies.
+            Some(_) => Fault::delay(ms(0)..2 * latency().end, ms(0)),
+            None => Fault::delay(latency(), latency()),
+        };
         let mut faults = match network {
             Network::Slow => vec![(100, slow)],
             Network::Forgetful => vec![(98, slow), (2, Fault::drop_reply().with_delay(latency(), ms(0)))],

@@ -1,11 +1,14 @@
 //! The recovery phase of every run: the service returns by itself.
 //!
-//! Faults stop on a quorum of nodes. In half of the runs, some of the others stay cut off. No operator acts, and no
-//! client is restarted. Within [`World::recovery_bound`], each client's old process and a new one must get a lock, win
+//! Faults stop on a quorum of nodes. In a third of the runs, some of the others stay cut off for all clients. In another
+//! third, each client reaches a quorum of its own. No operator acts, and no client is restarted. Within [`World::recovery_bound`], each client's old process and a new one must get a lock, win
 //! an election, and count every healthy node. Then the old process must serve as many calls as the new one.
 //!
 //! Only an operator's error that the run has injected excuses a node or a client: see [`Scene::healthy_members`].
+//! A client with an [undecidable view](Scene::has_undecidable_view) must wait. Its links return after the bound, and
+//! the time starts again.
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -32,7 +35,8 @@ struct Promise<'a> {
     world: &'a Arc<World>,
     client: usize,
     list: List,
-    deadline: Instant,
+    /// The same for all clients.
+    deadline: &'a Cell<Instant>,
 }
 
 impl World {
@@ -44,7 +48,7 @@ impl World {
     /// Runs the phase. Afterwards no node has a fault.
     pub(crate) async fn recover(self: &Arc<Self>) {
         self.keep_minority_faulty();
-        let deadline = self.sim.now() + self.recovery_bound();
+        let deadline = &Cell::new(self.sim.now() + self.recovery_bound());
         let check = async |client| {
             let promise = Promise { world: self, client, list: self.list_of(client), deadline };
             if promise.is_binding()
@@ -55,7 +59,7 @@ impl World {
             }
         };
         join_all((0..self.clients.len()).map(check)).await;
-        self.ledger.now().scene.faulty.clear();
+        self.ledger.now().scene.faulty.fill(Vec::new());
         self.heal();
     }
 
@@ -65,16 +69,36 @@ impl World {
         let mut faulty: Vec<_> = self.setting.dead_node.into_iter().collect();
         faulty.extend((0..spare).map(|_| dice.one_of(&members)));
         faulty.truncate(if dice.coin() { spare } else { 0 });
-        for &node in &faulty {
-            self.cut_all(node, dice.one_of(&[Cut::Refused, Cut::RequestsLost, Cut::RepliesLost, Cut::Hung]));
+        let cuts = [Cut::Refused, Cut::RequestsLost, Cut::RepliesLost, Cut::Hung];
+        let side = self.side_dice();
+        if spare == 0 || side.below(3) > 0 {
+            faulty.iter().for_each(|&node| self.cut_all(node, dice.one_of(&cuts)));
+            return self.ledger.now().scene.faulty.fill(faulty);
         }
-        self.ledger.now().scene.faulty = faulty;
+        self.ledger.count("clients recover with different views");
+        for client in 0..self.clients.len() {
+            let faulty: Vec<_> = (0..spare).map(|_| side.one_of(&members)).collect();
+            faulty.iter().for_each(|&node| self.cut(client, node, side.one_of(&cuts)));
+            self.ledger.now().scene.faulty[client] = faulty;
+        }
+    }
+
+    /// Repairs the links of the clients that cannot decide between two fleets. Returns whether there was one.
+    fn end_undecidable_views(&self) -> bool {
+        let is_undecidable = |&client: &usize| self.ledger.now().scene.has_undecidable_view(client);
+        let clients: Vec<_> = (0..self.clients.len()).filter(is_undecidable).collect();
+        for &client in &clients {
+            self.ledger.count("two fleets wait for a hidden node");
+            self.ledger.now().scene.faulty[client].clear();
+            self.heal_client(client);
+        }
+        !clients.is_empty()
     }
 }
 
 impl Promise<'_> {
     fn healthy_nodes(&self) -> Vec<usize> {
-        self.world.ledger.now().scene.healthy_members(&self.list)
+        self.world.ledger.now().scene.healthy_members(self.client, &self.list)
     }
 
     fn is_binding(&self) -> bool {
@@ -91,7 +115,7 @@ impl Promise<'_> {
         if may_start && (old.is_none() || world.below(4) == 0) {
             new = Some(self.start().await?);
         }
-        let markers = self.retry(self.deadline, async || self.check_markers()).await;
+        let markers = self.retry(self.deadline.get(), async || self.check_markers()).await;
         while world.has_workload() {
             world.sim.sleep(POLL_INTERVAL).await;
         }
@@ -116,7 +140,7 @@ impl Promise<'_> {
                 return Err(format!("its shutdown runs out of time: {report:?}"));
             }
         }
-        let has_fault = !world.ledger.now().scene.faulty.is_empty();
+        let has_fault = !world.ledger.now().scene.faulty[self.client].is_empty();
         world.ledger.count(if has_fault { "recovered beside a fault" } else { "recovered" });
         match served[..] {
             [old, new] if old < new => {
@@ -134,7 +158,11 @@ impl Promise<'_> {
     ) -> Result<T, String> {
         loop {
             let result = attempt().await;
-            if result.is_ok() || self.world.sim.now() > deadline || !self.is_binding() {
+            let now = self.world.sim.now();
+            if result.is_err() && now > self.deadline.get() && self.world.end_undecidable_views() {
+                self.deadline.set(now + self.world.recovery_bound());
+            }
+            if result.is_ok() || now > deadline.max(self.deadline.get()) || !self.is_binding() {
                 return result;
             }
             self.world.sim.sleep(POLL_INTERVAL).await;
@@ -142,9 +170,11 @@ impl Promise<'_> {
     }
 
     async fn start(&self) -> Result<Arc<Process>, String> {
-        self.retry(self.deadline, async || match self.world.start_once(self.client, Action::Build).await {
-            Some(built) => built.map_err(|error| format!("no process starts: {error}")),
-            None => Err("the start of a process hangs".to_owned()),
+        self.retry(self.deadline.get(), async || {
+            match self.world.start_once(self.client, Action::Build).await {
+                Some(built) => built.map_err(|error| format!("no process starts: {error}")),
+                None => Err("the start of a process hangs".to_owned()),
+            }
         })
         .await
     }
@@ -163,7 +193,7 @@ impl Promise<'_> {
         let (world, now) = (self.world, self.world.sim.now());
         // The workload may have left a key, and an entry in a wait queue. A new process watches a distant clock as long.
         let free_at = now + world.setting.longest_ttl + QueuePlace::MAX_LIFETIME;
-        let deadline = self.deadline.max(free_at + TURNS);
+        let deadline = self.deadline.get().max(free_at + TURNS);
         let left = || deadline.saturating_since(world.sim.now());
         process.lock_once(left()).await.map_err(|error| format!("gets no lock: {error}"))?;
         process.lead_once(left()).await.map_err(|error| format!("wins no election: {error}"))?;
@@ -207,7 +237,7 @@ impl Scene {
     /// | An address leads to another member | that address |
     /// | A server is set to evict keys, or `redlock wait` or a failed `redlock init` has made it a fleet of its own | that server |
     /// | `redlock nodes` was not run to its end on every node, or a client was not given the new list | the nodes that belong to another set, or that a replaced list would have to admit |
-    fn healthy_members(&self, list: &List) -> Vec<usize> {
+    fn healthy_members(&self, client: usize, list: &List) -> Vec<usize> {
         let mut members = self.resolver.nodes_of(list);
         // The clients of a replaced list must not admit any node.
         let is_replaced = members.iter().any(|&node| self.refuses(node, list));
@@ -222,7 +252,7 @@ impl Scene {
                 || self.is_left_by_init(node)
                 || is_in_other_set(node)
         };
-        members.retain(|&node| !self.faulty.contains(&node) && !is_excused(node));
+        members.retain(|&node| !self.faulty[client].contains(&node) && !is_excused(node));
         members
     }
 }

@@ -18,7 +18,7 @@ use redlock::node::{Incarnation, Mark, Node};
 use redlock::testing::virtual_env::{ClientEnv, VirtualEnv};
 use redlock::{Instant, LockName, OwnerToken};
 
-pub(crate) use calls::{Phase, ProcessState, Role};
+pub(crate) use calls::{Phase, ProcessState, Role, Silence};
 pub(crate) use holds::{Hold, Lease};
 pub(crate) use keys::Promise;
 pub(crate) use load::Load;
@@ -45,8 +45,8 @@ pub(crate) struct Scene {
     /// The latest time at which an address moved.
     pub(crate) moved: Option<Instant>,
     pub(crate) health: Health,
-    /// The nodes that stay cut off during the recovery phase.
-    pub(crate) faulty: Vec<usize>,
+    /// By client: the nodes that stay cut off during the recovery phase.
+    pub(crate) faulty: Vec<Vec<usize>>,
     pub(crate) load: Load,
     pub(crate) processes: Vec<ProcessState>,
     pub(crate) calls: Vec<Call>,
@@ -100,11 +100,11 @@ impl Scene {
             resolver,
             alias: None,
             fleets: fleets::Fleets::default(),
-            eviction: vec![(false, now); nodes.len()],
+            eviction: vec![(false, Instant::default()); nodes.len()],
             writes: 0,
             moved: None,
             health: Health::new(clients, nodes.len(), now),
-            faulty: Vec::new(),
+            faulty: vec![Vec::new(); clients],
             load: Load::default(),
             processes: Vec::new(),
             calls: Vec::new(),

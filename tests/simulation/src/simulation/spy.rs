@@ -19,12 +19,13 @@ use super::address::Address;
 use super::event::{Asked, Event};
 use super::ledger::Ledger;
 use super::reader::Reader;
+use super::scene::Silence;
 use super::troubles::Trouble;
 use super::workload::is_traffic;
 use super::world::World;
 
 /// A group of `LockGroups`. Both use the same servers, with different key prefixes.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Group {
     /// Every lock is taken here.
     Main,
@@ -127,6 +128,29 @@ impl Spy {
         }
     }
 
+    /// Whether the server stays cut off for this process during the recovery phase.
+    fn is_faulty(&self) -> bool {
+        let (node, scene) = (self.address.binding().node, &self.ledger.now().scene);
+        match self.process {
+            Some(process) => scene.faulty[scene.processes[process].client].contains(&node),
+            None => scene.faulty.iter().all(|faulty| faulty.contains(&node)),
+        }
+    }
+
+    /// Records a request and its reply in the server's [`Silence`].
+    fn track<T: Send + 'static>(self: &Arc<Self>, request: NodeFuture<T>) -> NodeFuture<T> {
+        let (Some(process), spy) = (self.process, Arc::clone(self)) else { return request };
+        Box::pin(async move {
+            let key = (spy.group, spy.address.binding().node);
+            let record = |event: fn(&mut Silence, Instant)| {
+                let scene = &mut spy.ledger.now().scene;
+                event(scene.processes[process].silences.entry(key).or_default(), scene.now);
+            };
+            record(Silence::on_request);
+            request.await.inspect(|_| record(Silence::on_reply))
+        })
+    }
+
     fn place(&self, place: &QueuePlace) -> QueuePlace {
         QueuePlace::new(self.group.key(&place.queue), place.ticket)
     }
@@ -138,6 +162,7 @@ impl Spy {
         owner: OwnerToken,
         request: NodeFuture<Reply>,
     ) -> NodeFuture<Reply> {
+        let request = if op == Op::Mark { request } else { self.track(request) };
         Box::pin(async move {
             // The first poll sends the request.
             let Some(process) = self.process.filter(|_| !is_traffic(&name)) else { return request.await };
@@ -205,8 +230,8 @@ impl NodeWrapper for Spy {
     }
 
     fn probe(self: Arc<Self>) -> NodeFuture<Identity> {
-        Box::pin(async move {
-            if self.ledger.now().scene.faulty.contains(&self.address.binding().node) {
+        Arc::clone(&self).track(Box::pin(async move {
+            if self.is_faulty() {
                 return Err(self.fail_to_connect().await);
             }
             if let Some(process) = self.process {
@@ -221,7 +246,7 @@ impl NodeWrapper for Spy {
                 self.ledger.now().scene.processes[process].probed.insert(node);
             }
             Ok(identity)
-        })
+        }))
     }
 
     fn examine(self: Arc<Self>) -> NodeFuture<Examination> {
@@ -249,7 +274,7 @@ impl NodeWrapper for Spy {
 
     fn release(self: Arc<Self>, mut request: ReleaseRequest) -> NodeFuture<Released> {
         request.name = self.group.key(&request.name);
-        self.address.send(|node| node.release(request))
+        self.track(self.address.send(|node| node.release(request)))
     }
 
     fn mark(self: Arc<Self>, request: MarkRequest) -> NodeFuture<MemoryStatus> {
@@ -261,7 +286,7 @@ impl NodeWrapper for Spy {
 
     fn period(self: Arc<Self>, mut request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
         request.name = self.group.key(&request.name);
-        self.address.send(|node| node.period(request))
+        self.track(self.address.send(|node| node.period(request)))
     }
 
     fn list_periods(self: Arc<Self>) -> NodeFuture<NamePage> {
@@ -271,7 +296,7 @@ impl NodeWrapper for Spy {
 
     fn inspect(self: Arc<Self>, name: LockName) -> NodeFuture<Inspection> {
         let key = self.group.key(&name);
-        self.address.send(|node| node.inspect(key))
+        self.track(self.address.send(|node| node.inspect(key)))
     }
 
     fn list(self: Arc<Self>) -> NodeFuture<Vec<LockName>> {
@@ -290,7 +315,7 @@ impl NodeWrapper for Spy {
 
     fn leave_queue(self: Arc<Self>, place: QueuePlace) -> NodeFuture<()> {
         let place = self.place(&place);
-        self.address.send(|node| node.leave_queue(place))
+        self.track(self.address.send(|node| node.leave_queue(place)))
     }
 
     fn watch_blocker(self: Arc<Self>, blocker: Blocker) -> NodeFuture<Watch> {

@@ -68,7 +68,7 @@ impl World {
                 break;
             }
         }
-        if let Err(error) = process.lock_once(self.setting.recovery).await {
+        if let Err(error) = process.run_last_job(self.setting.recovery).await {
             self.ledger.violate("nodes return", format!("client {client} starved: {error}"));
         }
         if process.shut_down(Duration::from_secs(5)).await.open_guards > 0 {

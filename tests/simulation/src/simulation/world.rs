@@ -28,6 +28,8 @@ use crate::capacity::LimitedNode;
 
 pub(crate) struct World {
     pub(crate) sim: VirtualEnv,
+    /// A second source of random numbers. A draw from it leaves all draws from `sim` as they are.
+    side: VirtualEnv,
     pub(crate) setting: Setting,
     pub(crate) protections: Protections,
     /// Whether operators give `redlock init` the flag `--force`.
@@ -45,6 +47,8 @@ pub(crate) struct World {
     /// Set when the node clocks need no more adjustment.
     over: Arc<AtomicBool>,
     calm: AtomicBool,
+    /// Whether each request to a node with a fixed distance takes any time up to its round trip.
+    pub(crate) has_jitter: AtomicBool,
 }
 
 /// A machine: its clock, and its connections to the nodes.
@@ -110,7 +114,10 @@ impl World {
         let names =
             ["a", "b", "c"][..setting.names].iter().map(|name| LockName::new(name).expect("a valid name"));
         let (names, (first_processes, over, calm)) = (names.collect(), Default::default());
+        let side = VirtualEnv::new(!seed);
         let world = Self {
+            has_jitter: AtomicBool::new(Dice(&side).below(4) == 0),
+            side,
             protections,
             forces_init,
             nodes,
@@ -159,6 +166,11 @@ impl World {
 
     pub(crate) fn dice(&self) -> Dice<'_> {
         Dice(&self.sim)
+    }
+
+    /// The dice for a new kind of fault. Seeds that do not draw the fault keep their runs.
+    pub(crate) fn side_dice(&self) -> Dice<'_> {
+        Dice(&self.side)
     }
 
     /// True once in `one_in` times if the feature is on.

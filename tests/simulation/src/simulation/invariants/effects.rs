@@ -112,14 +112,19 @@ pub(super) fn shutdown(scene: &Scene, event: &Event<'_>) -> Verdict {
                 scene.open_holds().filter(|(_, hold)| hold.process == process && hold.held.is_valid());
             let guards = holds.count();
             forbid(report.open_guards < guards, || format!("call {call}: {report:?}, with {guards} guards"))?;
-            let is_left = |lease: &Lease| lease.process == process && lease.hold.is_none();
+            let is_left = |lease: &Lease| {
+                let is_let_go = |hold: usize| scene.holds[hold].let_go.is_some() && !is_kept(scene, lease);
+                lease.process == process && lease.hold.is_none_or(is_let_go)
+            };
             // A node whose clock was set back keeps a key for longer than any client knows.
             let is_clean = report.open_guards + report.unsettled == 0 && scene.setting.tracks_health;
-            // A shutdown does not wait for a minority that has failed.
+            // A shutdown does not wait for a minority that is dead. It does wait for a reconnect.
             let is_given_up = |node, owner, lease: &Lease| {
                 let (list, keys) =
                     (scene.list_of(process), scene.stored().filter(|key| key.2 == owner).count());
-                !scene.health.link_was(scene.calls[*call].client, node, Link::Good, lease.sent)
+                let silence = scene.processes[process].silences.get(&(lease.group, node));
+                silence.and_then(|silence| silence.last_dead_at(scene.now)) >= Some(lease.sent)
+                    && !scene.health.link_was(scene.calls[*call].client, node, Link::Good, lease.sent)
                     && keys + list.quorum() <= list.addresses.len()
             };
             match scene.stored_leases().find(|&(node, owner, lease)| {

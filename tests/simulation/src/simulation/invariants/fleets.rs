@@ -8,6 +8,7 @@ use redlock::node::Mark;
 use super::{Rule, Verdict, forbid};
 use crate::simulation::event::Event;
 use crate::simulation::scene::Scene;
+use crate::simulation::troubles::Trouble;
 
 /// A process holds nothing once servers of two fleets have replied to its probes.
 pub(super) fn mixed_list(scene: &Scene, event: &Event<'_>) -> Verdict {
@@ -18,6 +19,19 @@ pub(super) fn mixed_list(scene: &Scene, event: &Event<'_>) -> Verdict {
         forbid(knows(true) && knows(false) && hold.held.is_valid(), || {
             format!("call {} holds {:?}, and its process has seen two fleets", hold.call, hold.name)
         })
+    })
+}
+
+/// No client moves a node to another fleet while that node is part of a quorum.
+pub(super) fn serving_quorum(scene: &Scene, event: &Event<'_>) -> Verdict {
+    let Event::Marked { node, mark: Mark::Quarantine { .. }, was_admitted: true, config, .. } = event else {
+        return Ok(());
+    };
+    let old = scene.fleets.admitted_in.get(node).copied().filter(|&old| old != config.fleet);
+    let others = scene.nodes().filter(|&other| old.is_some() && scene.voting_fleet(other) == old).count();
+    let is_divided = scene.setting.suffers(Trouble::Forget) && old.is_some();
+    forbid(is_divided && others + 1 >= scene.sets.latest().quorum(), || {
+        format!("node {node} is moved to another fleet, although it serves with {others} other nodes")
     })
 }
 

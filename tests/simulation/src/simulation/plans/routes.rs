@@ -1,11 +1,13 @@
-//! The mixed workload, while distances and capacities rise and fall, and the nodes stall.
+//! The mixed workload, while distances and capacities rise and fall, delays vary, and the nodes stall.
 //!
 //! The first client also holds many locks, and has steady traffic. All times are 0.4 times the defaults.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::{BoxFuture, join};
+use redlock::Instant;
 
 use super::mixed::complete;
 use super::operators::running_fleet;
@@ -39,7 +41,20 @@ enum Change {
     Capacity,
     /// All nodes hang for a while.
     Stall,
+    /// Each request has a delay of its own.
+    Jitter,
+    /// The longest and the shortest route take turns.
+    Alternation,
 }
+
+const CHANGES: [Change; 6] = [
+    Change::Distance,
+    Change::Distance,
+    Change::Capacity,
+    Change::Stall,
+    Change::Jitter,
+    Change::Alternation,
+];
 
 fn setting(dice: &Dice<'_>) -> Setting {
     let mut setting = Setting {
@@ -72,8 +87,7 @@ fn course(world: Arc<World>) -> BoxFuture<'static, ()> {
         let busy = world.first_processes()[0].upgrade().expect("a service keeps its process");
         let guards = busy.as_crowd(busy.hold_many(HELD_LOCKS)).await.expect("the nodes are healthy");
         for _ in 0..3 {
-            let change =
-                world.dice().one_of(&[Change::Distance, Change::Distance, Change::Capacity, Change::Stall]);
+            let change = world.dice().one_of(&CHANGES);
             if let Err(what) = busy.as_crowd(world.serve_during(change, &busy)).await {
                 return world.ledger.violate("adaptation", format!("{change:?}: {what}"));
             }
@@ -93,7 +107,9 @@ impl World {
         let (adapted, checked) = (LEAD + lasts + ADAPTATION, traffic.calls);
         let calls = adapted.div_duration_f64(traffic.interval) as u32 + checked;
         let was_near = (0..self.nodes.len()).all(|node| self.distance(0, node) < Some(MS));
-        let (failed, ()) = join(busy.offer(Traffic { calls, ..traffic }), self.change(change, lasts)).await;
+        let end = self.sim.now() + traffic.interval * calls;
+        let (failed, ()) =
+            join(busy.offer(Traffic { calls, ..traffic }), self.change(change, lasts, end)).await;
 
         let late: Vec<_> = failed.iter().filter(|call| call.began >= adapted).collect();
         if late.len() * 100 > checked as usize {
@@ -107,7 +123,8 @@ impl World {
         }
     }
 
-    async fn change(&self, change: Change, lasts: Duration) {
+    /// A delay varies until `end`. The other changes take the time `lasts`.
+    async fn change(&self, change: Change, lasts: Duration, end: Instant) {
         let (dice, nodes) = (self.dice(), 0..self.nodes.len());
         self.sim.sleep(LEAD).await;
         match change {
@@ -136,6 +153,29 @@ impl World {
                 self.sim.sleep(lasts).await;
                 self.mend();
             }
+            Change::Jitter => {
+                self.ledger.count("a delay that varies");
+                let before = self.has_jitter.swap(true, Ordering::Relaxed);
+                self.set_round_trip(ROUND_TRIPS[4]);
+                self.sim.sleep(end.saturating_since(self.sim.now())).await;
+                self.has_jitter.store(before, Ordering::Relaxed);
+                self.mend();
+            }
+            Change::Alternation => {
+                self.ledger.count("a delay that varies");
+                let phases = [
+                    (ROUND_TRIPS[4], dice.millis_in(&(40..400))),
+                    (ROUND_TRIPS[0], dice.millis_in(&(20..200))),
+                ];
+                for (round_trip, time) in phases.into_iter().cycle().take_while(|_| self.sim.now() < end) {
+                    self.set_round_trip(round_trip);
+                    self.sim.sleep(time).await;
+                }
+            }
         }
+    }
+
+    fn set_round_trip(&self, millis: u32) {
+        (0..self.nodes.len()).for_each(|node| self.reroute(node, MS / 2 * millis));
     }
 }

@@ -1,5 +1,5 @@
 //! The mixed workload, while a majority restarts empty and the other nodes are cut off. Several clients found a new
-//! fleet at once, and then the partition heals.
+//! fleet at once, and then the partition heals. In half of the runs, each client first reaches a quorum of its own.
 
 use std::sync::Arc;
 
@@ -33,6 +33,13 @@ fn course(world: Arc<World>) -> BoxFuture<'static, ()> {
         }
         // Mostly beyond the quarantine.
         world.sim.sleep(world.setting.longest_ttl + world.millis(1_500)).await;
+        if world.side_dice().coin() {
+            for client in 0..world.clients.len() {
+                let first = world.side_dice().below(count as u64) as usize;
+                world.see(client, &Vec::from_iter((first..first + world.quorum()).map(|node| node % count)));
+            }
+            world.sim.sleep(2 * world.setting.longest_ttl).await;
+        }
         world.trouble().await;
     })
 }

@@ -1,12 +1,14 @@
 //! The processes of the clients, and their calls.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use redlock::Instant;
 
 use super::Scene;
 use crate::simulation::call::{Action, Call, Request, Target};
 use crate::simulation::sets::List;
+use crate::simulation::spy::Group;
 
 #[derive(Debug)]
 pub(crate) struct ProcessState {
@@ -24,6 +26,34 @@ pub(crate) struct ProcessState {
     /// The time at which each server first replied to its preflight checks.
     pub(crate) examined: BTreeMap<usize, Instant>,
     pub(crate) last_request: Option<Instant>,
+    /// By group and server.
+    pub(crate) silences: BTreeMap<(Group, usize), Silence>,
+}
+
+/// The periods in which a server has left all probes and all requests about locks of one client without a reply.
+#[derive(Debug, Default)]
+pub(crate) struct Silence {
+    since: Option<Instant>,
+    /// The end of the latest one that was too long for a reconnect.
+    ended: Option<Instant>,
+}
+
+impl Silence {
+    /// The half second that a shutdown promises, on a fast clock.
+    const RECONNECT: Duration = Duration::from_millis(497);
+
+    pub(crate) fn on_request(&mut self, now: Instant) {
+        self.since.get_or_insert(now);
+    }
+
+    pub(crate) fn on_reply(&mut self, now: Instant) {
+        (self.ended, self.since) = (self.last_dead_at(now), None);
+    }
+
+    /// The latest time at which the client had reason to take the server for dead.
+    pub(crate) fn last_dead_at(&self, now: Instant) -> Option<Instant> {
+        if self.since.is_some_and(|since| now >= since + Self::RECONNECT) { Some(now) } else { self.ended }
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -77,6 +107,7 @@ impl Scene {
             examined: BTreeMap::new(),
             has_old_group: false,
             last_request: None,
+            silences: BTreeMap::new(),
         });
         self.processes.len() - 1
     }

@@ -15,7 +15,7 @@ pub(crate) struct Fleets {
     /// The latest time at which an operator has changed a member's fleet: by `init`, a switch, or emptying a stray.
     pub(crate) changed: Option<Instant>,
     /// The fleet in which each node was last admitted.
-    pub(super) admitted_in: BTreeMap<usize, u64>,
+    pub(crate) admitted_in: BTreeMap<usize, u64>,
     /// The servers that were ever [astray](Scene::is_astray).
     pub(crate) strays: BTreeSet<usize>,
     /// The servers that store a roster.
@@ -55,11 +55,28 @@ impl Scene {
         if !self.setting.suffers(Trouble::Forget) {
             return false;
         }
-        let fleet_of = |node| self.marker(node).and_then(|marker| marker.floor.map(|_| marker.charter.fleet));
-        let Some(own) = fleet_of(node) else { return false };
-        let fleets = self.nodes().filter_map(fleet_of);
+        let Some(own) = self.voting_fleet(node) else { return false };
+        let fleets = self.nodes().filter_map(|node| self.voting_fleet(node));
         fleets.clone().any(|fleet| fleet != own)
             && fleets.filter(|&fleet| fleet == own).count() < self.sets.latest().quorum()
+    }
+
+    /// The fleet in which a server is admitted.
+    pub(crate) fn voting_fleet(&self, node: usize) -> Option<u64> {
+        self.marker(node).and_then(|marker| marker.floor.map(|_| marker.charter.fleet))
+    }
+
+    /// Whether a client reaches admitted nodes of two fleets, and the hidden nodes could give each of them a quorum.
+    /// Any step of that client could take a vote from the quorum of others.
+    pub(crate) fn has_undecidable_view(&self, client: usize) -> bool {
+        let reached = || self.nodes().filter(|node| !self.faulty[client].contains(node));
+        let may_serve = |&fleet: &u64| {
+            let others = reached().filter(|&node| self.fleet_of(node) != Some(fleet));
+            self.nodes().len() - others.count() >= self.sets.latest().quorum()
+        };
+        let fleets: BTreeSet<_> =
+            reached().filter_map(|node| self.voting_fleet(node)).filter(may_serve).collect();
+        self.setting.suffers(Trouble::Forget) && fleets.len() > 1
     }
 
     /// Whether a failed `redlock init` has left a member in a fleet of its own, and the operator has not repeated it.

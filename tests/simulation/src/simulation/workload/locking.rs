@@ -236,6 +236,17 @@ impl Process {
         Ok(())
     }
 
+    /// As [`lock_once`](Self::lock_once). In half of the calls, a connection breaks just before the release.
+    pub(crate) async fn run_last_job(&self, wait: Duration) -> Result<(), AcquireError> {
+        let (holder, guard) = self.take(self.plain_request(Kind::Lock, wait)).await?;
+        if self.world.side_dice().coin() {
+            self.world.disconnect(self.id);
+        }
+        drop(holder);
+        guard.finish().await;
+        Ok(())
+    }
+
     /// Acquires one lock, with a caller that neither cancels nor stalls.
     pub(crate) async fn take(&self, request: Request) -> Result<(Holder, LockGuard), AcquireError> {
         let (caller, target) = (self.begin(Action::Acquire(request.clone())), &request.targets[0]);

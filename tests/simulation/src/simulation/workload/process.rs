@@ -213,6 +213,9 @@ impl Process {
                 break;
             }
         }
+        if !self.world.is_calm() && self.world.side_dice().coin() {
+            self.world.disconnect(self.id);
+        }
         self.shut_down(Duration::from_millis(self.world.dice().one_of(&[0, 20, 2_000, 2_000]))).await;
     }
 }
