@@ -4,6 +4,7 @@ mod election;
 mod guarded_nodes;
 mod lock_on_virtual_time;
 mod model;
+mod past_faults;
 mod saturation;
 mod seeds;
 mod world;

@@ -42,26 +42,6 @@ fn bursts_keep_all_invariants() {
     assert!(bad.is_empty(), "{bad:#?}");
 }
 
-/// In 6203, a quarantine hid a refused setting. In 8190, grants that did not count hid the leader of an old fleet.
-/// In 2409, a campaign whose win was revoked waited for its whole limit again.
-/// In 7077, an error blamed nodes that were never asked. In 12660, one client hid a move of the addresses from another.
-/// In 16280, a renewal was repeated after a stall. In 46932, a lost key made a free lock busy.
-/// In 362, calls gave up early after a stall. In 338, a node stayed out after a partition, and in 663 no client started.
-/// In 2168, a hung node made waiters pause for seconds. In 7847, an error blamed a node that was only just asked.
-/// In 8233, a lease followed a new fleet whose admitted node was not probed yet.
-/// In 29615, a lock of two groups started over after its wait limit.
-/// In 37456, a node that had just disconnected counted as ready. In 38907, a server inherited the refusal of another.
-/// In 42485, a failed `init` left a node out.
-#[test]
-fn seeds_of_past_faults_pass() {
-    for seed in [
-        338, 362, 663, 2_168, 2_409, 6_203, 7_077, 7_847, 8_190, 8_233, 12_660, 16_280, 29_615, 37_456,
-        38_907, 42_485, 46_932,
-    ] {
-        assert_eq!(simulation::violation_of(seed, Protections::default()), None);
-    }
-}
-
 #[test]
 fn votes_and_releases_use_submit() {
     let record = simulation::run_many(0..2, Protections::default(), 1, &|_| {}).record;

@@ -1,0 +1,129 @@
+//! A server with the faults that a link cannot have.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
+
+use redlock::backend::memory::MemoryNode;
+use redlock::node::wrapper::NodeWrapper;
+use redlock::node::{
+    AcquireRequest, Examination, FindingKind, MemoryStatus, Node, NodeFuture, RaiseRequest, Reply,
+};
+use redlock::testing::faulty::{Fault, FaultyNode};
+use redlock::{Locks, LocksBuilder};
+
+use crate::world::World;
+
+#[derive(Debug, Default)]
+pub(super) struct Switch(AtomicBool);
+
+impl Switch {
+    pub(super) fn set(&self, is_on: bool) {
+        self.0.store(is_on, Relaxed);
+    }
+
+    fn is_on(&self) -> bool {
+        self.0.load(Relaxed)
+    }
+}
+
+/// One address of one client.
+#[derive(Debug)]
+pub(super) struct Server {
+    memory: Arc<MemoryNode>,
+    /// The links before and after a move of the address.
+    pub(super) links: [Arc<FaultyNode>; 2],
+    nodes: [Arc<dyn Node>; 2],
+    pub(super) has_moved: Switch,
+    pub(super) evicts: Switch,
+    /// The connection ends after the next preflight checks.
+    pub(super) will_disconnect: Switch,
+    is_disconnected: Switch,
+    /// Its grants show a higher fencing counter than those of other nodes.
+    pub(super) is_ahead: Switch,
+    pub(super) loses_key_before_raise: Switch,
+}
+
+impl World {
+    /// Addresses that lead to the nodes, and to `others` after a move.
+    pub(super) fn servers(&self, others: &[Arc<MemoryNode>]) -> Vec<Arc<Server>> {
+        let server = |(memory, other): (&Arc<MemoryNode>, &Arc<MemoryNode>)| {
+            let links = [memory, other].map(|node| FaultyNode::new(node.clone(), self.sim.env()));
+            Arc::new(Server {
+                memory: Arc::clone(memory),
+                nodes: links.clone().map(|link| link as Arc<dyn Node>),
+                links,
+                has_moved: Switch::default(),
+                evicts: Switch::default(),
+                will_disconnect: Switch::default(),
+                is_disconnected: Switch::default(),
+                is_ahead: Switch::default(),
+                loses_key_before_raise: Switch::default(),
+            })
+        };
+        self.nodes.iter().zip(others).map(server).collect()
+    }
+
+    /// A link that refuses requests. Unlike a plain one, it does not know the node's marker before its first reply.
+    pub(super) fn broken_link(&self, node: usize) -> Arc<FaultyNode> {
+        let server = self.servers(&self.nodes).swap_remove(node);
+        server.is_disconnected.set(true);
+        let link = FaultyNode::new(server.clone(), self.sim.env());
+        server.is_disconnected.set(false);
+        link.set(Fault::refuse());
+        link
+    }
+
+    /// A client of these servers. It admits them if they are new.
+    pub(super) fn client_of(
+        &self,
+        servers: &[Arc<Server>],
+        settings: fn(LocksBuilder) -> LocksBuilder,
+    ) -> Locks {
+        let nodes = servers.iter().map(|server| Arc::clone(server) as Arc<dyn Node>);
+        let builder = nodes.fold(Locks::builder().env(self.sim.env()), LocksBuilder::node);
+        self.sim.block_on(settings(builder).init()).unwrap()
+    }
+}
+
+impl NodeWrapper for Server {
+    fn inner(&self) -> &Arc<dyn Node> {
+        &self.nodes[usize::from(self.has_moved.is_on())]
+    }
+
+    fn address(&self) -> &str {
+        self.nodes[0].address()
+    }
+
+    fn standing(&self) -> MemoryStatus {
+        if self.is_disconnected.is_on() { MemoryStatus::Unknown } else { self.inner().standing() }
+    }
+
+    fn examine(self: Arc<Self>) -> NodeFuture<Examination> {
+        Box::pin(async move {
+            Arc::clone(self.inner()).examine().await?;
+            self.is_disconnected.set(self.will_disconnect.is_on());
+            let evicts = FindingKind::Evicts { policy: "volatile-lru".to_owned(), maxmemory: 1 << 22 };
+            Ok(Examination::new(Vec::from_iter(self.evicts.is_on().then_some(evicts))))
+        })
+    }
+
+    fn acquire(self: Arc<Self>, request: AcquireRequest) -> NodeFuture<Reply> {
+        Box::pin(async move {
+            let mut reply = Arc::clone(self.inner()).acquire(request).await?;
+            if let Reply::Granted(grant) = &mut reply
+                && self.is_ahead.is_on()
+            {
+                grant.counter = grant.counter.map(|counter| counter + 1_000);
+            }
+            Ok(reply)
+        })
+    }
+
+    fn raise(self: Arc<Self>, request: RaiseRequest) -> NodeFuture<Reply> {
+        if self.loses_key_before_raise.is_on() {
+            self.memory.evict(&request.name);
+        }
+        Arc::clone(self.inner()).raise(request)
+    }
+}
