@@ -42,6 +42,12 @@ impl Fixture {
         departures.filter_map(|(request, sent)| sent.map(|_| request)).collect()
     }
 
+    fn ask_once(&mut self, round_trip: Duration) {
+        let sent = self.flow.try_send(0, &Envelope::new(RequestKind::Query, TIMEOUT, self.now), self.now);
+        self.pass(round_trip);
+        self.end(0, Vec::from_iter(sent), RequestEnd::Replied);
+    }
+
     /// Fills the window ten times, on a node that takes `cost` for each request. Returns its last size.
     fn saturate(&mut self, distance: Duration, cost: Duration) -> u32 {
         let mut size = 0;
@@ -77,10 +83,37 @@ fn distance_does_not_shrink_the_window() {
 }
 
 #[test]
+fn fast_reply_leaves_the_peak() {
+    let size_after = |pause: Duration| {
+        let mut fixture = Fixture::new(1);
+        for took in [MS, 100 * MS, MS] {
+            fixture.ask_once(took);
+        }
+        fixture.pass(pause);
+        fixture.ask_once(MS);
+        for sent in fixture.fill(0, RequestKind::Query) {
+            fixture.pass(3 * MS);
+            fixture.end(0, vec![sent], RequestEnd::Replied);
+        }
+        fixture.flow.room_for_calls(fixture.now)
+    };
+    assert!(size_after(2 * TIMEOUT) > 64);
+    assert!(size_after(22 * TIMEOUT) <= 32, "the peak has not expired");
+}
+
+#[test]
+fn stall_allows_a_queue_of_half_a_timeout_at_most() {
+    let mut fixture = Fixture::new(1);
+    fixture.ask_once(MS);
+    fixture.ask_once(TIMEOUT);
+    assert!(fixture.saturate(MS, MS) * MS <= TIMEOUT / 2 + 10 * MS);
+}
+
+#[test]
 fn releases_widen_the_window_half_as_much() {
     let sizes = [RequestKind::Acquire(owner(1)), RequestKind::Release(owner(1))].map(|kind| {
         let mut fixture = Fixture::new(1);
-        fixture.flow.on_probe(0, 80 * MS, fixture.now);
+        fixture.flow.on_probe(0, Some(80 * MS), fixture.now);
         let all = fixture.fill(0, kind);
         fixture.pass(80 * MS);
         fixture.end(0, all, RequestEnd::Replied);
@@ -109,8 +142,8 @@ fn short_timeout_leaves_a_distant_node_room_for_jitter() {
 #[test]
 fn only_a_distant_node_starts_with_a_large_window() {
     let mut fixture = Fixture::new(3);
-    fixture.flow.on_probe(0, 2 * MS, fixture.now);
-    fixture.flow.on_probe(1, 100 * MS, fixture.now);
+    fixture.flow.on_probe(0, Some(2 * MS), fixture.now);
+    fixture.flow.on_probe(1, Some(100 * MS), fixture.now);
     assert_eq!([0, 1, 2].map(|node| fixture.fill(node, RequestKind::Query).len()), [32, 200, 32]);
 }
 
