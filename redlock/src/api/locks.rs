@@ -250,8 +250,8 @@ impl Locks {
     }
 
     /// Stops acquiring, and waits until all guards are dropped and all releases are done, but at most for
-    /// `patience`. It gives a node half a second and a few round trips to reconnect. It does not wait for a minority
-    /// of nodes that has been down for longer.
+    /// `patience`. It gives a node half a second and a few round trips to reconnect, from its first failed request or
+    /// probe. After that it does not wait for a minority of nodes.
     ///
     /// From this call on, acquiring fails with [`AcquireError::ShutDown`](crate::AcquireError::ShutDown).
     /// That includes acquisitions in flight: their grants are released, even if their futures are not polled.

@@ -125,6 +125,14 @@ impl Dialer {
         self.open_at(server, self.resolve(server).await?).await
     }
 
+    /// Whether a new connection gets any reply to this request, which needs no login.
+    #[cfg(any(feature = "redis", feature = "memcached"))]
+    pub(crate) async fn gets_reply(&self, server: &Endpoint, request: &[u8]) -> bool {
+        let Ok((stream, _)) = self.open(server).await else { return false };
+        let (mut input, mut output) = stream.split();
+        output.write_all(request).await.and(output.flush().await).is_ok() && input.read_u8().await.is_ok()
+    }
+
     /// As [`open`](Self::open), for a name that is resolved already.
     pub(crate) async fn open_at(
         &self,

@@ -1,10 +1,14 @@
 //! Notices that a connection is dead, because its server stays silent.
 //!
-//! A slow server is silent for a while too. So the limit grows with the TTL of the locks on the connection.
+//! A slow server is silent for a while too. So a connection with a long TTL may stay silent for longer, unless a new
+//! connection gets a reply first.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
+
+use futures::FutureExt as _;
+use futures::future::Fuse;
 
 use super::access::Access;
 use super::failure::Failure;
@@ -15,7 +19,7 @@ use crate::node::NodeErrorKind;
 
 /// A connection with waiting requests is closed after this time without a reply, or after a longer node timeout.
 const MIN_SILENCE: Duration = Duration::from_secs(1);
-/// A long TTL raises the limit up to here. New acquires fail for as long as a dead connection stays.
+/// A long TTL raises the limit up to here.
 const MAX_SILENCE: Duration = Duration::from_secs(10);
 /// The limit is this part of the TTL. That covers the wait of a repeated renewal, and leaves time to connect again.
 const PART_OF_TTL: u32 = 8;
@@ -23,55 +27,49 @@ const CHECK_EVERY: Duration = Duration::from_millis(250);
 /// An idle connection is tested after this many checks.
 const IDLE_CHECKS: u32 = 20;
 
-/// The shortest TTL among the recent votes of a node.
+/// The longest TTL among the recent votes of a node.
+#[derive(Default)]
 pub(crate) struct Ttls {
-    /// The shortest one since the last check, in milliseconds, or `u64::MAX`.
+    /// The longest one since the last check, in milliseconds.
     new: AtomicU64,
-    /// The shortest one before, and the time at which its lock has ended unless it was renewed.
+    /// The longest one before, and the time at which its lock has ended unless it was renewed.
     known: Mutex<(Duration, Instant)>,
-}
-
-impl Default for Ttls {
-    fn default() -> Self {
-        Self { new: AtomicU64::new(u64::MAX), known: Mutex::default() }
-    }
 }
 
 impl Ttls {
     #[inline]
     pub(crate) fn note(&self, ttl: Ttl) {
-        self.new.fetch_min(ttl.as_millis_up(), Ordering::Relaxed);
+        self.new.fetch_max(ttl.as_millis_up(), Ordering::Relaxed);
     }
 
     fn tolerated_silence(&self, now: Instant) -> Duration {
         let (ttl, ends) = &mut *lock(&self.known);
-        let new = self.new.swap(u64::MAX, Ordering::Relaxed);
-        if new != u64::MAX && (Duration::from_millis(new) <= *ttl || now > *ends) {
-            *ttl = Duration::from_millis(new);
-            *ends = now.saturating_add(*ttl);
+        let new = Duration::from_millis(self.new.swap(0, Ordering::Relaxed));
+        if new >= *ttl || now > *ends {
+            (*ttl, *ends) = (new, now.saturating_add(new));
         }
         (*ttl / PART_OF_TTL).min(MAX_SILENCE)
     }
 }
 
 /// Completes when a connection has become silent. `ping` sends a request and waits for its reply. It
-/// fails when the connection has ended.
-pub(crate) async fn until_silent<F: Future<Output = Result<(), Failure>>>(
+/// fails when the connection has ended. `ping_anew` returns whether a new connection gets a reply.
+pub(crate) async fn until_silent<F: Future<Output = Result<(), Failure>>, N: Future<Output = bool>>(
     env: &dyn Env,
     access: &Access,
     ttls: &Ttls,
     has_waiting: impl Fn() -> bool,
     replies: impl Fn() -> u64,
-    ping: impl Fn() -> F,
+    (ping, ping_anew): (impl Fn() -> F, impl Fn() -> N),
 ) -> Failure {
-    let limit = || access.reply_timeout(MIN_SILENCE).max(ttls.tolerated_silence(env.now()));
+    let limit = access.reply_timeout(MIN_SILENCE);
     let mut idle = 0;
     loop {
         // All connections are checked at the same moments, so that the threads wake up once.
         env.sleep_until(env.now().next_tick(CHECK_EVERY)).await;
         idle += 1;
         // This dates the TTLs since the last check.
-        limit();
+        ttls.tolerated_silence(env.now());
         if !has_waiting() && idle < IDLE_CHECKS {
             continue;
         }
@@ -79,22 +77,30 @@ pub(crate) async fn until_silent<F: Future<Output = Result<(), Failure>>>(
         // Replies may have arrived but be unread. A ping shows whether the server still replies.
         let mut ping = std::pin::pin!(ping());
         let (mut silent, mut seen) = (Duration::ZERO, replies());
+        let (mut other, mut is_overtaken): (Option<Fuse<_>>, _) = (None, false);
         loop {
-            match within(env, CHECK_EVERY, &mut ping).await {
-                Some(Ok(())) => break,
-                Some(Err(failure)) => return failure,
-                None => {
-                    // Checks are counted and not time: after a pause of this process the replies may be here,
-                    // unread.
-                    let now = replies();
-                    silent = if now == seen { silent + CHECK_EVERY } else { Duration::ZERO };
-                    seen = now;
-                    let limit = limit();
-                    if silent >= limit {
-                        let detail = format!("no reply to any request within {limit:?}");
-                        return Failure::new(NodeErrorKind::Unreachable, detail);
+            let pings = async {
+                loop {
+                    tokio::select! {
+                        biased;
+                        result = &mut ping => return result,
+                        Some(has_reply) = async { Some(other.as_mut()?.await) } => is_overtaken = has_reply,
                     }
                 }
+            };
+            match within(env, CHECK_EVERY, pings).await {
+                Some(Ok(())) => break,
+                Some(Err(failure)) => return failure,
+                // Checks are counted and not time: after a pause of this process the replies may be here, unread.
+                None if replies() == seen => silent += CHECK_EVERY,
+                None => (silent, seen, other, is_overtaken) = (Duration::ZERO, replies(), None, false),
+            }
+            if silent >= limit {
+                if is_overtaken || silent >= ttls.tolerated_silence(env.now()) {
+                    let detail = format!("no reply to any request within {silent:?}");
+                    return Failure::new(NodeErrorKind::Unreachable, detail);
+                }
+                other.get_or_insert_with(|| Box::pin(ping_anew()).fuse());
             }
         }
     }
@@ -103,33 +109,40 @@ pub(crate) async fn until_silent<F: Future<Output = Result<(), Failure>>>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::backend::common::task::sleep;
     use crate::testing::virtual_env::VirtualEnv;
 
     /// The seconds after which a connection without replies is closed, if it has votes with these TTLs.
-    fn closed_after(ttls: &Ttls, sim: &VirtualEnv, seconds: &[u64]) -> f64 {
+    /// A new connection gets its reply after `anew` milliseconds, or fails at once.
+    fn closed_after(ttls: &Ttls, sim: &VirtualEnv, seconds: &[u64], anew: Option<u64>) -> f64 {
         seconds.iter().for_each(|&ttl| ttls.note(Ttl::new(Duration::from_secs(ttl)).unwrap()));
         let (env, access) = (sim.env(), Access { node_timeout: Some(CHECK_EVERY), ..Access::default() });
         let start = env.now();
-        sim.block_on(until_silent(&*env, &access, ttls, || true, || 0, std::future::pending));
+        let ping_anew = || sleep(&*env, Duration::from_millis(anew.unwrap_or(0))).map(|()| anew.is_some());
+        sim.block_on(until_silent(&*env, &access, ttls, || true, || 0, (std::future::pending, ping_anew)));
         env.now().saturating_since(start).as_secs_f64()
     }
 
     #[test]
-    fn limit_follows_the_shortest_ttl() {
-        for (seconds, limit) in
-            [(&[][..], 1.0), (&[3], 1.0), (&[30], 3.75), (&[30, 3, 30], 1.0), (&[600], 10.0)]
-        {
-            let closed = closed_after(&Ttls::default(), &VirtualEnv::new(1), seconds);
+    fn limit_follows_the_longest_ttl_unless_a_new_connection_replies() {
+        for (seconds, anew, limit) in [
+            (&[][..], None, 1.0),
+            (&[3], None, 1.0),
+            (&[3, 30, 3], None, 3.75),
+            (&[600], Some(60_000), 10.0),
+            (&[600], Some(10), 1.25),
+        ] {
+            let closed = closed_after(&Ttls::default(), &VirtualEnv::new(1), seconds, anew);
             assert!((limit..=limit + 0.25).contains(&closed), "{seconds:?}: {closed}");
         }
     }
 
     #[test]
-    fn short_ttl_counts_until_its_lock_has_ended() {
+    fn long_ttl_counts_until_its_lock_has_ended() {
         let (ttls, sim) = (Ttls::default(), VirtualEnv::new(1));
-        closed_after(&ttls, &sim, &[4]);
-        assert!(closed_after(&ttls, &sim, &[30]) < 1.5);
-        sim.advance(Duration::from_secs(4));
-        assert!(closed_after(&ttls, &sim, &[30]) > 3.5);
+        closed_after(&ttls, &sim, &[30], None);
+        assert!(closed_after(&ttls, &sim, &[4], None) > 3.5);
+        sim.advance(Duration::from_secs(30));
+        assert!(closed_after(&ttls, &sim, &[4], None) < 1.5);
     }
 }

@@ -315,6 +315,7 @@ async fn watch_over(shard: &Shard, connection: &Arc<Connection>) -> Failure {
         }
         Ok(())
     };
+    let ping_anew = || shard.dialer.gets_reply(&shard.server, b"version\r\n");
     let (has_waiting, replies) = (|| connection.is_waited_for(), || connection.reply_count());
     let mut silence = std::pin::pin!(until_silent(
         &*shard.env,
@@ -322,7 +323,7 @@ async fn watch_over(shard: &Shard, connection: &Arc<Connection>) -> Failure {
         &shard.ttls,
         has_waiting,
         replies,
-        ping
+        (ping, ping_anew)
     ));
     loop {
         let request = match select(std::pin::pin!(connection.control.next()), silence.as_mut()).await {

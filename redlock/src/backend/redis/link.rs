@@ -226,13 +226,16 @@ async fn watch_over(
         let _ = read_clock(core, connection).await;
         Ok(())
     };
+    let ping_anew = || async {
+        config.socket.is_none() && core.dialer.gets_reply(&config.endpoint(), b"*1\r\n$4\r\nPING\r\n").await
+    };
     let (has_waiting, replies) = (|| connection.is_waited_for(), || connection.replies());
     let auth = |arguments| connection.command("AUTH", arguments);
     let mut reason = Box::pin(async {
         tokio::select! {
             biased;
             why = connection.ended() => why,
-            why = until_silent(&*core.env, &core.config.access, &core.ttls, has_waiting, replies, ping) => why,
+            why = until_silent(&*core.env, &core.config.access, &core.ttls, has_waiting, replies, (ping, ping_anew)) => why,
             why = sentinel::moved(core, config) => why,
             why = until_moved(core, config, connection) => why,
             never = aof::keep_signed(core) => match never {},

@@ -37,6 +37,19 @@ fn closed_connection_is_reopened() {
 }
 
 #[test]
+fn dead_connection_is_replaced_despite_a_long_ttl() {
+    let server = RedisServer::start().unwrap();
+    let way = HostileServer::before(&server);
+    let node = connected(redis_config(&way.url()).connect_timeout(millis(2_000)));
+    way.behave(
+        |request| if request.contains(&"redlock:a".to_owned()) { Deed::SilentAfter(0) } else { Deed::Pass },
+    );
+    let error = acquire(&node, "a", 1, 600_000).unwrap_err();
+    // The TTL alone would allow for 10 s.
+    assert!(error.detail.contains("no reply to any request") && !error.detail.contains("10s"), "{error}");
+}
+
+#[test]
 fn missing_script_is_loaded_despite_the_receipt() {
     let server = RedisServer::start().unwrap();
     let way = HostileServer::before(&server);
