@@ -51,7 +51,7 @@
 //! | **membership** | | | |
 //! | Only an address in the roster gets a marker | `membership::judge` | `roster` | `scenarios::edited_list` |
 //! | A server that returns to an address gets a quarantine | `ServerHistory::has_returned` | `returned_server` | `scenarios::server_returns` |
-//! | A node leaves a divided fleet only if that has no quorum | `membership::may_unite` | | `client_without_a_quorum_disturbs_none` |
+//! | A node leaves a divided fleet only if that has no quorum | `membership::may_unite` | | `past_faults::client_without_a_quorum_disturbs_none` |
 //! | Each number of a node set has one list | `Proposal::validate` | `node_set_plan` | `scenarios::two_plans` |
 //! | A change begins only after the previous one | `View::progress` | | `change_begins_only_after_the_previous_one` |
 //! | Every node that stays refuses old clients, or is gone | `View::validate_presence` | `node_set_closed` | `scenarios::added_nodes` |

@@ -158,6 +158,10 @@ impl LockSession {
         if let Some(key_effect) =
             key_effect.filter(|_| self.on.adopt_stragglers() || self.round(round).is_some())
         {
+            debug_assert!(
+                !self.on.adopt_stragglers() || self.nodes.get(node).is_none_or(NodeAccount::awaits_reply),
+                "a reply has no request"
+            );
             self.record_key_effect(node, key_effect);
         }
         // The round of a late reply is forgotten, so its validity is overestimated.
@@ -170,7 +174,6 @@ impl LockSession {
 
     pub(crate) fn record_key_effect(&mut self, node: usize, left: KeyEffect) {
         if let Some(node) = self.nodes.get_mut(node) {
-            debug_assert!(node.awaits_reply() || !self.on.adopt_stragglers(), "a reply has no request");
             node.replied(left);
         }
     }

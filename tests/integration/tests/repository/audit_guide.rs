@@ -75,6 +75,7 @@ fn tests_exist() {
         let exists = match name.split_once("::") {
             Some(("scenarios", scenario)) => has_word("tests/chaos/tests/chaos/scenarios.rs", scenario),
             Some(("within", bound)) => has_word("tests/simulation/tests/simulation/model.rs", bound),
+            Some(("past_faults", test)) => has_word("tests/simulation/tests/simulation/past_faults", test),
             _ => unit_tests.contains(&format!("fn {name}(")),
         };
         assert!(exists, "{name}");
