@@ -95,12 +95,13 @@ fn renewal_triggers_no_attempt_by_waiters() {
     fleet.iter().for_each(reset_calls);
     eventually("it was renewed again", || fleet.iter().all(|server| renewals(server) >= 5));
     for server in &fleet {
-        // Every renewal is a script, and none may run between these readings.
+        // Renewals and attempts read the clock once, unlike the script that watches a key.
+        // No script may run between these readings.
         eventually("nothing runs for a moment", || {
             let scripts = calls(server, "evalsha");
-            let renewals = renewals(server);
+            let (votes, renewals) = (calls(server, "time"), renewals(server));
             let is_quiet = scripts == calls(server, "evalsha");
-            assert!(!is_quiet || scripts == renewals, "{scripts} scripts, {renewals} renewals");
+            assert!(!is_quiet || votes == renewals, "{votes} votes, {renewals} renewals");
             is_quiet
         });
     }
