@@ -25,7 +25,8 @@ pub(super) enum Callback {
     },
     Release {
         origin: Origin,
-        request: ReleaseRequest,
+        /// Boxed, because a queued operation of more than 128 bytes costs a `memcpy` at each move.
+        request: Box<ReleaseRequest>,
         reply_to: ReplyTo<Released>,
     },
     Other(Box<dyn FnOnce(Outcome<ScriptReply>) + Send>),
@@ -79,8 +80,7 @@ impl Callback {
                     }));
                 }
                 Err(error) => {
-                    origin
-                        .repeat_or_fail(error, reply_to, |reply_to| NodeRequest::Release(request, reply_to));
+                    origin.repeat_or_fail(error, reply_to, |to| NodeRequest::Release(*request, to));
                 }
             },
             Self::Other(callback) => callback(outcome),

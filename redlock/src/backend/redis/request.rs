@@ -120,7 +120,7 @@ impl RedisNode {
         };
         self.send_script(&session, name, operation, attempt, |origin| Callback::Release {
             origin,
-            request: request.clone(),
+            request: Box::new(request.clone()),
             reply_to: callback,
         });
     }
