@@ -68,7 +68,8 @@ fn cut_connections(server: &RedisServer) {
 /// The ids of a user's connections, sorted.
 fn connections(server: &RedisServer, user: &str) -> Vec<String> {
     let list = server.command(&["CLIENT", "LIST"]).unwrap();
-    let lines = list.text().unwrap().lines().filter(|line| line.contains(&format!(" user={user} ")));
+    let field = format!("user={user}");
+    let lines = list.text().unwrap().lines().filter(|line| line.split(' ').any(|other| other == field));
     let mut ids: Vec<_> = lines.map(|line| line.split(' ').next().unwrap().to_owned()).collect();
     ids.sort();
     ids

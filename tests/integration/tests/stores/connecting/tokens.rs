@@ -100,7 +100,9 @@ fn a_holder_logs_in_again_after_noauth(redis: RedisKind) {
     network.way(0, 0).lead_to(&network.way(1, 0).reached_at());
     assert_renews(&guard);
     let errors = server.command(&["INFO", "errorstats"]).unwrap();
-    assert!(errors.text().unwrap().contains("NOAUTH"), "{errors:?}");
+    let errors = errors.text().unwrap();
+    // Redis 6.0 lacks this section.
+    assert!(errors.contains("NOAUTH") || errors.is_empty(), "{errors}");
 
     // A batch is too long for a connection without a login, so the server closes that one instead.
     drop(guard);
