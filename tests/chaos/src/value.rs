@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 use clap::{Arg, Command};
+use redlock::config::parse_duration;
 
 const MAX_DURATION: Duration = Duration::from_secs(365 * 24 * 3600);
 
@@ -37,13 +38,44 @@ pub(crate) fn one_of(names: impl Into<PossibleValuesParser>) -> Lenient<Possible
     Lenient(names.into())
 }
 
-/// `5M` means five minutes, although humantime alone would read months.
+/// Reads a duration as `redlock` does: with the parser of the configuration, and a bare number as seconds.
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
-    let duration = humantime::parse_duration(&normalise(text)).map_err(|error| error.to_string())?;
+    let text = normalise(text);
+    let unit = if text.chars().all(|c| c.is_ascii_digit() || c == '.') { "s" } else { "" };
+    let duration = parse_duration(&format!("{text}{unit}"))
+        // Released versions accept further units, such as `2w` and `5millis`.
+        .or_else(|error| humantime::parse_duration(&text).or(Err(error)))
+        .map_err(|error| format!("{error}, or a number of seconds"))?;
     (duration <= MAX_DURATION).then_some(duration).ok_or_else(|| "expected at most 365 days".to_owned())
 }
 
 /// The items of a list with commas, without white space and empty items.
 pub(crate) fn items(list: &str) -> impl Iterator<Item = &str> {
     list.split(',').map(str::trim).filter(|item| !item.is_empty())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn durations_are_read_as_by_redlock() {
+        for (text, millis) in [("4", 4_000), (" 0.25\r", 250), (".5s", 500), ("7 milliseconds", 7)] {
+            assert_eq!(duration(text), Ok(Duration::from_millis(millis)), "{text}");
+        }
+        for text in ["", ".", "-1", "30s1", "4x", "366d"] {
+            assert!(duration(text).unwrap_err().starts_with("expected"), "{text}");
+        }
+    }
+
+    #[test]
+    fn released_durations_keep_their_meaning() {
+        for text in ["0", "5M", "1.5h", "1m 30s", "2w", "1month2days", "0.5y", "5millis", "7usec", "9nanos"] {
+            assert_eq!(
+                duration(text),
+                Ok(humantime::parse_duration(&text.to_lowercase()).unwrap()),
+                "{text}"
+            );
+        }
+    }
 }
