@@ -1,4 +1,4 @@
-//! Writes a history as one HTML file: the verdict, its explanation, the configuration, statistics and a timeline.
+//! Writes a history as one HTML file: the verdict, a timeline, the violations, the configuration and statistics.
 //!
 //! The file contains its style, picture and script. The picture is complete without the script, which
 //! adds zoom, tooltips and filters.

@@ -4,10 +4,12 @@ use maud::{Markup, html};
 
 use super::remedy;
 use crate::diagnosis::{Explanation, Step};
-use crate::text::abbreviate;
+use crate::text::{abbreviate, shorten};
 
 /// The number of colours for clients.
 const COLOURS: usize = 3;
+/// The most characters of an argument or a reply. The tooltip has the rest.
+const MAX_WORD: usize = 40;
 
 /// Renders the parts of a sentence between backticks as code.
 pub(super) fn sentence(text: &str) -> Markup {
@@ -32,7 +34,7 @@ pub(super) fn cause(explanation: &Explanation) -> Markup {
     }
 }
 
-pub(super) fn evidence(explanation: &Explanation, is_open: bool) -> Markup {
+pub(super) fn evidence(explanation: &Explanation) -> Markup {
     let Explanation { notes, faults, blocking_keys, steps, scripts, .. } = explanation;
     html! {
         dl.explanation {
@@ -43,13 +45,13 @@ pub(super) fn evidence(explanation: &Explanation, is_open: bool) -> Markup {
                 dt { "keys" }
                 dd { @for key in blocking_keys { div {
                     "node " (key.node) ": " code { (key.key) }
-                    @if let Some(value) = &key.value { " = " code { (value) } }
+                    @if let Some(value) = &key.value { " = " code title=(value) { (brief(value)) } }
                     ", " strong { (key.ttl()) }
                 } } }
             }
         }
         @if !steps.is_empty() {
-            details.commands open[is_open] {
+            details.commands {
                 summary { "Redis commands and replies" }
                 (table(steps, explanation.nodes()))
                 @if steps.iter().any(|step| step.is_evidence) { p.hint { "The cause rests on the highlighted commands." } }
@@ -57,6 +59,10 @@ pub(super) fn evidence(explanation: &Explanation, is_open: bool) -> Markup {
             }
         }
     }
+}
+
+fn brief(word: &str) -> String {
+    shorten(&abbreviate(word), MAX_WORD)
 }
 
 fn table(steps: &[Step], nodes: usize) -> Markup {
@@ -75,7 +81,7 @@ fn table(steps: &[Step], nodes: usize) -> Markup {
                     } @else {
                         td.words {
                             code title=(step.command.join(" ")) {
-                                @for word in &step.command { (abbreviate(word)) " " }
+                                @for word in &step.command { (brief(word)) " " }
                             }
                             @if let Some(note) = &step.note { div.delay { "* " (note) } }
                         }
@@ -91,7 +97,7 @@ fn reply(step: &Step, node: usize) -> Markup {
     html! {
         @if let Some(reply) = step.replies.iter().find(|reply| reply.node == node) {
             td.reply.delay[reply.is_late || reply.reply.is_none()] data-node=(node) {
-                code title=(reply.text()) { (abbreviate(reply.text())) } @if reply.is_late { "*" }
+                code title=(reply.text()) { (brief(reply.text())) } @if reply.is_late { "*" }
             }
         } @else {
             td.reply.unasked data-node=(node) { "–" }

@@ -26,9 +26,9 @@ pub(super) fn page(timeline: &Timeline<'_>, verdict: &Verdict, explanations: &Ex
                 (shapes())
                 (summary::headline(timeline, verdict))
                 (violations::main(timeline, verdict, explanations))
-                section #rules { (violations::rules(verdict)) }
                 (summary::notices(verdict))
                 (timeline::timeline(timeline, verdict))
+                section #rules { (violations::rules(verdict)) }
                 @if !verdict.is_good() { (violations::list(timeline, verdict, explanations)) }
                 div.cards {
                     (summary::run(timeline))

@@ -41,17 +41,16 @@ pub(super) fn rules(verdict: &Verdict) -> Markup {
     }
 }
 
-/// The explanation of the violation with the most frequent cause, or else of the first one.
+/// The violation with the most frequent cause, or else the first one. It is brief, so that the timeline stays in view.
 pub(super) fn main(timeline: &Timeline<'_>, verdict: &Verdict, explanations: &Explanations) -> Markup {
-    let index = main_causes(explanations).first().map(|(index, _)| *index);
-    let Some(index) = index.or_else(|| explanations.keys().next().copied()) else { return html! {} };
-    let violation = &verdict.violations[index];
+    let explained = main_causes(explanations).first().map(|(index, _)| *index);
+    let index = explained.unwrap_or(0);
+    let Some(violation) = verdict.violations.get(index) else { return html! {} };
     html! {
         section #explanation {
-            h2 { "Why it failed" }
-            (cause(&explanations[&index]))
+            @if explained.is_some() { (cause(&explanations[&index])) }
+            a.more href={ "#violation-" (index + 1) } { "Evidence" }
             (heading(timeline, index, violation))
-            (evidence(&explanations[&index], true))
         }
     }
 }
@@ -67,7 +66,7 @@ pub(super) fn list(timeline: &Timeline<'_>, verdict: &Verdict, explanations: &Ex
                 @for (index, one) in verdict.violations.iter().enumerate().filter(listed) {
                     li id={ "violation-" (index + 1) } value=(index + 1) {
                         (heading(timeline, index, one))
-                        @if let Some(one) = explanations.get(&index) { (cause(one)) (evidence(one, false)) }
+                        @if let Some(one) = explanations.get(&index) { (cause(one)) (evidence(one)) }
                     }
                 }
             }
