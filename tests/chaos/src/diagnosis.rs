@@ -4,6 +4,7 @@
 //! the holds and faults of the history. The modules of `cause` state only what the trace shows, or nothing.
 
 mod attempt;
+mod blocked;
 mod cause;
 mod explanation;
 mod keys;
@@ -20,12 +21,12 @@ mod transcript;
 pub use explanation::{ActiveFault, BlockingKey, Cause, CauseKind, Explanation, NodeReply, Script, Step};
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use redlock_testkit::network::{Message, Network};
 
-use crate::history::{History, HoldId};
+use crate::history::{History, HoldId, IdleState};
 use crate::oracle::{Rule, Verdict, Violation};
 use log::Log;
 use operation::Effect;
@@ -51,7 +52,7 @@ pub fn main_causes(explanations: &Explanations) -> Vec<(usize, &Cause)> {
 }
 
 /// Identifies a violation across the verdicts of a growing history.
-type ViolationId = (Rule, u64, Vec<(usize, HoldId)>);
+type ViolationId = (Rule, u64, Vec<(usize, HoldId)>, Option<String>);
 
 /// Records the traffic of a run, and explains its violations.
 pub struct Diagnosis {
@@ -121,6 +122,18 @@ impl Diagnosis {
         trace.timeline.holds.iter().filter(|hold| !hold.is_shared).filter_map(find).collect()
     }
 
+    /// The locks among `names` that clients have kept requesting since a time, and whose keys are on the nodes at `urls`.
+    pub(crate) fn blocked_locks(
+        &self,
+        history: &History,
+        names: &BTreeSet<&str>,
+        since: u64,
+        urls: &[String],
+    ) -> BTreeMap<String, IdleState> {
+        let snapshot = locked(&self.log).snapshot();
+        blocked::find(&Trace::new(&snapshot, Timeline::new(history)), names, since, urls)
+    }
+
     /// Explains the first violations of each rule. The blocking keys are read from the nodes at `urls`.
     pub fn explain(&self, history: &History, verdict: &Verdict, urls: &[String]) -> Explanations {
         if verdict.is_good() {
@@ -140,6 +153,8 @@ impl Diagnosis {
     }
 
     fn explain_one(&self, trace: &Trace<'_>, violation: &Violation, urls: &[String]) -> Explanation {
+        let of_lock = violation.blocked_lock.as_ref().map(|name| trace.of_lock(name));
+        let trace = of_lock.as_ref().unwrap_or(trace);
         let is_stuck = violation.rule == Rule::Liveness && violation.holds.is_empty();
         let keys = if is_stuck { keys::inspect(trace, urls) } else { Vec::new() };
         let holds = trace.timeline.holds_of(violation);
@@ -166,7 +181,7 @@ fn selected(verdict: &Verdict) -> impl Iterator<Item = (usize, &Violation)> {
 }
 
 fn id(violation: &Violation) -> ViolationId {
-    (violation.rule, violation.span.0, violation.holds.clone())
+    (violation.rule, violation.span.0, violation.holds.clone(), violation.blocked_lock.clone())
 }
 
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -9,7 +9,7 @@ mod journal;
 
 use std::time::Duration;
 
-pub use event::{ClientEvent, Event, FaultId, HoldId, RunEvent, Target, Write};
+pub use event::{ClientEvent, Event, FaultId, HoldId, IdleLock, IdleState, RunEvent, Target, Write};
 pub use journal::{HistoryFile, Journal, Recorder, Sink};
 
 /// The name of the built-in clients' election. A term is recorded as a hold of this name.

@@ -61,6 +61,17 @@ pub fn evaluate(history: &History) -> Verdict {
         .or_else(|| inconclusive::reason(&history.run, &indexed, &figures));
     let interrupted_after = history.run.interrupted_after_millis.map(Duration::from_millis);
     let untested = caveats::untested(history, &indexed);
-    let warnings = caveats::idle_clients(history, &indexed);
-    Verdict { violations, rules, missing_evidence, untested, warnings, interrupted_after, figures }
+    let warnings =
+        liveness::warning(&indexed).into_iter().chain(caveats::idle_clients(history, &indexed)).collect();
+    let idle_locks = indexed.idle_locks.iter().map(|&(lock, _)| lock.clone()).collect();
+    Verdict {
+        violations,
+        rules,
+        missing_evidence,
+        untested,
+        warnings,
+        idle_locks,
+        interrupted_after,
+        figures,
+    }
 }

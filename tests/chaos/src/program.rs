@@ -13,6 +13,7 @@ mod reports;
 mod server;
 mod starvation;
 mod tree;
+mod usage;
 
 pub(crate) use container::DockerRun;
 pub(crate) use copies::Copies;
@@ -20,6 +21,7 @@ pub(crate) use pauses::time_to_stop;
 pub(crate) use process::{Invocation, Launcher};
 pub use reporter::Reporter;
 pub(crate) use starvation::Sampler;
+pub(crate) use usage::{Demand, Overdue, Recovery};
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

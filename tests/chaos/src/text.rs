@@ -48,6 +48,17 @@ pub(crate) fn count(number: usize, one: &str, many: &str) -> String {
     format!("{} {}", grouped(number), if number == 1 { one } else { many })
 }
 
+/// Names the first few of some locks, if there are any.
+pub(crate) fn locks<'a>(mut names: impl Iterator<Item = &'a str>) -> Option<String> {
+    const MAX_NAMED: usize = 5;
+    let named: Vec<_> = names.by_ref().take(MAX_NAMED).collect();
+    Some(match (named.split_last()?, names.count()) {
+        ((only, []), _) => format!("the lock {only}"),
+        ((last, others), 0) => format!("the locks {} and {last}", others.join(", ")),
+        (_, more) => format!("the locks {} and {} more", named.join(", "), grouped(more)),
+    })
+}
+
 pub(crate) fn grouped(number: usize) -> String {
     let digits = number.to_string();
     let mut text = String::new();
@@ -61,9 +72,13 @@ pub(crate) fn grouped(number: usize) -> String {
 }
 
 /// Shortens a random value, because a few digits tell it from others. An empty word becomes visible.
+/// Binary data, whose control characters are already escaped, is cut off.
 pub(crate) fn abbreviate(word: &str) -> String {
     const LONGEST_NUMBER: usize = 20;
     let is_digit = |character: char| character.is_ascii_hexdigit() || "-\"".contains(character);
+    if let Some(start) = ["\\u{", "\u{fffd}"].into_iter().filter_map(|sign| word.find(sign)).min() {
+        return format!("{}‹binary›", &word[..start]);
+    }
     match word {
         "" => "\"\"".to_owned(),
         _ if word.len() > LONGEST_NUMBER && word.chars().all(is_digit) => shorten(word, 9),
@@ -126,6 +141,13 @@ pub(crate) fn is_control(character: char) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn binary_data_is_cut_off() {
+        assert_eq!(abbreviate(r"\u{1}\u{0}a\u{7}"), "‹binary›");
+        assert_eq!(abbreviate("job:\u{fffd}x"), "job:‹binary›");
+        assert_eq!(abbreviate("größe"), "größe");
+    }
 
     #[test]
     fn shortening_keeps_escape_sequences_whole() {

@@ -1,5 +1,7 @@
 //! A run with copies of the user's program as the clients.
 
+mod recovery;
+
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::sync::OnceLock;
@@ -174,34 +176,6 @@ impl Program<'_> {
         } else {
             text
         }
-    }
-
-    fn recovery_timeout(&self) -> Duration {
-        let Session { options, plan, .. } = self.session;
-        options.timeout + 3 * plan.max_ttl + options.once_per.unwrap_or_default()
-    }
-
-    /// Waits for one more hold. Liveness stays untested after a signal, or if a holder keeps its lock.
-    fn wait_for_recovery(&self) -> Result<()> {
-        let session = self.session;
-        session.progress.phase("faults repaired; waiting for the clients to recover");
-        self.refusals.get_or_init(|| Refusals::observe(&session.network));
-        let faults_repaired = redlock::Instant::now();
-        let (started, before) = (Instant::now(), self.copies.hold_count());
-        let timeout = self.recovery_timeout();
-        while before > 0 && self.copies.hold_count() == before && started.elapsed() < timeout {
-            self.check_health()?;
-            if session.diagnosis.needs_saving() {
-                session.save_explanations(self)?;
-            }
-            let is_kept = started.elapsed() > 2 * session.plan.ttl && !self.copies.holders().is_empty();
-            if session.is_interrupted() || is_kept && self.copies.hold_count() == before {
-                return Ok(());
-            }
-            thread::sleep(POLL_INTERVAL);
-        }
-        session.recorder.run_at(faults_repaired, RunEvent::FaultsRepaired);
-        self.check_health()
     }
 
     /// Waits until overlapping holds have ended, or until the last pause no longer excuses them.

@@ -28,6 +28,7 @@ pub(super) fn result(summary: &Summary<'_>) -> Value {
         "remedy": cause.map(|cause| remedy(cause.kind)),
         "untested": verdict.untested.as_ref().map(|text| format!("untested: {text}")),
         "warnings": verdict.warnings,
+        "idle_locks": verdict.idle_locks,
         "duration_seconds": summary.seconds(summary.history.span().1),
         "rules": verdict.rules,
         "violations": verdict.violations.iter().enumerate().map(violation).collect::<Vec<_>>(),

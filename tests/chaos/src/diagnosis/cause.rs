@@ -47,7 +47,7 @@ pub(super) fn find<'t>(
     }
     let finding = match (violation.rule, holds) {
         (Rule::Liveness, []) if trace.timeline.run.workload != Workload::BuiltIn => {
-            liveness::find(trace, at, keys)
+            liveness::find(trace, violation, keys)
         }
         // A missing command could be the cause.
         (_, [_, _]) if !trace.is_complete_since(at.saturating_sub(trace.timeline.ttl)) => {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::BlockingKey;
 use super::operation::{Effect, UNKNOWN};
-use super::trace::{Access, Status, Trace};
+use super::trace::{self, Access, Status, Trace};
 use crate::fleet::ask;
 
 const TIMEOUT: Duration = Duration::from_secs(2);
@@ -47,9 +47,12 @@ pub(super) fn inspect(trace: &Trace<'_>, urls: &[String]) -> Vec<Key> {
             wanted.insert(access.key());
         }
     }
-    let places =
-        wanted.iter().flat_map(|key| urls.iter().enumerate().map(move |(node, url)| (key, node, url)));
-    let found = places.filter_map(|(key, node, url)| {
+    wanted.into_iter().flat_map(|key| read(key, urls)).collect()
+}
+
+/// Reads a key from each node that has it.
+pub(super) fn read(key: trace::Key<'_>, urls: &[String]) -> Vec<Key> {
+    let found = urls.iter().enumerate().filter_map(|(node, url)| {
         let url = with_database(url, key.database);
         let ttl_millis = match ask(&url, &["PTTL", key.name], TIMEOUT).ok()?.as_i64()? {
             -1 => None,

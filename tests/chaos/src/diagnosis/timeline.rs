@@ -24,6 +24,7 @@ pub(super) struct Hold<'a> {
     pub(super) valid_until: u64,
 }
 
+#[derive(Clone)]
 pub(super) struct Fault<'a> {
     pub(super) kind: FaultKind,
     pub(super) target: Target,
@@ -42,6 +43,7 @@ impl Fault<'_> {
     }
 }
 
+#[derive(Clone)]
 pub(super) struct Timeline<'a> {
     pub(super) run: &'a Run,
     /// The holds in the order of their entries.

@@ -1,10 +1,11 @@
 //! The recorded traffic with its meaning for locks.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::ops::Deref;
 
 use redlock_testkit::network::Value;
 
+use super::blocked::lock_of;
 use super::log::{Exchange, Snapshot};
 use super::operation::{Effect, Operation, Ttl, UNKNOWN};
 use super::replay::replay;
@@ -22,7 +23,7 @@ pub(super) enum Status {
 }
 
 /// The part of an exchange that concerns one key.
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(super) struct Access<'a> {
     /// The index of the exchange in the trace.
     pub(super) index: usize,
@@ -105,6 +106,21 @@ impl<'a> Trace<'a> {
         let starts_empty = timeline.run.fleet != "urls" && dropped_until.iter().all(|&time| time == 0);
         replay(&mut accesses, &timeline, starts_empty);
         Self { timeline, exchanges, accesses, dropped_until }
+    }
+
+    /// The name of the lock for each key that contains one.
+    pub(super) fn locks_by_key(&self) -> HashMap<&'a str, &'a str> {
+        let names = self.timeline.holds.iter().map(|hold| hold.name).collect();
+        let keys: HashSet<_> = self.accesses.iter().map(|access| access.operation.key).collect();
+        keys.into_iter().filter_map(|key| Some((key, lock_of(key, &names)?))).collect()
+    }
+
+    /// The trace without the holds and accesses of other locks.
+    pub(super) fn of_lock(&self, name: &str) -> Self {
+        let (locks, mut timeline) = (self.locks_by_key(), self.timeline.clone());
+        timeline.holds.retain(|hold| hold.name == name);
+        let accesses = self.accesses.iter().filter(|access| locks.get(access.operation.key) == Some(&name));
+        Self { timeline, accesses: accesses.cloned().collect(), ..*self }
     }
 
     pub(super) fn is_complete_since(&self, time: u64) -> bool {

@@ -201,6 +201,8 @@ pub enum RunEvent {
     /// All faults have ended. Each client must now acquire every lock.
     #[serde(rename = "calm")]
     FaultsRepaired,
+    /// The wait for a lock has timed out. It began at `since`, when the faults ended.
+    LockIdle { lock: IdleLock, since: u64 },
     /// The elements that the shared sets have in the end.
     Sets {
         /// The elements of the sets that check fencing tokens.
@@ -211,4 +213,23 @@ pub enum RunEvent {
     Checked { code: i32, output: String },
     /// A key of a lock that was still on a node when all clients had ended.
     LeftKey { node: usize, key: String },
+}
+
+/// A lock that a program acquired repeatedly, but never after the faults.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IdleLock {
+    pub name: String,
+    pub holds: usize,
+    pub state: IdleState,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum IdleState {
+    /// Clients keep requesting the lock, and its key prevents a majority.
+    Blocked,
+    /// The lock is blocked by a key that outlasts the longest TTL. An overloaded machine cannot explain that.
+    Stuck,
+    /// The program may no longer need the lock.
+    Unexplained,
 }

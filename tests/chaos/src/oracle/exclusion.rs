@@ -86,6 +86,7 @@ fn violation(
     };
     Violation {
         rule: Rule::MutualExclusion,
+        blocked_lock: None,
         detail,
         span: (from, earlier.end.min(later.end)),
         holds: vec![(first.client, first.id), (second.client, second.id)],

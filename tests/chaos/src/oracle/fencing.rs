@@ -16,6 +16,7 @@ pub(super) fn violations(indexed: &IndexedHistory<'_>) -> Vec<Violation> {
             if let Some(earlier) = conflicting.filter(|conflicting| hold.token <= conflicting.token) {
                 violations.push(Violation {
                     rule: Rule::TokenOrder,
+                    blocked_lock: None,
                     detail: format!(
                         "the fencing token of {name} did not increase: {} held it after {}",
                         holder(hold),

@@ -110,6 +110,7 @@ impl<'h> Form<'h> {
             | RunEvent::Evaded { .. }
             | RunEvent::Failed { .. }
             | RunEvent::Checked { .. }
+            | RunEvent::LockIdle { .. }
             | RunEvent::LeftKey { .. } => {}
         }
     }
@@ -132,7 +133,13 @@ impl<'h> Form<'h> {
     }
 
     fn report(&mut self, at: u64, detail: String, holds: Vec<(usize, HoldId)>) {
-        self.violations.push(Violation { rule: Rule::WellFormed, detail, span: (at, at), holds });
+        self.violations.push(Violation {
+            rule: Rule::WellFormed,
+            blocked_lock: None,
+            detail,
+            span: (at, at),
+            holds,
+        });
     }
 }
 

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use crate::fault::FaultKind;
-use crate::history::{FaultId, History, HoldId, Target, Write};
+use crate::history::{FaultId, History, HoldId, IdleLock, Target, Write};
 
 /// The library reports an expiry, and releases its keys, this long before the validity ends.
 pub(super) const LEAD: Duration = Duration::from_millis(1);
@@ -25,6 +25,8 @@ pub(super) struct IndexedHistory<'h> {
     pub(super) faults: Vec<Fault<'h>>,
     pub(super) faults_failed: usize,
     pub(super) faults_repaired: Option<u64>,
+    /// Each idle lock, with the start and the end of the wait for it.
+    pub(super) idle_locks: Vec<(&'h IdleLock, (u64, u64))>,
     pub(super) sets: Option<Sets<'h>>,
     pub(super) names: BTreeSet<&'h str>,
     pub(super) late_work: Vec<LateWork<'h>>,

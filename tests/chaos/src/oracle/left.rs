@@ -9,6 +9,7 @@ pub(super) fn violations(history: &History) -> Vec<Violation> {
             let name = history.run.nodes.get(*node).map_or_else(|| format!("node {node}"), Clone::clone);
             Some(Violation {
                 rule: Rule::NothingLeft,
+                blocked_lock: None,
                 detail: format!("{key} is still on {name} after all clients have ended"),
                 span: (*at, *at),
                 holds: Vec::new(),

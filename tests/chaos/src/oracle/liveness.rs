@@ -8,8 +8,10 @@ use std::time::Duration;
 
 use super::indexed::{IndexedHistory, Process};
 use super::{Rule, Violation, majority};
-use crate::history::{ClientEvent, Event, History, HoldId, Workload, is_own_lock, nanos, own_lock};
-use crate::text::between;
+use crate::history::{
+    ClientEvent, Event, History, HoldId, IdleState, Workload, is_own_lock, nanos, own_lock,
+};
+use crate::text::{between, count, locks};
 
 /// The time limit for an uncontested acquire, unless half of the longest TTL is more.
 const PROMPT: Duration = Duration::from_secs(1);
@@ -25,7 +27,8 @@ const MAX_MARKER_TIME: Duration = Duration::from_secs(4);
 
 pub(super) fn violations(history: &History, indexed: &IndexedHistory<'_>) -> Vec<Violation> {
     if history.run.workload != Workload::BuiltIn {
-        return nobody_enters(indexed).into_iter().collect();
+        let blocked = blocked_locks(indexed);
+        return if blocked.is_empty() { nobody_enters(indexed).into_iter().collect() } else { blocked };
     }
     let mut violations = slow_waits(history, indexed);
     violations.extend(after_faults(indexed));
@@ -39,7 +42,34 @@ pub(super) fn idle_since(indexed: &IndexedHistory<'_>) -> Option<u64> {
         .filter(|&faults_repaired| !indexed.names.is_empty() && indexed.entries_since(faults_repaired) == 0)
 }
 
-/// A program does not report its waits, so one hold after the faults is enough.
+fn blocked_locks(indexed: &IndexedHistory<'_>) -> Vec<Violation> {
+    let blocked = indexed.idle_locks.iter().filter(|(lock, _)| lock.state != IdleState::Unexplained);
+    let violations = blocked.map(|&(lock, span)| Violation {
+        rule: Rule::Liveness,
+        blocked_lock: Some(lock.name.clone()),
+        detail: format!(
+            "the lock {} had {}, but none in the {} after the faults, although clients kept requesting it",
+            lock.name,
+            count(lock.holds, "hold", "holds"),
+            between(span.0, span.1)
+        ),
+        span,
+        holds: Vec::new(),
+    });
+    violations.collect()
+}
+
+/// A program does not report its waits, so an idle lock alone is no violation.
+pub(super) fn warning(indexed: &IndexedHistory<'_>) -> Option<String> {
+    let unexplained = indexed.idle_locks.iter().filter(|(lock, _)| lock.state == IdleState::Unexplained);
+    let locks = locks(unexplained.map(|(lock, _)| lock.name.as_str()))?;
+    Some(format!(
+        "clients acquired {locks} repeatedly, but never after the faults; unless that work was finished, \
+         they hang or have given up"
+    ))
+}
+
+/// A program must acquire some lock after the faults, even if each of its names is rare.
 fn nobody_enters(indexed: &IndexedHistory<'_>) -> Option<Violation> {
     // A program that never locks twice may be a job with a long period.
     let mut clients = BTreeSet::new();
@@ -48,6 +78,7 @@ fn nobody_enters(indexed: &IndexedHistory<'_>) -> Option<Violation> {
     let detail = "no client acquired a lock after the faults had ended".to_owned();
     Some(Violation {
         rule: Rule::Liveness,
+        blocked_lock: None,
         detail,
         span: (faults_repaired, faults_repaired),
         holds: Vec::new(),
@@ -109,7 +140,7 @@ fn slow_waits(history: &History, indexed: &IndexedHistory<'_>) -> Vec<Violation>
         let longest = with_majority.max_by_key(|(from, to)| to.saturating_sub(*from));
         if let Some((from, to)) = longest.filter(|(from, to)| to.saturating_sub(*from) > limit) {
             violations.push(Violation {
-                rule: Rule::Liveness,
+                rule: Rule::Liveness, blocked_lock: None,
                 detail: format!(
                     "client {} waited for the free lock {} for {}, although a majority of the nodes had been healthy for {}",
                     wait.client,
@@ -147,6 +178,7 @@ fn after_faults(indexed: &IndexedHistory<'_>) -> Vec<Violation> {
 fn violation(process: &Process<'_>, faults_repaired: u64, what: &str) -> Violation {
     Violation {
         rule: Rule::Liveness,
+        blocked_lock: None,
         detail: format!("client {} {what} after the faults had ended", process.client),
         span: (faults_repaired, process.ended_at.unwrap_or(faults_repaired).max(faults_repaired)),
         holds: Vec::new(),

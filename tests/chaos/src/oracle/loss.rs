@@ -22,6 +22,7 @@ fn violation(hold: &Hold<'_>, loss: &Loss<'_>) -> Violation {
     let late = between(loss.valid_until, loss.at);
     Violation {
         rule: Rule::LostInTime,
+        blocked_lock: None,
         detail: format!(
             "{} was notified of the loss of {} ({}) {late} after its validity had ended",
             holder(hold),

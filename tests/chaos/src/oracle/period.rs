@@ -23,6 +23,7 @@ pub(super) fn violations(run: &Run, indexed: &IndexedHistory<'_>) -> Vec<Violati
             if next.acquired_at - earliest_acquire(run, indexed, first) < period - period / DRIFT {
                 violations.push(Violation {
                     rule: Rule::OncePerPeriod,
+                    blocked_lock: None,
                     detail: format!(
                         "{name} started twice in a period of {}: {} started it {} after {}",
                         between(0, period),

@@ -2,7 +2,7 @@
 
 use super::indexed::IndexedHistory;
 use super::{Rule, Violation};
-use crate::history::{ProgramRun, Run, Workload, from_millis};
+use crate::history::{IdleState, ProgramRun, Run, Workload, from_millis};
 
 /// Clients have short timeouts. All their attempts can fail if they wait for a CPU for `1 / STARVED_SHARE` of the time.
 const STARVED_SHARE: u64 = 5;
@@ -10,7 +10,12 @@ const STARVED_SHARE: u64 = 5;
 pub(super) fn explains(run: &Run, indexed: &IndexedHistory<'_>, violation: &Violation) -> bool {
     let Workload::Program(program) = &run.workload else { return false };
     match violation.rule {
-        Rule::Liveness => !program.is_lock_stuck && prevented_recovery(run, program, indexed),
+        Rule::Liveness => {
+            let is_stuck = indexed.idle_locks.iter().any(|(lock, _)| {
+                lock.state == IdleState::Stuck && violation.blocked_lock.as_ref() == Some(&lock.name)
+            });
+            !is_stuck && !program.is_lock_stuck && prevented_recovery(run, program, indexed, violation.span.0)
+        }
         Rule::MutualExclusion | Rule::TokenOrder => {
             let is_continued =
                 |hold| indexed.continued.iter().any(|continued| (continued.client, continued.id) == hold);
@@ -35,12 +40,10 @@ fn delayed_first_start(program: &ProgramRun, indexed: &IndexedHistory<'_>, viola
     })
 }
 
-fn prevented_recovery(run: &Run, program: &ProgramRun, indexed: &IndexedHistory<'_>) -> bool {
+fn prevented_recovery(run: &Run, program: &ProgramRun, indexed: &IndexedHistory<'_>, from: u64) -> bool {
     let timeout = from_millis(program.recovery_timeout_millis);
-    indexed.faults_repaired.is_some_and(|from| {
-        let starved = |client| indexed.starved_time(client, from, from.saturating_add(timeout));
-        (0..run.clients).any(|client| starved(client) > timeout / STARVED_SHARE)
-    })
+    let starved = |client| indexed.starved_time(client, from, from.saturating_add(timeout));
+    (0..run.clients).any(|client| starved(client) > timeout / STARVED_SHARE)
 }
 
 /// The reason why a run with such a violation is inconclusive.

@@ -32,5 +32,5 @@ fn violation(term: &Hold<'_>, next: Option<&Hold<'_>>, due: u64, worked_at: u64)
         None => format!("{} worked for {late} beyond the end of its term", holder(term)),
     };
     let holds = [Some(term), next].into_iter().flatten().map(|hold| (hold.client, hold.id)).collect();
-    Violation { rule: Rule::WorkInTerm, detail, span: (due, worked_at), holds }
+    Violation { rule: Rule::WorkInTerm, blocked_lock: None, detail, span: (due, worked_at), holds }
 }

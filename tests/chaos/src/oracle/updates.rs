@@ -15,6 +15,7 @@ fn violation(hold: &Hold<'_>, added: &Added<'_>) -> Violation {
         hold.token.map_or_else(|| "without a token".to_owned(), |token| format!("under token {token}"));
     Violation {
         rule: Rule::FencedUpdates,
+        blocked_lock: None,
         detail: format!(
             "the resource accepted the update {} of client {} {token} for {}, and then lost it",
             added.element, hold.client, hold.name

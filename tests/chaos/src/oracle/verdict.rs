@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::history::HoldId;
-use crate::text::count;
+use crate::history::{HoldId, IdleLock};
+use crate::text::{count, locks};
 
 #[derive(Debug, Clone, PartialEq, Default)]
 pub struct Verdict {
@@ -17,6 +17,7 @@ pub struct Verdict {
     pub untested: Option<String>,
     /// Suspicious observations that break no rule.
     pub warnings: Vec<String>,
+    pub idle_locks: Vec<IdleLock>,
     /// The time from the start to the signal that ended the run early.
     pub interrupted_after: Option<Duration>,
     pub figures: Figures,
@@ -54,8 +55,13 @@ impl Verdict {
         let handovers = count(self.figures.handovers, "handover", "handovers");
         let is_checked =
             self.rules.iter().any(|result| result.rule == Rule::DataCheck && result.exercised > 0);
+        let violations = count(self.violations.len(), "violation", "violations");
+        let blocked = locks(self.violations.iter().filter_map(|one| one.blocked_lock.as_deref()));
         let reason = match &self.missing_evidence {
-            _ if !self.is_good() => count(self.violations.len(), "violation", "violations"),
+            _ if !self.is_good() => match blocked {
+                Some(locks) => format!("{violations}; {locks} stayed blocked after the faults"),
+                None => violations,
+            },
             Some(reason) => reason.clone(),
             None if is_checked && self.figures.acquired == 0 => {
                 "the data check succeeded; the program reported no holds, so nothing else was tested"
@@ -121,6 +127,8 @@ impl Status {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation {
     pub rule: Rule,
+    /// The lock, if a program violates liveness for this one.
+    pub blocked_lock: Option<String>,
     /// A description with clients, tokens and durations.
     pub detail: String,
     /// The start and the end, in nanoseconds of the history's clock. They are equal for an instant.

@@ -10,6 +10,7 @@ use redlock_testkit::network::Network;
 use super::process::{Launcher, Process};
 use super::reports::Prolong;
 use super::server::Server;
+use super::usage::{Overdue, Recovery};
 use super::{REPORT_VARIABLE, Sampler, holds, locked, now, tree};
 use crate::fault::{ClientControl, HoldWatcher, Holder, LineWatcher, Prolongation};
 use crate::history::{ClientEvent, Event, HoldId};
@@ -134,6 +135,10 @@ impl Copies {
 
     pub(crate) fn hold_count(&self) -> usize {
         locked(&self.server.reports).holds.len()
+    }
+
+    pub(crate) fn overdue(&self, recovery: Recovery) -> Vec<Overdue> {
+        locked(&self.server.reports).usage.overdue(recovery, redlock::Instant::now().as_nanos())
     }
 
     pub(crate) fn has_overlap(&self) -> bool {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::holds::ReportedHold;
 use super::protocol::{Line, ProtocolError};
+use super::usage::Usage;
 use crate::fault::{Grants, HoldChange, HoldWatcher, Holder, LineWatcher, Prolongation, ReportLine};
 
 /// Bounds the memory of a run.
@@ -15,6 +16,7 @@ pub(super) struct Reports {
     pub(super) holds: Vec<ReportedHold>,
     /// The open holds, by their index in `holds`.
     pub(super) holders: BTreeMap<usize, Holder>,
+    pub(super) usage: Usage,
     pub(super) prolong: Prolong,
     pub(super) grants: Grants,
     pub(super) watcher: Option<HoldWatcher>,
@@ -57,6 +59,7 @@ impl Reports {
             (Line::Valid(_) | Line::Alive | Line::Leave, None) => return Err(ProtocolError::NotInside),
             (Line::Enter { name, token, is_shared }, None) => {
                 self.has_tokens |= token.is_some();
+                self.usage.enter(&name, task.client, at);
                 let index = *task.hold.insert(self.holds.len());
                 self.holders.insert(index, Holder { client: task.client, name: name.clone(), since: at });
                 self.notify(index, HoldChange::Entered);
@@ -90,6 +93,7 @@ impl Reports {
         if let Some(index) = task.hold.take() {
             self.notify(index, change);
             self.holders.remove(&index);
+            self.usage.end(&self.holds[index].name, redlock::Instant::now().as_nanos());
             self.grants.forget(task.client, &self.holds[index].name, change == HoldChange::Left);
         }
     }

@@ -166,7 +166,7 @@ impl<'a> Builder<'a> {
                 self.timeline.faults_repaired = self.timeline.faults_repaired.or(Some(at))
             }
             RunEvent::TookEffect { .. } | RunEvent::Evaded { .. } => {}
-            RunEvent::Sets { .. } | RunEvent::Checked { .. } => {}
+            RunEvent::Sets { .. } | RunEvent::Checked { .. } | RunEvent::LockIdle { .. } => {}
             RunEvent::LeftKey { node, key } => {
                 self.ensure_node(*node);
                 self.timeline.left.push((*node, key));

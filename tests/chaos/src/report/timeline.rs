@@ -62,14 +62,15 @@ pub(super) fn timeline(timeline: &Timeline<'_>, verdict: &Verdict) -> Markup {
     };
     let sections = [
         ("Nodes", "faults of each node", faults::node_rows(&view)),
-        ("Locks", "one line for each client; two bars above each other are two holders", locks::rows(&view)),
+        (
+            "Locks",
+            "one line for each client; two bars above each other are two holders",
+            locks::rows(&view, verdict),
+        ),
         ("Clients", "holds of each client, and faults of its process and network", clients::rows(&view)),
     ];
     html! {
-        section #timeline {
-            h2 { "Timeline" }
-            (legend::legend(&view))
-            (legend::controls(&view))
+        section #timeline aria-label="Timeline" {
             div.scroller tabindex="0" role="group" aria-label="Timeline" {
                 div.chart data-span=(timeline.scale.x(timeline.scale.to)) {
                     (overlay::behind(timeline))
@@ -85,6 +86,8 @@ pub(super) fn timeline(timeline: &Timeline<'_>, verdict: &Verdict) -> Markup {
                     (overlay::before(timeline, verdict))
                 }
             }
+            (legend::legend(&view))
+            (legend::controls(&view))
             @if !view.describes_all {
                 p.hint {
                     "This run has too many holds for a tooltip on each. A hold has one only if it was lost, had a "

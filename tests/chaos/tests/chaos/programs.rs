@@ -7,6 +7,7 @@ mod errors;
 mod evidence;
 mod explanations;
 mod libraries;
+mod liveness;
 mod period;
 mod postgres;
 mod processes;

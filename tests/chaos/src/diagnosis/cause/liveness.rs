@@ -12,13 +12,14 @@ use crate::diagnosis::operation::{Effect, Ttl};
 use crate::diagnosis::trace::{self, Access, Status, Trace};
 use crate::fault::FaultKind;
 use crate::history::Target;
+use crate::oracle::Violation;
 use crate::text::between;
 
-pub(super) fn find<'t>(trace: &'t Trace<'t>, repaired: u64, keys: &[Key]) -> Option<Finding> {
-    let timeline = &trace.timeline;
+pub(super) fn find<'t>(trace: &'t Trace<'t>, violation: &Violation, keys: &[Key]) -> Option<Finding> {
+    let (timeline, repaired) = (&trace.timeline, violation.span.0);
     // The first half of the wait may still show the effects of the faults.
     let recent = trace.between(repaired.midpoint(timeline.end), u64::MAX);
-    let mut finding = blocked(trace, recent, keys)
+    let mut finding = blocked(trace, violation, recent, keys)
         .or_else(|| silent(trace, recent, repaired))
         .or_else(|| failing(recent))
         .or_else(|| without_entry(trace, recent))
@@ -33,12 +34,20 @@ pub(super) fn find<'t>(trace: &'t Trace<'t>, repaired: u64, keys: &[Key]) -> Opt
     Some(finding)
 }
 
-fn blocked<'t>(trace: &'t Trace<'t>, recent: &'t [Access<'t>], keys: &[Key]) -> Option<Finding> {
+fn blocked<'t>(
+    trace: &'t Trace<'t>,
+    violation: &Violation,
+    recent: &'t [Access<'t>],
+    keys: &[Key],
+) -> Option<Finding> {
     let is_of = |one: &Key, key: trace::Key<'_>| one.name == key.name && one.database == key.database;
-    // A counter also has no TTL, but it refuses nobody.
+    // A counter also has no TTL, but it refuses nobody. Its key is longer than that of its lock.
     let refuses = |access: &&Access<'_>| match access.operation.effect {
         Effect::Create(_) => access.status == Status::Refused,
         Effect::Read => !recent.iter().any(Access::is_acquire),
+        Effect::Unknown if violation.blocked_lock.is_some() => {
+            keys.iter().all(|one| access.operation.key.len() <= one.name.len())
+        }
         _ => false,
     };
     let key = recent

@@ -170,6 +170,7 @@ impl<'h> Reader<'h> {
             }
             RunEvent::Checked { .. } => self.indexed.checks += 1,
             RunEvent::FaultsRepaired => self.indexed.faults_repaired = Some(at),
+            RunEvent::LockIdle { lock, since } => self.indexed.idle_locks.push((lock, (*since, at))),
             RunEvent::Sets { fenced, unfenced } => {
                 let set = |elements: &'h Vec<String>| elements.iter().map(String::as_str).collect();
                 self.indexed.sets = Some(Sets { at, fenced: set(fenced), unfenced: set(unfenced) });

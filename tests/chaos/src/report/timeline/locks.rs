@@ -1,21 +1,38 @@
 //! A row for each lock, with a line for each client. Two holders at once appear above each other.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use maud::{Markup, html};
 
 use super::{Row, View};
+use crate::oracle::Verdict;
 use crate::report::model::Acquisition;
 
-/// A row for each contested lock.
-pub(super) fn rows(view: &View<'_, '_>) -> Vec<Row> {
+/// With more names, a lock with a single hold gets no row. Names per order would fill the screen.
+const FEW_NAMES: usize = 6;
+
+/// A row for each contested lock. Those that the verdict concerns come first.
+pub(super) fn rows(view: &View<'_, '_>, verdict: &Verdict) -> Vec<Row> {
     let count = view.timeline.clients.len();
     let line = match count {
         0..=8 => 12,
         9..=16 => 6,
         _ => 3,
     };
-    view.timeline.contested().take(super::MAX_NAMES).map(|name| row(view, name, line)).collect()
+    let timeline = view.timeline;
+    let violated =
+        view.bad.iter().filter_map(|&index| Some(timeline.names[timeline.acquisitions[index].name?]));
+    let first: BTreeSet<_> =
+        verdict.idle_locks.iter().map(|lock| lock.name.as_str()).chain(violated).collect();
+    let mut names: Vec<_> = timeline.contested().collect();
+    if names.len() > FEW_NAMES {
+        let mut holds = vec![0_usize; timeline.names.len()];
+        timeline.acquisitions.iter().filter_map(|one| one.name).for_each(|name| holds[name] += 1);
+        names.retain(|&name| holds[name] > 1 || first.contains(timeline.names[name]));
+    }
+    names.sort_by_key(|&name| !first.contains(timeline.names[name]));
+    names.into_iter().take(super::MAX_NAMES).map(|name| row(view, name, line)).collect()
 }
 
 fn row(view: &View<'_, '_>, name: usize, line: usize) -> Row {

@@ -1,0 +1,88 @@
+//! Waits for the program to acquire its locks after the faults, and records those that stay idle.
+
+use std::collections::BTreeMap;
+use std::thread;
+use std::time::Duration;
+
+use redlock::Instant;
+
+use super::Program;
+use crate::chaos::Result;
+use crate::chaos::session::{Clients as _, direct_urls};
+use crate::fault::{ClientControl as _, Refusals};
+use crate::history::{IdleLock, IdleState, RunEvent, nanos};
+use crate::program::{Demand, Overdue, Recovery};
+
+/// Each poll visits every name, and delays the reports meanwhile.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+
+impl Program<'_> {
+    pub(super) fn recovery_timeout(&self) -> Duration {
+        let options = self.session.options;
+        options.timeout + 3 * self.session.plan.max_ttl + options.once_per.unwrap_or_default()
+    }
+
+    /// Waits for one more hold, and for each overdue lock. Without a new hold, liveness stays untested after a signal,
+    /// or if a holder keeps its lock.
+    pub(super) fn wait_for_recovery(&self) -> Result<()> {
+        let session = self.session;
+        session.progress.phase("faults repaired; waiting for the clients to recover");
+        self.refusals.get_or_init(|| Refusals::observe(&session.network));
+        let (repaired, before) = (Instant::now(), self.copies.hold_count());
+        let start = repaired.as_nanos();
+        let (settled, deadline) =
+            (start + nanos(2 * session.plan.ttl), start + nanos(self.recovery_timeout()));
+        let recovery = Recovery { start, settled, deadline };
+        // Replaced names prolong the wait only if they are blocked at `settled`.
+        let mut blocked: Option<BTreeMap<String, IdleState>> = None;
+        let is_tested = loop {
+            self.check_health()?;
+            let now = Instant::now().as_nanos();
+            let is_kept = now >= settled && !self.copies.holders().is_empty();
+            let has_entered = before == 0 || self.copies.hold_count() > before;
+            let overdue = self.copies.overdue(recovery);
+            let is_awaited = |lock: &Overdue| {
+                lock.demand != Demand::Replaced
+                    || blocked.as_ref().is_none_or(|all| all.contains_key(&lock.name))
+            };
+            if session.is_interrupted() || (has_entered || is_kept) && !overdue.iter().any(is_awaited) {
+                break has_entered;
+            }
+            if now >= deadline {
+                self.record_idle_locks(recovery)?;
+                break has_entered || !is_kept;
+            }
+            if now >= settled && blocked.is_none() {
+                blocked = Some(self.blocked_locks(recovery)?);
+            }
+            if session.diagnosis.needs_saving() {
+                session.save_explanations(self)?;
+            }
+            thread::sleep(POLL_INTERVAL);
+        };
+        if is_tested {
+            session.recorder.run_at(repaired, RunEvent::FaultsRepaired);
+        }
+        self.check_health()
+    }
+
+    fn blocked_locks(&self, recovery: Recovery) -> Result<BTreeMap<String, IdleState>> {
+        let (overdue, urls) = (self.copies.overdue(recovery), direct_urls(&*self.session.fleet));
+        let names = overdue.iter().map(|lock| lock.name.as_str()).collect();
+        Ok(self.session.diagnosis.blocked_locks(&self.history()?, &names, recovery.start, &urls))
+    }
+
+    fn record_idle_locks(&self, recovery: Recovery) -> Result<()> {
+        let blocked = self.blocked_locks(recovery)?;
+        // A client may have entered while the nodes were asked.
+        for Overdue { name, holds, demand } in self.copies.overdue(recovery) {
+            let unexplained = (demand == Demand::Frequent).then_some(IdleState::Unexplained);
+            if let Some(state) = blocked.get(&name).copied().or(unexplained) {
+                let idle =
+                    RunEvent::LockIdle { lock: IdleLock { name, holds, state }, since: recovery.start };
+                self.session.recorder.run_at(Instant::now(), idle);
+            }
+        }
+        Ok(())
+    }
+}
