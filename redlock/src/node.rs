@@ -264,7 +264,7 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
 
     /// Reads the configuration of the store for [`preflight`](crate::preflight), and changes nothing. A
     /// setting that cannot be read is reported as [`FindingKind::Unreadable`], not as an error. By default
-    /// nothing is known.
+    /// nothing is known. The first call may report readings that were taken with the latest [probe](Node::probe).
     ///
     /// Idempotent.
     fn examine(self: Arc<Self>) -> NodeFuture<Examination> {

@@ -15,8 +15,8 @@ use redlock_testkit::support::{LIMIT, poll};
 use crate::support::{client, configured, finish};
 
 on_every_redis!(
-    library_locks_in_four_round_trips,
-    command_locks_in_four_round_trips,
+    library_locks_in_three_round_trips,
+    command_locks_in_three_round_trips,
     restarted_node_counts_in_seven_round_trips,
 );
 
@@ -91,8 +91,8 @@ impl Fixture {
             start();
             (self.round_trips(), self.received_bytes() - before)
         };
-        let (round_trips, bytes) = poll(LIMIT, attempt, |&(trips, bytes)| trips <= 4 && bytes <= MAX_BYTES);
-        assert_eq!(round_trips, 4);
+        let (round_trips, bytes) = poll(LIMIT, attempt, |&(trips, bytes)| trips <= 3 && bytes <= MAX_BYTES);
+        assert_eq!(round_trips, 3);
         assert!(bytes <= MAX_BYTES, "{bytes} bytes");
     }
 }
@@ -102,12 +102,12 @@ fn cycle(locks: &Locks) {
     guard.release().unwrap();
 }
 
-fn library_locks_in_four_round_trips(redis: RedisKind) {
+fn library_locks_in_three_round_trips(redis: RedisKind) {
     let fixture = Fixture::start(redis);
     fixture.assert_cheap(|| cycle(&fixture.builder().build_blocking().unwrap()));
 }
 
-fn command_locks_in_four_round_trips(redis: RedisKind) {
+fn command_locks_in_three_round_trips(redis: RedisKind) {
     let fixture = Fixture::start(redis);
     fixture.assert_cheap(|| {
         finish(configured(&fixture.urls, "trustAof = true", &["run", "job", "true"])).exits(0);

@@ -4,8 +4,6 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{OptionFuture, join};
-
 use super::max_ttl::warn_of_long_quarantine;
 use super::{BuildError, LocksBuilder, NodeConfig, Source};
 use crate::api::blocking::thread::block_on;
@@ -110,9 +108,14 @@ impl LocksBuilder {
         let env: Arc<dyn Env> = supervisor.clone();
         let nodes = self.start_nodes(&env, &settings)?;
         refuse_duplicates(&nodes)?;
-        let replies = match wanted {
-            WaitFor::All => start::probe_all(&nodes).await,
-            WaitFor::Quorum => start::probe_quorum(&*env, &nodes, quorum, self.start_without_quorum).await,
+        let sent = env.now();
+        let (replies, statuses) = match wanted {
+            WaitFor::All => (start::probe_all(&nodes).await, None),
+            WaitFor::Quorum => {
+                let (replies, statuses) =
+                    start::probe_quorum(&*env, &nodes, quorum, self.start_without_quorum).await;
+                (replies, Some(statuses))
+            }
         };
         if let Some([first, second]) = start::same_server(&nodes, &replies) {
             return Err(BuildError::SameServer { first, second });
@@ -127,13 +130,15 @@ impl LocksBuilder {
         };
         let servers: Vec<_> = nodes.iter().zip(&replies).map(probed).collect();
         let driver = self.driver(Arc::clone(&env), nodes.clone(), quorum, &settings, health);
+        if let Some((monitor, statuses)) = NodeMonitor::of(&driver).zip(statuses)
+            && !settings.only_looks
+        {
+            monitor.adopt_probes(&replies, &statuses, sent);
+        }
         let mut examined = None;
         if self.protections.preflight() {
-            let monitor = NodeMonitor::of(&driver)
-                .filter(|_| matches!(wanted, WaitFor::Quorum) && !settings.only_looks);
-            let probes = OptionFuture::from(monitor.as_ref().map(|monitor| monitor.probe_ahead(&late)));
             let checks = preflight::run_on_probed(&env, &nodes, replies, Criteria::new(quorum, &settings));
-            let (mut report, _) = Box::pin(join(checks, probes)).await;
+            let mut report = Box::pin(checks).await;
             self.add_look_alike_warnings(&mut report);
             let mut findings = report.refused(self.strict);
             // Nodes that failed the probe do not vote before they pass these checks.

@@ -1,4 +1,4 @@
-//! Reads how a server is set up, for preflight: in one round trip right after the handshake, and otherwise in three.
+//! Reads how a server is set up, for preflight. That takes three round trips, unless the handshake has left a [`Preview`].
 //! It needs only the permissions that every node needs, and tries nothing that the user may not do.
 
 mod aof;
@@ -14,6 +14,7 @@ use fred::types::Value;
 use futures::future::{join, join_all, join3, join5};
 
 use super::aof::{REPAIR_LIMIT, judge_restart, read_replay, read_settings};
+use super::config::RedisConfig;
 use super::connection::Connection;
 use super::failure::not_redis;
 use super::identity::Server;
@@ -24,8 +25,8 @@ use super::reply;
 use crate::backend::common::failure::Failure;
 use crate::env::lock;
 use crate::node::{ClockReading, Examination, FindingKind};
-pub(super) use check::script;
-use check::{CheckResult, Checked};
+use check::CheckResult;
+pub(super) use check::{Checked, SCRIPT};
 use judge::{Client, Unread};
 
 /// Settings that INFO does not tell. None of them is a secret, and no other setting may be read.
@@ -34,11 +35,13 @@ const SETTINGS: [&str; 5] = ["appendfsync", "save", "timeout", "maxclients", "st
 /// An examination ignores an older [`Preview`].
 const MAX_PREVIEW_AGE: Duration = Duration::from_secs(2);
 
-/// The readings with which the handshake saves an examination two round trips.
+/// The part of an examination that the handshake has read, between two readings of the same process id.
 #[derive(Debug)]
 pub(super) struct Preview {
     pub(super) clocks: [ClockReading; 2],
     pub(super) permissions: Checked,
+    /// Only in a node's first session. The next probe discards them, so they are never older than the latest probe.
+    pub(super) readings: Option<Readings>,
 }
 
 /// The commands that an examination sends only if they are permitted.
@@ -49,13 +52,25 @@ fn optional_commands() -> Vec<Vec<Value>> {
     ]
 }
 
-/// Asks for the permissions of a [`Preview`]. Loads no script.
-pub(super) async fn permissions(connection: &Connection, server: &Server) -> Option<Checked> {
-    check::read(&check::call(connection, &hash_of(&script(server)), None, &optional_commands()).await.ok()?)
+/// Asks for the permissions of a [`Preview`]. Loads no script, and touches no key.
+pub(super) async fn permissions(connection: &Connection) -> Option<Checked> {
+    check::read(&check::call(connection, &hash_of(SCRIPT), None, &optional_commands()).await.ok()?)
+}
+
+/// Takes the readings of a [`Preview`]. All commands are sent at the first poll.
+pub(super) async fn read_ahead(
+    core: &Core,
+    config: &RedisConfig,
+    connection: &Arc<Connection>,
+    server: &Server,
+    permissions: Checked,
+) -> Option<Readings> {
+    Box::pin(read(core, config, connection, server, &CheckResult::ScriptReply(permissions))).await.ok()
 }
 
 /// A server's description of itself, as far as the ACL permits reading it.
-struct Readings {
+#[derive(Debug)]
+pub(super) struct Readings {
     info: String,
     /// In the order of [`SETTINGS`].
     settings: [Result<String, Unread>; SETTINGS.len()],
@@ -75,23 +90,31 @@ struct Readings {
     may_replay: Option<bool>,
 }
 
-pub(super) async fn examine(core: &Core, session: &Session) -> Result<Examination, Failure> {
-    let clock = || read_clock(core, &session.connection);
+/// Reads whatever the session's [`Preview`] lacks.
+async fn complete_preview(core: &Core, session: &Session) -> Result<(Vec<ClockReading>, Readings), Failure> {
+    let Session { config, connection, server, .. } = session;
+    let clock = || read_clock(core, connection);
     let is_recent =
         |preview: &Preview| core.env.now().saturating_since(preview.clocks[1].taken) < MAX_PREVIEW_AGE;
     let preview = lock(&session.preview).take().filter(is_recent);
     let ([first, second], permissions) = match preview {
-        Some(Preview { clocks, permissions }) => (clocks, CheckResult::ScriptReply(permissions)),
+        // One slow round trip must not make a server look slow, and two have no median.
+        Some(Preview { clocks: [first, second], readings: Some(readings), .. }) => {
+            return Ok((vec![if first.error() < second.error() { first } else { second }], readings));
+        }
+        Some(Preview { clocks, permissions, .. }) => (clocks, CheckResult::ScriptReply(permissions)),
         None => {
-            let (first, permissions) =
-                join(clock(), check::check(session, rights::main_key(&core.config), optional_commands()))
-                    .await;
+            let check = check::check(connection, server, rights::main_key(&core.config), optional_commands());
+            let (first, permissions) = join(clock(), check).await;
             ([first?, clock().await?], permissions?)
         }
     };
-    let (third, readings) = join(clock(), read(core, session, &permissions)).await;
-    let (clocks, readings) = ([first, second, third?], readings?);
+    let (third, readings) = join(clock(), read(core, config, connection, server, &permissions)).await;
+    Ok((vec![first, second, third?], readings?))
+}
 
+pub(super) async fn examine(core: &Core, session: &Session) -> Result<Examination, Failure> {
+    let (clocks, readings) = complete_preview(core, session).await?;
     let client = Client {
         user: core.config.access.login.username.as_deref().unwrap_or("default"),
         host: &session.config.host,
@@ -112,7 +135,7 @@ pub(super) async fn examine(core: &Core, session: &Session) -> Result<Examinatio
     examination.expiring = core.dialer.expiring_certificates();
     examination.host = Some(session.config.host.clone());
     examination.eviction_policy = judge::eviction_policy(&readings.info).map(str::to_owned);
-    examination.clock = clocks.into_iter().min_by_key(ClockReading::error);
+    examination.clock = clocks.iter().copied().min_by_key(ClockReading::error);
     examination.round_trips = clocks.iter().map(|clock| clock.error().saturating_mul(2)).collect();
     Ok(examination)
 }
@@ -132,13 +155,18 @@ async fn pending_quarantine(core: &Core, session: &Session) -> Result<Option<Fin
 }
 
 /// Reads everything at once. `permissions` are those for [`optional_commands`].
-async fn read(core: &Core, session: &Session, permissions: &CheckResult) -> Result<Readings, Failure> {
-    let connection = &session.connection;
+async fn read(
+    core: &Core,
+    config: &RedisConfig,
+    connection: &Arc<Connection>,
+    server: &Server,
+    permissions: &CheckResult,
+) -> Result<Readings, Failure> {
     let needed = rights::needed(&core.config);
     // A further command shows whether waiters are notified.
     let tracking = vec!["CLIENT".into(), "TRACKING".into(), "ON".into()];
     let commands = needed.iter().map(|need| need.words.clone()).chain([tracking]);
-    let checked = check::check(session, rights::main_key(&core.config), commands.collect());
+    let checked = check::check(connection, server, rights::main_key(&core.config), commands.collect());
 
     let may = |index: usize, right: &str| rights::may_ask(&core.config, permissions, index, right);
     let (may_read, may_look_up) = (may(0, rights::CONFIG_GET), may(1, rights::ACL_GETUSER));
@@ -147,11 +175,11 @@ async fn read(core: &Core, session: &Session, permissions: &CheckResult) -> Resu
     let truncated = setting(connection, "aof-load-truncated", may_read.clone());
     let repair_limit = setting(connection, REPAIR_LIMIT, may_read.clone());
     let asks_for_default = judge::asks_for_default_user(
-        &session.config.host,
+        &config.host,
         core.config.access.login.username.as_deref(),
         core.config.access.login.password.is_some(),
     );
-    let replays_as_default = aof::replays_as_default_user(&session.server.compatible);
+    let replays_as_default = aof::replays_as_default_user(&server.compatible);
     let user = async {
         match asks_for_default || replays_as_default {
             true => Some(default_user(connection, may_look_up).await),

@@ -1,19 +1,21 @@
 //! Sets up a session, in two round trips if the server has a valid marker and our scripts.
 //!
 //! 1. The login, the load of `echo.lua` if that may be missing, and the reads: the clock, the ids, the marker and the evidence on the AOF.
-//! 2. The test for the scripts, the signature and the first probe. Then the process id is read again.
+//!    A node's first set-up also asks for its permissions.
+//! 2. The test for the scripts, the signature and the first probe. The readings for preflight follow if the permissions are known,
+//!    and otherwise the permissions. Then the process id is read again.
 //!
 //! A command is sent when it is first polled, so each `join` is a pipeline in the order of its arguments.
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
-use futures::future::{FutureExt as _, OptionFuture, join, join3, join4, try_join};
+use futures::future::{FutureExt as _, OptionFuture, join, join3, join4, join5, try_join};
 
 use super::carry_over::carry_over;
 use super::config::RedisConfig;
 use super::connection::{Connection, Outcome, ScriptCall};
-use super::examine::{self, Preview};
+use super::examine::{self, Checked, Preview};
 use super::failure::not_redis;
 use super::identity::Server;
 use super::link::{Core, Session, judge, read_clock};
@@ -37,6 +39,8 @@ pub(super) struct Facts {
     /// Only with `trustAof`. A failure matters only after a restart.
     pub(super) replay: Option<Result<aof::Replay, Failure>>,
     clock: ClockReading,
+    /// Known only if the second round trip is to take the readings for preflight.
+    permissions: Option<Checked>,
 }
 
 /// Each step has its own timeout. Nothing is written before `login` has succeeded.
@@ -86,13 +90,15 @@ async fn read(core: &Core, connection: &Arc<Connection>) -> Result<Facts, Failur
     let evidence = (config.restart_guard && config.trust_aof)
         .then(|| join(aof::read_settings(connection), aof::read_replay(connection)));
     let is_new = core.is_new.load(Ordering::Relaxed);
+    let has_failed = core.has_failed.load(Ordering::Relaxed);
     // After a failed attempt, the server has probably restarted and lost its scripts.
-    let loaded = OptionFuture::from(
-        (is_new || core.has_failed.load(Ordering::Relaxed)).then(|| load_echo(connection)),
-    );
+    let loaded = OptionFuture::from((is_new || has_failed).then(|| load_echo(connection)));
     let identify = join3(select, read_clock(core, connection), judge(connection));
-    let (loaded, (selected, clock, server), stored, evidence) =
-        join4(loaded, identify, stored, OptionFuture::from(evidence)).await;
+    // A later session is probed anew before it is examined.
+    let is_examined_next = is_new && !has_failed && core.protections.preflight();
+    let permissions = async { if is_examined_next { examine::permissions(connection).await } else { None } };
+    let (loaded, (selected, clock, server), stored, evidence, permissions) =
+        join5(loaded, identify, stored, OptionFuture::from(evidence), permissions).await;
     // The server's identity comes first, since it explains why other commands fail.
     let server = server?;
     let clock = selected.transpose().and(clock)?;
@@ -105,7 +111,9 @@ async fn read(core: &Core, connection: &Arc<Connection>) -> Result<Facts, Failur
     let marker = stored.transpose()?.map_or(Marker::Unguarded, compare);
     // A user that may not load scripts must fail now, and not only after the server's next restart.
     loaded.filter(|_| is_new).transpose()?;
-    Ok(Facts { server, marker, aof, replay, clock })
+    // A shard may refuse the key of the check, which would then be repeated after the handshake's last command.
+    let permissions = permissions.filter(|_| server.accepts_batches());
+    Ok(Facts { server, marker, aof, replay, clock, permissions })
 }
 
 /// Returns `None` if the server lacks the scripts, and `must_load` is not set.
@@ -124,14 +132,20 @@ async fn open(
         }
         Ok(bundle.is_loaded(connection).await.then(|| bundle.hashes.clone()))
     };
+    let preview = async {
+        let Some(known) = &facts.permissions else {
+            return Some((examine::permissions(connection).await?, None));
+        };
+        Some((known.clone(), examine::read_ahead(core, config, connection, server, known.clone()).await))
+    };
     // These may fail. `keep_signed`, the probe and the examination then ask again.
     let calls = join3(
         aof::sign(connection, server, &bundle.hashes, marker, *aof),
         probe(connection, facts, &bundle.hashes),
-        examine::permissions(connection, server),
+        preview,
     );
     let (sent, again) = (core.env.now(), connection.command("INFO", vec!["server".into()]));
-    let (clock, hashes, (_, identity, permissions), again) =
+    let (clock, hashes, (_, identity, preview), again) =
         join4(read_clock(core, connection), scripts, calls, again).await;
     // A proxy may have led the connection to another server meanwhile, which must not get or run these scripts.
     if !reply::text(&again?).is_some_and(|info| server.is_described_by(info)) {
@@ -142,8 +156,8 @@ async fn open(
     let Some(hashes) = hashes? else { return Ok(None) };
     connection.set_echo_script(Some(hashes.echo.clone()));
     // A server or proxy that edits scripts names other hashes than those that were called.
-    let (identity, permissions) = if hashes == bundle.hashes {
-        (identity, permissions)
+    let (identity, preview) = if hashes == bundle.hashes {
+        (identity, preview)
     } else {
         let _ = aof::sign(connection, server, &hashes, marker, *aof).await;
         (None, None)
@@ -157,7 +171,7 @@ async fn open(
         marker: marker.clone(),
         aof: *aof,
         first_probe: identity.map(|identity| (sent, identity)),
-        preview: Mutex::new(permissions.map(|permissions| Preview { clocks, permissions })),
+        preview: Mutex::new(preview.map(|(permissions, readings)| Preview { clocks, permissions, readings })),
     }))
 }
 

@@ -34,7 +34,8 @@ impl Bundle {
     pub(super) fn new(core: &Core, server: &Server, marker: &Marker) -> Self {
         let render =
             |script: Script| server.bind(script.render(&server.run_id, Guard::of(marker), &core.protections));
-        let (operations, others) = (Script::ALL.map(render), [aof::script(server), examine::script(server)]);
+        let (operations, others) =
+            (Script::ALL.map(render), [aof::script(server), examine::SCRIPT.to_owned()]);
         let hashes = operations.each_ref().map(|text| hash_of(text));
         let [sign, check] = others.each_ref().map(|text| hash_of(text));
         let echo = hash_of(ECHO);

@@ -15,6 +15,7 @@ use super::{RedisNode, aof, keys, roster};
 use crate::backend::common::marker_change::changed;
 use crate::backend::common::marker_text;
 use crate::backend::common::reconnect::ControlRequest;
+use crate::env::lock;
 use crate::id::LockName;
 use crate::node::{Identity, Inspection, MarkRequest, MemoryStatus, NodeError, NodeErrorKind};
 
@@ -24,6 +25,9 @@ const JUDGE_EVERY: Duration = Duration::from_secs(10);
 impl RedisNode {
     /// Reads the server's identity. With the restart guard this usually takes one round trip.
     pub(super) async fn look(&self, session: &Arc<Session>) -> Result<Identity, NodeError> {
+        if let Some(preview) = &mut *lock(&session.preview) {
+            preview.readings = None;
+        }
         if session.marker == Marker::Unguarded {
             let clock = link::read_clock(&self.core, &session.connection);
             return join(clock, self.judge_again(session, None)).await.1;

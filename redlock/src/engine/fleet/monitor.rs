@@ -16,6 +16,7 @@ use crate::engine::fleet::Driver;
 use crate::engine::fleet::voting::health::{NodeHealth, known_states};
 use crate::env::random_number;
 use crate::id::{Incarnation, Instant, MemoryStatus};
+use crate::node::{Identity, NodeError};
 use crate::protocol::LostReason;
 use crate::protocol::safety::membership::roster_to_spread;
 use crate::protocol::safety::restart::{ObservedNode, Risk, Step};
@@ -76,23 +77,34 @@ impl<'a> NodeMonitor<'a> {
         }
     }
 
-    /// Sends the probes of the first look to all nodes but the `late` ones. Writes nothing, so it can run beside the
-    /// preflight checks. The look repeats the probes unless all markers and rosters are in order.
-    pub(crate) async fn probe_ahead(&self, late: &[usize]) {
-        let (nodes, now) = (self.driver.nodes(), self.driver.env.now());
-        let asked: Vec<usize> = (0..nodes.len()).filter(|node| !late.contains(node)).collect();
-        let replies = self.driver.survey(asked, self.timeout()).await;
-        let seen = known_states(nodes);
+    /// Lets the probes of the start serve the first look. `statuses` are those at the replies. The look repeats the
+    /// probes unless all markers are unchanged since, and they and the rosters are in order.
+    pub(crate) fn adopt_probes(
+        &self,
+        replies: &[Result<Identity, NodeError>],
+        statuses: &[MemoryStatus],
+        sent: Instant,
+    ) {
+        let mut replied = Vec::new();
+        for (node, reply) in replies.iter().enumerate() {
+            if let Ok(identity) = reply {
+                self.driver.note_probe(node, identity, statuses[node], sent);
+                replied.push(node);
+            }
+        }
+        let seen = known_states(self.driver.nodes());
         let Some(judgement) = self.driver.judge(&seen) else { return };
         let mut state = self.health.state();
         let roster = roster_to_spread(&state.verdicts.list(&seen), &judgement);
-        let is_in_order = |node: usize| {
-            judgement.steps[node] == Step::Rest
+        let is_in_order = |&node: &usize| {
+            statuses[node] != MemoryStatus::Unknown
+                && statuses[node] == seen[node].status
+                && judgement.steps[node] == Step::Rest
                 && !state.verdicts.needs_probe(node, seen[node].status)
                 && !roster.as_ref().is_some_and(|roster| state.verdicts.roster(node).lacks(roster))
         };
-        if replies.iter().all(|(node, reply)| reply.is_ok() && is_in_order(*node)) {
-            replies.iter().for_each(|&(node, _)| state.nodes[node].asked = Some(now));
+        if replied.iter().all(is_in_order) {
+            replied.iter().for_each(|&node| state.nodes[node].asked = Some(sent));
         }
     }
 

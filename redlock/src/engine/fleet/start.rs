@@ -35,17 +35,20 @@ pub(crate) async fn probe_all(nodes: &[Arc<dyn Node>]) -> Vec<Result<Identity, N
 /// Probes every node. Returns when all have replied or failed once, or soon after a quorum of
 /// admitted nodes has replied. If no quorum is needed, returns after two seconds.
 /// In each case it also waits for [suspect](membership::is_suspect) addresses.
+///
+/// Also returns the status of each node at its reply, because a server may be replaced while the start waits for others.
 pub(crate) async fn probe_quorum(
     env: &dyn Env,
     nodes: &[Arc<dyn Node>],
     quorum: Quorum,
     needs_no_quorum: bool,
-) -> Vec<Result<Identity, NodeError>> {
+) -> (Vec<Result<Identity, NodeError>>, Vec<MemoryStatus>) {
     let started = env.now();
     let ask =
         |(index, node): (usize, &Arc<dyn Node>)| Arc::clone(node).probe().map(move |reply| (index, reply));
     let mut asked: FuturesUnordered<_> = nodes.iter().enumerate().map(ask).collect();
     let mut replies: Vec<_> = nodes.iter().map(|node| Err(not_yet(&**node))).collect();
+    let mut statuses = vec![MemoryStatus::Unknown; nodes.len()];
     let mut replied = Vec::new();
     let mut limit: BoxFuture<'static, ()> = match needs_no_quorum {
         true => env.sleep_until(started.saturating_add(WITHOUT_QUORUM)),
@@ -71,15 +74,15 @@ pub(crate) async fn probe_quorum(
                 limit = env.sleep_until(now.saturating_add(as_long_again.max(wait)));
             }
         }
-        replies[index] = reply;
+        (replies[index], statuses[index]) = (reply, nodes[index].standing());
     }
     while awaits_suspect(nodes, &replies)
         && let Some(Some((index, reply))) =
             before(env, Some(started.saturating_add(FOR_QUORUM)), asked.next()).await
     {
-        replies[index] = reply;
+        (replies[index], statuses[index]) = (reply, nodes[index].standing());
     }
-    replies
+    (replies, statuses)
 }
 
 /// Whether a suspect address has neither replied nor failed.

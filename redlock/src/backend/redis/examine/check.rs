@@ -4,6 +4,8 @@
 //! security alarms look. Since Redis 7.0 a script can ask what the ACL allows (`redis.acl_check_cmd`). A
 //! write that changes nothing, on a missing key, shows whether the server accepts writes.
 
+use std::sync::Arc;
+
 use fred::bytes_utils::Str;
 use fred::interfaces::Resp3Frame;
 use fred::types::Value;
@@ -13,14 +15,12 @@ use crate::backend::common::failure::Failure;
 use crate::backend::redis::connection::Connection;
 use crate::backend::redis::failure::is_for;
 use crate::backend::redis::identity::Server;
-use crate::backend::redis::link::Session;
 use crate::backend::redis::loading::load_and_call;
 use crate::backend::redis::reply;
 use crate::node::NodeErrorKind;
 
-pub(in super::super) fn script(server: &Server) -> String {
-    server.bind(include_str!("check.lua").to_owned())
-}
+/// The same on every server, so the handshake can call it before it knows the process. A call with a key [binds](Server::bind) it.
+pub(in super::super) const SCRIPT: &str = include_str!("check.lua");
 
 /// Whether we may run a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -78,11 +78,11 @@ impl CheckResult {
 /// `key` should be one that nobody writes. Every command must have all its arguments: a server crashes when
 /// it looks for the keys of an incomplete one.
 pub(super) async fn check(
-    session: &Session,
+    connection: &Arc<Connection>,
+    server: &Server,
     key: Value,
     commands: Vec<Vec<Value>>,
 ) -> Result<CheckResult, Failure> {
-    let connection = &session.connection;
     let (key, commands) = (&key, &commands);
     let run = |hash| async move {
         match call(connection, &hash, Some(key.clone()), commands).await {
@@ -93,7 +93,7 @@ pub(super) async fn check(
             reply => reply,
         }
     };
-    let reply = match load_and_call(connection, script(&session.server), run).await {
+    let reply = match load_and_call(connection, server.bind(SCRIPT.to_owned()), run).await {
         Ok(reply) => reply,
         Err(failure) => return CheckResult::of(failure, "SCRIPT LOAD"),
     };

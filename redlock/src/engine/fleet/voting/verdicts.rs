@@ -8,7 +8,7 @@ use crate::engine::fleet::report::{NodeReport, NodeVote};
 use crate::engine::fleet::voting::health::known_states;
 use crate::engine::fleet::voting::rejection;
 use crate::engine::fleet::{CheckState, Driver};
-use crate::id::Instant;
+use crate::id::{Instant, MemoryStatus};
 use crate::node::{Identity, NodeError};
 use crate::protocol::LostReason;
 use crate::protocol::safety::membership::Judgement;
@@ -24,17 +24,23 @@ impl Driver {
         let store = &self.nodes[node];
         let (status, sent) = (store.standing(), self.env.now());
         let identity = Arc::clone(store).probe().await?;
+        self.note_probe(node, &identity, status, sent);
+        Ok(identity)
+    }
+
+    /// Judges the reply to a probe. It confirms the node's marker only if that is still the one of `status`.
+    pub(crate) fn note_probe(&self, node: usize, identity: &Identity, status: MemoryStatus, sent: Instant) {
+        let store = &self.nodes[node];
         self.dispatcher.note_probe(node, store.clock().map(|reading| reading.error().saturating_mul(2)));
         self.checks.observe(node, Processes { ids: &identity.processes, memory: store.incarnation() });
         if self
             .health
             .as_ref()
-            .is_some_and(|health| health.note_probe(node, &**store, &identity, status, sent))
+            .is_some_and(|health| health.note_probe(node, &**store, identity, status, sent))
         {
             self.judge_promptly();
         }
         self.request_probe(node);
-        Ok(identity)
     }
 
     /// Judges the known markers, without waiting for the monitor's next look.
