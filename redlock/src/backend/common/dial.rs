@@ -129,8 +129,7 @@ impl Dialer {
     #[cfg(any(feature = "redis", feature = "memcached"))]
     pub(crate) async fn gets_reply(&self, server: &Endpoint, request: &[u8]) -> bool {
         let Ok((stream, _)) = self.open(server).await else { return false };
-        let (mut input, mut output) = stream.split();
-        output.write_all(request).await.and(output.flush().await).is_ok() && input.read_u8().await.is_ok()
+        greet(stream, request).await.is_ok()
     }
 
     /// As [`open`](Self::open), for a name that is resolved already.
@@ -148,7 +147,7 @@ impl Dialer {
             return Ok((Stream::Tls(Box::new(stream)), peer));
         }
         if let Some(greeting) = self.access.greeting {
-            let greeted = self.step("the check for plain text", greet(stream, greeting)).await;
+            let greeted = self.step("the check for plain text", greet(Stream::Tcp(stream), greeting)).await;
             greeted.map_err(|failure| self.access.advise_scheme(failure))?;
             return Ok((Stream::Tcp(self.open_tcp(vec![peer]).await?.0), peer));
         }
@@ -197,10 +196,11 @@ impl Dialer {
     }
 }
 
-/// Succeeds if the server replies in plain text. A port with TLS closes the connection, or sends an alert.
-async fn greet(mut stream: TcpStream, greeting: &[u8]) -> Result<(), Failure> {
+/// Succeeds if the server replies. A port with TLS that gets plain text closes the connection, or sends an alert.
+async fn greet(stream: Stream, greeting: &[u8]) -> Result<(), Failure> {
     const TLS_ALERT: u8 = 0x15;
-    match stream.write_all(greeting).await.and(stream.read_u8().await) {
+    let mut stream = stream.boxed();
+    match stream.write_all(greeting).await.and(stream.flush().await).and(stream.read_u8().await) {
         Ok(first) if first != TLS_ALERT => Ok(()),
         _ => Err(Failure::new(NodeErrorKind::Unreachable, "the server does not reply in plain text")),
     }

@@ -6,9 +6,14 @@ use std::sync::Arc;
 use super::credentials::Credentials;
 use crate::node::{Effect, NodeError, NodeErrorKind};
 
-/// The reason for a server whose first replies have no ids in the right places. One misplaced reply looks the same,
-/// so a second connection must confirm it.
-pub(crate) const UNMATCHED: &str = "its replies do not match the requests";
+/// The cause of a failure, as far as it decides the next attempt.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Cause {
+    /// The server's first replies have no ids in the right places. One misplaced reply looks the same, so a second
+    /// connection must confirm it.
+    Unmatched,
+    Other,
+}
 
 /// A [`NodeError`] without its node.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -16,13 +21,14 @@ pub(crate) const UNMATCHED: &str = "its replies do not match the requests";
 pub(crate) struct Failure {
     pub(crate) kind: NodeErrorKind,
     pub(crate) effect: Effect,
+    pub(crate) cause: Cause,
     pub(crate) detail: String,
 }
 
 impl Failure {
     /// A failure that has changed nothing on the server.
     pub(crate) fn new(kind: NodeErrorKind, detail: impl Into<String>) -> Self {
-        Self { kind, effect: Effect::None, detail: detail.into() }
+        Self { kind, effect: Effect::None, cause: Cause::Other, detail: detail.into() }
     }
 
     /// The failure of a kind of node that Windows does not have.
@@ -38,6 +44,12 @@ impl Failure {
         let detail =
             "the server or a proxy has omitted, repeated or swapped a reply, so the connection was closed";
         Self::new(NodeErrorKind::Unreachable, detail)
+    }
+
+    /// A failure with [`Cause::Unmatched`]. `wrong_protocol` words it for one kind of server.
+    #[cfg(any(feature = "redis", feature = "memcached"))]
+    pub(crate) fn unmatched(wrong_protocol: fn(&str) -> Self) -> Self {
+        Self { cause: Cause::Unmatched, ..wrong_protocol("its replies do not match the requests") }
     }
 
     pub(crate) fn with_effect(self, effect: Effect) -> Self {
@@ -62,7 +74,7 @@ impl Failure {
     }
 
     pub(crate) fn to_error(&self, node: &Arc<str>) -> NodeError {
-        let Self { kind, effect, detail } = self.clone();
+        let Self { kind, effect, detail, .. } = self.clone();
         NodeError::new(node, kind, effect, detail)
     }
 }

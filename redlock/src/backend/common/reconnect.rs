@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures::future::{Either, select};
 use tokio::sync::{Notify, watch};
 
-use super::failure::{Failure, UNMATCHED};
+use super::failure::{Cause, Failure};
 use super::task::within;
 use crate::env::Env;
 use crate::node::{NodeErrorKind, NodeFuture};
@@ -223,10 +223,10 @@ pub(crate) async fn keep_connected<S, F: Future<Output = Failure>>(
     }
 }
 
-/// Runs a connection, and a second one at once if the first has ended with [`UNMATCHED`].
+/// Runs a connection, and a second one at once if the first has ended with [`Cause::Unmatched`].
 pub(crate) async fn confirm_unmatched<F: Future<Output = Failure>>(connection: impl Fn() -> F) -> Failure {
     let failure = connection().await;
-    if failure.detail.contains(UNMATCHED) { connection().await } else { failure }
+    if failure.cause == Cause::Unmatched { connection().await } else { failure }
 }
 
 /// Whether a restart of the server causes such a failure. An early attempt does not help against a wrong password.

@@ -15,7 +15,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::codec::{Command, Commands, Decoder, Pipeline, Response, SETTINGS};
 use super::failure;
 use crate::backend::common::dial::Stream;
-use crate::backend::common::failure::{Failure, UNMATCHED};
+use crate::backend::common::failure::Failure;
 use crate::backend::common::reconnect::Control;
 use crate::env::Env;
 use crate::id::Instant;
@@ -204,7 +204,7 @@ impl Inbox {
             let (Some(asked), Some(expected)) = (asked, self.expected.front_mut()) else {
                 return Err(match self.has_seen_id {
                     true => Failure::reply_mismatch(),
-                    false => failure::protocol_error(UNMATCHED),
+                    false => Failure::unmatched(failure::protocol_error),
                 });
             };
             self.reply_count.fetch_add(1, Ordering::AcqRel);

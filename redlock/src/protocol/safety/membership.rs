@@ -18,7 +18,7 @@ mod strays;
 #[cfg(test)]
 mod tests;
 
-use super::restart::{self, Agreed, ConfigMismatch, ObservedNode, Step};
+use super::restart::{self, Agreed, ConfigMismatch, NodeSets, ObservedNode, Step};
 use crate::id::{Marker, Members, MemoryStatus, NodeSetConfig, Roster};
 use crate::protections::Protections;
 pub(crate) use servers::{ServerHistory, same_server};
@@ -119,7 +119,7 @@ pub(crate) fn judge(
     list: &[Entry<'_>],
     on: &Protections,
 ) -> Judgement {
-    let has_epochs = on.node_set_epoch();
+    let sets = NodeSets::of(on);
     let has_returned = |entry: &Entry<'_>| entry.history.has_returned(entry.seen.status.incarnation(), on);
     let mut seen: Vec<_> =
         list.iter().map(|entry| if has_returned(entry) { UNREACHABLE } else { entry.seen }).collect();
@@ -129,8 +129,8 @@ pub(crate) fn judge(
     for node in (0..list.len()).filter(|&node| strays[node].is_some()) {
         seen[node] = UNREACHABLE;
     }
-    let with_strangers = restart::agree(wanted, &seen, has_epochs);
-    let own_steps = restart::steps(&seen, with_strangers, has_epochs);
+    let with_strangers = restart::agree(wanted, &seen, sets);
+    let own_steps = restart::steps(&seen, with_strangers, sets);
 
     let needs_roster = on.roster() && own_steps.iter().any(|&step| step != Step::Rest);
     let roster = needs_roster.then(|| merged(with_strangers.ours.fleet, list));
@@ -150,13 +150,13 @@ pub(crate) fn judge(
         }
     }
 
-    let mut agreed = restart::agree(wanted, &seen, has_epochs);
+    let mut agreed = restart::agree(wanted, &seen, sets);
     if mixed.is_some()
         || (needs_roster && members.is_none() && may_have_unread_roster(agreed.ours.fleet, list))
     {
         agreed.marks = None;
     }
-    let steps = restart::steps(&seen, agreed, has_epochs);
+    let steps = restart::steps(&seen, agreed, sets);
     let decide = |(node, entry): (usize, &Entry<'_>)| {
         let step = match (entry.seen.status, strays[node], own_steps[node]) {
             (_, Some(Stray::Mixed(mismatch)), _) => Step::Foreign(mismatch),

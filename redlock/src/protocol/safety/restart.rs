@@ -15,11 +15,26 @@ mod tests;
 use std::time::Duration;
 
 use crate::id::{MemoryStatus, NodeSetConfig, Stage};
+use crate::protections::Protections;
 
 pub(crate) use floors::{LONGEST_SPAN, floor, provisional_floor};
 pub(crate) use guard::{NodeTiming, RestartGuard, micros};
 pub(crate) use max_ttl::{DEFAULT_MAX_TTL, MaxTtlSource, Risk, ShortQuarantines};
 use settings::Support;
+
+/// Whether the numbers of node sets are compared.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum NodeSets {
+    Compared,
+    /// The safeguard `node_set_epoch` is switched off.
+    Ignored,
+}
+
+impl NodeSets {
+    pub(crate) fn of(on: &Protections) -> Self {
+        if on.node_set_epoch() { Self::Compared } else { Self::Ignored }
+    }
+}
 
 /// The known state of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -102,7 +117,7 @@ pub(crate) struct Agreed {
 /// Nodes out of quarantine decide about the fleet. If there are none, clients that start at the same time
 /// agree on the smallest fleet number; nodes in quarantine have enough time to join it. During a change of
 /// the node set, new markers get the furthest stage at which this client may still work.
-pub(crate) fn agree(wanted: NodeSetConfig, seen: &[ObservedNode], has_epochs: bool) -> Agreed {
+pub(crate) fn agree(wanted: NodeSetConfig, seen: &[ObservedNode], sets: NodeSets) -> Agreed {
     let admitted: Vec<_> = seen.iter().filter_map(|seen| seen.status.admitted()).collect();
     let others = seen.iter().filter(|seen| !seen.status.may_grant()).filter_map(|seen| seen.status.stored());
     let others: Vec<_> = others.collect();
@@ -113,12 +128,12 @@ pub(crate) fn agree(wanted: NodeSetConfig, seen: &[ObservedNode], has_epochs: bo
         return Agreed { ours: wanted, marks: (replied > seen.len() / 2).then_some(wanted) };
     };
     let ours = NodeSetConfig { fleet, ..wanted };
-    if Support::of(&ours, seen, has_epochs) == Support::Opposed {
+    if Support::of(&ours, seen, sets) == Support::Opposed {
         return Agreed { ours, marks: None };
     }
     let known = || admitted.iter().chain(&others).filter(|config| config.fleet == fleet);
-    let mismatches = || known().filter_map(|config| mismatch(config, &ours, has_epochs));
-    let fitting = known().filter(|config| mismatch(config, &ours, has_epochs).is_none());
+    let mismatches = || known().filter_map(|config| mismatch(config, &ours, sets));
+    let fitting = known().filter(|config| mismatch(config, &ours, sets).is_none());
     let furthest = fitting.max_by_key(|config| (config.epoch, config.stage != Stage::Settled));
     let marks = match furthest {
         _ if mismatches().any(|mismatch| matches!(mismatch, ConfigMismatch::Replaced { .. })) => None,
@@ -136,10 +151,10 @@ pub(crate) fn most_frequent(known: &[NodeSetConfig]) -> Option<u64> {
     known.iter().max_by_key(rank).map(|config| config.fleet)
 }
 
-/// The step for each node. `has_epochs` says whether the numbers of node sets are compared.
-pub(crate) fn steps(seen: &[ObservedNode], agreed: Agreed, has_epochs: bool) -> Vec<Step> {
-    let support = Support::of(&agreed.ours, seen, has_epochs);
-    let decide = |seen: &ObservedNode| match (step(seen.status, agreed, has_epochs), agreed.marks) {
+/// The step for each node.
+pub(crate) fn steps(seen: &[ObservedNode], agreed: Agreed, sets: NodeSets) -> Vec<Step> {
+    let support = Support::of(&agreed.ours, seen, sets);
+    let decide = |seen: &ObservedNode| match (step(seen.status, agreed, sets), agreed.marks) {
         (Step::Foreign(mismatch), Some(ours)) if support.overrules(seen.status, mismatch, &ours) => {
             Step::Quarantine(ours)
         }
@@ -149,19 +164,19 @@ pub(crate) fn steps(seen: &[ObservedNode], agreed: Agreed, has_epochs: bool) -> 
 }
 
 /// The step for a node, by its own marker alone.
-fn step(status: MemoryStatus, agreed: Agreed, has_epochs: bool) -> Step {
+fn step(status: MemoryStatus, agreed: Agreed, sets: NodeSets) -> Step {
     let Agreed { ours, marks } = agreed;
     match status {
         MemoryStatus::Unguarded | MemoryStatus::Unknown => Step::Rest,
         // The previous configuration outlives the memory. A client with other settings must not start the
         // node anew.
         MemoryStatus::Unmarked(earlier) => {
-            match earlier.and_then(|earlier| mismatch(&earlier, &ours, has_epochs)) {
+            match earlier.and_then(|earlier| mismatch(&earlier, &ours, sets)) {
                 Some(ConfigMismatch::Fleet { .. }) | None => marks.map_or(Step::Wait, Step::Quarantine),
                 Some(mismatch) => Step::Foreign(mismatch),
             }
         }
-        MemoryStatus::Marked(marker) => match (mismatch(&marker.charter, &ours, has_epochs), marker.floor) {
+        MemoryStatus::Marked(marker) => match (mismatch(&marker.charter, &ours, sets), marker.floor) {
             (Some(ConfigMismatch::Fleet { .. }), None) => marks.map_or(Step::Wait, Step::Join),
             // A client with a replaced list has founded this fleet. No change of our node set moves the node.
             (Some(ConfigMismatch::Behind { theirs, .. }), Some(_)) if marker.charter.fleet != ours.fleet => {
@@ -175,11 +190,11 @@ fn step(status: MemoryStatus, agreed: Agreed, has_epochs: bool) -> Step {
     }
 }
 
-fn mismatch(theirs: &NodeSetConfig, ours: &NodeSetConfig, has_epochs: bool) -> Option<ConfigMismatch> {
+fn mismatch(theirs: &NodeSetConfig, ours: &NodeSetConfig, sets: NodeSets) -> Option<ConfigMismatch> {
     let fleets = (theirs.fleet, ours.fleet);
     let other_fleet =
         (fleets.0 != fleets.1).then_some(ConfigMismatch::Fleet { theirs: fleets.0, ours: fleets.1 });
-    mismatch_except_fleet(theirs, ours, has_epochs).or(other_fleet)
+    mismatch_except_fleet(theirs, ours, sets).or(other_fleet)
 }
 
 /// Why a vote that was given under the configuration `theirs` does not count for a client with `ours`,
@@ -190,7 +205,7 @@ fn mismatch(theirs: &NodeSetConfig, ours: &NodeSetConfig, has_epochs: bool) -> O
 pub(crate) fn mismatch_except_fleet(
     theirs: &NodeSetConfig,
     ours: &NodeSetConfig,
-    has_epochs: bool,
+    sets: NodeSets,
 ) -> Option<ConfigMismatch> {
     if theirs.max_ttl != ours.max_ttl {
         return Some(ConfigMismatch::MaxTtl { theirs: theirs.max_ttl, ours: ours.max_ttl });
@@ -198,7 +213,7 @@ pub(crate) fn mismatch_except_fleet(
     let (number, own) = (theirs.epoch, ours.epoch);
     let (nodes, quorum) = match theirs.stage {
         Stage::Open { nodes, quorum } if number == own.saturating_add(1) => (nodes, quorum),
-        _ if number == own || !has_epochs => (theirs.nodes, theirs.quorum),
+        _ if number == own || sets == NodeSets::Ignored => (theirs.nodes, theirs.quorum),
         _ if number > own => return Some(ConfigMismatch::Replaced { theirs: number, ours: own }),
         _ => return Some(ConfigMismatch::Behind { theirs: number, ours: own }),
     };

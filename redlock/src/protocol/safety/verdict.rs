@@ -9,7 +9,7 @@ mod tests;
 use super::admit::Membership;
 use super::fleet::{Candidate, Home, Leases, ProbedMarker};
 use super::membership::{self, Entry, Judgement, RosterCopy, ServerHistory};
-use super::restart::{ConfigMismatch, ObservedNode, RestartGuard, mismatch_except_fleet};
+use super::restart::{ConfigMismatch, NodeSets, ObservedNode, RestartGuard, mismatch_except_fleet};
 use crate::id::{Incarnation, Instant, Members, MemoryStatus, NodeSetConfig, Roster};
 
 /// The incarnation and the configuration in the marker under which a node has replied.
@@ -104,7 +104,7 @@ impl Verdicts {
     pub(crate) fn of(&self, node: usize, marker_id: Option<MarkerId>, now: Instant) -> Membership {
         let (subject, RestartGuard { wanted, on, .. }) = (self.subject(marker_id), &self.guard);
         let by_marker =
-            marker_id.and_then(|(_, theirs)| mismatch_except_fleet(&theirs, wanted, on.node_set_epoch()));
+            marker_id.and_then(|(_, theirs)| mismatch_except_fleet(&theirs, wanted, NodeSets::of(on)));
         match (self.nodes[node].verdict, by_marker, self.mixed) {
             (Verdict::Excluded(judged, mismatch), ..) if judged == subject => Membership::Excluded(mismatch),
             (_, Some(mismatch), _) => Membership::Excluded(mismatch),

@@ -15,7 +15,7 @@ use super::matching::{Arrival, Awaited, Mismatch, Sent};
 use super::queue::Waiting;
 use super::{Connection, Outcome, resp};
 use crate::backend::common::dial::ReadHalf;
-use crate::backend::common::failure::{Failure, UNMATCHED};
+use crate::backend::common::failure::Failure;
 use crate::backend::redis::failure::{
     closed_early, is_closed, is_final, is_for, not_redis, of_io, refused_command, server_error,
 };
@@ -70,7 +70,7 @@ impl Reader {
                 refused_command("the connection", &last_words)
             }
             End::Mismatch(Mismatch { has_seen_id: true }) => Failure::reply_mismatch(),
-            End::Mismatch(_) => not_redis(UNMATCHED),
+            End::Mismatch(_) => Failure::unmatched(not_redis),
             End::Nonsense(why) => not_redis(why),
             End::Closed if connection.replies() == 0 => closed_early("no reply to any request"),
             End::Closed => Failure::new(NodeErrorKind::Unreachable, "the server closed the connection"),

@@ -7,7 +7,7 @@ use super::{Obstacle, ObstacleKind};
 use crate::id::{Marker, MemoryStatus, NodeSetConfig, Stage};
 use crate::node::NodeErrorKind;
 use crate::protocol::Quorum;
-use crate::protocol::safety::restart::{self, ObservedNode, Step};
+use crate::protocol::safety::restart::{self, NodeSets, ObservedNode, Step};
 
 /// Whether the nodes were in use before their present state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -48,10 +48,9 @@ impl NodeSnapshot {
 
     /// The node as the monitor would see it. `failure` is the kind of its error, if it has one.
     fn observed(&self, failure: Option<NodeErrorKind>, wanted: &NodeSetConfig) -> ObservedNode {
-        let is_opposed = self
-            .status
-            .stored()
-            .is_some_and(|theirs| restart::mismatch_except_fleet(&theirs, wanted, true).is_some());
+        let is_opposed = self.status.stored().is_some_and(|theirs| {
+            restart::mismatch_except_fleet(&theirs, wanted, NodeSets::Compared).is_some()
+        });
         match failure {
             None | Some(NodeErrorKind::Clock) if self.status != MemoryStatus::Unknown => {
                 ObservedNode { status: self.status, counter_bound: Some(0) }
@@ -104,9 +103,9 @@ impl FleetSnapshot {
 
     /// A node that the monitor would admit or confirm after the time `at`, with its new marker.
     fn next_admission(&self, quorum: Quorum, seen: &[ObservedNode], at: Duration) -> Option<(usize, Marker)> {
-        let agreed = restart::agree(self.wanted, seen, true);
+        let agreed = restart::agree(self.wanted, seen, NodeSets::Compared);
         agreed.marks?;
-        let steps = restart::steps(seen, agreed, true);
+        let steps = restart::steps(seen, agreed, NodeSets::Compared);
         self.nodes.iter().enumerate().filter(|(_, node)| node.is_clock_trusted).find_map(|(index, node)| {
             let MemoryStatus::Marked(marker) = seen[index].status else { return None };
             let is_late = match (steps[index], node.obstacle()) {

@@ -12,7 +12,7 @@
 use super::{Entry, is_duplicate, members_of, merged};
 use crate::id::{Members, NodeSetConfig, Roster};
 use crate::protections::Protections;
-use crate::protocol::safety::restart::{self, Agreed, ConfigMismatch, ObservedNode, Step};
+use crate::protocol::safety::restart::{self, Agreed, ConfigMismatch, NodeSets, ObservedNode, Step};
 
 /// A node of another fleet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,7 +42,7 @@ pub(super) fn find(
     let prevailing = prevailing_in_division(wanted, list, seen, &known, on);
     let Some(fleet) = prevailing.or_else(|| deciding_fleet(wanted, home, &known, on)) else { return strays };
     let ours = NodeSetConfig { fleet, ..wanted };
-    let steps = restart::steps(&known, Agreed { ours, marks: Some(ours) }, on.node_set_epoch());
+    let steps = restart::steps(&known, Agreed { ours, marks: Some(ours) }, NodeSets::of(on));
     for (node, entry) in list.iter().enumerate() {
         let Some(theirs) = known[node].status.stored().filter(|theirs| theirs.fleet != fleet) else {
             continue;
@@ -117,9 +117,8 @@ fn deciding_fleet(
     known: &[ObservedNode],
     on: &Protections,
 ) -> Option<u64> {
-    let fits = |theirs: &NodeSetConfig| {
-        restart::mismatch_except_fleet(theirs, &wanted, on.node_set_epoch()).is_none()
-    };
+    let fits =
+        |theirs: &NodeSetConfig| restart::mismatch_except_fleet(theirs, &wanted, NodeSets::of(on)).is_none();
     let fleets =
         || known.iter().filter_map(|seen| seen.status.admitted()).filter(fits).map(|theirs| theirs.fleet);
     let has_quorum = |&fleet: &u64| {

@@ -186,7 +186,7 @@ fn second_fleet_loses_a_tie_with_a_later_set() {
     let founded = NodeSetConfig { fleet: 0, nodes: 1, quorum: 1, ..config() };
     let states = [marked(1, founded, Some(1)), marked(2, current, Some(1)), marked(3, current, None)];
     let seen = states.map(|status| ObservedNode { status, counter_bound: None });
-    let steps = restart::steps(&seen, restart::agree(current, &seen, true), true);
+    let steps = restart::steps(&seen, restart::agree(current, &seen, NodeSets::Compared), NodeSets::Compared);
     let second_fleet = Step::Foreign(ConfigMismatch::SecondFleet { fleet: 0, theirs: 0 });
     assert_eq!(steps, [second_fleet, Step::Rest, Step::Wait]);
 }

@@ -3,7 +3,7 @@
 //! A quorum stores each valid token. So one of any N - quorum + 1 other nodes that have forgotten nothing stores
 //! it. Such a node is a *witness* once it has reported its counter bound. The floor is the greatest counter bound of all nodes.
 
-use super::{Agreed, ObservedNode, mismatch};
+use super::{Agreed, NodeSets, ObservedNode, mismatch};
 use crate::id::{MemoryStatus, NodeSetConfig, Stage};
 use crate::protocol::Quorum;
 use crate::protocol::safety::lease::MOST_HANDOFF;
@@ -84,7 +84,10 @@ fn others(node: usize, seen: &[ObservedNode]) -> impl Iterator<Item = &ObservedN
 pub(crate) fn provisional_floor(node: usize, seen: &[ObservedNode], agreed: Agreed) -> Option<u64> {
     let serves_us = |seen: &ObservedNode| {
         seen.counter_bound.is_some()
-            && seen.status.admitted().is_some_and(|theirs| mismatch(&theirs, &agreed.ours, true).is_none())
+            && seen
+                .status
+                .admitted()
+                .is_some_and(|theirs| mismatch(&theirs, &agreed.ours, NodeSets::Compared).is_none())
     };
     if agreed.marks.is_none() || !others(node, seen).any(serves_us) {
         return None;

@@ -3,7 +3,7 @@
 //! Admitted nodes decide. If there are none, the largest `maxExpiration` wins, because a quarantine that is
 //! too long is safe.
 
-use super::{ConfigMismatch, ObservedNode, mismatch_except_fleet};
+use super::{ConfigMismatch, NodeSets, ObservedNode, mismatch_except_fleet};
 use crate::id::{MemoryStatus, NodeSetConfig, Stage};
 
 /// The support in the markers for a client's `maxExpiration`, number of nodes and quorum.
@@ -29,7 +29,7 @@ impl Support {
     /// | Some are equal and none is other. Admitted shorter ones do not outnumber the equal ones | `Leading` |
     /// | Some are shorter or other | `Opposed` |
     /// | Otherwise | `Open` |
-    pub(super) fn of(ours: &NodeSetConfig, seen: &[ObservedNode], has_epochs: bool) -> Self {
+    pub(super) fn of(ours: &NodeSetConfig, seen: &[ObservedNode], sets: NodeSets) -> Self {
         let statuses = || seen.iter().map(|seen| seen.status);
         let mut deciding: Vec<_> = statuses()
             .filter_map(MemoryStatus::admitted)
@@ -41,7 +41,7 @@ impl Support {
         }
         let (mut equal, mut shorter, mut other) = (0_usize, 0_usize, 0_usize);
         for theirs in &deciding {
-            match mismatch_except_fleet(theirs, ours, has_epochs) {
+            match mismatch_except_fleet(theirs, ours, sets) {
                 None => equal += 1,
                 Some(ConfigMismatch::MaxTtl { theirs, ours }) if theirs < ours => shorter += 1,
                 Some(ConfigMismatch::MaxTtl { .. } | ConfigMismatch::Size { .. }) => other += 1,

@@ -22,11 +22,11 @@ fn seen(status: MemoryStatus, counter_bound: Option<u64>) -> ObservedNode {
 
 fn agree(wanted: NodeSetConfig, statuses: &[MemoryStatus]) -> Agreed {
     let seen: Vec<_> = statuses.iter().map(|&status| seen(status, None)).collect();
-    super::agree(wanted, &seen, true)
+    super::agree(wanted, &seen, NodeSets::Compared)
 }
 
 fn step(status: MemoryStatus, ours: NodeSetConfig) -> Step {
-    super::step(status, Agreed { ours, marks: Some(ours) }, true)
+    super::step(status, Agreed { ours, marks: Some(ours) }, NodeSets::Compared)
 }
 
 #[test]
@@ -87,7 +87,11 @@ fn client_accepts_its_own_and_the_open_set() {
         // This client's list lacks nodes.
         (new.at(OPEN), set(4, 3), false),
     ] {
-        assert_eq!(mismatch_except_fleet(&theirs, &ours, true).is_none(), fits, "{theirs:?} for {ours:?}");
+        assert_eq!(
+            mismatch_except_fleet(&theirs, &ours, NodeSets::Compared).is_none(),
+            fits,
+            "{theirs:?} for {ours:?}"
+        );
     }
 }
 
@@ -104,7 +108,7 @@ fn new_markers_get_the_furthest_stage() {
     assert_eq!(marks(new, &[old, old, new.at(OPEN)]), Some(new.at(OPEN)));
     assert_eq!(marks(new, &[old, new.at(Stage::Closed), new]), Some(new.at(Stage::Closed)));
     let agreed = agree(old, &[is_at(new), is_at(new), MemoryStatus::Unmarked(None)]);
-    assert_eq!(super::step(MemoryStatus::Unmarked(None), agreed, true), Step::Wait);
+    assert_eq!(super::step(MemoryStatus::Unmarked(None), agreed, NodeSets::Compared), Step::Wait);
 }
 
 fn settled(nodes: u32) -> Agreed {
@@ -218,7 +222,7 @@ fn longest_max_ttl_wins_before_admission() {
     let nodes = [short, short, long].map(quarantined);
     assert_eq!(MaxTtlSource::Nodes.read(&nodes).unwrap().get(), long.max_ttl);
     assert_eq!(agree(short, &nodes).marks, None);
-    let steps = steps(&nodes.map(|node| seen(node, None)), agree(long, &nodes), true);
+    let steps = steps(&nodes.map(|node| seen(node, None)), agree(long, &nodes), NodeSets::Compared);
     assert_eq!(steps, [Step::Quarantine(long), Step::Quarantine(long), Step::Wait]);
 }
 
@@ -227,7 +231,7 @@ fn admitted_foreign_node_is_left_alone() {
     let ours = set(0, 3);
     let stranger = NodeSetConfig { fleet: 2, max_ttl: Duration::from_secs(5), ..ours };
     let nodes = [stranger, ours, ours].map(is_at);
-    let steps = steps(&nodes.map(|node| seen(node, None)), agree(ours, &nodes), true);
+    let steps = steps(&nodes.map(|node| seen(node, None)), agree(ours, &nodes), NodeSets::Compared);
     assert!(matches!(steps[..], [Step::Foreign(_), Step::Rest, Step::Rest]), "{steps:?}");
 }
 
@@ -248,8 +252,9 @@ fn wrong_markers_give_way_as_the_table_says() {
         (with_ttl(5).at(Stage::Closed), None, false, false),
     ] {
         let status = MemoryStatus::Marked(Marker::new(Incarnation::new(1), theirs, 0, floor));
-        let overrules =
-            |support: Support| support.overrules(status, mismatch(&theirs, &ours, true).unwrap(), &ours);
+        let overrules = |support: Support| {
+            support.overrules(status, mismatch(&theirs, &ours, NodeSets::Compared).unwrap(), &ours)
+        };
         let found = [Support::Majority, Support::Leading, Support::Open, Support::Opposed].map(overrules);
         assert_eq!(found, [to_majority, to_leading, false, false], "{status:?}");
     }
@@ -264,9 +269,14 @@ fn guard() -> RestartGuard {
 fn admission_needs_a_trusted_clock_and_later_counter_bounds() {
     let seen =
         [None, Some(1), Some(1), Some(1), Some(1)].map(|floor| seen(marked(5, floor), Some(70))).to_vec();
-    let agreed = super::agree(config_of(5), &seen, true);
-    let judgement =
-        Judgement { steps: steps(&seen, agreed, true), seen, agreed, exclusions: vec![None; 5], mixed: None };
+    let agreed = super::agree(config_of(5), &seen, NodeSets::Compared);
+    let judgement = Judgement {
+        steps: steps(&seen, agreed, NodeSets::Compared),
+        seen,
+        agreed,
+        exclusions: vec![None; 5],
+        mixed: None,
+    };
     let mark = |timing| {
         Some(guard().next_mark(0, marked(5, None), &judgement, timing, || Incarnation::new(2))?.mark)
     };

@@ -90,8 +90,9 @@ fn two_nodes_with_one_instance_are_one_server() {
     let with =
         |number, instance: &str| node(number, |identity, _| identity.instance = Some(instance.to_owned()));
     let errors = found(&[with(0, "a"), with(1, "b"), with(2, "a")], Severity::Error);
-    let expected = "n0 and n2 are the same server -> every node must be a separate server";
-    assert!(matches!(&errors[..], [error] if error.starts_with(expected) && error.contains("etcd://A,B,C")));
+    let expected = "n0 and n2 are the same server -> every node must be a separate server, and the members of one \
+                    ensemble share one URL: etcd://A,B,C or zookeeper://A,B,C/PATH";
+    assert_eq!(errors, [expected]);
 }
 
 #[test]
