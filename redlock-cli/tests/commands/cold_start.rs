@@ -18,6 +18,7 @@ on_every_redis!(
     library_locks_in_three_round_trips,
     command_locks_in_three_round_trips,
     restarted_node_counts_in_seven_round_trips,
+    settings_are_read_between_two_process_ids,
 );
 
 /// Lets a client send a whole pipeline before its first reply.
@@ -31,6 +32,8 @@ struct Counter {
     connections: HashMap<u64, (Vec<u32>, usize)>,
     /// The round trip of each request for the lock.
     of_lock: Vec<u32>,
+    /// The commands INFO and CONFIG, in order.
+    reads: Vec<String>,
 }
 
 struct Fixture {
@@ -48,12 +51,15 @@ impl Fixture {
         let counter = Arc::<Mutex<Counter>>::default();
         let shared = Arc::clone(&counter);
         network.observe(move |message| {
-            let Counter { connections, of_lock } = &mut *shared.lock().unwrap();
+            let Counter { connections, of_lock, reads } = &mut *shared.lock().unwrap();
             let (requests, replies) = connections.entry(message.connection).or_default();
             match (&message.reply, message.stage) {
                 (None, Stage::Received) => {
                     let round_trip = requests[..*replies].last().unwrap_or(&0) + 1;
                     requests.push(round_trip);
+                    if let name @ ("INFO" | "CONFIG") = &*message.command.name {
+                        reads.push(format!("{name} {}", message.command.arguments.join(" ")));
+                    }
                     if message.command.arguments.get(2).is_some_and(|key| key == "redlock:job") {
                         of_lock.push(round_trip);
                     }
@@ -125,4 +131,14 @@ fn restarted_node_counts_in_seven_round_trips(redis: RedisKind) {
     };
     let round_trips = poll(LIMIT, attempt, |&trips| trips <= 7);
     assert!(round_trips <= 7, "{round_trips} round trips");
+}
+
+/// A proxy may lead the connection to another process between any two commands.
+fn settings_are_read_between_two_process_ids(redis: RedisKind) {
+    let fixture = Fixture::start(redis);
+    fixture.counter.lock().unwrap().reads.clear();
+    let _locks = fixture.builder().build_blocking().unwrap();
+    let reads = fixture.counter.lock().unwrap().reads.join(", ");
+    assert!(reads.starts_with("INFO server") && reads.ends_with("INFO server"), "{reads}");
+    assert!(reads.contains("CONFIG GET"), "{reads}");
 }

@@ -45,8 +45,8 @@ pub(super) struct Preview {
 }
 
 /// The commands that an examination sends only if they are permitted.
-fn optional_commands() -> Vec<Vec<Value>> {
-    vec![
+fn optional_commands() -> [Vec<Value>; 2] {
+    [
         vec!["CONFIG".into(), "GET".into(), SETTINGS[0].into()],
         vec!["ACL".into(), "GETUSER".into(), "default".into()],
     ]
@@ -54,7 +54,13 @@ fn optional_commands() -> Vec<Vec<Value>> {
 
 /// Asks for the permissions of a [`Preview`]. Loads no script, and touches no key.
 pub(super) async fn permissions(connection: &Connection) -> Option<Checked> {
-    check::read(&check::call(connection, &hash_of(SCRIPT), None, &optional_commands()).await.ok()?)
+    // Without a login, a server closes the connection at a command of more than ten words. One call would have eleven.
+    let hash = hash_of(SCRIPT);
+    let [config, acl] = optional_commands()
+        .map(|command| connection.command("EVALSHA", check::arguments(&hash, None, &[command])));
+    let (config, acl) = join(config, acl).await;
+    let (config, acl) = (check::read(&config.ok()?)?, check::read(&acl.ok()?)?);
+    Some(Checked { refusal: None, may: config.may.zip(acl.may).map(|(config, acl)| [config, acl].concat()) })
 }
 
 /// Takes the readings of a [`Preview`]. All commands are sent at the first poll.
@@ -104,7 +110,8 @@ async fn complete_preview(core: &Core, session: &Session) -> Result<(Vec<ClockRe
         }
         Some(Preview { clocks, permissions, .. }) => (clocks, CheckResult::ScriptReply(permissions)),
         None => {
-            let check = check::check(connection, server, rights::main_key(&core.config), optional_commands());
+            let check =
+                check::check(connection, server, rights::main_key(&core.config), optional_commands().into());
             let (first, permissions) = join(clock(), check).await;
             ([first?, clock().await?], permissions?)
         }

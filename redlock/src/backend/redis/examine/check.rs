@@ -85,10 +85,10 @@ pub(super) async fn check(
 ) -> Result<CheckResult, Failure> {
     let (key, commands) = (&key, &commands);
     let run = |hash| async move {
-        match call(connection, &hash, Some(key.clone()), commands).await {
+        match connection.command("EVALSHA", arguments(&hash, Some(key.clone()), commands)).await {
             // The key is forbidden, or belongs to another master. The permissions can be checked without it.
             Err(failure) if matches!(failure.kind, NodeErrorKind::Denied | NodeErrorKind::Moved) => {
-                call(connection, &hash, None, commands).await
+                connection.command("EVALSHA", arguments(&hash, None, commands)).await
             }
             reply => reply,
         }
@@ -112,19 +112,15 @@ pub(super) async fn check(
     }
 }
 
-pub(super) async fn call(
-    connection: &Connection,
-    hash: &Str,
-    key: Option<Value>,
-    commands: &[Vec<Value>],
-) -> Result<Resp3Frame, Failure> {
+/// The arguments of EVALSHA.
+pub(super) fn arguments(hash: &Str, key: Option<Value>, commands: &[Vec<Value>]) -> Vec<Value> {
     let mut all: Vec<Value> = vec![hash.clone().into(), i64::from(key.is_some()).into()];
     all.extend(key);
     for words in commands {
         all.push(i64::try_from(words.len()).unwrap_or(0).into());
         all.extend_from_slice(words);
     }
-    connection.command("EVALSHA", all).await
+    all
 }
 
 pub(super) fn read(frame: &Resp3Frame) -> Option<Checked> {

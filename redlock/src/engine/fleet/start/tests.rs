@@ -193,3 +193,25 @@ fn silent_unknown_address_does_not_prevent_the_start() {
     world.links[3].hang();
     assert!(world.can_lock(&world.sim.block_on(world.builder_of(1..4).build()).unwrap()));
 }
+
+#[test]
+fn start_probes_again_only_after_a_marker_has_changed() {
+    let probes_beside = |max_ttl: Option<Duration>| {
+        let world = World::with_fleets();
+        for link in &world.links[1..3] {
+            link.next(Op::Probe, Fault::delay(Duration::from_secs(1), Duration::ZERO));
+        }
+        let operator = world.servers[1..3].iter().cloned().fold(world.builder_of(0..1), LocksBuilder::node);
+        let change = async {
+            world.sim.sleep(Duration::from_millis(100)).await;
+            if let Some(max_ttl) = max_ttl {
+                operator.max_ttl(max_ttl).init().await.unwrap();
+            }
+        };
+        let _locks =
+            world.sim.block_on(futures::future::join(world.builder_of(0..3).build(), change)).0.unwrap();
+        world.links[1].log().iter().filter(|event| event.op == Op::Probe).count()
+    };
+    assert_eq!(probes_beside(None), 1);
+    assert_eq!(probes_beside(Some(Duration::from_secs(90))), 2);
+}

@@ -92,6 +92,7 @@ fn malformed_preflight_replies_become_findings() {
             server.be_honest();
             let node = start(&server, &env);
             ends(&env, "connecting", Arc::clone(&node).probe()).unwrap();
+            ends(&env, "discarding the handshake's readings", Arc::clone(&node).probe()).unwrap();
             server.on(command, Deed::Replace(lie));
             let _ = ends(&env, command, Arc::clone(&node).examine());
         }

@@ -166,3 +166,17 @@ fn server_that_is_no_independent_master_is_reported() {
     );
     assert!(text.contains("cluster-enabled no"), "{text}");
 }
+
+/// The handshake reads the settings only if an earlier client has loaded the scripts.
+#[test]
+fn later_clients_find_a_changed_setting() {
+    let server = RedisServer::start().unwrap();
+    drop(build([server.url()]));
+    let client = builder([server.url()]);
+    let nodes = block_on(client.look()).unwrap();
+    set(&server, "maxmemory", "100mb");
+    set(&server, "maxmemory-policy", "allkeys-lru");
+    let report = block_on(client.preflight(&nodes)).unwrap();
+    let evicts = only(&report, Severity::Error, |kind| matches!(kind, FindingKind::Evicts { .. }));
+    assert!(refused(client).0.iter().any(|found| found.to_string() == evicts.to_string()));
+}
