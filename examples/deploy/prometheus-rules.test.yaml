@@ -33,6 +33,7 @@ tests:
       - {series: 'redlock_election_ends_total{job="a", instance="1", election="e", end="expired"}', values: '0x80'}
       - {series: 'redlock_election_overruns_total{job="a", instance="1", election="e"}', values: '0x80'}
       - {series: 'redlock_election_stalls_total{job="a", instance="1", election="e"}', values: '0x80'}
+      - {series: 'redlock_election_work_errors_total{job="a", instance="1", election="e"}', values: '0x20 3x60'}
       - {series: 'redlock_election_failures_total{job="a", instance="1", election="e", reason="busy"}', values: '0+1x80'}
       - {series: 'redlock_election_failures_total{job="a", instance="1", election="e", reason="unavailable"}', values: '0x80'}
     promql_expr_test:
@@ -69,6 +70,7 @@ tests:
       - {series: 'redlock_election_ends_total{job="a", instance="1", election="e", end="expired"}', values: '0x60 1x20'}
       - {series: 'redlock_election_overruns_total{job="a", instance="1", election="e"}', values: '0x60 1x20'}
       - {series: 'redlock_election_stalls_total{job="a", instance="1", election="e"}', values: '0x60 1x20'}
+      - {series: 'redlock_election_work_errors_total{job="a", instance="1", election="e"}', values: '0x40 0+1x40'}
       - {series: 'redlock_election_failures_total{job="a", instance="1", election="e", reason="late"}', values: '0x50 0+1x30'}
     promql_expr_test:
       - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
@@ -96,6 +98,7 @@ tests:
           - {labels: '{alertname="RedlockLeadershipLost"}', value: 1}
           - {labels: '{alertname="RedlockLeaderOverran"}', value: 1}
           - {labels: '{alertname="RedlockLeaderStalled"}', value: 1}
+          - {labels: '{alertname="RedlockLeaderWorkFails"}', value: 1}
           - {labels: '{alertname="RedlockLeaderFlaps"}', value: 1}
           - {labels: '{alertname="RedlockCampaignsFail"}', value: 1}
       - {expr: 'count(ALERTS{alertname="RedlockNodeDown", node="n1"})', eval_time: 19m, exp_samples: [{labels: '{}', value: 1}]}
@@ -284,3 +287,20 @@ tests:
         eval_time: 62m
         exp_samples:
           - {labels: '{alertname="RedlockOnlyTwoNodes"}', value: 1}
+  - name: only the waits for locks count as long
+    interval: 15s
+    input_series:
+      - {series: 'redlock_acquire_wait_seconds_bucket{job="standby", instance="1", le="5"}', values: '0+1x80'}
+      - {series: 'redlock_acquire_wait_seconds_bucket{job="standby", instance="1", le="30"}', values: '0+9x80'}
+      - {series: 'redlock_acquire_wait_seconds_bucket{job="standby", instance="1", le="+Inf"}', values: '0+9x80'}
+      - {series: 'redlock_lock_wait_seconds_bucket{job="standby", instance="1", le="5"}', values: '0+1x80'}
+      - {series: 'redlock_lock_wait_seconds_bucket{job="standby", instance="1", le="30"}', values: '0+1x80'}
+      - {series: 'redlock_lock_wait_seconds_bucket{job="standby", instance="1", le="+Inf"}', values: '0+1x80'}
+      - {series: 'redlock_lock_wait_seconds_bucket{job="slow", instance="1", le="5"}', values: '0+1x80'}
+      - {series: 'redlock_lock_wait_seconds_bucket{job="slow", instance="1", le="30"}', values: '0+9x80'}
+      - {series: 'redlock_lock_wait_seconds_bucket{job="slow", instance="1", le="+Inf"}', values: '0+9x80'}
+    promql_expr_test:
+      - expr: 'group by (alertname, job) (ALERTS{alertstate="firing"})'
+        eval_time: 19m
+        exp_samples:
+          - {labels: '{alertname="RedlockWaitsLong", job="slow"}', value: 1}

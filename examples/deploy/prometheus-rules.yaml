@@ -46,8 +46,11 @@ groups:
           summary: "{{ $labels.instance }} has renewals that reach no quorum"
           description: "A lock is lost unless one of them gets through before its validity ends."
       - alert: RedlockWaitsLong
-        # Adapt the limit to your service.
-        expr: histogram_quantile(0.99, sum by (job, le) (rate(redlock_acquire_wait_seconds_bucket[5m]))) > 5
+        # Adapt the limit to your service. Older clients have only the second metric, which includes campaigns.
+        expr: |
+          histogram_quantile(0.99, sum by (job, le) (
+            rate(redlock_lock_wait_seconds_bucket[5m]) or rate(redlock_acquire_wait_seconds_bucket[5m])
+          )) > 5
         for: 10m
         labels: {severity: ticket}
         annotations:
@@ -192,6 +195,12 @@ groups:
         labels: {severity: ticket}
         annotations:
           summary: "The work of {{ $labels.election }} on {{ $labels.instance }} missed a heartbeat or failed its check"
+      - alert: RedlockLeaderWorkFails
+        expr: sum by (job, election) (increase(redlock_election_work_errors_total[3m])) > 0
+        for: 5m
+        labels: {severity: page}
+        annotations:
+          summary: "The work of {{ $labels.election }} keeps failing"
       - alert: RedlockLeaderFlaps
         # A node change restarts all candidates twice. Raise the limit if you have more than five.
         expr: sum by (job, election) (increase(redlock_election_wins_total[15m])) > 10

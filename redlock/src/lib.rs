@@ -69,7 +69,7 @@
 //! | [`Semaphore`], [`Permit`] | A lock that a few clients hold at the same time, and one of these holds. |
 //! | [`LockGuard`] | A lock that is held. It renews itself; dropping it releases the lock. |
 //! | [`Held`] | A view of a held lock that can be cloned and shared: how long it is valid, and when it is lost. |
-//! | [`Election`] | A candidate for leadership under a name: [`run`](Election::run), [`campaign`](Election::campaign), [`observe`](Election::observe). |
+//! | [`Election`] | A candidate for leadership under a name: [`keep_running`](Election::keep_running), [`campaign`](Election::campaign), [`observe`](Election::observe). |
 //! | [`LockView`] | Who holds a lock according to the nodes, from [`Locks::look`]. [`Holder`] has its host, pid and description. |
 //! | [`preflight`] | Checks of the nodes before locks rely on them: once when `Locks` is built, and by [`Locks::preflight`]. |
 //! | [`lock`], [`set_default`] | One `Locks` for the whole process, for code that is not passed one. |

@@ -22,7 +22,7 @@ mod node_status;
 #[cfg(not(feature = "metrics"))]
 use no_facade as facade;
 
-pub(crate) use acquisition::{AcquisitionSpan, Outcome};
+pub(crate) use acquisition::{AcquisitionSpan, Outcome, Purpose};
 pub(crate) use elections::{CampaignFailure, ElectionMeters};
 pub(crate) use ends::{ReleaseEnd, RenewalEnd};
 #[cfg(any(feature = "redis", feature = "zookeeper", feature = "etcd", feature = "memcached"))]

@@ -1,12 +1,11 @@
 //! Leader election: one of two candidates leads, steps down, and the other one takes over. An observer watches.
 //!
-//! In production each candidate is a process of its own, and only needs `run`.
+//! In production each candidate is a process of its own, and only needs `keep_running`.
 //!
 //! ```sh
 //! cargo run -p redlock-examples --bin leader_election
 //! ```
 
-use std::ops::ControlFlow;
 use std::time::Duration;
 
 use redlock::{Election, Locks, Observation, Term};
@@ -34,19 +33,19 @@ async fn main() -> anyhow::Result<()> {
 
 /// Leads whenever this candidate is elected, until it retires.
 async fn campaign(name: &str, election: &Election) -> anyhow::Result<()> {
-    election.run(|term| lead(name, term)).await?;
+    election.keep_running(|term| lead(name, term)).await?;
     println!("{name}: has retired");
     Ok(())
 }
 
-async fn lead(name: &str, term: Term) -> ControlFlow<()> {
+/// After an error, the candidate resigns, lets the other one go first, and campaigns again.
+async fn lead(name: &str, term: Term) -> anyhow::Result<()> {
     println!("{name}: leads");
-    if let Err(error) = term.proclaim(format!("http://{name}.example")).await {
-        println!("{name}: nobody knows my address: {error}");
-    }
+    term.proclaim(format!("http://{name}.example")).await?;
     let mut ticks = tokio::time::interval(Duration::from_millis(100));
     let reason = loop {
         tokio::select! {
+            // This is optional. Work that does not stop by itself is cancelled.
             reason = term.stop_requested() => break reason,
             _ = ticks.tick() => {
                 // The leader works here. It fences reads and writes by `term.epoch()`: see `fenced_postgres`.
@@ -54,7 +53,7 @@ async fn lead(name: &str, term: Term) -> ControlFlow<()> {
         }
     };
     println!("{name}: stops, since {reason}");
-    ControlFlow::Continue(())
+    Ok(())
 }
 
 /// Has each leader step down, and ends the election when both candidates have led.

@@ -2,6 +2,7 @@
 
 #[path = "../../../tests/outside/tests/faults.rs"]
 mod faults;
+mod hang_up;
 mod migrating;
 mod on_memcached;
 mod on_redis;
@@ -11,6 +12,7 @@ mod without_server;
 
 const SOURCES: &str = concat!(
     include_str!("../../../tests/outside/tests/faults.rs"),
+    include_str!("guide/hang_up.rs"),
     include_str!("guide/migrating.rs"),
     include_str!("guide/on_memcached.rs"),
     include_str!("guide/on_redis.rs"),

@@ -1,7 +1,7 @@
 //! Runs instances of the service on the same servers.
 
 use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
+use std::net::{Shutdown, TcpStream};
 use std::process::Command;
 use std::sync::{Arc, mpsc};
 use std::thread;
@@ -9,7 +9,7 @@ use std::thread;
 use redlock::testing::servers::{RedisFleet, RedisServer};
 use redlock_testkit::child::Process;
 use redlock_testkit::network::{Deed, Direction, Network};
-use redlock_testkit::support::{LIMIT, poll};
+use redlock_testkit::support::{LIMIT, eventually, poll, servers_with};
 use rustix::process::Signal;
 
 use crate::client;
@@ -55,8 +55,7 @@ struct Instance {
 }
 
 impl Instance {
-    /// Returns the status, the head and the body of the response.
-    fn ask(&self, method: &str, path: &str, body: &str) -> (u16, String, String) {
+    fn send(&self, method: &str, path: &str, body: &str) -> TcpStream {
         let mut stream = TcpStream::connect(&self.address).unwrap();
         stream.set_read_timeout(Some(LIMIT)).unwrap();
         write!(
@@ -65,8 +64,13 @@ impl Instance {
             body.len()
         )
         .unwrap();
+        stream
+    }
+
+    /// Returns the status, the head and the body of the response.
+    fn ask(&self, method: &str, path: &str, body: &str) -> (u16, String, String) {
         let mut reply = String::new();
-        stream.read_to_string(&mut reply).unwrap();
+        self.send(method, path, body).read_to_string(&mut reply).unwrap();
         let (head, body) = reply.split_once("\r\n\r\n").unwrap();
         (head.split(' ').nth(1).unwrap().parse().unwrap(), head.to_owned(), body.to_owned())
     }
@@ -198,4 +202,49 @@ fn late_write_creates_no_money() {
     });
     assert_eq!([1, 2, 3].map(|account| second.balance(account)), [0, 0, 100]);
     assert_eq!(statuses, [409, 200]);
+}
+
+/// Starts an instance, and a transfer of a whole balance. Returns once its write is held up in the network.
+fn begin_transfer(stage: &Stage) -> (Arc<Network>, Instance, TcpStream) {
+    stage.accounts.command(&["HSET", "account:1", "value", "100"]).unwrap();
+    let network = Arc::new(Network::start(&[stage.accounts.address()], 1).unwrap());
+    let write = hold_writes(&network, 0);
+    let instance = stage.start_instance_on(&format!("redis://{}", network.way(0, 0).reached_at()));
+    let caller = instance.send("POST", "/transfer?from=1&to=2&amount=100", "");
+    write.recv_timeout(LIMIT).unwrap();
+    (network, instance, caller)
+}
+
+#[test]
+fn transfer_outlasts_a_hang_up_and_a_shutdown() {
+    let stage = Stage::new();
+    let second = stage.start_instance();
+    let (network, first, mut caller) = begin_transfer(&stage);
+    caller.shutdown(Shutdown::Write).unwrap();
+    assert_eq!(caller.read(&mut [0]).unwrap(), 0, "the server drops the handler with the connection");
+    first.process.signal(Signal::TERM);
+    eventually("the instance shuts down", || TcpStream::connect(&first.address).is_err());
+
+    let (status, head, _) = second.transfer(1, 2, 100);
+    assert_eq!(status, 409);
+    assert!(head.lines().any(|line| line == "retry-after: 1"), "{head}");
+
+    network.way(0, 0).mend();
+    let output = first.process.finish().exits(0).stdout;
+    assert!(output.contains("locks that others must wait for: 0"), "{output}");
+    assert_eq!(second.transfer(1, 2, 100).2, "the balance is 0\n");
+    assert_eq!(second.balance(2), 100);
+}
+
+#[test]
+fn write_without_a_reply_leaves_the_locks_to_expire() {
+    let stage = Stage::new();
+    let (network, instance, caller) = begin_transfer(&stage);
+    network.way(0, 0).reset();
+    let reply = std::io::read_to_string(caller).unwrap();
+    assert!(reply.starts_with("HTTP/1.1 500") && reply.contains("the outcome is unknown"), "{reply}");
+    instance.stop();
+    for key in ["redlock:account:1", "redlock:account:2"] {
+        assert!(servers_with(&stage.nodes, key) >= 2, "{key}");
+    }
 }

@@ -303,6 +303,11 @@ impl LockGuard {
     pub fn release(self) -> Result<(), ReleaseError> {
         block_on(self.inner.release())
     }
+
+    /// As [`LockGuard::let_expire`](crate::LockGuard::let_expire); does not block.
+    pub fn let_expire(self) {
+        self.inner.let_expire();
+    }
 }
 
 impl Deref for LockGuard {

@@ -12,6 +12,7 @@ mod observe;
 mod priority;
 mod record;
 mod run;
+mod runner;
 mod shared;
 mod term;
 mod view;
@@ -57,8 +58,9 @@ enum Announcement {
 /// A candidate in an election. From [`Locks::election`].
 ///
 /// Of all candidates for a name, in all processes, one leads at a time: the one that holds the lock of that
-/// name. [`run`](Election::run) is the usual way: it campaigns again and again, and calls your work for every
-/// leadership. With [`campaign`](Election::campaign) you control the steps yourself.
+/// name. [`keep_running`](Election::keep_running) is the usual way: it calls your work for every leadership, and
+/// campaigns again after an error. With [`run`](Election::run) the work can end the loop.
+/// With [`campaign`](Election::campaign) you control the steps yourself.
 /// [`leader`](Election::leader) and [`observe`](Election::observe) say who leads, also without a campaign.
 ///
 /// Clones are the same candidate: [`set_eligible`](Election::set_eligible) and [`retire`](Election::retire)
@@ -80,7 +82,7 @@ enum Announcement {
 /// | dropped | what remains |
 /// |---|---|
 /// | [`campaign`](Election::campaign), [`try_campaign`](Election::try_campaign) | Nothing. A leadership that was won is resigned in the background. |
-/// | [`run`](Election::run) | The work is dropped first; then the leadership is resigned in the background. [`health`](Election::health) reports that nobody campaigns. |
+/// | [`keep_running`](Election::keep_running), [`run`](Election::run) | The work is dropped first; then the leadership is resigned in the background. [`health`](Election::health) reports that nobody campaigns. |
 /// | [`Leadership`] | The leadership has ended. It is resigned in the background, without blocking. |
 /// | [`resign`](Leadership::resign) | The leadership has ended. The resignation goes on in the background, and can be requested again. |
 /// | [`proclaim`](Term::proclaim) | Some nodes may show the new value; all of them do after the next renewal. |
@@ -137,7 +139,7 @@ impl Election {
             name: LockName::new(name),
             // No hand-over within this process: the nodes would continue to name the previous candidate as
             // leader.
-            lock: locks.lock(name).handoff(0),
+            lock: locks.lock(name).handoff(0).for_campaigns(),
             ttl: None,
             stop_margin: None,
             grace: None,
@@ -193,7 +195,7 @@ impl Election {
 
     /// How long [`run`](Election::run) waits for the work to return after a request to stop, before it drops
     /// the work. No limit by default, because the leadership is renewed meanwhile. It does not apply when
-    /// renewals fail.
+    /// renewals fail. For [`keep_running`](Election::keep_running) the default is 1 s.
     pub fn grace(mut self, grace: Duration) -> Self {
         self.grace = Some(grace);
         self

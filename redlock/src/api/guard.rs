@@ -217,6 +217,9 @@ impl fmt::Debug for Held {
 /// * [`finish`](LockGuard::finish) waits for the release, and logs problems.
 /// * [`release`](LockGuard::release) waits for the release, and returns problems as errors.
 ///
+/// A dropped future drops its guard too, and web servers drop a handler when its caller hangs up. Move the guard into
+/// a spawned task if the work must reach its end. If its outcome is unknown, call [`let_expire`](LockGuard::let_expire).
+///
 /// Bind the guard to a name: `let _ = lock.acquire().await?` drops it, and releases the lock, at once. A
 /// guard that is leaked ([`std::mem::forget`]) is renewed until the process ends, or until the limit of
 /// [`Lock::renew_at_most`](crate::Lock::renew_at_most).
@@ -394,6 +397,29 @@ impl LockGuard {
         let errors = join_all(releases).await.into_iter().filter_map(Result::err);
         // "Not held" is more important than "not confirmed".
         errors.min_by_key(|error| matches!(error, ReleaseError::Unconfirmed { .. })).map_or(Ok(()), Err)
+    }
+
+    /// Stops renewing the lock, and does not release it. Use it if the work may still take effect, for example after
+    /// a request has timed out. It does not block.
+    ///
+    /// Nobody gets the lock before the [remaining](Held::remaining) validity has passed, not even a task of this
+    /// process. That is usually at least two thirds of the TTL; call [`extend`](Held::extend) first for all of it. A
+    /// [takeover delay](crate::Lock::takeover_delay) adds to it. A reader keeps only writers out.
+    /// [`shutdown`](crate::Locks::shutdown) neither releases the lock nor waits for it.
+    ///
+    /// Views and metrics count the lock as released at once. The call cannot undo a loss, or an earlier
+    /// [`try_release`](LockGuard::try_release).
+    ///
+    /// On stores whose locks [end with their holder](crate::node::Abilities::outlives_holder), the connection stays
+    /// open until the expiry, even if the `Locks` is dropped. If the process exits earlier, the store decides.
+    /// ZooKeeper then keeps the lock until the session times out, which is after the validity.
+    pub fn let_expire(mut self) {
+        for ownership in self.leases.drain(..) {
+            // A lease that was handed over belongs to its next holder.
+            if let Ownership::Owned(lease) = ownership {
+                lease.let_expire();
+            }
+        }
     }
 }
 

@@ -24,6 +24,7 @@ use crate::engine::hold::line::LockKind;
 use crate::engine::settings::DEFAULT_TTL;
 use crate::id::{Instant, InvalidName, LockName, slot};
 use crate::protocol::safety::lease::MOST_HANDOFF;
+use crate::telemetry::Purpose;
 pub use several::Several;
 use several::acquire_in_order;
 pub(crate) use several::in_places;
@@ -67,6 +68,7 @@ pub struct Lock {
     once_per: Option<Duration>,
     /// The rank of an election's candidate in the wait queue of the nodes.
     priority: u64,
+    purpose: Purpose,
     kind: LockKind,
     /// Text that describes the holder to people.
     description: Option<Arc<str>>,
@@ -105,10 +107,16 @@ impl Lock {
             at_least: None,
             once_per: None,
             priority: 0,
+            purpose: Purpose::Lock,
             kind: LockKind::Exclusive,
             description: None,
             second: None,
         }
+    }
+
+    /// Keeps its acquisitions out of the latency of locks.
+    pub(crate) fn for_campaigns(self) -> Self {
+        self.with(|lock| lock.purpose = Purpose::Campaign)
     }
 
     /// How long the nodes keep the lock without renewal: 10 ms to

@@ -156,6 +156,11 @@ impl Permit {
         self.guard.release().await
     }
 
+    /// As [`LockGuard::let_expire`]: the slot stays taken for the remaining validity.
+    pub fn let_expire(self) {
+        self.guard.let_expire();
+    }
+
     /// The guard alone, for code that takes any lock.
     pub fn into_guard(self) -> LockGuard {
         self.guard

@@ -102,7 +102,13 @@ impl<'a> Acquisition<'a> {
         let driver = &core.driver;
         Self {
             core,
-            span: AcquisitionSpan::begin(&driver.meters, &*driver.env, request.started, &request.key.name),
+            span: AcquisitionSpan::begin(
+                &driver.meters,
+                &*driver.env,
+                request.started,
+                &request.key.name,
+                request.purpose,
+            ),
             failure: None,
             last_owner: None,
             waiter: Waiter::new(WaitPolicy {

@@ -71,10 +71,11 @@ impl Core {
     /// Stops acquisitions and leaders, and releases every lease that no caller has received. Then waits until all
     /// guards are dropped and all releases are settled, for `timeout` at most.
     pub(crate) async fn drain(&self, timeout: Duration) {
+        // A candidate that finds the locks closed must see that a shutdown is the reason.
+        self.shutdown.send_replace(true);
         self.close();
         self.open_leases.shut_down(&self.renewal);
         self.lines.shut_down();
-        self.shutdown.send_replace(true);
         let env = &*self.driver.env;
         let drained = async {
             self.renewal.emptied().await;

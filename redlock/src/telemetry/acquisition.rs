@@ -8,6 +8,14 @@ use super::target::LOCK;
 use crate::env::Env;
 use crate::id::{FencingToken, Instant, LockName};
 
+/// The purpose of an acquisition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Purpose {
+    Lock,
+    /// A standby waits as long as another candidate leads, so its wait is no latency.
+    Campaign,
+}
+
 /// How an acquisition ended.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Outcome {
@@ -42,16 +50,23 @@ pub(crate) struct AcquisitionSpan<'a> {
     /// When the latest round began. Only set if metrics are recorded.
     round: Option<Instant>,
     rounds: u32,
+    purpose: Purpose,
     outcome: Outcome,
 }
 
 impl<'a> AcquisitionSpan<'a> {
-    pub(crate) fn begin(meters: &'a Meters, env: &'a dyn Env, started: Instant, lock: &LockName) -> Self {
+    pub(crate) fn begin(
+        meters: &'a Meters,
+        env: &'a dyn Env,
+        started: Instant,
+        lock: &LockName,
+        purpose: Purpose,
+    ) -> Self {
         let span = tracing::debug_span!(
             target: LOCK, "acquire", lock = &*lock.to_string(), outcome = Empty, waited = Empty, attempts = Empty, token = Empty
         );
         meters.waiting();
-        Self { meters, env, span, started, round: None, rounds: 0, outcome: Outcome::Cancelled }
+        Self { meters, env, span, started, round: None, rounds: 0, purpose, outcome: Outcome::Cancelled }
     }
 
     /// Call this when a round begins.
@@ -78,7 +93,7 @@ impl Drop for AcquisitionSpan<'_> {
         if cfg!(feature = "metrics") || !self.span.is_disabled() {
             let took = self.env.now().saturating_since(self.started);
             let idle = self.round.map(|round| round.saturating_since(self.started));
-            self.meters.acquisition(self.outcome, took, idle.unwrap_or(took), self.rounds);
+            self.meters.acquisition(self.purpose, self.outcome, took, idle.unwrap_or(took), self.rounds);
             let outcome = Outcome::LABELS[self.outcome as usize];
             self.span
                 .record("outcome", outcome)

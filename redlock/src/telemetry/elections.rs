@@ -33,6 +33,7 @@ pub(crate) struct ElectionMeters {
     failures: Vec<Counter>,
     overruns: Counter,
     stalls: Counter,
+    work_errors: Counter,
 }
 
 impl ElectionMeters {
@@ -51,6 +52,7 @@ impl ElectionMeters {
                 .collect(),
             overruns: names::ELECTION_OVERRUNS.counter([label]),
             stalls: names::ELECTION_STALLS.counter([label]),
+            work_errors: names::ELECTION_WORK_ERRORS.counter([label]),
         }
     }
 
@@ -77,6 +79,10 @@ impl ElectionMeters {
 
     pub(crate) fn stalled(&self) {
         self.stalls.increment(1);
+    }
+
+    pub(crate) fn work_failed(&self) {
+        self.work_errors.increment(1);
     }
 
     pub(crate) fn overran(&self) {

@@ -194,6 +194,10 @@ pub(crate) fn work_stalled(election: &LockName, epoch: FencingToken, timeout: Du
     error!(target: ELECTION, election = &*election.to_string(), epoch = epoch.get(), ?timeout, "work of leader has stalled; leadership is not renewed any more");
 }
 
+pub(crate) fn work_failed(election: &LockName, epoch: FencingToken, reason: &str) {
+    error!(target: ELECTION, election = &*election.to_string(), epoch = epoch.get(), reason, "work of leader has failed");
+}
+
 pub(crate) fn work_panicked(election: &LockName, epoch: FencingToken) {
     error!(target: ELECTION, election = &*election.to_string(), epoch = epoch.get(), "work of leader has panicked");
 }

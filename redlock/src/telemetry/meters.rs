@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::facade::{Counter, Gauge, Histogram};
-use super::{Outcome, ReleaseEnd, RenewalEnd, names};
+use super::{Outcome, Purpose, ReleaseEnd, RenewalEnd, names};
 use crate::env::Env;
 use crate::id::Instant;
 use crate::node::{NodeError, NodeErrorKind, RefusalReason, Reply};
@@ -20,6 +20,8 @@ struct Handles {
     acquire: Vec<Histogram>,
     acquire_wait: Histogram,
     acquire_rounds: Histogram,
+    lock_acquire: Histogram,
+    lock_wait: Histogram,
     waiters: Gauge,
     throttled: Gauge,
     locks_held: Gauge,
@@ -118,6 +120,8 @@ impl Meters {
             acquire: each(&Outcome::LABELS, &|outcome| names::ACQUIRE.histogram([("outcome", outcome)])),
             acquire_wait: names::ACQUIRE_WAIT.histogram([]),
             acquire_rounds: names::ACQUIRE_ROUNDS.histogram([]),
+            lock_acquire: names::LOCK_ACQUIRE.histogram([]),
+            lock_wait: names::LOCK_WAIT.histogram([]),
             waiters: names::WAITERS.gauge([]),
             throttled: names::THROTTLED.gauge([]),
             locks_held: names::LOCKS_HELD.gauge([]),
@@ -161,10 +165,23 @@ impl Meters {
         self.0.throttled.decrement(1);
     }
 
-    pub(super) fn acquisition(&self, outcome: Outcome, took: Duration, idle: Duration, rounds: u32) {
+    pub(super) fn acquisition(
+        &self,
+        purpose: Purpose,
+        outcome: Outcome,
+        took: Duration,
+        idle: Duration,
+        rounds: u32,
+    ) {
         record(&self.0.acquire, outcome as usize, took);
         self.0.acquire_wait.record(idle);
         self.0.acquire_rounds.record(rounds);
+        if purpose == Purpose::Lock {
+            self.0.lock_wait.record(idle);
+            if matches!(outcome, Outcome::Acquired) {
+                self.0.lock_acquire.record(took);
+            }
+        }
     }
 
     pub(crate) fn voted(&self, node: usize, reply: &Result<Reply, NodeError>) {

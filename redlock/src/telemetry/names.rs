@@ -20,6 +20,10 @@ metrics! {
         "How long an acquisition waited before its last round began";
     ACQUIRE_ROUNDS = Histogram Count "redlock_acquire_rounds"
         "Rounds to the nodes that an acquisition took";
+    LOCK_ACQUIRE = Histogram Seconds "redlock_lock_acquire_seconds"
+        "From the call of a successful acquisition to its return, without campaigns";
+    LOCK_WAIT = Histogram Seconds "redlock_lock_wait_seconds"
+        "How long an acquisition waited before its last round began, without campaigns";
     WAITERS = Gauge Count "redlock_waiters"
         "Acquisitions that are under way now";
     THROTTLED = Gauge Count "redlock_throttled_waiters"
@@ -72,6 +76,8 @@ metrics! {
         "Campaigns that failed, by election and reason";
     ELECTION_OVERRUNS = Counter Count "redlock_election_overruns_total"
         "Leaderships whose work had not ended when their validity had, by election";
+    ELECTION_WORK_ERRORS = Counter Count "redlock_election_work_errors_total"
+        "Leaderships whose work has returned an error, by election";
     ELECTION_STALLS = Counter Count "redlock_election_stalls_total"
         "Leaderships whose work has missed a heartbeat or failed its check, by election";
 }

@@ -6,10 +6,11 @@ use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use metrics_exporter_prometheus::PrometheusHandle;
-use redlock::Locks;
+use redlock::{AcquireError, Locks};
 use redlock_examples::fencing::redis::Accounts;
 use redlock_examples::fencing::{self, StoreError};
 
+use crate::locked::run_to_end;
 use crate::transfer::{LIMIT, Transfer, TransferError, key};
 
 #[derive(Clone)]
@@ -31,7 +32,7 @@ async fn transfer(
     State(service): State<Service>,
     Query(transfer): Query<Transfer>,
 ) -> Result<String, TransferError> {
-    let rest = transfer.make(&service.locks, &service.accounts).await?;
+    let rest = transfer.make(&service.locks, service.accounts).await?;
     Ok(format!("{rest}\n"))
 }
 
@@ -48,26 +49,34 @@ async fn open(
     let Ok(balance) = balance.trim().parse() else { return Ok(StatusCode::BAD_REQUEST) };
     let account = key(id);
     let guard = service.locks.lock(&account).wait_at_most(LIMIT).acquire().await?;
-    service.accounts.write(&[(&account, fencing::token(&guard)?, balance)]).await?;
-    guard.finish().await;
+    let token = fencing::token(&guard)?;
+    let write = async move {
+        service.accounts.write(&[(&account, token, balance)]).await.map_err(TransferError::of_write)
+    };
+    run_to_end(vec![guard], write).await?;
     Ok(StatusCode::NO_CONTENT)
+}
+
+fn not_locked(error: &AcquireError) -> Response {
+    let body = format!("{}\n", error.public_text());
+    let (status, seconds) = match error {
+        // Another instance can serve the request.
+        AcquireError::ShutDown | AcquireError::NodeSetChanged { .. } => (StatusCode::SERVICE_UNAVAILABLE, 1),
+        // `retry_after` is the time until a dead holder's lock expires. A transfer ends much sooner.
+        _ if error.is_busy() => (StatusCode::CONFLICT, 1),
+        _ if error.is_unavailable() => {
+            (StatusCode::SERVICE_UNAVAILABLE, error.retry_after().map_or(1, |wait| wait.as_secs() + 1))
+        }
+        _ => return (StatusCode::INTERNAL_SERVER_ERROR, body).into_response(),
+    };
+    (status, [(header::RETRY_AFTER, seconds.to_string())], body).into_response()
 }
 
 impl IntoResponse for TransferError {
     fn into_response(self) -> Response {
         let response = match &self {
-            Self::Lock(error) => {
-                let status = if error.is_busy() {
-                    StatusCode::CONFLICT
-                } else if error.is_unavailable() {
-                    StatusCode::SERVICE_UNAVAILABLE
-                } else {
-                    StatusCode::INTERNAL_SERVER_ERROR
-                };
-                let seconds = error.retry_after().map_or(1, |after| after.as_secs() + 1).to_string();
-                (status, [(header::RETRY_AFTER, seconds)], format!("{}\n", error.public_text()))
-                    .into_response()
-            }
+            Self::Lock(error) => not_locked(error),
+            Self::Unknown(_) => (StatusCode::INTERNAL_SERVER_ERROR, format!("{self}\n")).into_response(),
             Self::SameAccount | Self::TooLow(_) => {
                 (StatusCode::UNPROCESSABLE_ENTITY, format!("{self}\n")).into_response()
             }

@@ -11,6 +11,7 @@
 //! `REDLOCK_NODES` names the nodes of the locks, as for all examples. `ACCOUNTS` names the Redis with the accounts: `redis://HOST:PORT`.
 
 mod http;
+mod locked;
 mod report;
 mod transfer;
 
@@ -51,8 +52,8 @@ async fn main() -> anyhow::Result<()> {
         served = axum::serve(listener, http::routes(service)).with_graceful_shutdown(asked_to_stop) => served?,
         never = report::every_day(&locks, &accounts) => match never {},
     }
-    // This sends the releases that are still due.
-    let left = locks.shutdown(Duration::from_secs(5)).await;
+    // This waits for transfers whose callers have hung up, and sends the releases that are still due.
+    let left = locks.shutdown(locked::WORK_LIMIT + Duration::from_secs(5)).await;
     println!("stopped; locks that others must wait for: {}", left.open_guards + left.unsettled);
     Ok(())
 }

@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
-use redlock::{AcquireError, Lock, Locks};
+use redlock::{AcquireError, FencingToken, Lock, Locks};
 use redlock_examples::fencing::redis::Accounts;
 use redlock_examples::fencing::{self, StoreError};
+
+use crate::locked::run_to_end;
 
 /// How long a request may wait for both accounts.
 pub(crate) const LIMIT: Duration = Duration::from_secs(2);
@@ -26,6 +28,18 @@ pub(crate) enum TransferError {
     SameAccount,
     #[error("the balance is {0}")]
     TooLow(i64),
+    #[error("the outcome is unknown; check the balance before you try again")]
+    Unknown(#[source] anyhow::Error),
+}
+
+impl TransferError {
+    /// A failed write may have been applied, unless the store has refused it.
+    pub(crate) fn of_write(error: StoreError) -> Self {
+        match error {
+            StoreError::StaleToken => Self::Store(error),
+            _ => Self::Unknown(error.into()),
+        }
+    }
 }
 
 pub(crate) fn key(account: u32) -> String {
@@ -34,30 +48,30 @@ pub(crate) fn key(account: u32) -> String {
 
 impl Transfer {
     /// Returns the new balance of the first account.
-    pub(crate) async fn make(self, locks: &Locks, accounts: &Accounts) -> Result<i64, TransferError> {
+    pub(crate) async fn make(self, locks: &Locks, accounts: Accounts) -> Result<i64, TransferError> {
         if self.from == self.to {
             return Err(TransferError::SameAccount);
         }
-        let [from, to] = [key(self.from), key(self.to)];
         // This takes the locks in one order for all clients, so two transfers never wait for each other.
-        let lock = |key: &String| locks.lock(key).wait_at_most(LIMIT);
-        let guards = Lock::acquire_each([lock(&from), lock(&to)]).await?;
-        let from_token = fencing::token(&guards[0])?;
-        let to_token = fencing::token(&guards[1])?;
+        let lock = |account| locks.lock(key(account)).wait_at_most(LIMIT);
+        let guards = Lock::acquire_each([lock(self.from), lock(self.to)]).await?;
+        let tokens = [fencing::token(&guards[0])?, fencing::token(&guards[1])?];
+        run_to_end(guards.into(), self.book(accounts, tokens)).await
+    }
 
+    async fn book(self, accounts: Accounts, tokens: [FencingToken; 2]) -> Result<i64, TransferError> {
+        let ([from, to], [from_token, to_token]) = ([key(self.from), key(self.to)], tokens);
         // Each read stores its token. From then on, a late write of an earlier holder is refused.
         let amount = i64::from(self.amount);
         let rest = accounts.read(&from, from_token).await? - amount;
         if rest < 0 {
-            // Returning drops the guards, which releases the locks.
             return Err(TransferError::TooLow(rest + amount));
         }
         let sum = accounts.read(&to, to_token).await? + amount;
-        accounts.write(&[(&from, from_token, rest), (&to, to_token, sum)]).await?;
-
-        // `finish` returns no error: the money has moved, whether or not the release is confirmed.
-        let [from, to] = guards;
-        tokio::join!(from.finish(), to.finish());
+        accounts
+            .write(&[(&from, from_token, rest), (&to, to_token, sum)])
+            .await
+            .map_err(TransferError::of_write)?;
         Ok(rest)
     }
 }

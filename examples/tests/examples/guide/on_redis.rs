@@ -2,7 +2,6 @@
 
 use std::cell::Cell;
 use std::future::pending;
-use std::ops::ControlFlow;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -116,12 +115,17 @@ async fn a_stale_token_changes_nothing() -> Result<()> {
 
 /// Returns the status, the seconds for `Retry-After`, and the body.
 fn http_error(error: &RunError) -> (u16, Option<u64>, &'static str) {
-    let status = match error {
-        _ if error.is_busy() => 409,
-        _ if error.is_unavailable() => 503,
-        _ => 500, // The request is invalid, or the lock was lost and the work may be half done.
+    use redlock::AcquireError::{NodeSetChanged, NotDue, ShutDown};
+
+    let seconds = error.retry_after().map_or(1, |wait| wait.as_secs() + 1);
+    let (status, retry_after) = match error {
+        RunError::Acquire(ShutDown | NodeSetChanged { .. }) => (503, Some(1)), // Try another replica.
+        RunError::Acquire(NotDue(_)) => (409, Some(seconds)),
+        _ if error.is_busy() => (409, Some(1)), // The usual length of your work.
+        _ if error.is_unavailable() => (503, Some(seconds)),
+        _ => (500, None), // The request is invalid, or the lock was lost and the work may be half done.
     };
-    (status, error.retry_after().map(|wait| wait.as_secs() + 1), error.public_text())
+    (status, retry_after, error.public_text())
 }
 
 #[tokio::test]
@@ -132,10 +136,15 @@ async fn busy_is_409_and_an_outage_is_503() -> Result<()> {
         http_error(&lock.run(|_held| async {}).await.unwrap_err())
     };
     let _guard = locks.lock("held").acquire().await?;
-    assert!(matches!(request("held").await, (409, Some(1..=11), "the lock is busy")));
+    assert!(matches!(request("held").await, (409, Some(1), "the lock is busy")));
     assert_eq!(request("").await.0, 500);
+    let hourly = locks.lock("hourly").once_per(Duration::from_secs(3600));
+    hourly.run(|_held| async {}).await?;
+    assert!(matches!(http_error(&hourly.run(|_held| async {}).await.unwrap_err()), (409, Some(3000..), _)));
     servers.iter().for_each(RedisServer::kill);
     assert_eq!(request("free").await.0, 503);
+    locks.shutdown(Duration::ZERO).await;
+    assert_eq!(request("free").await, (503, Some(1), "this program takes no locks any more"));
     Ok(())
 }
 
@@ -187,22 +196,17 @@ async fn a_job_runs_once_per_period() -> Result<()> {
 }
 
 #[tokio::test]
-async fn a_leader_works_until_the_shutdown() -> Result<()> {
+async fn a_leader_survives_an_error_and_stops_at_the_shutdown() -> Result<()> {
     let (_servers, locks) = fresh_redis().await?;
-    let started = &Notify::new();
+    let (started, has_failed) = (&Notify::new(), &Cell::new(false));
     let schedule_jobs = |_: FencingToken| async move {
+        ensure!(has_failed.replace(true), "the database is down");
         started.notify_one();
         pending::<Result<()>>().await
     };
     let lead = async {
-        let leading = locks.election("scheduler").run(|term| async move {
-            tokio::select! {
-                _ = term.stop_requested() => ControlFlow::Continue(()), // Resign and campaign again.
-                result = schedule_jobs(term.epoch()) => ControlFlow::Break(result),
-            }
-        });
-        let result = leading.await?; // `None` after a shutdown.
-        anyhow::Ok(result)
+        locks.election("scheduler").keep_running(|term| schedule_jobs(term.epoch())).await?;
+        anyhow::Ok(())
     };
     let stop = async {
         started.notified().await;
@@ -210,7 +214,7 @@ async fn a_leader_works_until_the_shutdown() -> Result<()> {
         ensure!(report.open_guards == 0, "some work still holds a lock");
         Ok(())
     };
-    assert!(tokio::try_join!(lead, stop)?.0.is_none());
+    tokio::try_join!(lead, stop)?;
     assert!(matches!(locks.lock("report").acquire().await, Err(AcquireError::ShutDown)));
     Ok(())
 }

@@ -1,12 +1,10 @@
 //! The recipes of the guide that need no server.
 
-use std::ops::ControlFlow;
 use std::time::Duration;
 
 use anyhow::Result;
 use redlock::{Health, Locks, LostReason};
 use redlock_examples::own_store::Table;
-use tokio::sync::Notify;
 
 #[tokio::test]
 async fn a_memory_lock_can_be_busy() -> Result<()> {
@@ -46,29 +44,30 @@ fn custom_store_conforms() -> Result<()> {
     Ok(())
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_leader_sends_heartbeats_until_the_shutdown() -> Result<()> {
-    let locks = Locks::builder().memory().build().await?;
-    let ran = &Notify::new();
-    let run_due_jobs = |_| async move {
-        tokio::time::sleep(Duration::from_millis(1)).await;
-        ran.notify_one();
-    };
+    async fn run_due_jobs(_: redlock::FencingToken) -> Result<()> {
+        tokio::time::sleep(Duration::from_secs(10)).await;
+        Ok(())
+    }
+    let locks = Locks::builder().memory().env(redlock::testing::tokio_env()).build().await?;
     let lead = async {
-        let election = locks.election("scheduler").heartbeat_timeout(Duration::from_secs(30));
-        let leading = election.run(|term| async move {
+        async fn schedule(term: redlock::Term) -> anyhow::Result<()> {
             loop {
-                tokio::select! {
-                    _ = term.stop_requested() => return ControlFlow::<()>::Continue(()),
-                    () = run_due_jobs(term.epoch()) => term.heartbeat(),
-                }
+                run_due_jobs(term.epoch()).await?;
+                term.heartbeat();
             }
-        });
-        leading.await?;
+        }
+        let election = locks.election("scheduler").heartbeat_timeout(Duration::from_secs(30));
+        election.keep_running(schedule).await?;
         anyhow::Ok(election.health())
     };
     let stop = async {
-        ran.notified().await;
+        let epoch_after = async |seconds| {
+            tokio::time::sleep(Duration::from_secs(seconds)).await;
+            locks.election("scheduler").leader().await.unwrap().unwrap().epoch
+        };
+        assert_eq!(epoch_after(1).await, epoch_after(100).await);
         Ok(locks.shutdown(Duration::from_secs(5)).await)
     };
     let (health, report) = tokio::try_join!(lead, stop)?;

@@ -8,8 +8,8 @@ use crate::id::Instant;
 use crate::{CampaignError, Leader, LeaderError, ProclaimError, StopReason, Term};
 
 /// A candidate for leadership. From [`Locks::election`](super::Locks::election), or from
-/// [`Election::blocking`](crate::Election::blocking) if it needs its own settings. There is no `run`, because
-/// a thread cannot be cancelled.
+/// [`Election::blocking`](crate::Election::blocking) if it needs its own settings. There is no `run` or
+/// `keep_running`, because a thread cannot be cancelled. Call [`campaign`](Election::campaign) in a loop.
 #[derive(Debug, Clone)]
 pub struct Election {
     inner: crate::Election,

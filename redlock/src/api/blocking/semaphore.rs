@@ -89,6 +89,11 @@ impl Permit {
     pub fn release(self) -> Result<(), ReleaseError> {
         self.guard.release()
     }
+
+    /// As [`Permit::let_expire`](crate::Permit::let_expire); does not block.
+    pub fn let_expire(self) {
+        self.guard.let_expire();
+    }
 }
 
 impl Deref for Permit {

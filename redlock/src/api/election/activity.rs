@@ -1,4 +1,4 @@
-//! Counts the campaigns of a candidate, and records why one ended unexpectedly.
+//! Counts the campaigns of a candidate, and records why they have ended.
 
 use std::any::Any;
 use std::fmt;
@@ -12,6 +12,8 @@ pub(super) enum Interruption {
     /// A panic, with its message if that is known.
     Panicked(Option<String>),
     Cancelled,
+    /// The work has returned `Break`.
+    Finished,
 }
 
 impl Interruption {
@@ -27,7 +29,12 @@ impl fmt::Display for Interruption {
             Self::Panicked(Some(message)) => write!(f, "the work of the leader has panicked: {message}"),
             Self::Panicked(None) => f.write_str("the work of the leader has panicked"),
             Self::Cancelled => f.write_str(
-                "the future of `run` was dropped; run the election again, or call `retire` to leave it",
+                "the future of `run` or `keep_running` was dropped; run the election again, \
+                 or call `retire` to leave it",
+            ),
+            Self::Finished => f.write_str(
+                "nobody campaigns, because `run` has ended with `Break`; use `keep_running` for work that can \
+                 fail, or call `retire` to leave the election",
             ),
         }
     }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::Election;
 use super::activity::Interruption;
+use super::eligibility::Candidacy;
 use crate::{Held, Instant, LockState};
 
 /// The health of a candidate, from [`Election::health`](crate::Election::health).
@@ -107,6 +108,8 @@ impl Election {
     ///   [`run`](Election::run) continues to campaign while nodes refuse it. This becomes `None` when they
     ///   accept it again.
     /// * Its work has panicked, or the future of `run` was dropped. This becomes `None` with the next campaign.
+    /// * `run` has ended with `Break`, and the candidate has neither retired nor campaigned since. It stays
+    ///   [healthy](Election::health), because a program may want to lead only once.
     /// * Its work is [stuck](Election::heartbeat_timeout), or stalls in every term that it wins.
     /// * A background task of the client has panicked.
     pub fn why_cannot_win(&self) -> Option<String> {
@@ -117,15 +120,23 @@ impl Election {
             None => self.obstacle().map(|(_, why)| why).or_else(|| {
                 self.repeated_stall()
                     .map(|_| "the work of the leader has stalled in two terms in a row".to_owned())
+                    .or_else(|| self.finished())
             }),
         }
+    }
+
+    /// The description of a `run` that its work has ended, unless the candidate has retired.
+    fn finished(&self) -> Option<String> {
+        let end = self.shared.activity.interruption()?;
+        (end == Interruption::Finished && self.eligibility.get() != Candidacy::Retired)
+            .then(|| end.to_string())
     }
 
     /// The fault of a candidate that does not lead, and its description.
     fn obstacle(&self) -> Option<(Health, String)> {
         match self.shared.activity.interruption() {
             Some(panic @ Interruption::Panicked(_)) => Some((Health::Panicked, panic.to_string())),
-            Some(cancelled) if self.is_eligible() && !self.is_shut_down() => {
+            Some(cancelled @ Interruption::Cancelled) if self.is_eligible() && !self.is_shut_down() => {
                 Some((Health::Cancelled, cancelled.to_string()))
             }
             _ => {

@@ -25,8 +25,8 @@ impl Election {
     ///
     /// **A leader that has failed goes behind the candidates that wait,** so that a healthy one gets its turn. It
     /// campaigns with priority 0 after a term that was lost, at risk, revoked or stalled. The same holds if the work
-    /// panics, returns `Break`, or drops its leadership, so end failed work in one of these ways. A leader keeps or
-    /// regains its priority if it calls [`resign`](super::Leadership::resign), returns `Continue`, or steps down by
+    /// panics, returns an error or `Break`, or drops its leadership. A leader keeps or
+    /// regains its priority if it calls [`resign`](super::Leadership::resign), returns `Ok` or `Continue`, or steps down by
     /// [`set_eligible(false)`](Election::set_eligible). Clones share this state.
     /// A new `Election` does not have it, so campaign again with the same one instead of exiting.
     ///

@@ -1,23 +1,69 @@
 //! Campaigns, works and resigns in a loop.
 
+use std::convert::Infallible;
+use std::fmt::Display;
 use std::ops::ControlFlow;
 use std::panic::{AssertUnwindSafe, resume_unwind};
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use futures::future::Either;
+use futures::future::{Either, select};
 
 use super::activity::Interruption;
-use super::term::{StopReason, Term};
-use super::{Announcement, CampaignError, Election, Leadership};
-use crate::AcquireError;
+use super::runner::{Runner, WorkEnd};
+use super::term::Term;
+use super::{CampaignError, Election};
 
-/// After a leadership has ended, the candidate pauses for this time to twice this time. Others get their
-/// turn, and a temporary problem may pass.
-const STAND_BACK: Duration = Duration::from_millis(50);
+/// The grace of `keep_running`. It allows a last write, and is well within the usual patience of a shutdown.
+const DEFAULT_GRACE: Duration = Duration::from_secs(1);
 
 impl Election {
-    /// Campaigns again and again, and calls `work` for every leadership.
+    /// Calls `work` for every leadership, and stays in the election when the work fails.
+    ///
+    /// ```no_run
+    /// # async fn schedule_jobs(_: redlock::FencingToken) -> std::io::Result<()> { Ok(()) }
+    /// # async fn example(locks: redlock::Locks) -> Result<(), redlock::CampaignError> {
+    /// locks.election("scheduler").keep_running(|term| schedule_jobs(term.epoch())).await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    ///
+    /// * **The work returns an error.** The candidate logs it as `{error:#}`, counts it in
+    ///   `redlock_election_work_errors_total`, and resigns. It pauses, and then campaigns behind the others,
+    ///   without its [priority](Election::priority). The first pause is 0.5 to 1 s. It doubles with each error, up to
+    ///   5 to 10 s. It starts over after `Ok`, or after a term of a minute. The candidate stays
+    ///   [healthy](Election::health).
+    /// * **The work returns `Ok`.** The candidate resigns, and campaigns again after at most 0.1 s. So the work
+    ///   is usually an endless loop.
+    /// * **The leader must stop.** The work is dropped as [`run`](Election::run) describes, but the
+    ///   [`grace`](Election::grace) is 1 s by default. To end in good order, await [`Term::stop_requested`].
+    ///
+    /// Returns after [`retire`](Election::retire) or a shutdown. A panic of the work and a dropped future have the
+    /// same effects as with `run`.
+    ///
+    /// # Errors
+    /// As [`run`](Election::run): only if no further campaign can succeed.
+    pub fn keep_running<E, F, W>(
+        &self,
+        work: F,
+    ) -> impl Future<Output = Result<(), CampaignError>> + use<E, F, W>
+    where
+        E: Display,
+        F: FnMut(Term) -> W,
+        W: Future<Output = Result<(), E>>,
+    {
+        let election = self.clone().grace(self.grace.unwrap_or(DEFAULT_GRACE));
+        let classify = |result: Result<(), E>| {
+            ControlFlow::<Infallible, _>::Continue(match result {
+                Ok(()) => WorkEnd::Done,
+                Err(error) => WorkEnd::Failed(format!("{error:#}")),
+            })
+        };
+        election.lead_each_term(work, classify).map(|result| result.map(drop))
+    }
+
+    /// Campaigns again and again, and calls `work` for every leadership, until the work ends the loop.
+    /// For work that can fail, use [`keep_running`](Election::keep_running): nobody campaigns after a `Break`.
     ///
     /// The work returns [`ControlFlow::Continue`] to resign and campaign again, or [`ControlFlow::Break`] to
     /// end the loop with a value. It should also return when [`Term::stop_requested`] completes. How long it
@@ -77,115 +123,53 @@ impl Election {
     /// [default](crate::set_default) that was replaced.
     pub fn run<T, F, W>(
         &self,
-        mut work: F,
+        work: F,
     ) -> impl Future<Output = Result<Option<T>, CampaignError>> + use<T, F, W>
     where
         F: FnMut(Term) -> W,
         W: Future<Output = ControlFlow<T>>,
     {
-        let election = self.clone();
-        async move {
-            let campaigning = election.shared.activity.begin(Some(Interruption::Cancelled));
-            // Nothing uses the work after its panic.
-            let result = AssertUnwindSafe(election.lead_each_term(&mut work)).catch_unwind().await;
-            campaigning.end(result.as_ref().err().map(|panic| Interruption::of_panic(&**panic)));
-            result.unwrap_or_else(|panic| resume_unwind(panic))
-        }
+        self.clone().lead_each_term(work, |flow| flow.map_continue(|()| WorkEnd::Done))
     }
 
-    async fn lead_each_term<T, F, W>(&self, mut work: F) -> Result<Option<T>, CampaignError>
+    /// Polls the work. The other steps are in [`Runner`], so that they are not compiled again for each caller.
+    async fn lead_each_term<T, F, W>(
+        self,
+        mut work: F,
+        classify: fn(W::Output) -> ControlFlow<T, WorkEnd>,
+    ) -> Result<Option<T>, CampaignError>
     where
         F: FnMut(Term) -> W,
-        W: Future<Output = ControlFlow<T>>,
+        W: Future,
     {
-        let shutdown = self.locks.watch_shutdown();
-        loop {
-            match self.win(Announcement::Meanwhile).await {
-                Ok(leadership) => {
-                    let work = Box::pin(work(leadership.term()));
-                    if let Some(ControlFlow::Break(value)) = self.lead(leadership, work).await {
+        let campaigning = self.shared.activity.begin(Some(Interruption::Cancelled));
+        let terms = async {
+            let mut runner = Runner::new(&self);
+            loop {
+                let Some(mut leadership) = runner.next_leadership().await? else { return Ok(None) };
+                let work = Box::pin(work(leadership.term()));
+                // The deadline is polled first, so work that must stop is not polled again. This statement drops the
+                // work, before the leadership ends.
+                let flow = match select(runner.deadline(&mut leadership), work).await {
+                    Either::Left(_) => ControlFlow::Continue(WorkEnd::Stopped),
+                    Either::Right((output, _)) => classify(output),
+                };
+                match flow {
+                    ControlFlow::Continue(end) => runner.resign(leadership, end).await,
+                    ControlFlow::Break(value) => {
+                        runner.resign(leadership, WorkEnd::Stopped).await;
                         return Ok(Some(value));
                     }
                 }
-                Err(CampaignError::Retired) => return Ok(None),
-                Err(CampaignError::Acquire(AcquireError::ShutDown)) if *shutdown.borrow() => return Ok(None),
-                Err(error) if error.is_passing() => {}
-                Err(error) => return Err(error),
-            }
-            let env = self.locks.env();
-            let spread = u64::try_from(STAND_BACK.as_nanos()).unwrap_or(u64::MAX);
-            let pause = STAND_BACK.saturating_add(Duration::from_nanos(env.jitter() % spread));
-            env.sleep_until(env.now().saturating_add(pause)).await;
-        }
-    }
-
-    /// Runs the work until it returns or must be dropped, then resigns.
-    async fn lead<T, W: Future<Output = ControlFlow<T>> + Unpin>(
-        &self,
-        mut leadership: Leadership,
-        mut work: W,
-    ) -> Option<W::Output> {
-        let term = leadership.term();
-        let stopped = tokio::select! {
-            // Checked first, so that work that must stop is not polled again.
-            biased;
-            reason = term.stop_requested() => Either::Left(reason),
-            value = &mut work => Either::Right(value),
-        };
-        let is_handover = matches!(stopped, Either::Right(ControlFlow::Continue(())));
-        let value = match stopped {
-            Either::Right(value) => Some(value),
-            Either::Left(reason) => {
-                if !self.locks.protections().await_work() {
-                    let _ = leadership.resign().await;
-                }
-                self.await_stop(&term, reason, &mut work).await
             }
         };
-        // Drop the work before the leadership ends, in every case.
-        drop(work);
-        // An unconfirmed resignation goes on in the background.
-        let _ = leadership.end(is_handover).await;
-        value
-    }
-
-    /// Waits for work that was told to stop, as long as the reason allows.
-    async fn await_stop<W: Future + Unpin>(
-        &self,
-        term: &Term,
-        reason: StopReason,
-        work: &mut W,
-    ) -> Option<W::Output> {
-        let protections = self.locks.protections();
-        if matches!(reason, StopReason::Lost(_)) && protections.stop_in_time() {
-            return None;
-        }
-        let env = self.locks.env();
-        let is_ours = matches!(
-            reason,
-            StopReason::Ineligible | StopReason::Retired | StopReason::ShutDown | StopReason::Stalled
-        );
-        let patience = self.grace.filter(|_| is_ours).map(|grace| env.now().saturating_add(grace));
-        // If the leadership was resigned already, there is no deadline to meet.
-        let ends_in_time = protections.stop_in_time() && protections.await_work();
-        let too_late = async {
-            if ends_in_time {
-                term.at_risk(term.stop_margin / 4).await;
-            } else {
-                std::future::pending().await
-            }
-        };
-        let too_long = async {
-            match patience {
-                Some(at) => env.sleep_until(at).await,
-                None => std::future::pending().await,
-            }
-        };
-        tokio::select! {
-            biased;
-            () = too_late => None,
-            () = too_long => None,
-            value = work => Some(value),
-        }
+        // Nothing uses the work after its panic.
+        let result = AssertUnwindSafe(terms).catch_unwind().await;
+        campaigning.end(match &result {
+            Ok(Ok(Some(_))) => Some(Interruption::Finished),
+            Ok(_) => None,
+            Err(panic) => Some(Interruption::of_panic(&**panic)),
+        });
+        result.unwrap_or_else(|panic| resume_unwind(panic))
     }
 }

@@ -264,6 +264,16 @@ impl Term {
                 _ => StopReason::AtRisk,
             }
         };
+        tokio::select! {
+            biased;
+            reason = lost => reason,
+            reason = self.step_down_requested() => reason,
+            reason = at_risk => reason,
+        }
+    }
+
+    /// Completes when the leader must stop for a reason within this process.
+    pub(super) async fn step_down_requested(&self) -> StopReason {
         let mut shutdown = self.shutdown.clone();
         let shut_down = async {
             let have_gone = shutdown.wait_for(|is_on| *is_on).await.is_err();
@@ -273,14 +283,12 @@ impl Term {
         };
         tokio::select! {
             biased;
-            reason = lost => reason,
             () = self.stalled() => StopReason::Stalled,
             candidacy = self.eligibility.until_not_eligible() => match candidacy {
                 Candidacy::Retired => StopReason::Retired,
                 _ => StopReason::Ineligible,
             },
             () = shut_down => StopReason::ShutDown,
-            reason = at_risk => reason,
         }
     }
 

@@ -18,7 +18,7 @@ impl AcquireError {
 
     /// Whether too few nodes reply or may grant, whoever holds the lock: [`AcquireError::Unavailable`]. An
     /// error that is neither this nor [busy](AcquireError::is_busy) needs a change in the program or its
-    /// settings.
+    /// settings, or another process, as after [`AcquireError::ShutDown`].
     /// [`AcquireError::LostBeforeStart`] counts as unavailable.
     pub fn is_unavailable(&self) -> bool {
         matches!(self, Self::Unavailable { .. } | Self::LostBeforeStart { .. })
@@ -31,9 +31,10 @@ impl AcquireError {
         matches!(self, Self::Unavailable { nodes, .. } if nodes.is_empty())
     }
 
-    /// How long to wait before another attempt makes sense: until the nodes free the lock of a holder that no
-    /// longer renews it, or until enough quarantines have ended. The holder may also release earlier, or
-    /// renew the lock. `None` if the time is not known, or if waiting does not help. For an outage it is
+    /// The time until the nodes free the lock of a holder that no longer renews it, until a job is due, or until
+    /// enough quarantines have ended. For a held lock it is the upper bound for a dead holder, and no advice: a live one
+    /// usually releases much earlier, and may also renew.
+    /// `None` if the time is not known, or if waiting does not help. For an outage it is
     /// [`Readiness::ready_in`](crate::Readiness::ready_in).
     pub fn retry_after(&self) -> Option<Duration> {
         match self {

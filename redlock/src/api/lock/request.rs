@@ -83,7 +83,17 @@ impl Lock {
         let priority = if core.has_wait_queue { self.priority } else { 0 };
         Ok(Acquisition::new(
             core,
-            Request { key, permits, options, started, deadline, position, max_retries, priority },
+            Request {
+                key,
+                permits,
+                options,
+                started,
+                deadline,
+                position,
+                max_retries,
+                priority,
+                purpose: self.purpose,
+            },
         ))
     }
 

@@ -4,6 +4,7 @@ use crate::engine::hold::lease::HoldOptions;
 use crate::engine::hold::line::{LineKey, LockKind};
 use crate::id::{Instant, LockName};
 use crate::protocol::Budget;
+use crate::telemetry::Purpose;
 
 /// The place of a lock among those of one call.
 #[derive(Debug, Clone, Copy, Default)]
@@ -26,6 +27,7 @@ pub(crate) struct Request {
     pub(crate) max_retries: Option<u32>,
     /// The rank in the wait queue of the nodes: the highest goes first. 0 if they have no queue.
     pub(crate) priority: u64,
+    pub(crate) purpose: Purpose,
 }
 
 impl Request {

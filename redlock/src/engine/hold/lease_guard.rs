@@ -68,6 +68,22 @@ impl LeaseGuard {
         }
     }
 
+    /// Ends the hold, so that the drop leaves the keys on the nodes.
+    pub(crate) fn let_expire(&self) {
+        let (lease, driver) = (self.lease(), &self.core.driver);
+        if lease.was_left_by_fork() {
+            return;
+        }
+        lease.step(Event::LetExpire);
+        // Such a node frees its locks when it is dropped, so it must outlive the last `Locks`.
+        if driver.nodes().iter().any(|node| !node.abilities().outlives_holder) {
+            let expiry =
+                lease.inspect(|machine, now| now.saturating_add(machine.on_nodes(machine.ttl(), now).get()));
+            let kept = Arc::clone(driver);
+            driver.env.spawn(Box::pin(async move { kept.env.sleep_until(expiry).await }));
+        }
+    }
+
     /// Releases on every node, and returns once a majority has confirmed. Can be called again until that
     /// succeeds.
     pub(crate) async fn release(&mut self) -> Result<(), ReleaseError> {

@@ -1,7 +1,7 @@
 //! The life of a lease: one owner token, from its first request until no caller has it.
 //!
 //! ```text
-//! Acquiring --Conclude--> Undelivered --Deliver--> Held --Release, Drop--> Released
+//! Acquiring --Conclude--> Undelivered --Deliver--> Held --Release, Drop, LetExpire--> Released
 //!                              ^                     |
 //!                              +--Begin-- Offered <--+ Offer
 //! ```
@@ -78,6 +78,14 @@ enum Renewal {
     Stalled,
 }
 
+/// The way in which the keys leave the nodes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Removal {
+    Release,
+    /// The work of the holder may still take effect.
+    Expiry,
+}
+
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct LeaseMachine {
     session: LockSession,
@@ -92,6 +100,7 @@ pub(crate) struct LeaseMachine {
     /// The end of the minimum hold time.
     kept_until: Instant,
     renewal: Renewal,
+    removal: Removal,
     /// The token of the current hold.
     token: Option<FencingToken>,
     /// The last token of the span. A quorum stores it.
@@ -165,6 +174,7 @@ impl LeaseMachine {
             Event::Begin(terms) => return self.begin(terms, now),
             Event::Release => return self.release(now),
             Event::Drop => self.drop_guard(now),
+            Event::LetExpire => self.let_expire(now),
             Event::Abandon => self.abandon(),
             // A holder may still be at work, so its lease is left to it.
             Event::Shutdown if self.is_delivered() => self.handovers = None,
@@ -217,6 +227,11 @@ impl LeaseMachine {
         }
     }
 
+    fn let_expire(&mut self, now: Instant) {
+        self.removal = Removal::Expiry;
+        self.drop_guard(now);
+    }
+
     /// Ends the current hold. Returns whether the keys may be released: the minimum hold time binds only a
     /// lease that a caller has received.
     fn end_hold(&mut self, now: Instant) -> bool {
@@ -258,7 +273,7 @@ impl LeaseMachine {
     }
 
     fn is_kept(&self, now: Instant) -> bool {
-        now < self.kept_until && self.session.on.at_least()
+        self.removal == Removal::Expiry || (now < self.kept_until && self.session.on.at_least())
     }
 
     fn expiry_reason(&self, now: Instant) -> LostReason {

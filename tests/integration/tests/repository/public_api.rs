@@ -108,6 +108,7 @@ fn every_future_can_be_spawned(builder: LocksBuilder, locks: Locks, lock: Lock, 
     sendable(lock.acquire());
     sendable(lock.try_acquire());
     sendable(lock.run(async |held: Held| held.is_valid()));
+    sendable(locks.election("a").keep_running(|_| async { Err::<(), Box<dyn Error>>("not Send".into()) }));
     sendable(guard.extend());
     sendable(guard.lost());
     sendable(guard.at_risk(Duration::ZERO));

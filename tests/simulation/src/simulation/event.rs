@@ -74,6 +74,14 @@ pub(crate) enum Event<'a> {
     LetGo {
         hold: usize,
     },
+    /// A holder is about to call `let_expire`.
+    LeftToExpire {
+        hold: usize,
+    },
+    /// The work of a leader returns an error to `keep_running`.
+    WorkFailed {
+        hold: usize,
+    },
     /// A leader begins its term, or sends a heartbeat. The next one is due within the timeout.
     Heartbeat {
         hold: usize,
@@ -215,6 +223,8 @@ impl Event<'_> {
             | Self::Fault(_)
             | Self::Tick
             | Self::Heartbeat { .. }
+            | Self::LeftToExpire { .. }
+            | Self::WorkFailed { .. }
             | Self::Promised { .. }
             | Self::ClockSet { .. }
             | Self::Commanded { .. }

@@ -17,6 +17,8 @@
 //! | nothing left | Each key on a reachable node belongs to a holder or to a call in progress |
 //! | once per period, no false skip | No job starts within the period of another start, unless that holder gave it back. Each skip has a start that was not reset, rolled back or given back |
 //! | heartbeats | A stalled term is never extended, and its candidate does not win while it is stuck |
+//! | left to expire | After `let_expire`, no release is sent, and nobody gets the lock within its validity |
+//! | failed work, keeps running | A leader whose work has failed pauses. `keep_running` returns only after `retire` or a shutdown |
 //! | periods copied | After `copy_periods`, every node of the new set has the records of all prefixes |
 //! | promised time | A quorum grants within `ready_in` or `retry_after` and 400 ms, unless another fault follows |
 //! | recovery | Once the faults end on a quorum, the service returns by itself: see `recovery.rs` |
@@ -75,6 +77,8 @@ pub(crate) fn before() -> Vec<(&'static str, Rule)> {
         ("worth", Box::new(order::worth)),
         ("revoked", Box::new(holds::revoked)),
         ("least time", Box::new(holds::least_time)),
+        ("left to expire", holds::left_to_expire()),
+        ("failed work", leaders::failed_work()),
         ("once per period", Box::new(periods::once_per_period)),
         ("no false skip", periods::no_false_skip()),
         ("quarantine", Box::new(nodes::quarantine)),

@@ -36,6 +36,8 @@ pub(crate) fn describe(scene: &Scene, event: &Event<'_>) -> Option<String> {
         Event::Heartbeat { hold, .. } if scene.holds[*hold].is_stalled() => {
             format!("{} sends a late heartbeat", holder(*hold))
         }
+        Event::LeftToExpire { hold } => format!("{} lets its lock expire", holder(*hold)),
+        Event::WorkFailed { hold } => format!("{} fails in its work", holder(*hold)),
         Event::Told { hold, reason } => format!("{} is notified of a loss: {reason:?}", holder(*hold)),
         Event::Heard(asked, Err(error)) => format!("client {}  {:?} fails: {error}", asked.client, asked.op),
         Event::Ran(ran) => {

@@ -136,7 +136,7 @@ pub fn seeds_with(plan: &str, switches: &[&str]) -> impl Iterator<Item = u64> {
     /// Ends the search for switches that no seed has.
     const MAX_SEEDS: u64 = 100_000;
     let has_switches = move |&seed: &u64| {
-        let on = (plans::of(seed).setting)(&Dice(&VirtualEnv::new(seed))).switches();
+        let on = plans::setting_of(seed, &Dice(&VirtualEnv::new(seed))).switches();
         switches.iter().all(|switch| on.iter().any(|known| known == switch))
     };
     (0..MAX_SEEDS).map(plans::seeds_of(plan)).filter(has_switches)

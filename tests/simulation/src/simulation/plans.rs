@@ -75,6 +75,16 @@ pub(crate) fn of(seed: u64) -> &'static Plan {
     }
 }
 
+/// Draws the setting of a seed. Work fails in about a quarter of the mixed runs.
+pub(crate) fn setting_of(seed: u64, dice: &Dice<'_>) -> Setting {
+    let mut setting = (of(seed).setting)(dice);
+    // A long lock that is left to expire would outlast the run.
+    if seed % PERIOD == 1 && !setting.has(Feature::LongTtl) {
+        setting.features.push(Feature::FailingWork);
+    }
+    setting
+}
+
 /// Maps 0, 1, 2 and so on to the seeds of a plan.
 pub(crate) fn seeds_of(plan: &str) -> impl Fn(u64) -> u64 + Sync + use<> {
     let first: Vec<_> = (0..CYCLE).filter(|&seed| of(seed).name == plan).collect();

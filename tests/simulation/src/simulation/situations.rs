@@ -44,6 +44,8 @@ const ALL: &[&str] = &[
     "elected by priority",
     "a leader seen",
     "a late heartbeat",
+    "a leader fails",
+    "left to expire",
     "lost after a stall",
     "shut out with an old node set",
     "a permit of another slot",
@@ -193,6 +195,8 @@ fn situation(scene: &Scene, event: &Event<'_>) -> Option<&'static str> {
         {
             "a late heartbeat"
         }
+        Event::WorkFailed { .. } => "a leader fails",
+        Event::LeftToExpire { .. } => "left to expire",
         Event::Evicted { .. } => "a key evicted",
         Event::Replayed { is_trusted: true, .. } => "an AOF trusted",
         Event::Abandoned => "a plan abandoned",

@@ -75,7 +75,7 @@ const TURN: Duration = Duration::from_millis(100);
 impl World {
     pub(crate) fn new(seed: u64, protections: Protections, forces_init: bool) -> Arc<Self> {
         let sim = VirtualEnv::new(seed);
-        let setting = (plans::of(seed).setting)(&Dice(&sim));
+        let setting = plans::setting_of(seed, &Dice(&sim));
         let node = |index| MemoryNode::guarded(format!("node-{index}"), sim.env(), protections);
         let nodes: Vec<_> = (0..setting.servers()).map(node).collect();
         setting

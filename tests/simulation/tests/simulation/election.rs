@@ -3,6 +3,7 @@
 //! The scenarios and the simulation show that leaders never overlap, and that epochs rise.
 
 mod campaigns;
+mod failing_work;
 mod failover;
 mod fixture;
 mod health;

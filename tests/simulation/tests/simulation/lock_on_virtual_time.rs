@@ -3,6 +3,7 @@
 //! The simulation shows mutual exclusion under faults.
 
 mod answers;
+mod expiring;
 mod handoff;
 mod holding;
 mod interrupted;

@@ -43,6 +43,19 @@ fn bursts_keep_all_invariants() {
 }
 
 #[test]
+fn failing_work_keeps_all_invariants() {
+    let seeds = simulation::seeds_with("mixed", &["FailingWork", "Elect"]);
+    let (mut seen, mut bad) = (BTreeSet::new(), Vec::new());
+    for seed in seeds.take(number("REDLOCK_SEEDS").unwrap_or(6) as usize) {
+        let run = simulation::run(seed, Protections::default());
+        seen.extend(run.record.counts().filter(|(_, count)| *count > 0).map(|(situation, _)| situation));
+        bad.extend(run.outcome.complaint());
+    }
+    assert!(bad.is_empty(), "{bad:#?}");
+    assert!(seen.contains("left to expire") && seen.contains("a leader fails"), "{seen:?}");
+}
+
+#[test]
 fn votes_and_releases_use_submit() {
     let record = simulation::run_many(0..2, Protections::default(), 1, &|_| {}).record;
     let count = |wanted| record.counts().find(|(situation, _)| *situation == wanted).unwrap().1;

@@ -17,7 +17,7 @@ pub enum LockState {
     },
     /// Not held any more.
     Lost(LostReason),
-    /// Released by its guard.
+    /// Released by its guard, or [left to expire](crate::LockGuard::let_expire).
     Released,
 }
 

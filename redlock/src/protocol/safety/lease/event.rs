@@ -51,6 +51,8 @@ pub(crate) enum Event {
     Release,
     /// The guard is dropped.
     Drop,
+    /// The hold ends, and its keys stay until they expire. No later event releases them.
+    LetExpire,
     /// The acquisition has failed after all, so no caller gets the lease.
     Abandon,
     Shutdown,

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{LeaseMachine, Outcome, Renewal, State, Terms};
+use super::{LeaseMachine, Outcome, Removal, Renewal, State, Terms};
 use crate::id::{FencingToken, Incarnation, Instant, Ttl};
 use crate::protections::Protections;
 use crate::protocol::safety::admit::{Evidence, Rejection};
@@ -63,6 +63,7 @@ impl LeaseMachine {
             held_since: now,
             kept_until: now,
             renewal: Renewal::Unlimited,
+            removal: Removal::Release,
             token: None,
             top: None,
             handovers: terms.handovers().map(|most| if on.handoff_bound() { most } else { 1 << 20 }),

@@ -60,6 +60,19 @@ fn takeover_delay_keeps_lost_keys_until_the_drop() {
 }
 
 #[test]
+fn no_event_releases_keys_left_to_expire() {
+    let lose = Event::Lose(LostReason::Missing);
+    for before in [Event::Tick, Event::Lose(LostReason::Revoked)] {
+        for later in [Event::Release, Event::Shutdown, Event::Offer { hold: 0 }, Event::RetryReleases, lose] {
+            assert!(
+                !releases(PLAIN, &[Event::Deliver, before, Event::LetExpire, later, Event::Drop]),
+                "{before:?} {later:?}"
+            );
+        }
+    }
+}
+
+#[test]
 fn wrong_clock_voids_a_grant() {
     let lease = granted(PLAIN, false, 0);
     assert!(lease.state() == State::Released && lease.session().is_closing());

@@ -127,6 +127,18 @@ fn limit_below_the_round_trip_counts_as_no_outage() {
 }
 
 #[test]
+fn latency_of_locks_leaves_out_campaigns() {
+    let stage = Stage::new();
+    let fleet = RedisFleet::start(1).unwrap();
+    let locks = stage.build(support::builder(&fleet));
+    drop(block_on(stage.election(&locks, "chief").campaign()).unwrap());
+    drop(block_on(locks.lock(stage.name("order")).acquire()).unwrap());
+    let count = |name| stage.recorder.count(name, &[]);
+    assert_eq!(["redlock_acquire_seconds", "redlock_acquire_wait_seconds"].map(count), [2, 2]);
+    assert_eq!(["redlock_lock_acquire_seconds", "redlock_lock_wait_seconds"].map(count), [1, 1]);
+}
+
+#[test]
 fn recorder_installed_after_the_build_gets_nothing() {
     let fleet = RedisFleet::start(1).unwrap();
     let locks = Stage::new().build(support::builder(&fleet));

@@ -56,6 +56,7 @@ scenarios! {
     }
     elections {
         leaders_come_and_go,
+        work_of_a_leader_fails,
         #[ignore = "second tier: needs real time"]
         a_leader_stalls_and_panics,
         #[ignore = "second tier: needs real time"]

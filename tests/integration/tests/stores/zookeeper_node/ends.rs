@@ -55,6 +55,25 @@ fn unrenewed_lock_expires_and_leaves_nothing() {
 }
 
 #[test]
+fn locks_left_to_expire_outlast_their_client() {
+    let ensemble = ZooKeeperEnsemble::start(1).unwrap();
+    let [one, two] = [(); 2].map(|()| {
+        let node = connected(config(&ensemble, "left"));
+        redlock_testkit::support::patient().node(node).ttl(millis(4_000)).build_blocking().unwrap()
+    });
+    let (guard, permit) = (one.lock("a").acquire().unwrap(), one.semaphore("b", 1).acquire().unwrap());
+    let valid_until = [guard.valid_until(), permit.valid_until()];
+    drop(one);
+    guard.let_expire();
+    permit.let_expire();
+    std::thread::scope(|scope| {
+        scope.spawn(|| assert!(two.lock("a").acquire().unwrap().acquired_at() >= valid_until[0]));
+        assert!(two.semaphore("b", 1).acquire().unwrap().acquired_at() >= valid_until[1]);
+    });
+    eventually("the session is closed", || ensemble.children("/left/#redlock:sessions").unwrap().len() == 1);
+}
+
+#[test]
 fn client_spares_a_lock_that_another_client_extended() {
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();
     let lasting = || config(&ensemble, "moved");

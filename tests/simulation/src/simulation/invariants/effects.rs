@@ -54,9 +54,10 @@ fn is_within_reach(scene: &Scene, node: usize, lease: &Lease) -> bool {
     scene.has_right_clock(node) && scene.moved < Some(lease.sent)
 }
 
-/// Whether a caller got the lease with `hold_at_least`, so that it stays after its release.
+/// Whether a caller got the lease with `hold_at_least` or has left it to expire, so that it outlasts its hold.
 fn is_kept(scene: &Scene, lease: &Lease) -> bool {
-    lease.hold.is_some_and(|hold| !scene.request_of(&scene.holds[hold]).at_least.is_zero())
+    let hold = lease.hold.map(|hold| &scene.holds[hold]);
+    hold.is_some_and(|hold| hold.is_left_to_expire || !scene.request_of(hold).at_least.is_zero())
 }
 
 /// Only an acquiring call takes a key, and only `revoke` revokes. Processes that only read, or that disagree

@@ -234,6 +234,25 @@ pub(super) fn least_time(scene: &Scene, event: &Event<'_>) -> Verdict {
     })
 }
 
+/// A valid lock that is left to expire is never released, and keeps others out for its validity.
+pub(super) fn left_to_expire() -> Rule {
+    let mut owners = Vec::new();
+    Box::new(move |scene, event| match event {
+        Event::LeftToExpire { hold } if scene.holds[*hold].held.is_valid() => {
+            owners.extend_from_slice(&scene.holds[*hold].owners);
+            Ok(())
+        }
+        Event::Asked(asked) => forbid(asked.op == Op::Release && owners.contains(&asked.owner), || {
+            format!("client {} releases {:?}, which it has left to expire", asked.client, asked.name)
+        }),
+        _ => successions(scene, event).try_for_each(|(old, new)| {
+            forbid(owners.contains(&old.owner) && !old.is_past(), || {
+                format!("call {} acquired {:?} within the validity of call {}", new.call, new.name, old.call)
+            })
+        }),
+    })
+}
+
 /// Others are kept out for the takeover delay of a holder that has not let go.
 pub(super) fn takeover(scene: &Scene, event: &Event<'_>) -> Verdict {
     successions(scene, event).try_for_each(|(old, new)| {

@@ -1,6 +1,7 @@
 //! Promises to leaders, beyond those to every holder.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
 
 use redlock::LeadershipState;
 use redlock::env::Env;
@@ -68,5 +69,20 @@ pub(super) fn heartbeats() -> Rule {
             })?;
         }
         Ok(())
+    })
+}
+
+/// A candidate whose work has failed leaves the election to others for half a second, by its own clock.
+pub(super) fn failed_work() -> Rule {
+    let mut pauses = BTreeMap::new();
+    Box::new(move |scene, event| {
+        if let Event::WorkFailed { hold } = event {
+            let hold = &scene.holds[*hold];
+            pauses.insert(hold.call, hold.env.now() + Duration::from_millis(500));
+        }
+        let Some((_, new)) = begun(scene, event) else { return Ok(()) };
+        forbid(pauses.get(&new.call).is_some_and(|&end| new.env.now() < end), || {
+            format!("call {} leads again right after its work has failed", new.call)
+        })
     })
 }

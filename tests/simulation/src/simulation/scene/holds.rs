@@ -64,6 +64,7 @@ pub(crate) struct Hold {
     pub(crate) validity: Duration,
     /// A holder that crashes never lets go.
     pub(crate) let_go: Option<Instant>,
+    pub(crate) is_left_to_expire: bool,
     pub(crate) held: Held,
     pub(crate) term: Option<Term>,
     /// When the leader's next heartbeat is due, by its own clock. A late heartbeat does not move it.
@@ -141,6 +142,7 @@ impl Scene {
             next_call: self.calls.len(),
             validity: held.remaining(),
             let_go: None,
+            is_left_to_expire: false,
             heartbeat_due: None,
             held,
             term,

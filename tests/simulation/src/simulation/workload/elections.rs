@@ -1,5 +1,6 @@
 //! Campaigns, leads and resigns.
 
+use std::future::pending;
 use std::ops::ControlFlow;
 use std::pin::pin;
 use std::sync::Mutex;
@@ -13,6 +14,7 @@ use super::caller::{Caller, Holder};
 use super::{Feature, Process};
 use crate::simulation::call::{Action, CallResult, Kind, Method, Request, Target};
 use crate::simulation::event::Event;
+use crate::simulation::scene::Phase;
 
 /// A term, and what the ledger must know of its heartbeats.
 #[derive(Clone)]
@@ -52,6 +54,9 @@ impl Process {
         let request = Request { method, takeover_delay, priority, ..Request::new(target.clone(), ttl, wait) };
         let caller = self.begin(Action::Acquire(request));
         let result = match method {
+            Method::Run if self.world.setting.has(Feature::FailingWork) => {
+                Box::pin(self.keep_running(&caller, &target, &election, timeout)).await
+            }
             Method::Run => Box::pin(self.run_election(&caller, &target, &election, timeout)).await,
             _ => Box::pin(self.campaign(&caller, &target, &election, method, timeout)).await,
         };
@@ -158,6 +163,54 @@ impl Process {
         };
         match select(pin!(caller.drive(election.run(work))), pin!(retire)).await {
             Either::Left((Some(result), _)) => result.map(|_| caller.end(&CallResult::Ok))?,
+            Either::Left((None, _)) => {}
+            Either::Right(_) => {
+                world.ledger.violate("retire", format!("client {} has retired, and still runs", self.client));
+            }
+        }
+        Ok(())
+    }
+
+    /// Leads until it retires, with work that ignores requests to stop. The work fails, succeeds or never ends.
+    async fn keep_running(
+        &self,
+        caller: &Caller<'_>,
+        target: &Target,
+        election: &Election,
+        timeout: Option<Duration>,
+    ) -> Result<(), CampaignError> {
+        let world = &self.world;
+        let work = |term: Term| {
+            let holder = caller.got(target, 0, held_of(&term), Some(term.clone()));
+            let work = self.begin_work(term, &holder, timeout);
+            async move {
+                self.lead(&work).await;
+                match world.below(6) {
+                    0 => pending().await,
+                    1 => Ok(()),
+                    _ => {
+                        world.ledger.tell(&Event::WorkFailed { hold: holder.number() });
+                        Err("the database is down")
+                    }
+                }
+            }
+        };
+        let retire = async {
+            self.rest(world.millis(3_000)).await;
+            election.retire();
+            self.rest(Duration::from_secs(20)).await;
+        };
+        match select(pin!(caller.drive(election.keep_running(work))), pin!(retire)).await {
+            Either::Left((Some(result), _)) => {
+                result?;
+                let is_running = world.ledger.now().scene.processes[self.id].phase == Phase::Running;
+                if is_running && election.is_eligible() {
+                    world
+                        .ledger
+                        .violate("keeps running", format!("client {} has left the election", self.client));
+                }
+                caller.end(&CallResult::Ok);
+            }
             Either::Left((None, _)) => {}
             Either::Right(_) => {
                 world.ledger.violate("retire", format!("client {} has retired, and still runs", self.client));

@@ -94,10 +94,12 @@ pub(crate) enum Feature {
     Overload,
     /// Some nodes reply late when a process starts.
     LateNodes,
+    /// Work fails: holders call `let_expire`, and leaders return errors to `keep_running`.
+    FailingWork,
 }
 
 impl Feature {
-    /// All features, with the percentage of seeds that have them.
+    /// The features that are drawn, with the percentage of seeds that have them.
     pub(crate) const ALL: [(u64, Self); 18] = [
         (30, Self::OncePer),
         (70, Self::WaitQueue),

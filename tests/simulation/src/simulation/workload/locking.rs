@@ -108,6 +108,14 @@ impl Process {
         if self.world.sometimes(Feature::Cancel, 8) {
             self.world.ledger.now().scene.cancel_next_waiter(self.id, &request.targets[0]);
         }
+        if self.world.sometimes(Feature::FailingWork, 6) {
+            for (holder, guard) in holders.into_iter().zip(guards) {
+                self.world.ledger.tell(&Event::LeftToExpire { hold: holder.number() });
+                drop(holder);
+                guard.let_expire();
+            }
+            return;
+        }
         drop(holders);
         join_all(guards.into_iter().map(|guard| self.release(guard))).await;
     }

@@ -28,7 +28,23 @@ fn assert_unhealthy(world: &World, process: &Process, health: Health, why: &str)
     assert_eq!((process.election.health(), health.is_ok()), (health, false));
     assert!(process.election.why_cannot_win().unwrap().contains(why));
     world.sim.block_on(process.election.run(|_| ready(ControlFlow::Break(())))).unwrap();
-    assert_eq!((process.election.health(), process.election.why_cannot_win()), (Health::Standby, None));
+    assert_eq!(process.election.health(), Health::Standby);
+    assert!(process.election.why_cannot_win().unwrap().starts_with("nobody campaigns"));
+}
+
+#[test]
+fn break_is_reported_until_a_campaign_or_retirement() {
+    let ends: [fn(&World, &Process); 2] =
+        [|world, process| drop(world.campaign(process)), |_, process| process.election.retire()];
+    for end in ends {
+        let world = World::new(3);
+        let process = world.process();
+        world.sim.block_on(process.election.run(|_| ready(ControlFlow::Break(())))).unwrap();
+        assert!(process.election.health().is_ok());
+        assert!(process.election.why_cannot_win().unwrap().contains("use `keep_running`"));
+        end(&world, &process);
+        assert_eq!(process.election.why_cannot_win(), None);
+    }
 }
 
 #[test]

@@ -77,6 +77,25 @@ pub(super) fn a_leader_stalls_and_panics(stage: &Stage) {
     stage.only("work of leader has panicked", "election", &name);
 }
 
+pub(super) fn work_of_a_leader_fails(stage: &Stage) {
+    let fleet = fleet(1);
+    let locks = stage.build(support::builder(&fleet));
+    let (name, election) = (stage.name("chief-failing"), stage.election(&locks, "chief-failing"));
+    let work = |_| async {
+        election.retire();
+        Err("the database is down")
+    };
+    block_on(election.keep_running(work)).unwrap();
+    assert_eq!(
+        stage.only("work of leader has failed", "election", &name).field("reason"),
+        "the database is down"
+    );
+    assert_eq!(
+        stage.recorder.value("redlock_election_work_errors_total", &[("election", name.as_str())]),
+        1.0
+    );
+}
+
 /// The announcement of the winner takes longer than its validity.
 pub(super) fn an_election_is_won_too_late(stage: &Stage) {
     let fleet = fleet(1);

@@ -1,0 +1,151 @@
+//! The steps around the work of a leader: the campaign, the deadline to stop, the resignation and the pause.
+
+use std::future::pending;
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+
+use super::eligibility::Candidacy;
+use super::term::StopReason;
+use super::{Announcement, CampaignError, Election, Leadership};
+use crate::AcquireError;
+use crate::telemetry::events;
+
+/// The pause between campaigns. Others get their turn, and a temporary problem may pass.
+const STAND_BACK: Duration = Duration::from_millis(50);
+/// The pause after a first error. Candidates that only poll get their turn too.
+const FIRST_BACKOFF: Duration = Duration::from_millis(500);
+/// The pause after many errors. With its jitter it equals the default TTL, which a dead leader costs too.
+const MAX_BACKOFF: Duration = Duration::from_secs(5);
+/// A term of this length shows that the work has recovered. It outlasts the usual connect timeouts.
+const STABLE_TERM: Duration = Duration::from_secs(60);
+
+/// The end of the work of one term.
+pub(super) enum WorkEnd {
+    Done,
+    /// The work has returned an error with this text.
+    Failed(String),
+    /// The work was dropped, or has ended the loop.
+    Stopped,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    Starting,
+    Working,
+    /// The work was told to stop.
+    Stopping,
+    StandingBack,
+    BackingOff,
+}
+
+/// One loop of campaigns.
+pub(super) struct Runner<'a> {
+    election: &'a Election,
+    phase: Phase,
+    /// The pause after the latest error. Zero once the work has recovered.
+    backoff: Duration,
+}
+
+impl<'a> Runner<'a> {
+    pub(super) fn new(election: &'a Election) -> Self {
+        Self { election, phase: Phase::Starting, backoff: Duration::ZERO }
+    }
+
+    /// Campaigns until the candidate leads. Returns `None` after `retire` or a shutdown.
+    pub(super) fn next_leadership(&mut self) -> BoxFuture<'_, Result<Option<Leadership>, CampaignError>> {
+        Box::pin(async move {
+            loop {
+                self.pause().await;
+                match self.election.win(Announcement::Meanwhile).await {
+                    Ok(leadership) => {
+                        self.phase = Phase::Working;
+                        return Ok(Some(leadership));
+                    }
+                    Err(CampaignError::Retired) => return Ok(None),
+                    Err(CampaignError::Acquire(AcquireError::ShutDown)) if self.election.is_shut_down() => {
+                        return Ok(None);
+                    }
+                    Err(error) if error.is_passing() => self.phase = Phase::StandingBack,
+                    Err(error) => return Err(error),
+                }
+            }
+        })
+    }
+
+    /// Waits before a campaign. Jitter makes each pause up to twice as long.
+    async fn pause(&self) {
+        let Election { locks, eligibility, .. } = self.election;
+        let sleep = |least: Duration| {
+            let (env, spread) = (locks.env(), u64::try_from(least.as_nanos()).unwrap_or(u64::MAX));
+            env.sleep_until(env.now().saturating_add(least + Duration::from_nanos(env.jitter() % spread)))
+        };
+        match self.phase {
+            Phase::Starting | Phase::Working | Phase::Stopping => {}
+            Phase::StandingBack => sleep(STAND_BACK).await,
+            Phase::BackingOff => tokio::select! {
+                biased;
+                _ = eligibility.until(|candidacy| candidacy == Candidacy::Retired) => {}
+                () = locks.closed() => {}
+                () = sleep(self.backoff) => {}
+            },
+        }
+    }
+
+    /// Completes when the work must be dropped.
+    pub(super) fn deadline<'b>(&'b mut self, leadership: &'b mut Leadership) -> BoxFuture<'b, ()> {
+        Box::pin(async move {
+            let Election { locks, grace, .. } = self.election;
+            let (env, protections) = (locks.env(), locks.protections());
+            let reason = leadership.stop_requested().await;
+            self.phase = Phase::Stopping;
+            if !protections.await_work() {
+                let _ = leadership.resign().await;
+            }
+            if matches!(reason, StopReason::Lost(_)) && protections.stop_in_time() {
+                return;
+            }
+            let too_late = async {
+                // If the leadership was resigned already, there is no deadline to meet.
+                if protections.stop_in_time() && protections.await_work() {
+                    leadership.at_risk(leadership.stop_margin / 4).await;
+                } else {
+                    pending().await
+                }
+            };
+            let too_long = async {
+                let Some(grace) = *grace else { return pending().await };
+                // Renewals may recover while the work goes on. The grace then counts from a later request.
+                if matches!(reason, StopReason::AtRisk | StopReason::Lost(_) | StopReason::Resigned) {
+                    leadership.step_down_requested().await;
+                }
+                env.sleep_until(env.now().saturating_add(grace)).await;
+            };
+            tokio::select! {
+                biased;
+                () = too_late => {}
+                () = too_long => {}
+            }
+        })
+    }
+
+    /// Ends a term whose work was dropped, and chooses the next pause.
+    pub(super) fn resign(&mut self, mut leadership: Leadership, end: WorkEnd) -> BoxFuture<'static, ()> {
+        let is_done = matches!(end, WorkEnd::Done);
+        let is_handover = is_done && self.phase == Phase::Working;
+        if is_done || self.election.locks.env().now().saturating_since(leadership.since()) >= STABLE_TERM {
+            self.backoff = Duration::ZERO;
+        }
+        self.phase = match end {
+            WorkEnd::Done | WorkEnd::Stopped => Phase::StandingBack,
+            WorkEnd::Failed(error) => {
+                self.election.shared.meters.work_failed();
+                events::work_failed(leadership.name(), leadership.epoch(), &error);
+                self.backoff = (2 * self.backoff).clamp(FIRST_BACKOFF, MAX_BACKOFF);
+                Phase::BackingOff
+            }
+        };
+        // An unconfirmed resignation goes on in the background.
+        Box::pin(async move { drop(leadership.end(is_handover).await) })
+    }
+}
