@@ -21,7 +21,7 @@ const SEEDS: &[(&str, u64)] = &[
     ("handoff_validity", 322),
     ("handoff_token", 10),
     ("handoff_bound", 33),
-    ("campaign_recheck", 561),
+    ("campaign_recheck", 673),
     ("await_work", 67),
     ("stop_in_time", 163),
     ("takeover_delay", 10),
