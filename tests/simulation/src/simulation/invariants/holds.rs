@@ -242,8 +242,8 @@ pub(super) fn left_to_expire() -> Rule {
             owners.extend_from_slice(&scene.holds[*hold].owners);
             Ok(())
         }
-        Event::Asked(asked) => forbid(asked.op == Op::Release && owners.contains(&asked.owner), || {
-            format!("client {} releases {:?}, which it has left to expire", asked.client, asked.name)
+        Event::Released { node, name, owner, .. } => forbid(owners.contains(owner), || {
+            format!("node {node} gets a release of {name:?}, which was left to expire")
         }),
         _ => successions(scene, event).try_for_each(|(old, new)| {
             forbid(owners.contains(&old.owner) && !old.is_past(), || {
