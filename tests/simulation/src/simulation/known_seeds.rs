@@ -21,7 +21,7 @@ const SEEDS: &[(&str, u64)] = &[
     ("handoff_validity", 41),
     ("handoff_token", 33),
     ("handoff_bound", 33),
-    ("campaign_recheck", 415),
+    ("campaign_recheck", 673),
     ("await_work", 67),
     ("stop_in_time", 163),
     ("takeover_delay", 56),
