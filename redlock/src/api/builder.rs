@@ -325,7 +325,7 @@ impl LocksBuilder {
     /// How many times in a row a lock may be handed to the next waiter of this `Locks` without asking the
     /// nodes: 128 by default, at most 256. 0 switches it off.
     ///
-    /// Handing over takes microseconds; a release and an acquisition on the nodes take two round trips. But
+    /// Handing over takes microseconds; a release and an acquisition on the nodes take a round trip or more. But
     /// other processes wait meanwhile. They get their turn after this many holders, or after the lock has
     /// been in one process for 100 ms, whichever comes first. So a larger number serves the waiters of this
     /// process faster, and a smaller one is fairer to others.

@@ -6,3 +6,4 @@ pub(super) mod failure;
 pub(super) mod flow;
 pub(super) mod readers;
 pub(super) mod waiter;
+pub(crate) mod yielding;

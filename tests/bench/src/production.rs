@@ -38,6 +38,10 @@ pub struct Effort {
 const LAYOUTS: [(&str, [u64; NODES]); 3] =
     [("2 ms", [2; NODES]), ("40 ms", [40; NODES]), ("2+2+80 ms", [2, 2, 80])];
 
+const TASKS_IN_TURN: u32 = 4;
+/// The library passes a lock on through the nodes after a hold of this length.
+const LONG_HOLD: Duration = Duration::from_millis(120);
+
 const CLIENTS: &[(Way, &str)] = &[
     (Way::Synced, "redlock"),
     (Way::Rslock, "rslock"),
@@ -51,10 +55,14 @@ pub fn run(effort: &Effort) -> Result<Section> {
     let ratios = names().skip(1).map(|name| format!("redlock/{name}"));
     let waits = ["median acquire, ms", "p99 acquire, ms"].map(String::from);
     let mut table = Table::new(["cycles/s".to_owned()].into_iter().chain(names()).chain(ratios).chain(waits));
-    let (lasts_millis, hold_micros) = (lasts.as_millis().try_into()?, HOLD.as_micros().try_into()?);
+    let (lasts_millis, hold_micros): (u64, u64) =
+        (lasts.as_millis().try_into()?, HOLD.as_micros().try_into()?);
     let free = |&tasks: &u32| (counted(tasks as usize, "task"), 1, Order::Free { tasks, lasts_millis });
     let contended = Order::Always { name: "contended".to_owned(), lasts_millis, hold_micros };
     let mut loads: Vec<_> = effort.tasks.iter().map(free).collect();
+    // A block must be long enough for several of the pauses that let other processes ask.
+    let in_turn = Order::InTurn { tasks: TASKS_IN_TURN, lasts_millis: 2 * lasts_millis, hold: LONG_HOLD };
+    loads.push(("hand-over".to_owned(), 1, in_turn));
     loads.push(("one lock".to_owned(), usize::from(processes), contended));
     loads.push(("cold start".to_owned(), 1, Order::Cold { lasts_millis }));
     let only = effort.only.as_deref().unwrap_or_default();
@@ -97,7 +105,8 @@ pub fn run(effort: &Effort) -> Result<Section> {
             "{NODES} Redis have `appendfsync always`, and redlock has `trustAof`. Proxies add the round trips. Tasks take free locks. \
              \"One lock\" is wanted by {processes} processes, and held for {HOLD:?}. Rates are medians of {blocks} blocks of {lasts:?}. \
              Times are in the order of the columns. A cold start builds a new client for each lock, which on etcd includes a lease. \
-             Its time counts from before the TCP connect, which the proxies do not delay."
+             Its time counts from before the TCP connect, which the proxies do not delay. In \"hand-over\", {TASKS_IN_TURN} tasks of one \
+             process hold one lock for {LONG_HOLD:?} each. Only the time from a release to the next holder counts there."
         ))
         .text(about_etcd)
         .table(table))
@@ -110,7 +119,11 @@ fn row(label: String, blocks: u32, crowds: &mut [Crowd], order: &Order) -> Resul
         let accounts = crowd.all(order)?;
         let ended = Instant::from_nanos(accounts.iter().map(|account| account.at).max().unwrap_or_default());
         let micros = accounts.iter().flat_map(|account| &account.waits_micros);
-        rates[index].push(micros.clone().count() as f64 / ended.saturating_since(started).as_secs_f64());
+        let took = match order {
+            Order::InTurn { .. } => Duration::from_micros(micros.clone().sum()),
+            _ => ended.saturating_since(started),
+        };
+        rates[index].push(micros.clone().count() as f64 / took.as_secs_f64());
         waits[index].extend(micros.map(|&micros| micros as f64 / 1e3));
         Ok(())
     })?;

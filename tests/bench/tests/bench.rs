@@ -84,7 +84,7 @@ macro_rules! benchmarks {
 benchmarks! {
     latency "**node-redlock was left out**: not asked for." "| fred, current-thread ",
     throughput,
-    production "| 2+2+80 ms, one lock " "| 40 ms, cold start ",
+    production "| 2+2+80 ms, one lock " "| 40 ms, cold start " "| 40 ms, hand-over ",
     one_key,
     overload "**Bursts** of 130" "| one weak, `acquire_each` ",
     contention,

@@ -12,10 +12,8 @@ use crate::engine::hold::line::{LineKey, LockKind};
 use crate::engine::hold::open_leases::OpenLease;
 use crate::engine::hold::renewal::RenewalTicket;
 use crate::engine::hold::wait_queue::Enqueued;
-use crate::env::Env;
-use crate::id::Instant;
-use crate::protocol::LostReason;
 use crate::protocol::safety::lease::{Event, Outcome};
+use crate::protocol::{LostReason, yielding};
 
 /// Dropping it releases the lease in the background.
 pub(crate) struct LeaseGuard {
@@ -27,8 +25,20 @@ pub(crate) struct LeaseGuard {
     renewal: Option<RenewalTicket>,
     /// The holder's place in the wait queue.
     enqueued: Option<Enqueued>,
-    /// Whether other processes get their turn before the waiters here ask the nodes.
-    yields: bool,
+    next_turn: NextTurn,
+}
+
+/// The moment at which the next waiter of this process asks the nodes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum NextTurn {
+    /// The guard is dropped. An awaited release is confirmed by then.
+    AfterRelease,
+    /// Other processes have had their [time to ask](yielding).
+    AfterPause,
+    /// The release is dispatched. The acquire follows it on the same connections.
+    BehindRelease,
+    /// The waiter was woken already.
+    Begun,
 }
 
 impl LeaseGuard {
@@ -45,7 +55,14 @@ impl LeaseGuard {
         if key.kind != LockKind::Shared {
             core.lines.held(lease);
         }
-        Self { core, open, key: key.clone(), renewal: Some(renewal), enqueued, yields: false }
+        Self {
+            core,
+            open,
+            key: key.clone(),
+            renewal: Some(renewal),
+            enqueued,
+            next_turn: NextTurn::AfterRelease,
+        }
     }
 
     pub(crate) fn lease(&self) -> &Arc<Lease> {
@@ -61,10 +78,17 @@ impl LeaseGuard {
         }
         match hold.offer() {
             Outcome::Done => core.lines.offer(self),
-            refusal => {
-                self.yields |= refusal == Outcome::Yield;
+            Outcome::Yield => {
+                let last_pause = core.lines.last_pause(&self.key);
+                let is_due = yielding::is_due(last_pause, self.round_trip(), core.driver.env.now());
+                self.next_turn = if is_due || !core.has_wait_queue {
+                    NextTurn::AfterPause
+                } else {
+                    NextTurn::BehindRelease
+                };
                 Err(self)
             }
+            _ => Err(self),
         }
     }
 
@@ -84,6 +108,10 @@ impl LeaseGuard {
         }
     }
 
+    fn round_trip(&self) -> Duration {
+        self.lease().inspect(|machine, _| machine.took())
+    }
+
     /// Releases on every node, and returns once a majority has confirmed. Can be called again until that
     /// succeeds.
     pub(crate) async fn release(&mut self) -> Result<(), ReleaseError> {
@@ -94,6 +122,10 @@ impl LeaseGuard {
         self.enqueued.iter().for_each(|enqueued| enqueued.leave_with_release(lease.owner));
         let release = lease.release();
         leave(&self.core, &mut self.enqueued, &mut self.renewal);
+        if self.next_turn == NextTurn::BehindRelease {
+            self.next_turn = NextTurn::Begun;
+            self.core.lines.released(&self.key, lease, None, &*self.core.driver.env);
+        }
         release.await
     }
 }
@@ -118,19 +150,15 @@ impl Drop for LeaseGuard {
         lease.step(Event::Drop);
         leave(&self.core, &mut self.enqueued, &mut self.renewal);
         let env = &*self.core.driver.env;
-        let yield_until =
-            self.yields.then(|| turn_of_others(env, lease.inspect(|machine, _| machine.took())));
+        let yield_until = match self.next_turn {
+            NextTurn::Begun => return,
+            NextTurn::AfterRelease | NextTurn::BehindRelease => None,
+            NextTurn::AfterPause => {
+                Some(env.now().saturating_add(yielding::pause(self.round_trip(), env.jitter())))
+            }
+        };
         self.core.lines.released(&self.key, lease, yield_until, env);
     }
-}
-
-/// Until when the waiters of this process must not ask the nodes. Others need this time to hear of the
-/// release, to look, and to ask. `took` is about one round trip.
-fn turn_of_others(env: &dyn Env, took: Duration) -> Instant {
-    const SHORTEST: Duration = Duration::from_millis(1);
-    const LONGEST_TRIP: Duration = Duration::from_millis(25);
-    let more = Duration::from_nanos(env.jitter() % 1_000_000);
-    env.now().saturating_add(SHORTEST + more + 2 * took.min(LONGEST_TRIP))
 }
 
 impl fmt::Debug for LeaseGuard {

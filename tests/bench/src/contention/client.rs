@@ -2,6 +2,7 @@
 //!
 //! Each message is a line of JSON. The process connects before it reports ready, so its start is not measured.
 
+use std::cell::Cell;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -72,6 +73,12 @@ pub(crate) enum Order {
         name: String,
         lasts_millis: u64,
         hold_micros: u64,
+    },
+    /// So many tasks always want one lock. Reports the time from each release to the next holder.
+    InTurn {
+        tasks: u32,
+        lasts_millis: u64,
+        hold: Duration,
     },
     /// So many tasks acquire and release new names.
     Free {
@@ -160,6 +167,11 @@ async fn serve(options: &Options, mut orders: mpsc::UnboundedReceiver<String>, r
                 }
                 account.at = Instant::now().as_nanos();
             }
+            Order::InTurn { tasks, lasts_millis, hold } => {
+                let clients = try_join_all((0..tasks).map(|_| client.for_task(options))).await?;
+                account.waits_micros =
+                    take_turns(&clients, Duration::from_millis(lasts_millis), hold).await?;
+            }
             Order::Free { tasks, lasts_millis } => {
                 account.waits_micros =
                     take_free_locks(Arc::clone(&client), tasks, Duration::from_millis(lasts_millis)).await?;
@@ -189,6 +201,23 @@ async fn serve(options: &Options, mut orders: mpsc::UnboundedReceiver<String>, r
         say(&account)?;
     }
     Ok(())
+}
+
+/// Returns the microseconds from each release to the next holder.
+async fn take_turns(clients: &[Arc<Client>], lasts: Duration, hold: Duration) -> Result<Vec<u64>> {
+    let (until, released_at) = (Instant::now().saturating_add(lasts), Cell::new(None));
+    let task = async |client: &Arc<Client>| -> Result<Vec<u64>> {
+        let mut gaps = Vec::new();
+        while Instant::now() < until {
+            let (held, _) = client.acquire("in turn").await?;
+            gaps.extend(released_at.get().map(since));
+            tokio::time::sleep(hold).await;
+            released_at.set(Some(Instant::now()));
+            held.release().await?;
+        }
+        Ok(gaps)
+    };
+    Ok(try_join_all(clients.iter().map(task)).await?.concat())
 }
 
 /// Returns the microseconds of each acquire.
@@ -258,6 +287,12 @@ impl Client {
             });
         }
         Ok(Self::Ours(builder.build().await?))
+    }
+
+    /// Tasks share a client. On etcd each needs its own, because users of one lease do not exclude each other.
+    async fn for_task(self: &Arc<Self>, options: &Options) -> Result<Arc<Self>> {
+        let is_shared = matches!(**self, Self::Ours(_) | Self::Rslock(_));
+        Ok(if is_shared { Arc::clone(self) } else { Arc::new(Self::connect(options).await?) })
     }
 
     /// Also returns the number of rounds, unless the library's telemetry reports it.

@@ -71,6 +71,13 @@ impl Lines {
         state.queue_of(key).is_some_and(|queue| state.queues[queue].wanting().is_some())
     }
 
+    /// The end of the latest pause in which this queue has let other processes ask first.
+    pub(crate) fn last_pause(&self, key: &LineKey) -> Option<Instant> {
+        let mut state = self.state();
+        let queue = state.queue_of(key)?;
+        state.queues[queue].handoff()?.yield_until
+    }
+
     /// The lease of this name that this process holds, if that is known.
     pub(crate) fn holder(&self, name: &LockName) -> Option<Arc<Lease>> {
         self.state().holders.get(name).cloned()

@@ -2,11 +2,12 @@
 
 use std::cell::Cell;
 use std::pin::pin;
+use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all, select};
 use redlock::testing::faulty::Fault;
-use redlock::{AcquireError, Lock, LockGuard, LostReason};
+use redlock::{AcquireError, Lock, LockGuard, LocksBuilder, LostReason};
 
 use crate::world::{Client, MS, SECOND, World};
 
@@ -129,5 +130,58 @@ fn handoff_limits_give_another_process_its_turn() {
         let line = join_all([async { Ok(first) }.boxed()].into_iter().chain(line).map(work));
         world.within(SECOND, select(pin!(line), other.locks.lock("a").acquire().boxed()));
         assert!(expected.contains(&served.get()), "{handoff}: {}", served.get());
+    }
+}
+
+const ROUND_TRIP: Duration = Duration::from_millis(40);
+/// Too long for a hand-over without the nodes.
+const LONG_HOLD: Duration = Duration::from_millis(120);
+
+fn distant(world: &World, settings: impl FnOnce(LocksBuilder) -> LocksBuilder) -> Client {
+    let client = world.client_with(settings);
+    client.meets(&Fault::delay(ROUND_TRIP / 2, ROUND_TRIP / 2));
+    client
+}
+
+/// Four tasks each take the lock `turns` times.
+async fn take_turns(world: &World, client: &Client, turns: u32) {
+    let task = async |_| {
+        for _ in 0..turns {
+            client.locks.lock("a").run(|_| world.sim.sleep(LONG_HOLD)).await.unwrap();
+        }
+    };
+    join_all((0..4).map(task)).await;
+}
+
+#[test]
+fn next_acquire_follows_the_release_only_with_a_wait_queue() {
+    for (has_queue, round_trips) in [(true, 1.2..1.5), (false, 3.2..3.4)] {
+        let world = World::new(3);
+        let client = distant(&world, |builder| builder.wait_queue(has_queue));
+        let began = world.sim.now();
+        world.sim.block_on(take_turns(&world, &client, 25));
+        let gap = (world.since(began) / 100 - LONG_HOLD).div_duration_f64(ROUND_TRIP);
+        assert!(round_trips.contains(&gap), "{gap}");
+    }
+}
+
+#[test]
+fn every_kind_of_caller_gets_a_turn_between_long_holds() {
+    for (kind, limit) in [("queues", SECOND / 2), ("watches", 3 * SECOND), ("tries", 3 * SECOND)] {
+        let world = World::new(3);
+        let client = distant(&world, |builder| builder);
+        let lock = distant(&world, |builder| builder.wait_queue(kind == "queues")).locks.lock("a");
+        let other = async {
+            for arrival in 0..10 {
+                world.sim.sleep(SECOND + arrival * 130 * MS).await;
+                let began = world.sim.now();
+                match kind {
+                    "tries" => while lock.try_acquire().await.unwrap().is_none() {},
+                    _ => drop(lock.acquire().await.unwrap()),
+                }
+                assert!(world.since(began) < limit, "{kind}: {:?}", world.since(began));
+            }
+        };
+        world.within(60 * SECOND, select(pin!(other), pin!(take_turns(&world, &client, u32::MAX))));
     }
 }
