@@ -7,9 +7,9 @@ use super::connection::Outcome;
 use super::decode::{Decoded, Decoder};
 use super::link::Session;
 use super::reply::{Returned, ScriptReply};
-use super::request::Attempt;
 use super::scripts::Script;
-use crate::node::{Grant, NodeRequest, ReleaseRequest, Released, Reply, ReplyTo};
+use crate::id::{Instant, LockName, OwnerToken};
+use crate::node::{Grant, LockMode, NodeRequest, ReleaseRequest, Released, Reply, ReplyTo};
 
 /// Builds a vote's request again.
 pub(super) type Repeat = Box<dyn FnOnce(ReplyTo<Reply>) -> NodeRequest + Send>;
@@ -23,10 +23,12 @@ pub(super) enum Callback {
         repeat: Option<Repeat>,
         reply_to: ReplyTo<Reply>,
     },
+    /// Keeps only what a repeat needs. A queued operation of more than 128 bytes costs a `memcpy` at each move.
     Release {
         origin: Origin,
-        /// Boxed, because a queued operation of more than 128 bytes costs a `memcpy` at each move.
-        request: Box<ReleaseRequest>,
+        name: LockName,
+        owner: OwnerToken,
+        unsettled: Option<Instant>,
         reply_to: ReplyTo<Released>,
     },
     Other(Box<dyn FnOnce(Outcome<ScriptReply>) + Send>),
@@ -37,7 +39,9 @@ pub(super) struct Origin {
     pub(super) node: Arc<RedisNode>,
     pub(super) session: Arc<Session>,
     pub(super) script: Script,
-    pub(super) attempt: Attempt,
+    /// The fields of the [`Attempt`](super::request::Attempt), which take half of its size here.
+    pub(super) give_up_at: Instant,
+    pub(super) repeats: u8,
 }
 
 impl Origin {
@@ -67,11 +71,12 @@ impl Callback {
                     (decoded, _) => reply_to(decoded.map(|(refused, _)| refused)),
                 }
             }
-            Self::Release { origin, request, reply_to } => match origin.decode(outcome, Returned::was_held) {
+            Self::Release { origin, name, owner, unsettled, reply_to } => match origin
+                .decode(outcome, Returned::was_held)
+            {
                 Ok((was_held, clock)) => {
                     // Without any stated deadline, no request was sent that could still run.
-                    let settled_after =
-                        request.unsettled.and_then(|until| origin.node.times().settled_after(until));
+                    let settled_after = unsettled.and_then(|until| origin.node.times().settled_after(until));
                     let settled = settled_after.is_none_or(|settled| clock > Some(settled));
                     reply_to(Ok(Released {
                         was_held,
@@ -80,7 +85,12 @@ impl Callback {
                     }));
                 }
                 Err(error) => {
-                    origin.repeat_or_fail(error, reply_to, |to| NodeRequest::Release(*request, to));
+                    // A repeat carries no ticket, so the engine leaves the wait queue by itself.
+                    let mut request = ReleaseRequest::new(name, owner, unsettled);
+                    if origin.script == Script::ReleaseShared {
+                        request.mode = LockMode::Shared;
+                    }
+                    origin.repeat_or_fail(error, reply_to, |to| NodeRequest::Release(request, to));
                 }
             },
             Self::Other(callback) => callback(outcome),

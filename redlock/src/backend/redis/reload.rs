@@ -9,7 +9,7 @@ use super::RedisNode;
 use super::callback::Origin;
 use super::failure::is_for;
 use super::link::Session;
-use super::request::Attempt;
+use super::request::{Attempt, NEVER};
 use crate::backend::common::reconnect::ConnectionState;
 use crate::backend::common::task::until;
 use crate::id::Instant;
@@ -29,7 +29,7 @@ impl RedisNode {
             let current = self.session().ok().filter(|current| has_same_scripts(current, session));
             match (ask().await, current) {
                 (Err(error), Some(current))
-                    if lacks_script(&error) && self.has_reloaded(&current, None).await => {}
+                    if lacks_script(&error) && self.has_reloaded(&current, NEVER).await => {}
                 (result, _) => return result,
             }
         }
@@ -37,11 +37,10 @@ impl RedisNode {
     }
 
     /// Waits for the next session. Returns whether it has the same scripts.
-    async fn has_reloaded(&self, old: &Arc<Session>, give_up_at: Option<Instant>) -> bool {
+    async fn has_reloaded(&self, old: &Arc<Session>, deadline: Instant) -> bool {
         let is_next =
             |state: &ConnectionState<Session>| !state.session().is_some_and(|now| Arc::ptr_eq(now, old));
-        // Each step of a set-up has its own timeout, so the wait ends without `give_up_at` too.
-        let deadline = give_up_at.unwrap_or(Instant::from_nanos(u64::MAX));
+        // Each step of a set-up has its own timeout, so the wait ends without a deadline too.
         let next = until(&*self.core.env, deadline, self.core.state.wait_for(is_next)).await;
         next.is_some_and(|next| next.is_ok_and(|next| has_same_scripts(&next, old)))
     }
@@ -56,13 +55,15 @@ impl Origin {
         reply_to: ReplyTo<T>,
         request: impl FnOnce(ReplyTo<T>) -> NodeRequest + Send + 'static,
     ) {
-        let Self { node, session, attempt: Attempt { give_up_at, repeats }, .. } = self;
+        let Self { node, session, give_up_at, repeats, .. } = self;
         if repeats == MAX_REPEATS || !lacks_script(&error) {
             return reply_to(Err(error));
         }
+        let attempt =
+            Attempt { give_up_at: Some(give_up_at).filter(|&at| at != NEVER), repeats: repeats + 1 };
         Arc::clone(&node.core.env).spawn(Box::pin(async move {
             match node.has_reloaded(&session, give_up_at).await {
-                true => node.submit_attempt(request(reply_to), Attempt { give_up_at, repeats: repeats + 1 }),
+                true => node.submit_attempt(request(reply_to), attempt),
                 false => reply_to(Err(error)),
             }
         }));

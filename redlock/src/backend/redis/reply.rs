@@ -338,6 +338,7 @@ pub(super) fn texts(frame: &Resp3Frame) -> Option<Vec<&str>> {
 }
 
 /// An error reply.
+#[inline]
 pub(super) fn error(frame: &Resp3Frame) -> Option<String> {
     match frame {
         Resp3Frame::SimpleError { data, .. } => Some(data.to_string()),

@@ -21,6 +21,8 @@ use crate::node::{
     Raise, RaiseRequest, ReleaseRequest, Released, Reply, ReplyTo, RevokeRequest,
 };
 
+pub(super) const NEVER: Instant = Instant::from_nanos(u64::MAX);
+
 /// One sending of a request.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Attempt {
@@ -120,7 +122,9 @@ impl RedisNode {
         };
         self.send_script(&session, name, operation, attempt, |origin| Callback::Release {
             origin,
-            request: Box::new(request.clone()),
+            name: name.clone(),
+            owner,
+            unsettled,
             reply_to: callback,
         });
     }
@@ -165,7 +169,8 @@ impl RedisNode {
             node: Arc::clone(self),
             session: Arc::clone(session),
             script: operation.script(),
-            attempt,
+            give_up_at: attempt.give_up_at.unwrap_or(NEVER),
+            repeats: attempt.repeats,
         };
         let request = Request {
             hashes: &session.hashes,

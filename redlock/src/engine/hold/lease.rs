@@ -111,7 +111,7 @@ impl Lease {
             self.driver.count_release();
         }
         let result = record(&mut inner, actions.outcome);
-        let wakers = inner.take_wakers(now);
+        let wakers = inner.is_awaited().then(|| inner.take_wakers(now));
         let reader = inner.reader.take_if(|_| matches!(actions.change, Some(Change::Ended { .. })));
         drop(inner);
         if actions.has_work() {
@@ -119,7 +119,9 @@ impl Lease {
         }
         // The next reader asks behind the release.
         drop(reader);
-        wakers.iter().for_each(Waker::wake_by_ref);
+        if let Some(wakers) = &wakers {
+            wakers.iter().for_each(Waker::wake_by_ref);
+        }
         result
     }
 

@@ -226,13 +226,17 @@ impl Clocks {
     fn compute_median(&self, now: Instant) -> Option<Median> {
         let is_recent = |taken: Instant| now.saturating_since(taken) <= self.window;
         let readings = self.watches.iter().filter_map(|watch| watch.latest).filter(|read| is_recent(read.to));
-        let mut known: Vec<i64> = readings.clone().map(|read| read.middle()).collect();
+        let (mut known, mut oldest) = (Vec::with_capacity(self.watches.len()), None);
+        for read in readings {
+            known.push(read.middle());
+            oldest = Some(read.to.min(oldest.unwrap_or(read.to)));
+        }
         if known.len() < self.quorum.size() {
             return None;
         }
         known.sort_unstable();
         let offsets = [known[(known.len() - 1) / 2], known[known.len() / 2]];
-        let valid_until = readings.map(|read| read.to).min()?.saturating_add(self.window);
+        let valid_until = oldest?.saturating_add(self.window);
         self.median.set(Some(Median { offsets, valid_until }));
         self.median.get()
     }

@@ -96,7 +96,8 @@ impl Batch {
 
     /// Whether another operation fits. Another hash means another marker, which needs a batch of its own.
     pub(super) fn accepts(&self, hashes: &Hashes) -> bool {
-        self.size < MAX_SIZE && self.hash == *hashes.of(Script::Batch)
+        let (ours, theirs): (&str, &str) = (&self.hash, hashes.of(Script::Batch));
+        self.size < MAX_SIZE && (std::ptr::eq(ours, theirs) || ours == theirs)
     }
 
     pub(super) fn add(&mut self, request: Request<'_>) {

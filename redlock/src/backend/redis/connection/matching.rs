@@ -129,6 +129,7 @@ impl Matcher {
     }
 
     /// Takes the oldest request with its reply. Only to be called after [`Arrival::Proven`].
+    #[inline]
     pub(super) fn take_proven(&mut self) -> Option<(Sent, Resp3Frame)> {
         let frame = self.arrived.pop_front()?;
         Some((self.sent.pop_front()?, frame))

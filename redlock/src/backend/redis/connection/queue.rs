@@ -134,9 +134,16 @@ impl SendQueue {
         Packed::pair(id.get().unsigned_abs(), base)
     }
 
-    /// Takes the oldest call or command with its proven reply. Moves its operations to `operations`.
-    pub(super) fn take_proven(&mut self, operations: &mut Vec<Waiting>) -> Option<(Sent, Resp3Frame)> {
-        self.sent.take_proven().inspect(|(sent, _)| self.remove(&sent.awaited, operations))
+    /// Moves the calls and commands with a proven reply to `proven`, and their operations to `operations`.
+    pub(super) fn take_proven(
+        &mut self,
+        proven: &mut Vec<(Sent, Resp3Frame)>,
+        operations: &mut Vec<Waiting>,
+    ) {
+        while let Some((sent, frame)) = self.sent.take_proven() {
+            self.remove(&sent.awaited, operations);
+            proven.push((sent, frame));
+        }
     }
 
     fn remove(&mut self, awaited: &Awaited, operations: &mut Vec<Waiting>) {

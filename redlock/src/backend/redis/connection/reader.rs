@@ -127,7 +127,7 @@ impl Connection {
             output.echo_script = None;
         }
         match output.queue.sent.receive(frame)? {
-            Arrival::Proven => proven.extend(std::iter::from_fn(|| output.queue.take_proven(operations))),
+            Arrival::Proven => output.queue.take_proven(proven, operations),
             Arrival::Held => {}
             Arrival::NeedsEcho => {
                 let flush = output.send_error_echo(self.env.now());

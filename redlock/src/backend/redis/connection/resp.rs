@@ -71,7 +71,7 @@ impl Call {
 
 fn encode_script(out: &mut Vec<u8>, hash: &str, keys: &Arguments, others: &Arguments) {
     length_line(out, b'*', 3 + keys.count + others.count);
-    bulk(out, b"EVALSHA");
+    out.extend_from_slice(b"$7\r\nEVALSHA\r\n");
     bulk(out, hash.as_bytes());
     bulk(out, itoa::Buffer::new().format(keys.count).as_bytes());
     out.extend_from_slice(&keys.encoded);
@@ -88,6 +88,9 @@ fn length_line(out: &mut Vec<u8>, kind: u8, length: usize) {
         let [hundreds, tens, ones] =
             [length / 100, length / 10 % 10, length % 10].map(|digit| b'0' + digit as u8);
         return out.extend_from_slice(&[kind, hundreds, tens, ones, b'\r', b'\n']);
+    }
+    if length < 10 {
+        return out.extend_from_slice(&[kind, b'0' + length as u8, b'\r', b'\n']);
     }
     out.push(kind);
     out.extend_from_slice(itoa::Buffer::new().format(length).as_bytes());
@@ -190,6 +193,14 @@ impl<'a> Reader<'a> {
 }
 
 fn number(digits: &[u8]) -> Result<i64, Stop> {
+    // Each reply has a call id of 16 digits. Up to 18 cannot overflow, which saves half of the work.
+    let append =
+        |number: i64, digit: &u8| digit.is_ascii_digit().then(|| number * 10 + i64::from(digit - b'0'));
+    if let 1..=18 = digits.len()
+        && let Some(number) = digits.iter().try_fold(0, append)
+    {
+        return Ok(number);
+    }
     let number = std::str::from_utf8(digits).ok().and_then(|digits| digits.parse().ok());
     number.ok_or(Stop::Invalid("an invalid number"))
 }

@@ -72,6 +72,11 @@ impl Inner {
         }
     }
 
+    /// Whether a caller sleeps. None does for the replies beyond a quorum.
+    pub(super) fn is_awaited(&self) -> bool {
+        self.subscribers.iter().any(|subscriber| subscriber.waker.is_some())
+    }
+
     /// Takes the wakers of the subscribers whose topic is decided.
     #[inline]
     pub(super) fn take_wakers(&mut self, now: Instant) -> SmallVec<[Waker; 1]> {
