@@ -184,12 +184,15 @@ impl Clocks {
     /// Whether no reading of any clock certainly differs from the latest one of this clock.
     ///
     /// The median takes the middle of each round trip. Late replies of the other nodes shift it away from a correct clock.
-    /// A reading that is older than a TTL may also differ by the drift of our own clock.
+    /// A reading that is older than a TTL may also differ by the drift of our own clock. Its age counts only since this
+    /// clock is watched. An unseen step lies before that, so a lock that it shortens is older, and allows for more drift.
     fn agrees_with_all(&self, watch: &Watch, now: Instant) -> bool {
         let Some(own) = watch.latest.filter(|_| !watch.is_suspect) else { return false };
         let gap =
             |other: &Slot| own.least.saturating_sub(other.most).max(other.least.saturating_sub(own.most));
-        let limit = |other: &Slot| self.budget.honest_change(now.saturating_since(other.from)) / 2;
+        let watched_from = watch.slots.front().map_or(now, |first| first.from);
+        let limit =
+            |other: &Slot| self.budget.honest_change(now.saturating_since(other.from.max(watched_from))) / 2;
         self.watches.iter().flat_map(|watch| &watch.slots).all(|other| gap(other) <= limit(other))
     }
 

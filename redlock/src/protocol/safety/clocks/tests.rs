@@ -190,3 +190,13 @@ fn own_drift_and_late_replies_do_not_blame_a_prompt_clock() {
         assert_eq!(world.trusted().contains(&0), is_trusted, "{error}");
     }
 }
+
+#[test]
+fn old_readings_of_others_excuse_no_step_of_a_new_clock() {
+    let mut world = World::new();
+    (1..5).for_each(|node| world.read(node));
+    world.now = world.now.saturating_add(Duration::from_secs(25));
+    world.offsets[0] += 110_000;
+    world.read(0);
+    assert_eq!(world.trusted(), [1, 2, 3, 4]);
+}
