@@ -191,6 +191,7 @@ pub mod node;
 pub mod testing;
 
 mod api;
+mod compact;
 mod engine;
 mod id;
 mod protections;

@@ -21,6 +21,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
+
 use crate::telemetry::{CampaignFailure, ElectionMeters, events};
 use crate::{AcquireError, InvalidName, Lock, LockGuard, LockName, Locks};
 
@@ -312,40 +314,42 @@ impl Election {
     }
 
     /// As [`campaign`](Election::campaign), with a choice of when the win is announced.
-    async fn win(&self, announcement: Announcement) -> Result<Leadership, CampaignError> {
-        let _campaigning = self.shared.activity.begin(None);
-        // A win that is lost before it is returned does not restart the wait limit.
-        let mut waited = Duration::ZERO;
-        loop {
-            tokio::select! {
-                biased;
-                is_eligible = self.eligibility.until_eligible() => {
-                    if !is_eligible {
-                        return Err(CampaignError::Retired);
-                    }
-                }
-                () = self.locks.closed() => return Err(self.failed(AcquireError::ShutDown)),
-            }
-            if let Some(heartbeat) = self.shared.stuck() {
+    fn win(&self, announcement: Announcement) -> BoxFuture<'_, Result<Leadership, CampaignError>> {
+        Box::pin(async move {
+            let _campaigning = self.shared.activity.begin(None);
+            // A win that is lost before it is returned does not restart the wait limit.
+            let mut waited = Duration::ZERO;
+            loop {
                 tokio::select! {
                     biased;
-                    _ = self.eligibility.until_not_eligible() => continue,
+                    is_eligible = self.eligibility.until_eligible() => {
+                        if !is_eligible {
+                            return Err(CampaignError::Retired);
+                        }
+                    }
                     () = self.locks.closed() => return Err(self.failed(AcquireError::ShutDown)),
-                    () = heartbeat.not_stuck() => {}
                 }
+                if let Some(heartbeat) = self.shared.stuck() {
+                    tokio::select! {
+                        biased;
+                        _ = self.eligibility.until_not_eligible() => continue,
+                        () = self.locks.closed() => return Err(self.failed(AcquireError::ShutDown)),
+                        () = heartbeat.not_stuck() => {}
+                    }
+                }
+                let began = self.locks.env().now();
+                let guard = tokio::select! {
+                    biased;
+                    _ = self.eligibility.until_not_eligible() => continue,
+                    guard = self.acquire(waited) => guard,
+                };
+                let guard = guard.map_err(|error| self.failed(error))?;
+                if let Some(leadership) = self.begin_leadership(guard, announcement).await? {
+                    return Ok(leadership);
+                }
+                waited = waited.saturating_add(self.locks.env().now().saturating_since(began));
             }
-            let began = self.locks.env().now();
-            let guard = tokio::select! {
-                biased;
-                _ = self.eligibility.until_not_eligible() => continue,
-                guard = self.acquire(waited) => guard,
-            };
-            let guard = guard.map_err(|error| self.failed(error))?;
-            if let Some(leadership) = Box::pin(self.begin_leadership(guard, announcement)).await? {
-                return Ok(leadership);
-            }
-            waited = waited.saturating_add(self.locks.env().now().saturating_since(began));
-        }
+        })
     }
 
     /// Tries once, without waiting for another leader. `None` if somebody else leads, or if this candidate is
@@ -362,77 +366,81 @@ impl Election {
         async move { election.try_to_win().await }
     }
 
-    async fn try_to_win(&self) -> Result<Option<Leadership>, CampaignError> {
-        let _campaigning = self.shared.activity.begin(None);
-        match self.eligibility.get() {
-            Candidacy::Retired => return Err(CampaignError::Retired),
-            Candidacy::Ineligible => return Ok(None),
-            Candidacy::Eligible if self.shared.stuck().is_some() => return Ok(None),
-            Candidacy::Eligible => {}
-        }
-        match self.lock.try_acquire().await.map_err(|error| self.failed(error))? {
-            Some(guard) => Box::pin(self.begin_leadership(guard, Announcement::First)).await,
-            None => {
-                *self.shared.refusal() = None;
-                Ok(None)
+    fn try_to_win(&self) -> BoxFuture<'_, Result<Option<Leadership>, CampaignError>> {
+        Box::pin(async move {
+            let _campaigning = self.shared.activity.begin(None);
+            match self.eligibility.get() {
+                Candidacy::Retired => return Err(CampaignError::Retired),
+                Candidacy::Ineligible => return Ok(None),
+                Candidacy::Eligible if self.shared.stuck().is_some() => return Ok(None),
+                Candidacy::Eligible => {}
             }
-        }
+            match self.lock.try_acquire().await.map_err(|error| self.failed(error))? {
+                Some(guard) => self.begin_leadership(guard, Announcement::First).await,
+                None => {
+                    *self.shared.refusal() = None;
+                    Ok(None)
+                }
+            }
+        })
     }
 
     /// Turns a lock that was won into a leadership, unless it is too late for that.
-    async fn begin_leadership(
+    fn begin_leadership(
         &self,
         guard: LockGuard,
         announcement: Announcement,
-    ) -> Result<Option<Leadership>, CampaignError> {
-        let held = guard.held();
-        let Some(epoch) = guard.fencing_token() else {
-            self.shared.meters.failed(CampaignFailure::Invalid);
-            return Err(self.note_refusal(CampaignError::NoFencing));
-        };
-        *self.shared.refusal() = None;
-        let ttl = guard.ttl().get();
-        let mut term = Term {
-            held,
-            epoch,
-            candidate: self.candidate.clone(),
-            description: self.description.clone(),
-            eligibility: self.eligibility.clone(),
-            shutdown: self.locks.watch_shutdown(),
-            stop_margin: self.stop_margin.unwrap_or(ttl / 4),
-            shared: Arc::clone(&self.shared),
-            revision: Arc::default(),
-            heartbeat: None,
-            in_use: None,
-        };
-        let mut has_stalled = false;
-        if announcement == Announcement::First {
-            // A short heartbeat timeout must leave time for the round to the nodes.
-            let limit = self.heartbeat_timeout.map(|timeout| timeout.max(ttl));
-            has_stalled =
-                heartbeat::stalls_during(term.announce_win(), limit, &term.held, self.locks.env()).await;
-            // After a shutdown nobody would renew the leadership.
-            if *term.shutdown.borrow() {
-                return Err(self.failed(AcquireError::ShutDown));
+    ) -> BoxFuture<'_, Result<Option<Leadership>, CampaignError>> {
+        Box::pin(async move {
+            let held = guard.held();
+            let Some(epoch) = guard.fencing_token() else {
+                self.shared.meters.failed(CampaignFailure::Invalid);
+                return Err(self.note_refusal(CampaignError::NoFencing));
+            };
+            *self.shared.refusal() = None;
+            let ttl = guard.ttl().get();
+            let mut term = Term {
+                held,
+                epoch,
+                candidate: self.candidate.clone(),
+                description: self.description.clone(),
+                eligibility: self.eligibility.clone(),
+                shutdown: self.locks.watch_shutdown(),
+                stop_margin: self.stop_margin.unwrap_or(ttl / 4),
+                shared: Arc::clone(&self.shared),
+                revision: Arc::default(),
+                heartbeat: None,
+                in_use: None,
+            };
+            let mut has_stalled = false;
+            if announcement == Announcement::First {
+                // A short heartbeat timeout must leave time for the round to the nodes.
+                let limit = self.heartbeat_timeout.map(|timeout| timeout.max(ttl));
+                has_stalled =
+                    heartbeat::stalls_during(term.announce_win(), limit, &term.held, self.locks.env()).await;
+                // After a shutdown nobody would renew the leadership.
+                if *term.shutdown.borrow() {
+                    return Err(self.failed(AcquireError::ShutDown));
+                }
             }
-        }
-        if has_stalled || (self.locks.protections().campaign_recheck() && !guard.is_valid()) {
-            self.shared.meters.failed(CampaignFailure::Late);
-            events::won_too_late(guard.name(), epoch);
-            return Ok(None);
-        }
-        if !self.is_eligible() || self.shared.stuck().is_some() {
-            return Ok(None);
-        }
-        term.heartbeat =
-            self.heartbeat_timeout.map(|timeout| self.shared.next_heartbeat(timeout, self.locks.env()));
-        self.shared.began(&term, self.locks.supervised_env(), self.on_overrun.clone());
-        if announcement == Announcement::Meanwhile {
-            let winner = term.clone();
-            self.locks.env().spawn(Box::pin(async move { winner.announce_win().await }));
-        }
-        term.in_use = term.heartbeat.as_ref().map(|heartbeat| heartbeat.in_use());
-        Ok(Some(Leadership::new(term, guard)))
+            if has_stalled || (self.locks.protections().campaign_recheck() && !guard.is_valid()) {
+                self.shared.meters.failed(CampaignFailure::Late);
+                events::won_too_late(guard.name(), epoch);
+                return Ok(None);
+            }
+            if !self.is_eligible() || self.shared.stuck().is_some() {
+                return Ok(None);
+            }
+            term.heartbeat =
+                self.heartbeat_timeout.map(|timeout| self.shared.next_heartbeat(timeout, self.locks.env()));
+            self.shared.began(&term, self.locks.supervised_env(), self.on_overrun.clone());
+            if announcement == Announcement::Meanwhile {
+                let winner = term.clone();
+                self.locks.env().spawn(Box::pin(async move { winner.announce_win().await }));
+            }
+            term.in_use = term.heartbeat.as_ref().map(|heartbeat| heartbeat.in_use());
+            Ok(Some(Leadership::new(term, guard)))
+        })
     }
 
     fn failed(&self, error: AcquireError) -> CampaignError {

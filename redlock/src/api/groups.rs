@@ -8,10 +8,9 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
-
 use crate::api::lock::Lock;
 use crate::api::locks::{Locks, ShutdownReport};
+use crate::compact::{SortFew as _, join_all};
 
 pub use error::GroupsError;
 use rendezvous::GroupHash;
@@ -223,7 +222,7 @@ impl LockGroups {
         let old = self.old.as_deref().unwrap_or_default();
         let gone = old.iter().filter(|old| self.current.iter().all(|new| new.name != old.name));
         let mut all: Vec<&Group> = self.current.iter().chain(gone).collect();
-        all.sort_by(|one, other| one.name.cmp(&other.name));
+        all.sort_few_by_key(|&group| &group.name);
         all.into_iter()
     }
 }

@@ -5,10 +5,11 @@ use std::ops::Deref;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{join_all, select_all, try_join_all};
+use futures::future::{BoxFuture, select_all};
 use smallvec::{SmallVec, smallvec};
 
 use crate::api::error::AcquireError;
+use crate::compact::{join_all, precompiled, try_join_all};
 use crate::engine::hold::error::{ExtendError, ReleaseError};
 use crate::engine::hold::lease::{Hold, LockState};
 use crate::engine::hold::lease_guard::LeaseGuard;
@@ -36,8 +37,8 @@ impl Held {
     }
 
     /// Completes with the first of these futures, one for each hold.
-    async fn first_of<'a, F: Future>(&'a self, of: impl Fn(&'a Hold) -> F) -> F::Output {
-        select_all(self.holds.iter().map(|hold| Box::pin(of(hold)))).await.0
+    async fn first_of<'a, F: Future + Unpin>(&'a self, of: impl Fn(&'a Hold) -> F) -> F::Output {
+        select_all(self.holds.iter().map(of)).await.0
     }
 
     /// The lock's name.
@@ -109,8 +110,7 @@ impl Held {
             if now != state {
                 return now;
             }
-            let changes =
-                self.holds.iter().zip(states).map(|(hold, state)| Box::pin(hold.changed_from(state)));
+            let changes = self.holds.iter().zip(states).map(|(hold, state)| hold.changed_from(state));
             select_all(changes).await;
         }
     }
@@ -296,10 +296,12 @@ impl LockGuard {
 
     /// Counts the renewal limits and minimum hold times from now, whatever the guards have waited for since their
     /// grants. Fails if one of the locks is not held any more.
-    pub(crate) async fn restart_times(guards: &[Self]) -> Result<(), ExtendError> {
-        let holds: Vec<&Hold> = guards.iter().flat_map(Self::holds).collect();
-        try_join_all(holds.iter().copied().map(Hold::restart_times)).await?;
-        holds.iter().try_for_each(|hold| hold.state().held())
+    pub(crate) fn restart_times(guards: &[Self]) -> BoxFuture<'_, Result<(), ExtendError>> {
+        Box::pin(async move {
+            let holds: Vec<&Hold> = guards.iter().flat_map(Self::holds).collect();
+            try_join_all(holds.iter().copied().map(Hold::restart_times)).await?;
+            holds.iter().try_for_each(|hold| hold.state().held())
+        })
     }
 
     /// The hold in each group of nodes.
@@ -390,13 +392,22 @@ impl LockGuard {
     /// As [`release`](LockGuard::release). Once it has returned `Ok` or [`ReleaseError::NotHeld`], further
     /// calls return the same.
     pub async fn try_release(&mut self) -> Result<(), ReleaseError> {
-        if let [lease] = &mut self.leases[..] {
-            return lease.release(&self.held.holds[0]).await;
-        }
-        let releases = self.leases.iter_mut().zip(&self.held.holds).map(|(lease, hold)| lease.release(hold));
-        let errors = join_all(releases).await.into_iter().filter_map(Result::err);
-        // "Not held" is more important than "not confirmed".
-        errors.min_by_key(|error| matches!(error, ReleaseError::Unconfirmed { .. })).map_or(Ok(()), Err)
+        self.release_leases().await
+    }
+
+    #[inline(never)]
+    fn release_leases(&mut self) -> impl Future<Output = Result<(), ReleaseError>> {
+        precompiled(async move {
+            if let [lease] = &mut self.leases[..] {
+                return lease.release(&self.held.holds[0]).await;
+            }
+            let releases =
+                self.leases.iter_mut().zip(&self.held.holds).map(|(lease, hold)| lease.release(hold));
+            // Unlike our own `join_all`, this keeps the future `Sync`.
+            let errors = futures::future::join_all(releases).await.into_iter().filter_map(Result::err);
+            // "Not held" is more important than "not confirmed".
+            errors.min_by_key(|error| matches!(error, ReleaseError::Unconfirmed { .. })).map_or(Ok(()), Err)
+        })
     }
 
     /// Stops renewing the lock, and does not release it. Use it if the work may still take effect, for example after

@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use crate::api::error::{AcquireError, RunError};
 use crate::api::guard::{Held, LockGuard};
+use crate::compact::precompiled;
 use crate::engine::acquire::Position;
 use crate::engine::core::Core;
 use crate::engine::hold::error::ExtendError;
@@ -307,22 +308,23 @@ impl Lock {
     /// * [`AcquireError::NoDefault`] for a lock from [`redlock::lock`](crate::lock) if no default was set
     /// * [`AcquireError::Forked`] in a child process
     /// * [`AcquireError::Random`] if the system provides no random numbers
+    #[inline(never)]
     pub fn acquire(&self) -> impl Future<Output = Result<LockGuard, AcquireError>> + Send + use<> {
         let lock = self.clone();
-        async move {
+        precompiled(async move {
             let started = lock.now()?;
             let deadline = lock.wait_limit.map(|limit| started.saturating_add(limit));
             if lock.has_times_to_restart() {
-                let guards = Box::pin(acquire_in_order(&[&lock], |_, _| (started, deadline))).await;
+                let guards = acquire_in_order(&[&lock], Some((started, deadline))).await;
                 return Ok(guards?.swap_remove(0));
             }
             let guard = lock.acquire_until(started, deadline, Position::default()).await?;
             if lock.once_per.is_some() {
-                return Box::pin(lock.start_period(guard)).await;
+                return lock.start_period(guard).await;
             }
             LockGuard::deliver(std::slice::from_ref(&guard))?;
             Ok(guard)
-        }
+        })
     }
 
     /// Takes the lock if it is free, without waiting for a holder. Returns `None` if somebody else holds it.
@@ -340,18 +342,19 @@ impl Lock {
     /// [`AcquireError::Unavailable`] if too few nodes replied to decide. Otherwise as
     /// [`acquire`](Lock::acquire), but never [`AcquireError::Busy`].
     #[doc(alias = "try_lock")]
+    #[inline(never)]
     pub fn try_acquire(
         &self,
     ) -> impl Future<Output = Result<Option<LockGuard>, AcquireError>> + Send + use<> {
         let lock = self.clone();
-        async move {
+        precompiled(async move {
             let started = lock.now()?;
             let mut guard = match &lock.second {
                 None => lock.try_here(started, Position::default()).await?,
-                Some(second) => Box::pin(lock.try_both(second, started)).await?,
+                Some(second) => lock.try_both(second, started).await?,
             };
             if lock.has_times_to_restart() {
-                match Box::pin(LockGuard::restart_times(guard.as_slice())).await {
+                match LockGuard::restart_times(guard.as_slice()).await {
                     Ok(()) => {}
                     Err(ExtendError::Lost(_)) => return Ok(None),
                     Err(ExtendError::Released) => return Err(AcquireError::ShutDown),
@@ -366,14 +369,14 @@ impl Lock {
                 }
             }
             if let Some(guard) = guard.take_if(|_| lock.once_per.is_some()) {
-                return match Box::pin(lock.start_period(guard)).await {
+                return match lock.start_period(guard).await {
                     Err(AcquireError::NotDue(_)) => Ok(None),
                     started => started.map(Some),
                 };
             }
             LockGuard::deliver(guard.as_slice())?;
             Ok(guard)
-        }
+        })
     }
 
     /// Acquires the lock, runs `work`, and releases the lock. If the lock is lost first, the future of the

@@ -15,6 +15,7 @@ mod watching;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::compact::precompiled;
 use crate::engine::core::Core;
 use crate::engine::deadline::before;
 use crate::engine::fleet::report::readiness_of;
@@ -135,18 +136,21 @@ impl<'a> Acquisition<'a> {
     }
 
     /// Cancel safe: dropping the future and the acquisition releases all that was granted.
-    pub(crate) async fn run(&mut self) -> Result<Acquired, NotAcquired> {
-        let mut step = Step::Attempt;
-        let result = loop {
-            match self.carry_out(step).await {
-                Ok(StepResult::Next(next)) => step = next,
-                Ok(StepResult::Done(acquired)) => break Ok(acquired),
-                Err(reason) => break Err(reason),
-            }
-        };
-        // The next waiter need not wait for the diagnosis of a failure.
-        self.leave_queues();
-        result
+    #[inline(never)]
+    pub(crate) fn run(&mut self) -> impl Future<Output = Result<Acquired, NotAcquired>> {
+        precompiled(async move {
+            let mut step = Step::Attempt;
+            let result = loop {
+                match self.carry_out(step).await {
+                    Ok(StepResult::Next(next)) => step = next,
+                    Ok(StepResult::Done(acquired)) => break Ok(acquired),
+                    Err(reason) => break Err(reason),
+                }
+            };
+            // The next waiter need not wait for the diagnosis of a failure.
+            self.leave_queues();
+            result
+        })
     }
 
     fn leave_queues(&mut self) {
@@ -166,7 +170,7 @@ impl<'a> Acquisition<'a> {
         // Waits are boxed, so that they do not enlarge the future of every free lock.
         let wait: futures::future::BoxFuture<'_, Step> = match step {
             Step::GiveUp => return Err(NotAcquired::GaveUp),
-            Step::Round if self.is_in_the_way() => return Err(Box::pin(self.make_way()).await),
+            Step::Round if self.is_in_the_way() => return Err(self.make_way().await),
             Step::Round => return self.ask().await,
             Step::Attempt => return self.begin_attempt().await,
             Step::Survey => Box::pin(self.find_slot()),

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::sync::{Notify, watch};
 
 use crate::engine::deadline::before;
@@ -70,18 +71,20 @@ impl Core {
 
     /// Stops acquisitions and leaders, and releases every lease that no caller has received. Then waits until all
     /// guards are dropped and all releases are settled, for `timeout` at most.
-    pub(crate) async fn drain(&self, timeout: Duration) {
-        // A candidate that finds the locks closed must see that a shutdown is the reason.
-        self.shutdown.send_replace(true);
-        self.close();
-        self.open_leases.shut_down(&self.renewal);
-        self.lines.shut_down();
-        let env = &*self.driver.env;
-        let drained = async {
-            self.renewal.emptied().await;
-            self.driver.all_settled().await;
-        };
-        before(env, Some(env.now().saturating_add(timeout)), drained).await;
+    pub(crate) fn drain(&self, timeout: Duration) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            // A candidate that finds the locks closed must see that a shutdown is the reason.
+            self.shutdown.send_replace(true);
+            self.close();
+            self.open_leases.shut_down(&self.renewal);
+            self.lines.shut_down();
+            let env = &*self.driver.env;
+            let drained = async {
+                self.renewal.emptied().await;
+                self.driver.all_settled().await;
+            };
+            before(env, Some(env.now().saturating_add(timeout)), drained).await;
+        })
     }
 
     /// Stops all acquisitions.

@@ -10,6 +10,7 @@ mod lists;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::compact::SortFew as _;
 use crate::engine::fleet::Driver;
 use crate::engine::fleet::monitor::new_incarnation;
 use crate::engine::period::{self, PeriodError};
@@ -187,7 +188,7 @@ impl<'a> Call<'a> {
             }
             nodes.push(node);
         }
-        nodes.sort_unstable_by_key(|node| node.index);
+        nodes.sort_few_by_key(|node| node.index);
         (nodes, is_fresh)
     }
 

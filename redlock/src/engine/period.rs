@@ -9,9 +9,10 @@ mod register;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::BoxFuture;
 use tokio::sync::oneshot;
 
+use crate::compact::join_all;
 use crate::engine::hold::lease::{Hold, LockState};
 use crate::id::{LockName, PeriodRecord};
 use crate::protections::Protections;
@@ -121,9 +122,12 @@ pub(crate) async fn reset(groups: Vec<LockedRegister>) -> Result<Option<Period>,
 }
 
 /// Ends the periods of one lock's own starts, one in each group. Tries all, and returns the first failure.
-pub(crate) async fn give_back(starts: &[Start]) -> Result<(), PeriodError> {
-    let result: Result<(), NoQuorum> = join_all(starts.iter().map(Start::cancel)).await.into_iter().collect();
-    result.map_err(|NoQuorum { name, nodes, .. }| PeriodError::Unconfirmed { name, nodes })
+pub(crate) fn give_back(starts: &[Start]) -> BoxFuture<'_, Result<(), PeriodError>> {
+    Box::pin(async move {
+        let result: Result<(), NoQuorum> =
+            join_all(starts.iter().map(Start::cancel)).await.into_iter().collect();
+        result.map_err(|NoQuorum { name, nodes, .. }| PeriodError::Unconfirmed { name, nodes })
+    })
 }
 
 /// The record that a holder has sent to one group of nodes.

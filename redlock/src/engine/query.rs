@@ -10,6 +10,8 @@ mod slots;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
+
 use crate::engine::fleet::Driver;
 use crate::engine::fleet::voting::preflight::{self, Criteria, Report};
 use crate::engine::hold::line::LineKey;
@@ -57,41 +59,60 @@ impl Queries {
         }
     }
 
-    pub(crate) async fn look(&self, name: LockName) -> LockView {
-        let (key, timeout) = (name.clone(), self.timeout);
-        let look = move |driver: Arc<Driver>| {
-            let name = name.clone();
-            async move { look::look(&driver, name, timeout).await }
-        };
-        self.looks.run((key, timeout), look).await
+    pub(crate) fn look(&self, name: LockName) -> BoxFuture<'_, LockView> {
+        Box::pin(async move {
+            let (key, timeout) = (name.clone(), self.timeout);
+            let look = move |driver: Arc<Driver>| {
+                let name = name.clone();
+                async move { look::look(&driver, name, timeout).await }
+            };
+            self.looks.run((key, timeout), look).await
+        })
     }
 
     /// Inspects `names`, which are the slots of `key`.
-    pub(crate) async fn survey(&self, key: LineKey, names: Vec<LockName>, timeout: Duration) -> Survey {
-        self.surveys.run((key, timeout), move |driver| slots::survey(driver, names.clone(), timeout)).await
+    pub(crate) fn survey(
+        &self,
+        key: LineKey,
+        names: Vec<LockName>,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Survey> {
+        Box::pin(async move {
+            self.surveys
+                .run((key, timeout), move |driver| slots::survey(driver, names.clone(), timeout))
+                .await
+        })
     }
 
-    pub(crate) async fn list(&self) -> Result<Vec<LockView>, ListError> {
-        let timeout = self.timeout;
-        self.lists.run((), move |driver| async move { look::list(&driver, timeout).await }).await
+    pub(crate) fn list(&self) -> BoxFuture<'_, Result<Vec<LockView>, ListError>> {
+        Box::pin(async move {
+            let timeout = self.timeout;
+            self.lists.run((), move |driver| async move { look::list(&driver, timeout).await }).await
+        })
     }
 
-    pub(crate) async fn period(&self, name: LockName) -> Result<Option<Period>, PeriodError> {
-        let timeout = self.timeout;
-        let confirmed =
-            self.markers.run((), move |driver| async move { driver.confirm_markers(timeout).await });
-        confirmed.await.map_err(|nodes| PeriodError::Unavailable { nodes })?;
-        period::look(&self.driver, name, timeout).await
+    pub(crate) fn period(&self, name: LockName) -> BoxFuture<'_, Result<Option<Period>, PeriodError>> {
+        Box::pin(async move {
+            let timeout = self.timeout;
+            let confirmed =
+                self.markers.run((), move |driver| async move { driver.confirm_markers(timeout).await });
+            confirmed.await.map_err(|nodes| PeriodError::Unavailable { nodes })?;
+            period::look(&self.driver, name, timeout).await
+        })
     }
 
-    pub(crate) async fn periods(&self) -> Result<Vec<Period>, PeriodError> {
-        let timeout = self.timeout;
-        self.periods.run((), move |driver| async move { period::list(&driver, timeout).await }).await
+    pub(crate) fn periods(&self) -> BoxFuture<'_, Result<Vec<Period>, PeriodError>> {
+        Box::pin(async move {
+            let timeout = self.timeout;
+            self.periods.run((), move |driver| async move { period::list(&driver, timeout).await }).await
+        })
     }
 
-    pub(crate) async fn preflight(&self, criteria: Criteria) -> Report {
-        self.preflights
-            .run((), move |driver| async move { preflight::run_on_driver(&driver, criteria).await })
-            .await
+    pub(crate) fn preflight(&self, criteria: Criteria) -> BoxFuture<'_, Report> {
+        Box::pin(async move {
+            self.preflights
+                .run((), move |driver| async move { preflight::run_on_driver(&driver, criteria).await })
+                .await
+        })
     }
 }

@@ -3,8 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
-
+use crate::compact::{SortFew as _, join_all};
 use crate::engine::core::Core;
 use crate::engine::hold::holder::HolderInfo;
 use crate::engine::query::look::{Holding, LockView, look_at_all, look_with_retries};
@@ -170,7 +169,7 @@ impl Target {
     fn blocked_for(&self, seen: &Snapshot) -> Option<Duration> {
         let mut left: Vec<_> =
             seen.nodes.iter().filter_map(|node| self.revocation.tombstone(node)?.remaining).collect();
-        left.sort_unstable();
+        left.sort_few();
         left.into_iter().nth_back(seen.quorum.blocking() - 1)
     }
 

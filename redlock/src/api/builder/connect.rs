@@ -4,6 +4,8 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
+
 use super::max_ttl::warn_of_long_quarantine;
 use super::{BuildError, LocksBuilder, NodeConfig, Source};
 use crate::api::blocking::thread::block_on;
@@ -101,65 +103,74 @@ impl LocksBuilder {
     }
 
     /// Checks the settings, and connects.
-    pub(super) async fn connect(&self, wanted: WaitFor) -> Result<(Arc<Driver>, Settings), BuildError> {
-        let settings = self.checked_settings()?;
-        let quorum = self.quorum_of(self.nodes.len())?;
-        let supervisor = Supervisor::new(self.environment()?);
-        let env: Arc<dyn Env> = supervisor.clone();
-        let nodes = self.start_nodes(&env, &settings)?;
-        refuse_duplicates(&nodes)?;
-        let sent = env.now();
-        let (replies, statuses) = match wanted {
-            WaitFor::All => (start::probe_all(&nodes).await, None),
-            WaitFor::Quorum => {
-                let (replies, statuses) =
-                    start::probe_quorum(&*env, &nodes, quorum, self.start_without_quorum).await;
-                (replies, Some(statuses))
+    pub(super) fn connect(
+        &self,
+        wanted: WaitFor,
+    ) -> BoxFuture<'_, Result<(Arc<Driver>, Settings), BuildError>> {
+        Box::pin(async move {
+            let settings = self.checked_settings()?;
+            let quorum = self.quorum_of(self.nodes.len())?;
+            let supervisor = Supervisor::new(self.environment()?);
+            let env: Arc<dyn Env> = supervisor.clone();
+            let nodes = self.start_nodes(&env, &settings)?;
+            refuse_duplicates(&nodes)?;
+            let sent = env.now();
+            let (replies, statuses) = match wanted {
+                WaitFor::All => (start::probe_all(&nodes).await, None),
+                WaitFor::Quorum => {
+                    let (replies, statuses) =
+                        start::probe_quorum(&*env, &nodes, quorum, self.start_without_quorum).await;
+                    (replies, Some(statuses))
+                }
+            };
+            if let Some([first, second]) = start::same_server(&nodes, &replies) {
+                return Err(BuildError::SameServer { first, second });
             }
-        };
-        if let Some([first, second]) = start::same_server(&nodes, &replies) {
-            return Err(BuildError::SameServer { first, second });
-        }
-        self.tolerate(quorum, replies.iter().filter_map(|reply| reply.as_ref().err().cloned()).collect())?;
-        let settings = self.agreed_settings(settings, &nodes)?;
-        warn_of_long_quarantine(&settings, &nodes);
-        let late: Vec<usize> = (0..nodes.len()).filter(|&node| replies[node].is_err()).collect();
-        let health = self.guard(quorum, &settings, &env, &nodes, &replies);
-        let probed = |(node, reply): (&Arc<dyn Node>, &Result<_, _>)| {
-            Some(Probed { identity: reply.clone().ok()?, memory: node.incarnation() })
-        };
-        let servers: Vec<_> = nodes.iter().zip(&replies).map(probed).collect();
-        let driver = self.driver(Arc::clone(&env), nodes.clone(), quorum, &settings, health);
-        if let Some((monitor, statuses)) = NodeMonitor::of(&driver).zip(statuses)
-            && !settings.only_looks
-        {
-            monitor.adopt_probes(&replies, &statuses, sent);
-        }
-        let mut examined = None;
-        if self.protections.preflight() {
-            let checks = preflight::run_on_probed(&env, &nodes, replies, Criteria::new(quorum, &settings));
-            let mut report = Box::pin(checks).await;
-            self.add_look_alike_warnings(&mut report);
-            let mut findings = report.refused(self.strict);
-            // Nodes that failed the probe do not vote before they pass these checks.
-            let is_late = |address: &str| late.iter().any(|&node| nodes[node].address() == address);
-            findings.retain(|found| self.strict || !found.node.as_deref().is_some_and(is_late));
-            if !findings.is_empty() {
-                return Err(BuildError::Preflight { findings });
+            self.tolerate(
+                quorum,
+                replies.iter().filter_map(|reply| reply.as_ref().err().cloned()).collect(),
+            )?;
+            let settings = self.agreed_settings(settings, &nodes)?;
+            warn_of_long_quarantine(&settings, &nodes);
+            let late: Vec<usize> = (0..nodes.len()).filter(|&node| replies[node].is_err()).collect();
+            let health = self.guard(quorum, &settings, &env, &nodes, &replies);
+            let probed = |(node, reply): (&Arc<dyn Node>, &Result<_, _>)| {
+                Some(Probed { identity: reply.clone().ok()?, memory: node.incarnation() })
+            };
+            let servers: Vec<_> = nodes.iter().zip(&replies).map(probed).collect();
+            let driver = self.driver(Arc::clone(&env), nodes.clone(), quorum, &settings, health);
+            if let Some((monitor, statuses)) = NodeMonitor::of(&driver).zip(statuses)
+                && !settings.only_looks
+            {
+                monitor.adopt_probes(&replies, &statuses, sent);
             }
-            if !settings.only_looks {
-                self.add_plain_text_warnings(&mut report);
-                report.log_warnings();
+            let mut examined = None;
+            if self.protections.preflight() {
+                let checks =
+                    preflight::run_on_probed(&env, &nodes, replies, Criteria::new(quorum, &settings));
+                let mut report = Box::pin(checks).await;
+                self.add_look_alike_warnings(&mut report);
+                let mut findings = report.refused(self.strict);
+                // Nodes that failed the probe do not vote before they pass these checks.
+                let is_late = |address: &str| late.iter().any(|&node| nodes[node].address() == address);
+                findings.retain(|found| self.strict || !found.node.as_deref().is_some_and(is_late));
+                if !findings.is_empty() {
+                    return Err(BuildError::Preflight { findings });
+                }
+                if !settings.only_looks {
+                    self.add_plain_text_warnings(&mut report);
+                    report.log_warnings();
+                }
+                examined = Some(report);
             }
-            examined = Some(report);
-        }
-        driver.supervisor.get_or_init(|| supervisor);
-        for (node, server) in
-            servers.into_iter().enumerate().filter_map(|(node, server)| Some((node, server?)))
-        {
-            vetting::conclude(&driver, node, server, examined.as_ref(), self.strict);
-        }
-        Ok((driver, settings))
+            driver.supervisor.get_or_init(|| supervisor);
+            for (node, server) in
+                servers.into_iter().enumerate().filter_map(|(node, server)| Some((node, server?)))
+            {
+                vetting::conclude(&driver, node, server, examined.as_ref(), self.strict);
+            }
+            Ok((driver, settings))
+        })
     }
 
     /// As [`build`](LocksBuilder::build), for code without an async runtime. It blocks its thread, so do not

@@ -55,7 +55,7 @@ impl LocksBuilder {
         let mut client =
             Self { nodes: started, env: Some(Arc::clone(env)), ..self.clone() }.start_without_quorum();
         client.settings.only_looks = true;
-        let (driver, settings) = Box::pin(client.connect(WaitFor::Quorum)).await?;
+        let (driver, settings) = client.connect(WaitFor::Quorum).await?;
         match driver.health.as_ref().map(|health| health.foreign(nodes)) {
             Some(nodes) if !nodes.is_empty() => Err(BuildError::Misconfigured { nodes }),
             _ => Ok((driver, settings)),

@@ -9,7 +9,7 @@ use crate::backend::common::spelling;
 impl LocksBuilder {
     pub(super) fn add_look_alike_warnings(&self, report: &mut Report) {
         let mut problems: Vec<String> = self.node_configs().flat_map(|config| problems(&config)).collect();
-        problems.sort();
+        problems.sort_unstable();
         problems.dedup();
         for what in problems {
             let advice = "a client without that character uses other locks, and is not excluded; stop the \

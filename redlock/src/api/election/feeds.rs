@@ -1,6 +1,6 @@
 //! Lets many observers of one name share their queries, so that the nodes' load does not grow with their number.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex, OnceLock, Weak};
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ pub(super) type Latest = Option<(Instant, Arc<LockView>)>;
 
 /// The feeds by name and poll interval.
 #[derive(Debug, Default)]
-pub(crate) struct Feeds(Mutex<BTreeMap<(LockName, Duration), Weak<Feed>>>);
+pub(crate) struct Feeds(Mutex<HashMap<(LockName, Duration), Weak<Feed>>>);
 
 /// Each observer holds its feed. The channel closes when the last one is dropped.
 #[derive(Debug, Default)]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use futures::future::{Either, select};
+use futures::future::{BoxFuture, Either, select};
 use futures::stream::{BoxStream, FuturesUnordered};
 use futures::{Stream, StreamExt};
 use tokio::sync::watch;
@@ -119,24 +119,26 @@ impl Election {
         async move { election.find_leader().await }
     }
 
-    async fn find_leader(&self) -> Result<Option<Leader>, LeaderError> {
-        const LOOKS: u32 = 3;
-        let env = self.locks.env();
-        for look in 1.. {
-            let view = self.locks.look(self.name.clone()?.as_bytes()).await?;
-            match LeaderStatus::of(&view) {
-                LeaderStatus::Leader { leader, .. } => return Ok(Some(*leader)),
-                LeaderStatus::Nobody => return Ok(None),
-                LeaderStatus::NoCandidate(_) if look >= LOOKS => return Ok(None),
-                LeaderStatus::Winner(_) if look >= MAX_LOOKS_AT_WINNER => {
-                    return Err(Disconnected { view }.into());
+    fn find_leader(&self) -> BoxFuture<'_, Result<Option<Leader>, LeaderError>> {
+        Box::pin(async move {
+            const LOOKS: u32 = 3;
+            let env = self.locks.env();
+            for look in 1.. {
+                let view = self.locks.look(self.name.clone()?.as_bytes()).await?;
+                match LeaderStatus::of(&view) {
+                    LeaderStatus::Leader { leader, .. } => return Ok(Some(*leader)),
+                    LeaderStatus::Nobody => return Ok(None),
+                    LeaderStatus::NoCandidate(_) if look >= LOOKS => return Ok(None),
+                    LeaderStatus::Winner(_) if look >= MAX_LOOKS_AT_WINNER => {
+                        return Err(Disconnected { view }.into());
+                    }
+                    LeaderStatus::Unclear if look >= LOOKS => return Err(Disconnected { view }.into()),
+                    LeaderStatus::Winner(_) | LeaderStatus::NoCandidate(_) | LeaderStatus::Unclear => {}
                 }
-                LeaderStatus::Unclear if look >= LOOKS => return Err(Disconnected { view }.into()),
-                LeaderStatus::Winner(_) | LeaderStatus::NoCandidate(_) | LeaderStatus::Unclear => {}
+                env.sleep_until(env.now().saturating_add(FIRST_PAUSE * look)).await;
             }
-            env.sleep_until(env.now().saturating_add(FIRST_PAUSE * look)).await;
-        }
-        Ok(None)
+            Ok(None)
+        })
     }
 
     /// Observes who leads, whether this candidate campaigns or not. The stream begins with the current state.

@@ -4,6 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use tokio::sync::{Mutex, watch};
 
 use super::candidate::Candidate;
@@ -322,11 +323,18 @@ impl Term {
     }
 
     /// Stores the announcement on the nodes.
-    pub(super) async fn announce(&self, revision: u64, value: &str) -> Result<(), ExtendError> {
-        self.refuse_if_stalled()?;
-        let (candidate, epoch, description) = (self.candidate.clone(), self.epoch, self.description.clone());
-        let record = Record { candidate, epoch, revision, description, value: value.to_owned() };
-        self.held.describe(record.to_string()).await
+    pub(super) fn announce<'a>(
+        &'a self,
+        revision: u64,
+        value: &'a str,
+    ) -> BoxFuture<'a, Result<(), ExtendError>> {
+        Box::pin(async move {
+            self.refuse_if_stalled()?;
+            let (candidate, epoch, description) =
+                (self.candidate.clone(), self.epoch, self.description.clone());
+            let record = Record { candidate, epoch, revision, description, value: value.to_owned() };
+            self.held.describe(record.to_string()).await
+        })
     }
 
     /// Asks the nodes whether this candidate still leads, and returns the new end of its validity. Call it

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use super::{AcquireError, RunError};
+use crate::compact::SortFew as _;
 use crate::engine::fleet::report::{NodeReport, NodeVote};
 use crate::id::LockName;
 use crate::node::RefusalReason;
@@ -136,6 +137,6 @@ fn free_in(nodes: &[NodeReport]) -> Option<Duration> {
         _ => None,
     });
     let mut left: Vec<Duration> = held.collect();
-    left.sort_unstable();
+    left.sort_few();
     left.get(size - 1).copied()
 }

@@ -27,64 +27,68 @@ impl Lock {
     /// meanwhile, both are acquired anew.
     ///
     /// Cancel safe: guards are dropped with the future.
-    pub(super) async fn acquire_both(
-        &self,
-        second: &Self,
+    pub(super) fn acquire_both<'a>(
+        &'a self,
+        second: &'a Self,
         started: Instant,
         give_up_at: Option<Instant>,
         Position { earlier, later }: Position,
-    ) -> Result<LockGuard, AcquireError> {
-        // Report an invalid request before anything is held, so that it keeps nobody out.
-        let (core, name, _) = self.checked()?;
-        second.checked()?;
-        let is_limited = give_up_at.is_some() || self.max_retries.is_some();
-        let name = &name;
-        let acquire = |held: &[LockGuard]| {
-            let position = Position { earlier: earlier + held.len(), later: later + 1 - held.len() };
-            [self, second][held.len()].acquire_here(started, give_up_at, position)
-        };
-        let combine = |guards: Vec<LockGuard>, attempts| async move {
-            let Ok([here, there]) = <[_; 2]>::try_from(guards) else { return Ok(None) };
-            match join(here, there).await {
-                Err(ExtendError::Failed { nodes, .. }) if is_limited => {
-                    let waited = core.driver.env.now().saturating_since(started);
-                    Err(AcquireError::Unavailable { name: name.clone(), waited, attempts, nodes })
+    ) -> BoxFuture<'a, Result<LockGuard, AcquireError>> {
+        Box::pin(async move {
+            // Report an invalid request before anything is held, so that it keeps nobody out.
+            let (core, name, _) = self.checked()?;
+            second.checked()?;
+            let is_limited = give_up_at.is_some() || self.max_retries.is_some();
+            let name = &name;
+            let acquire = |held: &[LockGuard]| {
+                let position = Position { earlier: earlier + held.len(), later: later + 1 - held.len() };
+                [self, second][held.len()].acquire_here(started, give_up_at, position)
+            };
+            let combine = |guards: Vec<LockGuard>, attempts| async move {
+                let Ok([here, there]) = <[_; 2]>::try_from(guards) else { return Ok(None) };
+                match join(here, there).await {
+                    Err(ExtendError::Failed { nodes, .. }) if is_limited => {
+                        let waited = core.driver.env.now().saturating_since(started);
+                        Err(AcquireError::Unavailable { name: name.clone(), waited, attempts, nodes })
+                    }
+                    // After a loss, or without a limit, both are acquired again.
+                    joined => Ok(joined.ok()),
                 }
-                // After a loss, or without a limit, both are acquired again.
-                joined => Ok(joined.ok()),
-            }
-        };
-        acquire_sequence(
-            2,
-            acquire,
-            |held| loss_of_first(held, give_up_at, Arc::clone(&core.driver.env)),
-            combine,
-        )
-        .await
+            };
+            acquire_sequence(
+                2,
+                acquire,
+                |held| loss_of_first(held, give_up_at, Arc::clone(&core.driver.env)),
+                combine,
+            )
+            .await
+        })
     }
 
     /// Tries both once. `None` if either is not available now.
-    pub(super) async fn try_both(
-        &self,
-        second: &Self,
+    pub(super) fn try_both<'a>(
+        &'a self,
+        second: &'a Self,
         started: Instant,
-    ) -> Result<Option<LockGuard>, AcquireError> {
-        let (core, name, _) = self.checked()?;
-        second.checked()?;
-        let Some(here) = self.try_here(started, Position { earlier: 0, later: 1 }).await? else {
-            return Ok(None);
-        };
-        let Some(there) = second.try_here(second.now()?, Position { earlier: 1, later: 0 }).await? else {
-            return Ok(None);
-        };
-        match join(here, there).await {
-            Ok(guard) => Ok(Some(guard)),
-            Err(ExtendError::Failed { nodes, .. }) => {
-                let waited = core.driver.env.now().saturating_since(started);
-                Err(AcquireError::Unavailable { name, waited, attempts: 1, nodes })
+    ) -> BoxFuture<'a, Result<Option<LockGuard>, AcquireError>> {
+        Box::pin(async move {
+            let (core, name, _) = self.checked()?;
+            second.checked()?;
+            let Some(here) = self.try_here(started, Position { earlier: 0, later: 1 }).await? else {
+                return Ok(None);
+            };
+            let Some(there) = second.try_here(second.now()?, Position { earlier: 1, later: 0 }).await? else {
+                return Ok(None);
+            };
+            match join(here, there).await {
+                Ok(guard) => Ok(Some(guard)),
+                Err(ExtendError::Failed { nodes, .. }) => {
+                    let waited = core.driver.env.now().saturating_since(started);
+                    Err(AcquireError::Unavailable { name, waited, attempts: 1, nodes })
+                }
+                Err(_) => Ok(None),
             }
-            Err(_) => Ok(None),
-        }
+        })
     }
 }
 

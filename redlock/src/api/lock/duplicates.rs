@@ -2,9 +2,12 @@
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
+
 use super::Lock;
 use crate::api::error::AcquireError;
 use crate::api::guard::LockGuard;
+use crate::compact::SortFew as _;
 use crate::engine::core::Core;
 use crate::engine::hold::line::LockKind;
 use crate::engine::query::look::look;
@@ -45,21 +48,26 @@ impl Lock {
     }
 
     /// Fails if one of `owners` holds this lock: two `Locks` then reach the same servers by different addresses.
-    pub(super) async fn refuse_if_held_by(&self, owners: &[OwnerToken]) -> Result<(), AcquireError> {
-        let (_, name, ttl) = self.checked()?;
-        for core in self.cores() {
-            let view = look(&core.driver, name.clone(), core.settings.node_timeout(ttl)).await;
-            if owners.iter().any(|owner| view.is_held_by(owner.into())) {
-                return Err(AcquireError::DuplicateName { name });
+    pub(super) fn refuse_if_held_by<'a>(
+        &'a self,
+        owners: &'a [OwnerToken],
+    ) -> BoxFuture<'a, Result<(), AcquireError>> {
+        Box::pin(async move {
+            let (_, name, ttl) = self.checked()?;
+            for core in self.cores() {
+                let view = look(&core.driver, name.clone(), core.settings.node_timeout(ttl)).await;
+                if owners.iter().any(|owner| view.is_held_by(owner.into())) {
+                    return Err(AcquireError::DuplicateName { name });
+                }
             }
-        }
-        Ok(())
+            Ok(())
+        })
     }
 }
 
 fn sorted_addresses(core: &Core) -> Vec<&str> {
     let mut addresses: Vec<&str> = core.driver.nodes().iter().map(|node| node.address()).collect();
-    addresses.sort_unstable();
+    addresses.sort_few();
     addresses
 }
 

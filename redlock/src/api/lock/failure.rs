@@ -1,5 +1,7 @@
 //! Turns a failed acquisition into an error that says who holds the lock, or which nodes are at fault.
 
+use futures::future::BoxFuture;
+
 use crate::api::error::AcquireError;
 use crate::engine::acquire::{Acquisition, NotAcquired};
 use crate::engine::fleet::Driver;
@@ -13,23 +15,28 @@ use crate::id::Instant;
 use crate::protocol::RoundFailure;
 use crate::telemetry::Outcome;
 
-pub(super) async fn explain(acquisition: &mut Acquisition<'_>, reason: NotAcquired) -> AcquireError {
-    let error = match reason {
-        NotAcquired::GaveUp => explain_limit(acquisition).await,
-        NotAcquired::Overloaded => explain_overload(acquisition).await,
-        NotAcquired::ShutDown => AcquireError::ShutDown,
-        NotAcquired::NodeSetChanged { ours, theirs } => AcquireError::NodeSetChanged { ours, theirs },
-        NotAcquired::Random(error) => error.into(),
-    };
-    acquisition.span.end(match error {
-        AcquireError::Busy { .. } | AcquireError::NoPermit { .. } => Outcome::Busy,
-        _ if error.is_overloaded() => Outcome::Overloaded,
-        // A wait limit that is too short for a reply must not raise the alert of an outage.
-        AcquireError::Unavailable { .. } if error.readiness().is_none() => Outcome::Busy,
-        AcquireError::Unavailable { .. } => Outcome::Unavailable,
-        _ => Outcome::Failed,
-    });
-    error
+pub(super) fn explain<'a>(
+    acquisition: &'a mut Acquisition<'_>,
+    reason: NotAcquired,
+) -> BoxFuture<'a, AcquireError> {
+    Box::pin(async move {
+        let error = match reason {
+            NotAcquired::GaveUp => explain_limit(acquisition).await,
+            NotAcquired::Overloaded => explain_overload(acquisition).await,
+            NotAcquired::ShutDown => AcquireError::ShutDown,
+            NotAcquired::NodeSetChanged { ours, theirs } => AcquireError::NodeSetChanged { ours, theirs },
+            NotAcquired::Random(error) => error.into(),
+        };
+        acquisition.span.end(match error {
+            AcquireError::Busy { .. } | AcquireError::NoPermit { .. } => Outcome::Busy,
+            _ if error.is_overloaded() => Outcome::Overloaded,
+            // A wait limit that is too short for a reply must not raise the alert of an outage.
+            AcquireError::Unavailable { .. } if error.readiness().is_none() => Outcome::Busy,
+            AcquireError::Unavailable { .. } => Outcome::Unavailable,
+            _ => Outcome::Failed,
+        });
+        error
+    })
 }
 
 /// Whether too few nodes could grant in the last round.

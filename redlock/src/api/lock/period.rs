@@ -3,6 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
+
 use super::Lock;
 use crate::api::error::AcquireError;
 use crate::api::guard::LockGuard;
@@ -92,38 +94,40 @@ impl Lock {
     }
 
     /// Starts the period of this lock, and delivers its guard.
-    pub(super) async fn start_period(&self, guard: LockGuard) -> Result<LockGuard, AcquireError> {
-        Ok(Self::start_periods(&[self], vec![guard]).await?.swap_remove(0))
+    pub(super) fn start_period(&self, guard: LockGuard) -> BoxFuture<'_, Result<LockGuard, AcquireError>> {
+        Box::pin(async move { Ok(Self::start_periods(&[self], vec![guard]).await?.swap_remove(0)) })
     }
 
     /// Starts the periods of those locks that have one, and delivers all guards. `locks` must not be empty.
-    pub(super) async fn start_periods(
-        locks: &[&Self],
+    pub(super) fn start_periods<'a>(
+        locks: &'a [&'a Self],
         guards: Vec<LockGuard>,
-    ) -> Result<Vec<LockGuard>, AcquireError> {
-        let driver = &locks[0].core.as_ref().ok_or(AcquireError::NoDefault)?.driver;
-        let started = driver.env.now();
-        let (mut periods, mut ranges) = (Vec::new(), Vec::new());
-        for (lock, guard) in locks.iter().zip(&guards) {
-            let first = periods.len();
-            if let Some(length) = lock.once_per {
-                periods.extend(lock.registers(guard).into_iter().map(|register| (register, length)));
+    ) -> BoxFuture<'a, Result<Vec<LockGuard>, AcquireError>> {
+        Box::pin(async move {
+            let driver = &locks[0].core.as_ref().ok_or(AcquireError::NoDefault)?.driver;
+            let started = driver.env.now();
+            let (mut periods, mut ranges) = (Vec::new(), Vec::new());
+            for (lock, guard) in locks.iter().zip(&guards) {
+                let first = periods.len();
+                if let Some(length) = lock.once_per {
+                    periods.extend(lock.registers(guard).into_iter().map(|register| (register, length)));
+                }
+                ranges.push(first..periods.len());
             }
-            ranges.push(first..periods.len());
-        }
-        let deliver = |guards: &mut Vec<LockGuard>| {
-            for hold in guards.iter().flat_map(LockGuard::holds) {
-                period::ensure_held(hold, &driver.protections)?;
+            let deliver = |guards: &mut Vec<LockGuard>| {
+                for hold in guards.iter().flat_map(LockGuard::holds) {
+                    period::ensure_held(hold, &driver.protections)?;
+                }
+                LockGuard::deliver(guards).map_err(|_| PeriodFailure::ShutDown)
+            };
+            let (mut guards, starts) = period::start(periods, guards, deliver)
+                .await
+                .map_err(|failure| locks[0].period_error(failure, started))?;
+            for (guard, range) in guards.iter_mut().zip(ranges) {
+                guard.set_starts(starts[range].into());
             }
-            LockGuard::deliver(guards).map_err(|_| PeriodFailure::ShutDown)
-        };
-        let (mut guards, starts) = period::start(periods, guards, deliver)
-            .await
-            .map_err(|failure| locks[0].period_error(failure, started))?;
-        for (guard, range) in guards.iter_mut().zip(ranges) {
-            guard.set_starts(starts[range].into());
-        }
-        Ok(guards)
+            Ok(guards)
+        })
     }
 
     /// The register of each group in which `guard` holds this lock.

@@ -26,7 +26,7 @@ impl Lock {
     ) -> Result<LockGuard, AcquireError> {
         match &self.second {
             None => self.acquire_here(started, deadline, position).await,
-            Some(second) => Box::pin(self.acquire_both(second, started, deadline, position)).await,
+            Some(second) => self.acquire_both(second, started, deadline, position).await,
         }
     }
 
@@ -43,7 +43,7 @@ impl Lock {
         let mut acquisition = self.acquisition(started, deadline, position, max_retries)?;
         match acquisition.run().await {
             Ok(acquired) => Ok(guard(&mut acquisition, acquired)),
-            Err(reason) => Err(Box::pin(explain(&mut acquisition, reason)).await),
+            Err(reason) => Err(explain(&mut acquisition, reason).await),
         }
     }
 
@@ -60,7 +60,7 @@ impl Lock {
                 acquisition.span.end(Outcome::Busy);
                 Ok(None)
             }
-            Err(reason) => Err(Box::pin(explain(&mut acquisition, reason)).await),
+            Err(reason) => Err(explain(&mut acquisition, reason).await),
         }
     }
 

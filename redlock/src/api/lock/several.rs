@@ -1,7 +1,9 @@
 //! Acquires several locks together, with one guard for each argument.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::future::pending;
+
+use futures::future::BoxFuture;
 
 use super::Lock;
 use super::duplicates::owners_of;
@@ -53,10 +55,7 @@ impl Lock {
     /// [`AcquireError::DuplicateName`] if one name comes from two `Locks` with the same nodes. Otherwise the first
     /// error of [`acquire`](Lock::acquire). The locks that were acquired before it are released in the background.
     pub async fn acquire_all(locks: impl IntoIterator<Item = Self>) -> Result<Vec<LockGuard>, AcquireError> {
-        let locks = merge_duplicates(locks)?;
-        let ordered: Vec<&Self> = in_order(&locks)?.into_iter().map(|(_, lock)| lock).collect();
-        acquire_in_order(&ordered, |lock, now| (now, lock.wait_limit.map(|limit| now.saturating_add(limit))))
-            .await
+        acquire_all(locks.into_iter().collect()).await
     }
 
     /// Acquires several locks, all or nothing. Returns the guards in the order of the arguments: an array for
@@ -112,7 +111,7 @@ pub(crate) fn in_places<S: Several, T>(each: Vec<T>) -> S::Of<T> {
 }
 
 /// Leaves one lock for each name and `Locks`.
-fn merge_duplicates(locks: impl IntoIterator<Item = Lock>) -> Result<Vec<Lock>, AcquireError> {
+fn merge_duplicates(locks: Vec<Lock>) -> Result<Vec<Lock>, AcquireError> {
     let mut by_name: BTreeMap<LockName, Vec<Lock>> = BTreeMap::new();
     for lock in locks {
         let known = by_name.entry(lock.checked()?.1).or_default();
@@ -128,7 +127,7 @@ fn merge_duplicates(locks: impl IntoIterator<Item = Lock>) -> Result<Vec<Lock>, 
 /// Sorts the locks by name and addresses, each with its index. Fails if a name is given twice for the same nodes.
 fn in_order(locks: &[Lock]) -> Result<Vec<(usize, &Lock)>, AcquireError> {
     let mut order = BTreeMap::new();
-    let mut taken = BTreeMap::new();
+    let mut taken = HashMap::new();
     for (place, lock) in locks.iter().enumerate() {
         let (name, groups) = (lock.checked()?.1, lock.addresses());
         for nodes in &groups {
@@ -141,51 +140,67 @@ fn in_order(locks: &[Lock]) -> Result<Vec<(usize, &Lock)>, AcquireError> {
     Ok(order.into_values().collect())
 }
 
-async fn acquire_each(locks: &[Lock]) -> Result<Vec<LockGuard>, AcquireError> {
-    let (places, ordered): (Vec<usize>, Vec<&Lock>) = in_order(locks)?.into_iter().unzip();
-    let Some(first) = locks.first() else { return Ok(Vec::new()) };
-    let started = first.now()?;
-    let limit = locks.iter().filter_map(|lock| lock.wait_limit).min();
-    let deadline = limit.map(|limit| started.saturating_add(limit));
-    let guards = acquire_in_order(&ordered, |_, _| (started, deadline)).await?;
-    Ok(places.into_iter().zip(guards).collect::<BTreeMap<_, _>>().into_values().collect())
+fn acquire_all(locks: Vec<Lock>) -> BoxFuture<'static, Result<Vec<LockGuard>, AcquireError>> {
+    Box::pin(async move {
+        let locks = merge_duplicates(locks)?;
+        let ordered: Vec<&Lock> = in_order(&locks)?.into_iter().map(|(_, lock)| lock).collect();
+        acquire_in_order(&ordered, None).await
+    })
+}
+
+fn acquire_each(locks: &[Lock]) -> BoxFuture<'_, Result<Vec<LockGuard>, AcquireError>> {
+    Box::pin(async move {
+        let (places, ordered): (Vec<usize>, Vec<&Lock>) = in_order(locks)?.into_iter().unzip();
+        let Some(first) = locks.first() else { return Ok(Vec::new()) };
+        let started = first.now()?;
+        let limit = locks.iter().filter_map(|lock| lock.wait_limit).min();
+        let deadline = limit.map(|limit| started.saturating_add(limit));
+        let guards = acquire_in_order(&ordered, Some((started, deadline))).await?;
+        let mut each: Vec<Option<LockGuard>> = locks.iter().map(|_| None).collect();
+        places.into_iter().zip(guards).for_each(|(place, guard)| each[place] = Some(guard));
+        Ok(each.into_iter().flatten().collect())
+    })
 }
 
 /// Acquires the locks one after the other, and starts over if one is lost meanwhile. `wait` returns the start and
 /// the deadline of the wait for a lock, given the current time.
-pub(super) async fn acquire_in_order(
-    locks: &[&Lock],
-    wait: impl Fn(&Lock, Instant) -> (Instant, Option<Instant>),
-) -> Result<Vec<LockGuard>, AcquireError> {
-    let Some(first) = locks.first() else { return Ok(Vec::new()) };
-    let (wait, began) = (&wait, first.now()?);
-    let acquire = |held: &[LockGuard]| {
-        let lock = locks[held.len()];
-        let position = Position { earlier: held.len(), later: locks.len() - held.len() - 1 };
-        let owners = lock.name.as_ref().map(|name| owners_of(name, held)).unwrap_or_default();
-        async move {
-            let (started, deadline) = wait(lock, lock.now()?);
-            if !owners.is_empty() {
-                Box::pin(lock.refuse_if_held_by(&owners)).await?;
+pub(super) fn acquire_in_order<'a>(
+    locks: &'a [&'a Lock],
+    wait: Option<(Instant, Option<Instant>)>,
+) -> BoxFuture<'a, Result<Vec<LockGuard>, AcquireError>> {
+    Box::pin(async move {
+        let Some(first) = locks.first() else { return Ok(Vec::new()) };
+        let began = first.now()?;
+        let acquire = |held: &[LockGuard]| {
+            let lock = locks[held.len()];
+            let position = Position { earlier: held.len(), later: locks.len() - held.len() - 1 };
+            let owners = lock.name.as_ref().map(|name| owners_of(name, held)).unwrap_or_default();
+            async move {
+                let now = lock.now()?;
+                let (started, deadline) =
+                    wait.unwrap_or((now, lock.wait_limit.map(|limit| now.saturating_add(limit))));
+                if !owners.is_empty() {
+                    lock.refuse_if_held_by(&owners).await?;
+                }
+                lock.acquire_until(started, deadline, position).await
             }
-            lock.acquire_until(started, deadline, position).await
-        }
-    };
-    let is_limited = locks.iter().any(|lock| lock.wait_limit.is_some() || lock.max_retries.is_some());
-    let restart_times = |guards: Vec<LockGuard>, attempts| async move {
-        match LockGuard::restart_times(&guards).await {
-            Err(ExtendError::Failed { name, nodes }) if is_limited => {
-                Err(AcquireError::Unavailable { name, waited: first.since(began), attempts, nodes })
+        };
+        let is_limited = locks.iter().any(|lock| lock.wait_limit.is_some() || lock.max_retries.is_some());
+        let restart_times = |guards: Vec<LockGuard>, attempts| async move {
+            match LockGuard::restart_times(&guards).await {
+                Err(ExtendError::Failed { name, nodes }) if is_limited => {
+                    Err(AcquireError::Unavailable { name, waited: first.since(began), attempts, nodes })
+                }
+                // After a loss, or without a limit, all are acquired again.
+                restarted => Ok(restarted.is_ok().then_some(guards)),
             }
-            // After a loss, or without a limit, all are acquired again.
-            restarted => Ok(restarted.is_ok().then_some(guards)),
+        };
+        // A loss does not abort a wait, so that its limit is reached.
+        let guards = acquire_sequence(locks.len(), acquire, |_| Box::pin(pending()), restart_times).await?;
+        if locks.iter().any(|lock| lock.once_per.is_some()) {
+            return Lock::start_periods(locks, guards).await;
         }
-    };
-    // A loss does not abort a wait, so that its limit is reached.
-    let guards = acquire_sequence(locks.len(), acquire, |_| Box::pin(pending()), restart_times).await?;
-    if locks.iter().any(|lock| lock.once_per.is_some()) {
-        return Box::pin(Lock::start_periods(locks, guards)).await;
-    }
-    LockGuard::deliver(&guards)?;
-    Ok(guards)
+        LockGuard::deliver(&guards)?;
+        Ok(guards)
+    })
 }

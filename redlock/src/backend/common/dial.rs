@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::StreamExt as _;
+use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -18,7 +19,7 @@ use tokio::net::TcpStream;
 use super::access::Access;
 use super::endpoint::Endpoint;
 use super::failure::{Failure, io_message};
-use super::task::within;
+use super::task::{Timed, within};
 #[cfg(feature = "_tls")]
 use super::tls::Tls;
 use super::tls_files::{TlsProblem, TlsProfile};
@@ -75,49 +76,54 @@ impl Dialer {
     }
 
     /// Runs one step of connecting within the connect timeout. `name` follows "no reply during".
-    pub(crate) fn step<T, E: From<Failure>>(
-        &self,
+    pub(crate) fn step<'a, T, E: From<Failure>>(
+        &'a self,
         name: &str,
-        work: impl Future<Output = Result<T, E>>,
+        work: impl Future<Output = Result<T, E>> + Send + 'a,
     ) -> impl Future<Output = Result<T, E>> {
         self.long_step(1, name, work)
     }
 
     /// As [`step`](Self::step), within `factor` connect timeouts.
-    pub(crate) fn long_step<T, E: From<Failure>>(
-        &self,
+    pub(crate) fn long_step<'a, T, E: From<Failure>>(
+        &'a self,
         factor: u32,
         name: &str,
-        work: impl Future<Output = Result<T, E>>,
+        work: impl Future<Output = Result<T, E>> + Send + 'a,
     ) -> impl Future<Output = Result<T, E>> {
         let timeout = self.access.connect_timeout.saturating_mul(factor);
-        let work = within(&*self.env, timeout, work);
-        async move {
-            work.await.unwrap_or_else(|| {
-                self.timeouts.fetch_add(1, Ordering::Relaxed);
-                let times = if factor == 1 { String::new() } else { format!("{factor} x ") };
-                let detail = format!("no reply within {timeout:?} ({times}connectTimeout) during {name}");
-                Err(Failure::new(NodeErrorKind::Unreachable, detail).into())
-            })
-        }
+        let work: Timed<'a, _> = within(&*self.env, timeout, work);
+        async move { work.await.unwrap_or_else(|| Err(self.on_timeout(timeout, factor, name).into())) }
+    }
+
+    fn on_timeout(&self, timeout: Duration, factor: u32, step: &str) -> Failure {
+        self.timeouts.fetch_add(1, Ordering::Relaxed);
+        let times = if factor == 1 { String::new() } else { format!("{factor} x ") };
+        let detail = format!("no reply within {timeout:?} ({times}connectTimeout) during {step}");
+        Failure::new(NodeErrorKind::Unreachable, detail)
     }
 
     /// The addresses of a server; at least one.
-    pub(crate) async fn resolve(&self, server: &Endpoint) -> Result<Vec<SocketAddr>, Failure> {
-        let Endpoint { host, port } = server;
-        if let Ok(ip) = host.parse::<IpAddr>() {
-            return Ok(vec![SocketAddr::new(ip, *port)]);
-        }
-        let lookup = async {
-            let reason = match self.env.resolve(host, *port).await {
-                Ok(addresses) if !addresses.is_empty() => return Ok(addresses),
-                Ok(_) => "it has no address".to_owned(),
-                Err(error) => io_message(&error),
+    pub(crate) fn resolve<'a>(
+        &'a self,
+        server: &'a Endpoint,
+    ) -> BoxFuture<'a, Result<Vec<SocketAddr>, Failure>> {
+        Box::pin(async move {
+            let Endpoint { host, port } = server;
+            if let Ok(ip) = host.parse::<IpAddr>() {
+                return Ok(vec![SocketAddr::new(ip, *port)]);
+            }
+            let lookup = async {
+                let reason = match self.env.resolve(host, *port).await {
+                    Ok(addresses) if !addresses.is_empty() => return Ok(addresses),
+                    Ok(_) => "it has no address".to_owned(),
+                    Err(error) => io_message(&error),
+                };
+                let detail = format!("the host {host} does not resolve ({reason})");
+                Err(Failure::new(NodeErrorKind::Unreachable, detail))
             };
-            let detail = format!("the host {host} does not resolve ({reason})");
-            Err(Failure::new(NodeErrorKind::Unreachable, detail))
-        };
-        self.long_step(LOOKUP_FACTOR, &format!("the DNS lookup of {host}"), lookup).await
+            self.long_step(LOOKUP_FACTOR, &format!("the DNS lookup of {host}"), lookup).await
+        })
     }
 
     /// Connects, with TLS if that is configured. Also returns the address that was reached.
@@ -133,52 +139,58 @@ impl Dialer {
     }
 
     /// As [`open`](Self::open), for a name that is resolved already.
-    pub(crate) async fn open_at(
-        &self,
-        #[cfg_attr(not(feature = "_tls"), expect(unused_variables, reason = "no TLS"))] server: &Endpoint,
+    pub(crate) fn open_at<'a>(
+        &'a self,
+        #[cfg_attr(not(feature = "_tls"), expect(unused_variables, reason = "no TLS"))] server: &'a Endpoint,
         addresses: Vec<SocketAddr>,
-    ) -> Result<(Stream, SocketAddr), Failure> {
-        let (stream, peer) = self.open_tcp(addresses).await?;
-        #[cfg(feature = "_tls")]
-        if let Some(tls) = self.current_tls().await {
-            let handshake = super::tls::handshake(Arc::clone(&tls.config), &server.host, stream);
-            // A server without TLS takes the handshake for an unfinished command, and waits for its end.
-            let stream = self.step("the TLS handshake; does the server speak TLS?", handshake).await?;
-            return Ok((Stream::Tls(Box::new(stream)), peer));
-        }
-        if let Some(greeting) = self.access.greeting {
-            let greeted = self.step("the check for plain text", greet(Stream::Tcp(stream), greeting)).await;
-            greeted.map_err(|failure| self.access.advise_scheme(failure))?;
-            return Ok((Stream::Tcp(self.open_tcp(vec![peer]).await?.0), peer));
-        }
-        Ok((Stream::Tcp(stream), peer))
+    ) -> BoxFuture<'a, Result<(Stream, SocketAddr), Failure>> {
+        Box::pin(async move {
+            let (stream, peer) = self.open_tcp(addresses).await?;
+            #[cfg(feature = "_tls")]
+            if let Some(tls) = self.current_tls().await {
+                let handshake = super::tls::handshake(Arc::clone(&tls.config), &server.host, stream);
+                // A server without TLS takes the handshake for an unfinished command, and waits for its end.
+                let stream = self.step("the TLS handshake; does the server speak TLS?", handshake).await?;
+                return Ok((Stream::Tls(Box::new(stream)), peer));
+            }
+            if let Some(greeting) = self.access.greeting {
+                let greeted =
+                    self.step("the check for plain text", greet(Stream::Tcp(stream), greeting)).await;
+                greeted.map_err(|failure| self.access.advise_scheme(failure))?;
+                return Ok((Stream::Tcp(self.open_tcp(vec![peer]).await?.0), peer));
+            }
+            Ok((Stream::Tcp(stream), peer))
+        })
     }
 
     /// Tries the addresses side by side, one shortly after the other. The first connection wins.
-    pub(crate) async fn open_tcp(
+    pub(crate) fn open_tcp(
         &self,
         mut addresses: Vec<SocketAddr>,
-    ) -> Result<(TcpStream, SocketAddr), Failure> {
-        let count = addresses.len().max(1);
-        addresses.rotate_left(self.timeouts.load(Ordering::Relaxed) % count);
-        let delay = ATTEMPT_DELAY.min(self.access.connect_timeout / u32::try_from(count).unwrap_or(u32::MAX));
-        let race = async {
-            let mut untried = addresses.into_iter();
-            let mut attempts = FuturesUnordered::new();
-            let mut reasons = Vec::new();
-            loop {
-                attempts.extend(untried.next().map(connect));
-                match within(&*self.env, delay, attempts.next()).await {
-                    None => {}
-                    Some(Some(Ok(connected))) => return Ok(connected),
-                    Some(Some(Err(error))) => reasons.push(io_message(&error)),
-                    Some(None) => break,
+    ) -> BoxFuture<'_, Result<(TcpStream, SocketAddr), Failure>> {
+        Box::pin(async move {
+            let count = addresses.len().max(1);
+            addresses.rotate_left(self.timeouts.load(Ordering::Relaxed) % count);
+            let delay =
+                ATTEMPT_DELAY.min(self.access.connect_timeout / u32::try_from(count).unwrap_or(u32::MAX));
+            let race = async {
+                let mut untried = addresses.into_iter();
+                let mut attempts = FuturesUnordered::new();
+                let mut reasons = Vec::new();
+                loop {
+                    attempts.extend(untried.next().map(connect));
+                    match within(&*self.env, delay, attempts.next()).await {
+                        None => {}
+                        Some(Some(Ok(connected))) => return Ok(connected),
+                        Some(Some(Err(error))) => reasons.push(io_message(&error)),
+                        Some(None) => break,
+                    }
                 }
-            }
-            reasons.dedup();
-            Err(Failure::new(NodeErrorKind::Unreachable, reasons.join(", ")))
-        };
-        self.step("the TCP connect", race).await
+                reasons.dedup();
+                Err(Failure::new(NodeErrorKind::Unreachable, reasons.join(", ")))
+            };
+            self.step("the TCP connect", race).await
+        })
     }
 
     #[cfg(unix)]

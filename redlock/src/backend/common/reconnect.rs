@@ -186,7 +186,7 @@ pub(crate) fn not_yet() -> Failure {
 }
 
 /// Opens one connection after the other. `connection` lasts as long as one of them, and returns why it ended.
-pub(crate) async fn keep_connected<S, F: Future<Output = Failure>>(
+pub(crate) async fn keep_connected<S: Send + Sync, F: Future<Output = Failure>>(
     env: &dyn Env,
     connect_timeout: Duration,
     telemetry: &Link,

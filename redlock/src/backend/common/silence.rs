@@ -54,7 +54,10 @@ impl Ttls {
 
 /// Completes when a connection has become silent. `ping` sends a request and waits for its reply. It
 /// fails when the connection has ended. `ping_anew` returns whether a new connection gets a reply.
-pub(crate) async fn until_silent<F: Future<Output = Result<(), Failure>>, N: Future<Output = bool>>(
+pub(crate) async fn until_silent<
+    F: Future<Output = Result<(), Failure>> + Send,
+    N: Future<Output = bool> + Send,
+>(
     env: &dyn Env,
     access: &Access,
     ttls: &Ttls,

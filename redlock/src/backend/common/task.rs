@@ -1,8 +1,10 @@
 //! Work in the background, and limits in time.
 
+use std::pin::Pin;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
-use futures::future::{BoxFuture, Either, FutureExt as _, select};
+use futures::future::{BoxFuture, FutureExt as _, select};
 use tokio::sync::oneshot;
 
 use crate::env::Env;
@@ -24,26 +26,38 @@ impl Task {
     }
 }
 
+/// Work with a deadline. Its type does not depend on the work, so it is compiled only for each output.
+pub(crate) struct Timed<'a, T> {
+    work: BoxFuture<'a, T>,
+    timer: BoxFuture<'static, ()>,
+}
+
+impl<T> Future for Timed<'_, T> {
+    type Output = Option<T>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<T>> {
+        match self.work.poll_unpin(context) {
+            Poll::Ready(output) => Poll::Ready(Some(output)),
+            Poll::Pending => self.timer.poll_unpin(context).map(|()| None),
+        }
+    }
+}
+
 /// Runs `work` until `deadline`. `None`: it took longer, and was dropped.
-pub(crate) fn until<T, W: Future<Output = T>>(
+pub(crate) fn until<'a, T>(
     env: &dyn Env,
     deadline: Instant,
-    work: W,
-) -> impl Future<Output = Option<T>> + use<T, W> {
-    // Futures of client libraries can be very large, so they are moved only once.
-    let ended = select(Box::pin(work), env.sleep_until(deadline));
-    ended.map(|ended| match ended {
-        Either::Left((result, _)) => Some(result),
-        Either::Right(_) => None,
-    })
+    work: impl Future<Output = T> + Send + 'a,
+) -> Timed<'a, T> {
+    Timed { work: Box::pin(work), timer: env.sleep_until(deadline) }
 }
 
 /// Runs `work` for `limit` at most. `None`: it took longer, and was dropped.
-pub(crate) fn within<T, W: Future<Output = T>>(
+pub(crate) fn within<'a, T>(
     env: &dyn Env,
     limit: Duration,
-    work: W,
-) -> impl Future<Output = Option<T>> + use<T, W> {
+    work: impl Future<Output = T> + Send + 'a,
+) -> Timed<'a, T> {
     until(env, env.now().saturating_add(limit), work)
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fred::interfaces::Resp3Frame;
-use futures::future::{join4, pending};
+use futures::future::{BoxFuture, join4, pending};
 
 use super::connection::Connection;
 use super::failure::{is_for, not_redis};
@@ -51,20 +51,23 @@ impl Settings {
     }
 }
 
-pub(super) async fn read_settings(connection: &Arc<Connection>) -> Result<Settings, Failure> {
-    let get = |name: &'static str| async move {
-        let frame = connection.command("CONFIG", vec!["GET".into(), name.into()]).await;
-        frame.map_err(|failure| failure.about("trustAof needs to read the server's settings with CONFIG GET; allow that, or turn trustAof off"))
-    };
-    let (has_aof, fsync, pauses, repair_limit) =
-        join4(get("appendonly"), get("appendfsync"), get("no-appendfsync-on-rewrite"), get(REPAIR_LIMIT))
-            .await;
-    let is_synced = reply::second(&has_aof?) == Some("yes")
+pub(super) fn read_settings(connection: &Arc<Connection>) -> BoxFuture<'_, Result<Settings, Failure>> {
+    Box::pin(async move {
+        let get = |name: &'static str| async move {
+            let frame = connection.command("CONFIG", vec!["GET".into(), name.into()]).await;
+            frame.map_err(|failure| failure.about("trustAof needs to read the server's settings with CONFIG GET; allow that, or turn trustAof off"))
+        };
+        let (has_aof, fsync, pauses, repair_limit) =
+            join4(get("appendonly"), get("appendfsync"), get("no-appendfsync-on-rewrite"), get(REPAIR_LIMIT))
+                .await;
+        let is_synced = reply::second(&has_aof?) == Some("yes")
         && reply::second(&fsync?) == Some("always")
         // With `yes` nothing is synced while the server writes a snapshot or rewrites its AOF.
         && reply::second(&pauses?) == Some("no");
-    let repairs_itself = is_synced && !matches!(reply::texts(&repair_limit?).as_deref(), Some([] | [_, "0"]));
-    Ok(Settings { is_synced, repairs_itself })
+        let repairs_itself =
+            is_synced && !matches!(reply::texts(&repair_limit?).as_deref(), Some([] | [_, "0"]));
+        Ok(Settings { is_synced, repairs_itself })
+    })
 }
 
 pub(super) fn script(server: &Server) -> String {
@@ -75,19 +78,21 @@ pub(super) fn script(server: &Server) -> String {
 ///
 /// Both keys are written in one transaction, like a lock and its counter. So a replay that drops locks drops the
 /// signature too. A failure is harmless: without a signature, the next restart only costs a quarantine.
-pub(super) async fn sign(
-    connection: &Arc<Connection>,
-    server: &Server,
-    hashes: &Hashes,
-    marker: &Marker,
+pub(super) fn sign<'a>(
+    connection: &'a Arc<Connection>,
+    server: &'a Server,
+    hashes: &'a Hashes,
+    marker: &'a Marker,
     mode: AofMode,
-) -> Result<(), Failure> {
-    if mode != AofMode::Durable || marker.marker().is_none() {
-        return Ok(());
-    }
-    let (hash, process) = (hashes.sign.clone(), server.run_id.as_str());
-    let arguments = vec![hash.into(), 2.into(), keys::LOG.into(), keys::SIGNATURE.into(), process.into()];
-    connection.command("EVALSHA", arguments).await.map(drop)
+) -> BoxFuture<'a, Result<(), Failure>> {
+    Box::pin(async move {
+        if mode != AofMode::Durable || marker.marker().is_none() {
+            return Ok(());
+        }
+        let (hash, process) = (hashes.sign.clone(), server.run_id.as_str());
+        let arguments = vec![hash.into(), 2.into(), keys::LOG.into(), keys::SIGNATURE.into(), process.into()];
+        connection.command("EVALSHA", arguments).await.map(drop)
+    })
 }
 
 /// Repeats the signature, because it gets too old, and because a rewrite of the AOF drops it.
@@ -120,16 +125,18 @@ pub(super) struct Replay {
     now: u64,
 }
 
-pub(super) async fn read_replay(connection: &Arc<Connection>) -> Result<Replay, Failure> {
-    let (roster, signature, info, time) = join4(
-        roster::read(connection),
-        connection.command("GET", vec![keys::SIGNATURE.into()]),
-        connection.command("INFO", vec![]),
-        connection.command("TIME", vec![]),
-    )
-    .await;
-    let now = reply::time(&time?).ok_or_else(|| not_redis("its reply to TIME is malformed"))?;
-    Ok(Replay { roster: roster?, signature: signature?, info: info?, now })
+pub(super) fn read_replay(connection: &Arc<Connection>) -> BoxFuture<'_, Result<Replay, Failure>> {
+    Box::pin(async move {
+        let (roster, signature, info, time) = join4(
+            roster::read(connection),
+            connection.command("GET", vec![keys::SIGNATURE.into()]),
+            connection.command("INFO", vec![]),
+            connection.command("TIME", vec![]),
+        )
+        .await;
+        let now = reply::time(&time?).ok_or_else(|| not_redis("its reply to TIME is malformed"))?;
+        Ok(Replay { roster: roster?, signature: signature?, info: info?, now })
+    })
 }
 
 /// Judges a server that has the marker of an earlier process.

@@ -6,7 +6,7 @@ use std::sync::Mutex;
 
 use fred::interfaces::Resp3Frame;
 use fred::types::{RespVersion, Value};
-use futures::future::join;
+use futures::future::{BoxFuture, join};
 
 use super::client::Running;
 use super::config::RedisConfig;
@@ -44,37 +44,41 @@ impl Queries {
     }
 
     /// As [`ask`](Self::ask), after the same command with the arguments `optional`, whose failure is ignored.
-    pub(super) async fn ask_after(
-        &self,
-        config: &RedisConfig,
-        dialer: &Dialer,
+    pub(super) fn ask_after<'a>(
+        &'a self,
+        config: &'a RedisConfig,
+        dialer: &'a Dialer,
         name: &'static str,
         optional: Option<Vec<Value>>,
         arguments: Vec<Value>,
-    ) -> Result<(Option<Resp3Frame>, Resp3Frame), Failure> {
-        let server = config.endpoint();
-        let addresses = dialer.resolve(&server).await?;
-        let credentials = login::credentials(dialer, config).await?;
-        // With several addresses, fred would never get past one that drops packets.
-        let address = match (&credentials, &addresses[..]) {
-            (None, _) if dialer.access.likely_scheme.is_some() => {
-                Opened::connect(dialer, &server, addresses, None).await?.1
+    ) -> BoxFuture<'a, Result<(Option<Resp3Frame>, Resp3Frame), Failure>> {
+        Box::pin(async move {
+            let server = config.endpoint();
+            let addresses = dialer.resolve(&server).await?;
+            let credentials = login::credentials(dialer, config).await?;
+            // With several addresses, fred would never get past one that drops packets.
+            let address = match (&credentials, &addresses[..]) {
+                (None, _) if dialer.access.likely_scheme.is_some() => {
+                    Opened::connect(dialer, &server, addresses, None).await?.1
+                }
+                (None, &[only]) => only,
+                (None, _) => dialer.open_tcp(addresses).await?.1,
+                (Some(credentials), &[only]) if self.take_login(only, credentials) => only,
+                (Some(credentials), _) => {
+                    Opened::connect(dialer, &server, addresses, Some(credentials)).await?.1
+                }
+            };
+            let peer = Peer::Tcp(address);
+            let running =
+                Running::connect_as(config, dialer, &peer, RespVersion::RESP2, credentials.clone()).await?;
+            let send = |arguments| dialer.step(name, running.client.command(name, arguments));
+            let (first, reply) = join(async { send(optional?).await.ok() }, send(arguments)).await;
+            let reply = (first, reply?);
+            if let Some(credentials) = credentials {
+                self.store_login(address, credentials);
             }
-            (None, &[only]) => only,
-            (None, _) => dialer.open_tcp(addresses).await?.1,
-            (Some(credentials), &[only]) if self.take_login(only, credentials) => only,
-            (Some(credentials), _) => Opened::connect(dialer, &server, addresses, Some(credentials)).await?.1,
-        };
-        let peer = Peer::Tcp(address);
-        let running =
-            Running::connect_as(config, dialer, &peer, RespVersion::RESP2, credentials.clone()).await?;
-        let send = |arguments| dialer.step(name, running.client.command(name, arguments));
-        let (first, reply) = join(async { send(optional?).await.ok() }, send(arguments)).await;
-        let reply = (first, reply?);
-        if let Some(credentials) = credentials {
-            self.store_login(address, credentials);
-        }
-        Ok(reply)
+            Ok(reply)
+        })
     }
 
     /// Forgets the login at this address, and says whether it had these credentials.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join;
+use futures::future::{BoxFuture, join};
 
 use super::connection::Connection;
 use super::handshake::Facts;
@@ -21,27 +21,29 @@ use crate::protocol::safety::aof::AofVerdict;
 /// quarantine follows. With `trustAof`, also records whether the server syncs each write.
 ///
 /// Returns the marker that is stored afterwards.
-pub(super) async fn carry_over(
-    core: &Core,
-    connection: &Arc<Connection>,
-    facts: &Facts,
-) -> Result<Marker, Failure> {
-    let Facts { server, marker, aof: mode, .. } = facts;
-    let is_synced = |text: &Text| if core.config.trust_aof { mode.is_synced() } else { text.durable };
-    let kept = match marker {
-        Marker::Unmarked { earlier: Some(text), .. } => {
-            let check = has_kept_data(core, connection, facts, text);
-            core.dialer.step("the check for lost data", check).await?.then_some(text)
+pub(super) fn carry_over<'a>(
+    core: &'a Core,
+    connection: &'a Arc<Connection>,
+    facts: &'a Facts,
+) -> BoxFuture<'a, Result<Marker, Failure>> {
+    Box::pin(async move {
+        let Facts { server, marker, aof: mode, .. } = facts;
+        let is_synced = |text: &Text| if core.config.trust_aof { mode.is_synced() } else { text.durable };
+        let kept = match marker {
+            Marker::Unmarked { earlier: Some(text), .. } => {
+                let check = has_kept_data(core, connection, facts, text);
+                core.dialer.step("the check for lost data", check).await?.then_some(text)
+            }
+            Marker::Marked { text, .. } if text.durable != is_synced(text) => Some(text),
+            _ => return Ok(marker.clone()),
+        };
+        if let Some(text) = kept {
+            let update = update(core, connection, server, marker, text, is_synced(text));
+            return core.dialer.step("the update of the marker", update).await;
         }
-        Marker::Marked { text, .. } if text.durable != is_synced(text) => Some(text),
-        _ => return Ok(marker.clone()),
-    };
-    if let Some(text) = kept {
-        let update = update(core, connection, server, marker, text, is_synced(text));
-        return core.dialer.step("the update of the marker", update).await;
-    }
-    // Another client may have passed the check, and then removed the signature.
-    core.dialer.step("the read of the marker", marker::read(connection, server)).await
+        // Another client may have passed the check, and then removed the signature.
+        core.dialer.step("the read of the marker", marker::read(connection, server)).await
+    })
 }
 
 async fn has_kept_data(

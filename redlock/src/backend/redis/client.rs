@@ -7,14 +7,14 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use fred::bytes_utils::Str;
-use fred::clients::Client as FredClient;
+use fred::clients::{Client as FredClient, Pool};
 use fred::interfaces::{AuthInterface, ClientLike, Resp3Frame};
 #[cfg(feature = "_tls")]
 use fred::types::config::TlsConnector;
 use fred::types::config::{Config, ConnectionConfig, PerformanceConfig, ServerConfig, TcpConfig};
 use fred::types::config::{Server as Address, UnresponsiveConfig};
 use fred::types::{ConnectHandle, CustomCommand, RespVersion, Value};
-use futures::future::{Either, FutureExt, select};
+use futures::future::{BoxFuture, Either, FutureExt, select};
 use tokio::sync::Notify;
 
 use super::call_id::CallId;
@@ -60,67 +60,68 @@ impl Running {
 
     /// Connects to `peer` and logs in with `credentials`. fred logs the reply to a refused login, which may repeat
     /// the password. So the server should have accepted a login on our own connection before.
-    pub(super) async fn connect_as(
-        config: &RedisConfig,
-        dialer: &Dialer,
-        peer: &Peer,
+    pub(super) fn connect_as<'a>(
+        config: &'a RedisConfig,
+        dialer: &'a Dialer,
+        peer: &'a Peer,
         version: RespVersion,
         credentials: Option<Credentials>,
-    ) -> Result<Self, Failure> {
-        #[cfg(feature = "_tls")]
-        let tls = dialer.current_tls().await.map(|tls| TlsConnector::from((*tls.config).clone()).into());
-        let username = credentials.as_ref().and_then(|credentials| credentials.username.clone());
-        let settings = Config {
-            fail_fast: true,
-            // A server without a password refuses AUTH only if that has no user.
-            username: username.or_else(|| (version == RespVersion::RESP3).then(|| "default".to_owned())),
-            password: credentials.as_ref().map(|credentials| credentials.password.clone()),
-            server: server(config, peer),
-            // With RESP3 fred logs in by HELLO, which it sends inline and without quotes. A blank or a line end in
-            // the password would split that command.
-            version: RespVersion::RESP2,
+    ) -> BoxFuture<'a, Result<Self, Failure>> {
+        Box::pin(async move {
             #[cfg(feature = "_tls")]
-            tls,
-            ..Config::default()
-        };
-        let client = Arc::new(Client {
-            fred: fred_client(settings, config.access.connect_timeout),
-            sent: AtomicU64::new(0),
-            replied: AtomicU64::new(0),
-            calls: AtomicU64::new(0),
-            closed: OnceLock::new(),
-            closing: Notify::new(),
-            control: Control::default(),
-        });
-        // fred only notifies listeners that are registered already.
-        let mut connected = Box::pin(client.fred.wait_for_connect());
-        let early = connected.as_mut().now_or_never();
-        let valid_for = credentials.as_ref().and_then(|credentials| credentials.valid_for);
-        let running = Self { client: Arc::clone(&client), task: client.fred.connect(), valid_for };
-        let connecting = async {
-            let result = match early {
-                Some(result) => result,
-                None => connected.await,
+            let tls = dialer.current_tls().await.map(|tls| TlsConnector::from((*tls.config).clone()).into());
+            let username = credentials.as_ref().and_then(|credentials| credentials.username.clone());
+            let settings = Config {
+                fail_fast: true,
+                // A server without a password refuses AUTH only if that has no user.
+                username: username.or_else(|| (version == RespVersion::RESP3).then(|| "default".to_owned())),
+                password: credentials.as_ref().map(|credentials| credentials.password.clone()),
+                server: server(config, peer),
+                // With RESP3 fred logs in by HELLO, which it sends inline and without quotes. A blank or a line end in
+                // the password would split that command.
+                version: RespVersion::RESP2,
+                #[cfg(feature = "_tls")]
+                tls,
+                ..Config::default()
             };
-            result.map_err(|error| match &credentials {
-                Some(credentials) => {
-                    failure::of_attempt_with_password(&error, config.has_tls()).of_login(Some(credentials))
+            let client = Arc::new(Client {
+                fred: fred_client(settings, config.access.connect_timeout),
+                sent: AtomicU64::new(0),
+                replied: AtomicU64::new(0),
+                calls: AtomicU64::new(0),
+                closed: OnceLock::new(),
+                closing: Notify::new(),
+                control: Control::default(),
+            });
+            // fred only notifies listeners that are registered already.
+            let mut connected = Box::pin(client.fred.wait_for_connect());
+            let early = connected.as_mut().now_or_never();
+            let valid_for = credentials.as_ref().and_then(|credentials| credentials.valid_for);
+            let running = Self { client: Arc::clone(&client), task: start(&client.fred)?, valid_for };
+            let connecting = async {
+                let result = match early {
+                    Some(result) => result,
+                    None => connected.await,
+                };
+                result.map_err(|error| match &credentials {
+                    Some(credentials) => failure::of_attempt_with_password(&error, config.has_tls())
+                        .of_login(Some(credentials)),
+                    None => failure::of_attempt(&error, config.has_tls()),
+                })?;
+                if version == RespVersion::RESP3 {
+                    let switched = client.switch_to_resp3().await;
+                    switched.map_err(|error| failure::of_attempt(&error, config.has_tls()))?;
                 }
-                None => failure::of_attempt(&error, config.has_tls()),
-            })?;
-            if version == RespVersion::RESP3 {
-                let switched = client.fred.hello(RespVersion::RESP3, None, None).await;
-                switched.map_err(|error| failure::of_attempt(&error, config.has_tls()))?;
-            }
-            Ok::<(), Failure>(())
-        };
-        // fred does not report its progress, so these steps share a timeout.
-        let (factor, steps) = match config.has_tls() {
-            true => (2, "the connect, the TLS handshake or the login; does the server speak TLS?"),
-            false => (1, "the connect or the login"),
-        };
-        dialer.long_step(factor, steps, connecting).await?;
-        Ok(running)
+                Ok::<(), Failure>(())
+            };
+            // fred does not report its progress, so these steps share a timeout.
+            let (factor, steps) = match config.has_tls() {
+                true => (2, "the connect, the TLS handshake or the login; does the server speak TLS?"),
+                false => (1, "the connect or the login"),
+            };
+            dialer.long_step(factor, steps, connecting).await?;
+            Ok(running)
+        })
     }
 }
 
@@ -132,6 +133,10 @@ impl Drop for Running {
 }
 
 impl Client {
+    fn switch_to_resp3(&self) -> BoxFuture<'_, Result<(), fred::error::Error>> {
+        Box::pin(self.fred.hello(RespVersion::RESP3, None, None))
+    }
+
     /// Calls `echo.lua` with a key at the first poll.
     pub(super) async fn call_echo(&self, hash: &Str, key: &[u8]) -> Outcome {
         let id = CallId::nth(self.calls.fetch_add(1, Ordering::Relaxed));
@@ -139,40 +144,49 @@ impl Client {
     }
 
     /// Sends a command at the first poll. Its reply must be an error, or name exactly `id`.
-    async fn call(&self, command: &'static str, arguments: Vec<Value>, id: Option<CallId>) -> Outcome {
-        // Made before the look at `closed`, so that a close in between is not missed.
-        let closing = std::pin::pin!(self.closing.notified());
-        if let Some(why) = self.closed.get() {
-            return Outcome::NotSent(why.clone());
-        }
-        let number = self.sent.fetch_add(1, Ordering::AcqRel) + 1;
-        if number - self.replied().min(number) > MAX_PENDING as u64 {
-            self.control.ask(ControlRequest::Close);
-            let detail = "too many commands in a row were not answered";
-            return Outcome::NotSent(Failure::new(NodeErrorKind::Overloaded, detail));
-        }
-        let command = CustomCommand::new_static(command, None::<u16>, false);
-        let pending = std::pin::pin!(self.fred.custom_raw(command, arguments));
-        // After its connection has ended, fred keeps new commands for ever. The second signal ends them.
-        let why = match select(pending, closing).await {
-            Either::Left((Ok(frame), _)) if CallId::of(&frame) != id && reply::error(&frame).is_none() => {
-                self.close(Failure::reply_mismatch());
+    fn call(
+        &self,
+        command: &'static str,
+        arguments: Vec<Value>,
+        id: Option<CallId>,
+    ) -> BoxFuture<'_, Outcome> {
+        Box::pin(async move {
+            // Made before the look at `closed`, so that a close in between is not missed.
+            let closing = std::pin::pin!(self.closing.notified());
+            if let Some(why) = self.closed.get() {
+                return Outcome::NotSent(why.clone());
+            }
+            let number = self.sent.fetch_add(1, Ordering::AcqRel) + 1;
+            if number - self.replied().min(number) > MAX_PENDING as u64 {
                 self.control.ask(ControlRequest::Close);
-                String::new()
+                let detail = "too many commands in a row were not answered";
+                return Outcome::NotSent(Failure::new(NodeErrorKind::Overloaded, detail));
             }
-            Either::Left((Ok(_), _)) if self.closed.get().is_some() => String::new(),
-            Either::Left((Ok(frame), _)) => {
-                self.replied.fetch_max(number, Ordering::AcqRel);
-                if reply::error(&frame).is_some_and(|text| failure::is_for(&text, "NOAUTH")) {
-                    // The next connection logs in again.
+            let command = CustomCommand::new_static(command, None::<u16>, false);
+            let pending: BoxFuture<'_, _> = Box::pin(self.fred.custom_raw(command, arguments));
+            // After its connection has ended, fred keeps new commands for ever. The second signal ends them.
+            let why = match select(pending, closing).await {
+                Either::Left((Ok(frame), _))
+                    if CallId::of(&frame) != id && reply::error(&frame).is_none() =>
+                {
+                    self.close(Failure::reply_mismatch());
                     self.control.ask(ControlRequest::Close);
+                    String::new()
                 }
-                return Outcome::Replied(frame);
-            }
-            Either::Left((Err(error), _)) => error.details().to_owned(),
-            Either::Right(_) => String::new(),
-        };
-        Outcome::Lost(self.closed.get().map_or(why, |why| why.detail.clone()))
+                Either::Left((Ok(_), _)) if self.closed.get().is_some() => String::new(),
+                Either::Left((Ok(frame), _)) => {
+                    self.replied.fetch_max(number, Ordering::AcqRel);
+                    if reply::error(&frame).is_some_and(|text| failure::is_for(&text, "NOAUTH")) {
+                        // The next connection logs in again.
+                        self.control.ask(ControlRequest::Close);
+                    }
+                    return Outcome::Replied(frame);
+                }
+                Either::Left((Err(error), _)) => error.details().to_owned(),
+                Either::Right(_) => String::new(),
+            };
+            Outcome::Lost(self.closed.get().map_or(why, |why| why.detail.clone()))
+        })
     }
 
     /// A command whose effect does not matter.
@@ -214,6 +228,12 @@ fn server(config: &RedisConfig, peer: &Peer) -> ServerConfig {
     #[cfg(feature = "_tls")]
     let server = Address { tls_server_name: Some(config.host.as_str().into()), ..server };
     ServerConfig::Centralized { server }
+}
+
+/// Starts the client's task. `ClientLike::connect` is generic, and would compile fred's router again in this crate.
+fn start(client: &FredClient) -> Result<ConnectHandle, Failure> {
+    let task = Pool::from_clients(vec![client.clone()]).ok().and_then(|pool| pool.connect_pool().pop());
+    task.ok_or_else(|| Failure::new(NodeErrorKind::Unreachable, "fred has started no connection"))
 }
 
 /// A fred client that connects once and writes every command at most once.

@@ -11,7 +11,7 @@ use std::fmt;
 use std::sync::{Arc, Mutex};
 
 use fred::util::redis_keyslot;
-use futures::future::join_all;
+use futures::future::BoxFuture;
 use tokio::sync::Notify;
 
 use super::config::{RedisConfig, RedisConfigError};
@@ -19,6 +19,7 @@ use super::topology::Topology;
 use super::{RedisNode, keys};
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::task::{Task, within};
+use crate::compact::join_all;
 use crate::env::{Env, lock};
 use crate::id::{Instant, LockName};
 use crate::node::{
@@ -83,7 +84,7 @@ impl RedisClusterNode {
     async fn route<T>(
         &self,
         name: &LockName,
-        send: impl Fn(Arc<RedisNode>) -> NodeFuture<T>,
+        send: &(dyn Fn(Arc<RedisNode>) -> NodeFuture<T> + Sync),
     ) -> Result<(T, Arc<RedisNode>), NodeError> {
         let slot = redis_keyslot(&keys::main(&self.core.config.prefix, name));
         let map = self.map()?;
@@ -106,15 +107,17 @@ impl RedisClusterNode {
     }
 
     /// The master of the slot after the next look at the Cluster. `None`: the look does not end in time.
-    async fn after(&self, old: &Arc<Map>, slot: u16) -> Option<Arc<RedisNode>> {
-        let mut view = self.core.view.subscribe();
-        let newer = |view: &View| matches!(view, View::Known(map) if !Arc::ptr_eq(map, old));
-        let limit = self.core.config.access.connect_timeout;
-        let changed = within(&*self.core.env, limit, view.wait_for(newer)).await?.ok()?;
-        match &*changed {
-            View::Known(map) => map.master(slot).cloned(),
-            _ => None,
-        }
+    fn after<'a>(&'a self, old: &'a Arc<Map>, slot: u16) -> BoxFuture<'a, Option<Arc<RedisNode>>> {
+        Box::pin(async move {
+            let mut view = self.core.view.subscribe();
+            let newer = |view: &View| matches!(view, View::Known(map) if !Arc::ptr_eq(map, old));
+            let limit = self.core.config.access.connect_timeout;
+            let changed = within(&*self.core.env, limit, view.wait_for(newer)).await?.ok()?;
+            match &*changed {
+                View::Known(map) => map.master(slot).cloned(),
+                _ => None,
+            }
+        })
     }
 
     fn map(&self) -> Result<Arc<Map>, NodeError> {
@@ -217,10 +220,12 @@ impl Node for RedisClusterNode {
             drop(view.wait_for(|view| !matches!(view, View::Starting)).await);
             let map = self.map()?;
             let replies = join_all(map.masters().iter().map(|master| Arc::clone(master).probe())).await;
-            let (known, mut failed): (Vec<_>, Vec<_>) = replies.into_iter().partition(Result::is_ok);
+            let (known, failed): (Vec<_>, Vec<_>) = replies.into_iter().partition(Result::is_ok);
             // Failures that do not heal by themselves come first.
-            failed.sort_by_key(|reply| reply.as_ref().is_err_and(|error| error.kind.is_transient()));
-            match failed.into_iter().next() {
+            match failed
+                .into_iter()
+                .min_by_key(|reply| reply.as_ref().is_err_and(|error| error.kind.is_transient()))
+            {
                 Some(failed) => failed.map_err(|error| self.failed(error)),
                 None => Ok(combined(known.into_iter().flatten())),
             }
@@ -231,25 +236,25 @@ impl Node for RedisClusterNode {
         // The queue of a semaphore and its permits lie in different slots, which one script cannot use.
         request.place.take_if(|place| place.queue.permit().is_some());
         Box::pin(
-            async move { Ok(self.route(&request.name, |master| master.acquire(request.clone())).await?.0) },
+            async move { Ok(self.route(&request.name, &|master| master.acquire(request.clone())).await?.0) },
         )
     }
 
     fn extend(self: Arc<Self>, request: ExtendRequest) -> NodeFuture<Reply> {
         Box::pin(
-            async move { Ok(self.route(&request.name, |master| master.extend(request.clone())).await?.0) },
+            async move { Ok(self.route(&request.name, &|master| master.extend(request.clone())).await?.0) },
         )
     }
 
     fn raise(self: Arc<Self>, request: RaiseRequest) -> NodeFuture<Reply> {
         Box::pin(
-            async move { Ok(self.route(&request.name, |master| master.raise(request.clone())).await?.0) },
+            async move { Ok(self.route(&request.name, &|master| master.raise(request.clone())).await?.0) },
         )
     }
 
     fn release(self: Arc<Self>, request: ReleaseRequest) -> NodeFuture<Released> {
         Box::pin(async move {
-            let (released, by) = self.route(&request.name, |master| master.release(request.clone())).await?;
+            let (released, by) = self.route(&request.name, &|master| master.release(request.clone())).await?;
             let elsewhere = request.unsettled.is_none_or(|unsettled| self.is_over_elsewhere(unsettled, &by));
             Ok(Released { settled: released.settled && elsewhere, ..released })
         })
@@ -261,7 +266,7 @@ impl Node for RedisClusterNode {
 
     fn revoke(self: Arc<Self>, request: RevokeRequest) -> NodeFuture<Reply> {
         Box::pin(
-            async move { Ok(self.route(&request.name, |master| master.revoke(request.clone())).await?.0) },
+            async move { Ok(self.route(&request.name, &|master| master.revoke(request.clone())).await?.0) },
         )
     }
 
@@ -283,7 +288,7 @@ impl Node for RedisClusterNode {
 
     fn period(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
         Box::pin(
-            async move { Ok(self.route(&request.name, |master| master.period(request.clone())).await?.0) },
+            async move { Ok(self.route(&request.name, &|master| master.period(request.clone())).await?.0) },
         )
     }
 
@@ -296,13 +301,13 @@ impl Node for RedisClusterNode {
     }
 
     fn inspect(self: Arc<Self>, name: LockName) -> NodeFuture<Inspection> {
-        Box::pin(async move { Ok(self.route(&name, |master| master.inspect(name.clone())).await?.0) })
+        Box::pin(async move { Ok(self.route(&name, &|master| master.inspect(name.clone())).await?.0) })
     }
 
     /// The master of the name's slot tells the waiter. If the slot moves, the waiter learns of a release
     /// late, or by looking again.
     fn watch(self: Arc<Self>, name: LockName) -> NodeFuture<Watch> {
-        Box::pin(async move { Ok(self.route(&name, |master| master.watch(name.clone())).await?.0) })
+        Box::pin(async move { Ok(self.route(&name, &|master| master.watch(name.clone())).await?.0) })
     }
 
     fn can_share(&self) -> bool {
@@ -315,13 +320,13 @@ impl Node for RedisClusterNode {
 
     fn leave_queue(self: Arc<Self>, place: QueuePlace) -> NodeFuture<()> {
         Box::pin(async move {
-            self.route(&place.queue, |master| master.leave_queue(place.clone())).await.map(drop)
+            self.route(&place.queue, &|master| master.leave_queue(place.clone())).await.map(drop)
         })
     }
 
     fn watch_blocker(self: Arc<Self>, blocker: Blocker) -> NodeFuture<Watch> {
         Box::pin(async move {
-            Ok(self.route(blocker.name(), |master| master.watch_blocker(blocker.clone())).await?.0)
+            Ok(self.route(blocker.name(), &|master| master.watch_blocker(blocker.clone())).await?.0)
         })
     }
 

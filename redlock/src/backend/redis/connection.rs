@@ -26,6 +26,7 @@ use std::time::Duration;
 use fred::bytes_utils::Str;
 use fred::interfaces::Resp3Frame;
 use fred::types::Value;
+use futures::future::BoxFuture;
 use tokio::sync::{Notify, oneshot};
 
 use super::callback::Callback;
@@ -122,20 +123,22 @@ pub(super) enum Outcome<T = Resp3Frame> {
 }
 
 /// Connects, with TLS if that is configured. Does not log in.
-pub(super) async fn open(
-    config: &RedisConfig,
-    dialer: &Dialer,
-) -> Result<(Arc<Connection>, Reader), Failure> {
-    #[cfg(windows)]
-    if config.socket.is_some() {
-        return Err(Failure::unix_only("a Unix socket"));
-    }
-    #[cfg(unix)]
-    if let Some(path) = &config.socket {
-        return Ok(Connection::new(dialer, dialer.open_unix(path).await?, Peer::Unix(path.clone())));
-    }
-    let (stream, address) = dialer.open(&config.endpoint()).await?;
-    Ok(Connection::new(dialer, stream, Peer::Tcp(address)))
+pub(super) fn open<'a>(
+    config: &'a RedisConfig,
+    dialer: &'a Dialer,
+) -> BoxFuture<'a, Result<(Arc<Connection>, Reader), Failure>> {
+    Box::pin(async move {
+        #[cfg(windows)]
+        if config.socket.is_some() {
+            return Err(Failure::unix_only("a Unix socket"));
+        }
+        #[cfg(unix)]
+        if let Some(path) = &config.socket {
+            return Ok(Connection::new(dialer, dialer.open_unix(path).await?, Peer::Unix(path.clone())));
+        }
+        let (stream, address) = dialer.open(&config.endpoint()).await?;
+        Ok(Connection::new(dialer, stream, Peer::Tcp(address)))
+    })
 }
 
 impl Connection {
@@ -174,11 +177,17 @@ impl Connection {
     }
 
     /// The same, however many requests wait.
-    pub(super) async fn call_unbounded(&self, command: &'static str, arguments: Vec<Value>) -> Outcome {
-        self.exchange(move |output, now, awaited| {
-            output.send_command(now, (command, &arguments), Proof::Echo, awaited)
+    pub(super) fn call_unbounded(
+        &self,
+        command: &'static str,
+        arguments: Vec<Value>,
+    ) -> BoxFuture<'_, Outcome> {
+        Box::pin(async move {
+            self.exchange(move |output, now, awaited| {
+                output.send_command(now, (command, &arguments), Proof::Echo, awaited)
+            })
+            .await
         })
-        .await
     }
 
     /// Sends one of the first commands, whose reply counts for nothing: PING or the login.
@@ -190,11 +199,14 @@ impl Connection {
     }
 
     /// Calls a script at the first poll, and returns its reply without the call id.
-    pub(super) async fn call_numbered(&self, call: ScriptCall) -> Outcome {
-        if let Err(why) = self.output_with_room() {
-            return Outcome::NotSent(why);
-        }
-        self.exchange(move |output, now, awaited| output.send_script(now, &call, self.base(), awaited)).await
+    pub(super) fn call_numbered(&self, call: ScriptCall) -> BoxFuture<'_, Outcome> {
+        Box::pin(async move {
+            if let Err(why) = self.output_with_room() {
+                return Outcome::NotSent(why);
+            }
+            self.exchange(move |output, now, awaited| output.send_script(now, &call, self.base(), awaited))
+                .await
+        })
     }
 
     async fn exchange(&self, send: impl FnOnce(&mut Output, Instant, Awaited) -> Flush) -> Outcome {
@@ -363,12 +375,12 @@ impl Connection {
     }
 
     /// A command whose effect does not matter.
-    pub(super) async fn command(
+    pub(super) fn command(
         &self,
         name: &'static str,
         arguments: Vec<Value>,
-    ) -> Result<Resp3Frame, Failure> {
-        self.call(name, arguments).await.of_command(name, self.replies() == 0)
+    ) -> BoxFuture<'_, Result<Resp3Frame, Failure>> {
+        Box::pin(async move { self.call(name, arguments).await.of_command(name, self.replies() == 0) })
     }
 }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use fred::interfaces::Resp3Frame;
 use fred::types::Value;
-use futures::future::{join, join_all, join3, join5};
+use futures::future::{BoxFuture, join, join3, join5};
 
 use super::aof::{REPAIR_LIMIT, judge_restart, read_replay, read_settings};
 use super::config::RedisConfig;
@@ -23,6 +23,7 @@ use super::loading::hash_of;
 use super::marker::Marker;
 use super::reply;
 use crate::backend::common::failure::Failure;
+use crate::compact::join_all;
 use crate::env::lock;
 use crate::node::{ClockReading, Examination, FindingKind};
 use check::CheckResult;
@@ -162,73 +163,75 @@ async fn pending_quarantine(core: &Core, session: &Session) -> Result<Option<Fin
 }
 
 /// Reads everything at once. `permissions` are those for [`optional_commands`].
-async fn read(
-    core: &Core,
-    config: &RedisConfig,
-    connection: &Arc<Connection>,
-    server: &Server,
-    permissions: &CheckResult,
-) -> Result<Readings, Failure> {
-    let needed = rights::needed(&core.config);
-    // A further command shows whether waiters are notified.
-    let tracking = vec!["CLIENT".into(), "TRACKING".into(), "ON".into()];
-    let commands = needed.iter().map(|need| need.words.clone()).chain([tracking]);
-    let checked = check::check(connection, server, rights::main_key(&core.config), commands.collect());
+fn read<'a>(
+    core: &'a Core,
+    config: &'a RedisConfig,
+    connection: &'a Arc<Connection>,
+    server: &'a Server,
+    permissions: &'a CheckResult,
+) -> BoxFuture<'a, Result<Readings, Failure>> {
+    Box::pin(async move {
+        let needed = rights::needed(&core.config);
+        // A further command shows whether waiters are notified.
+        let tracking = vec!["CLIENT".into(), "TRACKING".into(), "ON".into()];
+        let commands = needed.iter().map(|need| need.words.clone()).chain([tracking]);
+        let checked = check::check(connection, server, rights::main_key(&core.config), commands.collect());
 
-    let may = |index: usize, right: &str| rights::may_ask(&core.config, permissions, index, right);
-    let (may_read, may_look_up) = (may(0, rights::CONFIG_GET), may(1, rights::ACL_GETUSER));
-    let settings = join_all(SETTINGS.map(|name| setting(connection, name, may_read.clone())));
-    let pauses = setting(connection, "no-appendfsync-on-rewrite", may_read.clone());
-    let truncated = setting(connection, "aof-load-truncated", may_read.clone());
-    let repair_limit = setting(connection, REPAIR_LIMIT, may_read.clone());
-    let asks_for_default = judge::asks_for_default_user(
-        &config.host,
-        core.config.access.login.username.as_deref(),
-        core.config.access.login.password.is_some(),
-    );
-    let replays_as_default = aof::replays_as_default_user(&server.compatible);
-    let user = async {
-        match asks_for_default || replays_as_default {
-            true => Some(default_user(connection, may_look_up).await),
-            false => None,
+        let may = |index: usize, right: &str| rights::may_ask(&core.config, permissions, index, right);
+        let (may_read, may_look_up) = (may(0, rights::CONFIG_GET), may(1, rights::ACL_GETUSER));
+        let settings = join_all(SETTINGS.map(|name| setting(connection, name, may_read.clone())));
+        let pauses = setting(connection, "no-appendfsync-on-rewrite", may_read.clone());
+        let truncated = setting(connection, "aof-load-truncated", may_read.clone());
+        let repair_limit = setting(connection, REPAIR_LIMIT, may_read.clone());
+        let asks_for_default = judge::asks_for_default_user(
+            &config.host,
+            core.config.access.login.username.as_deref(),
+            core.config.access.login.password.is_some(),
+        );
+        let replays_as_default = aof::replays_as_default_user(&server.compatible);
+        let user = async {
+            match asks_for_default || replays_as_default {
+                true => Some(default_user(connection, may_look_up).await),
+                false => None,
+            }
+        };
+        let optional = join5(settings, pauses, truncated, repair_limit, user);
+        let (info, checked, (mut settings, pauses, truncated, repair_limit, user)) =
+            join3(connection.command("INFO", vec![]), checked, optional).await;
+        let info = info?;
+        let info = reply::text(&info).ok_or_else(|| not_redis("its reply to INFO is not text"))?.to_owned();
+        // The server may have become a replica since it was last judged.
+        Server::judge(&info, &info)?;
+        let checked = checked?;
+        let may_replay =
+            user.as_ref().filter(|_| replays_as_default).and_then(|user| user.as_ref().ok()?.may_replay);
+        let open = user.filter(|_| asks_for_default).map(|user| user.map(|user| user.is_open));
+        let loads_truncated_log = truncated.as_deref() == Ok("yes");
+        let repairs_log = repair_limit.is_ok_and(|bytes| bytes != "0");
+        // With this setting nothing is synced while the server writes a snapshot or rewrites its log.
+        if let (Some(Ok(fsync)), Ok("yes")) = (settings.first_mut(), pauses.as_deref())
+            && fsync == "always"
+        {
+            fsync.push_str(", no-appendfsync-on-rewrite yes");
         }
-    };
-    let optional = join5(settings, pauses, truncated, repair_limit, user);
-    let (info, checked, (mut settings, pauses, truncated, repair_limit, user)) =
-        join3(connection.command("INFO", vec![]), checked, optional).await;
-    let info = info?;
-    let info = reply::text(&info).ok_or_else(|| not_redis("its reply to INFO is not text"))?.to_owned();
-    // The server may have become a replica since it was last judged.
-    Server::judge(&info, &info)?;
-    let checked = checked?;
-    let may_replay =
-        user.as_ref().filter(|_| replays_as_default).and_then(|user| user.as_ref().ok()?.may_replay);
-    let open = user.filter(|_| asks_for_default).map(|user| user.map(|user| user.is_open));
-    let loads_truncated_log = truncated.as_deref() == Ok("yes");
-    let repairs_log = repair_limit.is_ok_and(|bytes| bytes != "0");
-    // With this setting nothing is synced while the server writes a snapshot or rewrites its log.
-    if let (Some(Ok(fsync)), Ok("yes")) = (settings.first_mut(), pauses.as_deref())
-        && fsync == "always"
-    {
-        fsync.push_str(", no-appendfsync-on-rewrite yes");
-    }
-    let settings = settings.try_into().map_err(|_| not_redis("a reply is missing"))?;
-    let missing = rights::missing(&needed, &checked);
-    let must_poll = checked.may().and_then(|may| may.get(needed.len())) == Some(&check::May::No);
-    let refusal = match checked {
-        CheckResult::ScriptReply(checked) => checked.refusal,
-        CheckResult::Lacks(_) | CheckResult::Unread(_) => None,
-    };
-    Ok(Readings {
-        info,
-        settings,
-        loads_truncated_log,
-        repairs_log,
-        refusal,
-        missing,
-        must_poll,
-        open,
-        may_replay,
+        let settings = settings.try_into().map_err(|_| not_redis("a reply is missing"))?;
+        let missing = rights::missing(&needed, &checked);
+        let must_poll = checked.may().and_then(|may| may.get(needed.len())) == Some(&check::May::No);
+        let refusal = match checked {
+            CheckResult::ScriptReply(checked) => checked.refusal,
+            CheckResult::Lacks(_) | CheckResult::Unread(_) => None,
+        };
+        Ok(Readings {
+            info,
+            settings,
+            loads_truncated_log,
+            repairs_log,
+            refusal,
+            missing,
+            must_poll,
+            open,
+            may_replay,
+        })
     })
 }
 

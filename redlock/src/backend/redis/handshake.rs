@@ -10,7 +10,7 @@
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
-use futures::future::{FutureExt as _, OptionFuture, join, join3, join4, join5, try_join};
+use futures::future::{BoxFuture, FutureExt as _, OptionFuture, join, join3, join4, join5, try_join};
 
 use super::carry_over::carry_over;
 use super::config::RedisConfig;
@@ -44,135 +44,147 @@ pub(super) struct Facts {
 }
 
 /// Each step has its own timeout. Nothing is written before `login` has succeeded.
-pub(super) async fn set_up(
-    core: &Core,
-    config: &RedisConfig,
-    connection: &Arc<Connection>,
-    login: impl Future<Output = Result<(), Failure>>,
-) -> Result<Session, Failure> {
-    let reads =
-        async { Ok(core.dialer.step("the first commands (INFO, TIME)", read(core, connection)).await) };
-    let mut facts = try_join(login, reads).await?.1?;
-    core.note_judged();
-    let marker = carry_over(core, connection, &facts).await?;
-    // The scripts contain the marker. A server without ids may be a proxy, whose shards have different scripts.
-    let lacks_scripts =
-        connection.take_missing_script() || marker != facts.marker || facts.server.missing_id().is_some();
-    facts.marker = marker;
-    connection.allow_batches(facts.server.accepts_batches());
-    let bundle = Bundle::new(core, &facts.server, &facts.marker);
-    let open = |must_load| open(core, config, connection, &facts, &bundle, must_load);
-    let mut session = None;
-    if !lacks_scripts {
-        session = core.dialer.step("the test for the scripts", open(false)).await?;
-    }
-    if session.is_none() {
-        // If all clients of a slow server gave up and loaded again, it would stay too slow for any to succeed.
-        let patience = core.patience.load(Ordering::Relaxed);
-        let loaded = core.dialer.long_step(patience, "SCRIPT LOAD", open(true).map(Ok::<_, Failure>)).await;
-        let next = if loaded.is_ok() { 1 } else { MAX_PATIENCE.min(patience * 4) };
-        core.patience.store(next, Ordering::Relaxed);
-        session = loaded??;
-    }
-    let session = session.ok_or_else(|| not_redis("it has lost a script"))?;
-    core.is_new.store(false, Ordering::Relaxed);
-    if session.server.missing_id().is_some() {
-        let detection = detect_shards(connection, &session.hashes).map(Ok::<_, Failure>);
-        core.dialer.step("the test for shards", detection).await?;
-    }
-    Ok(session)
+pub(super) fn set_up<'a>(
+    core: &'a Core,
+    config: &'a RedisConfig,
+    connection: &'a Arc<Connection>,
+    login: BoxFuture<'a, Result<(), Failure>>,
+) -> BoxFuture<'a, Result<Session, Failure>> {
+    Box::pin(async move {
+        let reads =
+            async { Ok(core.dialer.step("the first commands (INFO, TIME)", read(core, connection)).await) };
+        let mut facts = try_join(login, reads).await?.1?;
+        core.note_judged();
+        let marker = carry_over(core, connection, &facts).await?;
+        // The scripts contain the marker. A server without ids may be a proxy, whose shards have different scripts.
+        let lacks_scripts =
+            connection.take_missing_script() || marker != facts.marker || facts.server.missing_id().is_some();
+        facts.marker = marker;
+        connection.allow_batches(facts.server.accepts_batches());
+        let bundle = Bundle::new(core, &facts.server, &facts.marker);
+        let open = |must_load| open(core, config, connection, &facts, &bundle, must_load);
+        let mut session = None;
+        if !lacks_scripts {
+            session = core.dialer.step("the test for the scripts", open(false)).await?;
+        }
+        if session.is_none() {
+            // If all clients of a slow server gave up and loaded again, it would stay too slow for any to succeed.
+            let patience = core.patience.load(Ordering::Relaxed);
+            let loaded =
+                core.dialer.long_step(patience, "SCRIPT LOAD", open(true).map(Ok::<_, Failure>)).await;
+            let next = if loaded.is_ok() { 1 } else { MAX_PATIENCE.min(patience * 4) };
+            core.patience.store(next, Ordering::Relaxed);
+            session = loaded??;
+        }
+        let session = session.ok_or_else(|| not_redis("it has lost a script"))?;
+        core.is_new.store(false, Ordering::Relaxed);
+        if session.server.missing_id().is_some() {
+            let detection = detect_shards(connection, &session.hashes).map(Ok::<_, Failure>);
+            core.dialer.step("the test for shards", detection).await?;
+        }
+        Ok(session)
+    })
 }
 
-async fn read(core: &Core, connection: &Arc<Connection>) -> Result<Facts, Failure> {
-    let (config, db) = (&core.config, i64::from(core.config.database()));
-    let select = OptionFuture::from((db != 0).then(|| connection.command("SELECT", vec![db.into()])));
-    let stored = OptionFuture::from(config.restart_guard.then(|| marker::read_text(connection)));
-    let evidence = (config.restart_guard && config.trust_aof)
-        .then(|| join(aof::read_settings(connection), aof::read_replay(connection)));
-    let is_new = core.is_new.load(Ordering::Relaxed);
-    let has_failed = core.has_failed.load(Ordering::Relaxed);
-    // After a failed attempt, the server has probably restarted and lost its scripts.
-    let loaded = OptionFuture::from((is_new || has_failed).then(|| load_echo(connection)));
-    let identify = join3(select, read_clock(core, connection), judge(connection));
-    // A later session is probed anew before it is examined.
-    let is_examined_next = is_new && !has_failed && core.protections.preflight();
-    let permissions = async { if is_examined_next { examine::permissions(connection).await } else { None } };
-    let (loaded, (selected, clock, server), stored, evidence, permissions) =
-        join5(loaded, identify, stored, OptionFuture::from(evidence), permissions).await;
-    // The server's identity comes first, since it explains why other commands fail.
-    let server = server?;
-    let clock = selected.transpose().and(clock)?;
-    if config.restart_guard {
-        server.require_ids()?;
-    }
-    let (settings, replay) = evidence.unzip();
-    let aof = settings.transpose()?.map_or(AofMode::Unsynced, |settings| settings.mode(&server));
-    let compare = |stored| marker::compare(stored, &server.run_id, &server.history);
-    let marker = stored.transpose()?.map_or(Marker::Unguarded, compare);
-    // A user that may not load scripts must fail now, and not only after the server's next restart.
-    loaded.filter(|_| is_new).transpose()?;
-    // A shard may refuse the key of the check, which would then be repeated after the handshake's last command.
-    let permissions = permissions.filter(|_| server.accepts_batches());
-    Ok(Facts { server, marker, aof, replay, clock, permissions })
+fn read<'a>(core: &'a Core, connection: &'a Arc<Connection>) -> BoxFuture<'a, Result<Facts, Failure>> {
+    Box::pin(async move {
+        let (config, db) = (&core.config, i64::from(core.config.database()));
+        let select = OptionFuture::from((db != 0).then(|| connection.command("SELECT", vec![db.into()])));
+        let stored = OptionFuture::from(config.restart_guard.then(|| marker::read_text(connection)));
+        let evidence = (config.restart_guard && config.trust_aof)
+            .then(|| join(aof::read_settings(connection), aof::read_replay(connection)));
+        let is_new = core.is_new.load(Ordering::Relaxed);
+        let has_failed = core.has_failed.load(Ordering::Relaxed);
+        // After a failed attempt, the server has probably restarted and lost its scripts.
+        let loaded = OptionFuture::from((is_new || has_failed).then(|| load_echo(connection)));
+        let identify = join3(select, read_clock(core, connection), judge(connection));
+        // A later session is probed anew before it is examined.
+        let is_examined_next = is_new && !has_failed && core.protections.preflight();
+        let permissions =
+            async { if is_examined_next { examine::permissions(connection).await } else { None } };
+        let (loaded, (selected, clock, server), stored, evidence, permissions) =
+            join5(loaded, identify, stored, OptionFuture::from(evidence), permissions).await;
+        // The server's identity comes first, since it explains why other commands fail.
+        let server = server?;
+        let clock = selected.transpose().and(clock)?;
+        if config.restart_guard {
+            server.require_ids()?;
+        }
+        let (settings, replay) = evidence.unzip();
+        let aof = settings.transpose()?.map_or(AofMode::Unsynced, |settings| settings.mode(&server));
+        let compare = |stored| marker::compare(stored, &server.run_id, &server.history);
+        let marker = stored.transpose()?.map_or(Marker::Unguarded, compare);
+        // A user that may not load scripts must fail now, and not only after the server's next restart.
+        loaded.filter(|_| is_new).transpose()?;
+        // A shard may refuse the key of the check, which would then be repeated after the handshake's last command.
+        let permissions = permissions.filter(|_| server.accepts_batches());
+        Ok(Facts { server, marker, aof, replay, clock, permissions })
+    })
 }
 
 /// Returns `None` if the server lacks the scripts, and `must_load` is not set.
-async fn open(
-    core: &Core,
-    config: &RedisConfig,
-    connection: &Arc<Connection>,
-    facts: &Facts,
-    bundle: &Bundle,
+fn open<'a>(
+    core: &'a Core,
+    config: &'a RedisConfig,
+    connection: &'a Arc<Connection>,
+    facts: &'a Facts,
+    bundle: &'a Bundle,
     must_load: bool,
-) -> Result<Option<Session>, Failure> {
-    let Facts { server, marker, aof, .. } = facts;
-    let scripts = async {
-        if must_load {
-            return bundle.load(connection).await.map(Some);
-        }
-        Ok(bundle.is_loaded(connection).await.then(|| bundle.hashes.clone()))
-    };
-    let preview = async {
-        let Some(known) = &facts.permissions else {
-            return Some((examine::permissions(connection).await?, None));
+) -> BoxFuture<'a, Result<Option<Session>, Failure>> {
+    Box::pin(async move {
+        let Facts { server, marker, aof, .. } = facts;
+        let scripts = async {
+            if must_load {
+                return bundle.load(connection).await.map(Some);
+            }
+            Ok(bundle.is_loaded(connection).await.then(|| bundle.hashes.clone()))
         };
-        Some((known.clone(), examine::read_ahead(core, config, connection, server, known.clone()).await))
-    };
-    // These may fail. `keep_signed`, the probe and the examination then ask again.
-    let calls = join3(
-        aof::sign(connection, server, &bundle.hashes, marker, *aof),
-        probe(connection, facts, &bundle.hashes),
-        preview,
-    );
-    let (sent, again) = (core.env.now(), connection.command("INFO", vec!["server".into()]));
-    let (clock, hashes, (_, identity, preview), again) =
-        join4(read_clock(core, connection), scripts, calls, again).await;
-    // A proxy may have led the connection to another server meanwhile, which must not get or run these scripts.
-    if !reply::text(&again?).is_some_and(|info| server.is_described_by(info)) {
-        let detail = "another server took over while the connection was being set up";
-        return Err(Failure::new(NodeErrorKind::NotReady, detail));
-    }
-    let clocks = [facts.clock, clock?];
-    let Some(hashes) = hashes? else { return Ok(None) };
-    connection.set_echo_script(Some(hashes.echo.clone()));
-    // A server or proxy that edits scripts names other hashes than those that were called.
-    let (identity, preview) = if hashes == bundle.hashes {
-        (identity, preview)
-    } else {
-        let _ = aof::sign(connection, server, &hashes, marker, *aof).await;
-        (None, None)
-    };
-    Ok(Some(Session {
-        connection: Arc::clone(connection),
-        config: config.clone(),
-        server: server.clone(),
-        process: server.process(),
-        hashes,
-        marker: marker.clone(),
-        aof: *aof,
-        first_probe: identity.map(|identity| (sent, identity)),
-        preview: Mutex::new(preview.map(|(permissions, readings)| Preview { clocks, permissions, readings })),
-    }))
+        let preview = async {
+            let Some(known) = &facts.permissions else {
+                return Some((examine::permissions(connection).await?, None));
+            };
+            Some((known.clone(), examine::read_ahead(core, config, connection, server, known.clone()).await))
+        };
+        // These may fail. `keep_signed`, the probe and the examination then ask again.
+        let calls = join3(
+            aof::sign(connection, server, &bundle.hashes, marker, *aof),
+            probe(connection, facts, &bundle.hashes),
+            preview,
+        );
+        let (sent, again) = (core.env.now(), connection.command("INFO", vec!["server".into()]));
+        let (clock, hashes, (_, identity, preview), again) =
+            join4(read_clock(core, connection), scripts, calls, again).await;
+        // A proxy may have led the connection to another server meanwhile, which must not get or run these scripts.
+        if !reply::text(&again?).is_some_and(|info| server.is_described_by(info)) {
+            let detail = "another server took over while the connection was being set up";
+            return Err(Failure::new(NodeErrorKind::NotReady, detail));
+        }
+        let clocks = [facts.clock, clock?];
+        let Some(hashes) = hashes? else { return Ok(None) };
+        connection.set_echo_script(Some(hashes.echo.clone()));
+        // A server or proxy that edits scripts names other hashes than those that were called.
+        let (identity, preview) = if hashes == bundle.hashes {
+            (identity, preview)
+        } else {
+            let _ = aof::sign(connection, server, &hashes, marker, *aof).await;
+            (None, None)
+        };
+        Ok(Some(Session {
+            connection: Arc::clone(connection),
+            config: config.clone(),
+            server: server.clone(),
+            process: server.process(),
+            hashes,
+            marker: marker.clone(),
+            aof: *aof,
+            first_probe: identity.map(|identity| (sent, identity)),
+            preview: Mutex::new(preview.map(|(permissions, readings)| Preview {
+                clocks,
+                permissions,
+                readings,
+            })),
+        }))
+    })
 }
 
 /// The server's identity, if its marker is unchanged.

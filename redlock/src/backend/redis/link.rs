@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use futures::future::{Either, join, pending, select};
+use futures::future::{BoxFuture, Either, join, pending, select};
 
 use super::ask::Queries;
 use super::config::RedisConfig;
@@ -135,7 +135,7 @@ async fn live(core: &Arc<Core>) -> Failure {
         let session = async {
             opened.verify_protocol(&core.dialer).await?;
             let login = opened.log_in(&core.dialer, credentials.as_ref());
-            Box::pin(set_up(core, &config, &opened.connection, login)).await
+            set_up(core, &config, &opened.connection, login).await
         };
         let session = session.await.map_err(|failure| match opened.connection.end() {
             // The reader's error explains the missing reply more precisely.
@@ -194,24 +194,31 @@ async fn is_current_server(
 }
 
 /// Reads the server's clock, however many requests wait.
-pub(super) async fn read_clock(core: &Core, connection: &Connection) -> Result<ClockReading, Failure> {
-    let sent = core.env.now();
-    let frame = connection.call_unbounded("TIME", Vec::new()).await.of_command("TIME", false)?;
-    let micros = reply::time(&frame).ok_or_else(|| not_redis("its reply to TIME is malformed"))?;
-    core.sample(micros, sent);
-    Ok(ClockReading::new(micros, sent, core.env.now()))
+pub(super) fn read_clock<'a>(
+    core: &'a Core,
+    connection: &'a Connection,
+) -> BoxFuture<'a, Result<ClockReading, Failure>> {
+    Box::pin(async move {
+        let sent = core.env.now();
+        let frame = connection.call_unbounded("TIME", Vec::new()).await.of_command("TIME", false)?;
+        let micros = reply::time(&frame).ok_or_else(|| not_redis("its reply to TIME is malformed"))?;
+        core.sample(micros, sent);
+        Ok(ClockReading::new(micros, sent, core.env.now()))
+    })
 }
 
 /// Reads who the server is, and whether it can be a node.
-pub(super) async fn judge(connection: &Arc<Connection>) -> Result<Server, Failure> {
-    let (server, replication) = join(
-        connection.command("INFO", vec!["server".into()]),
-        connection.command("INFO", vec!["replication".into()]),
-    )
-    .await;
-    let (server, replication) = (server?, replication?);
-    let text = |frame| reply::text(frame).ok_or_else(|| not_redis("its reply to INFO is not text"));
-    Server::judge(text(&server)?, text(&replication)?)
+pub(super) fn judge(connection: &Arc<Connection>) -> BoxFuture<'_, Result<Server, Failure>> {
+    Box::pin(async move {
+        let (server, replication) = join(
+            connection.command("INFO", vec!["server".into()]),
+            connection.command("INFO", vec!["replication".into()]),
+        )
+        .await;
+        let (server, replication) = (server?, replication?);
+        let text = |frame| reply::text(frame).ok_or_else(|| not_redis("its reply to INFO is not text"));
+        Server::judge(text(&server)?, text(&replication)?)
+    })
 }
 
 /// Lets the connection to the server of `config` be used until it ends; returns why it did.
@@ -249,7 +256,7 @@ async fn watch_over(
                 return Failure::new(NodeErrorKind::Protocol, detail);
             }
             Either::Left((ControlRequest::SetUp, _)) => {
-                match Box::pin(set_up(core, config, connection, async { Ok(()) })).await {
+                match set_up(core, config, connection, Box::pin(async { Ok(()) })).await {
                     Ok(session) => core.state.set(ConnectionState::Connected(Arc::new(session))),
                     Err(failure) => return failure,
                 }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use fred::bytes_utils::Str;
-use futures::future::{join, try_join_all};
+use futures::future::{BoxFuture, join};
 
 use super::connection::Connection;
 use super::failure::not_redis;
@@ -16,6 +16,7 @@ use super::marker::Marker;
 use super::scripts::{Guard, Hashes, Script};
 use super::{aof, examine, reply};
 use crate::backend::common::failure::Failure;
+use crate::compact::try_join_all;
 use crate::node::NodeErrorKind;
 
 /// The same on every server, because it grants nothing.
@@ -99,15 +100,17 @@ pub(super) fn hash_of(text: &str) -> Str {
 
 /// Loads a script and returns its hash. A full server may refuse it (Valkey after 9.1), but still runs
 /// scripts that it knows. So locks can be renewed and released over a new connection.
-pub(super) async fn load(connection: &Arc<Connection>, text: String) -> Result<Str, Failure> {
-    let text = Str::from(text);
-    let reply = connection.command("SCRIPT", vec!["LOAD".into(), text.clone().into()]).await;
-    let refusal = reply.as_ref().err().filter(|failure| failure.kind == NodeErrorKind::ReadOnly);
-    connection.note_script(refusal.cloned());
-    if refusal.is_some() {
-        return Ok(hash_of(&text));
-    }
-    let frame = reply?;
-    let hash = reply::text(&frame).filter(|hash| hash.len() == 40);
-    hash.map(Str::from).ok_or_else(|| not_redis("its reply to SCRIPT LOAD is not a hash"))
+pub(super) fn load(connection: &Arc<Connection>, text: String) -> BoxFuture<'_, Result<Str, Failure>> {
+    Box::pin(async move {
+        let text = Str::from(text);
+        let reply = connection.command("SCRIPT", vec!["LOAD".into(), text.clone().into()]).await;
+        let refusal = reply.as_ref().err().filter(|failure| failure.kind == NodeErrorKind::ReadOnly);
+        connection.note_script(refusal.cloned());
+        if refusal.is_some() {
+            return Ok(hash_of(&text));
+        }
+        let frame = reply?;
+        let hash = reply::text(&frame).filter(|hash| hash.len() == 40);
+        hash.map(Str::from).ok_or_else(|| not_redis("its reply to SCRIPT LOAD is not a hash"))
+    })
 }

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use fred::interfaces::Resp3Frame;
 use fred::types::Value;
+use futures::future::BoxFuture;
 
 use super::config::RedisConfig;
 use super::connection;
@@ -22,18 +23,20 @@ const MIN_PAUSE: Duration = Duration::from_millis(250);
 const MAX_RETRY_PAUSE: Duration = Duration::from_secs(5);
 
 /// The current credentials for the server of `config`.
-pub(super) async fn credentials(
-    dialer: &Dialer,
-    config: &RedisConfig,
-) -> Result<Option<Credentials>, Failure> {
-    let mut login = config.access.login.clone();
-    // Redis allows no white space in the name of a user.
-    login.username = login.username.map(|name| name.trim_ascii().to_owned());
-    dialer.credentials(&login, &config.server_address()).await
+pub(super) fn credentials<'a>(
+    dialer: &'a Dialer,
+    config: &'a RedisConfig,
+) -> BoxFuture<'a, Result<Option<Credentials>, Failure>> {
+    Box::pin(async move {
+        let mut login = config.access.login.clone();
+        // Redis allows no white space in the name of a user.
+        login.username = login.username.map(|name| name.trim_ascii().to_owned());
+        dialer.credentials(&login, &config.server_address()).await
+    })
 }
 
 /// Logs in. `auth` sends AUTH with the given arguments.
-pub(super) async fn log_in<F: Future<Output = Result<Resp3Frame, Failure>>>(
+pub(super) async fn log_in<F: Future<Output = Result<Resp3Frame, Failure>> + Send>(
     dialer: &Dialer,
     credentials: &Credentials,
     auth: impl Fn(Vec<Value>) -> F,
@@ -49,7 +52,7 @@ pub(super) async fn log_in<F: Future<Output = Result<Resp3Frame, Failure>>>(
 
 /// Logs in again whenever half of a token's time has passed. A refused AUTH leaves the earlier login in
 /// place, so failures are retried on the same connection.
-pub(super) async fn stay_logged_in<F: Future<Output = Result<Resp3Frame, Failure>>>(
+pub(super) async fn stay_logged_in<F: Future<Output = Result<Resp3Frame, Failure>> + Send>(
     dialer: &Dialer,
     config: &RedisConfig,
     valid_for: Option<Duration>,
@@ -71,7 +74,7 @@ pub(super) async fn stay_logged_in<F: Future<Output = Result<Resp3Frame, Failure
 }
 
 /// Returns how long the new token is valid.
-async fn log_in_again<F: Future<Output = Result<Resp3Frame, Failure>>>(
+async fn log_in_again<F: Future<Output = Result<Resp3Frame, Failure>> + Send>(
     dialer: &Dialer,
     config: &RedisConfig,
     auth: impl Fn(Vec<Value>) -> F,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use fred::interfaces::Resp3Frame;
+use futures::future::BoxFuture;
 
 use super::connection::Connection;
 use super::failure::not_redis;
@@ -35,8 +36,11 @@ pub(super) fn compare(stored: String, run_id: &str, master_replid: &str) -> Mark
 }
 
 /// Reads the server's marker. The scripts notice if it changes later.
-pub(super) async fn read(connection: &Arc<Connection>, server: &Server) -> Result<Marker, Failure> {
-    Ok(compare(read_text(connection).await?, &server.run_id, &server.history))
+pub(super) fn read<'a>(
+    connection: &'a Arc<Connection>,
+    server: &'a Server,
+) -> BoxFuture<'a, Result<Marker, Failure>> {
+    Box::pin(async move { Ok(compare(read_text(connection).await?, &server.run_id, &server.history)) })
 }
 
 pub(super) async fn read_text(connection: &Arc<Connection>) -> Result<String, Failure> {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fred::bytes_utils::Str;
-use futures::future::join;
+use futures::future::{BoxFuture, join};
 
 use super::connection::ScriptCall;
 use super::link::{self, Session};
@@ -63,27 +63,29 @@ impl RedisNode {
         ask(name).await
     }
 
-    async fn judge_again(
-        &self,
-        session: &Arc<Session>,
+    fn judge_again<'a>(
+        &'a self,
+        session: &'a Arc<Session>,
         counter_bound: Option<u64>,
-    ) -> Result<Identity, NodeError> {
-        let server = link::judge(&session.connection).await;
-        let server = server.map_err(|failure| failure.to_error(&self.address))?;
-        let must_ask = self.core.config.trust_aof && session.marker != Marker::Unguarded;
-        let mode = match must_ask {
-            true => aof::read_settings(&session.connection).await.map(|settings| settings.mode(&server)),
-            false => Ok(session.aof),
-        };
-        let mode = mode.map_err(|failure| failure.to_error(&self.address))?;
-        // A proxy may have led the connection to another process, its data may have been replaced, or an
-        // operator has changed how it writes to disk.
-        if server.is_same(&session.server) && mode == session.aof {
-            self.core.note_judged();
-        } else {
-            session.connection.control.ask(ControlRequest::SetUp);
-        }
-        Ok(Identity { ceiling: counter_bound, ..server.identity() })
+    ) -> BoxFuture<'a, Result<Identity, NodeError>> {
+        Box::pin(async move {
+            let server = link::judge(&session.connection).await;
+            let server = server.map_err(|failure| failure.to_error(&self.address))?;
+            let must_ask = self.core.config.trust_aof && session.marker != Marker::Unguarded;
+            let mode = match must_ask {
+                true => aof::read_settings(&session.connection).await.map(|settings| settings.mode(&server)),
+                false => Ok(session.aof),
+            };
+            let mode = mode.map_err(|failure| failure.to_error(&self.address))?;
+            // A proxy may have led the connection to another process, its data may have been replaced, or an
+            // operator has changed how it writes to disk.
+            if server.is_same(&session.server) && mode == session.aof {
+                self.core.note_judged();
+            } else {
+                session.connection.control.ask(ControlRequest::SetUp);
+            }
+            Ok(Identity { ceiling: counter_bound, ..server.identity() })
+        })
     }
 
     /// Changes the marker if nobody else has changed it since the connection was set up, and then sets the

@@ -3,6 +3,8 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
+
 use super::connection::{Connection, Outcome, Peer, Reader};
 use super::failure::is_final;
 use super::login;
@@ -31,21 +33,23 @@ impl Opened {
     }
 
     /// Connects to one of the addresses of `server`, and logs in. Also returns the address that was reached.
-    pub(super) async fn connect(
-        dialer: &Dialer,
-        server: &Endpoint,
+    pub(super) fn connect<'a>(
+        dialer: &'a Dialer,
+        server: &'a Endpoint,
         addresses: Vec<SocketAddr>,
-        credentials: Option<&Credentials>,
-    ) -> Result<(Self, SocketAddr), Failure> {
-        let (stream, address) = dialer.open_at(server, addresses).await?;
-        let (connection, reader) = Connection::new(dialer, stream, Peer::Tcp(address));
-        let opened = Self::start(dialer, connection, reader, |_, _| ());
-        opened.verify_protocol(dialer).await.map_err(|failure| match opened.connection.replies() {
-            0 => dialer.access.advise_scheme(failure),
-            _ => failure,
-        })?;
-        opened.log_in(dialer, credentials).await?;
-        Ok((opened, address))
+        credentials: Option<&'a Credentials>,
+    ) -> BoxFuture<'a, Result<(Self, SocketAddr), Failure>> {
+        Box::pin(async move {
+            let (stream, address) = dialer.open_at(server, addresses).await?;
+            let (connection, reader) = Connection::new(dialer, stream, Peer::Tcp(address));
+            let opened = Self::start(dialer, connection, reader, |_, _| ());
+            opened.verify_protocol(dialer).await.map_err(|failure| match opened.connection.replies() {
+                0 => dialer.access.advise_scheme(failure),
+                _ => failure,
+            })?;
+            opened.log_in(dialer, credentials).await?;
+            Ok((opened, address))
+        })
     }
 
     /// Must precede the login, so that a server of another kind gets no password.
@@ -57,19 +61,21 @@ impl Opened {
     }
 
     /// Sends AUTH at the first poll, so other commands can follow it in one pipeline.
-    pub(super) async fn log_in(
-        &self,
-        dialer: &Dialer,
-        credentials: Option<&Credentials>,
-    ) -> Result<(), Failure> {
-        let Some(credentials) = credentials else { return Ok(()) };
-        let auth = |arguments| async {
-            self.connection
-                .call_first("AUTH", arguments)
-                .await
-                .of_command("AUTH", self.connection.replies() == 0)
-        };
-        login::log_in(dialer, credentials, auth).await
+    pub(super) fn log_in<'a>(
+        &'a self,
+        dialer: &'a Dialer,
+        credentials: Option<&'a Credentials>,
+    ) -> BoxFuture<'a, Result<(), Failure>> {
+        Box::pin(async move {
+            let Some(credentials) = credentials else { return Ok(()) };
+            let auth = |arguments| async {
+                self.connection
+                    .call_first("AUTH", arguments)
+                    .await
+                    .of_command("AUTH", self.connection.replies() == 0)
+            };
+            login::log_in(dialer, credentials, auth).await
+        })
     }
 
     /// Succeeds if the server speaks Redis's protocol. An error reply such as NOAUTH shows that too.

@@ -5,6 +5,8 @@
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
+
 use super::RedisNode;
 use super::callback::Origin;
 use super::failure::is_for;
@@ -37,12 +39,14 @@ impl RedisNode {
     }
 
     /// Waits for the next session. Returns whether it has the same scripts.
-    async fn has_reloaded(&self, old: &Arc<Session>, deadline: Instant) -> bool {
-        let is_next =
-            |state: &ConnectionState<Session>| !state.session().is_some_and(|now| Arc::ptr_eq(now, old));
-        // Each step of a set-up has its own timeout, so the wait ends without a deadline too.
-        let next = until(&*self.core.env, deadline, self.core.state.wait_for(is_next)).await;
-        next.is_some_and(|next| next.is_ok_and(|next| has_same_scripts(&next, old)))
+    fn has_reloaded<'a>(&'a self, old: &'a Arc<Session>, deadline: Instant) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            let is_next =
+                |state: &ConnectionState<Session>| !state.session().is_some_and(|now| Arc::ptr_eq(now, old));
+            // Each step of a set-up has its own timeout, so the wait ends without a deadline too.
+            let next = until(&*self.core.env, deadline, self.core.state.wait_for(is_next)).await;
+            next.is_some_and(|next| next.is_ok_and(|next| has_same_scripts(&next, old)))
+        })
     }
 }
 

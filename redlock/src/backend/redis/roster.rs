@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use fred::interfaces::Resp3Frame;
 use fred::types::Value;
+use futures::future::BoxFuture;
 
 use super::connection::Connection;
 use super::failure::not_redis;
@@ -12,13 +13,15 @@ use crate::backend::common::failure::Failure;
 use crate::node::{Effect, NodeErrorKind};
 
 /// The stored roster. `None` if the user may not read it, which preflight reports.
-pub(super) async fn read(connection: &Arc<Connection>) -> Result<Option<Vec<u8>>, Failure> {
-    match connection.command("GET", vec![keys::ROSTER.into()]).await {
-        Ok(frame) => text(frame).map(Some),
-        Err(failure) if failure.kind == NodeErrorKind::WrongType => Ok(Some(Vec::new())),
-        Err(failure) if failure.kind == NodeErrorKind::Denied => Ok(None),
-        Err(failure) => Err(failure),
-    }
+pub(super) fn read(connection: &Arc<Connection>) -> BoxFuture<'_, Result<Option<Vec<u8>>, Failure>> {
+    Box::pin(async move {
+        match connection.command("GET", vec![keys::ROSTER.into()]).await {
+            Ok(frame) => text(frame).map(Some),
+            Err(failure) if failure.kind == NodeErrorKind::WrongType => Ok(Some(Vec::new())),
+            Err(failure) if failure.kind == NodeErrorKind::Denied => Ok(None),
+            Err(failure) => Err(failure),
+        }
+    })
 }
 
 pub(super) async fn swap(

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use fred::interfaces::Resp3Frame;
 use futures::StreamExt;
-use futures::future::{FutureExt, pending};
+use futures::future::{BoxFuture, FutureExt, pending};
 use futures::stream::FuturesUnordered;
 
 use super::config::RedisConfig;
@@ -92,26 +92,34 @@ pub(super) async fn moved(core: &Core, current: &RedisConfig) -> Failure {
 }
 
 /// Asks all at once; returns when more than half of them agree, or all have replied or failed.
-async fn ask_all(core: &Core, master_name: &str, sentinels: &[Endpoint], with_replicas: bool) -> Replies {
-    let ask =
-        |sentinel| ask_one(core, master_name, sentinel, with_replicas).map(move |reply| (sentinel, reply));
-    let mut asked: FuturesUnordered<_> = sentinels.iter().map(ask).collect();
-    let mut replies = Replies { asked: sentinels.len(), ..Replies::default() };
-    while let Some((sentinel, reply)) = asked.next().await {
-        match reply {
-            Ok((Some(master), replicas)) => {
-                replies.count(master);
-                replies.replicas.extend(replicas);
+fn ask_all<'a>(
+    core: &'a Core,
+    master_name: &'a str,
+    sentinels: &'a [Endpoint],
+    with_replicas: bool,
+) -> BoxFuture<'a, Replies> {
+    Box::pin(async move {
+        let ask = |sentinel| {
+            ask_one(core, master_name, sentinel, with_replicas).map(move |reply| (sentinel, reply))
+        };
+        let mut asked: FuturesUnordered<_> = sentinels.iter().map(ask).collect();
+        let mut replies = Replies { asked: sentinels.len(), ..Replies::default() };
+        while let Some((sentinel, reply)) = asked.next().await {
+            match reply {
+                Ok((Some(master), replicas)) => {
+                    replies.count(master);
+                    replies.replicas.extend(replicas);
+                }
+                Ok((None, _)) => replies.unknown += 1,
+                Err(failure) => replies.failed.push((sentinel.clone(), failure)),
             }
-            Ok((None, _)) => replies.unknown += 1,
-            Err(failure) => replies.failed.push((sentinel.clone(), failure)),
+            let first_is_enough = !core.protections.sentinel_majority() && !replies.named.is_empty();
+            if replies.named_by_most().is_some() || first_is_enough {
+                break;
+            }
         }
-        let first_is_enough = !core.protections.sentinel_majority() && !replies.named.is_empty();
-        if replies.named_by_most().is_some() || first_is_enough {
-            break;
-        }
-    }
-    replies
+        replies
+    })
 }
 
 /// Returns the master, if the sentinel knows that name. Also returns its replicas, if they are wanted and permitted.

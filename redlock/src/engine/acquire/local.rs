@@ -45,7 +45,7 @@ impl Acquisition<'_> {
                         return Some(acquired);
                     }
                 }
-                HeadView::Held(leases) => Box::pin(self.wait_for_holders(&head, &leases)).await,
+                HeadView::Held(leases) => self.wait_for_holders(&head, &leases).await,
                 HeadView::Yield(until) => {
                     Box::pin(before(self.env(), Some(until), head.changed())).await;
                 }
@@ -57,25 +57,33 @@ impl Acquisition<'_> {
     }
 
     /// Waits until the queue changes, or one of these leases ends.
-    async fn wait_for_holders(&mut self, head: &Place<'_>, leases: &[Arc<Lease>]) {
-        let (env, lines) = (self.env(), &self.core.lines);
-        let node_timeout = self.request.options.terms.node_timeout;
-        let held_since = leases.iter().map(|lease| lease.inspect(|machine, _| machine.held_since())).max();
-        let report_at = held_since.and_then(|since| self.report_own_hold(since));
-        let ended = async {
-            let (lost, index, _) = select_all(leases.iter().map(|lease| Box::pin(lease.lost(None)))).await;
-            if lost.is_none() {
-                // The release notifies the queue, but its future may never be polled again.
-                env.sleep_until(env.now().saturating_add(node_timeout)).await;
+    fn wait_for_holders<'a>(
+        &'a mut self,
+        head: &'a Place<'a>,
+        leases: &'a [Arc<Lease>],
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let (env, lines) = (self.env(), &self.core.lines);
+            let node_timeout = self.request.options.terms.node_timeout;
+            let held_since =
+                leases.iter().map(|lease| lease.inspect(|machine, _| machine.held_since())).max();
+            let report_at = held_since.and_then(|since| self.report_own_hold(since));
+            let ended = async {
+                let (lost, index, _) =
+                    select_all(leases.iter().map(|lease| Box::pin(lease.lost(None)))).await;
+                if lost.is_none() {
+                    // The release notifies the queue, but its future may never be polled again.
+                    env.sleep_until(env.now().saturating_add(node_timeout)).await;
+                }
+                lines.forget(&leases[index]);
+            };
+            tokio::select! {
+                biased;
+                () = head.changed() => {}
+                () = ended => {}
+                () = reached(env, report_at) => {}
             }
-            lines.forget(&leases[index]);
-        };
-        tokio::select! {
-            biased;
-            () = head.changed() => {}
-            () = ended => {}
-            () = reached(env, report_at) => {}
-        }
+        })
     }
 
     /// Logs once that one hold of this process has kept the acquisition waiting for a TTL, since the waiting task
@@ -136,17 +144,19 @@ impl Acquisition<'_> {
     }
 
     /// Waits for the refusal of another caller's round. Returns `None` if this one must ask itself.
-    pub(super) async fn wait_for_tries(
-        &mut self,
-        place: &Place<'_>,
-    ) -> Result<Option<RoundError>, NotAcquired> {
-        self.has_met_others = true;
-        let stalled_at = self.env().now().saturating_add(self.request.options.terms.node_timeout);
-        let turn = before(self.env(), Some(stalled_at), place.turn());
-        if interruptible(self.core, self.request.deadline, turn).await?.is_none() {
-            place.pass_active();
-        }
-        Ok(place.shared_refusal())
+    pub(super) fn wait_for_tries<'a>(
+        &'a mut self,
+        place: &'a Place<'a>,
+    ) -> BoxFuture<'a, Result<Option<RoundError>, NotAcquired>> {
+        Box::pin(async move {
+            self.has_met_others = true;
+            let stalled_at = self.env().now().saturating_add(self.request.options.terms.node_timeout);
+            let turn = before(self.env(), Some(stalled_at), place.turn());
+            if interruptible(self.core, self.request.deadline, turn).await?.is_none() {
+                place.pass_active();
+            }
+            Ok(place.shared_refusal())
+        })
     }
 
     /// Begins a hold of an offered lease, or releases the lease.

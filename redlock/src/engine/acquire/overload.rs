@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
+
 use super::{Acquisition, NotAcquired, interruptible};
 use crate::engine::dispatch::{Rank, Reservation, is_skipped};
 use crate::engine::fleet::report::{NodeReport, NodeVote, had_no_time};
@@ -24,35 +26,39 @@ impl<'a> Acquisition<'a> {
     }
 
     /// Leaves the line, and lets the rest of the wait limit pass.
-    pub(super) async fn make_way(&mut self) -> NotAcquired {
-        self.leave_queues();
-        self.has_met_others |= self.failure.is_none();
-        let never = std::future::pending::<std::convert::Infallible>();
-        let Err(reason) = interruptible(self.core, self.request.deadline, never).await;
-        reason
+    pub(super) fn make_way(&mut self) -> BoxFuture<'_, NotAcquired> {
+        Box::pin(async move {
+            self.leave_queues();
+            self.has_met_others |= self.failure.is_none();
+            let never = std::future::pending::<std::convert::Infallible>();
+            let Err(reason) = interruptible(self.core, self.request.deadline, never).await;
+            reason
+        })
     }
 
     /// Waits until a quorum of nodes has room.
-    pub(super) async fn pass_gate(&mut self) -> Result<Reservation<'a>, NotAcquired> {
-        let (core, since) = (self.core, self.env().now());
-        let (rank, budget) = match self.request.position.earlier {
-            _ if self.has_met_others && self.failure.is_some() => (Rank::Refused, self.request.budget()),
-            0 => (Rank::New, self.request.budget()),
-            _ => (Rank::Begun, None),
-        };
-        let reservation =
-            interruptible(core, self.give_up_at(since), core.driver.dispatcher.enter(rank, budget)).await;
-        self.throttled = self.throttled.saturating_add(self.env().now().saturating_since(since));
-        match reservation {
-            Ok(Some(reservation)) => Ok(reservation),
-            Ok(None) | Err(NotAcquired::GaveUp)
-                if self.request.max_retries.is_some() || self.is_overload_the_cause() =>
-            {
-                Err(NotAcquired::Overloaded)
+    pub(super) fn pass_gate(&mut self) -> BoxFuture<'_, Result<Reservation<'a>, NotAcquired>> {
+        Box::pin(async move {
+            let (core, since) = (self.core, self.env().now());
+            let (rank, budget) = match self.request.position.earlier {
+                _ if self.has_met_others && self.failure.is_some() => (Rank::Refused, self.request.budget()),
+                0 => (Rank::New, self.request.budget()),
+                _ => (Rank::Begun, None),
+            };
+            let reservation =
+                interruptible(core, self.give_up_at(since), core.driver.dispatcher.enter(rank, budget)).await;
+            self.throttled = self.throttled.saturating_add(self.env().now().saturating_since(since));
+            match reservation {
+                Ok(Some(reservation)) => Ok(reservation),
+                Ok(None) | Err(NotAcquired::GaveUp)
+                    if self.request.max_retries.is_some() || self.is_overload_the_cause() =>
+                {
+                    Err(NotAcquired::Overloaded)
+                }
+                Ok(None) => Err(self.make_way().await),
+                Err(reason) => Err(reason),
             }
-            Ok(None) => Err(self.make_way().await),
-            Err(reason) => Err(reason),
-        }
+        })
     }
 
     /// The end of the wait for room, which has begun by `since`.

@@ -22,13 +22,12 @@ impl<'a> Acquisition<'a> {
         let joined =
             self.request.max_retries.map(|_| core.lines.join(&self.request.names()[self.slot()], tries));
         if let Some((place, false)) = &joined
-            && let Some(failure) = Box::pin(self.wait_for_tries(place)).await?
+            && let Some(failure) = self.wait_for_tries(place).await?
         {
             self.last_owner = Some(failure.owner());
             return Ok(StepResult::Next(self.on_failure(failure)));
         }
-        let reservation =
-            if core.driver.dispatcher.is_open() { None } else { Some(Box::pin(self.pass_gate()).await?) };
+        let reservation = if core.driver.dispatcher.is_open() { None } else { Some(self.pass_gate().await?) };
         let shared = joined.map(|(place, _)| Place::begin_try(place));
         match self.round(reservation).await? {
             RoundOutcome::Granted(lease) => {

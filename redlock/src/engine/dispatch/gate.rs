@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{Either, poll_immediate, select};
+use futures::future::{BoxFuture, Either, poll_immediate, select};
 use tokio::sync::oneshot;
 
 use super::{Dispatcher, State};
@@ -89,34 +89,36 @@ impl Dispatcher {
     /// Waits for room. Returns `None` if too little of the budget is left by then, and many others wait.
     ///
     /// Cancel safe: a dropped future passes its room on.
-    pub(crate) async fn enter(
+    pub(crate) fn enter(
         self: &Arc<Self>,
         rank: Rank,
         budget: Option<Budget>,
-    ) -> Option<Reservation<'_>> {
-        self.meters.throttled();
-        let reservation = {
-            let gate = &mut self.state().gate;
-            gate.arrivals += 1;
-            Reservation { dispatcher: self, key: (rank, gate.arrivals) }
-        };
-        loop {
-            let (sender, woken) = oneshot::channel();
-            {
-                let mut state = self.state();
-                state.gate.waiting.insert(reservation.key, (budget, sender));
-                self.start_task(state);
+    ) -> BoxFuture<'_, Option<Reservation<'_>>> {
+        Box::pin(async move {
+            self.meters.throttled();
+            let reservation = {
+                let gate = &mut self.state().gate;
+                gate.arrivals += 1;
+                Reservation { dispatcher: self, key: (rank, gate.arrivals) }
+            };
+            loop {
+                let (sender, woken) = oneshot::channel();
+                {
+                    let mut state = self.state();
+                    state.gate.waiting.insert(reservation.key, (budget, sender));
+                    self.start_task(state);
+                }
+                woken.await.ok()?;
+                let (now, state) = (self.env.now(), self.state());
+                if state.must_shed(budget, now) {
+                    return None;
+                }
+                // After a long delay, later callers may have taken the room. This one is the first again then.
+                if state.gate.woken.contains_key(&reservation.key.1) || state.flow.room_for_calls(now) > 0 {
+                    return Some(reservation);
+                }
             }
-            woken.await.ok()?;
-            let (now, state) = (self.env.now(), self.state());
-            if state.must_shed(budget, now) {
-                return None;
-            }
-            // After a long delay, later callers may have taken the room. This one is the first again then.
-            if state.gate.woken.contains_key(&reservation.key.1) || state.flow.room_for_calls(now) > 0 {
-                return Some(reservation);
-            }
-        }
+        })
     }
 
     /// Runs a query when there is room, or in an outage. Its first poll must dispatch its requests.

@@ -9,6 +9,7 @@ use tokio::sync::Notify;
 use super::connecting::Outages;
 use super::voting::checked_processes::Checks;
 use super::voting::replies::Duplicates;
+use crate::compact::SortFew as _;
 use crate::engine::dispatch::Dispatcher;
 use crate::engine::fleet::readiness::ObstacleKind;
 use crate::engine::fleet::report::{NodeReport, NodeVote};
@@ -164,7 +165,7 @@ impl Driver {
             (*slot, count) = (clock, count + 1);
         }
         let clocks = &mut all[..count];
-        clocks.sort_unstable();
+        clocks.sort_few();
         clocks.get(count / 2).copied().unwrap_or(0)
     }
 

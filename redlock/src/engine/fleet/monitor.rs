@@ -12,6 +12,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
+
 use crate::engine::fleet::Driver;
 use crate::engine::fleet::voting::health::{NodeHealth, known_states};
 use crate::env::random_number;
@@ -114,61 +116,64 @@ impl<'a> NodeMonitor<'a> {
 
     /// Looks at all nodes once, and does what is necessary. Returns whether there is a problem that needs
     /// another look soon.
-    pub(crate) async fn look(&self) -> bool {
-        self.health.usage.observe_markers(self.driver.nodes());
-        let nodes = 0..self.health.guard.quorum.nodes();
-        let before: Vec<MemoryStatus> = self.driver.nodes().iter().map(|node| node.standing()).collect();
-        let timeout = self.timeout();
-        let now = self.driver.env.now();
-        let fresh = now.saturating_sub(self.health.guard.quarantine / 10);
-        // Decide which quarantines are over before the nodes are asked: see `NodeTiming::was_due`.
-        let needs_floor = |node: usize| self.health.guard.needs_floor(before[node], self.time_of(node, now));
-        let quarantine_over: Vec<bool> = nodes.clone().map(needs_floor).collect();
-        let is_at_risk = self.health.state().short_quarantines.end.is_some();
-        let is_divided = self.health.state().verdicts.is_divided();
-        let must_ask_all = is_at_risk
-            || is_divided
-            || self.health.state().clocks.any_moved()
-            || quarantine_over.contains(&true);
-        // A node that has never replied is left to `vetting`, so that it does not delay the start.
-        let known: Vec<usize> =
-            nodes.clone().filter(|&node| self.driver.checks.has_ever_passed(node)).collect();
-        let due: Vec<usize> = {
-            let mut state = self.health.state();
-            let due = known.into_iter().filter(|&node| {
-                let is_fresh =
-                    self.driver.nodes()[node].clock().is_some_and(|reading| reading.taken >= fresh);
-                let asked = &mut state.nodes[node].asked;
-                let is_due = must_ask_all
-                    || (self.health.watched[node] && !is_fresh)
-                    || asked.is_none_or(|asked| now.saturating_since(asked) >= ASK_EVERY);
-                if is_due {
-                    *asked = Some(now);
-                }
-                is_due
-            });
-            due.collect()
-        };
-        let mut counter_bounds = vec![None; before.len()];
-        for (node, reply) in self.driver.survey(due, timeout).await {
-            counter_bounds[node] =
-                reply.inspect_err(events::node_said_nothing).ok().and_then(|identity| identity.ceiling);
-        }
-        let observe = |node: usize| {
-            self.health.guard.observed(
-                before[node],
-                counter_bounds[node],
-                self.driver.nodes()[node].standing(),
-            )
-        };
-        let seen: Vec<ObservedNode> = nodes.clone().map(observe).collect();
-        let has_max_ttl_problem = self.look_at_max_ttls(&seen);
-        let has_clock_problem = self.look_at_clocks(&seen, timeout).await;
-        // A verdict on an outdated marker would replace that on the current one.
-        let seen: Vec<ObservedNode> = nodes.clone().map(observe).collect();
-        let has_marker_problem = self.look_at_markers(&seen, &quarantine_over, timeout).await;
-        nodes.for_each(|node| self.driver.request_probe(node));
-        has_max_ttl_problem || has_marker_problem || has_clock_problem
+    pub(crate) fn look(&self) -> BoxFuture<'_, bool> {
+        Box::pin(async move {
+            self.health.usage.observe_markers(self.driver.nodes());
+            let nodes = 0..self.health.guard.quorum.nodes();
+            let before: Vec<MemoryStatus> = self.driver.nodes().iter().map(|node| node.standing()).collect();
+            let timeout = self.timeout();
+            let now = self.driver.env.now();
+            let fresh = now.saturating_sub(self.health.guard.quarantine / 10);
+            // Decide which quarantines are over before the nodes are asked: see `NodeTiming::was_due`.
+            let needs_floor =
+                |node: usize| self.health.guard.needs_floor(before[node], self.time_of(node, now));
+            let quarantine_over: Vec<bool> = nodes.clone().map(needs_floor).collect();
+            let is_at_risk = self.health.state().short_quarantines.end.is_some();
+            let is_divided = self.health.state().verdicts.is_divided();
+            let must_ask_all = is_at_risk
+                || is_divided
+                || self.health.state().clocks.any_moved()
+                || quarantine_over.contains(&true);
+            // A node that has never replied is left to `vetting`, so that it does not delay the start.
+            let known: Vec<usize> =
+                nodes.clone().filter(|&node| self.driver.checks.has_ever_passed(node)).collect();
+            let due: Vec<usize> = {
+                let mut state = self.health.state();
+                let due = known.into_iter().filter(|&node| {
+                    let is_fresh =
+                        self.driver.nodes()[node].clock().is_some_and(|reading| reading.taken >= fresh);
+                    let asked = &mut state.nodes[node].asked;
+                    let is_due = must_ask_all
+                        || (self.health.watched[node] && !is_fresh)
+                        || asked.is_none_or(|asked| now.saturating_since(asked) >= ASK_EVERY);
+                    if is_due {
+                        *asked = Some(now);
+                    }
+                    is_due
+                });
+                due.collect()
+            };
+            let mut counter_bounds = vec![None; before.len()];
+            for (node, reply) in self.driver.survey(due, timeout).await {
+                counter_bounds[node] =
+                    reply.inspect_err(events::node_said_nothing).ok().and_then(|identity| identity.ceiling);
+            }
+            let observe = |node: usize| {
+                self.health.guard.observed(
+                    before[node],
+                    counter_bounds[node],
+                    self.driver.nodes()[node].standing(),
+                )
+            };
+            let seen: Vec<ObservedNode> = nodes.clone().map(observe).collect();
+            let has_max_ttl_problem = self.look_at_max_ttls(&seen);
+            let has_clock_problem = self.look_at_clocks(&seen, timeout).await;
+            // A verdict on an outdated marker would replace that on the current one.
+            let seen: Vec<ObservedNode> = nodes.clone().map(observe).collect();
+            let has_marker_problem = self.look_at_markers(&seen, &quarantine_over, timeout).await;
+            nodes.for_each(|node| self.driver.request_probe(node));
+            has_max_ttl_problem || has_marker_problem || has_clock_problem
+        })
     }
 
     /// Gives up all locks if clients with a smaller `maxExpiration` may soon get them. Returns whether there is

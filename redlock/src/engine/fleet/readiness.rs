@@ -13,6 +13,7 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::compact::SortFew as _;
 use crate::engine::fleet::voting::rejection::same_server;
 use crate::node::{Finding, FindingKind, MemoryStatus, NodeError, NodeErrorKind};
 use crate::protocol::Quorum;
@@ -146,7 +147,7 @@ impl Readiness {
             }
             None => waits.extend(std::iter::repeat_n(Duration::ZERO, self.unhindered())),
         }
-        waits.sort_unstable();
+        waits.sort_few();
         waits.get(self.quorum.size().saturating_sub(1)).copied()
     }
 

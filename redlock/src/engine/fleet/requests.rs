@@ -4,9 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 
+use crate::compact::boxed;
 use crate::engine::dispatch::{Rank, reply_within};
 use crate::engine::fleet::{Driver, IndexedReply};
 use crate::id::LockName;
@@ -70,25 +72,27 @@ impl Driver {
     }
 
     /// Collects the names of a node's page, and of all that follow.
-    pub(crate) async fn collect_pages(
+    pub(crate) fn collect_pages(
         &self,
         node: usize,
         mut request: NodeFuture<NamePage>,
-    ) -> Result<BTreeSet<LockName>, NodeError> {
-        if self.was_left_by_fork() {
-            return Err(self.left_with_parent(node));
-        }
-        let address = &self.addresses[node];
-        let timeout = self.node_timeout.max(MIN_PAGE_TIMEOUT);
-        let mut names = BTreeSet::new();
-        for _ in 0..MAX_PAGES {
-            let page = reply_within(&*self.env, address, timeout, request).await?;
-            names.extend(page.names);
-            let Some(next) = page.next else { return Ok(names) };
-            request = next;
-        }
-        let detail = format!("its list has not ended after {MAX_PAGES} pages");
-        Err(NodeError::without_effect(address, NodeErrorKind::Protocol, detail))
+    ) -> BoxFuture<'_, Result<BTreeSet<LockName>, NodeError>> {
+        Box::pin(async move {
+            if self.was_left_by_fork() {
+                return Err(self.left_with_parent(node));
+            }
+            let address = &self.addresses[node];
+            let timeout = self.node_timeout.max(MIN_PAGE_TIMEOUT);
+            let mut names = BTreeSet::new();
+            for _ in 0..MAX_PAGES {
+                let page = reply_within(&*self.env, address, timeout, request).await?;
+                names.extend(page.names);
+                let Some(next) = page.next else { return Ok(names) };
+                request = next;
+            }
+            let detail = format!("its list has not ended after {MAX_PAGES} pages");
+            Err(NodeError::without_effect(address, NodeErrorKind::Protocol, detail))
+        })
     }
 
     /// Asks these nodes to revoke an owner.
@@ -123,7 +127,7 @@ impl Driver {
     }
 
     /// Returns every reply, in order of arrival. Late ones are errors.
-    async fn ask_each<T, F: Future<Output = Result<T, NodeError>> + Unpin>(
+    async fn ask_each<T: Send, F: Future<Output = Result<T, NodeError>> + Send + Unpin>(
         &self,
         calls: impl Iterator<Item = (usize, F)>,
         timeout: Duration,
@@ -131,7 +135,7 @@ impl Driver {
         self.ask_until(calls, timeout, |_| false).await
     }
 
-    pub(crate) async fn ask_until<T, F: Future<Output = Result<T, NodeError>> + Unpin>(
+    pub(crate) async fn ask_until<T: Send, F: Future<Output = Result<T, NodeError>> + Send + Unpin>(
         &self,
         calls: impl Iterator<Item = (usize, F)>,
         timeout: Duration,
@@ -140,8 +144,8 @@ impl Driver {
         if self.was_left_by_fork() {
             return calls.map(|(node, _)| (node, Err(self.left_with_parent(node)))).collect();
         }
-        let ask = |(node, call): (usize, F)| async move {
-            (node, reply_within(&*self.env, &self.addresses[node], timeout, call).await)
+        let ask = |(node, call): (usize, F)| {
+            boxed(async move { (node, reply_within(&*self.env, &self.addresses[node], timeout, call).await) })
         };
         collect(calls.map(ask).collect(), is_enough).await
     }
@@ -161,20 +165,19 @@ impl Driver {
         let requests = FuturesUnordered::new();
         for (node, call) in calls {
             let reply = self.dispatcher.ask(node, name, kind, timeout, call);
-            requests.push(async move { (node, reply.await) });
+            requests.push(boxed(async move { (node, reply.await) }));
         }
         collect(requests, is_enough).await
     }
 
     /// Runs a query when a quorum of nodes has room for it.
-    pub(crate) async fn with_room<T>(&self, rank: Rank, query: impl Future<Output = T>) -> T {
-        let query = Box::pin(query);
+    pub(crate) async fn with_room<T>(&self, rank: Rank, query: BoxFuture<'_, T>) -> T {
         if self.was_left_by_fork() { query.await } else { self.dispatcher.when_open(rank, query).await }
     }
 }
 
 async fn collect<T>(
-    mut requests: FuturesUnordered<impl Future<Output = IndexedReply<T>>>,
+    mut requests: FuturesUnordered<BoxFuture<'_, IndexedReply<T>>>,
     is_enough: impl Fn(&[IndexedReply<T>]) -> bool,
 ) -> Vec<IndexedReply<T>> {
     let mut replies = Vec::new();

@@ -7,9 +7,10 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{BoxFuture, FutureExt, join_all, pending};
+use futures::future::{BoxFuture, FutureExt, pending};
 use futures::stream::{FuturesUnordered, StreamExt};
 
+use crate::compact::join_all;
 use crate::engine::deadline::before;
 use crate::env::Env;
 use crate::id::{MemoryStatus, Roster};
@@ -37,52 +38,55 @@ pub(crate) async fn probe_all(nodes: &[Arc<dyn Node>]) -> Vec<Result<Identity, N
 /// In each case it also waits for [suspect](membership::is_suspect) addresses.
 ///
 /// Also returns the status of each node at its reply, because a server may be replaced while the start waits for others.
-pub(crate) async fn probe_quorum(
-    env: &dyn Env,
-    nodes: &[Arc<dyn Node>],
+pub(crate) fn probe_quorum<'a>(
+    env: &'a dyn Env,
+    nodes: &'a [Arc<dyn Node>],
     quorum: Quorum,
     needs_no_quorum: bool,
-) -> (Vec<Result<Identity, NodeError>>, Vec<MemoryStatus>) {
-    let started = env.now();
-    let ask =
-        |(index, node): (usize, &Arc<dyn Node>)| Arc::clone(node).probe().map(move |reply| (index, reply));
-    let mut asked: FuturesUnordered<_> = nodes.iter().enumerate().map(ask).collect();
-    let mut replies: Vec<_> = nodes.iter().map(|node| Err(not_yet(&**node))).collect();
-    let mut statuses = vec![MemoryStatus::Unknown; nodes.len()];
-    let mut replied = Vec::new();
-    let mut limit: BoxFuture<'static, ()> = match needs_no_quorum {
-        true => env.sleep_until(started.saturating_add(WITHOUT_QUORUM)),
-        false => pending().boxed(),
-    };
-    loop {
-        let next = tokio::select! {
-            biased;
-            next = asked.next() => next,
-            () = &mut limit => None,
+) -> BoxFuture<'a, (Vec<Result<Identity, NodeError>>, Vec<MemoryStatus>)> {
+    Box::pin(async move {
+        let started = env.now();
+        let ask = |(index, node): (usize, &Arc<dyn Node>)| {
+            Arc::clone(node).probe().map(move |reply| (index, reply)).boxed()
         };
-        let Some((index, reply)) = next else { break };
-        if reply.is_ok() && admitted_together(&replied) < quorum.size() {
-            replied.push(nodes[index].standing());
-            let now = env.now();
-            let as_long_again = now.saturating_since(started).max(MIN_GRACE);
-            if admitted_together(&replied) >= quorum.size() {
-                limit = env.sleep_until(now.saturating_add(as_long_again));
-            } else if replied.len() == quorum.size() && !needs_no_quorum {
-                // The other nodes may complete a quorum, or know the settings that these have forgotten.
-                let may_complete = admitted_together(&replied) + asked.len() >= quorum.size();
-                let wait = if may_complete { FOR_QUORUM } else { WITHOUT_QUORUM };
-                limit = env.sleep_until(now.saturating_add(as_long_again.max(wait)));
+        let mut asked: FuturesUnordered<_> = nodes.iter().enumerate().map(ask).collect();
+        let mut replies: Vec<_> = nodes.iter().map(|node| Err(not_yet(&**node))).collect();
+        let mut statuses = vec![MemoryStatus::Unknown; nodes.len()];
+        let mut replied = Vec::new();
+        let mut limit: BoxFuture<'static, ()> = match needs_no_quorum {
+            true => env.sleep_until(started.saturating_add(WITHOUT_QUORUM)),
+            false => pending().boxed(),
+        };
+        loop {
+            let next = tokio::select! {
+                biased;
+                next = asked.next() => next,
+                () = &mut limit => None,
+            };
+            let Some((index, reply)) = next else { break };
+            if reply.is_ok() && admitted_together(&replied) < quorum.size() {
+                replied.push(nodes[index].standing());
+                let now = env.now();
+                let as_long_again = now.saturating_since(started).max(MIN_GRACE);
+                if admitted_together(&replied) >= quorum.size() {
+                    limit = env.sleep_until(now.saturating_add(as_long_again));
+                } else if replied.len() == quorum.size() && !needs_no_quorum {
+                    // The other nodes may complete a quorum, or know the settings that these have forgotten.
+                    let may_complete = admitted_together(&replied) + asked.len() >= quorum.size();
+                    let wait = if may_complete { FOR_QUORUM } else { WITHOUT_QUORUM };
+                    limit = env.sleep_until(now.saturating_add(as_long_again.max(wait)));
+                }
             }
+            (replies[index], statuses[index]) = (reply, nodes[index].standing());
         }
-        (replies[index], statuses[index]) = (reply, nodes[index].standing());
-    }
-    while awaits_suspect(nodes, &replies)
-        && let Some(Some((index, reply))) =
-            before(env, Some(started.saturating_add(FOR_QUORUM)), asked.next()).await
-    {
-        (replies[index], statuses[index]) = (reply, nodes[index].standing());
-    }
-    (replies, statuses)
+        while awaits_suspect(nodes, &replies)
+            && let Some(Some((index, reply))) =
+                before(env, Some(started.saturating_add(FOR_QUORUM)), asked.next()).await
+        {
+            (replies[index], statuses[index]) = (reply, nodes[index].standing());
+        }
+        (replies, statuses)
+    })
 }
 
 /// Whether a suspect address has neither replied nor failed.

@@ -31,14 +31,14 @@ use tries::Tries;
 pub(crate) use tries::Try;
 
 /// Identifies a lock. A lease is handed over only to a waiter with the same key.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash)]
 pub(crate) struct LineKey {
     pub(crate) name: LockName,
     pub(crate) kind: LockKind,
 }
 
 /// The kind of lock that a caller asks for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum LockKind {
     Exclusive,
     Shared,

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
+
 use crate::engine::dispatch::Rank;
 use crate::engine::fleet::report::{NodeReport, NodeVote};
 use crate::engine::fleet::{Driver, IndexedReply};
@@ -143,35 +145,51 @@ impl Register {
     }
 
     /// Asks `nodes`, until a quorum and the `awaited` ones have replied. Replies that do not count become errors.
-    async fn ask(&self, nodes: &[usize], record: Option<&PeriodRecord>, awaited: &[usize]) -> Replies {
-        let replies = self.ask_now(nodes, record, awaited);
-        if self.kind == RequestKind::Query {
-            self.driver.with_room(Rank::Query, replies).await
-        } else {
-            replies.await
-        }
+    fn ask<'a>(
+        &'a self,
+        nodes: &'a [usize],
+        record: Option<&'a PeriodRecord>,
+        awaited: &'a [usize],
+    ) -> BoxFuture<'a, Replies> {
+        Box::pin(async move {
+            let replies = self.ask_now(nodes, record, awaited);
+            if self.kind == RequestKind::Query {
+                self.driver.with_room(Rank::Query, replies).await
+            } else {
+                replies.await
+            }
+        })
     }
 
-    async fn ask_now(&self, nodes: &[usize], record: Option<&PeriodRecord>, awaited: &[usize]) -> Replies {
-        let validator = self.driver.query_validator(Purpose::Record);
-        let is_enough = |replies: &[IndexedReply<Option<PeriodRecord>>]| {
-            awaited.iter().all(|node| replies.iter().any(|(from, _)| from == node))
-                && validator.count(replies) >= self.driver.quorum.size()
-        };
-        let write = record.map(|record| PeriodWrite { record: record.clone(), now: self.now() });
-        let request = PeriodRequest { name: self.name.clone(), write };
-        let call = |&node: &usize| {
-            let store = Arc::clone(&self.driver.nodes()[node]);
-            match self.scope {
-                Scope::OwnPrefix => (node, store.period(request.clone())),
-                Scope::AllPrefixes => (node, store.period_by_key(request.clone())),
-            }
-        };
-        let calls: Vec<_> = nodes.iter().map(call).collect();
-        let mut replies =
-            self.driver.ask_about(&self.name, self.kind, calls.into_iter(), self.timeout, is_enough).await;
-        validator.validate(&mut replies);
-        replies
+    fn ask_now<'a>(
+        &'a self,
+        nodes: &'a [usize],
+        record: Option<&'a PeriodRecord>,
+        awaited: &'a [usize],
+    ) -> BoxFuture<'a, Replies> {
+        Box::pin(async move {
+            let validator = self.driver.query_validator(Purpose::Record);
+            let is_enough = |replies: &[IndexedReply<Option<PeriodRecord>>]| {
+                awaited.iter().all(|node| replies.iter().any(|(from, _)| from == node))
+                    && validator.count(replies) >= self.driver.quorum.size()
+            };
+            let write = record.map(|record| PeriodWrite { record: record.clone(), now: self.now() });
+            let request = PeriodRequest { name: self.name.clone(), write };
+            let call = |&node: &usize| {
+                let store = Arc::clone(&self.driver.nodes()[node]);
+                match self.scope {
+                    Scope::OwnPrefix => (node, store.period(request.clone())),
+                    Scope::AllPrefixes => (node, store.period_by_key(request.clone())),
+                }
+            };
+            let calls: Vec<_> = nodes.iter().map(call).collect();
+            let mut replies = self
+                .driver
+                .ask_about(&self.name, self.kind, calls.into_iter(), self.timeout, is_enough)
+                .await;
+            validator.validate(&mut replies);
+            replies
+        })
     }
 
     fn has_quorum(&self, replies: &[IndexedReply<Option<PeriodRecord>>]) -> bool {

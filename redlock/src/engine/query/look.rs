@@ -10,6 +10,9 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
+
+use crate::compact::SortFew as _;
 use crate::engine::dispatch::{Rank, is_skipped};
 use crate::engine::fleet::report::{NodeReport, NodeVote};
 use crate::engine::fleet::{Driver, IndexedReply, QueryValidator, RejectedReply};
@@ -148,7 +151,7 @@ impl LockView {
     /// counted at its highest slot.
     pub fn waiters(&self) -> Option<usize> {
         let mut counts: Vec<usize> = self.replies().map(|reply| reply.waiters).collect();
-        counts.sort_unstable();
+        counts.sort_few();
         (self.has_queue && counts.len() >= self.quorum.size()).then(|| counts[(counts.len() - 1) / 2])
     }
 
@@ -261,7 +264,7 @@ pub(crate) async fn look_at_all(driver: &Driver, name: LockName, timeout: Durati
         let replies = driver.inspect(&name, timeout, |_| false).await;
         view(driver, name, replies, &validator)
     };
-    driver.with_room(Rank::Query, look).await
+    driver.with_room(Rank::Query, Box::pin(look)).await
 }
 
 /// Looks at a name on every node, and returns as soon as the holder is certain.
@@ -270,40 +273,56 @@ pub(crate) async fn look(driver: &Driver, name: LockName, timeout: Duration) -> 
 }
 
 /// As [`look`]. A look that needed a node which has skipped it is repeated.
-pub(crate) async fn look_as(mut rank: Rank, driver: &Driver, name: LockName, timeout: Duration) -> LockView {
-    for _ in 0..MAX_SKIPS {
-        let view = driver.with_room(rank, look_now(driver, name.clone(), timeout)).await;
-        let skipped = view.nodes.iter().filter(|node| node.answer.as_ref().is_err_and(is_skipped)).count();
-        if skipped == 0 || view.is_settled(skipped) {
-            return view;
+pub(crate) fn look_as(
+    mut rank: Rank,
+    driver: &Driver,
+    name: LockName,
+    timeout: Duration,
+) -> BoxFuture<'_, LockView> {
+    Box::pin(async move {
+        for _ in 0..MAX_SKIPS {
+            let view = driver.with_room(rank, look_now(driver, name.clone(), timeout)).await;
+            let skipped =
+                view.nodes.iter().filter(|node| node.answer.as_ref().is_err_and(is_skipped)).count();
+            if skipped == 0 || view.is_settled(skipped) {
+                return view;
+            }
+            rank = Rank::Begun;
         }
-        rank = Rank::Begun;
-    }
-    driver.with_room(rank, look_now(driver, name, timeout)).await
+        driver.with_room(rank, look_now(driver, name, timeout)).await
+    })
 }
 
-async fn look_now(driver: &Driver, name: LockName, timeout: Duration) -> LockView {
-    let validator = driver.query_validator(Purpose::Query);
-    let is_enough = |replies: &[IndexedReply<Inspection>]| {
-        let more = driver.nodes().len() - replies.len();
-        replies.len() >= driver.quorum.size()
-            && !validator.awaits_second_fleet(replies)
-            && view(driver, name.clone(), replies.to_vec(), &validator).is_settled(more)
-    };
-    let replies = driver.inspect(&name, timeout, is_enough).await;
-    view(driver, name, replies, &validator)
+fn look_now(driver: &Driver, name: LockName, timeout: Duration) -> BoxFuture<'_, LockView> {
+    Box::pin(async move {
+        let validator = driver.query_validator(Purpose::Query);
+        let is_enough = |replies: &[IndexedReply<Inspection>]| {
+            let more = driver.nodes().len() - replies.len();
+            replies.len() >= driver.quorum.size()
+                && !validator.awaits_second_fleet(replies)
+                && view(driver, name.clone(), replies.to_vec(), &validator).is_settled(more)
+        };
+        let replies = driver.inspect(&name, timeout, is_enough).await;
+        view(driver, name, replies, &validator)
+    })
 }
 
 /// As [`look`], and repeats it a few times while the result is unknown.
-pub(crate) async fn look_with_retries(driver: &Driver, name: LockName, timeout: Duration) -> LockView {
-    for pause in RETRY_PAUSES {
-        let view = look(driver, name.clone(), timeout).await;
-        if view.occupancy() != Occupancy::Unknown || driver.was_left_by_fork() {
-            return view;
+pub(crate) fn look_with_retries(
+    driver: &Driver,
+    name: LockName,
+    timeout: Duration,
+) -> BoxFuture<'_, LockView> {
+    Box::pin(async move {
+        for pause in RETRY_PAUSES {
+            let view = look(driver, name.clone(), timeout).await;
+            if view.occupancy() != Occupancy::Unknown || driver.was_left_by_fork() {
+                return view;
+            }
+            driver.env.sleep_until(driver.env.now().saturating_add(pause)).await;
         }
-        driver.env.sleep_until(driver.env.now().saturating_add(pause)).await;
-    }
-    look(driver, name, timeout).await
+        look(driver, name, timeout).await
+    })
 }
 
 fn view(

@@ -3,7 +3,8 @@
 //! A few callers run the query on their own tasks. All further ones share the next run, so no result is older than
 //! its call. Shared runs are in the background, where no blocked caller holds up the others.
 
-use std::collections::BTreeMap;
+use std::collections::HashMap;
+use std::hash::Hash;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -22,7 +23,7 @@ pub(super) struct Shared<K, V> {
     /// The pause after a shared run, from its result and its duration.
     pause: fn(&K, &V, Duration) -> Duration,
     /// A key is present while it runs.
-    keys: Mutex<BTreeMap<K, Runs<V>>>,
+    keys: Mutex<HashMap<K, Runs<V>>>,
 }
 
 #[derive(Debug)]
@@ -34,7 +35,7 @@ struct Runs<V> {
 
 type Query<V> = Arc<dyn Fn(Arc<Driver>) -> BoxFuture<'static, V> + Send + Sync>;
 
-impl<K: Ord + Clone + Send + Sync + 'static, V: Clone + Send + Sync + 'static> Shared<K, V> {
+impl<K: Eq + Hash + Clone + Send + Sync + 'static, V: Clone + Send + Sync + 'static> Shared<K, V> {
     pub(super) fn new(driver: &Arc<Driver>, max_direct: usize) -> Arc<Self> {
         Self::with_pause(driver, max_direct, |_, _, _| Duration::ZERO)
     }
@@ -117,7 +118,7 @@ impl<K: Ord + Clone + Send + Sync + 'static, V: Clone + Send + Sync + 'static> S
     }
 }
 
-impl<K: Ord + Clone, V> Shared<K, V> {
+impl<K: Eq + Hash + Clone, V> Shared<K, V> {
     fn change<T>(&self, key: &K, change: impl FnOnce(&mut Runs<V>) -> T) -> T {
         let mut keys = lock(&self.keys);
         let runs = keys.entry(key.clone()).or_insert(Runs { direct: 0, next: None });
@@ -130,12 +131,12 @@ impl<K: Ord + Clone, V> Shared<K, V> {
 }
 
 /// Drop guard: ends a run on a caller's task.
-struct Direct<'a, K: Ord + Clone, V> {
+struct Direct<'a, K: Eq + Hash + Clone, V> {
     shared: &'a Shared<K, V>,
     key: K,
 }
 
-impl<K: Ord + Clone, V> Drop for Direct<'_, K, V> {
+impl<K: Eq + Hash + Clone, V> Drop for Direct<'_, K, V> {
     fn drop(&mut self) {
         self.shared.change(&self.key, |runs| runs.direct -= 1);
     }

@@ -17,6 +17,7 @@ use std::cell::Cell;
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use crate::compact::SortFew as _;
 use crate::id::{Instant, Ttl};
 use crate::protocol::{DriftFactor, Quorum};
 
@@ -237,7 +238,7 @@ impl Clocks {
         if known.len() < self.quorum.size() {
             return None;
         }
-        known.sort_unstable();
+        known.sort_few();
         let offsets = [known[(known.len() - 1) / 2], known[known.len() / 2]];
         let valid_until = oldest?.saturating_add(self.window);
         self.median.set(Some(Median { offsets, valid_until }));

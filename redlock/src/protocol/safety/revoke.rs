@@ -39,7 +39,8 @@ pub(crate) fn targets(view: &Snapshot, has_writer: bool) -> Targets {
         owners.extend(node.keys().iter().map(|key| key.owner));
     }
     // Sort tombstones last: one represents its owner only if no node names the owner itself.
-    readers.sort_by_key(OwnerId::is_tombstone);
+    let (tombstones, mut readers): (Vec<_>, Vec<_>) = readers.into_iter().partition(OwnerId::is_tombstone);
+    readers.extend(tombstones);
     let mut owners: Vec<OwnerId> = Vec::new();
     for reader in readers.into_iter().filter(|&reader| !has_writer && view.could_hold(Some(reader))) {
         if !owners.iter().any(|known| known.is_same_lease(reader)) {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::compact::SortFew as _;
 use crate::protocol::Quorum;
 
 /// One node's vote in an acquire, with the details that decide how to wait. `O` identifies an owner.
@@ -62,7 +63,7 @@ pub(crate) fn classify_failure<O: Copy + Eq>(votes: &[AcquireVote<O>], quorum: Q
         return RoundFailure::Split;
     }
     let mut remaining: Vec<Duration> = refusals.filter_map(|(_, remaining)| remaining).collect();
-    remaining.sort_unstable();
+    remaining.sort_few();
     RoundFailure::Held { remaining: remaining.get(quorum.size() - 1).copied() }
 }
 

@@ -15,6 +15,7 @@ use std::time::Duration;
 use smallvec::SmallVec;
 
 use super::absences::Absences;
+use crate::compact::SortFew as _;
 use crate::id::{Instant, LockName, nanos};
 use crate::protocol::Quorum;
 use outbox::Outbox;
@@ -306,7 +307,7 @@ impl<T> Flow<T> {
     ) -> Option<V> {
         let eligible = self.nodes.iter().filter(|node| is_eligible(node));
         let mut values: SmallVec<[V; 8]> = eligible.map(|node| value(&node.outbox)).collect();
-        values.sort_unstable();
+        values.sort_few();
         values.len().checked_sub(self.quorum.size()).map(|index| values[index])
     }
 }

@@ -6,15 +6,30 @@ use std::path::Path;
 
 /// The modules of the library, from the bottom, and the modules below that each may use. `root` is what the crate's root re-exports.
 const LAYERS: &[(&str, &[&str])] = &[
+    ("compact", &[]),
     ("protections", &[]),
     ("id", &[]),
     ("env", &["id"]),
-    ("protocol", &["protections", "id"]),
+    ("protocol", &["compact", "protections", "id"]),
     ("node", &["protections", "id"]),
     ("telemetry", &["id", "env", "protocol", "node"]),
-    ("backend", &["protections", "id", "env", "node", "telemetry"]),
-    ("engine", &["protections", "id", "env", "protocol", "node", "telemetry"]),
-    ("api", &["protections", "id", "env", "protocol", "node", "telemetry", "backend", "engine", "root"]),
+    ("backend", &["compact", "protections", "id", "env", "node", "telemetry"]),
+    ("engine", &["compact", "protections", "id", "env", "protocol", "node", "telemetry"]),
+    (
+        "api",
+        &[
+            "compact",
+            "protections",
+            "id",
+            "env",
+            "protocol",
+            "node",
+            "telemetry",
+            "backend",
+            "engine",
+            "root",
+        ],
+    ),
     ("config", &["id", "protocol", "node", "telemetry", "backend", "engine", "api", "root"]),
 ];
 

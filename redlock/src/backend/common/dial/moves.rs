@@ -21,7 +21,7 @@ impl Dialer {
     ///
     /// If the name has only new addresses, `is_same` checks whether they lead to the same server. A check
     /// that fails counts as a move, because other clients may reach a server there.
-    pub(crate) async fn until_moved<F: Future<Output = Result<bool, Failure>>>(
+    pub(crate) async fn until_moved<F: Future<Output = Result<bool, Failure>> + Send>(
         &self,
         server: &Endpoint,
         mut known: Vec<SocketAddr>,

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex};
 
 use futures::FutureExt;
-use futures::future::{join, join_all, pending, select, select_all};
+use futures::future::{join, pending, select, select_all};
 use tokio::sync::{Notify, watch};
 
 use super::super::RedisNode;
@@ -15,6 +15,7 @@ use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::{Failure, permanent_kind};
 use crate::backend::common::reconnect::{ConnectionState, longest_pause};
 use crate::backend::common::task::sleep;
+use crate::compact::join_all;
 use crate::env::{Env, lock};
 use crate::id::Instant;
 use crate::node::NodeErrorKind;

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use fred::bytes_utils::Str;
 use fred::interfaces::Resp3Frame;
 use fred::types::Value;
+use futures::future::BoxFuture;
 
 use super::judge::Unread;
 use crate::backend::common::failure::Failure;
@@ -77,39 +78,41 @@ impl CheckResult {
 
 /// `key` should be one that nobody writes. Every command must have all its arguments: a server crashes when
 /// it looks for the keys of an incomplete one.
-pub(super) async fn check(
-    connection: &Arc<Connection>,
-    server: &Server,
+pub(super) fn check<'a>(
+    connection: &'a Arc<Connection>,
+    server: &'a Server,
     key: Value,
     commands: Vec<Vec<Value>>,
-) -> Result<CheckResult, Failure> {
-    let (key, commands) = (&key, &commands);
-    let run = |hash| async move {
-        match connection.command("EVALSHA", arguments(&hash, Some(key.clone()), commands)).await {
-            // The key is forbidden, or belongs to another master. The permissions can be checked without it.
-            Err(failure) if matches!(failure.kind, NodeErrorKind::Denied | NodeErrorKind::Moved) => {
-                connection.command("EVALSHA", arguments(&hash, None, commands)).await
+) -> BoxFuture<'a, Result<CheckResult, Failure>> {
+    Box::pin(async move {
+        let (key, commands) = (&key, &commands);
+        let run = |hash| async move {
+            match connection.command("EVALSHA", arguments(&hash, Some(key.clone()), commands)).await {
+                // The key is forbidden, or belongs to another master. The permissions can be checked without it.
+                Err(failure) if matches!(failure.kind, NodeErrorKind::Denied | NodeErrorKind::Moved) => {
+                    connection.command("EVALSHA", arguments(&hash, None, commands)).await
+                }
+                reply => reply,
             }
-            reply => reply,
+        };
+        let reply = match load_and_call(connection, server.bind(SCRIPT.to_owned()), run).await {
+            Ok(reply) => reply,
+            Err(failure) => return CheckResult::of(failure, "SCRIPT LOAD"),
+        };
+        match reply {
+            Ok(frame) => Ok(read(&frame).map_or_else(
+                || CheckResult::Unread(Unread::new("its reply to a script is malformed")),
+                CheckResult::ScriptReply,
+            )),
+            Err(failure) => match connection.refuses_scripts() {
+                // Its memory is full: it does not even take the script.
+                Some(refusal) if failure.kind == NodeErrorKind::NotReady => {
+                    Ok(CheckResult::ScriptReply(Checked { refusal: Some(refusal.detail), may: None }))
+                }
+                _ => CheckResult::of(failure, "EVALSHA"),
+            },
         }
-    };
-    let reply = match load_and_call(connection, server.bind(SCRIPT.to_owned()), run).await {
-        Ok(reply) => reply,
-        Err(failure) => return CheckResult::of(failure, "SCRIPT LOAD"),
-    };
-    match reply {
-        Ok(frame) => Ok(read(&frame).map_or_else(
-            || CheckResult::Unread(Unread::new("its reply to a script is malformed")),
-            CheckResult::ScriptReply,
-        )),
-        Err(failure) => match connection.refuses_scripts() {
-            // Its memory is full: it does not even take the script.
-            Some(refusal) if failure.kind == NodeErrorKind::NotReady => {
-                Ok(CheckResult::ScriptReply(Checked { refusal: Some(refusal.detail), may: None }))
-            }
-            _ => CheckResult::of(failure, "EVALSHA"),
-        },
-    }
+    })
 }
 
 /// The arguments of EVALSHA.

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use fred::interfaces::Resp3Frame;
 use fred::types::Value;
-use futures::future::{join, join_all};
+use futures::future::join;
 use tokio::sync::Notify;
 
 use super::known::{Inquiry, Known, Listing};
@@ -31,6 +31,7 @@ use crate::backend::redis::link::{Core, Session};
 use crate::backend::redis::opened::Opened;
 use crate::backend::redis::topology::Topology;
 use crate::backend::redis::{RedisNode, login, reply};
+use crate::compact::join_all;
 use crate::env::lock;
 use crate::id::Instant;
 use crate::node::{Effect, NodeErrorKind, Reply, ReplyTo};
@@ -287,7 +288,7 @@ async fn in_time<T>(
     core: &Core,
     name: &str,
     limit: Duration,
-    reply: impl Future<Output = T>,
+    reply: impl Future<Output = T> + Send,
 ) -> Result<T, Failure> {
     let late = || Failure::new(NodeErrorKind::Timeout, format!("no reply to {name} within {limit:.1?}"));
     within(&*core.env, limit, reply).await.ok_or_else(late)

@@ -3,7 +3,10 @@
 
 use std::time::Duration;
 
+use futures::future::BoxFuture;
+
 use super::{NodeMonitor, new_incarnation};
+use crate::compact::SortFew as _;
 use crate::engine::fleet::Driver;
 use crate::id::{Incarnation, Members, MemoryStatus, NodeSetConfig, Roster};
 use crate::node::{Mark, MarkRequest, NodeError, NodeErrorKind};
@@ -33,23 +36,25 @@ impl NodeMonitor<'_> {
     }
 
     /// Admits every node in one fleet with this client's settings. Changes nothing unless every node replies.
-    pub(crate) async fn init(&self) -> Result<(), Vec<NodeError>> {
-        let mut unfinished = Vec::new();
-        for pass in 1..=MAX_PASSES {
-            unfinished = match self.init_pass().await {
-                Ok(marked) if marked.is_empty() => {
-                    self.health.state().verdicts.forget_home();
-                    return self.start_roster(pass > 1).await;
-                }
-                Ok(marked) => marked.into_iter().map(|node| conflict(self.driver, node)).collect(),
-                Err(errors) if errors.iter().all(|error| error.kind == NodeErrorKind::NotReady) => {
-                    self.driver.env.sleep_until(self.driver.env.now().saturating_add(PAUSE * pass)).await;
-                    errors
-                }
-                Err(errors) => return Err(errors),
-            };
-        }
-        Err(unfinished)
+    pub(crate) fn init(&self) -> BoxFuture<'_, Result<(), Vec<NodeError>>> {
+        Box::pin(async move {
+            let mut unfinished = Vec::new();
+            for pass in 1..=MAX_PASSES {
+                unfinished = match self.init_pass().await {
+                    Ok(marked) if marked.is_empty() => {
+                        self.health.state().verdicts.forget_home();
+                        return self.start_roster(pass > 1).await;
+                    }
+                    Ok(marked) => marked.into_iter().map(|node| conflict(self.driver, node)).collect(),
+                    Err(errors) if errors.iter().all(|error| error.kind == NodeErrorKind::NotReady) => {
+                        self.driver.env.sleep_until(self.driver.env.now().saturating_add(PAUSE * pass)).await;
+                        errors
+                    }
+                    Err(errors) => return Err(errors),
+                };
+            }
+            Err(unfinished)
+        })
     }
 
     /// Makes this client's list the only one of the fleet, if it has new members or a change of the node set is left.
@@ -96,7 +101,7 @@ impl NodeMonitor<'_> {
             return Err(errors);
         }
         // Clients may list the servers in different orders, and by different names.
-        nodes.sort_unstable();
+        nodes.sort_few_by_key(Clone::clone);
         let statuses: Vec<_> = self.driver.nodes().iter().map(|node| node.standing()).collect();
         let mut guarded =
             nodes.iter().map(|&(.., node)| node).filter(|&node| statuses[node] != MemoryStatus::Unguarded);

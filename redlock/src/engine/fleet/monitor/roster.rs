@@ -3,9 +3,8 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use futures::future::join_all;
-
 use super::NodeMonitor;
+use crate::compact::join_all;
 use crate::engine::fleet::roster::{self, RosterError};
 use crate::id::{MemoryStatus, Roster};
 use crate::node::{MarkRequest, NodeError, NodeErrorKind};
@@ -46,7 +45,7 @@ impl NodeMonitor<'_> {
         &self,
         nodes: impl IntoIterator<Item = usize>,
         timeout: Duration,
-        change: impl Fn(Option<&Roster>) -> Roster,
+        change: impl Fn(Option<&Roster>) -> Roster + Sync,
     ) -> Vec<(usize, NodeError)> {
         let change = &|stored: Option<&Roster>| Ok::<_, Infallible>(change(stored));
         let write = |node: usize| {

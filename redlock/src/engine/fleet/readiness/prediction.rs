@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Obstacle, ObstacleKind};
+use crate::compact::SortFew as _;
 use crate::id::{Marker, MemoryStatus, NodeSetConfig, Stage};
 use crate::node::NodeErrorKind;
 use crate::protocol::Quorum;
@@ -97,7 +98,7 @@ impl FleetSnapshot {
             _ => [None; 2],
         });
         let mut deadlines: Vec<_> = ends.flatten().chain([Duration::ZERO]).collect();
-        deadlines.sort_unstable();
+        deadlines.sort_few();
         deadlines
     }
 

@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::{Either, join_all, select};
+use futures::future::{Either, select};
 
+use crate::compact::join_all;
 use crate::engine::fleet::Driver;
 use crate::env::Env;
 use crate::id::{LockName, MemoryStatus};

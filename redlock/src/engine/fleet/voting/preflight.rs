@@ -7,8 +7,9 @@ mod restart;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::BoxFuture;
 
+use crate::compact::{SortFew as _, join_all};
 use crate::engine::dispatch::reply_within;
 use crate::engine::fleet::{CheckState, Driver};
 use crate::engine::settings::Settings;
@@ -129,57 +130,61 @@ pub(crate) async fn run_for_client(
 }
 
 /// Runs the preflight checks for a running client, and adds the known state of the nodes.
-pub(crate) async fn run_on_driver(driver: &Driver, criteria: Criteria) -> Report {
-    let (env, nodes) = (&driver.env, driver.nodes());
-    let mut probes = driver.survey(0..nodes.len(), criteria.timeout()).await;
-    probes.sort_by_key(|&(node, _)| node);
-    let probes = probes.into_iter().map(|(_, reply)| reply).collect();
-    let mut report = run_on_probed(env, nodes, probes, criteria).await;
-    // The probes may have shown new servers. One that has an obstacle anyway is not waited for.
-    let obstacles = report.readiness().obstacles;
-    let is_healthy =
-        |&node: &usize| obstacles.iter().all(|obstacle| *obstacle.node != *nodes[node].address());
-    let healthy: Vec<_> = (0..nodes.len()).filter(is_healthy).collect();
-    let deadline = env.now().saturating_add(criteria.timeout());
-    for &node in &healthy {
-        driver.checks.request(node);
-        driver.await_vetting(&[node], 1, deadline).await;
-    }
-    if let Some(health) = &driver.health {
-        report = report.hindered_by(health.assess(&**env, nodes).await);
-    }
-    let is_quarantined =
-        |node: usize| nodes[node].standing().marker().is_some_and(|marker| marker.floor.is_none());
-    for node in (0..nodes.len()).filter(|node| healthy.contains(node) || is_quarantined(*node)) {
-        if let CheckState::Unfit(error) = driver.checks.state(node) {
-            report.add_unfit(&error);
+pub(crate) fn run_on_driver(driver: &Driver, criteria: Criteria) -> BoxFuture<'_, Report> {
+    Box::pin(async move {
+        let (env, nodes) = (&driver.env, driver.nodes());
+        let mut probes = driver.survey(0..nodes.len(), criteria.timeout()).await;
+        probes.sort_few_by_key(|&(node, _)| node);
+        let probes = probes.into_iter().map(|(_, reply)| reply).collect();
+        let mut report = run_on_probed(env, nodes, probes, criteria).await;
+        // The probes may have shown new servers. One that has an obstacle anyway is not waited for.
+        let obstacles = report.readiness().obstacles;
+        let is_healthy =
+            |&node: &usize| obstacles.iter().all(|obstacle| *obstacle.node != *nodes[node].address());
+        let healthy: Vec<_> = (0..nodes.len()).filter(is_healthy).collect();
+        let deadline = env.now().saturating_add(criteria.timeout());
+        for &node in &healthy {
+            driver.checks.request(node);
+            driver.await_vetting(&[node], 1, deadline).await;
         }
-    }
-    report
+        if let Some(health) = &driver.health {
+            report = report.hindered_by(health.assess(&**env, nodes).await);
+        }
+        let is_quarantined =
+            |node: usize| nodes[node].standing().marker().is_some_and(|marker| marker.floor.is_none());
+        for node in (0..nodes.len()).filter(|node| healthy.contains(node) || is_quarantined(*node)) {
+            if let CheckState::Unfit(error) = driver.checks.state(node) {
+                report.add_unfit(&error);
+            }
+        }
+        report
+    })
 }
 
-async fn examine(
-    env: &Arc<dyn Env>,
-    nodes: &[Arc<dyn Node>],
+fn examine<'a>(
+    env: &'a Arc<dyn Env>,
+    nodes: &'a [Arc<dyn Node>],
     identities: Vec<Result<Identity, NodeError>>,
     criteria: Criteria,
-) -> (Vec<ExaminedNode>, Vec<RestartCost>) {
-    let looks = nodes.iter().zip(identities).map(|(node, identity)| async move {
-        let reply = match identity {
-            Ok(identity) => {
-                let examination = in_time(env, node, criteria, Arc::clone(node).examine()).await;
-                examination.map(|examination| (identity, examination))
-            }
-            Err(error) => Err(error),
+) -> BoxFuture<'a, (Vec<ExaminedNode>, Vec<RestartCost>)> {
+    Box::pin(async move {
+        let looks = nodes.iter().zip(identities).map(|(node, identity)| async move {
+            let reply = match identity {
+                Ok(identity) => {
+                    let examination = in_time(env, node, criteria, Arc::clone(node).examine()).await;
+                    examination.map(|examination| (identity, examination))
+                }
+                Err(error) => Err(error),
+            };
+            ExaminedNode { address: node.address().into(), reply }
+        });
+        let looked = join_all(looks).await;
+        let cost = |(node, reply): (&Arc<dyn Node>, _)| {
+            restart::cost(reply, node.abilities().durability, node.standing(), criteria)
         };
-        ExaminedNode { address: node.address().into(), reply }
-    });
-    let looked = join_all(looks).await;
-    let cost = |(node, reply): (&Arc<dyn Node>, _)| {
-        restart::cost(reply, node.abilities().durability, node.standing(), criteria)
-    };
-    let costs = nodes.iter().zip(&looked).map(cost).collect();
-    (looked, costs)
+        let costs = nodes.iter().zip(&looked).map(cost).collect();
+        (looked, costs)
+    })
 }
 
 fn report(looked: &[ExaminedNode], costs: Vec<RestartCost>, criteria: Criteria) -> Report {

@@ -1,11 +1,12 @@
 //! Collects the evidence about replies, and applies the decision of `protocol::safety::admit`.
 
-use std::collections::BTreeSet;
+use std::collections::HashSet;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use futures::FutureExt;
+use futures::future::BoxFuture;
 
 use crate::engine::fleet::voting::health::{NodeHealth, known_states};
 use crate::engine::fleet::voting::rejection;
@@ -30,7 +31,7 @@ const REREAD_PAUSES: [Duration; 3] =
 pub(crate) struct Duplicates {
     /// For each node, the server of its latest vote.
     latest: Box<[AtomicU64]>,
-    reported: Mutex<BTreeSet<Incarnation>>,
+    reported: Mutex<HashSet<Incarnation>>,
 }
 
 impl Duplicates {
@@ -154,29 +155,31 @@ impl Driver {
 
     /// Confirms the known markers, for a query whose replies do not show a changed one. Returns as soon as a quorum
     /// serves this client. Fails if that depends on markers that keep changing.
-    pub(crate) async fn confirm_markers(&self, timeout: Duration) -> Result<(), Vec<NodeError>> {
-        let mut pauses = REREAD_PAUSES.into_iter();
-        loop {
-            let validator = self.query_validator(Purpose::Record);
-            if !validator.has_markers() {
-                return Ok(());
+    pub(crate) fn confirm_markers(&self, timeout: Duration) -> BoxFuture<'_, Result<(), Vec<NodeError>>> {
+        Box::pin(async move {
+            let mut pauses = REREAD_PAUSES.into_iter();
+            loop {
+                let validator = self.query_validator(Purpose::Record);
+                if !validator.has_markers() {
+                    return Ok(());
+                }
+                let is_enough = |replies: &[IndexedReply<()>]| validator.count(replies) >= self.quorum.size();
+                let probes: Vec<_> =
+                    (0..self.nodes.len()).map(|node| (node, self.confirm_marker(node).boxed())).collect();
+                let mut replies = self.ask_until(probes.into_iter(), timeout, is_enough).await;
+                let is_outdated = |(_, reply): &IndexedReply<()>| {
+                    reply.as_ref().is_err_and(|error| error.kind == NodeErrorKind::NotReady)
+                };
+                if is_enough(&replies) || !replies.iter().any(is_outdated) {
+                    return Ok(());
+                }
+                let Some(pause) = pauses.next() else {
+                    validator.validate(&mut replies);
+                    return Err(replies.into_iter().filter_map(|(_, reply)| reply.err()).collect());
+                };
+                self.env.sleep_until(self.env.now().saturating_add(pause)).await;
             }
-            let is_enough = |replies: &[IndexedReply<()>]| validator.count(replies) >= self.quorum.size();
-            let probes: Vec<_> =
-                (0..self.nodes.len()).map(|node| (node, self.confirm_marker(node).boxed())).collect();
-            let mut replies = self.ask_until(probes.into_iter(), timeout, is_enough).await;
-            let is_outdated = |(_, reply): &IndexedReply<()>| {
-                reply.as_ref().is_err_and(|error| error.kind == NodeErrorKind::NotReady)
-            };
-            if is_enough(&replies) || !replies.iter().any(is_outdated) {
-                return Ok(());
-            }
-            let Some(pause) = pauses.next() else {
-                validator.validate(&mut replies);
-                return Err(replies.into_iter().filter_map(|(_, reply)| reply.err()).collect());
-            };
-            self.env.sleep_until(self.env.now().saturating_add(pause)).await;
-        }
+        })
     }
 
     /// Probes a node, which reports no counter bound if its marker has changed. It then reads the new one in the background.

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
+
 use super::Lease;
 use super::requests::VoteRequest;
 use super::subscription::{Subscriber, Subscription, Topic};
@@ -21,39 +23,41 @@ impl Lease {
     ///
     /// Cancel safe: the requests of a dropped future affect only this owner's keys, and only within the old
     /// validity. Keys that they restore are released with the rest.
-    pub(crate) async fn extend(
+    pub(crate) fn extend(
         self: &Arc<Self>,
         length: Length,
         kind: RequestKind,
-    ) -> Result<Instant, ExtendError> {
-        self.state().held()?;
-        let (env, meters) = (&*self.driver.env, &self.driver.meters);
-        let began = meters.now(env);
-        let mut may_await_vetting = true;
-        let result = loop {
-            let deadline = self.inner().machine.session().valid_until();
-            let result = self.round(length, kind).await;
-            let Err(ExtendError::Failed { nodes, .. }) = &result else { break result };
-            let may_repeat = || kind != RequestKind::Renewal || self.inspect(LeaseMachine::may_renew);
-            if std::mem::take(&mut may_await_vetting) && self.await_vetting(nodes).await && may_repeat() {
-                continue;
-            }
-            // A caller that reads its replies too late shows no fault of the renewals.
-            let grants = nodes.iter().filter(|node| node.vote == NodeVote::Granted).count();
-            let is_late = grants >= self.driver.quorum.size() || self.now() >= deadline;
-            if !is_late || self.state().held().is_err() {
-                self.failed(nodes);
-            }
-            if let Err(ended) = self.state().held() {
-                break Err(ended);
-            }
-            // Otherwise the caller was polled too late for this round, and renewals have kept the lock meanwhile.
-            if self.now() < deadline {
-                break result;
-            }
-        };
-        meters.extended(began, env, renewal_end(&result));
-        result
+    ) -> BoxFuture<'_, Result<Instant, ExtendError>> {
+        Box::pin(async move {
+            self.state().held()?;
+            let (env, meters) = (&*self.driver.env, &self.driver.meters);
+            let began = meters.now(env);
+            let mut may_await_vetting = true;
+            let result = loop {
+                let deadline = self.inner().machine.session().valid_until();
+                let result = self.round(length, kind).await;
+                let Err(ExtendError::Failed { nodes, .. }) = &result else { break result };
+                let may_repeat = || kind != RequestKind::Renewal || self.inspect(LeaseMachine::may_renew);
+                if std::mem::take(&mut may_await_vetting) && self.await_vetting(nodes).await && may_repeat() {
+                    continue;
+                }
+                // A caller that reads its replies too late shows no fault of the renewals.
+                let grants = nodes.iter().filter(|node| node.vote == NodeVote::Granted).count();
+                let is_late = grants >= self.driver.quorum.size() || self.now() >= deadline;
+                if !is_late || self.state().held().is_err() {
+                    self.failed(nodes);
+                }
+                if let Err(ended) = self.state().held() {
+                    break Err(ended);
+                }
+                // Otherwise the caller was polled too late for this round, and renewals have kept the lock meanwhile.
+                if self.now() < deadline {
+                    break result;
+                }
+            };
+            meters.extended(began, env, renewal_end(&result));
+            result
+        })
     }
 
     async fn round(self: &Arc<Self>, length: Length, kind: RequestKind) -> Result<Instant, ExtendError> {

@@ -5,6 +5,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
+
 use super::{HoldOptions, Inner, Lease, LockState};
 use crate::engine::hold::error::ExtendError;
 use crate::id::{FencingToken, Instant, Ttl};
@@ -89,12 +91,14 @@ impl Hold {
         self.lease.step(Event::Offer { hold: self.number })
     }
 
-    pub(crate) async fn extend(&self, length: Length) -> Result<Instant, ExtendError> {
-        self.state().held()?;
-        let result = self.lease.extend(length, RequestKind::FollowUp).await;
-        // After a hand-over, the new validity belongs to the next holder.
-        self.state().held()?;
-        result
+    pub(crate) fn extend(&self, length: Length) -> BoxFuture<'_, Result<Instant, ExtendError>> {
+        Box::pin(async move {
+            self.state().held()?;
+            let result = self.lease.extend(length, RequestKind::FollowUp).await;
+            // After a hand-over, the new validity belongs to the next holder.
+            self.state().held()?;
+            result
+        })
     }
 
     /// Counts the renewal limit and the minimum hold time from now, on the nodes too.
@@ -129,30 +133,34 @@ impl Hold {
     }
 
     /// Completes when the hold has ended; level-triggered. Returns `None` after a release or a hand-over.
-    pub(crate) async fn lost(&self) -> Option<LostReason> {
-        self.lease.lost(Some(self.number)).await
+    pub(crate) fn lost(&self) -> BoxFuture<'_, Option<LostReason>> {
+        Box::pin(async move { self.lease.lost(Some(self.number)).await })
     }
 
     /// Completes when less than `margin` of the validity is left, or none.
-    pub(crate) async fn at_risk(&self, margin: Duration) {
-        let is_at_risk = || {
-            let end = self.valid_until().saturating_sub(margin);
-            let is_over = matches!(self.state(), LockState::Lost(_) | LockState::Released);
-            if is_over || self.lease.now() >= end { Ok(()) } else { Err(end) }
-        };
-        self.lease.until(is_at_risk).await;
+    pub(crate) fn at_risk(&self, margin: Duration) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let is_at_risk = || {
+                let end = self.valid_until().saturating_sub(margin);
+                let is_over = matches!(self.state(), LockState::Lost(_) | LockState::Released);
+                if is_over || self.lease.now() >= end { Ok(()) } else { Err(end) }
+            };
+            self.lease.until(is_at_risk).await;
+        })
     }
 
     /// Completes with the next state that differs from `state`.
-    pub(crate) async fn changed_from(&self, state: LockState) -> LockState {
-        // A final state never changes.
-        if matches!(state, LockState::Lost(_) | LockState::Released) && self.state() == state {
-            return std::future::pending().await;
-        }
-        let changed = || match self.state() {
-            same if same == state => Err(self.valid_until()),
-            other => Ok(other),
-        };
-        self.lease.until(changed).await
+    pub(crate) fn changed_from(&self, state: LockState) -> BoxFuture<'_, LockState> {
+        Box::pin(async move {
+            // A final state never changes.
+            if matches!(state, LockState::Lost(_) | LockState::Released) && self.state() == state {
+                return std::future::pending().await;
+            }
+            let changed = || match self.state() {
+                same if same == state => Err(self.valid_until()),
+                other => Ok(other),
+            };
+            self.lease.until(changed).await
+        })
     }
 }

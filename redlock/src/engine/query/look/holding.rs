@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use crate::compact::SortFew as _;
 use crate::engine::hold::holder::Holder;
 use crate::engine::hold::lease::Hold;
 use crate::id::FencingToken;
@@ -86,6 +87,6 @@ impl Holding {
 
 fn nth_largest<T: Ord + Copy>(all: impl Iterator<Item = T>, n: usize) -> Option<T> {
     let mut all: Vec<T> = all.collect();
-    all.sort_unstable_by(|one, other| other.cmp(one));
+    all.sort_few_by_key(|&value| std::cmp::Reverse(value));
     all.get(n).copied()
 }

@@ -4,6 +4,7 @@
 //! new list to the roster, and opens the nodes. From then on the roster decides, and the plan cannot be abandoned.
 
 use super::change::{Refusal, Role, SeenNode, View, require};
+use crate::compact::SortFew as _;
 use crate::id::{Members, MemoryStatus, Roster, Stage};
 use crate::protocol::Quorum;
 
@@ -92,7 +93,7 @@ impl<'a> Proposal<'a> {
     pub(crate) fn keepers(&self) -> Option<Vec<&'a SeenNode<'a>>> {
         let mut nodes: Vec<_> = self.view.old_nodes().filter(|node| self.is_admitted(node)).collect();
         // In the same order for all operators, so that one of two usually wins.
-        nodes.sort_unstable_by_key(|node| node.address);
+        nodes.sort_few_by_key(|node| node.address);
         (!self.is_open() && self.view.plan.new.on.node_set_plan()).then_some(nodes)
     }
 

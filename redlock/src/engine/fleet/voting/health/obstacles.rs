@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use futures::future::BoxFuture;
+
 use super::NodeHealth;
 use crate::engine::fleet::readiness::{FleetSnapshot, NodeSnapshot, Obstacle, ObstacleKind, Usage};
 use crate::engine::fleet::voting::rejection;
@@ -13,20 +15,22 @@ use crate::protocol::safety::admit::{Evidence, Facts, GrantFacts, Purpose, Serve
 
 impl NodeHealth {
     /// The nodes that would not grant now, and the state from which their return is predicted. Changes nothing.
-    pub(crate) async fn assess(
-        &self,
-        env: &dyn Env,
-        nodes: &[Arc<dyn Node>],
-    ) -> (Vec<Obstacle>, Arc<FleetSnapshot>) {
-        // The monitor of a running client has seen the nodes before.
-        let is_first_look = self.usage.get() == Usage::Unknown;
-        self.usage.observe_markers(nodes);
-        if is_first_look && self.usage.get() == Usage::New {
-            self.usage.search_unmarked(env, nodes).await;
-        }
-        let now = env.now();
-        let snapshot = self.snapshot(nodes, now);
-        (self.obstacles(nodes, now), snapshot)
+    pub(crate) fn assess<'a>(
+        &'a self,
+        env: &'a dyn Env,
+        nodes: &'a [Arc<dyn Node>],
+    ) -> BoxFuture<'a, (Vec<Obstacle>, Arc<FleetSnapshot>)> {
+        Box::pin(async move {
+            // The monitor of a running client has seen the nodes before.
+            let is_first_look = self.usage.get() == Usage::Unknown;
+            self.usage.observe_markers(nodes);
+            if is_first_look && self.usage.get() == Usage::New {
+                self.usage.search_unmarked(env, nodes).await;
+            }
+            let now = env.now();
+            let snapshot = self.snapshot(nodes, now);
+            (self.obstacles(nodes, now), snapshot)
+        })
     }
 
     /// A snapshot of the markers and clocks. Contacts no node.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Criteria, ExaminedNode, Finding, FindingKind, Severity};
+use crate::compact::SortFew as _;
 use crate::node::{ClockReading, Examination, Identity, NodeError, NodeErrorKind, is_this_machine};
 
 /// A node is slow if its round trip takes more than one part in this many of the node timeout. It then has
@@ -149,7 +150,7 @@ impl MedianClock {
     fn of(looked: &[ExaminedNode]) -> Option<Self> {
         let clocks = looked.iter().filter_map(|looked| looked.reply.as_ref().ok()?.1.clock);
         let mut clocks: Vec<ClockReading> = clocks.collect();
-        clocks.sort_by_key(ClockReading::middle);
+        clocks.sort_few_by_key(ClockReading::middle);
         let median = clocks.get(clocks.len() / 2).filter(|_| clocks.len() > 1).copied()?;
         Some(Self { median })
     }
@@ -171,7 +172,7 @@ impl MedianClock {
 
 fn speed(examination: &Examination, criteria: Criteria) -> Option<FindingKind> {
     let mut round_trips = examination.round_trips.clone();
-    round_trips.sort_unstable();
+    round_trips.sort_few();
     let median = *round_trips.get(round_trips.len() / 2)?;
     let timeout = criteria.node_timeout;
     Some(if median > timeout / SHARE_OF_TIMEOUT {

@@ -1,0 +1,134 @@
+//! Generic helpers that compile to little code (`docs/architecture.md`, "Build time").
+
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use futures::future::BoxFuture;
+
+/// Hides the type of a future, so that its body is compiled once, and not by each caller.
+pub(crate) fn boxed<'a, T>(future: impl Future<Output = T> + Send + 'a) -> BoxFuture<'a, T> {
+    Box::pin(future)
+}
+
+/// As [`boxed`], without the allocation, for the path of a free lock. Callers still compile the future's destructor.
+/// The function that returns this must be neither generic nor inlined.
+pub(crate) fn precompiled<F: Future>(future: F) -> impl Future<Output = F::Output> {
+    Precompiled { future, poll: F::poll }
+}
+
+pin_project_lite::pin_project! {
+    struct Precompiled<F: Future> {
+        #[pin]
+        future: F,
+        poll: fn(Pin<&mut F>, &mut Context<'_>) -> Poll<F::Output>,
+    }
+}
+
+impl<F: Future> Future for Precompiled<F> {
+    type Output = F::Output;
+
+    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<F::Output> {
+        let this = self.project();
+        (this.poll)(this.future, context)
+    }
+}
+
+/// As [`futures::future::join_all`], which compiles two schedulers for each type of future.
+pub(crate) fn join_all<'a, T: Send + 'a>(
+    futures: impl IntoIterator<Item: Future<Output = T> + Send + 'a>,
+) -> BoxFuture<'a, Vec<T>> {
+    join_until(futures.into_iter().map(boxed).collect(), |_| false)
+}
+
+/// As [`join_all`], but the first error drops the other futures.
+pub(crate) fn try_join_all<'a, T: Send + 'a, E: Send + 'a>(
+    futures: impl IntoIterator<Item: Future<Output = Result<T, E>> + Send + 'a>,
+) -> BoxFuture<'a, Result<Vec<T>, E>> {
+    let results = join_until(futures.into_iter().map(boxed).collect(), Result::is_err);
+    Box::pin(async move { results.await.into_iter().collect() })
+}
+
+/// Returns the outputs so far, in order, once all are ready or one `is_final`.
+fn join_until<'a, T: Send + 'a>(
+    futures: Vec<BoxFuture<'a, T>>,
+    is_final: fn(&T) -> bool,
+) -> BoxFuture<'a, Vec<T>> {
+    Box::pin(async move {
+        let mut outputs: Vec<Option<T>> = futures.iter().map(|_| None).collect();
+        let mut tasks = Vec::with_capacity(futures.len());
+        for (future, output) in futures.into_iter().zip(&mut outputs) {
+            tasks.push(boxed(
+                async move { if is_final(output.insert(future.await)) { Err(()) } else { Ok(()) } },
+            ));
+        }
+        run_until_error(tasks).await;
+        outputs.into_iter().flatten().collect()
+    })
+}
+
+fn run_until_error(tasks: Vec<BoxFuture<'_, Result<(), ()>>>) -> BoxFuture<'_, ()> {
+    Box::pin(async move { drop(futures::future::try_join_all(tasks).await) })
+}
+
+/// A stable insertion sort, for lists as short as that of the nodes. The standard sorts take 6 KB for each use.
+pub(crate) trait SortFew<T> {
+    fn sort_few_by_key<K: Ord>(&mut self, key: impl Fn(&T) -> K);
+
+    fn sort_few(&mut self)
+    where
+        T: Ord + Copy,
+    {
+        self.sort_few_by_key(|&item| item);
+    }
+}
+
+impl<T> SortFew<T> for [T] {
+    fn sort_few_by_key<K: Ord>(&mut self, key: impl Fn(&T) -> K) {
+        for mut at in 1..self.len() {
+            while at > 0 && key(&self[at - 1]) > key(&self[at]) {
+                self.swap(at - 1, at);
+                at -= 1;
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::{pending, ready};
+
+    use futures::FutureExt as _;
+    use futures::channel::oneshot;
+
+    use super::*;
+
+    #[test]
+    fn outputs_keep_their_order() {
+        for count in [0, 3, 100] {
+            let (senders, receivers): (Vec<_>, Vec<_>) = (0..count).map(|_| oneshot::channel()).unzip();
+            let mut all = join_all(receivers);
+            for (index, sender) in senders.into_iter().enumerate().rev() {
+                assert!((&mut all).now_or_never().is_none());
+                sender.send(index).unwrap();
+            }
+            assert_eq!(futures::executor::block_on(all), (0..count).map(Ok).collect::<Vec<_>>());
+        }
+    }
+
+    #[test]
+    fn first_error_ends_the_wait() {
+        let futures = [boxed(ready(Ok(1))), boxed(pending()), boxed(ready(Err(3)))];
+        assert_eq!(try_join_all(futures).now_or_never(), Some(Err(3)));
+    }
+
+    #[test]
+    fn sort_equals_the_standard_stable_one() {
+        for digits in 0..4_u32.pow(5) {
+            let mut ours = [0, 1, 2, 3, 4].map(|place| ((digits >> (2 * place)) & 3, place));
+            let mut standard = ours;
+            ours.sort_few_by_key(|item| item.0);
+            standard.sort_by_key(|item| item.0);
+            assert_eq!(ours, standard);
+        }
+    }
+}
