@@ -50,7 +50,9 @@ fn reply_to_oldest(queue: &mut SendQueue, operations: &mut Vec<Waiting>) -> Opti
     let Proof::Id { id, .. } = queue.sent.expected()?.proof else { panic!("no script") };
     let reply = Resp3Frame::Number { data: id.get(), attributes: None };
     assert_eq!(queue.sent.receive(reply), Ok(Arrival::Proven));
-    queue.take_proven(operations).map(|(sent, _)| sent.awaited)
+    let mut proven = Vec::new();
+    queue.take_proven(&mut proven, operations);
+    proven.pop().map(|(sent, _)| sent.awaited)
 }
 
 /// Sends an operation. Its outcome comes through the channel.
