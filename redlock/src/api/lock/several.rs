@@ -162,8 +162,8 @@ fn acquire_each(locks: &[Lock]) -> BoxFuture<'_, Result<Vec<LockGuard>, AcquireE
     })
 }
 
-/// Acquires the locks one after the other, and starts over if one is lost meanwhile. `wait` returns the start and
-/// the deadline of the wait for a lock, given the current time.
+/// Acquires the locks one after the other, and starts over if one is lost meanwhile. `wait` is the start and
+/// the deadline of a wait for all of them. Without it, each lock has its own limit.
 pub(super) fn acquire_in_order<'a>(
     locks: &'a [&'a Lock],
     wait: Option<(Instant, Option<Instant>)>,
