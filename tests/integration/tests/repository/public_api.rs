@@ -1,78 +1,13 @@
-//! The traits of the public types. Most checks happen at compile time.
+//! The public traits and futures. `traits!` in `tests/compat` checks the traits of each public type.
 
 use std::error::Error;
-use std::fmt::Debug;
 use std::time::Duration;
 
-use redlock::backend::memory::MemoryNode;
-use redlock::backend::redis::{RedisClusterNode, RedisConfig, RedisConfigError, RedisNode, TlsFiles};
-use redlock::config::{Config, ConfigError};
-use redlock::env::{Env, RandomError};
-use redlock::node::{ClockReading, Examination, Node, NodeError, RefusalReason};
-use redlock::preflight::{Finding, FindingKind, Persistence, Report, Severity};
-use redlock::{
-    AcquireError, BuildError, ExtendError, Held, Instant, InvalidDriftFactor, InvalidName, InvalidQuorum,
-    InvalidTtl, Lock, LockGuard, LockName, LockState, Locks, LocksBuilder, LostReason, NodeReport, NodeVote,
-    OwnerToken, Quorum, ReleaseError, RunError, ShutdownReport, Ttl, blocking,
-};
+use redlock::env::Env;
+use redlock::node::Node;
+use redlock::{Held, Lock, LockGuard, LockState, Locks, LocksBuilder};
 
-fn shareable<T: Debug + Send + Sync + 'static>() {}
-fn cloneable<T: Clone + Debug + Send + Sync + 'static>() {}
-fn error<T: Error + Clone + Send + Sync + 'static>() {}
 fn sendable(_: impl Future + Send) {}
-
-#[test]
-fn values_can_be_shared_between_threads() {
-    shareable::<LockGuard>();
-    shareable::<blocking::LockGuard>();
-    shareable::<MemoryNode>();
-    shareable::<RedisClusterNode>();
-    shareable::<RedisNode>();
-    cloneable::<ClockReading>();
-    cloneable::<Config>();
-    cloneable::<Examination>();
-    cloneable::<Finding>();
-    cloneable::<FindingKind>();
-    cloneable::<Held>();
-    cloneable::<Instant>();
-    cloneable::<Lock>();
-    cloneable::<LockName>();
-    cloneable::<LockState>();
-    cloneable::<Locks>();
-    cloneable::<LocksBuilder>();
-    cloneable::<NodeReport>();
-    cloneable::<NodeVote>();
-    cloneable::<OwnerToken>();
-    cloneable::<Persistence>();
-    cloneable::<Quorum>();
-    cloneable::<RedisConfig>();
-    cloneable::<Report>();
-    cloneable::<Severity>();
-    cloneable::<ShutdownReport>();
-    cloneable::<TlsFiles>();
-    cloneable::<Ttl>();
-    cloneable::<blocking::Lock>();
-    cloneable::<blocking::Locks>();
-}
-
-#[test]
-fn errors_have_the_standard_traits() {
-    error::<AcquireError>();
-    error::<BuildError>();
-    error::<ConfigError>();
-    error::<ExtendError>();
-    error::<InvalidDriftFactor>();
-    error::<InvalidName>();
-    error::<InvalidQuorum>();
-    error::<InvalidTtl>();
-    error::<LostReason>();
-    error::<NodeError>();
-    error::<RandomError>();
-    error::<RedisConfigError>();
-    error::<RefusalReason>();
-    error::<ReleaseError>();
-    error::<RunError>();
-}
 
 #[test]
 fn nodes_and_environments_can_be_trait_objects() {
