@@ -92,4 +92,5 @@ jobs:
       - run: rustup toolchain install "$RUSTUP_TOOLCHAIN" --profile minimal
       - uses: Swatinem/rust-cache@v2
       - run: cargo run --locked -p quick-start
+      # Only this step runs the test unix_only_nodes_are_refused of the library.
       - run: ./run-tests --quick --features metrics,serde,tls

@@ -183,5 +183,5 @@ fn choose<'t>(
 }
 
 #[cfg(feature = "redis")]
-#[cfg(test)]
+#[cfg(all(test, feature = "redis"))]
 mod tests;

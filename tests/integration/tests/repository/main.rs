@@ -5,3 +5,4 @@ mod audit_guide;
 mod manual;
 mod marks;
 mod public_api;
+mod reachable;

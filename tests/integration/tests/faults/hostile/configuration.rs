@@ -1,29 +1,26 @@
 //! Any configuration file either loads, or gives an error that names the file and shows no secret.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::Write as _;
 use std::os::fd::AsRawFd as _;
 use std::path::Path;
+use std::sync::LazyLock;
 
 use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::test_runner::{TestCaseError, TestRunner};
 use redlock::config::{Config, ConfigErrorKind};
+use redlock_testkit::config_keys;
 
 use crate::hostile::cases;
 
 const SECRET: &str = "hunter2-Zq";
 const FILE: &str = "/nowhere/etc.toml";
 
-const TABLES: &str = "redlock redis memcache etcd zookeeper file memory nonsense default";
-
-const KEYS: &str = "nodes addrs db maxRetries prefix username password certFile keyFile caFile expiration \
-    maxExpiration nodeTimeout driftFactor acquireInterval acquireMaxRetries acquireTimeout fencing \
-    fencingRetention restartGuard trustAof renewLimit handoff master sentinels expirations x";
-
-fn one_of(words: &'static str) -> impl Strategy<Value = &'static str> {
-    prop::sample::select(words.split(' ').collect::<Vec<_>>())
-}
+static TABLES: LazyLock<Vec<(String, Vec<String>)>> = LazyLock::new(|| {
+    config_keys::by_table(|text| Config::from_toml_str(text, Path::new(FILE)).unwrap_err().to_string())
+});
 
 /// The text after `key =`, which may be invalid TOML.
 fn value() -> impl Strategy<Value = String> {
@@ -86,8 +83,10 @@ fn toml_string(text: &str) -> String {
 }
 
 fn key() -> impl Strategy<Value = String> {
+    let known: BTreeSet<_> = TABLES.iter().flat_map(|(_, keys)| keys.clone()).collect();
     prop_oneof![
-        9 => one_of(KEYS).prop_map(str::to_owned),
+        9 => prop::sample::select(Vec::from_iter(known)),
+        1 => "master|sentinels|expirations",
         1 => "[a-z]{1,9}",
         1 => any::<String>().prop_map(|text| toml_string(&text)),
     ]
@@ -95,7 +94,8 @@ fn key() -> impl Strategy<Value = String> {
 
 fn table() -> impl Strategy<Value = String> {
     let head = prop_oneof![
-        12 => one_of(TABLES).prop_map(|table| format!("[lock.{table}]")),
+        10 => prop::sample::select(TABLES.clone()).prop_map(|(header, _)| header),
+        2 => r"\[lock\.(nonsense|default)\]",
         1 => Just("[lock]".to_owned()),
         1 => Just("[[lock.redlock]]".to_owned()),
         1 => Just("[[lock]]".to_owned()),

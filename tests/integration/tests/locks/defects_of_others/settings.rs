@@ -7,6 +7,7 @@ use redlock::BuildError;
 use redlock::config::{Config, ConfigErrorKind};
 use redlock::node::NodeErrorKind;
 use redlock::testing::servers::RedisServer;
+use redlock_testkit::config_keys;
 use redlock_testkit::resolver::Resolver;
 use redlock_testkit::support::{Certificates, patient, with_timeouts};
 
@@ -14,16 +15,27 @@ use redlock_testkit::support::{Certificates, patient, with_timeouts};
 fn invalid_duration_is_refused_in_every_key() {
     let wrong = ["''", "'3 parsecs'", "'3'", "'s'", "'-3s'", "'3s!'", "'1e3s'", "'three seconds'", "'٣s'"];
     let too_short = ["0", "'0s'", "'999us'"];
-    for key in
-        ["expiration", "maxExpiration", "nodeTimeout", "acquireInterval", "acquireTimeout", "renewLimit"]
-    {
-        // Zero is valid for these two keys.
-        let too_short = too_short.iter().filter(|_| !["acquireTimeout", "renewLimit"].contains(&key));
-        for value in wrong.iter().chain(too_short) {
-            let text = format!("[lock.redis]\n{key} = {value}");
-            let error = Config::from_toml_str(&text, Path::new("etc.toml")).unwrap_err();
-            assert_eq!(error.kind(), ConfigErrorKind::InvalidValue, "{key} = {value}: {error}");
-            assert!(error.to_string().contains(&format!("etc.toml:2: [lock.redis] {key}")), "{error}");
+    let load = |text: &str| Config::from_toml_str(text, Path::new("etc.toml"));
+    for (table, keys) in config_keys::by_table(|text| load(text).unwrap_err().to_string()) {
+        let required = match table.as_str() {
+            "[lock.redlock]" => "nodes = ['a']",
+            "[lock.file]" => "directory = '/run/lock/a'",
+            _ => "",
+        };
+        let set = |key: &str, value: &str| load(&format!("{table}\n{key} = {value}\n{required}"));
+        // A key is a duration if the length of time matters, and its unit does not.
+        let is_duration = |key: &&String| {
+            let [one, same, longer] = ["'20s'", "'20000ms'", "'21s'"].map(|value| set(key, value).ok());
+            one == same && one != longer
+        };
+        let durations: Vec<_> = keys.iter().filter(is_duration).collect();
+        assert!(durations.len() >= 8, "{table} has only {durations:?}");
+        for key in durations {
+            for value in wrong.iter().chain(&too_short) {
+                let error = set(key, value).expect_err(&format!("{table} {key} = {value}"));
+                assert_eq!(error.kind(), ConfigErrorKind::InvalidValue, "{key} = {value}: {error}");
+                assert!(error.to_string().contains(&format!("etc.toml:2: {table} {key}")), "{error}");
+            }
         }
     }
 }
