@@ -8,7 +8,7 @@ use std::thread;
 
 use redlock::testing::servers::{RedisFleet, RedisServer};
 use redlock_testkit::child::Process;
-use redlock_testkit::network::{Deed, Direction, Network};
+use redlock_testkit::network::{Direction, Network, Treatment};
 use redlock_testkit::support::{LIMIT, eventually, poll, servers_with};
 use rustix::process::Signal;
 
@@ -166,7 +166,7 @@ fn hold_writes(network: &Arc<Network>, client: usize) -> mpsc::Receiver<()> {
             weak.upgrade().unwrap().way(client, 0).cut(Direction::Requests);
             report.send(()).unwrap();
         }
-        Deed::Pass
+        Treatment::Pass
     });
     held
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use redlock::testing::servers::RedisServer;
-use redlock_testkit::hostile::{Deed, HostileServer, is};
+use redlock_testkit::hostile::{HostileServer, Treatment, is};
 use serde_json::json;
 
 use crate::support::{Finished, Sandbox, finish, redlock};
@@ -34,13 +34,13 @@ fn with_prelude(server: RedisServer, prelude: &'static str) -> (Arc<RedisServer>
     proxy.behave(move |request| {
         // The server gets the original scripts too, so no client may find their receipt.
         if is(request, "EVALSHA") && request.len() == 3 {
-            return Deed::Replace(b"-NOSCRIPT\r\n".to_vec());
+            return Treatment::Replace(b"-NOSCRIPT\r\n".to_vec());
         }
         let Some(server) = weak.upgrade().filter(|_| is(request, "SCRIPT LOAD")) else {
-            return Deed::Pass;
+            return Treatment::Pass;
         };
         let hash = server.command(&["SCRIPT", "LOAD", &format!("{prelude}\n{}", request[2])]).unwrap();
-        Deed::Replace(format!("$40\r\n{}\r\n", hash.text().unwrap()).into_bytes())
+        Treatment::Replace(format!("$40\r\n{}\r\n", hash.text().unwrap()).into_bytes())
     });
     (server, proxy)
 }
@@ -70,7 +70,7 @@ fn denied_wakeups_on_one_node_are_named() {
 fn lost_notifications_are_named() {
     let server = without_tracking();
     let proxy = HostileServer::before(&server);
-    proxy.on("CLIENT TRACKING", Deed::Replace(b"+OK\r\n".into()));
+    proxy.on("CLIENT TRACKING", Treatment::Replace(b"+OK\r\n".into()));
     assert_failed(&[proxy.url()], "wake-ups").prints("no notification within");
 }
 

@@ -4,8 +4,8 @@
 
 use redlock::testing::servers::RedisServer;
 
-pub use crate::network::{Deed, Request};
 use crate::network::{Network, Way};
+pub use crate::network::{Request, Treatment};
 
 /// Dropping it ends every connection through it.
 pub struct HostileServer {
@@ -27,24 +27,24 @@ impl HostileServer {
     }
 
     /// Chooses the fate of the replies to all later requests.
-    pub fn behave(&self, behaviour: impl Fn(&Request) -> Deed + Send + Sync + 'static) {
+    pub fn behave(&self, behaviour: impl Fn(&Request) -> Treatment + Send + Sync + 'static) {
         self.way().falsify(behaviour);
     }
 
     /// Falsifies the replies to one command, as in `"EVALSHA"` or `"CLIENT TRACKING"`.
-    pub fn on(&self, command: &'static str, deed: Deed) {
-        self.behave(move |request| if is(request, command) { deed.clone() } else { Deed::Pass });
+    pub fn on(&self, command: &'static str, treatment: Treatment) {
+        self.behave(move |request| if is(request, command) { treatment.clone() } else { Treatment::Pass });
     }
 
     pub fn be_honest(&self) {
-        self.behave(|_| Deed::Pass);
+        self.behave(|_| Treatment::Pass);
     }
 
     pub fn connections(&self) -> usize {
         self.way().connections()
     }
 
-    /// The bytes of [`Deed::Endless`] that were sent so far.
+    /// The bytes of [`Treatment::Endless`] that were sent so far.
     pub fn sent(&self) -> usize {
         self.way().flooded()
     }

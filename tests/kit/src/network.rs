@@ -28,7 +28,7 @@ pub use observer::{Barrier, Hold, Message, Stage};
 pub use resp::{Command, Reply, Value};
 pub use route::SentinelGroup;
 pub use scanner::Protocol;
-pub use tamper::{Deed, Request, Rewrite};
+pub use tamper::{Request, Rewrite, Treatment};
 pub use way::{Direction, Way};
 
 use std::fmt;

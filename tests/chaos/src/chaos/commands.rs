@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use redlock_testkit::network::{Deed, Network};
+use redlock_testkit::network::{Network, Treatment};
 
 /// An idle connection sends these commands too.
 const HOUSEKEEPING: [&str; 13] = [
@@ -25,7 +25,7 @@ impl CommandCounter {
                     if request.first().is_some_and(|name| !HOUSEKEEPING.contains(&name.as_str())) {
                         total.fetch_add(1, Ordering::Relaxed);
                     }
-                    Deed::Pass
+                    Treatment::Pass
                 });
             }
             total

@@ -1,7 +1,7 @@
 //! Replies that reach another request than their own.
 
 use futures::executor::block_on;
-use redlock_testkit::network::Deed;
+use redlock_testkit::network::Treatment;
 use redlock_testkit::support::LIMIT;
 
 use super::{Finding, Result, Scenario, Scene, both_hold, scenario};
@@ -20,8 +20,8 @@ fn repeated_reply(scene: &Scene) -> Result {
         let (locks, free) = (scene.locks(1)?, format!("free-{trial}"));
         let name = free.clone();
         scene.way(1, 0).falsify(move |request| match request.get(3) {
-            Some(key) if key.ends_with(&name) => Deed::Repeat,
-            _ => Deed::Pass,
+            Some(key) if key.ends_with(&name) => Treatment::Repeat,
+            _ => Treatment::Pass,
         });
         let _free = block_on(locks.lock(free).wait_at_most(LIMIT).acquire())?;
         if let Some(rival) = scene.take(&locks) {

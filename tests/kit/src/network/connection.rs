@@ -19,7 +19,7 @@ use super::observer::Tap;
 use super::resp::{Command, script_source};
 use super::route::Route;
 use super::scanner::Scanner;
-use super::tamper::{Deed, request};
+use super::tamper::{Treatment, request};
 use super::way::{Conditions, Way};
 
 /// For how long a connection whose reply was lost is silent before it is reset.
@@ -120,13 +120,14 @@ async fn read_requests(client: &TcpStream, way: &Way, inlet: &Inlet, is_opaque: 
             }
             let (mark, observed) = match scanner.words() {
                 words @ [name, arguments @ ..] if scanned.ends && scanner.is_command() => {
-                    let deed = way.tampering().behaviour.map_or(Deed::Pass, |choose| choose(&request(words)));
+                    let treatment =
+                        way.tampering().behaviour.map_or(Treatment::Pass, |choose| choose(&request(words)));
                     let command = tap.is_active().then(|| Arc::new(Command::new(name, arguments)));
                     let observed = command.map(|command| {
                         let source = script_source(&command.name, arguments);
                         tap.received(command, None, source)
                     });
-                    (Mark::EndsCommand(name.to_ascii_uppercase(), deed), observed)
+                    (Mark::EndsCommand(name.to_ascii_uppercase(), treatment), observed)
                 }
                 _ => (Mark::Nothing, None),
             };
@@ -179,9 +180,9 @@ async fn pass_requests(
                         leg.insert(begun)
                     }
                 };
-                if let Mark::EndsCommand(word, deed) = mark {
+                if let Mark::EndsCommand(word, treatment) = mark {
                     let command = observed.as_ref().map(|observed| observed.command());
-                    leg.expect_reply_to(Pending { word, deed, command }).await;
+                    leg.expect_reply_to(Pending { word, treatment, command }).await;
                 }
                 if let Some(observed) = observed {
                     observed.forwarded();

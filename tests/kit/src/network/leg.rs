@@ -17,7 +17,7 @@ use super::observer::Tap;
 use super::resp::Command;
 use super::route::{Route, Translator};
 use super::scanner::Scanner;
-use super::tamper::{Deed, Rewrite, rewrite_lines};
+use super::tamper::{Rewrite, Treatment, rewrite_lines};
 use super::way::Way;
 
 /// How much is read at a time.
@@ -43,7 +43,7 @@ pub(super) struct Leg {
 pub(super) struct Pending {
     /// The name of the command, in upper case.
     pub(super) word: String,
-    pub(super) deed: Deed,
+    pub(super) treatment: Treatment,
     /// The excerpt, if observers have seen the command.
     pub(super) command: Option<Arc<Command>>,
 }
@@ -139,7 +139,7 @@ async fn read_replies(
     let mut scanner = Scanner::for_replies(way.protocol());
     let mut reader = Reader::new(&server, way.tampering().reply_lines);
     let mut is_reply = false;
-    let mut deed = Deed::Pass;
+    let mut treatment = Treatment::Pass;
     let mut command = None;
     // A reply that is to be falsified is held back until it is complete.
     let mut withheld = Vec::new();
@@ -163,14 +163,14 @@ async fn read_replies(
                     mark = Mark::BeginsReply(None);
                 } else if is_reply && let Some(asked) = asked {
                     mark = Mark::BeginsReply(Some(asked.word));
-                    (deed, command) = (asked.deed, asked.command);
+                    (treatment, command) = (asked.treatment, asked.command);
                 }
             }
             let answered = command.take_if(|_| scanned.ends).filter(|_| !scanner.is_opaque());
             if begins.is_some() && !repeated.is_empty() {
                 inlet.put(mem::take(&mut repeated), Some(way.count()), Mark::Nothing, None).await;
             }
-            if deed == Deed::Pass {
+            if treatment == Treatment::Pass {
                 let observed = answered.map(|command| {
                     let reply = scanner.reply(&command);
                     tap.received(command, Some(reply), None)
@@ -180,10 +180,10 @@ async fn read_replies(
                 withheld.extend_from_slice(part);
             }
             let overtaken = if scanned.ends { mem::take(&mut swapped) } else { Vec::new() };
-            if scanned.ends && deed != Deed::Pass {
-                match deed {
-                    Deed::Repeat => repeated.clone_from(&withheld),
-                    Deed::Swap => swapped.clone_from(&withheld),
+            if scanned.ends && treatment != Treatment::Pass {
+                match treatment {
+                    Treatment::Repeat => repeated.clone_from(&withheld),
+                    Treatment::Swap => swapped.clone_from(&withheld),
                     _ => {}
                 }
                 let drained = async {
@@ -192,8 +192,8 @@ async fn read_replies(
                         unanswered.fewer.notify_one();
                     }
                 };
-                let deed = mem::replace(&mut deed, Deed::Pass);
-                if deed.apply(&mem::take(&mut withheld), &way, &inlet, drained).await.is_break() {
+                let treatment = mem::replace(&mut treatment, Treatment::Pass);
+                if treatment.apply(&mem::take(&mut withheld), &way, &inlet, drained).await.is_break() {
                     return inlet.end();
                 }
             }

@@ -13,7 +13,7 @@ use super::way::Way;
 /// The treatment of the reply to a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum Deed {
+pub enum Treatment {
     Pass,
     Replace(Vec<u8>),
     /// Omits the reply, and keeps the connection open.
@@ -51,7 +51,7 @@ pub(super) fn request(words: &[String]) -> Vec<String> {
     words
 }
 
-type Behaviour = Arc<dyn Fn(&Request) -> Deed + Send + Sync>;
+type Behaviour = Arc<dyn Fn(&Request) -> Treatment + Send + Sync>;
 
 #[derive(Clone, Default)]
 pub(super) struct Tampering {
@@ -66,7 +66,7 @@ impl fmt::Debug for Tampering {
     }
 }
 
-impl Deed {
+impl Treatment {
     /// Sends the client a falsified `reply`, and breaks if the connection is to end.
     /// `drained` discards the server's output until the server closes the connection.
     pub(super) async fn apply(

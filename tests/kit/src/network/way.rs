@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use super::held::Counted;
 use super::scanner::Protocol;
-use super::tamper::{Deed, Request, Rewrite, Tampering};
+use super::tamper::{Request, Rewrite, Tampering, Treatment};
 use super::wire::Wire;
 
 /// The direction of traffic.
@@ -177,7 +177,7 @@ impl Way {
     }
 
     /// Chooses the fate of the reply to each later RESP command.
-    pub fn falsify(&self, behaviour: impl Fn(&Request) -> Deed + Send + Sync + 'static) {
+    pub fn falsify(&self, behaviour: impl Fn(&Request) -> Treatment + Send + Sync + 'static) {
         lock(&self.tampering).behaviour = Some(Arc::new(behaviour));
     }
 
@@ -196,7 +196,7 @@ impl Way {
         self.traffic.load(Ordering::SeqCst)
     }
 
-    /// The bytes of [`Deed::Endless`] that were sent so far.
+    /// The bytes of [`Treatment::Endless`] that were sent so far.
     pub fn flooded(&self) -> usize {
         self.flooded.load(Ordering::SeqCst)
     }

@@ -158,7 +158,7 @@ impl Scene {
             && self.health.network_was(process.client, node, Link::Good, since)
             && self.has_right_clock(node)
             && !self.has_evicted(node, since)
-            && (self.setting.chores.is_empty()
+            && (self.setting.procedures.is_empty()
                 || (self.has_steady_list(id, since)
                     && self.serves(node, &process.list)
                     && self.members_of(id).contains(&node)))

@@ -35,7 +35,7 @@ use super::world::World;
 
 /// The actions of operators that a seed switches on or off.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Chore {
+pub(crate) enum Procedure {
     /// Nodes are added and removed. Commands are interrupted, and not every client is restarted.
     ChangeSet,
     /// A second operator has a different, stale or repeated plan.

@@ -143,7 +143,7 @@ fn quiet(dice: &Dice<'_>, nodes: usize, longest_ttl: Duration, clients: Vec<Prof
     Setting {
         nodes,
         spare: 0,
-        chores: Vec::new(),
+        procedures: Vec::new(),
         wrong_clocks: Vec::new(),
         other_fleet_lag: Duration::ZERO,
         names: 2,

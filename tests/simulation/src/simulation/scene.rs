@@ -26,7 +26,7 @@ pub(crate) use load::Load;
 use super::call::Call;
 use super::event::Event;
 use super::health::Health;
-use super::operators::{Chore, Step};
+use super::operators::{Procedure, Step};
 use super::sets::{Resolver, Sets};
 use super::setting::Setting;
 
@@ -182,7 +182,7 @@ impl Scene {
                 self.promises[*node].remove(name);
             }
             Event::Marked { node, was_admitted, is_admitted, mark, config } => {
-                if matches!(mark, Mark::Init { .. }) && self.setting.has_chore(Chore::InitCommand) {
+                if matches!(mark, Mark::Init { .. }) && self.setting.has_procedure(Procedure::InitCommand) {
                     self.on_init(*node);
                 }
                 // Clients must learn of a final floor too. A repeated `init` must not disturb them.

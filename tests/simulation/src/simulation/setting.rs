@@ -4,7 +4,7 @@ use std::fmt;
 use std::ops::Range;
 use std::time::Duration;
 
-use super::operators::Chore;
+use super::operators::Procedure;
 use super::troubles::Trouble;
 use super::workload::{Feature, Operation, Traffic};
 
@@ -14,7 +14,7 @@ pub(crate) struct Setting {
     pub(crate) nodes: usize,
     /// The number of extra servers, which are in no client's list until the set changes.
     pub(crate) spare: usize,
-    pub(crate) chores: Vec<Chore>,
+    pub(crate) procedures: Vec<Procedure>,
     /// If not empty, only the clocks of these nodes are set: ahead for an even node, and back for an odd one.
     pub(crate) wrong_clocks: Vec<usize>,
     /// The time by which all clocks of the other fleet are behind.
@@ -66,19 +66,20 @@ impl Setting {
         self.troubles.iter().any(|(_, known)| *known == trouble)
     }
 
-    pub(crate) fn has_chore(&self, chore: Chore) -> bool {
-        self.chores.contains(&chore)
+    pub(crate) fn has_procedure(&self, procedure: Procedure) -> bool {
+        self.procedures.contains(&procedure)
     }
 
     /// The number of servers.
     pub(crate) fn servers(&self) -> usize {
-        let has_stand_in = self.has_chore(Chore::EditList) || self.has_chore(Chore::MoveAddress);
+        let has_stand_in =
+            self.has_procedure(Procedure::EditList) || self.has_procedure(Procedure::MoveAddress);
         self.stand_in() + usize::from(has_stand_in) + self.other_fleet().len()
     }
 
     /// The servers of a second fleet. A run that has them has no spare ones.
     pub(crate) fn other_fleet(&self) -> Range<usize> {
-        let exists = self.has_chore(Chore::MixList) || self.has_chore(Chore::BlueGreen);
+        let exists = self.has_procedure(Procedure::MixList) || self.has_procedure(Procedure::BlueGreen);
         self.nodes..self.nodes * if exists { 2 } else { 1 }
     }
 
@@ -97,9 +98,9 @@ impl Setting {
         let operations = self.operations.iter().map(|(_, operation)| format!("{operation:?}"));
         let features = self.features.iter().map(|feature| format!("{feature:?}"));
         let faults = self.troubles.iter().map(|(_, trouble)| format!("{trouble:?}"));
-        let chores = self.chores.iter().map(|chore| format!("{chore:?}"));
+        let procedures = self.procedures.iter().map(|procedure| format!("{procedure:?}"));
         let network = format!("{:?}Network", self.network);
-        operations.chain(features).chain(faults).chain(chores).chain([network]).collect()
+        operations.chain(features).chain(faults).chain(procedures).chain([network]).collect()
     }
 }
 

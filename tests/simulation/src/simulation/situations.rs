@@ -8,7 +8,7 @@ use redlock::{LockState, LostReason, NodeSetError};
 
 use super::call::{Action, Call, CallResult, Claim, Method};
 use super::event::{Event, Ran};
-use super::operators::{Chore, Step};
+use super::operators::{Procedure, Step};
 use super::scene::{Hold, Role, Scene};
 use super::sets::Change;
 
@@ -331,7 +331,7 @@ fn of_command(
             "another plan refused"
         }
         (Step::Open, Some(Ok(()))) if issued.is_some() => "a step repeated",
-        (Step::Finish, Some(Ok(()))) if scene.setting.has_chore(Chore::Gone) => {
+        (Step::Finish, Some(Ok(()))) if scene.setting.has_procedure(Procedure::Gone) => {
             "a change without a node that is gone"
         }
         (Step::Finish, Some(Ok(()))) => "a change finished",

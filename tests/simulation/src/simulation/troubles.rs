@@ -6,7 +6,7 @@ use redlock::Instant;
 
 use super::event::Event;
 use super::network::Cut;
-use super::operators::Chore;
+use super::operators::Procedure;
 use super::sets::{Change, List};
 use super::world::World;
 
@@ -182,7 +182,7 @@ impl World {
             let (members, count) = (self.resolver.nodes_of(&list), list.addresses.len());
             let others = || members.iter().copied().filter(|&other| other != node);
             let is_gone =
-                |other| self.setting.has_chore(Chore::Gone) && self.setting.dead_node == Some(other);
+                |other| self.setting.has_procedure(Procedure::Gone) && self.setting.dead_node == Some(other);
             let remembers = |&other: &usize| {
                 self.nodes[other].is_admitted()
                     && !scene.has_returned(other)

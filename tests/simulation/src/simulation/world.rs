@@ -16,7 +16,7 @@ use super::eager::EagerEnv;
 use super::event::Event;
 use super::health::RECOVERY;
 use super::ledger::Ledger;
-use super::operators::{Chore, Console};
+use super::operators::{Console, Procedure};
 use super::plans::{self, Dice};
 use super::scene::{Scene, time_of};
 use super::sets::Resolver;
@@ -245,7 +245,7 @@ impl World {
         }
         self.clients.iter().for_each(|client| client.env.resume());
         self.console.hide(None);
-        if let Some(gone) = self.setting.dead_node.filter(|_| self.setting.has_chore(Chore::Gone)) {
+        if let Some(gone) = self.setting.dead_node.filter(|_| self.setting.has_procedure(Procedure::Gone)) {
             // A node that is permanently gone never returns with its data.
             self.flush(gone);
         }

@@ -16,7 +16,7 @@ use redlock::node::{
 };
 use redlock::testing::servers::RedisServer;
 use redlock_testkit::asking::{RETENTION, acquisition, extension, from_now, name, owner, raising};
-use redlock_testkit::hostile::{Deed, HostileServer};
+use redlock_testkit::hostile::{HostileServer, Treatment};
 use redlock_testkit::support::{eventually, redis_config};
 
 use crate::hostile::catalogue::{lies, silences};
@@ -81,7 +81,7 @@ fn malformed_replies_never_grant_hang_or_leak() {
     for (index, lie) in lies().into_iter().enumerate() {
         for (what, run) in OPERATIONS.into_iter().skip(index % 3).step_by(3) {
             let node = connected(&server, &env);
-            server.on("EVALSHA", Deed::Replace(lie.clone()));
+            server.on("EVALSHA", Treatment::Replace(lie.clone()));
             let came = ends(&env, what, run(node));
             let start = String::from_utf8_lossy(&lie[..lie.len().min(60)]).into_owned();
             assert_ne!(came, Came::Granted, "{what}: {start:?}");
@@ -90,7 +90,7 @@ fn malformed_replies_never_grant_hang_or_leak() {
     }
     eventually("no connection is left", || server.connections() == 0);
     let node = connected(&server, &env);
-    server.on("EVALSHA", Deed::Replace(b"*2\r\n:9\r\n:9\r\n".to_vec()));
+    server.on("EVALSHA", Treatment::Replace(b"*2\r\n:9\r\n:9\r\n".to_vec()));
     assert_eq!(ends(&env, "acquiring", OPERATIONS[0].1(Arc::clone(&node))), Came::Failed);
     server.be_honest();
     assert_heals(&env, &node);
@@ -102,24 +102,23 @@ fn endless_reply_fails_and_the_client_reconnects() {
     // The cases run concurrently, because each waits for the node's timeout.
     let nodes: Vec<_> = silences()
         .into_iter()
-        .flat_map(|deed| [0, 2, 4].map(|operation| (deed.clone(), OPERATIONS[operation])))
-        .map(|(deed, operation)| {
+        .flat_map(|treatment| [0, 2, 4].map(|operation| (treatment.clone(), OPERATIONS[operation])))
+        .map(|(treatment, operation)| {
             let server = HostileServer::before(&real);
-            (connected(&server, &env), server, deed, operation)
+            (connected(&server, &env), server, treatment, operation)
         })
         .collect();
-    let running =
-        nodes.iter().map(|(node, server, deed, (_, run))| {
-            // The handshake's scripts have no keys. Silence there would last for the long connect timeout of the tests.
-            let deed = deed.clone();
-            server.behave(move |request| {
-                if request[0] == "EVALSHA" && request[2] != "0" { deed.clone() } else { Deed::Pass }
-            });
-            run(Arc::clone(node))
+    let running = nodes.iter().map(|(node, server, treatment, (_, run))| {
+        // The handshake's scripts have no keys. Silence there would last for the long connect timeout of the tests.
+        let treatment = treatment.clone();
+        server.behave(move |request| {
+            if request[0] == "EVALSHA" && request[2] != "0" { treatment.clone() } else { Treatment::Pass }
         });
+        run(Arc::clone(node))
+    });
     let came = ends(&env, "operations without answers", join_all(running));
-    for ((_, _, deed, (what, _)), came) in nodes.iter().zip(came) {
-        assert_eq!(came, Came::Failed, "{what} {deed:?}");
+    for ((_, _, treatment, (what, _)), came) in nodes.iter().zip(came) {
+        assert_eq!(came, Came::Failed, "{what} {treatment:?}");
     }
     for (node, server, ..) in nodes {
         server.be_honest();
@@ -140,7 +139,7 @@ fn truncated_reply_fails_the_request() {
     for (what, run) in OPERATIONS.into_iter().take(6) {
         for count in 0.. {
             let node = connected(&server, &env);
-            server.on("EVALSHA", Deed::CutAfter(count));
+            server.on("EVALSHA", Treatment::CutAfter(count));
             if ends(&env, what, run(node)) != Came::Failed {
                 // The whole reply has arrived.
                 assert!(count >= 16, "{what} took {count} bytes for an answer");
@@ -159,10 +158,10 @@ fn unsolicited_replies_never_grant() {
     let server = HostileServer::before(&real);
     for lie in lies() {
         // An extra reply matches either no request or the next one.
-        for deed in [Deed::Append(lie.clone()), Deed::Precede(lie.clone())] {
+        for treatment in [Treatment::Append(lie.clone()), Treatment::Precede(lie.clone())] {
             let node = connected(&server, &env);
             real.command(&["SET", "redlock:a", "theirs", "PX", "60000"]).unwrap();
-            server.on("EVALSHA", deed);
+            server.on("EVALSHA", treatment);
             for _ in 0..3 {
                 assert_ne!(ends(&env, "acquiring", OPERATIONS[0].1(Arc::clone(&node))), Came::Granted);
             }
@@ -259,7 +258,7 @@ fn random_reply_grants_only_if_it_is_a_valid_grant() {
     let run = TestRunner::new(cases(150)).run(&(operation, answer), |((what, run), answer)| {
         let node = connected(&server, &env);
         // Closing the connection ends the wait for the rest of an incomplete frame.
-        server.on("EVALSHA", Deed::ReplaceAndClose(answer.clone()));
+        server.on("EVALSHA", Treatment::ReplaceAndClose(answer.clone()));
         let came = ends(&env, what, run(node));
         prop_assert!(came != Came::Granted || is_grant(&answer), "{} was granted", what);
         assert_no_panic();

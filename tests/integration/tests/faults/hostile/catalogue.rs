@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use redlock_testkit::hostile::Deed;
+use redlock_testkit::hostile::Treatment;
 
 /// Replies that are invalid for every request of ours. Two spaces separate them, and `¶` ends a line.
 const LIES: &[&str] = &[
@@ -44,10 +44,10 @@ pub(crate) fn lies() -> Vec<Vec<u8>> {
 }
 
 /// A true reply that a client may accept or give up on, depending on when it gets the CPU.
-pub(crate) const LATE: Deed = Deed::Late(Duration::from_secs(2));
+pub(crate) const LATE: Treatment = Treatment::Late(Duration::from_secs(2));
 
 /// Replies that never complete.
-pub(crate) fn silences() -> Vec<Deed> {
+pub(crate) fn silences() -> Vec<Treatment> {
     let unfinished = [
         "$1000000000000\r\n",
         "$9223372036854775807\r\n",
@@ -56,11 +56,11 @@ pub(crate) fn silences() -> Vec<Deed> {
         "+",
         "*2\r\n:0\r\n:17",
     ];
-    let unfinished = unfinished.map(|head| Deed::Replace(head.as_bytes().to_vec()));
+    let unfinished = unfinished.map(|head| Treatment::Replace(head.as_bytes().to_vec()));
     let pause = Duration::from_millis(20);
     let endless = [("$1000000000\r\n", "x"), ("*1000000000\r\n", ":0\r\n"), ("+", "x")];
-    let endless = endless.map(|(head, again)| Deed::Endless(head.into(), again.into(), pause));
-    let silent = [Deed::SilentAfter(0), Deed::SilentAfter(7)];
+    let endless = endless.map(|(head, again)| Treatment::Endless(head.into(), again.into(), pause));
+    let silent = [Treatment::SilentAfter(0), Treatment::SilentAfter(7)];
     unfinished.into_iter().chain(endless).chain(silent).collect()
 }
 

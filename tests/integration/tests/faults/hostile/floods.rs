@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use redlock::node::Node;
 use redlock::testing::servers::RedisServer;
-use redlock_testkit::hostile::{Deed, HostileServer};
+use redlock_testkit::hostile::{HostileServer, Treatment};
 use redlock_testkit::isolated;
 use redlock_testkit::support::eventually;
 
@@ -27,7 +27,7 @@ fn refuses_nesting(levels: usize) {
     ends(&env, "connecting", Arc::clone(&node).probe()).unwrap();
     for answer in [nested(levels), format!("{}:0\r\n", "*2\r\n:0\r\n".repeat(levels)).into_bytes()] {
         eventually("the node is connected", || ends(&env, "probing", Arc::clone(&node).probe()).is_ok());
-        server.on("EVALSHA", Deed::Replace(answer));
+        server.on("EVALSHA", Treatment::Replace(answer));
         assert!(ends(&env, "acquiring", acquire(Arc::clone(&node), "a")).is_err());
         server.be_honest();
         assert_heals(&env, &node);
@@ -58,7 +58,8 @@ fn ends_floods(idle: bool) {
         let truth = if idle { "*4\r\n:2\r\n:1700000000000000\r\n:-2\r\n:0\r\n" } else { "" };
         let head = format!("{truth}{head}");
         let chunk = again.repeat(100_000 / again.len());
-        server.on("EVALSHA", Deed::Endless(head.clone().into(), chunk.into(), Duration::from_millis(10)));
+        server
+            .on("EVALSHA", Treatment::Endless(head.clone().into(), chunk.into(), Duration::from_millis(10)));
         let asked = Arc::clone(&node).inspect(name("a"));
         let _ = ends(&env, "inspecting", asked);
         server.be_honest();

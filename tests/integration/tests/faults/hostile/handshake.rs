@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use redlock::node::Node;
 use redlock::testing::servers::RedisServer;
-use redlock_testkit::hostile::{Deed, HostileServer};
+use redlock_testkit::hostile::{HostileServer, Treatment};
 use redlock_testkit::support::eventually;
 
 use crate::hostile::catalogue::{LATE, lies, silences};
@@ -39,7 +39,7 @@ fn bad_handshake_is_reported_and_the_client_recovers() {
         // The cases run concurrently, because an unrecognised reply costs a whole timeout.
         let starting = |lie| {
             let server = HostileServer::before(&real);
-            server.on(command, Deed::Replace(lie));
+            server.on(command, Treatment::Replace(lie));
             (start_within(TIMEOUT, &server, &env), server)
         };
         for (node, _server) in lies().into_iter().map(starting).collect::<Vec<_>>() {
@@ -49,7 +49,7 @@ fn bad_handshake_is_reported_and_the_client_recovers() {
             }
         }
         let server = HostileServer::before(&real);
-        server.on(command, Deed::Replace(b"+x\r\n".to_vec()));
+        server.on(command, Treatment::Replace(b"+x\r\n".to_vec()));
         let node = start(&server, &env);
         let _ = ends(&env, command, Arc::clone(&node).probe());
         server.be_honest();
@@ -63,14 +63,14 @@ fn bad_handshake_is_reported_and_the_client_recovers() {
 #[test]
 fn closed_or_silent_handshake_is_abandoned() {
     let (real, env) = (RedisServer::start().unwrap(), environment());
-    let mut deeds = silences();
-    deeds.extend((0..60).step_by(3).map(Deed::CutAfter).chain([LATE]));
+    let mut treatments = silences();
+    treatments.extend((0..60).step_by(3).map(Treatment::CutAfter).chain([LATE]));
     let (nodes, servers): (Vec<_>, Vec<_>) = COMMANDS
         .into_iter()
-        .flat_map(|command| deeds.iter().map(move |deed| (command, deed.clone())))
-        .map(|(command, deed)| {
+        .flat_map(|command| treatments.iter().map(move |treatment| (command, treatment.clone())))
+        .map(|(command, treatment)| {
             let server = HostileServer::before(&real);
-            server.on(command, deed);
+            server.on(command, treatment);
             (start_within(TIMEOUT, &server, &env), server)
         })
         .collect();
@@ -93,7 +93,7 @@ fn malformed_preflight_replies_become_findings() {
             let node = start(&server, &env);
             ends(&env, "connecting", Arc::clone(&node).probe()).unwrap();
             ends(&env, "discarding the handshake's readings", Arc::clone(&node).probe()).unwrap();
-            server.on(command, Deed::Replace(lie));
+            server.on(command, Treatment::Replace(lie));
             let _ = ends(&env, command, Arc::clone(&node).examine());
         }
         assert_no_panic();

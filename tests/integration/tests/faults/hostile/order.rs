@@ -13,7 +13,7 @@ use redlock::backend::redis::{RedisClusterNode, RedisConfig, RedisNode};
 use redlock::node::{Effect, Node, NodeError, NodeErrorKind, OwnerId, PeriodRequest, ReleaseRequest, Reply};
 use redlock::testing::servers::{RedisCluster, RedisSentinels, RedisServer};
 use redlock_testkit::asking::{acquisition, extension, is_granted, name, owner};
-use redlock_testkit::hostile::{Deed, HostileServer, Request, is};
+use redlock_testkit::hostile::{HostileServer, Request, Treatment, is};
 use redlock_testkit::network::{Network, SentinelGroup, Way};
 use redlock_testkit::on_every_redis;
 use redlock_testkit::redis_kind::RedisKind;
@@ -24,7 +24,7 @@ use crate::hostile::{cases, ends, environment};
 /// The names `held-0` and so on are held by the owner with their number, and have a period record of that version.
 const HELD: u8 = 4;
 const RIVAL: u8 = 99;
-const FAULTS: [Deed; 3] = [Deed::Lose, Deed::Repeat, Deed::Swap];
+const FAULTS: [Treatment; 3] = [Treatment::Lose, Treatment::Repeat, Treatment::Swap];
 
 fn fill(server: &RedisServer) {
     for number in 0..HELD {
@@ -64,20 +64,21 @@ fn ask(node: &Arc<dyn Node>, kind: u8, number: u8) -> BoxFuture<'static, Result<
 fn try_streams(
     count: u32,
     way: &Way,
-    usual: impl Fn(&Request) -> Deed + Copy + Send + Sync + 'static,
+    usual: impl Fn(&Request) -> Treatment + Copy + Send + Sync + 'static,
     start: impl Fn() -> Arc<dyn Node>,
 ) -> Result<(), String> {
     let (env, failures) = (environment(), Mutex::new(Vec::new()));
-    let deed = prop_oneof![3 => Just(Deed::Pass), 1 => prop::sample::select(FAULTS.to_vec())];
-    let streams = (vec((0..8_u8, 0..HELD), 2..16), vec(deed, 1..12));
-    let run =
-        TestRunner::new(Config { max_shrink_iters: 0, ..cases(count) }).run(&streams, |(asked, deeds)| {
+    let treatment = prop_oneof![3 => Just(Treatment::Pass), 1 => prop::sample::select(FAULTS.to_vec())];
+    let streams = (vec((0..8_u8, 0..HELD), 2..16), vec(treatment, 1..12));
+    let run = TestRunner::new(Config { max_shrink_iters: 0, ..cases(count) }).run(
+        &streams,
+        |(asked, treatments)| {
             way.falsify(usual);
             let node = start();
             eventually("it is connected", || ends(&env, "asking", ask(&node, 5, 0)).is_ok());
-            let deeds = Mutex::new(deeds.into_iter());
+            let treatments = Mutex::new(treatments.into_iter());
             way.falsify(move |request| match is(request, "EVALSHA") || is(request, "GET") {
-                true => deeds.lock().unwrap().next().unwrap_or(Deed::Pass),
+                true => treatments.lock().unwrap().next().unwrap_or(Treatment::Pass),
                 false => usual(request),
             });
             for result in
@@ -89,7 +90,8 @@ fn try_streams(
                 }
             }
             Ok(())
-        });
+        },
+    );
     run.map_err(|error| error.to_string())?;
     let failures = failures.into_inner().unwrap();
     assert!(
@@ -111,7 +113,7 @@ fn on_one_server(count: u32, server: &RedisServer, protections: Protections) -> 
     try_streams(
         count,
         way,
-        |_| Deed::Pass,
+        |_| Treatment::Pass,
         || RedisNode::start(config.clone(), Arc::clone(&env), protections).unwrap(),
     )
 }
@@ -136,10 +138,10 @@ fn cluster_gives_no_request_the_result_of_another() {
     let (way, env) = (network.way(0, 0), environment());
     let port: u16 = way.reached_at().rsplit(':').next().unwrap().parse().unwrap();
     let slots = move |request: &Request| match is(request, "CLUSTER SLOTS") {
-        true => {
-            Deed::Replace(format!("*1\r\n*3\r\n:0\r\n:16383\r\n*2\r\n$9\r\n127.0.0.1\r\n:{port}\r\n").into())
-        }
-        false => Deed::Pass,
+        true => Treatment::Replace(
+            format!("*1\r\n*3\r\n:0\r\n:16383\r\n*2\r\n$9\r\n127.0.0.1\r\n:{port}\r\n").into(),
+        ),
+        false => Treatment::Pass,
     };
     let config = RedisConfig::cluster([way.reached_at()]).unwrap().connect_timeout(CONNECT_TIMEOUT);
     let start = || RedisClusterNode::start(config.clone(), Arc::clone(&env), Protections::default()).unwrap();
@@ -156,7 +158,7 @@ fn sentinel_gives_no_request_the_result_of_another() {
     let (config, env) = (config.connect_timeout(CONNECT_TIMEOUT), environment());
     let start = || RedisNode::start(config.clone(), Arc::clone(&env), Protections::default()).unwrap();
     fill(sentinels.server(0));
-    try_streams(10, network.way(0, 0), |_| Deed::Pass, || start()).unwrap();
+    try_streams(10, network.way(0, 0), |_| Treatment::Pass, || start()).unwrap();
 }
 
 #[test]
@@ -169,8 +171,9 @@ fn fault_in_a_handshake_costs_one_attempt() {
     // The replies to the login, and to the first commands with their echoes.
     for (position, fault) in (0..7).flat_map(|position| FAULTS.map(|fault| (position, fault))) {
         let (asked, what) = (AtomicUsize::new(0), format!("{fault:?} at {position}"));
-        server
-            .behave(move |_| if asked.fetch_add(1, SeqCst) == position { fault.clone() } else { Deed::Pass });
+        server.behave(
+            move |_| if asked.fetch_add(1, SeqCst) == position { fault.clone() } else { Treatment::Pass },
+        );
         let node = start();
         let error = ends(&env, &what, Arc::clone(&node).probe()).err();
         assert!(error.as_ref().is_none_or(|error| error.kind.is_transient()), "{what}: {error:?}");
@@ -188,7 +191,9 @@ fn error_of_the_next_request_hides_no_grant() {
         RedisNode::start(redis_config(&server.url()), Arc::clone(&env), Protections::default()).unwrap();
     ends(&env, "connecting", Arc::clone(&node).probe()).unwrap();
     real.command(&["RPUSH", "#redlock:aux:period:{redlock:list}", "a"]).unwrap();
-    server.behave(|request| if request.contains(&"redlock:a".to_owned()) { Deed::Lose } else { Deed::Pass });
+    server.behave(
+        |request| if request.contains(&"redlock:a".to_owned()) { Treatment::Lose } else { Treatment::Pass },
+    );
     let granted = Arc::clone(&node).acquire(acquisition("a", 1, 60_000));
     let refused = Arc::clone(&node).period(PeriodRequest::read(name("list")));
     let (vote, _) = ends(&env, "asking", futures::future::join(granted, refused));
@@ -211,7 +216,7 @@ fn watch_gets_no_reply_about_another_key() {
         let what = format!("{fault:?}");
         server.behave(move |request| match request.contains(&"redlock:free".to_owned()) {
             true => fault.clone(),
-            false => Deed::Pass,
+            false => Treatment::Pass,
         });
         let watches = ["free", "held-0"].map(|lock| Arc::clone(&node).watch(name(lock)));
         let error = ends(&env, &what, join_all(watches)).pop().unwrap().map(drop).expect_err(&what);

@@ -6,7 +6,7 @@ use futures::executor::block_on;
 use redlock::backend::redis::RedisConfig;
 use redlock::testing::servers::RedisFleet;
 use redlock::{AcquireError, Locks};
-use redlock_testkit::hostile::{Deed, HostileServer};
+use redlock_testkit::hostile::{HostileServer, Treatment};
 use redlock_testkit::support::{NODE_TIMEOUT, assert_no_key_is_left, eventually, patient};
 
 use crate::hostile::catalogue::{LATE, lies, silences};
@@ -36,9 +36,9 @@ impl Besieged {
         Self { fleet, hostile, locks }
     }
 
-    fn all(&self, deed: &Deed) {
+    fn all(&self, treatment: &Treatment) {
         for server in &self.hostile {
-            server.on("EVALSHA", deed.clone());
+            server.on("EVALSHA", treatment.clone());
         }
     }
 
@@ -56,23 +56,25 @@ impl Besieged {
     }
 }
 
-fn deeds() -> Vec<Deed> {
-    let cuts = [0, 3, 10, 18].map(Deed::CutAfter);
-    lies().into_iter().map(Deed::Replace).chain(silences()).chain(cuts).collect()
+fn treatments() -> Vec<Treatment> {
+    let cuts = [0, 3, 10, 18].map(Treatment::CutAfter);
+    lies().into_iter().map(Treatment::Replace).chain(silences()).chain(cuts).collect()
 }
 
 #[test]
 fn hostile_minority_blocks_no_lock() {
     let besieged = Besieged::start(2, NODE_TIMEOUT);
     let env = environment();
-    for deed in deeds().into_iter().chain([LATE]) {
-        besieged.all(&deed);
+    for treatment in treatments().into_iter().chain([LATE]) {
+        besieged.all(&treatment);
         let lock = besieged.locks.lock("a").wait_at_most(Duration::from_secs(20));
         let guard = ends(&env, "acquiring", lock.acquire());
-        let guard = guard.unwrap_or_else(|error| panic!("{}: {error}", brief(&deed)));
+        let guard = guard.unwrap_or_else(|error| panic!("{}: {error}", brief(&treatment)));
         assert!(guard.is_valid());
-        ends(&env, "extending", guard.extend()).unwrap_or_else(|error| panic!("{}: {error}", brief(&deed)));
-        ends(&env, "releasing", guard.release()).unwrap_or_else(|error| panic!("{}: {error}", brief(&deed)));
+        ends(&env, "extending", guard.extend())
+            .unwrap_or_else(|error| panic!("{}: {error}", brief(&treatment)));
+        ends(&env, "releasing", guard.release())
+            .unwrap_or_else(|error| panic!("{}: {error}", brief(&treatment)));
     }
     besieged.end();
 }
@@ -82,16 +84,16 @@ fn hostile_minority_blocks_no_lock() {
 fn malformed_replies_of_a_majority_grant_nothing() {
     let besieged = Besieged::start(3, Duration::from_millis(200));
     let env = environment();
-    for deed in deeds() {
-        besieged.all(&deed);
+    for treatment in treatments() {
+        besieged.all(&treatment);
         let lock = besieged.locks.lock("a").wait_at_most(Duration::from_millis(60));
         let result = ends(&env, "acquiring", lock.acquire());
         let refused = matches!(&result, Err(AcquireError::Busy { .. } | AcquireError::Unavailable { .. }));
-        assert!(refused, "{}: {result:?}", brief(&deed));
+        assert!(refused, "{}: {result:?}", brief(&treatment));
     }
     besieged.end();
 }
 
-fn brief(deed: &Deed) -> String {
-    format!("{deed:?}").chars().take(200).collect()
+fn brief(treatment: &Treatment) -> String {
+    format!("{treatment:?}").chars().take(200).collect()
 }

@@ -9,7 +9,7 @@ use futures::executor::block_on;
 use futures::future::join_all;
 use redlock::node::Node;
 use redlock::testing::servers::RedisServer;
-use redlock_testkit::hostile::{Deed, HostileServer};
+use redlock_testkit::hostile::{HostileServer, Treatment};
 use redlock_testkit::support::{LIMIT, LONG, eventually, patient, redis_config};
 
 use crate::hostile::catalogue::{LATE, lies, silences};
@@ -20,9 +20,9 @@ use crate::hostile::{assert_no_panic, count_panics, ends, environment, name, sta
 fn waiter_acquires_despite_malformed_notifications() {
     count_panics();
     let (real, env) = (RedisServer::start().unwrap(), environment());
-    let replaced = lies().into_iter().step_by(2).map(Deed::Replace);
-    let appended = lies().into_iter().skip(1).step_by(2).map(Deed::Append);
-    let deeds: Vec<_> = replaced.chain(appended).chain(silences()).chain([LATE]).collect();
+    let replaced = lies().into_iter().step_by(2).map(Treatment::Replace);
+    let appended = lies().into_iter().skip(1).step_by(2).map(Treatment::Append);
+    let treatments: Vec<_> = replaced.chain(appended).chain(silences()).chain([LATE]).collect();
     let server = HostileServer::before(&real);
     for command in ["PTTL", "CLIENT TRACKING", "HELLO"] {
         // Each command gets a new `Locks`, because failed wake-ups are retried only after a delay.
@@ -30,9 +30,9 @@ fn waiter_acquires_despite_malformed_notifications() {
             let config = redis_config(&url);
             block_on(patient().restart_guard(false).ttl(LONG).redis(config).build()).unwrap()
         });
-        for deed in &deeds {
+        for treatment in &treatments {
             let guard = ends(&env, "acquiring", holder.lock("a").acquire()).unwrap();
-            server.on(command, deed.clone());
+            server.on(command, treatment.clone());
             let waiting = locks.lock("a");
             let waiter = thread::spawn(move || block_on(waiting.wait_at_most(LIMIT).acquire()));
             // Give the waiter time to inspect the key. The test passes either way.
@@ -58,7 +58,7 @@ fn watch_ends_cleanly_after_malformed_replies() {
             let server = HostileServer::before(&real);
             let node = start(&server, &env);
             ends(&env, "connecting", Arc::clone(&node).probe()).unwrap();
-            server.on(command, Deed::Replace(lie));
+            server.on(command, Treatment::Replace(lie));
             (node, server)
         };
         let (nodes, servers): (Vec<_>, Vec<_>) = lies().into_iter().map(connect).collect();
@@ -74,7 +74,7 @@ fn watch_ends_cleanly_after_malformed_replies() {
 fn a_watch_ends_when_its_node_is_dropped() {
     let (real, env) = (RedisServer::start().unwrap(), environment());
     let server = HostileServer::before(&real);
-    server.on("CLIENT TRACKING", Deed::SilentAfter(0));
+    server.on("CLIENT TRACKING", Treatment::SilentAfter(0));
     let node = start(&server, &env);
     ends(&env, "connecting", Arc::clone(&node).probe()).unwrap();
     let mut watch = Arc::clone(&node).watch(name("a"));

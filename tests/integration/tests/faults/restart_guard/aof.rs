@@ -10,7 +10,7 @@ use redlock::backend::redis::RedisNode;
 use redlock::node::{Incarnation, Node as _, NodeErrorKind};
 use redlock::testing::real_env;
 use redlock::testing::servers::{RedisOptions, RedisServer};
-use redlock_testkit::hostile::{Deed, HostileServer, is};
+use redlock_testkit::hostile::{HostileServer, Treatment, is};
 use redlock_testkit::on_every_redis;
 use redlock_testkit::redis_kind::RedisKind;
 use redlock_testkit::rivals::builder_of;
@@ -144,9 +144,9 @@ fn redis_6_0_is_not_trusted() {
     proxy.behave(move |request| {
         let info =
             weak.upgrade().filter(|_| is(request, "INFO")).and_then(|server| server.command(&["INFO"]).ok());
-        info.map_or(Deed::Pass, |info| {
+        info.map_or(Treatment::Pass, |info| {
             let info = format!("redis_version:6.0.20\r\n{}", info.text().unwrap().replace("_version:", ":"));
-            Deed::Replace(format!("${}\r\n{info}\r\n", info.len()).into_bytes())
+            Treatment::Replace(format!("${}\r\n{info}\r\n", info.len()).into_bytes())
         })
     });
     let client = || builder_of(vec![proxy.url()], LONG).trust_aof(true);
@@ -181,7 +181,7 @@ fn lost_signing_script_is_loaded_only_after_reading_the_ids() {
         {
             let _ = sender.send(command);
         }
-        Deed::Pass
+        Treatment::Pass
     });
     server.command(&["SCRIPT", "FLUSH"]).unwrap();
     assert_eq!([(); 2].map(|()| requests.recv_timeout(LIMIT).unwrap()), ["INFO SERVER", "SCRIPT LOAD"]);

@@ -6,7 +6,7 @@ use futures::executor::block_on;
 use redlock::BuildError;
 use redlock::node::NodeErrorKind;
 use redlock::testing::servers::{RedisFleet, RedisServer, free_port};
-use redlock_testkit::hostile::{Deed, HostileServer};
+use redlock_testkit::hostile::{HostileServer, Treatment};
 use redlock_testkit::resolver::Resolver;
 use redlock_testkit::support::{eventually, patient};
 
@@ -91,7 +91,7 @@ fn a_server_that_is_too_old_is_refused_by_its_version() {
     let fleet = RedisFleet::start(2).unwrap();
     let (old, info) = (HostileServer::before(fleet.server(1)), "redis_version:5.0.14\r\nrole:master\r\n");
     let info = format!("{info}run_id:{}\r\n", "0a".repeat(20));
-    old.on("INFO SERVER", Deed::Replace(format!("${}\r\n{info}\r\n", info.len()).into_bytes()));
+    old.on("INFO SERVER", Treatment::Replace(format!("${}\r\n{info}\r\n", info.len()).into_bytes()));
     let error = refused(urls([&fleet.server(0).url(), &old.url()]));
     let BuildError::Misconfigured { nodes } = &error else { panic!("{error}") };
     assert_eq!((nodes.len(), nodes[0].kind), (1, NodeErrorKind::Unsupported), "{error}");

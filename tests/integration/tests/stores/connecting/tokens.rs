@@ -4,7 +4,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use redlock::{Credentials, LockName};
-use redlock_testkit::network::{Deed, Network};
+use redlock_testkit::network::{Network, Treatment};
 
 use super::*;
 
@@ -85,7 +85,7 @@ fn holder_outlasts_an_omitted_reply_to_its_login(redis: RedisKind) {
     let logins = AtomicUsize::new(0);
     network.way(0, 0).falsify(move |request| {
         let is_lost = request[0] == "AUTH" && matches!(logins.fetch_add(1, Ordering::SeqCst), 1 | 3);
-        if is_lost { Deed::Lose } else { Deed::Pass }
+        if is_lost { Treatment::Lose } else { Treatment::Pass }
     });
     eventually("the connection is closed", || !connections(&server, "locker").contains(&open[0]));
     assert_renews(&guard);

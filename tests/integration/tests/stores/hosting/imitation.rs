@@ -10,7 +10,7 @@ use redlock::node::Node;
 use redlock::testing::conformance::{self, Report, Subject};
 use redlock::testing::real_env;
 use redlock::testing::servers::{RedisCluster, RedisServer, Reply};
-use redlock_testkit::hostile::{Deed, HostileServer, Request};
+use redlock_testkit::hostile::{HostileServer, Request, Treatment};
 use redlock_testkit::support::redis_config;
 
 /// How a service differs from Redis. Scripts must declare their keys on all of them.
@@ -109,7 +109,7 @@ impl Service {
         proxy.behave(move |request| {
             let reply =
                 weak.upgrade().and_then(|backing| self.reply(backing.server(), port, &hashes, request));
-            reply.map_or_else(|| hide_scripts(request), |reply| Deed::Replace(reply.into_bytes()))
+            reply.map_or_else(|| hide_scripts(request), |reply| Treatment::Replace(reply.into_bytes()))
         });
         Imitation { address: format!("127.0.0.1:{port}"), _proxy: proxy, backing }
     }
@@ -180,7 +180,11 @@ pub(super) fn connect(config: RedisConfig) -> Arc<RedisNode> {
 
 /// Passes every reply, except that the client never finds its scripts loaded. A proxy that edits scripts needs
 /// that, because the server gets the originals too.
-pub(crate) fn hide_scripts(request: &Request) -> Deed {
+pub(crate) fn hide_scripts(request: &Request) -> Treatment {
     let asks_for_receipt = request[0] == "EVALSHA" && request.len() == 3;
-    if asks_for_receipt { Deed::Replace(b"-NOSCRIPT No matching script\r\n".to_vec()) } else { Deed::Pass }
+    if asks_for_receipt {
+        Treatment::Replace(b"-NOSCRIPT No matching script\r\n".to_vec())
+    } else {
+        Treatment::Pass
+    }
 }

@@ -13,7 +13,7 @@ use redlock::node::{
     Ticket,
 };
 use redlock_testkit::asking::{RETENTION, Vote, acquisition, extension, from_now, raising};
-use redlock_testkit::hostile::{Deed, HostileServer, is};
+use redlock_testkit::hostile::{HostileServer, Treatment, is};
 use redlock_testkit::redis_kind::RedisKind;
 use redlock_testkit::{clock_shim, on_every_redis};
 
@@ -133,7 +133,7 @@ impl Fixture {
             if script.contains("may_grant") {
                 script = script.replacen(right, wrong, 1);
             }
-            Deed::Replace(format!("+{}\r\n", say(&server, &["SCRIPT", "LOAD", &script])).into_bytes())
+            Treatment::Replace(format!("+{}\r\n", say(&server, &["SCRIPT", "LOAD", &script])).into_bytes())
         });
         let (config, env) =
             (redis_config(&proxy.url()).restart_guard(state != Unguarded), real_env().unwrap());

@@ -4,7 +4,7 @@ use futures::FutureExt;
 use redlock::node::{Effect, NodeErrorKind};
 use redlock::testing::servers::free_port;
 use redlock_testkit::asking::acquisition;
-use redlock_testkit::hostile::{Deed, HostileServer};
+use redlock_testkit::hostile::{HostileServer, Treatment};
 use redlock_testkit::support::eventually;
 
 use super::*;
@@ -41,9 +41,9 @@ fn dead_connection_is_replaced_despite_a_long_ttl() {
     let server = RedisServer::start().unwrap();
     let way = HostileServer::before(&server);
     let node = connected(redis_config(&way.url()).connect_timeout(millis(2_000)));
-    way.behave(
-        |request| if request.contains(&"redlock:a".to_owned()) { Deed::SilentAfter(0) } else { Deed::Pass },
-    );
+    way.behave(|request| {
+        if request.contains(&"redlock:a".to_owned()) { Treatment::SilentAfter(0) } else { Treatment::Pass }
+    });
     let error = acquire(&node, "a", 1, 600_000).unwrap_err();
     // The TTL alone would allow for 10 s.
     assert!(error.detail.contains("no reply to any request") && !error.detail.contains("10s"), "{error}");
@@ -55,9 +55,9 @@ fn missing_script_is_loaded_despite_the_receipt() {
     let way = HostileServer::before(&server);
     way.behave(|request| {
         if request[0] == "EVALSHA" && request.len() == 3 {
-            Deed::Replace(b"$-1\r\n".to_vec())
+            Treatment::Replace(b"$-1\r\n".to_vec())
         } else {
-            Deed::Pass
+            Treatment::Pass
         }
     });
     let node = connected(redis_config(&way.url()));
@@ -70,7 +70,7 @@ fn a_server_that_loads_scripts_slowly_gets_more_time() {
     let server = RedisServer::start().unwrap();
     let way = HostileServer::before(&server);
     // All scripts together take longer than the timeout.
-    way.on("SCRIPT LOAD", Deed::Late(millis(50)));
+    way.on("SCRIPT LOAD", Treatment::Late(millis(50)));
     let node = start(redis_config(&way.url()).connect_timeout(millis(500)));
     let first = block_on(Arc::clone(&node).probe()).unwrap_err();
     assert!(first.to_string().contains("connectTimeout"), "{first}");

@@ -4,7 +4,7 @@ use redlock::FencingToken;
 use redlock::node::{Effect, MemoryStatus, NodeErrorKind, Raise};
 use redlock::preflight::FindingKind;
 use redlock_testkit::asking::{RETENTION, counter, extension, fenced};
-use redlock_testkit::hostile::{Deed, HostileServer};
+use redlock_testkit::hostile::{HostileServer, Treatment};
 use redlock_testkit::on_every_redis;
 use redlock_testkit::redis_kind::RedisKind;
 use redlock_testkit::support::eventually;
@@ -60,7 +60,7 @@ fn locks_are_renewed_and_released_over_a_new_connection(redis: RedisKind) {
 fn takes_no_scripts(server: &RedisServer, way: &HostileServer) {
     server.command(&["ACL", "SETUSER", "locker", "-script"]).unwrap();
     let refusal = "-OOM command not allowed when used memory > 'maxmemory'.\r\n";
-    way.on("SCRIPT LOAD", Deed::Replace(refusal.into()));
+    way.on("SCRIPT LOAD", Treatment::Replace(refusal.into()));
 }
 
 fn locks_are_renewed_and_released_without_script_load(redis: RedisKind) {

@@ -9,7 +9,7 @@ use redlock::node::{
 };
 use redlock::testing::servers::ClockStep;
 use redlock_testkit::asking::{RETENTION, Vote, acquisition};
-use redlock_testkit::hostile::{Deed, HostileServer};
+use redlock_testkit::hostile::{HostileServer, Treatment};
 use redlock_testkit::redis_kind::RedisKind;
 use redlock_testkit::support::eventually;
 use redlock_testkit::{clock_shim, on_every_redis};
@@ -247,7 +247,7 @@ fn signature_script_is_loaded_only_if_missing() {
     let counted = Arc::clone(&loads);
     proxy.behave(move |request| {
         counted.fetch_add(request.iter().filter(|word| word.contains("REPL_AOF")).count(), Ordering::SeqCst);
-        Deed::Pass
+        Treatment::Pass
     });
     for _ in 0..3 {
         let size = info(&server, "aof_current_size");

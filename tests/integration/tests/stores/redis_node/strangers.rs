@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 use std::thread;
 
 use redlock::node::{Effect, NodeErrorKind};
-use redlock_testkit::hostile::{Deed, HostileServer, is};
+use redlock_testkit::hostile::{HostileServer, Treatment, is};
 use redlock_testkit::support::eventually;
 
 use super::*;
@@ -25,8 +25,8 @@ fn assert_takeover_is_noticed(server: &RedisServer, read: u32) {
     let (way, asked) = (HostileServer::before(server), AtomicU32::new(0));
     let another = format!("redis_version:7.2.4\r\nrun_id:{}\r\n", "0b".repeat(20));
     way.behave(move |request| match is(request, "INFO SERVER") && asked.fetch_add(1, SeqCst) == read {
-        true => Deed::Replace(format!("${}\r\n{another}\r\n", another.len()).into_bytes()),
-        false => Deed::Pass,
+        true => Treatment::Replace(format!("${}\r\n{another}\r\n", another.len()).into_bytes()),
+        false => Treatment::Pass,
     });
     let node = start(redis_config(&way.url()));
     let error = block_on(Arc::clone(&node).probe()).unwrap_err();
@@ -50,7 +50,7 @@ fn malformed_reply_has_an_unknown_effect() {
         "-ERR something else\r\n",
         "garbage\r\n",
     ] {
-        way.on("EVALSHA", Deed::Replace(odd.into()));
+        way.on("EVALSHA", Treatment::Replace(odd.into()));
         let error = acquire(&node, "a", 1, 1_000).unwrap_err();
         assert_eq!(error.effect, Effect::Unknown, "{odd:?}: {error}");
         let kinds = [NodeErrorKind::Protocol, NodeErrorKind::Disconnected];
@@ -59,7 +59,7 @@ fn malformed_reply_has_an_unknown_effect() {
         eventually("the connection is replaced", || acquire(&node, "a", 1, 1_000).is_ok());
     }
     // A reply that is valid for one operation can be invalid for another: a release is never stale.
-    way.on("EVALSHA", Deed::Replace(b"*2\r\n:3\r\n:1700000000000000\r\n".to_vec()));
+    way.on("EVALSHA", Treatment::Replace(b"*2\r\n:3\r\n:1700000000000000\r\n".to_vec()));
     assert_eq!(release(&node, "a", 1).unwrap_err().kind, NodeErrorKind::Protocol);
 }
 

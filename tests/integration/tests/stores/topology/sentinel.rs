@@ -2,7 +2,7 @@
 
 use std::sync::Mutex;
 
-use redlock_testkit::hostile::{Deed, HostileServer};
+use redlock_testkit::hostile::{HostileServer, Treatment};
 
 use super::*;
 
@@ -126,7 +126,7 @@ fn repeated_query_logs_in_once() {
     proxy.behave(move |request| {
         seen.lock().unwrap().push(request[0].clone());
         // It knows no master, so the node keeps asking.
-        if request[0] == "SENTINEL" { Deed::Replace(b"*-1\r\n".into()) } else { Deed::Pass }
+        if request[0] == "SENTINEL" { Treatment::Replace(b"*-1\r\n".into()) } else { Treatment::Pass }
     });
     let address = proxy.url().rsplit(['@', '/']).next().unwrap().to_owned();
     let _node = start(RedisConfig::sentinel("master", [address]).unwrap().sentinel_password("pw"));

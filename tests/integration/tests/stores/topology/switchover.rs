@@ -2,7 +2,7 @@
 
 use std::time::Instant;
 
-use redlock_testkit::hostile::{Deed, HostileServer};
+use redlock_testkit::hostile::{HostileServer, Treatment};
 
 use super::*;
 
@@ -111,8 +111,8 @@ fn renewal_at_the_moment_of_promotion_fails() {
     let port = address(&proxy).rsplit(':').next().unwrap().to_owned();
     let named = format!("*2\r\n$9\r\n127.0.0.1\r\n${}\r\n{port}\r\n", port.len());
     sentinel.behave(move |request| match request[0] == "SENTINEL" {
-        true => Deed::Replace(named.clone().into()),
-        false => Deed::Pass,
+        true => Treatment::Replace(named.clone().into()),
+        false => Treatment::Pass,
     });
     let node = connected(RedisConfig::sentinel("mymaster", [address(&sentinel)]).unwrap());
     assert!(is_granted(&acquire(&node, "a", 1)));
@@ -123,7 +123,7 @@ fn renewal_at_the_moment_of_promotion_fails() {
         if request[0] == "WAIT" {
             promoted.promote().unwrap();
         }
-        Deed::Pass
+        Treatment::Pass
     });
     assert_failover(extend(&node, "a", 1, 2 * TTL), &replica);
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use redlock::node::Node;
 
-use super::Chore;
+use super::Procedure;
 use crate::simulation::event::Event;
 use crate::simulation::spy::Spy;
 use crate::simulation::world::World;
@@ -15,9 +15,10 @@ const MONITOR_PASS: Duration = Duration::from_millis(700);
 
 impl World {
     pub(super) async fn move_addresses(&self) {
-        let chores = [Chore::MoveAddress, Chore::Alias].into_iter();
-        let chores: Vec<_> = chores.filter(|&chore| self.setting.has_chore(chore)).collect();
-        while !chores.is_empty() {
+        let procedures = [Procedure::MoveAddress, Procedure::Alias].into_iter();
+        let procedures: Vec<_> =
+            procedures.filter(|&procedure| self.setting.has_procedure(procedure)).collect();
+        while !procedures.is_empty() {
             self.sim.sleep(MONITOR_PASS * 3 / 2 + self.millis(400)).await;
             let addresses = self.latest_list().addresses;
             let (address, other) = (self.dice().one_of(&addresses), self.dice().one_of(&addresses));
@@ -25,13 +26,13 @@ impl World {
             if !self.may_lose(home) {
                 continue;
             }
-            match self.dice().one_of(&chores) {
-                Chore::Alias if other != address => {
+            match self.dice().one_of(&procedures) {
+                Procedure::Alias if other != address => {
                     self.bind(address, self.resolver.resolve(other).node, false);
                     self.sim.sleep(self.millis(2_000)).await;
                     self.bind(address, home, false);
                 }
-                Chore::Alias => {}
+                Procedure::Alias => {}
                 _ => self.move_and_return(address, home).await,
             }
         }
@@ -50,7 +51,7 @@ impl World {
         // A return is safe only if every client has seen both servers. Otherwise the server must be flushed first.
         let is_seen =
             self.spies().iter().all(|spy| spy.address.index != address || self.saw(spy, [home, stand_in]));
-        let keeps_data = is_seen && !self.setting.has_chore(Chore::ChangeSet);
+        let keeps_data = is_seen && !self.setting.has_procedure(Procedure::ChangeSet);
         if !keeps_data {
             self.flush(home);
         }

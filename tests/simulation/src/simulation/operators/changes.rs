@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::join;
 use redlock::NodeSetError;
 
-use super::Chore;
+use super::Procedure;
 use super::command::{Limit, Step};
 use crate::simulation::sets::{Change, List};
 use crate::simulation::workload::Feature;
@@ -18,15 +18,15 @@ const PATIENCE: Duration = Duration::from_secs(20);
 
 impl World {
     pub(super) async fn change_sets(&self) {
-        if self.setting.has_chore(Chore::ChangeSet) && self.setting.has(Feature::OncePer) {
+        if self.setting.has_procedure(Procedure::ChangeSet) && self.setting.has(Feature::OncePer) {
             self.start_rare_job().await;
         }
-        while self.setting.has_chore(Chore::ChangeSet) {
+        while self.setting.has_procedure(Procedure::ChangeSet) {
             self.sim.sleep(self.millis(800)).await;
             let change = match self.unfinished_change() {
                 Some(change) => change,
                 None => {
-                    if self.setting.has_chore(Chore::Rival) && self.below(4) > 0 {
+                    if self.setting.has_procedure(Procedure::Rival) && self.below(4) > 0 {
                         // The rival leaves a plan on some nodes.
                         let limit = Limit::Writes(1 + self.below(2));
                         self.command(&self.draw_change(self.latest_list()), Step::Open, limit).await;
@@ -34,7 +34,7 @@ impl World {
                     let list = self.latest_list();
                     let open = self.open_change(self.draw_change(list.clone()));
                     let race = async {
-                        if self.setting.has_chore(Chore::Rival) && self.dice().coin() {
+                        if self.setting.has_procedure(Procedure::Rival) && self.dice().coin() {
                             self.interfere(self.draw_change(list), Step::Open).await;
                         }
                     };
@@ -56,7 +56,7 @@ impl World {
 
     /// The rival: repeats steps of any change so far, and begins others from any list so far.
     pub(super) async fn compete(&self) {
-        while self.setting.has_chore(Chore::Rival) {
+        while self.setting.has_procedure(Procedure::Rival) {
             self.sim.sleep(self.millis(1_500)).await;
             let (list, repeated) = {
                 let sets = &self.ledger.now().scene.sets;

@@ -13,7 +13,7 @@ use redlock::testing::faulty::{Fault, FaultyNode};
 use redlock::testing::virtual_env::ClientClock;
 use redlock::{Locks, LocksBuilder, NodeChange, NodeSetChange, NodeSetError};
 
-use super::Chore;
+use super::Procedure;
 use crate::simulation::address::Address;
 use crate::simulation::event::Event;
 use crate::simulation::sets::{Change, List, name_of};
@@ -164,7 +164,7 @@ impl World {
 
     /// The node that commands declare gone.
     fn gone_node(&self) -> Option<usize> {
-        self.setting.dead_node.filter(|_| self.setting.has_chore(Chore::Gone) && !self.is_calm())
+        self.setting.dead_node.filter(|_| self.setting.has_procedure(Procedure::Gone) && !self.is_calm())
     }
 
     fn unreachable_node(&self) -> Option<usize> {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::select;
 use redlock::node::{MemoryStatus, Node};
 
-use super::Chore;
+use super::Procedure;
 use crate::simulation::event::Event;
 use crate::simulation::network::Cut;
 use crate::simulation::sets::List;
@@ -19,7 +19,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 
 impl World {
     pub(super) async fn deploy(&self) {
-        while self.setting.has_chore(Chore::InitCommand) {
+        while self.setting.has_procedure(Procedure::InitCommand) {
             self.sim.sleep(self.millis(1_500)).await;
             let (first, count) = (self.any_node(), self.setting.nodes);
             let restarts = self.dice().one_of(&[0, 1, count / 2 + 1, count]);
@@ -27,7 +27,7 @@ impl World {
             self.sim.sleep(self.millis(self.dice().one_of(&[1, 1, 500]))).await;
             select(pin!(self.init()), self.sim.sleep(2 * self.setting.longest_ttl)).await;
         }
-        while self.setting.has_chore(Chore::WaitCommand) {
+        while self.setting.has_procedure(Procedure::WaitCommand) {
             self.sim.sleep(self.millis(800)).await;
             let (node, is_alone) = (self.any_node(), self.below(4) > 0);
             if !self.may_lose(node) || self.ledger.now().scene.has_stray() {

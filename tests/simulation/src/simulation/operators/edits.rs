@@ -1,13 +1,13 @@
 //! Lists that are edited by hand.
 
-use super::Chore;
+use super::Procedure;
 use crate::simulation::event::Event;
 use crate::simulation::world::World;
 
 impl World {
     /// Replaces, removes or adds an address in the list of one client, and later restores the list.
     pub(super) async fn edit_lists(&self) {
-        while self.setting.has_chore(Chore::EditList) {
+        while self.setting.has_procedure(Procedure::EditList) {
             self.sim.sleep(self.millis(1_000)).await;
             let (client, mut list) = (self.any_client(), self.latest_list());
             // Before a roster is stored, nothing tells the two lists apart.

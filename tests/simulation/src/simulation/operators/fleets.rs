@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::Chore;
+use super::Procedure;
 use crate::simulation::call::Action;
 use crate::simulation::event::Event;
 use crate::simulation::network::Cut;
@@ -15,12 +15,12 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl World {
     pub(super) async fn use_other_fleet(&self) {
-        if self.setting.has_chore(Chore::MixList) {
+        if self.setting.has_procedure(Procedure::MixList) {
             self.found_other_fleet().await;
             loop {
                 self.mix_list().await;
             }
-        } else if self.setting.has_chore(Chore::BlueGreen) {
+        } else if self.setting.has_procedure(Procedure::BlueGreen) {
             self.sim.sleep(self.millis(800)).await;
             self.found_other_fleet().await;
             self.sim.sleep(self.millis(self.dice().one_of(&[1, 1_000]))).await;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use redlock::node::NodeErrorKind;
 use redlock::{Obstacle, ObstacleKind};
 
-use super::Chore;
+use super::Procedure;
 use crate::simulation::call::Action;
 use crate::simulation::event::Event;
 use crate::simulation::health::RECOVERY;
@@ -55,7 +55,7 @@ impl World {
     /// Brings back every node of every client, and then completes the change that was left.
     pub(crate) async fn repair(self: &Arc<Self>) {
         self.repair_clients().await;
-        if self.setting.has_chore(Chore::Eviction) {
+        if self.setting.has_procedure(Procedure::Eviction) {
             // A running client refuses a server until it repeats its checks.
             self.sim.sleep(RECOVERY).await;
         }

@@ -5,20 +5,20 @@ use std::time::Duration;
 
 use redlock::node::{Mark, MarkRequest, Node};
 
-use super::Chore;
+use super::Procedure;
 use crate::simulation::event::Event;
 use crate::simulation::network::Cut;
 use crate::simulation::world::World;
 
 impl World {
     pub(super) async fn restart_with_eviction(&self) {
-        while self.setting.has_chore(Chore::Eviction) {
+        while self.setting.has_procedure(Procedure::Eviction) {
             self.sim.sleep(self.millis(800)).await;
             let node = self.any_member();
             if !self.may_lose(node) {
                 continue;
             }
-            if self.setting.has_chore(Chore::Aof) {
+            if self.setting.has_procedure(Procedure::Aof) {
                 self.replay_aof(node, self.nodes[node].signed_at(), 0);
             } else {
                 self.restart_empty(node);
@@ -47,7 +47,7 @@ impl World {
     }
 
     pub(super) async fn restart_with_aof(&self) {
-        while self.setting.has_chore(Chore::Aof) {
+        while self.setting.has_procedure(Procedure::Aof) {
             self.sim.sleep(self.millis(800)).await;
             let node = self.any_member();
             match self.below(6) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::mixed::{complete, forget_minorities_only};
 use super::operators::running_fleet;
 use super::{Dice, Plan, troubles};
-use crate::simulation::operators::Chore;
+use crate::simulation::operators::Procedure;
 use crate::simulation::setting::Setting;
 use crate::simulation::troubles::Trouble;
 use crate::simulation::workload::{Feature, Operation};
@@ -13,11 +13,12 @@ use crate::simulation::workload::{Feature, Operation};
 pub(super) const PLAN: Plan = Plan { name: "identity", setting, course: troubles };
 
 pub(super) fn setting(dice: &Dice<'_>) -> Setting {
-    use Chore::{Aof, BlueGreen, Eviction, InitCommand, MixList, WaitCommand};
+    use Procedure::{Aof, BlueGreen, Eviction, InitCommand, MixList, WaitCommand};
     let main = dice.one_of(&[MixList, MixList, BlueGreen, InitCommand, WaitCommand, Eviction, Aof]);
-    let mut setting = Setting { chores: vec![main], steps: dice.one_of(&[24, 40]), ..running_fleet(dice) };
-    let restarts = [Eviction, Aof].into_iter().filter(|&chore| main != chore && main != MixList);
-    setting.chores.extend(restarts.filter(|_| dice.below(4) == 0));
+    let mut setting =
+        Setting { procedures: vec![main], steps: dice.one_of(&[24, 40]), ..running_fleet(dice) };
+    let restarts = [Eviction, Aof].into_iter().filter(|&procedure| main != procedure && main != MixList);
+    setting.procedures.extend(restarts.filter(|_| dice.below(4) == 0));
     forget_minorities_only(&mut setting);
     setting.operations.retain(|(_, operation)| *operation != Operation::Init);
     if [MixList, BlueGreen, InitCommand].contains(&main) {

@@ -3,21 +3,21 @@
 use std::time::Duration;
 
 use super::{Dice, Plan, bursts, identity, quiet, troubles};
-use crate::simulation::operators::Chore;
+use crate::simulation::operators::Procedure;
 use crate::simulation::setting::{Lifetime, Network, Profile, Setting};
 use crate::simulation::troubles::Trouble;
 use crate::simulation::workload::{Feature, Operation};
 
 pub(super) const PLAN: Plan = Plan { name: "mixed", setting, course: troubles };
 
-/// The chores of operators, with the percentage of their seeds that have them.
-const CHORES: [(u64, Chore); 6] = [
-    (60, Chore::ChangeSet),
-    (50, Chore::Rival),
-    (50, Chore::Gone),
-    (25, Chore::EditList),
-    (30, Chore::MoveAddress),
-    (50, Chore::Alias),
+/// The procedures of operators, with the percentage of their seeds that have them.
+const PROCEDURES: [(u64, Procedure); 6] = [
+    (60, Procedure::ChangeSet),
+    (50, Procedure::Rival),
+    (50, Procedure::Gone),
+    (25, Procedure::EditList),
+    (30, Procedure::MoveAddress),
+    (50, Procedure::Alias),
 ];
 
 const CLOCK_FAULTS: [(u64, Trouble); 2] = [(2, Trouble::WrongClock), (1, Trouble::SlewWrongClock)];
@@ -41,13 +41,13 @@ fn setting(dice: &Dice<'_>) -> Setting {
         1 => return bursts::setting(dice),
         _ => {}
     }
-    let chores = &draw_chores(dice);
+    let procedures = &draw_procedures(dice);
     let has_wrong_clocks = dice.below(8) == 0;
-    let mut setting = draft(dice, chores.is_empty() && !has_wrong_clocks);
+    let mut setting = draft(dice, procedures.is_empty() && !has_wrong_clocks);
     if has_wrong_clocks && setting.nodes > 2 {
         add_wrong_clocks(dice, &mut setting);
     }
-    complete(dice, setting, chores)
+    complete(dice, setting, procedures)
 }
 
 /// Draws nodes, operations, features and faults. A long TTL suits only runs without quarantines.
@@ -89,9 +89,9 @@ pub(super) fn draft(dice: &Dice<'_>, allows_long_ttl: bool) -> Setting {
 }
 
 /// Adds operators and clients to a draft.
-pub(super) fn complete(dice: &Dice<'_>, mut setting: Setting, chores: &[Chore]) -> Setting {
-    if !chores.is_empty() {
-        add_operators(dice, &mut setting, chores);
+pub(super) fn complete(dice: &Dice<'_>, mut setting: Setting, procedures: &[Procedure]) -> Setting {
+    if !procedures.is_empty() {
+        add_operators(dice, &mut setting, procedures);
     }
     keep_within_promises(&mut setting);
     setting.nodes_keep = !setting.suffers(Trouble::Forget) && !may_lose_one(&setting);
@@ -110,36 +110,36 @@ fn add_wrong_clocks(dice: &Dice<'_>, setting: &mut Setting) {
 }
 
 /// One seed of six has operators.
-fn draw_chores(dice: &Dice<'_>) -> Vec<Chore> {
+fn draw_procedures(dice: &Dice<'_>) -> Vec<Procedure> {
     if dice.below(6) > 0 {
         return Vec::new();
     }
-    let chores = CHORES.into_iter().filter(|(percent, _)| dice.below(100) < *percent);
-    let mut chores: Vec<_> = chores.map(|(_, chore)| chore).collect();
-    if chores.iter().all(|chore| [Chore::Rival, Chore::Gone].contains(chore)) {
-        chores.push(Chore::ChangeSet);
+    let procedures = PROCEDURES.into_iter().filter(|(percent, _)| dice.below(100) < *percent);
+    let mut procedures: Vec<_> = procedures.map(|(_, procedure)| procedure).collect();
+    if procedures.iter().all(|procedure| [Procedure::Rival, Procedure::Gone].contains(procedure)) {
+        procedures.push(Procedure::ChangeSet);
     }
-    chores
+    procedures
 }
 
-fn add_operators(dice: &Dice<'_>, setting: &mut Setting, chores: &[Chore]) {
-    let has = |chore| chores.contains(&chore);
-    if has(Chore::ChangeSet) && has(Chore::Gone) && setting.nodes > 2 && dice.coin() {
+fn add_operators(dice: &Dice<'_>, setting: &mut Setting, procedures: &[Procedure]) {
+    let has = |procedure| procedures.contains(&procedure);
+    if has(Procedure::ChangeSet) && has(Procedure::Gone) && setting.nodes > 2 && dice.coin() {
         setting.dead_node = Some(dice.below(setting.nodes as u64) as usize);
     }
-    let is_possible = |chore: &Chore| match chore {
-        Chore::Rival => has(Chore::ChangeSet),
-        Chore::Gone => has(Chore::ChangeSet) && setting.dead_node.is_some(),
+    let is_possible = |procedure: &Procedure| match procedure {
+        Procedure::Rival => has(Procedure::ChangeSet),
+        Procedure::Gone => has(Procedure::ChangeSet) && setting.dead_node.is_some(),
         // A wrong clock at two addresses is no minority. An empty server and a stranger can found a fleet.
-        Chore::MoveAddress => {
-            setting.wrong_clocks.is_empty() && setting.dead_node.is_none() && !has(Chore::EditList)
+        Procedure::MoveAddress => {
+            setting.wrong_clocks.is_empty() && setting.dead_node.is_none() && !has(Procedure::EditList)
         }
         // A command cannot close a server that no address leads to.
-        Chore::Alias => setting.wrong_clocks.is_empty() && !has(Chore::ChangeSet),
+        Procedure::Alias => setting.wrong_clocks.is_empty() && !has(Procedure::ChangeSet),
         _ => true,
     };
-    setting.chores = chores.iter().copied().filter(is_possible).collect();
-    setting.spare = if setting.has_chore(Chore::ChangeSet) { 2 } else { 0 };
+    setting.procedures = procedures.iter().copied().filter(is_possible).collect();
+    setting.spare = if setting.has_procedure(Procedure::ChangeSet) { 2 } else { 0 };
     setting.steps = dice.one_of(&[24, 40]);
     if setting.spare > 0 && !setting.has(Feature::OncePer) && dice.coin() {
         // Both groups store period records, under different prefixes.
@@ -147,7 +147,7 @@ fn add_operators(dice: &Dice<'_>, setting: &mut Setting, chores: &[Chore]) {
         setting.features.extend([Feature::OncePer, Feature::Groups]);
     }
     forget_minorities_only(setting);
-    if setting.has_chore(Chore::EditList) {
+    if setting.has_procedure(Procedure::EditList) {
         // A node that has forgotten its roster, and a stranger, are a majority of empty nodes.
         setting.troubles.retain(|(_, trouble)| *trouble != Trouble::ForgetOne);
     }
@@ -162,10 +162,12 @@ pub(super) fn forget_minorities_only(setting: &mut Setting) {
 fn may_lose_one(setting: &Setting) -> bool {
     setting.suffers(Trouble::ForgetOne)
         || !setting.wrong_clocks.is_empty()
-        || setting
-            .chores
-            .iter()
-            .any(|chore| !matches!(chore, Chore::ChangeSet | Chore::Rival | Chore::EditList | Chore::MixList))
+        || setting.procedures.iter().any(|procedure| {
+            !matches!(
+                procedure,
+                Procedure::ChangeSet | Procedure::Rival | Procedure::EditList | Procedure::MixList
+            )
+        })
 }
 
 /// Removes the combinations for which the library promises nothing, or that would outlast the run.
@@ -195,7 +197,7 @@ fn clients(dice: &Dice<'_>, setting: &Setting) -> Vec<Profile> {
         wait_queue: setting.has(Feature::WaitQueue),
         hold: dice.one_of(&[(10, 300), (100, 600), (300, 1_500)]),
         think: dice.one_of(&[50, 200, 600]),
-        rounds: if setting.chores.is_empty() { 12 } else { 14 },
+        rounds: if setting.procedures.is_empty() { 12 } else { 14 },
         // The tolerance for clocks follows from this TTL, and the age of their readings from the longest one.
         usual_ttl: (setting.longest_ttl / 2).min(Duration::from_secs(10)),
         ..Profile::new(if setting.has(Feature::LongTtl) { 50_000..60_000 } else { 60..1_000 })

@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 
 use super::mixed::{complete, draft};
 use super::{Dice, Plan, troubles};
-use crate::simulation::operators::Chore;
+use crate::simulation::operators::Procedure;
 use crate::simulation::setting::Setting;
 use crate::simulation::troubles::Trouble;
 use crate::simulation::workload::{Feature, Operation};
@@ -18,7 +18,7 @@ pub(super) const RIVALS: Plan = Plan { name: "rivals", setting: rivals, course: 
 /// Lists are edited by hand, and addresses lead to other members.
 pub(super) const MISTAKES: Plan = Plan {
     name: "mistakes",
-    setting: |dice| complete(dice, running_fleet(dice), &[Chore::EditList, Chore::Alias]),
+    setting: |dice| complete(dice, running_fleet(dice), &[Procedure::EditList, Procedure::Alias]),
     course: troubles,
 };
 
@@ -37,7 +37,7 @@ fn rivals(dice: &Dice<'_>) -> Setting {
     let mut setting = running_fleet(dice);
     setting.features.retain(|feature| *feature != Feature::OncePer);
     setting.features.push(Feature::OncePer);
-    complete(dice, setting, &[Chore::ChangeSet, Chore::Rival, Chore::Gone])
+    complete(dice, setting, &[Procedure::ChangeSet, Procedure::Rival, Procedure::Gone])
 }
 
 fn returns(dice: &Dice<'_>) -> Setting {
@@ -46,14 +46,14 @@ fn returns(dice: &Dice<'_>) -> Setting {
     setting.operations.retain(|(_, operation)| !starts_process.contains(operation));
     setting.features.retain(|feature| *feature != Feature::ShortLives);
     setting.troubles.retain(|(_, trouble)| [Trouble::Break, Trouble::Mend].contains(trouble));
-    Setting { steps: 40, ..complete(dice, setting, &[Chore::MoveAddress]) }
+    Setting { steps: 40, ..complete(dice, setting, &[Procedure::MoveAddress]) }
 }
 
 fn overlap(dice: &Dice<'_>) -> Setting {
     let mut setting = running_fleet(dice);
     setting.operations.extend([(10, Operation::Look), (5, Operation::List), (5, Operation::View)]);
     setting.troubles.push((6, Trouble::Partition));
-    Setting { steps: 24, ..complete(dice, setting, &[Chore::ChangeSet]) }
+    Setting { steps: 24, ..complete(dice, setting, &[Procedure::ChangeSet]) }
 }
 
 fn leave_open(world: Arc<World>) -> BoxFuture<'static, ()> {

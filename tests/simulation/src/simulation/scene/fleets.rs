@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use redlock::{Instant, OwnerToken};
 
 use super::{Hold, Scene};
-use crate::simulation::operators::Chore;
+use crate::simulation::operators::Procedure;
 use crate::simulation::troubles::Trouble;
 
 #[derive(Debug, Default)]
@@ -45,7 +45,7 @@ impl Scene {
 
     /// Whether `redlock wait` has made a member a fleet of its own.
     pub(crate) fn is_astray(&self, node: usize) -> bool {
-        self.setting.has_chore(Chore::WaitCommand)
+        self.setting.has_procedure(Procedure::WaitCommand)
             && self.marker(node).is_some_and(|marker| marker.charter.nodes == 1)
     }
 
@@ -82,7 +82,7 @@ impl Scene {
     /// Whether a failed `redlock init` has left a member in a fleet of its own, and the operator has not repeated it.
     /// Only that command writes a marker before the roster.
     pub(crate) fn is_left_by_init(&self, node: usize) -> bool {
-        self.setting.has_chore(Chore::InitCommand)
+        self.setting.has_procedure(Procedure::InitCommand)
             && self.is_outvoted(node)
             && !self.fleets.with_roster.contains(&node)
     }

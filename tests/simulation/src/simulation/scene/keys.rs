@@ -6,7 +6,7 @@ use redlock::{Instant, LockName, OwnerToken};
 
 use super::{Lease, Scene, time_of};
 use crate::simulation::event::Ran;
-use crate::simulation::operators::Chore;
+use crate::simulation::operators::Procedure;
 
 /// The owner of a name on a node, and the node's time until which it has the name at least.
 #[derive(Debug, Clone, Copy)]
@@ -73,7 +73,8 @@ impl Scene {
         let is_fit = !(is_foreign || self.has_returned(node) || self.is_astray(node) || self.evicts(node));
         let Some(lease) = self.leases.get_mut(&ran.owner) else { return };
         let issued = &self.sets.issued[self.processes[lease.process].list.number];
-        let is_stranger = self.setting.has_chore(Chore::EditList) && !issued.addresses.contains(&node);
+        let is_stranger =
+            self.setting.has_procedure(Procedure::EditList) && !issued.addresses.contains(&node);
         lease.fleets.extend(fleet);
         if ran.op == Op::Acquire {
             lease.granted_by.extend((is_fit && !is_stranger).then_some(node));

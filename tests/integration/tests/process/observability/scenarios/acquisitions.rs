@@ -9,7 +9,7 @@ use redlock::testing::faulty::{Fault, Op};
 use redlock::testing::servers::RedisServer;
 use redlock::{AcquireError, Locks, Protections};
 use redlock_testkit::asking::{acquire, name};
-use redlock_testkit::hostile::{Deed, HostileServer};
+use redlock_testkit::hostile::{HostileServer, Treatment};
 use redlock_testkit::support::{self, CONNECT_TIMEOUT, eventually};
 
 use super::{Stage, faulty, first, fleet};
@@ -110,7 +110,9 @@ pub(super) fn replies_are_misplaced(stage: &Stage) {
     let proxy = HostileServer::before(&server);
     let locks = stage.build(support::patient().restart_guard(false).nodes([proxy.url()]));
     let node = &locks.nodes()[0];
-    proxy.behave(|request| if request.contains(&"redlock:a".to_owned()) { Deed::Repeat } else { Deed::Pass });
+    proxy.behave(
+        |request| if request.contains(&"redlock:a".to_owned()) { Treatment::Repeat } else { Treatment::Pass },
+    );
     let watches = ["a", "b"].map(|lock| block_on(node.clone().watch(name(lock))).is_ok());
     assert_eq!(watches, [true, false]);
     acquire(node, "a", 1, 1_000).unwrap();
