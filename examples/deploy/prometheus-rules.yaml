@@ -1,6 +1,6 @@
 # Alerts on the metrics of the library, which docs/monitoring.md lists. `promtool test rules prometheus-rules.test.yaml` tests them.
 #
-# The severity `page` wakes somebody, and `ticket` can wait for the morning. docs/operations.md says what to do about each alert.
+# The severity `page` wakes somebody, and `ticket` can wait for the morning. docs/runbook.md says what to do about each alert.
 # Where `for` is longer than the range of the expression, one short fault raises no alert.
 groups:
   - name: redlock-locks

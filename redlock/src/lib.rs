@@ -79,6 +79,7 @@
 //! # Runtime
 //! Each `Locks` has two threads of its own, one for I/O and one for timers. So locks are renewed, watched and
 //! released even while the caller's runtime is busy or gone. Any executor can poll the futures.
+//! Up to 64 helper threads look up names and read files. Once started, they stay too.
 //!
 //! Threads do not survive a `fork()`: build `Locks` after it, in each process.
 //!

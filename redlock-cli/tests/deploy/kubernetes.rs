@@ -97,16 +97,21 @@ pub(crate) fn restarts_keep_the_leader_in_containers() {
 
 /// Runs `redis-cli` on a node, in the way and as the user that the runbook names.
 fn admin(cluster: &Cluster, node: &str, arguments: &str) -> Finished {
-    let line = page::block("operations.md", "kubectl exec");
+    let line = page::block("runbook.md", "kubectl exec");
     let (_, line) = line.rsplit_once(" -- ").unwrap();
     let line = words(&line.replace("COMMAND", arguments));
     let name = &line[line.iter().position(|word| word == "--user").unwrap() + 1];
     cluster.exec(node, &line, &format!("{}\n", user(name).0.unwrap()))
 }
 
+/// The inline code of the pages for operators.
+fn operator_code() -> std::collections::BTreeSet<String> {
+    ["operations.md", "runbook.md"].into_iter().flat_map(page::code).collect()
+}
+
 /// Runs one command of the runbook as its user. It must not reply with an error.
 fn administer(cluster: &Cluster, node: &str, command: &str) -> Finished {
-    assert!(page::code("operations.md").contains(command), "the runbook has no {command}");
+    assert!(operator_code().contains(command), "the runbook has no {command}");
     let old = user("locker").0.unwrap();
     let command = command.replace("OLD", &old).replace("LIMIT", "300mb").replace("FILE", "/data/backup.rdb");
     admin(cluster, node, &format!("-e {}", command.trim_start_matches("redis-cli "))).exits(0)
@@ -170,7 +175,7 @@ pub(crate) fn runbook_works_in_containers() {
     // Setting up has run `elect`, and the test of restarts runs `leading`.
     let run: Vec<&str> =
         commands.iter().map(|(command, ..)| command.as_str()).chain(["elect", "leading"]).collect();
-    let spans = page::code("operations.md");
+    let spans = operator_code();
     for subcommand in spans.iter().filter_map(|span| span.strip_prefix("redlock ")?.split(' ').next()) {
         assert!(
             run.iter().any(|command| command.starts_with(subcommand)),

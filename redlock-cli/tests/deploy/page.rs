@@ -51,7 +51,7 @@ fn each_loss_and_each_failure_to_acquire_has_a_row() {
         ("| error (`AcquireError`) |", "api/error.rs", "AcquireError"),
     ] {
         let rows: BTreeSet<String> =
-            table("operations.md", head).into_iter().map(|row| row[0].clone()).collect();
+            table("runbook.md", head).into_iter().map(|row| row[0].clone()).collect();
         assert_eq!(rows, variants(file, name));
     }
 }

@@ -69,7 +69,8 @@ impl Site {
 
     /// Runs a Redis command on the first host, as the runbook does.
     fn admin(&self, command: &str) -> Finished {
-        self.run(&(self.block("redis-cli --tls").replace("COMMAND", command) + " <admin-password"))
+        let line = page::block("runbook.md", "redis-cli --tls").replace("6379", &self.port.to_string());
+        self.run(&(line.replace("COMMAND", command) + " <admin-password"))
     }
 }
 

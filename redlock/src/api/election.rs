@@ -1,4 +1,4 @@
-//! Leader election, built only on the public lock API. Of all candidates for a name, one leads at a time.
+//! Leader election, built on locks. Of all candidates for a name, one leads at a time.
 
 mod activity;
 mod candidate;

@@ -19,7 +19,7 @@
 //! | A late quorum grants nothing | `Round::is_late` | `validity_check` | `scenarios::late_replies` |
 //! | An extension never revives a lock | `LockSession::conclude` | `extend_in_time` | `scenarios::late_extension` |
 //! | A lock is lost when no quorum can have it | `Round::conclusion` | `lost_on_majority` | `scenarios::deleted_and_taken` |
-//! | An extension creates a key only in a memory that has not granted it, or whose grants have run out | `NodeAccount::may_restore` | `restore`, `restore_new_only` | `scenarios::deleted_and_held_in_between` |
+//! | An extension creates a key only in an incarnation that has not granted it, or whose grants have run out | `NodeAccount::may_restore` | `restore`, `restore_new_only` | `scenarios::deleted_and_held_in_between` |
 //! | A release repeats until no request can take effect | `NodeAccount::is_settled` | `release_unknown`, `adopt_stragglers` | `settled_session_leaves_nothing` |
 //! | **lease** | | | |
 //! | A holder learns of a loss before the validity ends | `LeaseMachine::lost_at` | `lost_ahead` | `scenarios::told_late` |
@@ -37,7 +37,7 @@
 //! | A missing reply never means "nobody" | `Snapshot::is_held_by_nobody` | | `deciding_silent_node_means_unknown` |
 //! | A query meets the quorums of neighbouring sets | `admit::witnesses` | `query_sets` | `scenarios::query_during_change` |
 //! | **restart** | | | |
-//! | A new memory gets a quarantine | `RestartGuard::next_mark` | `quarantine` | `scenarios::amnesia` |
+//! | A new incarnation gets a quarantine | `RestartGuard::next_mark` | `quarantine` | `scenarios::amnesia` |
 //! | Only a marker with wrong settings gives way to a new one | `Support::of`, `Support::overrules` | | `wrong_markers_give_way_as_the_table_says` |
 //! | Its counters then start above every token | `restart::floor` | `fence_floor` | `scenarios::forgotten_tokens` |
 //! | A floor from the time comes later, and is provisional | `RestartGuard::admission` | `late_admission`, `late_admission_in_change`, `provisional_floor` | `scenarios::absent_tokens` |
@@ -119,7 +119,7 @@
 //! | `backend/redis/marking.rs`, `backend/redis/carry_over.rs` | A node grants only with the marker that the client has judged | `marker_check`, `quarantine_from_marker` |
 //! | `backend/redis/call_id.rs`, `backend/redis/connection/matching.rs`, `backend/redis/echo.lua` | A reply counts only for the call whose id it returns, or that its echo follows. The tests `hostile::order` lose, repeat and swap replies | `reply_id` |
 //! | `backend/redis/connection.rs`, `backend/redis/connection`, `backend/redis/reply.rs`, `backend/redis/decode.rs`, `backend/redis/callback.rs` | Each operation of a batch gets its own reply. A grant names the marker and the process of its session | |
-//! | `backend/redis/reload.rs` | A request is repeated only in the same process and memory, and only if it creates no lock | |
+//! | `backend/redis/reload.rs` | A request is repeated only in the same process and incarnation, and only if it creates no lock | |
 //! | `backend/redis/scripts/period.lua`, `backend/redis/period.rs` | Only a greater version replaces a record | `period_order` |
 //! | `backend/common/dial/moves.rs` | A client leaves a server whose name has moved | `moved_name` |
 //! | `backend/redis/sentinel.rs`, `backend/redis/cluster.rs`, `backend/redis/cluster/map.rs` | Only with Sentinel or Cluster: requests reach the right master | `sentinel_majority`, `settle_everywhere` |
