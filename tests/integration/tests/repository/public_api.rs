@@ -52,3 +52,11 @@ fn every_future_can_be_spawned(builder: LocksBuilder, locks: Locks, lock: Lock, 
     sendable(locks.preflight());
     sendable(locks.shutdown(Duration::ZERO));
 }
+
+/// Released programs may rely on it, and a boxed future would lose it. The compiler is the judge.
+#[test]
+fn futures_of_a_release_are_sync() {
+    fn sync(_: impl Future + Send + Sync) {}
+    let _ = |guard: redlock::LockGuard| sync(guard.finish());
+    let _ = |leadership: &mut redlock::Leadership| sync(leadership.resign());
+}

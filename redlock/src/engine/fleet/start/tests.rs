@@ -208,8 +208,12 @@ fn start_probes_again_only_after_a_marker_has_changed() {
                 operator.max_ttl(max_ttl).init().await.unwrap();
             }
         };
-        let _locks =
-            world.sim.block_on(futures::future::join(world.builder_of(0..3).build(), change)).0.unwrap();
+        let (built, ()) = world.sim.block_on(futures::future::join(world.builder_of(0..3).build(), change));
+        assert_eq!(
+            matches!(built, Err(crate::BuildError::Misconfigured { .. })),
+            max_ttl.is_some(),
+            "{built:?}"
+        );
         world.links[1].log().iter().filter(|event| event.op == Op::Probe).count()
     };
     assert_eq!(probes_beside(None), 1);
