@@ -182,6 +182,6 @@ fn choose<'t>(
     }
 }
 
+#[cfg(test)]
 #[cfg(feature = "redis")]
-#[cfg(all(test, feature = "redis"))]
 mod tests;

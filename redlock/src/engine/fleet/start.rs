@@ -28,8 +28,11 @@ const WITHOUT_QUORUM: Duration = Duration::from_secs(2);
 /// Their own connect timeouts usually end the wait before.
 const FOR_QUORUM: Duration = Duration::from_secs(15);
 
+/// The reply of each node.
+type Probes = Vec<Result<Identity, NodeError>>;
+
 /// Probes every node, and waits for all of them.
-pub(crate) async fn probe_all(nodes: &[Arc<dyn Node>]) -> Vec<Result<Identity, NodeError>> {
+pub(crate) async fn probe_all(nodes: &[Arc<dyn Node>]) -> Probes {
     join_all(nodes.iter().map(|node| Arc::clone(node).probe())).await
 }
 
@@ -43,7 +46,7 @@ pub(crate) fn probe_quorum<'a>(
     nodes: &'a [Arc<dyn Node>],
     quorum: Quorum,
     needs_no_quorum: bool,
-) -> BoxFuture<'a, (Vec<Result<Identity, NodeError>>, Vec<MemoryStatus>)> {
+) -> BoxFuture<'a, (Probes, Vec<MemoryStatus>)> {
     Box::pin(async move {
         let started = env.now();
         let ask = |(index, node): (usize, &Arc<dyn Node>)| {
