@@ -1,5 +1,5 @@
 //! The baseline: a lock's commands on bare fred. A cycle is SET NX PX, and a script that compares and
-//! deletes. Polling and renewals use the scripts of the library, without tokens.
+//! deletes. Renewals use the scripts of the library, without tokens.
 //!
 //! Settings of fred: `TCP_NODELAY`, no reconnect policy, `max_command_attempts` 1, no command timeout, no check
 //! for unresponsive connections. One connection a node.
@@ -9,7 +9,7 @@ use std::{
         Arc,
         atomic::{AtomicU64, Ordering},
     },
-    time::{Duration, Instant},
+    time::Instant,
 };
 
 use fred::{
@@ -42,7 +42,6 @@ struct Nodes {
     clients: Vec<Client>,
     acquire: Script,
     extend: Script,
-    release: Script,
     compare_and_delete: Script,
 }
 
@@ -88,45 +87,13 @@ impl Held {
     }
 }
 
-pub struct Polled<'a> {
-    nodes: &'a Nodes,
-    key: Key,
-    token: OwnerToken,
-}
-
-impl Polled<'_> {
-    pub async fn release(self) -> Result<()> {
-        self.nodes.round(&self.nodes.release, &self.key, self.token.to_hex().into()).await
-    }
-}
-
 impl BareFred {
-    /// Retries with these pauses until `name` is held, as most libraries do. Also returns the number of rounds.
-    pub async fn poll(&self, name: &str, pause: impl Fn() -> Duration) -> Result<(Polled<'_>, u64)> {
-        const LIMIT: Duration = Duration::from_secs(300);
-        let (nodes, key, started) = (&*self.nodes, Key::from(name), Instant::now());
-        let mut rounds = 0;
-        loop {
-            rounds += 1;
-            // Other processes poll, too.
-            let token = OwnerToken::from_bytes(rand::random());
-            match nodes.round(&nodes.acquire, &key, unfenced(token)).await {
-                Ok(()) => return Ok((Polled { nodes, key, token }, rounds)),
-                Err(error) if started.elapsed() > LIMIT => return Err(error),
-                // Release the grants of a minority. This round is expected to miss a quorum.
-                Err(_) => drop(nodes.round(&nodes.release, &key, token.to_hex().into()).await),
-            }
-            tokio::time::sleep(pause()).await;
-        }
-    }
-
     pub async fn connect(urls: Vec<String>) -> Result<Self> {
         let clients = connected(&urls).await?;
-        let [acquire, extend, release] = script_texts();
+        let [acquire, extend, _] = script_texts();
         let nodes = Nodes {
             acquire: Script::load(&acquire, "acquire: refused by a quorum", &clients).await?,
             extend: Script::load(&extend, "extend: not held on a quorum", &clients).await?,
-            release: Script::load(&release, "release: not held on a quorum", &clients).await?,
             compare_and_delete: Script::load(COMPARE_AND_DELETE, "release: not held on a quorum", &clients)
                 .await?,
             clients,

@@ -5,7 +5,6 @@ use std::path::PathBuf;
 use clap::{Parser, Subcommand};
 
 use crate::document::Document;
-use crate::peers::Peers;
 use crate::section::Section;
 use crate::yardstick::Effort;
 use crate::{
@@ -19,11 +18,11 @@ use crate::{
 struct Command {
     #[command(subcommand)]
     what: What,
-    /// Put the chapter into this document, between its marks, and draw its pictures beside it
+    /// Put the chapter into this document, between its marks
     #[arg(long, global = true, value_name = "DOCUMENT")]
     write: Option<PathBuf>,
-    /// Leave out node-redlock, which needs Node.js and, once, the network
-    #[arg(long, global = true)]
+    /// Ignored; accepted for compatibility
+    #[arg(long, global = true, hide = true)]
     without_peers: bool,
 }
 
@@ -41,7 +40,7 @@ enum What {
     Throughput(throughput::Effort),
     /// Free locks, contended locks and cold starts on distant nodes that sync every write, beside rslock and etcd
     Production(production::Effort),
-    /// Many tasks of one process that want one lock, with hand-over and without
+    /// Many tasks of one process that want one lock, for each limit of hand-overs
     OneKey(one_key::Effort),
     /// More calls than can be served, beside a leader and a quiet lock
     Overload(overload::Effort),
@@ -57,7 +56,7 @@ enum What {
     Stores(stores::StoresEffort),
     /// What it costs to hold many locks
     Renewal(renewal::Effort),
-    /// Acquiring while nodes hang or are dead, and memory meanwhile
+    /// Acquiring while nodes hang or are dead
     Hung(hung::Effort),
     /// From one leader to the next: resigned, killed, cut off
     Failover(failover::Effort),
@@ -75,13 +74,6 @@ enum What {
     InstructionsClient(instructions::Load),
 }
 
-impl What {
-    /// Whether node-redlock is measured, too.
-    fn has_peers(&self) -> bool {
-        matches!(self, Self::Latency(_) | Self::Throughput(_))
-    }
-}
-
 /// The benchmarks in running order, each with the minimal options for a smoke test.
 const ALL: [(&str, &str); 13] = [
     ("production", "--blocks 1 --for 50ms --tasks 2 --processes 2"),
@@ -91,9 +83,9 @@ const ALL: [(&str, &str); 13] = [
         "contention",
         "--blocks 5 --handovers 1 --processes 2 --always 2 --flood 2 --crowd 2 --contend-millis 20",
     ),
-    ("one-key", "--blocks 5 --tasks 5 --waiters 10 --handoffs 4,0"),
+    ("one-key", "--blocks 5 --tasks 5 --handoffs 4,0"),
     ("overload", "--for 20ms --wait 200ms --burst 130 --loads pairs,one-name"),
-    ("hung", "--blocks 5 --cycles 10 --tasks 1 --for 1s"),
+    ("hung", "--blocks 5 --cycles 10"),
     ("failover", "--resignations 2 --faults 1 --ttl 1s"),
     ("maintenance", "--runs 1 --rate 5 --ttl 1s --down 100ms"),
     ("renewal", "--locks 20:1s --for 1s --bare 10"),
@@ -103,7 +95,7 @@ const ALL: [(&str, &str); 13] = [
 ];
 
 pub fn main() -> Result<()> {
-    let Command { what, write, without_peers } = Command::parse();
+    let Command { what, write, .. } = Command::parse();
     match &what {
         What::ContentionClient(options) => return contention::client::run(options),
         What::FailoverCandidate(options) => return failover::candidate::run(options),
@@ -125,20 +117,19 @@ pub fn main() -> Result<()> {
     let required = if is_suite { &[][..] } else { &[name.as_str()] };
     let document = write.map(|path| Document::open(&path, required)).transpose()?;
     chosen.retain(|(name, _)| document.as_ref().is_none_or(|document| document.has_chapter(name)));
-    let peers = Peers::install(without_peers || !chosen.iter().any(|(_, what)| what.has_peers()));
     let mut machine = None;
     let count = chosen.len();
     for (index, (name, what)) in chosen.iter().enumerate() {
         if count > 1 {
             eprintln!("{} of {count}: {name}", index + 1);
         }
-        let section = run(what, &peers)?;
+        let section = run(what)?;
         if section.title.is_empty() {
             // A child process has already reported to its parent.
             return Ok(());
         }
         if machine.is_none() {
-            println!("{}\n", machine.insert(machine::description(&peers.versions())?));
+            println!("{}\n", machine.insert(machine::description()?));
         }
         println!("{section}");
         if let Some(document) = &document {
@@ -155,15 +146,15 @@ fn parse(name: &str, arguments: &str) -> What {
     Command::parse_from(["bench", name].into_iter().chain(arguments.split_whitespace())).what
 }
 
-fn run(what: &What, peers: &Peers) -> Result<Section> {
+fn run(what: &What) -> Result<Section> {
     match what {
         What::All { .. }
         | What::ContentionClient(_)
         | What::FailoverCandidate(_)
         | What::OverloadBystander(_)
         | What::InstructionsClient(_) => Err("not one benchmark".into()),
-        What::Latency(effort) => latency::run(effort, peers),
-        What::Throughput(effort) => throughput::run(effort, peers),
+        What::Latency(effort) => latency::run(effort),
+        What::Throughput(effort) => throughput::run(effort),
         What::Production(effort) => production::run(effort),
         What::Contention(effort) => contention::run(effort),
         What::OneKey(effort) => one_key::run(effort),

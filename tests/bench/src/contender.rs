@@ -43,15 +43,15 @@ pub fn entry(name: &'static str) -> Entry {
 }
 
 fn start(name: &'static str) -> Entry {
-    let here = |caller, connect| Entry::here(name, caller, connect);
+    let new = |caller, connect| Entry::new(name, caller, connect);
     match name {
-        OURS_MULTI => here(Caller::MultiThread, ours),
-        UNFENCED => here(Caller::CurrentThread, unfenced),
-        SHARED => here(Caller::CurrentThread, shared),
-        FRED => here(Caller::CurrentThread, bare_fred::plain),
-        RSLOCK => here(Caller::CurrentThread, rslock).may_fail(),
-        RSLOCK_MULTI => here(Caller::MultiThread, rslock).may_fail(),
-        _ => here(Caller::CurrentThread, ours),
+        OURS_MULTI => new(Caller::MultiThread, ours),
+        UNFENCED => new(Caller::CurrentThread, unfenced),
+        SHARED => new(Caller::CurrentThread, shared),
+        FRED => new(Caller::CurrentThread, bare_fred::plain),
+        RSLOCK => new(Caller::CurrentThread, rslock).may_fail(),
+        RSLOCK_MULTI => new(Caller::MultiThread, rslock).may_fail(),
+        _ => new(Caller::CurrentThread, ours),
     }
 }
 

@@ -15,13 +15,12 @@ use redlock::testing::servers::RedisFleet;
 
 use super::Result;
 use super::lines::JsonProcess;
-use super::plot::{Axis, Plot};
 use super::progress::Progress;
 use super::section::Section;
 use super::stats::{self, Ratio};
 use super::table::Table;
 use super::usage::Served;
-use client::{Account, NOT_TOLD, Order, Way};
+use client::{Account, NOT_TOLD, Order, Strategy};
 
 /// How much to measure.
 #[derive(Clone, Debug, clap::Args)]
@@ -56,8 +55,12 @@ const NODES: usize = 5;
 /// The hold time of processes that always want the lock.
 pub(super) const HOLD: Duration = Duration::from_millis(1);
 /// In pairs: the table compares the first of each pair with the second.
-const WAYS: [(Way, &str); 4] =
-    [(Way::Queue, "queue"), (Way::Rslock, "rslock"), (Way::NoQueue, "no queue"), (Way::Polling, "polling")];
+const STRATEGIES: [(Strategy, &str); 4] = [
+    (Strategy::Queue, "queue"),
+    (Strategy::Rslock, "rslock"),
+    (Strategy::NoQueue, "no queue"),
+    (Strategy::Polling, "polling"),
+];
 
 /// Measures processes of this program that contend for one lock.
 pub fn run(effort: &Effort) -> Result<Section> {
@@ -68,14 +71,14 @@ pub fn run(effort: &Effort) -> Result<Section> {
          rounds. Those that always want the lock contend for {:?}, which limits their longest wait. The figures are medians of {} blocks.",
         Duration::from_millis(effort.contend_millis), effort.blocks
     ));
-    let ratios = WAYS.chunks(2).map(|pair| format!("{} / {}", pair[0].1, pair[1].1));
+    let ratios = STRATEGIES.chunks(2).map(|pair| format!("{} / {}", pair[0].1, pair[1].1));
     let mut table = Table::new(
-        [""].into_iter().chain(WAYS.iter().map(|(_, name)| *name)).map(String::from).chain(ratios),
+        [""].into_iter().chain(STRATEGIES.iter().map(|(_, name)| *name)).map(String::from).chain(ratios),
     );
-    let section = stage.handovers(section, &mut table)?;
+    stage.handovers(&mut table)?;
     stage.together(&mut table)?;
     effort.always.iter().try_for_each(|&count| stage.always(count.into(), &mut table))?;
-    let section = stage.rounds(section, &mut table)?;
+    stage.rounds(&mut table)?;
     Ok(section.text(stage.extremes()?).table(table))
 }
 
@@ -99,15 +102,14 @@ impl<'a> Stage<'a> {
         Ok(Self { effort, fleet, urls, counter: tempfile::NamedTempFile::new()? })
     }
 
-    fn crowds(&self, ways: &[(Way, &str)], count: usize) -> Result<Vec<Crowd>> {
-        ways.iter().map(|(way, _)| Crowd::start(*way, count, &self.urls)).collect()
+    fn crowds(&self, strategies: &[(Strategy, &str)], count: usize) -> Result<Vec<Crowd>> {
+        strategies.iter().map(|(strategy, _)| Crowd::start(*strategy, count, &self.urls)).collect()
     }
 
     /// From one process to another: from the call of release until the other one holds.
-    fn handovers(&self, section: Section, table: &mut Table) -> Result<Section> {
-        let mut crowds = self.crowds(&WAYS, 2)?;
+    fn handovers(&self, table: &mut Table) -> Result<()> {
+        let mut crowds = self.crowds(&STRATEGIES, 2)?;
         let mut sides = vec![Side::default(); crowds.len()];
-        let mut all = vec![Vec::new(); crowds.len()];
         in_blocks("handover", self.effort.blocks, &mut crowds, |index, crowd, random| {
             let name = format!("handover-{index}");
             crowd.send(0, &Order::Acquire { name: name.clone() })?;
@@ -127,25 +129,15 @@ impl<'a> Stage<'a> {
             crowd.account(last)?;
             sides[index].first.push(stats::median(&micros));
             sides[index].second.push(stats::share(&micros, 0.99));
-            all[index].extend(micros);
             Ok(())
         })?;
         compare(table, "from a release to the next holder", ["median, us", "p99, us"], &sides, 0);
-        let lines =
-            WAYS.iter().zip(&all).map(|((_, name), micros)| (name.to_string(), stats::shares(micros)));
-        let plot = Plot {
-            file: "contention-handover",
-            title: "From a release to the next holder in another process".to_owned(),
-            across: Axis::linear("share of the handovers"),
-            up: Axis::logarithmic("us"),
-            lines: lines.collect(),
-        };
-        Ok(section.plot(plot))
+        Ok(())
     }
 
     /// Ten processes of ten tasks, each of which adds 1 to a counter under the lock.
     fn together(&self, table: &mut Table) -> Result<()> {
-        let mut crowds = self.crowds(&WAYS, self.effort.crowd.into())?;
+        let mut crowds = self.crowds(&STRATEGIES, self.effort.crowd.into())?;
         let mut sides = vec![Side::default(); crowds.len()];
         in_blocks("counter", self.effort.blocks, &mut crowds, |index, crowd, random| {
             let (millis, accounts) = self.count(crowd, self.effort.crowd.into(), random)?;
@@ -188,7 +180,7 @@ impl<'a> Stage<'a> {
 
     /// Measures processes that contend continuously.
     fn always(&self, count: usize, table: &mut Table) -> Result<()> {
-        let mut crowds = self.crowds(&WAYS, count)?;
+        let mut crowds = self.crowds(&STRATEGIES, count)?;
         let mut sides = vec![Side::default(); crowds.len()];
         let mut costs = sides.clone();
         let lasts_millis = self.effort.contend_millis;
@@ -217,12 +209,10 @@ impl<'a> Stage<'a> {
     }
 
     /// Measures the rounds of an acquisition for each number of simultaneous callers.
-    fn rounds(&self, section: Section, table: &mut Table) -> Result<Section> {
-        let mut lines = Vec::new();
+    fn rounds(&self, table: &mut Table) -> Result<()> {
         for &count in &self.effort.processes {
-            let mut crowds = self.crowds(&WAYS, count.into())?;
+            let mut crowds = self.crowds(&STRATEGIES, count.into())?;
             let mut sides = vec![Side::default(); crowds.len()];
-            let mut all = vec![Vec::new(); crowds.len()];
             in_blocks(
                 &format!("{count} processes"),
                 self.effort.blocks,
@@ -236,7 +226,6 @@ impl<'a> Stage<'a> {
                         .collect();
                     sides[index].first.push(millis);
                     sides[index].second.push(stats::share(&rounds, 1.0));
-                    all[index].extend(rounds);
                     Ok(())
                 },
             )?;
@@ -247,37 +236,25 @@ impl<'a> Stage<'a> {
                 &sides,
                 0,
             );
-            for ((way, name), rounds) in WAYS.iter().zip(&all) {
-                if matches!(way, Way::Queue | Way::Rslock) {
-                    lines.push((format!("{name}, {count}"), stats::shares(rounds)));
-                }
-            }
         }
-        let plot = Plot {
-            file: "contention-rounds",
-            title: "Rounds an acquisition when so many processes ask at the same moment".to_owned(),
-            across: Axis::linear("share of the acquisitions"),
-            up: Axis::logarithmic("rounds"),
-            lines,
-        };
-        Ok(section.plot(plot))
+        Ok(())
     }
 }
 
-/// Calls `measure` for every crowd in every block, in an order drawn anew for each.
-pub(super) fn in_blocks(
+/// Calls `measure` for every contender in every block, in an order drawn anew for each.
+pub(super) fn in_blocks<T>(
     what: &str,
     blocks: u32,
-    crowds: &mut [Crowd],
-    mut measure: impl FnMut(usize, &mut Crowd, &mut StdRng) -> Result<()>,
+    contenders: &mut [T],
+    mut measure: impl FnMut(usize, &mut T, &mut StdRng) -> Result<()>,
 ) -> Result<()> {
     let mut progress = Progress::start(what, blocks);
     for block in 0..blocks {
         let mut random = StdRng::seed_from_u64(block.into());
-        let mut order: Vec<_> = (0..crowds.len()).collect();
+        let mut order: Vec<_> = (0..contenders.len()).collect();
         order.shuffle(&mut random);
         for index in order {
-            measure(index, &mut crowds[index], &mut random)?;
+            measure(index, &mut contenders[index], &mut random)?;
         }
         progress.step();
     }
@@ -289,13 +266,13 @@ pub(super) struct Crowd(Vec<JsonProcess>);
 
 impl Crowd {
     /// Returns when all are connected.
-    pub(super) fn start(way: Way, count: usize, urls: &[String]) -> Result<Self> {
-        Self::start_with(way, &[], count, urls)
+    pub(super) fn start(strategy: Strategy, count: usize, urls: &[String]) -> Result<Self> {
+        Self::start_with(strategy, &[], count, urls)
     }
 
-    fn start_with(way: Way, options: &[&str], count: usize, urls: &[String]) -> Result<Self> {
-        let way = way.to_possible_value().ok_or("every way has a name")?;
-        let words = [&["contention-client", way.get_name()], options].concat();
+    fn start_with(strategy: Strategy, options: &[&str], count: usize, urls: &[String]) -> Result<Self> {
+        let strategy = strategy.to_possible_value().ok_or("every strategy has a name")?;
+        let words = [&["contention-client", strategy.get_name()], options].concat();
         let mut members = Vec::with_capacity(count);
         // One at a time: hundreds of starting processes would leave the servers no CPU time.
         for _ in 0..count {
@@ -336,16 +313,16 @@ struct Side {
     second: Vec<f64>,
 }
 
-/// Adds a row for each of the two figures: the median of every way, and the ratio of each pair.
+/// Adds a row for each of the two figures: the median of every strategy, and the ratio of each pair.
 fn compare(table: &mut Table, what: &str, figures: [&str; 2], sides: &[Side], digits: usize) {
     let (first, second): (Vec<_>, Vec<_>) = sides.iter().map(|side| (&side.first, &side.second)).unzip();
-    for (figure, ways) in figures.into_iter().zip([first, second]) {
-        add_row(table, format!("{what}: {figure}"), &ways, digits);
+    for (figure, strategies) in figures.into_iter().zip([first, second]) {
+        add_row(table, format!("{what}: {figure}"), &strategies, digits);
     }
 }
 
-fn add_row(table: &mut Table, label: String, ways: &[&Vec<f64>], digits: usize) {
-    let medians = ways.iter().map(|blocks| format!("{:.digits$}", stats::median(blocks)));
-    let ratios = ways.chunks(2).map(|pair| Ratio::told(Ratio::paired(pair[0], pair[1])));
+fn add_row(table: &mut Table, label: String, strategies: &[&Vec<f64>], digits: usize) {
+    let medians = strategies.iter().map(|blocks| format!("{:.digits$}", stats::median(blocks)));
+    let ratios = strategies.chunks(2).map(|pair| Ratio::told(Ratio::paired(pair[0], pair[1])));
     table.row([label].into_iter().chain(medians).chain(ratios));
 }

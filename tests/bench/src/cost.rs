@@ -124,7 +124,7 @@ impl Model {
         }
         Section::new("What a lock costs")
             .text(format!(
-                "{AT_ONCE} operations are under way at a time, on names of 16 bytes. A held lock takes {:.0} bytes on a node. Its fencing \
+                "{AT_ONCE} operations run at once, on 16-byte names. A held lock takes {:.0} bytes on a node. Its fencing \
                  counter stays for `fencingRetention`, and takes {:.0} of them.",
                 self.held, self.counter
             ))
@@ -147,7 +147,7 @@ impl Model {
         format!(
             "**A million cycles a second** would take {groups:.0} groups of five servers that are {:.0} % busy, and {:.0} cores in clients. \
              The network would carry {:.0} Mbit/s, without headers. If no name repeats, the counters of {:.0} minutes take {:.1} GB on each \
-             node. This is computed from the table, for free locks that are not renewed. Clients with fewer operations at a time cost more.",
+             node. This is computed from the table, for free locks without renewals. Lower concurrency costs more.",
             BUSY * 100.0,
             LOCKS * client,
             megabits(bytes_in + bytes_out),

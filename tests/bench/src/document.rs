@@ -1,4 +1,4 @@
-//! The document that benchmarks write their chapters into, and the pictures beside it.
+//! The document that benchmarks write their chapters into.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 use redlock_testkit::marked::Marks;
 
 use super::Result;
-use super::draw;
 use super::section::Section;
 
 /// A document with marks around its generated parts: a chapter for each benchmark, and the machine. Other text is kept.
@@ -30,15 +29,9 @@ impl Document {
         self.read().is_ok_and(|text| marks(benchmark).part(&text).is_ok())
     }
 
-    /// Replaces a benchmark's chapter with its results, and draws its pictures.
+    /// Replaces a benchmark's chapter with its results.
     pub fn write(&self, benchmark: &str, section: &Section) -> Result<()> {
-        let folder = self.path.with_extension("");
-        fs::create_dir_all(&folder)?;
-        for plot in &section.plots {
-            fs::write(folder.join(plot.file).with_extension("svg"), draw::svg(plot)?)?;
-        }
-        let folder = folder.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        let text = marks(benchmark).replace(&self.read()?, &section.to_markdown(&folder));
+        let text = marks(benchmark).replace(&self.read()?, &section.to_string());
         let text = text.map_err(|error| self.named(error))?;
         Ok(fs::write(&self.path, text)?)
     }

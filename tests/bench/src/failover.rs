@@ -8,11 +8,10 @@ use std::time::{Duration, Instant};
 use futures::executor::block_on;
 use redlock::Locks;
 use redlock::testing::servers::{RedisFleet, RedisServer};
-use redlock_testkit::network::{Direction, Network, Way};
+use redlock_testkit::network::{Direction, Network, Proxy};
 
 use super::Result;
 use super::lines::{JsonProcess, PATIENCE};
-use super::plot::{Axis, Plot};
 use super::progress::Progress;
 use super::section::Section;
 use super::stats;
@@ -55,20 +54,11 @@ pub fn run(effort: &Effort) -> Result<Section> {
     let section = Section::new("Failover of a leader")
         .table(table)
         .text(format!(
-            "{CANDIDATES} processes are candidates on {NODES} Redis, with a TTL of {ttl:?}. A leader counts from the first to the last moment of its \
-             work. Leaders overlapped {overlaps} times. Two nodes were killed {} times for {:?}, and the leader changed {changes} times.",
+            "{CANDIDATES} processes campaign on {NODES} Redis, with a TTL of {ttl:?}. A leader counts while its work runs. \
+             Leaders overlapped {overlaps} times. Two nodes were killed {} times for {:?}, and the leader changed {changes} times.",
             effort.faults,
             away(effort)
-        ))
-        .plot(Plot {
-            file: "failover",
-            title: format!("Without a leader: {CANDIDATES} candidates, TTL {ttl:?}"),
-            across: Axis::percentile("share of the changes"),
-            up: Axis::logarithmic("time, ms"),
-            lines: [("resigned", &resigned), ("killed", &killed), ("cut off", &leaderless)]
-                .map(|(name, millis)| (name.to_owned(), stats::shares(millis)))
-                .into(),
-        });
+        ));
     Ok(section)
 }
 
@@ -222,7 +212,7 @@ fn cuts(effort: &Effort) -> Result<Cuts> {
             }
             stopped.zip(next)
         })?;
-        network.ways().for_each(Way::mend);
+        network.ways().for_each(Proxy::mend);
         cuts.leaderless.push(between(at, new.since));
         cuts.gaps.push(between(stopped, new.since));
         leader = new;

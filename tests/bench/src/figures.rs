@@ -1,4 +1,4 @@
-//! Measurements as tables, curves and ratios.
+//! Measurements as tables and ratios.
 
 use std::collections::HashSet;
 
@@ -11,7 +11,7 @@ use super::yardstick::Block;
 /// All contenders, measured in the same blocks with the same number of tasks.
 pub struct Measured {
     pub(super) tasks: usize,
-    /// The cycles in a block. Slower contenders do fewer.
+    /// The cycles in a block.
     pub(super) cycles: usize,
     pub(super) blocks: u32,
     pub(super) outcomes: Vec<Outcome>,
@@ -63,35 +63,12 @@ fn micros(histogram: &Histogram<u64>, quantile: f64) -> f64 {
 }
 
 impl Measured {
-    /// The median of the blocks' figures; `None` if it was not measured.
-    pub fn median(&self, name: &str, metric: Metric) -> Option<f64> {
-        Some(self.find(name)?.median(metric))
-    }
-
     /// How two of them compare, block by block; `-` if they cannot be.
     pub fn ratio(&self, name: &str, other: &str, metric: Metric) -> String {
         let both = self.find(name).zip(self.find(other));
         Ratio::told(
             both.and_then(|(ours, theirs)| Ratio::paired(&ours.per_block(metric), &theirs.per_block(metric))),
         )
-    }
-
-    /// The percentiles of each contender's cycle time over all blocks, in microseconds.
-    pub fn percentiles(&self) -> Vec<(String, Vec<(f64, f64)>)> {
-        let curve = |outcome: &Outcome| {
-            let mut all = outcome.blocks.first()?.cycle.clone();
-            for block in &outcome.blocks[1..] {
-                // This cannot fail, because the histogram resizes itself.
-                let _ = all.add(&block.cycle);
-            }
-            // Higher percentiles have too few samples.
-            let last = 1.0 - 10.0 / all.len().max(20) as f64;
-            let steps = 60;
-            let share = |step: i32| 1.0 - (1.0 - last).powf(f64::from(step) / f64::from(steps));
-            let points = (0..=steps).map(share).map(|share| (share, micros(&all, share)));
-            Some((outcome.name.to_owned(), points.collect()))
-        };
-        self.outcomes.iter().filter_map(curve).collect()
     }
 
     /// The names that were measured, in their order.
@@ -188,15 +165,6 @@ pub fn extent<'a>(all: impl IntoIterator<Item = &'a Measured>) -> String {
     let (least, most) = (cycles.clone().min().unwrap_or_default(), cycles.max().unwrap_or_default());
     let cycles = if least == most { most.to_string() } else { format!("{least} to {most}") };
     format!("The figures are medians of {blocks} blocks of {cycles} cycles.")
-}
-
-/// One line for each contender: a figure against what was varied.
-pub fn lines(measured: &[(f64, &Measured)], metric: Metric) -> Vec<(String, Vec<(f64, f64)>)> {
-    let names = distinct(measured.iter().flat_map(|(_, measured)| measured.names()));
-    let points = |name: &str| {
-        measured.iter().filter_map(|(x, measured)| Some((*x, measured.median(name, metric)?))).collect()
-    };
-    names.into_iter().map(|name| (name.to_owned(), points(name))).collect()
 }
 
 /// Each name once, in their order.

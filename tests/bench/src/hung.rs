@@ -1,24 +1,20 @@
-//! Acquiring while nodes hang or are dead, and memory against a node that never replies.
+//! Acquiring while nodes hang or are dead.
 
 use std::sync::Arc;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use redlock::Locks;
 use redlock::testing::servers::{RedisFleet, RedisServer};
-use redlock_testkit::load::{Load, UNTIL_STOPPED};
 
 use super::{
     Result,
     contender::{Contender, ours},
     figures::counted,
     place::{Caller, Place},
-    plot::{Axis, Plot},
     progress::Progress,
     section::Section,
     stats::{self, Ratio},
     table::Table,
-    usage::resident,
 };
 
 /// How much to measure.
@@ -31,19 +27,17 @@ pub struct Effort {
     #[arg(long, default_value_t = 1_500, value_parser = clap::value_parser!(u32).range(1..))]
     pub cycles: u32,
     /// Numbers of concurrent tasks, each with its own names
-    #[arg(long, value_delimiter = ',', default_value = "1,16", value_parser = clap::value_parser!(u16).range(1..))]
+    #[arg(long, value_delimiter = ',', default_value = "1", value_parser = clap::value_parser!(u16).range(1..))]
     pub tasks: Vec<u16>,
-    /// How long memory is watched while one of five nodes stands still
-    #[arg(long = "for", default_value = "60s", value_name = "DURATION", value_parser = humantime::parse_duration)]
-    pub length: Duration,
+    /// Ignored; accepted for compatibility
+    #[arg(long = "for", hide = true)]
+    pub length: Option<String>,
 }
 
 /// Longer than any pause between attempts to connect, and setting up.
 const BACK: Duration = Duration::from_secs(3);
 /// By then a connection that is silent has been given up.
 const SETTLED: Duration = Duration::from_secs(3);
-/// Tasks that acquire and release while memory is watched.
-const USERS: usize = 16;
 
 /// The fault of one fleet.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -57,15 +51,7 @@ enum Fate {
 }
 
 impl Fate {
-    const ALL: [Self; 7] = [
-        Self::Healthy,
-        Self::JustHung(1),
-        Self::Hung(1),
-        Self::JustHung(2),
-        Self::Hung(2),
-        Self::Dead(1),
-        Self::Dead(2),
-    ];
+    const ALL: [Self; 4] = [Self::Healthy, Self::JustHung(2), Self::Hung(2), Self::Dead(2)];
 
     fn name(self) -> String {
         match self {
@@ -158,40 +144,5 @@ pub fn run(effort: &Effort) -> Result<Section> {
     drop(stages);
     let mut table = Table::new(headings);
     rows.into_iter().for_each(|row| table.row(row));
-    watch_memory(effort.length, section.table(table))
-}
-
-/// Runs cycles while one node hangs, and samples the process's memory every second.
-fn watch_memory(length: Duration, section: Section) -> Result<Section> {
-    let _progress = Progress::start(format!("memory, for {length:?}"), 1_u64);
-    let fleet = RedisFleet::start(5)?;
-    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
-    let locks = runtime.block_on(Locks::builder().nodes(fleet.urls()).init())?;
-    let load = Load::start(runtime.handle(), USERS, UNTIL_STOPPED, move |user, cycle| {
-        let locks = locks.clone();
-        async move { locks.cycle(&format!("user:{user}:{}", cycle % 1_000)).await.map(drop) }
-    });
-    thread::sleep(Duration::from_secs(1));
-    let before = resident()?;
-    fleet.server(0).pause()?;
-    let started = Instant::now();
-    let mut seen = vec![(0.0, before as f64 / 1e6)];
-    while started.elapsed() < length {
-        thread::sleep(Duration::from_secs(1));
-        seen.push((started.elapsed().as_secs_f64(), resident()? as f64 / 1e6));
-    }
-    let cycles = runtime.block_on(load.stop())?.len();
-    fleet.server(0).resume()?;
-    let most = seen.iter().map(|&(_, mb)| mb).fold(0.0, f64::max);
-    let plot = Plot {
-        file: "hung-memory",
-        title: "The client's memory while one of five nodes hangs".to_owned(),
-        across: Axis::linear("seconds since the hang"),
-        up: Axis::linear("RSS, MB"),
-        lines: vec![("one of five hung".to_owned(), seen)],
-    };
-    Ok(section.plot(plot).text(format!(
-        "{USERS} tasks did {cycles} cycles while one node hung for {length:.0?}. The process had {:.0} MB before, and {most:.0} MB at most.",
-        before as f64 / 1e6
-    )))
+    Ok(section.table(table))
 }

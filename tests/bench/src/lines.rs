@@ -19,18 +19,15 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(120);
 pub(super) struct JsonProcess(Process);
 
 impl JsonProcess {
-    /// A thread passes each line of its output to `on_line`.
-    pub(super) fn start(command: &mut Command, on_line: impl FnMut(String) + Send + 'static) -> Result<Self> {
-        Ok(Self(Process::try_spawn(command.stdin(Stdio::piped()).stdout(Stdio::piped()), on_line)?))
-    }
-
-    /// Starts another process of this program.
+    /// Starts another process of this program. A thread passes each line of its output to `on_line`.
     pub(super) fn start_self(
         words: &[&str],
         urls: &[String],
         on_line: impl FnMut(String) + Send + 'static,
     ) -> Result<Self> {
-        Self::start(Command::new(std::env::current_exe()?).args(words).args(urls), on_line)
+        let mut command = Command::new(std::env::current_exe()?);
+        command.args(words).args(urls).stdin(Stdio::piped()).stdout(Stdio::piped());
+        Ok(Self(Process::try_spawn(&mut command, on_line)?))
     }
 
     pub(super) fn tell(&mut self, order: &impl Serialize) -> Result<()> {

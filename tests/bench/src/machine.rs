@@ -7,8 +7,8 @@ use super::Result;
 /// The lock file that this binary was built with.
 const LOCK_FILE: &str = include_str!("../../../Cargo.lock");
 
-/// Describes those conditions in a paragraph of Markdown. `peers` names the other measured libraries.
-pub fn description(peers: &str) -> Result<String> {
+/// Describes those conditions in a paragraph of Markdown.
+pub fn description() -> Result<String> {
     let day = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
     let lines = [
         format!(
@@ -29,9 +29,8 @@ pub fn description(peers: &str) -> Result<String> {
             version("rustc", "")?,
             crates(&["redlock-quorum", "fred", "tokio", "futures", "rslock", "redis"])?
         ),
-        format!("- {peers}"),
     ];
-    Ok(lines.into_iter().filter(|line| line.len() > 2).collect::<Vec<_>>().join("\n"))
+    Ok(lines.join("\n"))
 }
 
 fn cpu_model() -> String {

@@ -213,11 +213,11 @@ fn method(effort: &Effort) -> [String; 3] {
         format!(
             "\"Redis\" is {NODES} servers with the configuration and users of `examples/deploy/kubernetes/redis.yaml`, and `trustAof`. \
              \"etcd\" is this library on {NODES} members with etcd's default timeouts. A restart sends SIGTERM; dead nodes get SIGKILL. \
-             A rolling restart goes on as soon as the last node answers `PING`, or etcd's health check."
+             A rolling restart continues once the last node answers `PING`, or etcd's health check."
         ),
         format!(
-            "The time to the next lock counts from the start of the last server process, so it includes etcd's election. A run ends \
-             one TTL after that lock. Cells show the range of {} on new servers. Up to {} run side by side.{build}",
+            "The time to the next lock counts from the last server's start, so it includes etcd's election. A run ends \
+             one TTL after that lock. Cells show the range of {} on new servers. Up to {} run at once.{build}",
             super::figures::counted(effort.runs as usize, "run"),
             effort.parallel
         ),

@@ -90,7 +90,7 @@ pub fn run(effort: &Effort) -> Result<Section> {
              `nodeTimeout` is {NODE_TIMEOUT:?}."
         ))
         .text(format!(
-            "Four layouts have {NODES} Redis with `appendfsync always`, behind links of {} KB/s; the weak node has a tenth of that. \
+            "Four layouts have {NODES} Redis with `appendfsync always`, behind links of {} KB/s; the weak node has a tenth. \
              Their calls want free names, and `acquire_each` two. On loopback, callers take the servers' CPU, and may offer less than intended.",
             BANDWIDTH / 1_000
         ));
@@ -181,7 +181,7 @@ impl Bench<'_> {
         let served = results.iter().filter(|result| matches!(result, Ok(Ok(())))).count();
         let [same, other] = bystanders.stop(self.runtime)?;
         Ok(format!(
-            "**{readers} readers** asked for one name at once, and held it for {READ_TIME:?} each. {served} were served in {took:.1?}, which is {:.2} \
+            "**{readers} readers** asked for one name at once, to hold it for {READ_TIME:?} each. {served} were served in {took:.1?}, {:.2} \
              times the possible {possible:?}. The process grew by {:.1} KB a reader. {} leaders were lost, and {} of {} quiet calls failed.",
             took.as_secs_f64() / possible.as_secs_f64(),
             grown as f64 / 1e3 / f64::from(readers),

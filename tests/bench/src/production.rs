@@ -6,7 +6,7 @@ use redlock::Instant;
 use redlock::testing::servers::EtcdEnsemble;
 
 use super::Result;
-use super::contention::client::{Order, Way};
+use super::contention::client::{Order, Strategy};
 use super::contention::{Crowd, HOLD, in_blocks};
 use super::figures::counted;
 use super::layout::{FLOOR_LEAD, NODES, SyncedFleet, delayed};
@@ -42,11 +42,11 @@ const TASKS_IN_TURN: u32 = 4;
 /// The library passes a lock on through the nodes after a hold of this length.
 const LONG_HOLD: Duration = Duration::from_millis(120);
 
-const CLIENTS: &[(Way, &str)] = &[
-    (Way::Synced, "redlock"),
-    (Way::Rslock, "rslock"),
+const CLIENTS: &[(Strategy, &str)] = &[
+    (Strategy::Synced, "redlock"),
+    (Strategy::Rslock, "rslock"),
     #[cfg(feature = "etcd")]
-    (Way::Etcd, "etcd"),
+    (Strategy::Etcd, "etcd"),
 ];
 
 pub fn run(effort: &Effort) -> Result<Section> {
@@ -82,7 +82,11 @@ pub fn run(effort: &Effort) -> Result<Section> {
         let to_etcd = delayed(&[etcd.member(etcd.leader()?).address()], &round_trips)?;
         let urls = [&fleet.urls, &fleet.urls, &to_etcd.reached_at(0)];
         let start = |count| -> Result<Vec<_>> {
-            CLIENTS.iter().zip(urls).map(|((way, _), urls)| Crowd::start(*way, count, urls)).collect()
+            CLIENTS
+                .iter()
+                .zip(urls)
+                .map(|((strategy, _), urls)| Crowd::start(*strategy, count, urls))
+                .collect()
         };
         let (mut size, mut crowds) = (1, start(1)?);
         std::thread::sleep(FLOOR_LEAD);
@@ -96,7 +100,7 @@ pub fn run(effort: &Effort) -> Result<Section> {
     let about_etcd = match cfg!(feature = "etcd") {
         true => {
             "\"etcd\" is its own lock API on three members, with a reused lease. The set-up favours it: clients reach its leader \
-                 over the shortest round trip, and the members have no delay between them."
+                 over the shortest round trip, and links between members have no delay."
         }
         false => "**etcd was left out**: it needs the feature `etcd`.",
     };
@@ -104,8 +108,8 @@ pub fn run(effort: &Effort) -> Result<Section> {
         .text(format!(
             "{NODES} Redis have `appendfsync always`, and redlock has `trustAof`. Proxies add the round trips. Tasks take free locks. \
              \"One lock\" is wanted by {processes} processes, and held for {HOLD:?}. Rates are medians of {blocks} blocks of {lasts:?}. \
-             Times are in the order of the columns. A cold start builds a new client for each lock, which on etcd includes a lease. \
-             Its time counts from before the TCP connect, which the proxies do not delay. In \"hand-over\", {TASKS_IN_TURN} tasks of one \
+             Times are in column order. A cold start builds a client for each lock, on etcd with a lease. \
+             It includes the TCP connect, which the proxies do not delay. In \"hand-over\", {TASKS_IN_TURN} tasks of one \
              process hold one lock for {LONG_HOLD:?} each. Only the time from a release to the next holder counts there."
         ))
         .text(about_etcd)

@@ -129,14 +129,14 @@ pub fn run(effort: &Effort) -> Result<Section> {
         locks => {
             let (cpu, rate) = bare(effort)?;
             format!(
-                " Bare fred holds {locks} locks at {:.0} us a renewal, with one script call for each.",
+                " Bare fred holds {locks} locks at {:.0} us a renewal, with one script call each.",
                 cpu / rate * 1e6
             )
         }
     };
     let section = Section::new("Many locks held").table(table).text(format!(
-        "One process holds the locks on five nodes for {:.0?}.{hung} Memory is the growth of its resident set. The validity of every guard is \
-         read every 50 ms, which does not count as CPU. Another task acquires and releases a lock every 20 ms.{fred}",
+        "One process holds the locks on five nodes for {:.0?}.{hung} Memory is the growth of its resident set. \
+         CPU excludes reading each guard's validity every 50 ms. Another task runs a cycle every 20 ms.{fred}",
         effort.length
     ));
     Ok(section)

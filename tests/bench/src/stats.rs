@@ -68,10 +68,6 @@ pub fn share(values: &[f64], share: f64) -> f64 {
     sorted.get(index).copied().unwrap_or(f64::NAN)
 }
 
-pub fn shares(values: &[f64]) -> Vec<(f64, f64)> {
-    (0..=100).map(|percent| f64::from(percent) / 100.0).map(|part| (part, share(values, part))).collect()
-}
-
 /// The 97.5 % quantile of Student's t, by its expansion around the normal quantile (Abramowitz and Stegun
 /// 26.7.5); wrong by less than 0.3 % from four degrees of freedom on.
 fn t_quantile(freedom: f64) -> f64 {

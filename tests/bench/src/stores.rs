@@ -13,7 +13,6 @@ use super::Result;
 use super::contender::{Connecting, Contender};
 use super::figures::{Metric, counted, extent, table};
 use super::place::Caller;
-use super::plot::{Axis, Plot};
 use super::section::Section;
 use super::yardstick::{self, Effort, Entry};
 
@@ -53,23 +52,14 @@ pub fn run(effort: &StoresEffort) -> Result<Section> {
     let etcd = EtcdEnsemble::start(3)?;
     #[cfg(feature = "etcd")]
     stores.push(("etcd, 3 members", vec![format!("etcd://{}", etcd.addresses().join(","))]));
-    let entry = |name| Entry::here(name, Caller::CurrentThread, connect);
+    let entry = |name| Entry::new(name, Caller::CurrentThread, connect);
     let entries = stores.into_iter().map(|(name, urls)| (entry(name), urls)).collect();
     let blocks = Effort { blocks: effort.blocks, cycles: effort.cycles };
     let all = yardstick::measure_each("stores", entries, &effort.tasks, &blocks)?;
-    let mut section = Section::new("All stores side by side").text(format!(
-        "Tasks on a current-thread runtime acquire and release free locks. ZooKeeper runs without fsync, so it is slower in production. {}",
+    let section = Section::new("All stores side by side").text(format!(
+        "Tasks on a current-thread runtime take free locks. ZooKeeper runs without fsync, so it is slower in production. {}",
         extent(&all)
     ));
-    if let Some(one) = all.first() {
-        section = section.plot(Plot {
-            file: "stores",
-            title: format!("Acquire + release on each store, {}", counted(one.tasks, "task")),
-            across: Axis::percentile("share of the cycles"),
-            up: Axis::logarithmic("time, us"),
-            lines: one.percentiles(),
-        });
-    }
     let columns = all.iter().flat_map(|measured| {
         let metrics = match measured.tasks {
             1 => [Metric::AcquireMedian, Metric::ReleaseMedian, Metric::CycleP99],

@@ -4,11 +4,9 @@ use redlock::testing::servers::RedisFleet;
 
 use super::Result;
 use super::contender::{FRED, OURS, OURS_MULTI, RSLOCK, RSLOCK_MULTI, entry};
-use super::figures::{Measured, Metric, counted, extent, lines, table};
-use super::peers::Peers;
-use super::plot::{Axis, Plot};
+use super::figures::{Measured, Metric, counted, extent, table};
 use super::section::Section;
-use super::yardstick::{self, Entry};
+use super::yardstick;
 
 /// How much to measure.
 #[derive(Clone, Debug, clap::Args)]
@@ -20,38 +18,18 @@ pub struct Effort {
     tasks: Vec<u16>,
 }
 
-pub fn run(effort: &Effort, peers: &Peers) -> Result<Section> {
+pub fn run(effort: &Effort) -> Result<Section> {
     let fleet = RedisFleet::start(5)?;
     let urls = fleet.admin_urls();
-    let all = yardstick::measure("throughput", entries(peers), &urls, &effort.tasks, &effort.blocks)?;
-    let points: Vec<_> = all.iter().map(|measured| (measured.tasks as f64, measured)).collect();
-    let plot = |file, title: &str, up, metric| Plot {
-        file,
-        title: title.to_owned(),
-        across: Axis::logarithmic("concurrent tasks"),
-        up,
-        lines: lines(&points, metric),
-    };
+    let entries = [OURS, OURS_MULTI, FRED, RSLOCK, RSLOCK_MULTI].map(entry).into();
+    let all = yardstick::measure("throughput", entries, &urls, &effort.tasks, &effort.blocks)?;
     let mut section = Section::new("Many tasks, each its own lock, five nodes").text(format!(
-        "Each task acquires and releases locks that nobody else wants. Where a line is flat, client and servers \
+        "Each task acquires and releases locks that nobody else wants. Where the rate stops rising, client and servers \
          have used up the machine. {}",
         extent(&all)
     ));
-    let failures = all.iter().flat_map(Measured::failures).chain(peers.missing());
+    let failures = all.iter().flat_map(Measured::failures);
     section = failures.fold(section, Section::text);
-    section = section
-        .plot(plot(
-            "throughput",
-            "Locks taken and given back, five nodes",
-            Axis::logarithmic("cycles a second"),
-            Metric::Rate,
-        ))
-        .plot(plot(
-            "throughput-cpu",
-            "What a cycle costs the client, five nodes",
-            Axis::logarithmic("client CPU, us a cycle"),
-            Metric::Cpu,
-        ));
     let columns = all.iter().flat_map(|measured| {
         let mut columns = vec![measured.medians(Metric::Rate).of(&counted(measured.tasks, "task"))];
         if measured.tasks == 64 {
@@ -61,10 +39,4 @@ pub fn run(effort: &Effort, peers: &Peers) -> Result<Section> {
         columns
     });
     Ok(section.table(table(columns)))
-}
-
-fn entries(peers: &Peers) -> Vec<Entry> {
-    let mut entries = vec![entry(OURS), entry(OURS_MULTI), entry(FRED), entry(RSLOCK), entry(RSLOCK_MULTI)];
-    entries.extend(peers.entry());
-    entries
 }

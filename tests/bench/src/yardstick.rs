@@ -48,43 +48,19 @@ impl Block {
     }
 }
 
-/// A connected client that is measured repeatedly, and is idle in between.
-pub trait Subject {
-    /// Has `tasks` concurrent tasks do `cycles` cycles altogether, each on a new name.
-    fn measure(&mut self, tasks: usize, cycles: usize) -> Result<Block>;
-}
-
-/// Starts a subject on the nodes at these addresses.
-type Start = Box<dyn FnOnce(Vec<String>) -> Result<Box<dyn Subject>>>;
-
 pub struct Entry {
     name: &'static str,
     beside: Option<&'static str>,
-    start: Start,
-    /// The divisor for its cycles in a block.
-    slower: usize,
+    caller: Caller,
+    connect: fn(Vec<String>) -> Connecting,
     /// Whether its failures are only reported, and do not end the benchmark.
     may_fail: bool,
 }
 
 impl Entry {
-    /// A contender in this process. It connects and is called on the runtime of `caller`.
-    pub fn here(name: &'static str, caller: Caller, connect: fn(Vec<String>) -> Connecting) -> Self {
-        let start: Start = Box::new(move |urls| {
-            let place = Place::new(caller)?;
-            let contender = place.run(async move { connect(urls).await })?;
-            Ok(Box::new(Here { contender, place }) as Box<dyn Subject>)
-        });
-        Self { name, beside: None, start, slower: 1, may_fail: false }
-    }
-
-    /// Another library. Its failures do not end the benchmark.
-    pub fn other(
-        name: &'static str,
-        slower: usize,
-        start: impl FnOnce(Vec<String>) -> Result<Box<dyn Subject>> + 'static,
-    ) -> Self {
-        Self { name, beside: None, start: Box::new(start), slower, may_fail: true }
+    /// A contender that connects and is called on the runtime of `caller`.
+    pub fn new(name: &'static str, caller: Caller, connect: fn(Vec<String>) -> Connecting) -> Self {
+        Self { name, beside: None, caller, connect, may_fail: false }
     }
 
     /// Compares the entry of this name with it.
@@ -102,14 +78,20 @@ impl Entry {
     }
 }
 
-struct Here {
+/// A connected client that is measured repeatedly, and is idle in between.
+struct Subject {
     // Declared before `place`, so that the client is dropped while its runtime still runs.
     contender: Arc<dyn Contender>,
     place: Place,
 }
 
-impl Subject for Here {
-    fn measure(&mut self, tasks: usize, cycles: usize) -> Result<Block> {
+impl Subject {
+    fn connect(entry: &Entry, urls: Vec<String>) -> Result<Self> {
+        let place = Place::new(entry.caller)?;
+        Ok(Self { contender: place.run((entry.connect)(urls))?, place })
+    }
+
+    fn measure(&self, tasks: usize, cycles: usize) -> Result<Block> {
         self.place.measure(&self.contender, tasks, cycles)
     }
 }
@@ -127,8 +109,7 @@ pub struct Effort {
 }
 
 struct Stage {
-    subject: Option<Box<dyn Subject>>,
-    slower: usize,
+    subject: Option<Subject>,
     may_fail: bool,
     outcome: Outcome,
 }
@@ -191,10 +172,10 @@ fn measure_one_block(
 
 impl Stage {
     fn new(entry: Entry, urls: Vec<String>) -> Result<Self> {
-        let Entry { name, beside, start, slower, may_fail } = entry;
+        let Entry { name, beside, may_fail, .. } = entry;
         let outcome = Outcome { name, beside, blocks: Vec::new(), failed: None };
-        let mut stage = Self { subject: None, slower, may_fail, outcome };
-        match start(urls) {
+        let mut stage = Self { subject: None, may_fail, outcome };
+        match Subject::connect(&entry, urls) {
             Ok(subject) => stage.subject = Some(subject),
             Err(error) => stage.fail(error)?,
         }
@@ -202,11 +183,10 @@ impl Stage {
     }
 
     fn measure(&mut self, tasks: usize, cycles: usize) -> Result<()> {
-        let Some(subject) = &mut self.subject else { return Ok(()) };
+        let Some(subject) = &self.subject else { return Ok(()) };
         if self.outcome.failed.is_some() {
             return Ok(());
         }
-        let cycles = cycles / self.slower;
         // Caches, and the servers' memory, are warmed by the contender itself.
         let warm = subject.measure(tasks, cycles / 10);
         match warm.and_then(|_| subject.measure(tasks, cycles)) {

@@ -27,21 +27,6 @@ fn written_by_people(text: &str) -> Vec<&str> {
     outside.collect()
 }
 
-/// The pictures that a document shows.
-fn shown(text: &str) -> Vec<String> {
-    let file = |link: &str| Some(link.split_once("](")?.1.split_once(')')?.0.split_once('/')?.1.to_owned());
-    let mut shown: Vec<String> = text.split("![").skip(1).filter_map(file).collect();
-    shown.sort();
-    shown
-}
-
-fn files(folder: &Path) -> Vec<String> {
-    let names = fs::read_dir(folder).unwrap().map(|file| file.unwrap().file_name().into_string().unwrap());
-    let mut names: Vec<_> = names.collect();
-    names.sort();
-    names
-}
-
 /// Runs a benchmark on a copy of the document in which its chapter is empty. The new chapter must have all `texts`.
 fn check_chapter(benchmark: &str, texts: &[&str]) {
     let folder = tempfile::tempdir().unwrap();
@@ -54,16 +39,6 @@ fn check_chapter(benchmark: &str, texts: &[&str]) {
     assert_eq!(written_by_people(&after), written_by_people(&before));
     let chapter = marks(benchmark).part(&after).unwrap();
     assert!(["## "].iter().chain(texts).all(|text| chapter.contains(text)), "{chapter}");
-    let pictures = files(&folder.path().join("performance"));
-    assert_eq!(pictures, shown(chapter));
-    for picture in pictures {
-        let picture = folder.path().join("performance").join(picture);
-        // The picture must be well-formed XML with an SVG root.
-        let parse = "import sys, xml.etree.ElementTree as e; print(e.parse(sys.argv[1]).getroot().tag)";
-        let parsed = Command::new("python3").args(["-c", parse]).arg(&picture).output().unwrap();
-        let root = String::from_utf8_lossy(&parsed.stdout);
-        assert_eq!(root.trim(), "{http://www.w3.org/2000/svg}svg", "{}", picture.display());
-    }
 }
 
 /// Defines a test for each benchmark, and `TESTED` with their names.
@@ -82,15 +57,15 @@ macro_rules! benchmarks {
 }
 
 benchmarks! {
-    latency "**node-redlock was left out**: not asked for." "| fred, current-thread ",
+    latency "| fred, current-thread ",
     throughput,
     production "| 2+2+80 ms, one lock " "| 40 ms, cold start " "| 40 ms, hand-over ",
-    one_key,
+    one_key "| `handoff` ",
     overload "**Bursts** of 130" "| one weak, `acquire_each` ",
     contention,
     stores,
     renewal,
-    hung,
+    hung "| 2 dead ",
     failover,
     maintenance "3 replicas with a TTL and `maxExpiration` of 1s elect a leader",
     cost,
@@ -109,11 +84,4 @@ fn every_benchmark_has_a_test() {
         .map(|name| name.replace('-', "_"))
         .collect();
     assert_eq!(names, TESTED);
-}
-
-#[test]
-fn documents_show_exactly_their_pictures() {
-    for path in documents() {
-        assert_eq!(files(&path.with_extension("")), shown(&fs::read_to_string(&path).unwrap()));
-    }
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use futures::future::try_join_all;
+use rand::RngExt as _;
 use redlock::backend::redis::RedisConfig;
 use redlock::{Instant, LockGuard, Locks};
 use redlock_testkit::load::{Load, UNTIL_STOPPED};
@@ -19,7 +20,6 @@ use tokio::sync::mpsc;
 use super::rounds::Rounds;
 use crate::Result;
 use crate::lines::{orders, say};
-use crate::one_key::jittered;
 
 const TTL: Duration = Duration::from_secs(30);
 /// The longest pause between two rounds of rslock.
@@ -32,7 +32,7 @@ pub(super) const NOT_TOLD: &[&str] = &["ACL", "SETUSER", "nottold", "on", ">pw",
 
 /// How a client waits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub enum Way {
+pub enum Strategy {
     /// The library with its defaults.
     Queue,
     /// The library without the wait queue and without the permission to be notified.
@@ -52,7 +52,7 @@ pub enum Way {
 #[derive(Clone, Debug, clap::Args)]
 pub struct Options {
     /// How it waits
-    pub way: Way,
+    pub strategy: Strategy,
     /// Leave the CPU to other processes
     #[arg(long)]
     pub low_priority: bool,
@@ -112,7 +112,7 @@ pub fn run(options: &Options) -> Result<()> {
         // Threads inherit it, so this comes before the first.
         rustix::process::nice(19)?;
     }
-    let rounds = if options.way == Way::Synced { Rounds::default() } else { Rounds::count()? };
+    let rounds = if options.strategy == Strategy::Synced { Rounds::default() } else { Rounds::count()? };
     let (mut lines, (forward, orders)) = (orders(), mpsc::unbounded_channel());
     // A client must end with its benchmark, even while it waits for a lock.
     let until_input_ends = async {
@@ -131,7 +131,7 @@ pub fn run(options: &Options) -> Result<()> {
 
 async fn serve(options: &Options, mut orders: mpsc::UnboundedReceiver<String>, rounds: Rounds) -> Result<()> {
     let client = Arc::new(Client::connect(options).await?);
-    if options.way == Way::Rslock {
+    if options.strategy == Strategy::Rslock {
         // It connects with its first lock.
         client.acquire(&std::process::id().to_string()).await?.0.release().await?;
     }
@@ -259,14 +259,14 @@ enum Held {
 
 impl Client {
     async fn connect(options: &Options) -> Result<Self> {
-        let way = options.way;
-        if way == Way::Rslock {
+        let strategy = options.strategy;
+        if strategy == Strategy::Rslock {
             let mut manager = LockManager::new(options.urls.clone());
             manager.set_retry(1, PAUSE);
             return Ok(Self::Rslock(manager));
         }
         #[cfg(feature = "etcd")]
-        if way == Way::Etcd {
+        if strategy == Strategy::Etcd {
             /// The lease outlasts the benchmark, so it needs no renewal.
             const LEASE_SECONDS: i64 = 86_400;
             let mut client = etcd_client::Client::connect(&options.urls, None).await?;
@@ -276,11 +276,12 @@ impl Client {
                 etcd_client::LockOptions::new().with_lease(lease),
             ));
         }
-        let has_queue = matches!(way, Way::Queue | Way::Synced);
-        let mut builder = Locks::builder().ttl(TTL).wait_queue(has_queue).trust_aof(way == Way::Synced);
+        let has_queue = matches!(strategy, Strategy::Queue | Strategy::Synced);
+        let mut builder =
+            Locks::builder().ttl(TTL).wait_queue(has_queue).trust_aof(strategy == Strategy::Synced);
         for url in &options.urls {
             let config = RedisConfig::from_url(url)?;
-            builder = builder.redis(if way != Way::Polling {
+            builder = builder.redis(if strategy != Strategy::Polling {
                 config
             } else {
                 config.username("nottold").password("pw")
@@ -331,4 +332,9 @@ impl Held {
             }
         }
     }
+}
+
+/// A pause drawn from (0, longest].
+fn jittered(longest: Duration) -> Duration {
+    longest.mul_f64(1.0 - rand::rng().random::<f64>())
 }

@@ -6,7 +6,7 @@ use futures::FutureExt as _;
 use futures::executor::block_on;
 use redlock::Locks;
 
-use super::client::{Account, Order, Way};
+use super::client::{Account, Order, Strategy};
 use super::{Crowd, NODES, Stage};
 use crate::Result;
 use crate::lines::JsonProcess;
@@ -33,7 +33,7 @@ impl Stage<'_> {
         let count = self.usual_count();
         let lock = locks.lock("killed");
         let guard = block_on(lock.acquire())?;
-        let mut crowd = Crowd::start(Way::Queue, count.into(), &self.urls)?;
+        let mut crowd = Crowd::start(Strategy::Queue, count.into(), &self.urls)?;
         crowd.send_all(&Order::Acquire { name: "killed".into() })?;
         std::thread::sleep(SETTLE);
         crowd.0.iter_mut().for_each(JsonProcess::kill);
@@ -51,7 +51,7 @@ impl Stage<'_> {
         let counts = [self.usual_count().min(self.effort.flood), self.effort.flood];
         // At the same priority, each server would get the share of one client: too little to reply in time.
         let mut crowd =
-            Crowd::start_with(Way::Queue, &["--low-priority"], self.effort.flood.into(), &self.urls)?;
+            Crowd::start_with(Strategy::Queue, &["--low-priority"], self.effort.flood.into(), &self.urls)?;
         let bystander = block_on(locks.lock("bystander").ttl(Duration::from_secs(3)).acquire())?;
         let (mut millis, mut scripts) = ([Vec::new(), Vec::new()], [Vec::new(), Vec::new()]);
         let mut progress = Progress::start("long queue", self.effort.blocks);

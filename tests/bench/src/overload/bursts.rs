@@ -47,7 +47,7 @@ pub(super) async fn describe(size: u32) -> Result<String> {
         progress.step();
     }
     Ok(format!(
-        "**Bursts** of {size} acquires, releases or queries ran on each layout, with and without the death of a fast node. \
+        "**Bursts** of {size} acquires, releases or queries ran on each layout, with and without a fast node's death. \
          The client held other locks with a TTL of {LEADER_TTL:?}, and lost {lost} of {held}.{details}"
     ))
 }

@@ -82,10 +82,10 @@ fn cell(run: Child) -> Result<String> {
     }
 }
 
-/// Installs the versions that the benchmarks pin, and returns the script beside them.
+/// Installs the pinned packages, and returns the script beside them.
 fn install_node_client(sources: &Path, folder: &Path) -> Result<PathBuf> {
     for file in ["package.json", "package-lock.json"] {
-        fs::copy(sources.join("../bench/src/peers").join(file), folder.join(file))?;
+        fs::copy(sources.join("examples/compare").join(file), folder.join(file))?;
     }
     python::succeed(Command::new("npm").args(["ci", "--ignore-scripts", "--no-audit"]).current_dir(folder))?;
     let script = folder.join("client.mjs");
