@@ -220,18 +220,16 @@ fn queue_of_a_released_client_keeps_its_expiry(redis: RedisKind) {
     let master = durable(redis);
     let replica = master.start_replica().unwrap();
     let node = connected(config(&master));
-    let advance = || {
-        for server in [&master, &replica] {
-            server.step_clock(ClockStep::Forward(millis(1_500))).unwrap();
-        }
-    };
     line_up(&node, "a", 2);
-    say(&master, &["SET", QUEUE, &say(&master, &["GET", QUEUE]), "PX", "2000"]);
+    say(&master, &["SET", QUEUE, &say(&master, &["GET", QUEUE]), "PX", "1000"]);
     catch_up(&master, &replica);
-    // The key outlives the expiry that was replicated.
-    advance();
+    // The key outlives the expiry that was replicated. The refresh comes first, because Valkey can see a
+    // clock step a millisecond late.
     refusal(ask(&node, "a", 1), RefusalReason::Held);
-    advance();
+    assert_eq!([&master, &replica].map(|server| say(server, &["TTL", QUEUE])), ["2", "1"]);
+    for server in [&master, &replica] {
+        server.step_clock(ClockStep::Forward(millis(1_500))).unwrap();
+    }
     say(&master, &["SET", QUEUE, &say(&master, &["GET", QUEUE])[..38], "KEEPTTL"]);
     crash(&master, &replica);
     assert_eq!([&master, &replica].map(|server| say(server, &["PTTL", QUEUE])), ["-2"; 2]);
