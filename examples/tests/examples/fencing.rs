@@ -8,6 +8,7 @@ use redlock::FencingToken;
 use redlock::testing::servers::{PostgresServer, RedisServer};
 use redlock_examples::fencing::redis::Accounts;
 use redlock_examples::fencing::{self, StoreError, postgres_leader, postgres_readers, postgres_row};
+use redlock_testkit::markdown;
 use tokio::time::{sleep, timeout};
 use tokio_postgres::Client;
 
@@ -230,11 +231,9 @@ fn the_manual_shows_the_code_under_test() {
         include_str!("../../src/fencing/read.lua"),
         include_str!("../../src/fencing/write.lua"),
     ));
-    let blocks: Vec<&str> =
-        include_str!("../../../docs/fencing.md").split("```").skip(1).step_by(2).collect();
+    let blocks = markdown::blocks(include_str!("../../../docs/fencing.md"), "");
     assert!(!blocks.is_empty());
-    for block in blocks {
-        let (_language, code) = block.split_once('\n').unwrap();
+    for code in blocks {
         assert!(sources.contains(&unindented(code)), "no example has this code:\n{code}");
     }
 }

@@ -1,5 +1,7 @@
 //! Runs every Rust block of `docs/guide.md`, `docs/migrating.md`, `docs/choosing.md` and `README.md`.
 
+use redlock_testkit::markdown;
+
 #[path = "../../../tests/outside/tests/faults.rs"]
 mod faults;
 mod hang_up;
@@ -31,10 +33,9 @@ fn every_rust_block_is_code_under_test() {
         include_str!("../../../docs/choosing.md"),
         include_str!("../../../README.md"),
     ] {
-        let blocks: Vec<&str> = page.split("```").filter(|block| block.starts_with("rust")).collect();
+        let blocks = markdown::blocks(page, "rust");
         assert!(!blocks.is_empty());
-        for block in blocks {
-            let (_language, code) = block.split_once('\n').unwrap();
+        for code in blocks {
             assert!(sources.contains(&unindented(code)), "no test has this code:\n{code}");
         }
     }

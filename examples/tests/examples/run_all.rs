@@ -5,6 +5,7 @@ use std::process::Command;
 
 use redlock::testing::servers::{MemcachedServer, RedisFleet, RedisServer, redis_is_installed};
 use redlock_testkit::child::{Finished, Process};
+use redlock_testkit::markdown;
 
 use crate::client;
 
@@ -335,11 +336,11 @@ fn assert_turns(ran: &Finished, count: usize) {
 fn readme_shows_the_output_of_quick_start() {
     let directory = tempfile::tempdir().unwrap();
     let ran = succeed(Command::new(env!("CARGO_BIN_EXE_quick_start")).env("TMPDIR", directory.path()));
-    let (_, block) = include_str!("../../../README.md").split_once("```text\n").unwrap();
+    let block = markdown::blocks(include_str!("../../../README.md"), "text")[0];
     // The figures differ, and either client can win.
     let shape =
         |text: &str| text.lines().map(|line| line.replace(char::is_numeric, "")).collect::<BTreeSet<_>>();
-    assert_eq!(shape(block.split_once("```").unwrap().0), shape(&ran.stdout));
+    assert_eq!(shape(block), shape(&ran.stdout));
     assert_turns(&ran.prints("2 of 3 nodes"), 2);
 }
 

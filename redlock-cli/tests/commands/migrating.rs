@@ -1,6 +1,7 @@
 //! The command's configuration in `docs/migrating.md`.
 
 use redlock::testing::servers::RedisServer;
+use redlock_testkit::markdown;
 
 use crate::support::{Sandbox, finish, redlock};
 
@@ -9,7 +10,7 @@ fn command_respects_an_old_holder_on_a_cache() {
     let cache = RedisServer::options().arg("--maxmemory", "100mb").arg("--maxmemory-policy", "allkeys-lru");
     let (cache, sandbox) = (cache.start().unwrap(), Sandbox::new());
     let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/migrating.md")).unwrap();
-    let block = page.split_once("```toml\n").unwrap().1.split_once("```").unwrap().0;
+    let block = markdown::blocks(&page, "toml")[0];
     let config = block.replace("redis://cache.example.com", &cache.admin_url()) + "nodeTimeout = '5s'";
     let mut job = redlock(["run", "-n", "report", "true"]);
     job.env("REDLOCK_CONFIG", sandbox.write("lock.toml", &config));

@@ -4,6 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use redlock::testing::servers::{RedisFleet, RedisServer};
+use redlock_testkit::markdown;
 use redlock_testkit::support::{LIMIT, poll};
 use serde_json::Value;
 
@@ -51,7 +52,7 @@ impl Setup {
     /// Applies each part of the advice that stands in backticks.
     fn follow(&mut self, advice: &str) {
         let mut settings = fs::read_to_string(&self.file).unwrap();
-        for part in advice.split('`').skip(1).step_by(2) {
+        for part in markdown::code(advice) {
             match part {
                 "--trust-aof" => self.options.push(part.to_owned()),
                 "+config|get" => settings = settings.replace("-acl", &format!("-acl {part}")),

@@ -1,13 +1,12 @@
 //! Lists with a missing or repeated scheme, and settings that ask for TLS where a node has none.
 
 use std::io::Read as _;
-use std::net::TcpListener;
 use std::process::Command;
 use std::sync::mpsc::{Receiver, channel};
 
 use redlock::backend::redis::RedisConfig;
 use redlock::testing::servers::{EtcdEnsemble, MemcachedServer, RedisFleet, RedisServer, ZooKeeperEnsemble};
-use redlock_testkit::support::Certificates;
+use redlock_testkit::support::{Certificates, fake_server};
 
 use crate::support::{Sandbox, at, client, configured, finish, redlock};
 
@@ -15,16 +14,13 @@ const PASSWORD: &str = "sesame";
 
 /// A listener that reports the first bytes of each connection and closes it, as a server with TLS does.
 fn recorder() -> (String, Receiver<String>) {
-    let (listener, (sender, receiver)) = (TcpListener::bind("127.0.0.1:0").unwrap(), channel());
-    let address = listener.local_addr().unwrap().to_string();
-    std::thread::spawn(move || {
-        for mut stream in listener.incoming().flatten() {
-            let mut bytes = [0; 4_096];
-            let length = stream.read(&mut bytes).unwrap_or(0);
-            let _ = sender.send(String::from_utf8_lossy(&bytes[..length]).into_owned());
-        }
+    let (sender, receiver) = channel();
+    let address = fake_server(move |mut stream| {
+        let mut bytes = [0; 4_096];
+        let length = stream.read(&mut bytes).unwrap_or(0);
+        let _ = sender.send(String::from_utf8_lossy(&bytes[..length]).into_owned());
     });
-    (address, receiver)
+    (address.to_string(), receiver)
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use redlock::testing::servers::{RedisFleet, RedisSentinels, RedisServer};
+use redlock_testkit::markdown;
 use redlock_testkit::support::steady_sentinels;
 
 use crate::support::{
@@ -133,12 +134,9 @@ fn waiting_run_rereads_a_changed_max_ttl() {
 
 /// A variable for each key that has none in the manual's table.
 fn unread_variables() -> Vec<String> {
-    let page = include_str!("../../../docs/configuration.md").lines();
-    let rows = page.skip_while(|line| !line.starts_with("| file key")).take_while(|line| !line.is_empty());
-    let cells = rows.filter(|row| !row.contains("REDLOCK_")).map(|row| row.split('|').nth(1).unwrap());
-    let keys = cells
-        .flat_map(|cell| cell.split('`').skip(1).step_by(2))
-        .chain(["ttl", "nodeSet", "username", "caFile"]);
+    let rows = markdown::table(include_str!("../../../docs/configuration.md"), "| file key");
+    let cells = rows.iter().filter(|row| !row.concat().contains("REDLOCK_")).map(|row| row[0]);
+    let keys = cells.flat_map(markdown::code).chain(["ttl", "nodeSet", "username", "caFile"]);
     let spell = |letter: char| if letter.is_uppercase() { format!("_{letter}") } else { letter.to_string() };
     keys.map(|key| format!("REDLOCK_{}", key.chars().map(spell).collect::<String>().to_uppercase())).collect()
 }

@@ -2,36 +2,28 @@
 
 use std::collections::BTreeSet;
 
+use redlock_testkit::markdown;
+
 use crate::support::{read, root};
 
 /// The code block in `docs/{name}` that begins with `start`.
 pub(crate) fn block(name: &str, start: &str) -> String {
     let page = read(&root().join("docs").join(name));
-    let blocks = page.split("```").skip(1).step_by(2);
-    let mut blocks = blocks.filter_map(|block| Some(block.split_once('\n')?.1));
-    let block = blocks.find(|block| block.starts_with(start));
+    let block = markdown::blocks(&page, "").into_iter().find(|block| block.starts_with(start));
     block.unwrap_or_else(|| panic!("no block of {name} begins with {start}")).trim_end().to_owned()
 }
 
 /// The inline code of `docs/{name}`.
 pub(crate) fn code(name: &str) -> BTreeSet<String> {
     let page = read(&root().join("docs").join(name));
-    let spans = page.split("```").step_by(2).flat_map(|prose| prose.split('`').skip(1).step_by(2));
-    spans.map(str::to_owned).collect()
+    markdown::code(&page).map(str::to_owned).collect()
 }
 
 /// The cells of the table in `docs/{name}` whose first line begins with `head`, without backticks.
 pub(crate) fn table(name: &str, head: &str) -> Vec<Vec<String>> {
     let page = read(&root().join("docs").join(name));
-    let lines = page.lines().skip_while(|line| !line.starts_with(head)).skip(2);
-    let rows = lines.take_while(|line| line.starts_with('|'));
-    let rows: Vec<Vec<String>> = rows
-        .map(|line| {
-            line.trim_matches('|').split('|').map(|cell| cell.replace('`', "").trim().to_owned()).collect()
-        })
-        .collect();
-    assert!(!rows.is_empty(), "there is no table that begins with {head}");
-    rows
+    let rows = markdown::table(&page, head);
+    rows.iter().map(|row| row.iter().map(|cell| cell.replace('`', "")).collect()).collect()
 }
 
 /// The variants of an enum in a file of the library.

@@ -4,7 +4,7 @@
 
 use redlock::testing::servers::RedisServer;
 
-use crate::network::{Network, Way};
+use crate::network::{Network, Proxy};
 pub use crate::network::{Request, Treatment};
 
 /// Dropping it ends every connection through it.
@@ -49,7 +49,7 @@ impl HostileServer {
         self.way().flooded()
     }
 
-    fn way(&self) -> &Way {
+    fn way(&self) -> &Proxy {
         self.network.way(0, 0)
     }
 }

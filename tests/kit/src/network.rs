@@ -1,4 +1,4 @@
-//! A TCP proxy, called a way, between each client and each node. It can be cut, delayed, reset or redirected,
+//! A TCP proxy between each client and each node. It can be cut, delayed, reset or redirected,
 //! and can lose, repeat, swap or falsify a reply.
 //!
 //! The [`Protocol`] splits a stream into messages. RESP (2, 3 and inline) is parsed, so messages can be
@@ -8,28 +8,28 @@
 //!
 //! # Differences from a real network
 //! - The kernel accepts connections during a cut, whereas a partition would let `connect` hang. They get no
-//!   reply until the way is mended. A connection that its client has closed by then never reaches the server.
+//!   reply until the proxy is mended. A connection that its client has closed by then never reaches the server.
 //! - If nothing listens at a node's address, a connection is accepted and reset instead of refused.
 //! - Replies are matched to commands by their order. Commands that have no reply (`CLIENT REPLY OFF`) or several (`MONITOR`,
-//!   and SUBSCRIBE beside others on one connection of RESP2) make [`Way::lose_reply_to`] choose another reply.
+//!   and SUBSCRIBE beside others on one connection of RESP2) make [`Proxy::lose_reply_to`] choose another reply.
 
 mod connection;
 mod held;
 mod leg;
 mod observer;
+mod proxy;
 mod resp;
 mod route;
 mod scanner;
 mod tamper;
-mod way;
 mod wire;
 
 pub use observer::{Barrier, Hold, Message, Stage};
+pub use proxy::{Direction, Proxy};
 pub use resp::{Command, Reply, Value};
 pub use route::SentinelGroup;
 pub use scanner::Protocol;
 pub use tamper::{Request, Rewrite, Treatment};
-pub use way::{Direction, Way};
 
 use std::fmt;
 use std::io;
@@ -44,10 +44,10 @@ use tokio::sync::oneshot;
 use observer::{Observers, Tap};
 use route::{Route, Translator};
 
-/// The ways from every client to every node. Dropping it closes them all, and ends its thread.
+/// The proxies from every client to every node. Dropping it closes them all, and ends its thread.
 pub struct Network {
     /// Ordered by client, and then by node.
-    ways: Vec<Arc<Way>>,
+    proxies: Vec<Arc<Proxy>>,
     nodes: usize,
     /// The addresses for the configuration of each client.
     reached_at: Vec<Vec<String>>,
@@ -80,17 +80,17 @@ impl Network {
             let mut reached_at = Vec::new();
             for (node, address) in addresses.iter().enumerate() {
                 let listener = TcpListener::bind((host, 0))?;
-                let way = Arc::new(Way::new(address, listener.local_addr()?, protocol));
-                network.accept(&runtime, listener, &way, Route::Node, (client, node))?;
-                reached_at.push(way.reached_at());
-                network.ways.push(way);
+                let proxy = Arc::new(Proxy::new(address, listener.local_addr()?, protocol));
+                network.accept(&runtime, listener, &proxy, Route::Node, (client, node))?;
+                reached_at.push(proxy.reached_at());
+                network.proxies.push(proxy);
             }
             network.reached_at.push(reached_at);
         }
         network.run(runtime)
     }
 
-    /// Starts proxies for a group that counts as one node. Each client has one [`Way`], with a port for each
+    /// Starts proxies for a group that counts as one node. Each client has one [`Proxy`], with a port for each
     /// server and each sentinel. The sentinels announce those ports, so no client can bypass its proxy.
     ///
     /// Observers do not see the traffic of the sentinels.
@@ -104,32 +104,32 @@ impl Network {
                 listeners.push(listener);
             }
             let &(first, first_proxy) = pairs.first().ok_or(io::ErrorKind::InvalidInput)?;
-            let way = Arc::new(Way::new(&first.to_string(), first_proxy, Protocol::Resp));
+            let proxy = Arc::new(Proxy::new(&first.to_string(), first_proxy, Protocol::Resp));
             for (listener, (address, _)) in listeners.into_iter().zip(&pairs) {
                 let route = match group.sentinels.contains(address) {
                     true => Route::Sentinel(address.to_string().into(), Translator::new(&pairs)),
                     false => Route::Server(address.to_string().into()),
                 };
-                network.accept(&runtime, listener, &way, route, (client, 0))?;
+                network.accept(&runtime, listener, &proxy, route, (client, 0))?;
             }
             let sentinels = pairs[group.servers.len()..].iter().map(|(_, proxy)| proxy.to_string());
             network.reached_at.push(sentinels.collect());
-            network.ways.push(way);
+            network.proxies.push(proxy);
         }
         network.run(runtime)
     }
 
     fn prepare(nodes: usize) -> io::Result<(Runtime, Self)> {
         let runtime = Builder::new_current_thread().enable_all().build()?;
-        let (ways, reached_at, observers) = Default::default();
-        Ok((runtime, Self { ways, nodes, reached_at, observers, running: None, thread: None }))
+        let (proxies, reached_at, observers) = Default::default();
+        Ok((runtime, Self { proxies, nodes, reached_at, observers, running: None, thread: None }))
     }
 
     fn accept(
         &self,
         runtime: &Runtime,
         listener: TcpListener,
-        way: &Arc<Way>,
+        proxy: &Arc<Proxy>,
         route: Route,
         (client, node): (usize, usize),
     ) -> io::Result<()> {
@@ -141,7 +141,7 @@ impl Network {
             Route::Sentinel(..) => Arc::default(),
         };
         let new_tap = move || Tap::new(Arc::clone(&observers), client, node);
-        runtime.spawn(connection::accept(listener, Arc::clone(way), Arc::new(route), new_tap));
+        runtime.spawn(connection::accept(listener, Arc::clone(proxy), Arc::new(route), new_tap));
         Ok(())
     }
 
@@ -161,13 +161,13 @@ impl Network {
         self.reached_at[client].clone()
     }
 
-    /// The way of a client to a node.
+    /// The proxy on the way from a client to a node.
     ///
     /// # Panics
     /// If there is none.
-    pub fn way(&self, client: usize, node: usize) -> &Way {
+    pub fn way(&self, client: usize, node: usize) -> &Proxy {
         assert!(node < self.nodes, "there are {} nodes, and no node {node}", self.nodes);
-        &self.ways[client * self.nodes + node]
+        &self.proxies[client * self.nodes + node]
     }
 
     /// Calls `observer` at each [`Stage`] of every later RESP command and of its reply. It can return a [`Hold`]
@@ -179,8 +179,8 @@ impl Network {
         self.observers.add(Box::new(observer));
     }
 
-    pub fn ways(&self) -> impl Iterator<Item = &Way> {
-        self.ways.iter().map(AsRef::as_ref)
+    pub fn ways(&self) -> impl Iterator<Item = &Proxy> {
+        self.proxies.iter().map(AsRef::as_ref)
     }
 
     pub const fn nodes(&self) -> usize {
@@ -188,7 +188,7 @@ impl Network {
     }
 
     pub fn clients(&self) -> usize {
-        self.ways.len().checked_div(self.nodes).unwrap_or(0)
+        self.proxies.len().checked_div(self.nodes).unwrap_or(0)
     }
 }
 

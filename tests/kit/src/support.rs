@@ -6,6 +6,7 @@ mod certificates;
 
 use std::fs;
 use std::io;
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -219,4 +220,17 @@ pub fn in_time_namespace(boottime: i64, monotonic: i64, program: &str) -> Comman
          unprivileged user namespaces (a container may forbid both: allow CAP_SYS_ADMIN, or the system call \
          unshare(2), or run the tests outside of it). As this user, and in a user namespace: {refusals:?}"
     );
+}
+
+/// Listens on a free loopback port until the process exits. Each connection gets its own thread.
+pub fn fake_server(serve: impl FnOnce(TcpStream) + Clone + Send + 'static) -> SocketAddr {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let address = listener.local_addr().unwrap();
+    thread::spawn(move || {
+        for stream in listener.incoming().flatten() {
+            let serve = serve.clone();
+            thread::spawn(move || serve(stream));
+        }
+    });
+    address
 }

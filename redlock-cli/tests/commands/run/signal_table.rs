@@ -4,6 +4,7 @@ use std::os::unix::process::CommandExt as _;
 use std::process::Command;
 use std::sync::LazyLock;
 
+use redlock_testkit::markdown::{self, code};
 use rustix::process::Signal;
 
 use crate::processes::{children, hold, is_suspended, keeper, send};
@@ -173,15 +174,12 @@ impl Case<'_> {
 /// Checks at most this many pairs of a signal and a subcommand in each row.
 fn check_table(setting: Setting, per_row: usize) {
     let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/commands.md")).unwrap();
-    let (_, table) = page.split_once("| signal | sent to | standby | leader | stopping leader |\n").unwrap();
-    let rows: Vec<&str> = table.lines().skip(1).take_while(|line| line.starts_with('|')).collect();
+    let rows = markdown::table(&page, "| signal | sent to | standby | leader | stopping leader |");
     assert!(rows.len() >= 7, "{rows:?}");
     let held = Sandbox::new();
     let _holder = hold(&held);
     for row in rows {
-        let cells: Vec<&str> = row.trim_matches(['|', ' ']).split(" | ").collect();
-        let [signals, subcommands, standby, leader, stopping] = cells[..] else { panic!("{row}") };
-        let code = |cell| str::split(cell, '`').skip(1).step_by(2);
+        let [signals, subcommands, standby, leader, stopping] = row[..] else { panic!("{row:?}") };
         let pairs = code(signals).flat_map(|word| code(subcommands).map(move |sub| (word, sub)));
         for (word, subcommand) in pairs.take(per_row) {
             // The named signals have another meaning by default.

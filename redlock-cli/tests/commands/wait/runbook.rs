@@ -7,6 +7,7 @@ use std::time::Duration;
 use std::{env, thread};
 
 use redlock::testing::servers::RedisFleet;
+use redlock_testkit::markdown;
 
 use crate::support::{Process, SHORT_TTL, Sandbox, client, config};
 
@@ -14,7 +15,7 @@ use crate::support::{Process, SHORT_TTL, Sandbox, client, config};
 fn start_loop(sandbox: &Sandbox, fleet: &RedisFleet, max_ttl: Duration) -> Process {
     let page =
         std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/operations.md")).unwrap();
-    let mut blocks = page.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
+    let mut blocks = markdown::blocks(&page, "sh").into_iter();
     let script = blocks.find(|block| block.contains(r#"ssh "$host" sudo systemctl restart"#)).unwrap();
     let config = config(&fleet.urls(), &format!("expiration = '{max_ttl:?}'\nmaxExpiration = '{max_ttl:?}'"));
     let binaries = Path::new(env!("CARGO_BIN_EXE_redlock")).parent().unwrap();

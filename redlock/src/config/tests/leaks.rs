@@ -65,18 +65,6 @@ fn a_password_in_the_environment_appears_in_no_error() {
     }
 }
 
-#[test]
-fn deep_nesting_is_refused_and_does_not_exhaust_the_stack() {
-    for text in [
-        format!("x = {}", "[".repeat(100_000)),
-        format!("x = {}", "{ a = ".repeat(100_000)),
-        format!("{}x = 1", "a.".repeat(100_000)),
-        format!("[{}x]", "a.".repeat(100_000)),
-    ] {
-        assert!(load(&text).is_err());
-    }
-}
-
 /// A line of a configuration, valid or not. Only passwords contain the secret.
 fn line() -> impl Strategy<Value = String> {
     let key = prop::sample::select(
@@ -129,11 +117,6 @@ proptest! {
             }
         };
         prop_assert!(!printed.contains(SECRET), "{}\n{}", nodes, printed);
-    }
-
-    #[test]
-    fn no_text_makes_it_panic(text in "\\PC*") {
-        let _ = printed(&load(&text));
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::io;
 use std::ops::Range;
 use std::time::Duration;
 
-use redlock_testkit::network::{Direction, Network, Way};
+use redlock_testkit::network::{Direction, Network, Proxy};
 
 use super::{FaultKind, Holder};
 use crate::fleet::{Action, Fleet};
@@ -219,11 +219,11 @@ impl Injector<'_> {
             (FaultKind::Delay, Figures::Late(by, seed)) => {
                 self.ways(injection, |way| way.delay(Some(by.clone()), *seed))
             }
-            (FaultKind::ReplyLost, Figures::ReplyTo(None)) => self.ways(injection, Way::lose_next_reply),
+            (FaultKind::ReplyLost, Figures::ReplyTo(None)) => self.ways(injection, Proxy::lose_next_reply),
             (FaultKind::ReplyLost, Figures::ReplyTo(Some(word))) => {
                 self.ways(injection, |way| way.lose_reply_to(word))
             }
-            (FaultKind::Reset, _) => self.ways(injection, Way::reset),
+            (FaultKind::Reset, _) => self.ways(injection, Proxy::reset),
             (FaultKind::ClientKill, _) => {
                 self.client(injection, |client| self.clients.kill_and_replace(client))
             }
@@ -246,9 +246,9 @@ impl Injector<'_> {
             FaultKind::Full => self.act(injection, Action::Free),
             FaultKind::Clock => self.act(injection, Action::ClockRight),
             FaultKind::Slew => self.act(injection, Action::ClockRate(0)),
-            FaultKind::Partition => self.ways(injection, Way::mend),
+            FaultKind::Partition => self.ways(injection, Proxy::mend),
             FaultKind::Delay => self.ways(injection, |way| way.delay(None, 0)),
-            FaultKind::ReplyLost => self.ways(injection, Way::lose_no_reply),
+            FaultKind::ReplyLost => self.ways(injection, Proxy::lose_no_reply),
             FaultKind::ClientPause | FaultKind::Stall => {
                 self.client(injection, |client| self.clients.resume(client))
             }
@@ -286,7 +286,7 @@ impl Injector<'_> {
         act(client).map_err(|error| format!("client {client}: {error}"))
     }
 
-    fn ways(&self, injection: &Injection, act: impl Fn(&Way)) -> Result<(), String> {
+    fn ways(&self, injection: &Injection, act: impl Fn(&Proxy)) -> Result<(), String> {
         for (client, node) in injection.ways(self.network.clients(), self.network.nodes()) {
             act(self.network.way(client, node));
         }

@@ -133,7 +133,7 @@ fn cut_off(scene: &Scene) -> Result {
     if guard.is_valid() {
         return both_hold(&guard, &rival);
     }
-    scene.ways(0).for_each(redlock_testkit::network::Way::mend);
+    scene.ways(0).for_each(redlock_testkit::network::Proxy::mend);
     let finding = stays_lost(scene, &guard, &rival)?;
     let between = token_of(&rival)?;
     block_on(rival.release())?;

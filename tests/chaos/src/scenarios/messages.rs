@@ -1,18 +1,14 @@
 //! Requests and replies that are late, lost, or overtake each other.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::executor::block_on;
-use futures::future::BoxFuture;
 use redlock::Instant;
-use redlock::env::{Env, RandomError};
 use redlock::testing::faulty::{Fault, Op};
-use redlock::testing::real_env;
-use redlock_testkit::network::{Direction, Way};
+use redlock_testkit::moved_env::MovedEnv;
+use redlock_testkit::network::{Direction, Proxy};
 use redlock_testkit::support::LIMIT;
 
 use super::scene::{KEY, NAME, PATIENCE, arrivals, built};
@@ -57,14 +53,17 @@ pub(super) const SCENARIOS: &[Scenario] = &[
 /// This is shorter than the timeout of a silent connection.
 const SHORT: Duration = Duration::from_millis(500);
 
+/// This outlasts every scenario.
+const TIMER_DELAY: Duration = Duration::from_secs(30);
+
 fn late_replies(scene: &Scene) -> Result {
-    let env = LateEnv::new(real_env()?);
+    let env = MovedEnv::new();
     let builder = scene.builder(0)?.env(env.clone());
     // Without fencing there is no second round, so the late replies decide.
     let locks = built(builder.fencing(false))?;
     let other = built(scene.builder(1)?.fencing(false))?;
     scene.cut(0, Direction::Replies);
-    env.be_late(true);
+    env.delay_timers(TIMER_DELAY);
     let lock = locks.lock(NAME).ttl(SHORT);
     let acquiring = thread::spawn(move || block_on(lock.try_acquire()));
     scene.eventually("the replies are on their way", || {
@@ -72,8 +71,8 @@ fn late_replies(scene: &Scene) -> Result {
     })?;
     let rival = scene.acquire(&other)?;
     // The timer of the round stays delayed, but the backoff after the round must be punctual.
-    env.be_late(false);
-    scene.ways(0).for_each(Way::mend);
+    env.delay_timers(Duration::ZERO);
+    scene.ways(0).for_each(Proxy::mend);
     let handed_out = joined(acquiring)?;
     bad_if(
         rival.is_valid() && matches!(handed_out, Ok(Some(_))),
@@ -82,10 +81,10 @@ fn late_replies(scene: &Scene) -> Result {
 }
 
 fn late_extension(scene: &Scene) -> Result {
-    let env = LateEnv::new(real_env()?);
+    let env = MovedEnv::new();
     let locks = built(scene.builder(0)?.env(env.clone()))?;
     // Delays the timers for the renewal and the expiry.
-    env.be_late(true);
+    env.delay_timers(TIMER_DELAY);
     let guard = scene.acquire(&locks)?;
     // The client closes a connection that is silent for a second.
     scene.eventually("it is time to extend", || Ok(guard.remaining() < scene.ttl() / 2))?;
@@ -94,56 +93,12 @@ fn late_extension(scene: &Scene) -> Result {
     let revived = thread::scope(|scope| {
         let extending = scope.spawn(|| block_on(guard.extend()));
         let over = scene.eventually("the validity has ended", || Ok(!guard.is_valid()));
-        scene.ways(0).for_each(Way::mend);
+        scene.ways(0).for_each(Proxy::mend);
         let extended = extending.join().map_err(|_| "a client has panicked")?;
         over.map(|()| extended.is_ok() || guard.is_valid())
     })?;
     let by = guard.valid_until().saturating_since(end);
     bad_if(revived, format!("a lock that was over goes on for {by:.0?}"))
-}
-
-/// The real environment, whose timers can be made late.
-#[derive(Debug)]
-pub(super) struct LateEnv {
-    real: Arc<dyn Env>,
-    is_late: AtomicBool,
-}
-
-impl LateEnv {
-    /// The delay, which outlasts every scenario.
-    const BY: Duration = Duration::from_secs(30);
-
-    pub(super) fn new(real: Arc<dyn Env>) -> Arc<Self> {
-        Arc::new(Self { real, is_late: AtomicBool::new(false) })
-    }
-
-    /// Timers that are armed from now on come late.
-    pub(super) fn be_late(&self, is_late: bool) {
-        self.is_late.store(is_late, Ordering::SeqCst);
-    }
-}
-
-impl Env for LateEnv {
-    fn now(&self) -> Instant {
-        self.real.now()
-    }
-
-    fn wall_micros(&self) -> u64 {
-        self.real.wall_micros()
-    }
-
-    fn sleep_until(&self, at: Instant) -> BoxFuture<'static, ()> {
-        let late = if self.is_late.load(Ordering::SeqCst) { Self::BY } else { Duration::ZERO };
-        self.real.sleep_until(at.saturating_add(late))
-    }
-
-    fn fill_random(&self, bytes: &mut [u8]) -> Result<(), RandomError> {
-        self.real.fill_random(bytes)
-    }
-
-    fn spawn(&self, task: BoxFuture<'static, ()>) {
-        self.real.spawn(task);
-    }
 }
 
 fn delayed_request(scene: &Scene) -> Result {
@@ -229,8 +184,8 @@ fn lost_reply(scene: &Scene) -> Result {
     drop(joined(acquiring)?);
     let failed = Instant::now();
     scene.eventually("the releases are given up", || Ok(Instant::now().saturating_since(failed) > SLOW))?;
-    scene.ways(0).for_each(Way::reset);
-    scene.ways(0).for_each(Way::mend);
+    scene.ways(0).for_each(Proxy::reset);
+    scene.ways(0).for_each(Proxy::mend);
     scene.leaves_nothing(&locks)
 }
 
@@ -264,6 +219,6 @@ fn dropped_acquire(scene: &Scene) -> Result {
     }
     scene.eventually("the nodes have granted", || Ok(scene.with_lock()? == scene.nodes()))?;
     drop(acquiring);
-    scene.ways(0).for_each(Way::mend);
+    scene.ways(0).for_each(Proxy::mend);
     scene.leaves_nothing(&locks)
 }

@@ -12,7 +12,7 @@ use redlock::node::Node;
 use redlock::testing::faulty::{Event, FaultyNode, Op};
 use redlock::testing::real_env;
 use redlock::{BuildError, Lock, LockGuard, Locks, LocksBuilder, Protections};
-use redlock_testkit::network::{Direction, Network, Way};
+use redlock_testkit::network::{Direction, Network, Proxy};
 use redlock_testkit::support::{LIMIT, LONG, poll, try_eventually};
 
 use super::{Finding, Result, Unplayed, bad};
@@ -187,12 +187,12 @@ impl Scene {
         Ok((locks, links))
     }
 
-    pub(super) fn way(&self, client: usize, node: usize) -> &Way {
+    pub(super) fn way(&self, client: usize, node: usize) -> &Proxy {
         self.network.way(client, node)
     }
 
     /// The proxies of a client.
-    pub(super) fn ways(&self, client: usize) -> impl Iterator<Item = &Way> {
+    pub(super) fn ways(&self, client: usize) -> impl Iterator<Item = &Proxy> {
         (0..self.nodes()).map(move |node| self.way(client, node))
     }
 
@@ -208,7 +208,7 @@ impl Scene {
 
     /// Repairs all proxies of a client, and waits until the blocked messages have arrived.
     pub(super) fn mend(&self, client: usize) -> Result<()> {
-        self.ways(client).for_each(Way::mend);
+        self.ways(client).for_each(Proxy::mend);
         self.eventually("what was held up has arrived", || {
             Ok(self.ways(client).all(|way| way.waiting() == 0))
         })

@@ -9,7 +9,7 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 
 use redlock::testing::servers::RedisServer;
-use redlock_testkit::network::{Network, Way};
+use redlock_testkit::network::{Network, Proxy};
 use redlock_testkit::support::LIMIT;
 
 /// A server behind a proxy.
@@ -30,7 +30,7 @@ struct Raw {
 }
 
 impl Raw {
-    fn connect(way: &Way) -> Self {
+    fn connect(way: &Proxy) -> Self {
         Self::to(&way.reached_at())
     }
 

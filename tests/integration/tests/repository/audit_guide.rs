@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use redlock::Protections;
+use redlock_testkit::markdown;
 
 fn path(below_root: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..").join(below_root)
@@ -39,9 +40,7 @@ fn column(heading: &str) -> Vec<String> {
     for line in guide.lines() {
         let cells: Vec<&str> = line.split('|').map(str::trim).collect();
         index = index.filter(|_| cells.len() > 1).or(cells.iter().position(|cell| *cell == heading));
-        names.extend(
-            index.into_iter().flat_map(|index| cells[index].split('`').skip(1).step_by(2)).map(String::from),
-        );
+        names.extend(index.into_iter().flat_map(|index| markdown::code(cells[index])).map(String::from));
     }
     assert!(names.len() > 10, "{heading}: {names:?}");
     names
@@ -92,7 +91,7 @@ fn files_exist() {
 #[test]
 fn readme_states_the_amount_to_read() {
     let readme = source(&path("README.md"));
-    let section = readme.split("\n## ").find(|section| section.starts_with("Auditing")).unwrap();
+    let section = markdown::section(&readme, "Auditing");
     let stated: Vec<usize> =
         section.split_whitespace().filter_map(|word| word.replace(',', "").parse().ok()).collect();
     let actual = [size(&["protocol/safety".to_owned()]), size(&column("file"))].concat();

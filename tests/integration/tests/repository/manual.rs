@@ -7,6 +7,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use redlock::config::{Config, ConfigError, ConfigErrorKind};
+use redlock_testkit::markdown::{self, code};
 
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
@@ -18,7 +19,7 @@ fn read(path: &Path) -> String {
 
 /// A page without its code blocks.
 fn prose(path: &Path) -> String {
-    read(path).split("\n```").step_by(2).collect::<Vec<_>>().join("\n")
+    markdown::prose(&read(path)).collect::<Vec<_>>().join("\n")
 }
 
 fn pages() -> Vec<PathBuf> {
@@ -26,11 +27,6 @@ fn pages() -> Vec<PathBuf> {
     let docs = docs.filter(|path| path.extension().is_some_and(|extension| extension == "md"));
     let others = ["README.md", "CHANGELOG.md", "redlock/README.md"].map(|page| root().join(page));
     docs.chain(others).collect()
-}
-
-/// The text between single backticks.
-fn code(text: &str) -> impl Iterator<Item = &str> {
-    text.split('`').skip(1).step_by(2)
 }
 
 /// The part of a link that leads to a heading.
@@ -100,8 +96,7 @@ fn every_cargo_feature_is_described_and_no_other() {
     let features: Vec<&String> =
         features.filter(|name| *name != "default" && !name.starts_with('_')).collect();
     let page = configuration();
-    let (_, section) = page.split_once("\n## Cargo features\n").unwrap();
-    let (section, _) = section.split_once("\n## ").unwrap();
+    let section = markdown::section(&page, "Cargo features");
     let described: Vec<&str> = code(section).collect();
     for feature in &features {
         assert!(described.contains(&feature.as_str()), "{feature}");
@@ -118,9 +113,7 @@ fn load(text: &str) -> Result<Config, ConfigError> {
 
 #[test]
 fn the_sample_of_the_configuration_loads() {
-    let page = configuration();
-    let (_, sample) = page.split_once("```toml\n").unwrap();
-    load(sample.split("```").next().unwrap()).unwrap();
+    load(markdown::blocks(&configuration(), "toml")[0]).unwrap();
 }
 
 /// A minimal configuration for each table.
@@ -158,7 +151,7 @@ fn every_default_is_what_the_page_says() {
     let (keys, _) = keys.split_once("\n## Environment\n").unwrap();
     let mut compared = 0;
     for row in keys.lines().filter(|line| line.starts_with("| `")) {
-        let cells: Vec<&str> = row.trim_matches(['|', ' ']).split(" | ").collect();
+        let cells = markdown::cells(row);
         // Some rows begin with the table that they are about.
         let (of, cells) = match cells.as_slice() {
             [table, rest @ ..] if table.starts_with("`[lock.") => (table.trim_matches('`'), rest),

@@ -8,7 +8,6 @@ mod containers;
 mod counters;
 mod damage;
 mod directories;
-mod env;
 mod processes;
 mod starved;
 mod time_namespace;

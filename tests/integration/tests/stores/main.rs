@@ -11,7 +11,6 @@ mod memcached_node;
 mod outages;
 mod preflight;
 mod redis_node;
-mod skipping;
 mod slow_replies;
 mod topology;
 mod zookeeper_node;

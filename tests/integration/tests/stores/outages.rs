@@ -1,14 +1,13 @@
 //! Transient refusals count as outages, not as wrong settings.
 
 use std::io::{Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
-use std::thread;
+use std::net::TcpStream;
 
 use futures::executor::block_on;
 use redlock::backend::redis::RedisConfig;
 use redlock::testing::servers::{MemcachedServer, RedisSentinels, RedisServer};
 use redlock::{BuildError, Locks, LocksBuilder};
-use redlock_testkit::support::{Certificates, LIMIT, patient, steady_sentinels};
+use redlock_testkit::support::{Certificates, LIMIT, fake_server, patient, steady_sentinels};
 
 /// Returns a client that has started during the outage.
 #[track_caller]
@@ -58,19 +57,15 @@ fn proxy_without_its_server() {
         ("redis://:secret@", "-ERR upstream failure\r\n"),
         ("memcached://", "SERVER_ERROR backend failure\r\n"),
     ] {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let url = format!("{scheme}{}", listener.local_addr().unwrap());
-        thread::spawn(move || {
-            for mut stream in listener.incoming().flatten() {
-                let mut bytes = [0; 1_024];
-                while let Ok(read @ 1..) = stream.read(&mut bytes) {
-                    let mark = if scheme == "memcached://" { b'\n' } else { b'*' };
-                    let commands = bytes[..read].iter().filter(|&&byte| byte == mark).count();
-                    let _ = stream.write_all(reply.repeat(commands).as_bytes());
-                }
+        let address = fake_server(move |mut stream| {
+            let mut bytes = [0; 1_024];
+            while let Ok(read @ 1..) = stream.read(&mut bytes) {
+                let mark = if scheme == "memcached://" { b'\n' } else { b'*' };
+                let commands = bytes[..read].iter().filter(|&&byte| byte == mark).count();
+                let _ = stream.write_all(reply.repeat(commands).as_bytes());
             }
         });
-        assert_outage(patient().nodes([url]));
+        assert_outage(patient().nodes([format!("{scheme}{address}")]));
     }
 }
 

@@ -5,7 +5,7 @@ use redlock::backend::redis::RedisConfig;
 use redlock::testing::servers::{MemcachedServer, RedisSentinels, RedisServer, ZooKeeperEnsemble};
 use redlock::{Locks, LocksBuilder};
 use redlock_testkit::asking::millis;
-use redlock_testkit::network::{Network, Protocol, SentinelGroup, Way};
+use redlock_testkit::network::{Network, Protocol, Proxy, SentinelGroup};
 use redlock_testkit::support::{LIMIT, eventually, steady_sentinels};
 
 #[track_caller]
@@ -16,7 +16,7 @@ fn assert_renews_despite_late_replies(scheme: &str, address: String) {
 }
 
 #[track_caller]
-fn assert_renews(builder: LocksBuilder, way: &Way) {
+fn assert_renews(builder: LocksBuilder, way: &Proxy) {
     let ttl = millis(20_000);
     let builder = builder.max_ttl(ttl).ttl(ttl);
     let locks = block_on(builder.init()).unwrap();

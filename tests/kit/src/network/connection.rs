@@ -1,4 +1,4 @@
-//! The connections of a way: each is one task, and one more that reads from the server.
+//! The connections of a proxy: each is one task, and one more that reads from the server.
 
 use std::future::pending;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,11 +16,11 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::held::{Inlet, Mark, Part, queue};
 use super::leg::{Leg, Pending, Reader};
 use super::observer::Tap;
+use super::proxy::{Conditions, Proxy};
 use super::resp::{Command, script_source};
 use super::route::Route;
 use super::scanner::Scanner;
 use super::tamper::{Treatment, request};
-use super::way::{Conditions, Way};
 
 /// For how long a connection whose reply was lost is silent before it is reset.
 const SILENCE: Duration = Duration::from_secs(1);
@@ -31,7 +31,7 @@ const TICK: Duration = Duration::from_millis(1);
 /// Takes connections for as long as the network runs.
 pub(super) async fn accept(
     listener: TcpListener,
-    way: Arc<Way>,
+    proxy: Arc<Proxy>,
     route: Arc<Route>,
     new_tap: impl Fn() -> Tap,
 ) {
@@ -39,7 +39,7 @@ pub(super) async fn accept(
     loop {
         match listener.accept().await {
             Ok((client, _)) => {
-                connections.spawn(serve(Arc::new(client), Arc::clone(&way), Arc::clone(&route), new_tap()));
+                connections.spawn(serve(Arc::new(client), Arc::clone(&proxy), Arc::clone(&route), new_tap()));
             }
             // Too many files are open: some may be closed soon.
             Err(_) => sleep(Duration::from_millis(10)).await,
@@ -53,15 +53,15 @@ enum End {
     Reset,
 }
 
-async fn serve(client: Arc<TcpStream>, way: Arc<Way>, route: Arc<Route>, tap: Tap) {
-    let _open = way.count_connection();
-    let mut conditions = way.watch();
+async fn serve(client: Arc<TcpStream>, proxy: Arc<Proxy>, route: Arc<Route>, tap: Tap) {
+    let _open = proxy.count_connection();
+    let mut conditions = proxy.watch();
     let resets = conditions.borrow().resets;
     let server = Mutex::new(Weak::new());
     let end = tokio::select! {
         biased;
         _ = conditions.wait_for(|now| now.resets != resets) => End::Reset,
-        end = carry(&client, &way, &route, &server, &tap) => end,
+        end = carry(&client, &proxy, &route, &server, &tap) => end,
     };
     if let End::Reset = end {
         let server = server.lock().unwrap_or_else(PoisonError::into_inner).upgrade();
@@ -75,43 +75,43 @@ async fn serve(client: Arc<TcpStream>, way: Arc<Way>, route: Arc<Route>, tap: Ta
 /// Forwards traffic until the connection ends. Stores the current server in `server`, so that a reset can reach it.
 async fn carry(
     client: &TcpStream,
-    way: &Arc<Way>,
+    proxy: &Arc<Proxy>,
     route: &Route,
     server: &Mutex<Weak<TcpStream>>,
     tap: &Tap,
 ) -> End {
-    if is_stillborn(client, way).await || client.set_nodelay(true).is_err() {
+    if is_stillborn(client, proxy).await || client.set_nodelay(true).is_err() {
         return End::Closed;
     }
     let is_opaque = Arc::new(AtomicBool::new(false));
-    let [(requests, requests_out), (replies, replies_out)] = way.wires.clone().map(queue);
+    let [(requests, requests_out), (replies, replies_out)] = proxy.wires.clone().map(queue);
     tokio::select! {
-        end = pass_replies(replies_out, client, way) => end,
-        end = pass_requests(requests_out, way, route, server, &replies, &is_opaque, tap) => end,
-        () = read_requests(client, way, &requests, &is_opaque, tap) => End::Closed,
+        end = pass_replies(replies_out, client, proxy) => end,
+        end = pass_requests(requests_out, proxy, route, server, &replies, &is_opaque, tap) => end,
+        () = read_requests(client, proxy, &requests, &is_opaque, tap) => End::Closed,
     }
 }
 
 /// Whether the client opened this connection during a cut, and closed it before the cut was mended.
-async fn is_stillborn(client: &TcpStream, way: &Way) -> bool {
-    let mut conditions = way.watch();
+async fn is_stillborn(client: &TcpStream, proxy: &Proxy) -> bool {
+    let mut conditions = proxy.watch();
     if !conditions.borrow_and_update().is_cut() {
         return false;
     }
-    // This cannot fail, because the way outlives this call.
+    // This cannot fail, because the proxy outlives this call.
     let _ = conditions.wait_for(|now| !now.is_cut()).await;
     let ready = client.ready(Interest::READABLE).now_or_never();
     matches!(ready, Some(Ok(ready)) if ready.is_read_closed())
 }
 
 /// Never returns, because requests that were read may still be waiting.
-async fn read_requests(client: &TcpStream, way: &Way, inlet: &Inlet, is_opaque: &AtomicBool, tap: &Tap) {
-    let mut scanner = Scanner::for_commands(way.protocol());
-    let mut reader = Reader::new(client, way.tampering().request_lines);
+async fn read_requests(client: &TcpStream, proxy: &Proxy, inlet: &Inlet, is_opaque: &AtomicBool, tap: &Tap) {
+    let mut scanner = Scanner::for_commands(proxy.protocol());
+    let mut reader = Reader::new(client, proxy.tampering().request_lines);
     while let Some(chunk) = reader.next().await {
         let mut bytes = &chunk[..];
         while !bytes.is_empty() {
-            let begins = scanner.is_between_messages().then(|| way.count());
+            let begins = scanner.is_between_messages().then(|| proxy.count());
             let scanned = scanner.scan(bytes);
             let (part, rest) = bytes.split_at(scanned.used);
             bytes = rest;
@@ -121,7 +121,7 @@ async fn read_requests(client: &TcpStream, way: &Way, inlet: &Inlet, is_opaque: 
             let (mark, observed) = match scanner.words() {
                 words @ [name, arguments @ ..] if scanned.ends && scanner.is_command() => {
                     let treatment =
-                        way.tampering().behaviour.map_or(Treatment::Pass, |choose| choose(&request(words)));
+                        proxy.tampering().behaviour.map_or(Treatment::Pass, |choose| choose(&request(words)));
                     let command = tap.is_active().then(|| Arc::new(Command::new(name, arguments)));
                     let observed = command.map(|command| {
                         let source = script_source(&command.name, arguments);
@@ -141,14 +141,14 @@ async fn read_requests(client: &TcpStream, way: &Way, inlet: &Inlet, is_opaque: 
 /// Returns if there is no server.
 async fn pass_requests(
     mut requests: UnboundedReceiver<Part>,
-    way: &Arc<Way>,
+    proxy: &Arc<Proxy>,
     route: &Route,
     server: &Mutex<Weak<TcpStream>>,
     replies: &Inlet,
     is_opaque: &Arc<AtomicBool>,
     tap: &Tap,
 ) -> End {
-    let mut conditions = way.watch();
+    let mut conditions = proxy.watch();
     let mut leg: Option<Leg> = None;
     while let Some(part) = requests.recv().await {
         match part {
@@ -157,7 +157,7 @@ async fn pass_requests(
                     observed.wait_for_barriers().await;
                 }
                 let late = cross_wire(arrived, begins.is_some()).await;
-                let leads_to = gate(way, &mut conditions, late, |now| now.requests_are_cut).await;
+                let leads_to = gate(proxy, &mut conditions, late, |now| now.requests_are_cut).await;
                 let leads_to = route.destination(leads_to);
                 let leg = match &mut leg {
                     // A message is not divided between two servers.
@@ -168,7 +168,7 @@ async fn pass_requests(
                         }
                         let begun = Leg::begin(
                             leads_to,
-                            way,
+                            proxy,
                             route,
                             replies.clone(),
                             Arc::clone(is_opaque),
@@ -190,7 +190,7 @@ async fn pass_requests(
                 leg.write(&bytes).await;
             }
             Part::End => {
-                gate(way, &mut conditions, None, |now| now.requests_are_cut).await;
+                gate(proxy, &mut conditions, None, |now| now.requests_are_cut).await;
                 match &leg {
                     Some(leg) => leg.end(),
                     None => return End::Closed,
@@ -202,8 +202,8 @@ async fn pass_requests(
     pending().await
 }
 
-async fn pass_replies(mut replies: UnboundedReceiver<Part>, client: &TcpStream, way: &Way) -> End {
-    let mut conditions = way.watch();
+async fn pass_replies(mut replies: UnboundedReceiver<Part>, client: &TcpStream, proxy: &Proxy) -> End {
+    let mut conditions = proxy.watch();
     let mut is_there = true;
     while let Some(part) = replies.recv().await {
         match part {
@@ -212,9 +212,9 @@ async fn pass_replies(mut replies: UnboundedReceiver<Part>, client: &TcpStream, 
                     observed.wait_for_barriers().await;
                 }
                 let late = cross_wire(arrived, begins.is_some()).await;
-                gate(way, &mut conditions, late, |now| now.replies_are_cut).await;
+                gate(proxy, &mut conditions, late, |now| now.replies_are_cut).await;
                 if let Mark::BeginsReply(word) = mark
-                    && way.takes_reply_to(word.as_deref())
+                    && proxy.takes_reply_to(word.as_deref())
                 {
                     // Keep reading, so that the server notices nothing.
                     let _ = timeout(SILENCE, async { while replies.recv().await.is_some() {} }).await;
@@ -229,7 +229,7 @@ async fn pass_replies(mut replies: UnboundedReceiver<Part>, client: &TcpStream, 
             Part::End => break,
         }
     }
-    gate(way, &mut conditions, None, |now| now.replies_are_cut).await;
+    gate(proxy, &mut conditions, None, |now| now.replies_are_cut).await;
     End::Closed
 }
 
@@ -243,7 +243,7 @@ async fn cross_wire(arrived: Instant, is_first: bool) -> Option<Instant> {
 
 /// Waits until a part may pass, and returns the current destination. The delay applies only if `arrived` is set.
 async fn gate(
-    way: &Way,
+    proxy: &Proxy,
     conditions: &mut watch::Receiver<Conditions>,
     arrived: Option<Instant>,
     is_cut: impl Fn(&Conditions) -> bool,
@@ -252,11 +252,11 @@ async fn gate(
     loop {
         let now = conditions.borrow_and_update().clone();
         let due = match (&now.delay, arrived) {
-            (Some(range), Some(arrived)) => Some(arrived + *drawn.get_or_insert_with(|| way.draw(range))),
+            (Some(range), Some(arrived)) => Some(arrived + *drawn.get_or_insert_with(|| proxy.draw(range))),
             _ => None,
         };
         let due = due.filter(|&due| due > Instant::now());
-        // The waits cannot fail, because the way and its sender outlive this call.
+        // The waits cannot fail, because the proxy and its sender outlive this call.
         if is_cut(&now) {
             let _ = conditions.changed().await;
         } else if let Some(due) = due

@@ -14,11 +14,11 @@ use tokio::task::JoinHandle;
 
 use super::held::{Inlet, Mark};
 use super::observer::Tap;
+use super::proxy::Proxy;
 use super::resp::Command;
 use super::route::{Route, Translator};
 use super::scanner::Scanner;
 use super::tamper::{Rewrite, Treatment, rewrite_lines};
-use super::way::Way;
 
 /// How much is read at a time.
 const BUFFER: usize = 16 * 1024;
@@ -58,7 +58,7 @@ struct Unanswered {
 impl Leg {
     pub(super) async fn begin(
         address: Arc<str>,
-        way: &Arc<Way>,
+        proxy: &Arc<Proxy>,
         route: &Route,
         replies: Inlet,
         is_opaque: Arc<AtomicBool>,
@@ -69,7 +69,7 @@ impl Leg {
         let unanswered = Arc::<Unanswered>::default();
         let reading = read_replies(
             Arc::clone(&server),
-            Arc::clone(way),
+            Arc::clone(proxy),
             route.translator(),
             replies,
             Arc::clone(&unanswered),
@@ -129,15 +129,15 @@ impl Unanswered {
 
 async fn read_replies(
     server: Arc<TcpStream>,
-    way: Arc<Way>,
+    proxy: Arc<Proxy>,
     mut translator: Option<Translator>,
     inlet: Inlet,
     unanswered: Arc<Unanswered>,
     is_opaque: Arc<AtomicBool>,
     tap: Tap,
 ) {
-    let mut scanner = Scanner::for_replies(way.protocol());
-    let mut reader = Reader::new(&server, way.tampering().reply_lines);
+    let mut scanner = Scanner::for_replies(proxy.protocol());
+    let mut reader = Reader::new(&server, proxy.tampering().reply_lines);
     let mut is_reply = false;
     let mut treatment = Treatment::Pass;
     let mut command = None;
@@ -151,7 +151,7 @@ async fn read_replies(
         }
         let mut bytes = &chunk[..];
         while !bytes.is_empty() {
-            let begins = scanner.is_between_messages().then(|| way.count());
+            let begins = scanner.is_between_messages().then(|| proxy.count());
             let scanned = scanner.scan(bytes);
             let (part, rest) = bytes.split_at(scanned.used);
             bytes = rest;
@@ -168,7 +168,7 @@ async fn read_replies(
             }
             let answered = command.take_if(|_| scanned.ends).filter(|_| !scanner.is_opaque());
             if begins.is_some() && !repeated.is_empty() {
-                inlet.put(mem::take(&mut repeated), Some(way.count()), Mark::Nothing, None).await;
+                inlet.put(mem::take(&mut repeated), Some(proxy.count()), Mark::Nothing, None).await;
             }
             if treatment == Treatment::Pass {
                 let observed = answered.map(|command| {
@@ -193,12 +193,12 @@ async fn read_replies(
                     }
                 };
                 let treatment = mem::replace(&mut treatment, Treatment::Pass);
-                if treatment.apply(&mem::take(&mut withheld), &way, &inlet, drained).await.is_break() {
+                if treatment.apply(&mem::take(&mut withheld), &proxy, &inlet, drained).await.is_break() {
                     return inlet.end();
                 }
             }
             if !overtaken.is_empty() {
-                inlet.put(overtaken, Some(way.count()), Mark::Nothing, None).await;
+                inlet.put(overtaken, Some(proxy.count()), Mark::Nothing, None).await;
             }
             if scanner.is_opaque() {
                 // Commands must not pile up, because no later reply can be matched.

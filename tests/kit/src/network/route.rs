@@ -31,7 +31,7 @@ impl SentinelGroup {
 
 #[derive(Debug, Clone)]
 pub(super) enum Route {
-    /// The node's address, which [`Way::lead_to`](super::Way::lead_to) can change.
+    /// The node's address, which [`Proxy::lead_to`](super::Proxy::lead_to) can change.
     Node,
     /// One server of a [`SentinelGroup`].
     Server(Arc<str>),

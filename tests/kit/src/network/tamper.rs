@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::sleep;
 
 use super::held::{Inlet, Mark};
-use super::way::Way;
+use super::proxy::Proxy;
 
 /// The treatment of the reply to a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -72,11 +72,11 @@ impl Treatment {
     pub(super) async fn apply(
         self,
         reply: &[u8],
-        way: &Way,
+        proxy: &Proxy,
         client: &Inlet,
         drained: impl Future<Output = ()>,
     ) -> ControlFlow<()> {
-        let send = |bytes: &[u8]| client.put(bytes.to_vec(), Some(way.count()), Mark::Nothing, None);
+        let send = |bytes: &[u8]| client.put(bytes.to_vec(), Some(proxy.count()), Mark::Nothing, None);
         let first = match &self {
             Self::Pass | Self::Repeat => reply,
             Self::Lose | Self::Swap => return ControlFlow::Continue(()),
@@ -97,7 +97,7 @@ impl Treatment {
                 let flood = async {
                     loop {
                         send(again).await;
-                        way.count_flood(again.len());
+                        proxy.count_flood(again.len());
                         sleep(*pause).await;
                     }
                 };

@@ -1,4 +1,4 @@
-//! The bandwidth of one direction of a way. All its connections share it.
+//! The bandwidth of one direction of a proxy. All its connections share it.
 
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;

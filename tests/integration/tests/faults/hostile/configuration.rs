@@ -223,7 +223,8 @@ fn deep_and_huge_files_are_refused() {
         format!("[lock.redlock]\n{}", (0..50_000).map(|line| format!("k{line} = 1\n")).collect::<String>());
     let nodes = format!("[lock.redlock]\nnodes = [{}]\n", "\"redis://h\", ".repeat(20_000));
     let long = format!("[lock.redlock]\nexpiration = \"{}\"\n", "9".repeat(1_000_000));
-    for text in [deep("[", "]"), deep("{a = ", "}"), dotted, key, many, nodes, long] {
+    let nested = [deep("[", "]"), deep("[", ""), deep("{a = ", "}"), deep("{a = ", "")];
+    for text in nested.into_iter().chain([dotted, key, many, nodes, long]) {
         let error = read(&text).unwrap().unwrap_err();
         assert!(error.to_string().starts_with(FILE));
     }

@@ -14,7 +14,7 @@ use redlock::node::{Effect, Node, NodeError, NodeErrorKind, OwnerId, PeriodReque
 use redlock::testing::servers::{RedisCluster, RedisSentinels, RedisServer};
 use redlock_testkit::asking::{acquisition, extension, is_granted, name, owner};
 use redlock_testkit::hostile::{HostileServer, Request, Treatment, is};
-use redlock_testkit::network::{Network, SentinelGroup, Way};
+use redlock_testkit::network::{Network, Proxy, SentinelGroup};
 use redlock_testkit::on_every_redis;
 use redlock_testkit::redis_kind::RedisKind;
 use redlock_testkit::support::{CONNECT_TIMEOUT, eventually, redis_config, steady_cluster, steady_sentinels};
@@ -63,7 +63,7 @@ fn ask(node: &Arc<dyn Node>, kind: u8, number: u8) -> BoxFuture<'static, Result<
 /// Runs random requests whose replies get random faults. `usual` treats the other replies.
 fn try_streams(
     count: u32,
-    way: &Way,
+    way: &Proxy,
     usual: impl Fn(&Request) -> Treatment + Copy + Send + Sync + 'static,
     start: impl Fn() -> Arc<dyn Node>,
 ) -> Result<(), String> {

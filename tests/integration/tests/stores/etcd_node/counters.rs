@@ -1,34 +1,11 @@
 //! Fencing counters: they follow the clocks of clients, outlive the server, and do not stay for ever.
 
-use futures::future::BoxFuture;
-use redlock::env::{Env, RandomError};
+use redlock::FencingToken;
 use redlock::node::NodeErrorKind;
-use redlock::{FencingToken, Instant};
 use redlock_testkit::asking::raise;
+use redlock_testkit::moved_env::MovedEnv;
 
 use super::*;
-
-/// A machine whose wall clock is off by so many seconds.
-#[derive(Debug)]
-struct Off(Arc<dyn Env>, i64);
-
-impl Env for Off {
-    fn now(&self) -> Instant {
-        self.0.now()
-    }
-    fn wall_micros(&self) -> u64 {
-        self.0.wall_micros().saturating_add_signed(self.1 * 1_000_000)
-    }
-    fn sleep_until(&self, at: Instant) -> BoxFuture<'static, ()> {
-        self.0.sleep_until(at)
-    }
-    fn fill_random(&self, bytes: &mut [u8]) -> Result<(), RandomError> {
-        self.0.fill_random(bytes)
-    }
-    fn spawn(&self, task: BoxFuture<'static, ()>) {
-        self.0.spawn(task);
-    }
-}
 
 /// How long the counter of a lock will be kept, in seconds.
 fn kept(ensemble: &EtcdEnsemble, lock: &str) -> u64 {
@@ -38,8 +15,9 @@ fn kept(ensemble: &EtcdEnsemble, lock: &str) -> u64 {
 #[test]
 fn counters_rise_despite_clocks_and_restarts() {
     let ensemble = EtcdEnsemble::start(1).unwrap();
-    let off_by = |seconds| {
-        let env = Arc::new(Off(real_env().unwrap(), seconds));
+    let off_by = |seconds: i64| {
+        let env = MovedEnv::new();
+        env.set_wall(seconds * 1_000_000);
         EtcdNode::start(config(&ensemble), env, Protections::default()).unwrap()
     };
     let node = off_by(0);

@@ -1,8 +1,8 @@
 //! Locks and counters after a reboot or a power failure.
 
 use redlock::node::NodeErrorKind;
+use redlock_testkit::moved_env::MovedEnv;
 
-use super::env::MovedEnv;
 use super::*;
 
 fn on_boot(directory: &Directory, boot: &str, env: &Arc<MovedEnv>) -> Arc<FileNode> {

@@ -3,8 +3,8 @@
 use std::process::Command;
 
 use redlock::node::NodeErrorKind;
+use redlock_testkit::moved_env::MovedEnv;
 
-use super::env::MovedEnv;
 use super::*;
 
 /// The `holder` program where the kernel's boot id is another one, as in such a container.

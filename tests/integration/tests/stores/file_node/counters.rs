@@ -2,8 +2,8 @@
 
 use redlock::FencingToken;
 use redlock_testkit::asking::raise;
+use redlock_testkit::moved_env::MovedEnv;
 
-use super::env::MovedEnv;
 use super::*;
 
 const SECOND: Duration = Duration::from_secs(1);

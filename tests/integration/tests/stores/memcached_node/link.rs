@@ -1,11 +1,14 @@
 //! The connection: authentication, failures and cleanup.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::thread;
+use std::time::Duration;
 
 use redlock::node::{Effect, NodeErrorKind};
+use redlock_testkit::moved_env::MovedEnv;
 use redlock_testkit::resolver::Resolver;
+use redlock_testkit::support::fake_server;
 
 use super::*;
 
@@ -50,14 +53,7 @@ fn a_server_that_cannot_be_a_node_is_refused() {
 
 /// Listens on a free port, and does this with each connection.
 fn listen(serve: impl Fn(TcpStream) + Copy + Send + 'static) -> MemcachedConfig {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let port = listener.local_addr().unwrap().port();
-    thread::spawn(move || {
-        for stream in listener.incoming().flatten() {
-            thread::spawn(move || serve(stream));
-        }
-    });
-    MemcachedConfig::new("127.0.0.1").port(port).connect_timeout(CONNECT_TIMEOUT)
+    MemcachedConfig::new("127.0.0.1").port(fake_server(serve).port()).connect_timeout(CONNECT_TIMEOUT)
 }
 
 #[test]
@@ -154,11 +150,11 @@ fn clock_reading_has_correct_bounds() {
 
 #[test]
 fn clock_that_fell_behind_is_read_again() {
-    let (server, env) = (MemcachedServer::start().unwrap(), crate::skipping::Skipping::new());
+    let (server, env) = (MemcachedServer::start().unwrap(), MovedEnv::new());
     let node = MemcachedNode::start(config(&server), env.clone(), Protections::default()).unwrap();
     eventually("it is connected", || block_on(Arc::clone(&node).probe()).is_ok());
     let before = node.clock().unwrap().least;
-    env.skip();
+    env.skip(Duration::from_secs(1_000));
     eventually("the estimate follows", || {
         (995..1_005).contains(&((before - node.clock().unwrap().least) / 1_000_000))
     });

@@ -1,13 +1,13 @@
 //! Servers that are not the expected Redis. `hostile` covers all kinds of false replies.
 
 use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::sync::atomic::{AtomicU32, Ordering::SeqCst};
 use std::thread;
 
 use redlock::node::{Effect, NodeErrorKind};
 use redlock_testkit::hostile::{HostileServer, Treatment, is};
-use redlock_testkit::support::eventually;
+use redlock_testkit::support::{eventually, fake_server};
 
 use super::*;
 
@@ -65,14 +65,7 @@ fn malformed_reply_has_an_unknown_effect() {
 
 /// Listens on a free port, and does this with each connection.
 fn listen(serve: fn(TcpStream)) -> RedisConfig {
-    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-    let port = listener.local_addr().unwrap().port();
-    thread::spawn(move || {
-        for stream in listener.incoming().flatten() {
-            thread::spawn(move || serve(stream));
-        }
-    });
-    RedisConfig::new("127.0.0.1").port(port).connect_timeout(CONNECT_TIMEOUT)
+    RedisConfig::new("127.0.0.1").port(fake_server(serve).port()).connect_timeout(CONNECT_TIMEOUT)
 }
 
 /// Sends the same reply to every request. One read can contain several requests of a pipeline.

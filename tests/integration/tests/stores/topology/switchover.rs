@@ -3,6 +3,7 @@
 use std::time::Instant;
 
 use redlock_testkit::hostile::{HostileServer, Treatment};
+use redlock_testkit::markdown;
 
 use super::*;
 
@@ -135,7 +136,7 @@ fn documented_permissions_suffice_and_earlier_ones_work() {
         by_sentinels(&group).login("locker", "pw").sentinel_username("locker").sentinel_password("pw");
     let manual = include_str!("../../../../../docs/configuration.md").replace("\\|", "|");
     let row = manual.lines().find(|line| line.starts_with("| on a Sentinel")).unwrap();
-    let at_sentinels: Vec<_> = row.split('`').skip(1).step_by(2).collect();
+    let at_sentinels: Vec<_> = markdown::code(row).collect();
     let (rule, sentinels) = (config.acl_rule(), [0, 1, 2].map(|index| group.sentinel(index)));
     let allow = |server: &RedisServer, words: &[&str]| {
         server.command(&[&["ACL", "SETUSER", "locker", "on", ">pw"], words].concat()).unwrap();

@@ -1,15 +1,15 @@
 //! The removal of unused counters lowers no token and ends no lock.
 
 use std::io::{self, Read as _, Write as _};
-use std::net::{Shutdown, TcpListener, TcpStream};
+use std::net::{Shutdown, TcpStream};
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread;
 
-use redlock_testkit::support::{LIMIT, patient};
+use redlock_testkit::moved_env::MovedEnv;
+use redlock_testkit::support::{LIMIT, fake_server, patient};
 use zookeeper_client::Client;
 
 use super::*;
-use crate::skipping::Skipping;
 
 const COUNTER: &str = "/app/job";
 const SWEPT: &str = "/app/#redlock:swept";
@@ -42,16 +42,12 @@ impl Delayed {
 
     /// The same for another path.
     fn at(ensemble: &ZooKeeperEnsemble, operation: u8, path: &'static str) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let url = format!("zookeeper://{}", listener.local_addr().unwrap());
         let (server, (report, held)) = (ensemble.addresses().remove(0), mpsc::channel());
-        thread::spawn(move || {
-            for client in listener.incoming() {
-                let (server, report) = (TcpStream::connect(&server), report.clone());
-                thread::spawn(move || forward(client?, server?, operation, path, &report));
-            }
+        let address = fake_server(move |client| {
+            let _ =
+                TcpStream::connect(server).map(|server| forward(client, server, operation, path, &report));
         });
-        Self { node: client(&url, "app"), held }
+        Self { node: client(&format!("zookeeper://{address}"), "app"), held }
     }
 
     /// Runs `work`, and calls `disturb` before each such transaction. Returns the result of `work`.
@@ -172,7 +168,7 @@ fn name_in_use_does_not_stop_a_sweep() {
 #[test]
 fn sweep_spares_the_lock_of_an_outer_prefix() {
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();
-    let env = Skipping::new();
+    let env = MovedEnv::new();
     let inner =
         ZooKeeperNode::start(config(&ensemble, "app/job"), Arc::clone(&env) as _, Protections::default())
             .unwrap();
@@ -181,7 +177,7 @@ fn sweep_spares_the_lock_of_an_outer_prefix() {
     let outer = client(&ensemble.url(), "app");
     counter(acquire(&outer, "job", 1, 50_000));
     // The first listing is due by then.
-    env.skip();
+    env.skip(Duration::from_secs(1_000));
     eventually("the listed counter is removed", || ensemble.data("/app/job/left").unwrap().is_none());
     assert!(look(&outer, "job").held);
 }

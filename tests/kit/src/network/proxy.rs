@@ -35,7 +35,7 @@ impl Direction {
 
 /// The proxy between one client and one node.
 #[derive(Debug)]
-pub struct Way {
+pub struct Proxy {
     at: SocketAddr,
     protocol: Protocol,
     conditions: watch::Sender<Conditions>,
@@ -50,7 +50,7 @@ pub struct Way {
     pub(super) wires: [Arc<Wire>; 2],
 }
 
-/// The current destination and faults, which all connections of a way watch.
+/// The current destination and faults, which all connections of a proxy watch.
 #[derive(Debug, Clone)]
 pub(super) struct Conditions {
     pub(super) leads_to: Arc<str>,
@@ -75,7 +75,7 @@ enum Loss {
     To(String),
 }
 
-impl Way {
+impl Proxy {
     pub(super) fn new(address: &str, at: SocketAddr, protocol: Protocol) -> Self {
         let conditions = Conditions {
             leads_to: address.into(),

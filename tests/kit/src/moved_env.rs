@@ -1,4 +1,4 @@
-//! An environment whose clocks a test can move.
+//! An environment whose clocks a test can move, and whose timers it can delay.
 
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -10,36 +10,48 @@ use redlock::env::{Env, RandomError};
 use redlock::testing::real_env;
 
 #[derive(Debug)]
-pub(crate) struct MovedEnv {
+pub struct MovedEnv {
     real: Arc<dyn Env>,
     ahead: AtomicU64,
     wall: AtomicI64,
+    timer_delay: AtomicU64,
     stopped_at: OnceLock<Instant>,
 }
 
 impl MovedEnv {
-    pub(crate) fn new() -> Arc<Self> {
+    pub fn new() -> Arc<Self> {
         Arc::new(Self {
             real: real_env().unwrap(),
             ahead: AtomicU64::new(0),
             wall: AtomicI64::new(0),
+            timer_delay: AtomicU64::new(0),
             stopped_at: OnceLock::new(),
         })
     }
 
     /// Advances both clocks.
-    pub(crate) fn pass(&self, time: Duration) {
-        self.ahead.fetch_add(u64::try_from(time.as_nanos()).unwrap(), Ordering::SeqCst);
+    pub fn pass(&self, time: Duration) {
+        self.skip(time);
         self.set_wall(i64::try_from(time.as_micros()).unwrap());
     }
 
+    /// Advances only the monotonic clock.
+    pub fn skip(&self, time: Duration) {
+        self.ahead.fetch_add(u64::try_from(time.as_nanos()).unwrap(), Ordering::SeqCst);
+    }
+
+    /// Delays the timers that are armed from now on.
+    pub fn delay_timers(&self, delay: Duration) {
+        self.timer_delay.store(u64::try_from(delay.as_nanos()).unwrap(), Ordering::SeqCst);
+    }
+
     /// The clock shows this time from now on.
-    pub(crate) fn stop_at(&self, time: Instant) {
+    pub fn stop_at(&self, time: Instant) {
         self.stopped_at.set(time).unwrap();
     }
 
     /// Steps the wall clock by this many microseconds.
-    pub(crate) fn set_wall(&self, micros: i64) {
+    pub fn set_wall(&self, micros: i64) {
         self.wall.fetch_add(micros, Ordering::SeqCst);
     }
 
@@ -58,7 +70,8 @@ impl Env for MovedEnv {
     }
 
     fn sleep_until(&self, at: Instant) -> BoxFuture<'static, ()> {
-        self.real.sleep_until(at.saturating_sub(self.ahead()))
+        let delay = Duration::from_nanos(self.timer_delay.load(Ordering::SeqCst));
+        self.real.sleep_until(at.saturating_sub(self.ahead()).saturating_add(delay))
     }
 
     fn fill_random(&self, bytes: &mut [u8]) -> Result<(), RandomError> {
