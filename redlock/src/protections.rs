@@ -95,7 +95,7 @@ protections! {
     sentinel_majority,
     /// A node grants nothing if its marker is not the one that the client has judged.
     marker_check,
-    /// A node with a new memory grants no new locks until every lock that it may have forgotten has ended.
+    /// A node that has lost its data grants no new locks until every lock that it may have forgotten has ended.
     quarantine,
     /// A quarantine counts from the creation of the marker, not from the start of the process.
     quarantine_from_marker,
@@ -111,7 +111,7 @@ protections! {
     provisional_floor,
     /// An extension restores the lock on a node that has lost its data, or has not voted for a TTL.
     restore,
-    /// An extension does not restore the lock on a node that has lost the key early, but not its memory.
+    /// An extension does not restore the lock on a node that has lost the key early, but not its other data.
     restore_new_only,
     /// A vote counts only while the clock of its node is trusted.
     clock_guard,

@@ -160,10 +160,10 @@ fn responses_distinguish_busy_from_unavailable() {
 fn hold_writes(network: &Arc<Network>, client: usize) -> mpsc::Receiver<()> {
     let (report, held) = mpsc::channel();
     let weak = Arc::downgrade(network);
-    network.way(client, 0).falsify(move |request| {
+    network.proxy(client, 0).falsify(move |request| {
         // Only that write has two keys.
         if matches!(request, [command, _, keys, ..] if command == "EVAL" && keys == "2") {
-            weak.upgrade().unwrap().way(client, 0).cut(Direction::Requests);
+            weak.upgrade().unwrap().proxy(client, 0).cut(Direction::Requests);
             report.send(()).unwrap();
         }
         Treatment::Pass
@@ -177,7 +177,7 @@ fn late_write_creates_no_money() {
     stage.accounts.command(&["HSET", "account:1", "value", "100"]).unwrap();
     let network = Arc::new(Network::start(&[stage.accounts.address()], 2).unwrap());
     let [late_write, next_write] = [0, 1].map(|client| hold_writes(&network, client));
-    let links = [0, 1].map(|client| network.way(client, 0));
+    let links = [0, 1].map(|client| network.proxy(client, 0));
     let [first, second] =
         links.map(|link| stage.start_instance_on(&format!("redis://{}", link.reached_at())));
     let transfer_when_free = |instance: &Instance, to| {
@@ -209,7 +209,7 @@ fn begin_transfer(stage: &Stage) -> (Arc<Network>, Instance, TcpStream) {
     stage.accounts.command(&["HSET", "account:1", "value", "100"]).unwrap();
     let network = Arc::new(Network::start(&[stage.accounts.address()], 1).unwrap());
     let write = hold_writes(&network, 0);
-    let instance = stage.start_instance_on(&format!("redis://{}", network.way(0, 0).reached_at()));
+    let instance = stage.start_instance_on(&format!("redis://{}", network.proxy(0, 0).reached_at()));
     let caller = instance.send("POST", "/transfer?from=1&to=2&amount=100", "");
     write.recv_timeout(LIMIT).unwrap();
     (network, instance, caller)
@@ -229,7 +229,7 @@ fn transfer_outlasts_a_hang_up_and_a_shutdown() {
     assert_eq!(status, 409);
     assert!(head.lines().any(|line| line == "retry-after: 1"), "{head}");
 
-    network.way(0, 0).mend();
+    network.proxy(0, 0).mend();
     let output = first.process.finish().exits(0).stdout;
     assert!(output.contains("locks that others must wait for: 0"), "{output}");
     assert_eq!(second.transfer(1, 2, 100).2, "the balance is 0\n");
@@ -240,7 +240,7 @@ fn transfer_outlasts_a_hang_up_and_a_shutdown() {
 fn write_without_a_reply_leaves_the_locks_to_expire() {
     let stage = Stage::new();
     let (network, instance, caller) = begin_transfer(&stage);
-    network.way(0, 0).reset();
+    network.proxy(0, 0).reset();
     let reply = std::io::read_to_string(caller).unwrap();
     assert!(reply.starts_with("HTTP/1.1 500") && reply.contains("the outcome is unknown"), "{reply}");
     instance.stop();

@@ -47,7 +47,7 @@ impl Fixture {
     fn start(redis: RedisKind) -> Self {
         let server = redis.options().persistent().start().unwrap();
         let network = Network::start(&[server.address()], 1).unwrap();
-        let urls = [server.url().replace(&server.address(), &network.way(0, 0).reached_at())];
+        let urls = [server.url().replace(&server.address(), &network.proxy(0, 0).reached_at())];
         let counter = Arc::<Mutex<Counter>>::default();
         let shared = Arc::clone(&counter);
         network.observe(move |message| {
@@ -69,7 +69,7 @@ impl Fixture {
             }
             None
         });
-        network.way(0, 0).delay(Some(DELAY..DELAY), 0);
+        network.proxy(0, 0).delay(Some(DELAY..DELAY), 0);
         let fixture = Self { server, urls, counter, _network: network };
         fixture.builder().init_blocking().unwrap();
         fixture

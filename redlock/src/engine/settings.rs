@@ -6,7 +6,7 @@ use crate::id::Ttl;
 use crate::protocol::DriftFactor;
 use crate::protocol::safety::restart::{DEFAULT_MAX_TTL, MaxTtlSource};
 
-/// The default TTL.
+/// The default TTL. A holder survives an outage of several seconds, and a dead one blocks others no longer than this.
 pub(crate) const DEFAULT_TTL: Ttl = Ttl::from_const(Duration::from_secs(10));
 
 /// How locks are acquired, renewed and released. A single lock can override some of these settings.
@@ -43,7 +43,7 @@ pub(crate) struct Settings {
     pub(crate) fencing: Option<Duration>,
     /// Whether nodes that may have lost their data, or whose clock was set, must not grant.
     pub(crate) restart_guard: bool,
-    /// Whether a node that writes every change to disk is trusted to keep its memory over a restart.
+    /// Whether a node that writes every change to disk is trusted to keep its data over a restart.
     pub(crate) trust_aof: bool,
     /// Whether a Redis that evicts keys is accepted.
     pub(crate) allow_eviction: bool,
@@ -126,10 +126,12 @@ impl Settings {
     }
 }
 
-/// How long the nodes keep an unused fencing counter.
+/// How long the nodes keep an unused fencing counter. Its successor starts from the time, so this must exceed the
+/// difference between clocks. A longer time costs memory for each name.
 pub(crate) const DEFAULT_FENCING_RETENTION: Duration = Duration::from_secs(600);
 
-/// How many times a lease is handed over within a process.
+/// How many times a lease is handed over within a process. With 64, a hundred waiters take three times as long
+/// (benchmark `one-key`). More is less fair to other processes.
 pub(crate) const DEFAULT_HANDOFF: u32 = 128;
 
 #[cfg(test)]

@@ -21,7 +21,7 @@ pub enum Mark {
     /// The node's memory is new or not trusted. It must not grant new locks for this time, measured by its own
     /// clock from the creation of the marker.
     Quarantine {
-        /// The incarnation of the new memory.
+        /// The new incarnation.
         incarnation: Incarnation,
         /// The duration of the quarantine.
         lasts: Duration,

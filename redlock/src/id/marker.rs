@@ -8,7 +8,7 @@ use std::time::Duration;
 pub struct Incarnation(u64);
 
 impl Incarnation {
-    /// Wraps a number. A new memory gets a random one.
+    /// Wraps a number. A new incarnation gets a random one.
     pub const fn new(id: u64) -> Self {
         Self(id)
     }
@@ -86,7 +86,7 @@ pub enum Stage {
     Settled,
 }
 
-/// A node's record of its own memory. It is part of that memory, so it is lost with it.
+/// A node's record of its own incarnation. It is stored with the locks, so it is lost with them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Marker {

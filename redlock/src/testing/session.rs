@@ -76,7 +76,7 @@ impl Session {
         (0..memories.len()).map(|node| restored.contains(node)).collect()
     }
 
-    /// A request that may create a key has ended on this node. It was granted in this memory, or its reply
+    /// A request that may create a key has ended on this node. It was granted in this incarnation, or its reply
     /// was lost (`None`).
     pub fn left(&mut self, node: usize, granted_in: Option<u64>, deadline: u64) {
         let left = match granted_in {

@@ -202,7 +202,7 @@ fn cuts(effort: &Effort) -> Result<Cuts> {
     for _ in 0..effort.faults {
         field.listen(effort.ttl / 2);
         let at = redlock::Instant::now().as_nanos();
-        (0..NODES).for_each(|node| network.way(leader.candidate, node).cut(Direction::Both));
+        (0..NODES).for_each(|node| network.proxy(leader.candidate, node).cut(Direction::Both));
         let (mut stopped, mut next) = (None, None);
         let (stopped, new) = field.until("the old leader's end and a new one", |candidate, event| {
             match event {
@@ -212,7 +212,7 @@ fn cuts(effort: &Effort) -> Result<Cuts> {
             }
             stopped.zip(next)
         })?;
-        network.ways().for_each(Proxy::mend);
+        network.proxies().for_each(Proxy::mend);
         cuts.leaderless.push(between(at, new.since));
         cuts.gaps.push(between(stopped, new.since));
         leader = new;

@@ -40,7 +40,7 @@ impl SyncedFleet {
 /// Starts proxies that add these round trips, in milliseconds. They parse nothing, so they cost all clients alike.
 pub(super) fn delayed(addresses: &[String], round_trips: &[u64]) -> Result<Network> {
     let network = Network::start_for(Protocol::Bytes, addresses, 1)?;
-    for (way, &millis) in network.ways().zip(round_trips) {
+    for (way, &millis) in network.proxies().zip(round_trips) {
         let delay = Duration::from_millis(millis) / 2;
         way.delay(Some(delay..delay), 0);
     }

@@ -65,8 +65,8 @@ impl Layout {
     async fn start(&self) -> Result<(SyncedFleet, Locks)> {
         let fleet = SyncedFleet::start(self.round_trips)?;
         let locks = fleet.builder().node_timeout(NODE_TIMEOUT).init().await?;
-        let limits = fleet.network.ways().zip([BANDWIDTH, BANDWIDTH, self.last]);
-        limits.for_each(|(way, limit)| way.limit_bandwidth(limit));
+        let limits = fleet.network.proxies().zip([BANDWIDTH, BANDWIDTH, self.last]);
+        limits.for_each(|(proxy, limit)| proxy.limit_bandwidth(limit));
         Ok((fleet, locks))
     }
 }

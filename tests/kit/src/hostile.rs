@@ -17,7 +17,7 @@ impl HostileServer {
     /// Listens on a port of its own in front of this server, and is honest at first.
     pub fn before(server: &RedisServer) -> Self {
         let network = Network::start(&[server.address()], 1).unwrap();
-        let url = server.url().replace(&server.address(), &network.way(0, 0).reached_at());
+        let url = server.url().replace(&server.address(), &network.proxy(0, 0).reached_at());
         Self { network, url }
     }
 
@@ -28,7 +28,7 @@ impl HostileServer {
 
     /// Chooses the fate of the replies to all later requests.
     pub fn behave(&self, behaviour: impl Fn(&Request) -> Treatment + Send + Sync + 'static) {
-        self.way().falsify(behaviour);
+        self.proxy().falsify(behaviour);
     }
 
     /// Falsifies the replies to one command, as in `"EVALSHA"` or `"CLIENT TRACKING"`.
@@ -41,16 +41,16 @@ impl HostileServer {
     }
 
     pub fn connections(&self) -> usize {
-        self.way().connections()
+        self.proxy().connections()
     }
 
     /// The bytes of [`Treatment::Endless`] that were sent so far.
     pub fn sent(&self) -> usize {
-        self.way().flooded()
+        self.proxy().flooded()
     }
 
-    fn way(&self) -> &Proxy {
-        self.network.way(0, 0)
+    fn proxy(&self) -> &Proxy {
+        self.network.proxy(0, 0)
     }
 }
 

@@ -165,7 +165,7 @@ impl Network {
     ///
     /// # Panics
     /// If there is none.
-    pub fn way(&self, client: usize, node: usize) -> &Proxy {
+    pub fn proxy(&self, client: usize, node: usize) -> &Proxy {
         assert!(node < self.nodes, "there are {} nodes, and no node {node}", self.nodes);
         &self.proxies[client * self.nodes + node]
     }
@@ -179,7 +179,7 @@ impl Network {
         self.observers.add(Box::new(observer));
     }
 
-    pub fn ways(&self) -> impl Iterator<Item = &Proxy> {
+    pub fn proxies(&self) -> impl Iterator<Item = &Proxy> {
         self.proxies.iter().map(AsRef::as_ref)
     }
 

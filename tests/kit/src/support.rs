@@ -38,8 +38,17 @@ pub const LONG: Duration = Duration::from_secs(300);
 
 /// Waits until a condition holds.
 #[track_caller]
-pub fn eventually(what: &str, condition: impl FnMut() -> bool) {
-    assert!(poll(LIMIT, condition, |&holds| holds), "not within {LIMIT:?}: {what}");
+pub fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
+    // A condition that starts a process would keep a core busy. So the pause grows with its cost.
+    let mut cost = Duration::ZERO;
+    let paced = || {
+        thread::sleep((4 * cost).min(Duration::from_millis(200)));
+        let start = Instant::now();
+        let holds = condition();
+        cost = start.elapsed();
+        holds
+    };
+    assert!(poll(LIMIT, paced, |&holds| holds), "not within {LIMIT:?}: {what}");
 }
 
 /// Whether a condition holds within the limit. An error ends the wait.

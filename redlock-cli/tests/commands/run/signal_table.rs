@@ -204,6 +204,12 @@ const PID_NAMESPACE: &[&str] = &["unshare", "--user", "--map-root-user", "--pid"
 
 #[test]
 fn holds_for_a_plain_command() {
+    check_table(Setting::Direct, 1);
+}
+
+#[test]
+#[ignore = "second tier: takes seconds of CPU time"]
+fn holds_for_every_signal_of_a_row() {
     check_table(Setting::Direct, usize::MAX);
 }
 

@@ -8,7 +8,7 @@ use super::spelling::is_ensemble;
 use super::tls_files::TlsFiles;
 use crate::protections::Protections;
 
-/// The default timeout of one step of connecting.
+/// The default timeout of one step of connecting. It allows for one lost SYN, which TCP repeats after a second.
 pub(crate) const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 const MIN_RESOLVE_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_RESOLVE_INTERVAL: Duration = Duration::from_secs(3);

@@ -39,7 +39,7 @@ pub(crate) struct Text {
 pub(crate) enum MarkerState<S> {
     /// The marker is not read, because the restart guard is off.
     Unguarded,
-    /// The present memory has no marker. `earlier` belongs to an earlier memory.
+    /// The present incarnation has no marker. `earlier` belongs to an earlier one.
     Unmarked { stored: S, earlier: Option<Text> },
     /// The marker belongs to the present memory.
     Marked { stored: S, text: Text },
@@ -80,7 +80,7 @@ impl<S> MarkerState<S> {
         }
     }
 
-    /// Adds to a grant which memory has granted, and what the clients of that memory have agreed on.
+    /// Adds to a grant the node's incarnation, and the settings that its clients have agreed on.
     pub(crate) fn sign(&self, grant: Grant, incarnation: Option<Incarnation>) -> Grant {
         grant.in_memory(incarnation).under(self.marker().map(|marker| marker.charter))
     }

@@ -5,7 +5,7 @@
 //! a canary item lies beside it, which is only ever read without a trace (`u`). Every flush that takes a lock
 //! takes the canary as well.
 //!
-//! The canary is stored before its marker, under a key that belongs to this memory alone, so a flush between
+//! The canary is stored before its marker, under a key that belongs to this incarnation alone, so a flush between
 //! the two is noticed. A canary may also be missing because it was evicted, or because an older client that
 //! knows of none has written the marker. In these cases the server's count of flushes decides, which the last
 //! field of the marker holds.

@@ -56,7 +56,7 @@ pub(super) fn period(main: &[u8]) -> Vec<u8> {
     if key.len() <= LONGEST { key } else { hashed(b"#redlock:period#", main) }
 }
 
-/// The key of the canary of a memory.
+/// The key of the canary of an incarnation.
 pub(super) fn canary(memory: Incarnation) -> Vec<u8> {
     [CANARY, memory.to_string().as_bytes()].concat()
 }

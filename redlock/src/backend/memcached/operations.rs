@@ -209,7 +209,7 @@ impl Shard {
         }
     }
 
-    /// A server without a marker of its memory gives nothing at all.
+    /// A server without a marker gives nothing at all.
     fn may_not_prolong(&self, session: &Session) -> Result<(), NodeError> {
         match &session.marker {
             Marker::Unmarked { .. } if self.protections.marker_check() => {

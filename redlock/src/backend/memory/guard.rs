@@ -57,7 +57,7 @@ impl Memory {
         self.marker.map_or(MemoryStatus::Unmarked(self.earlier), MemoryStatus::Marked)
     }
 
-    /// Adds to a grant its memory and the node set config.
+    /// Adds to a grant its incarnation and the node set config.
     pub(super) fn sign(&self, (reply, record): Decision<Reply>) -> Decision<Reply> {
         let reply = match reply {
             Reply::Granted(grant) => {

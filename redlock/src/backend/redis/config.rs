@@ -240,7 +240,7 @@ impl RedisConfig {
         self
     }
 
-    /// Whether the server keeps a marker of its memory, and grants nothing without it (no). This is for nodes
+    /// Whether the server keeps a restart marker, and grants nothing without it (no). This is for nodes
     /// that are started by hand; [`LocksBuilder::restart_guard`](crate::LocksBuilder::restart_guard) sets it
     /// for its own.
     #[must_use]

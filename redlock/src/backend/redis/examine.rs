@@ -72,7 +72,7 @@ pub(super) async fn read_ahead(
     server: &Server,
     permissions: Checked,
 ) -> Option<Readings> {
-    Box::pin(read(core, config, connection, server, &CheckResult::ScriptReply(permissions))).await.ok()
+    read(core, config, connection, server, &CheckResult::ScriptReply(permissions)).await.ok()
 }
 
 /// A server's description of itself, as far as the ACL permits reading it.

@@ -41,7 +41,7 @@ impl RedisNode {
                 Identity { ceiling: counter_bound, ..session.server.identity() }
             }
             Ok((counter_bound, _)) => self.judge_again(session, counter_bound).await?,
-            // The process or its memory has changed.
+            // The process or its incarnation has changed.
             Err(error) if error.kind == NodeErrorKind::NotReady => self.judge_again(session, None).await?,
             Err(error) => return Err(error),
         };

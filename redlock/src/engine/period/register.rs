@@ -145,20 +145,13 @@ impl Register {
     }
 
     /// Asks `nodes`, until a quorum and the `awaited` ones have replied. Replies that do not count become errors.
-    fn ask<'a>(
-        &'a self,
-        nodes: &'a [usize],
-        record: Option<&'a PeriodRecord>,
-        awaited: &'a [usize],
-    ) -> BoxFuture<'a, Replies> {
-        Box::pin(async move {
-            let replies = self.ask_now(nodes, record, awaited);
-            if self.kind == RequestKind::Query {
-                self.driver.with_room(Rank::Query, replies).await
-            } else {
-                replies.await
-            }
-        })
+    async fn ask(&self, nodes: &[usize], record: Option<&PeriodRecord>, awaited: &[usize]) -> Replies {
+        let replies = self.ask_now(nodes, record, awaited);
+        if self.kind == RequestKind::Query {
+            self.driver.with_room(Rank::Query, replies).await
+        } else {
+            replies.await
+        }
     }
 
     fn ask_now<'a>(

@@ -230,7 +230,7 @@ impl NodeView {
         }
     }
 
-    /// Whether the state of its memory lets the node grant new locks.
+    /// Whether its marker lets the node grant new locks.
     pub fn may_grant(&self) -> bool {
         self.standing.may_grant()
     }

@@ -103,7 +103,7 @@ impl Home {
         if are_lost { Leases::Lost } else { Leases::Kept }
     }
 
-    /// Whether a node of the new fleet may have granted our locks to others. A memory that we know in that very
+    /// Whether a node of the new fleet may have granted our locks to others. An incarnation that we know in that very
     /// fleet has kept its keys.
     fn may_have_granted(&self, new: &Candidate) -> bool {
         let memory = |marker: Marker| (marker.incarnation, marker.charter.fleet);

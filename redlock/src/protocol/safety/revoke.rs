@@ -85,7 +85,7 @@ pub(crate) struct Revocation {
     pub(crate) token: OwnerToken,
     /// The latest expiry of the owner's key that was seen. Tombstones last until then.
     pub(crate) expires: Instant,
-    /// For each node, the memory in which the owner's key was seen. Such a memory has not lost it, even in quarantine.
+    /// For each node, the incarnation in which the owner's key was seen. That one has not lost it, even in quarantine.
     had_key: Vec<Option<Incarnation>>,
     confirmations: usize,
 }

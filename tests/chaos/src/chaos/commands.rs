@@ -19,7 +19,7 @@ impl CommandCounter {
     pub(super) fn start(&self, network: &Network) {
         self.0.get_or_init(|| {
             let total = Arc::new(AtomicUsize::new(0));
-            for proxy in network.ways() {
+            for proxy in network.proxies() {
                 let total = Arc::clone(&total);
                 proxy.falsify(move |request| {
                     if request.first().is_some_and(|name| !HOUSEKEEPING.contains(&name.as_str())) {

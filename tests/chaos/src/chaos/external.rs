@@ -94,7 +94,7 @@ impl Program<'_> {
     /// Counts the clients that have ever connected to a node. A directory has no connections to observe.
     fn connected(&self) -> usize {
         let Session { network, plan, .. } = self.session;
-        let has_connected = |client| (0..plan.nodes).any(|node| network.way(client, node).was_used());
+        let has_connected = |client| (0..plan.nodes).any(|node| network.proxy(client, node).was_used());
         (0..plan.clients).filter(|&client| plan.nodes == 0 || has_connected(client)).count()
     }
 

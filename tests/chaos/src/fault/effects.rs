@@ -112,8 +112,9 @@ impl<'a> Effects<'a> {
         injection: &Injection,
         inject: impl FnOnce() -> Result<(), String>,
     ) -> Result<(), String> {
-        let has_connections =
-            || self.proxies(injection).any(|(client, node)| self.network.way(client, node).connections() > 0);
+        let has_connections = || {
+            self.proxies(injection).any(|(client, node)| self.network.proxy(client, node).connections() > 0)
+        };
         let state = match injection.kind {
             FaultKind::Reset if has_connections() => State::Hit,
             FaultKind::Reset => State::Missed,
@@ -172,7 +173,7 @@ impl<'a> Effects<'a> {
 
     fn update(&self, fault: &mut Unconfirmed) {
         let State::Waiting { traffic, deadline } = fault.state else { return };
-        let has_lost_reply = |(client, node)| !self.network.way(client, node).is_losing_a_reply();
+        let has_lost_reply = |(client, node)| !self.network.proxy(client, node).is_losing_a_reply();
         let is_hit = match fault.injection.kind {
             FaultKind::ReplyLost => self.proxies(&fault.injection).any(has_lost_reply),
             _ => self.traffic(&fault.injection) > traffic,
@@ -202,11 +203,11 @@ impl<'a> Effects<'a> {
     }
 
     fn traffic(&self, injection: &Injection) -> u64 {
-        self.proxies(injection).map(|(client, node)| self.network.way(client, node).traffic()).sum()
+        self.proxies(injection).map(|(client, node)| self.network.proxy(client, node).traffic()).sum()
     }
 
     fn proxies(&self, injection: &Injection) -> impl Iterator<Item = (usize, usize)> {
-        injection.ways(self.network.clients(), self.network.nodes()).into_iter()
+        injection.links(self.network.clients(), self.network.nodes()).into_iter()
     }
 }
 

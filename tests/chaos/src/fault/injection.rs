@@ -57,7 +57,7 @@ impl Injection {
     }
 
     /// The proxies that a network fault affects, as client and node.
-    pub fn ways(&self, clients: usize, nodes: usize) -> Vec<(usize, usize)> {
+    pub fn links(&self, clients: usize, nodes: usize) -> Vec<(usize, usize)> {
         let mut ways = match self.target {
             Target::Node(node) => (0..clients).map(|client| (client, node)).collect(),
             Target::Client(client) => (0..nodes).map(|node| (client, node)).collect(),
@@ -211,19 +211,21 @@ impl Injector<'_> {
             }
             (FaultKind::Slew, Figures::Rate(rate)) => self.act(injection, Action::ClockRate(*rate)),
             (FaultKind::Partition, Figures::Cut(direction)) => {
-                self.ways(injection, |way| way.cut(*direction))
+                self.on_proxies(injection, |proxy| proxy.cut(*direction))
             }
             (FaultKind::Partition, Figures::Reaches(_) | Figures::ReachedBy(_)) => {
-                self.ways(injection, |way| way.cut(Direction::Both))
+                self.on_proxies(injection, |proxy| proxy.cut(Direction::Both))
             }
             (FaultKind::Delay, Figures::Late(by, seed)) => {
-                self.ways(injection, |way| way.delay(Some(by.clone()), *seed))
+                self.on_proxies(injection, |proxy| proxy.delay(Some(by.clone()), *seed))
             }
-            (FaultKind::ReplyLost, Figures::ReplyTo(None)) => self.ways(injection, Proxy::lose_next_reply),
+            (FaultKind::ReplyLost, Figures::ReplyTo(None)) => {
+                self.on_proxies(injection, Proxy::lose_next_reply)
+            }
             (FaultKind::ReplyLost, Figures::ReplyTo(Some(word))) => {
-                self.ways(injection, |way| way.lose_reply_to(word))
+                self.on_proxies(injection, |proxy| proxy.lose_reply_to(word))
             }
-            (FaultKind::Reset, _) => self.ways(injection, Proxy::reset),
+            (FaultKind::Reset, _) => self.on_proxies(injection, Proxy::reset),
             (FaultKind::ClientKill, _) => {
                 self.client(injection, |client| self.clients.kill_and_replace(client))
             }
@@ -246,9 +248,9 @@ impl Injector<'_> {
             FaultKind::Full => self.act(injection, Action::Free),
             FaultKind::Clock => self.act(injection, Action::ClockRight),
             FaultKind::Slew => self.act(injection, Action::ClockRate(0)),
-            FaultKind::Partition => self.ways(injection, Proxy::mend),
-            FaultKind::Delay => self.ways(injection, |way| way.delay(None, 0)),
-            FaultKind::ReplyLost => self.ways(injection, Proxy::lose_no_reply),
+            FaultKind::Partition => self.on_proxies(injection, Proxy::mend),
+            FaultKind::Delay => self.on_proxies(injection, |proxy| proxy.delay(None, 0)),
+            FaultKind::ReplyLost => self.on_proxies(injection, Proxy::lose_no_reply),
             FaultKind::ClientPause | FaultKind::Stall => {
                 self.client(injection, |client| self.clients.resume(client))
             }
@@ -286,9 +288,9 @@ impl Injector<'_> {
         act(client).map_err(|error| format!("client {client}: {error}"))
     }
 
-    fn ways(&self, injection: &Injection, act: impl Fn(&Proxy)) -> Result<(), String> {
-        for (client, node) in injection.ways(self.network.clients(), self.network.nodes()) {
-            act(self.network.way(client, node));
+    fn on_proxies(&self, injection: &Injection, act: impl Fn(&Proxy)) -> Result<(), String> {
+        for (client, node) in injection.links(self.network.clients(), self.network.nodes()) {
+            act(self.network.proxy(client, node));
         }
         Ok(())
     }

@@ -158,9 +158,9 @@ impl<'a> Limits<'a> {
         }
         match (Place::of(one.kind), Place::of(other.kind)) {
             (Place::Ways, Place::Ways) => {
-                let ways = |injection: &Injection| injection.ways(self.plan.clients, self.plan.nodes);
-                let taken = ways(other);
-                ways(one).iter().any(|way| taken.contains(way))
+                let links = |injection: &Injection| injection.links(self.plan.clients, self.plan.nodes);
+                let taken = links(other);
+                links(one).iter().any(|link| taken.contains(link))
             }
             (Place::Ways, Place::Node) => leads_nowhere(one, other),
             (Place::Node, Place::Ways) => leads_nowhere(other, one),

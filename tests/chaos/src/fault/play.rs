@@ -283,7 +283,7 @@ impl Drop for Active<'_> {
 }
 
 fn mend(network: &Network) {
-    for way in network.ways() {
+    for way in network.proxies() {
         way.mend();
         way.delay(None, 0);
         way.lose_no_reply();

@@ -119,7 +119,7 @@ impl<'a> Steps<'a> {
             });
             // The node would catch up if the blocked commands arrived late.
             let network = self.injector.network;
-            (0..network.clients()).for_each(|client| network.way(client, node).reset());
+            (0..network.clients()).for_each(|client| network.proxy(client, node).reset());
             player.end(&injection);
         }
     }

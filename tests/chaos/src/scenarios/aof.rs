@@ -23,8 +23,8 @@ fn idle_clone(protections: Protections) -> Result {
     let servers = [options.start()?, options.start()?];
     let [original, clone] = &servers;
     let network = Network::start(&[original.address()], 1)?;
-    let way = network.way(0, 0);
-    let url = format!("redis://{}", way.reached_at());
+    let proxy = network.proxy(0, 0);
+    let url = format!("redis://{}", proxy.reached_at());
     let client = || builder_of(vec![url.clone()], LONG).trust_aof(true).protections(protections);
 
     // Backdates the start of the clone by one maxExpiration.
@@ -44,7 +44,7 @@ fn idle_clone(protections: Protections) -> Result {
     let guard = hold(&holder);
     let earlier = holder.nodes()[0].incarnation();
     original.kill();
-    way.lead_to(&clone.address());
+    proxy.lead_to(&clone.address());
 
     let other = block_on(client().build())?;
     let attempt = || {

@@ -72,12 +72,12 @@ fn memcached_stopped(scene: &Scene) -> Result {
     let paused = Instant::now();
     scene.eventually("its clock is late", || Ok(paused.elapsed() > STANDS_STILL))?;
     let lock = locks.lock(NAME).renew_at_most(Duration::from_nanos(1)).wait_at_most(LIMIT);
-    let way = scene.way(0, 0);
-    way.cut(Direction::Requests);
+    let proxy = scene.proxy(0, 0);
+    proxy.cut(Direction::Requests);
     let acquiring = thread::spawn(move || block_on(lock.acquire()));
-    scene.eventually("the client has asked", || Ok(way.waiting() > 0))?;
-    way.mend();
-    scene.eventually("its request has queued up", || Ok(way.waiting() == 0))?;
+    scene.eventually("the client has asked", || Ok(proxy.waiting() > 0))?;
+    proxy.mend();
+    scene.eventually("its request has queued up", || Ok(proxy.waiting() == 0))?;
     scene.act(0, Action::Resume)?;
     let guard = joined(acquiring)??;
     gets_in(&guard, &other)

@@ -109,7 +109,7 @@ fn leader_stopped(scene: &Scene) -> Result {
     let (locks, other) = (scene.locks(0)?, scene.locks(1)?);
     let others: Vec<_> = (0..scene.nodes()).filter(|&node| node != leader).collect();
     let guard = scene.acquire(&locks)?;
-    others.iter().for_each(|&node| scene.way(0, node).cut(Direction::Both));
+    others.iter().for_each(|&node| scene.proxy(0, node).cut(Direction::Both));
     scene.eventually("the holder renews its lock by way of the leader", || {
         let since = redlock::Instant::now();
         Ok(guard.valid_until() > since.saturating_add(scene.ttl() * 3 / 4))
@@ -133,7 +133,7 @@ fn cut_off(scene: &Scene) -> Result {
     if guard.is_valid() {
         return both_hold(&guard, &rival);
     }
-    scene.ways(0).for_each(redlock_testkit::network::Proxy::mend);
+    scene.proxies(0).for_each(redlock_testkit::network::Proxy::mend);
     let finding = stays_lost(scene, &guard, &rival)?;
     let between = token_of(&rival)?;
     block_on(rival.release())?;

@@ -119,7 +119,7 @@ fn failed_extension(scene: &Scene) -> Result {
     let locks = scene.locks(0)?;
     let guard = scene.acquire(&locks)?;
     scene.eventually("every node has the lock", || Ok(scene.with_lock()? == scene.nodes()))?;
-    (0..2).for_each(|node| scene.way(0, node).cut(Direction::Requests));
+    (0..2).for_each(|node| scene.proxy(0, node).cut(Direction::Requests));
     let failed = block_on(guard.extend());
     let (is_valid, left) = (guard.is_valid(), scene.with_lock()?);
     match failed {

@@ -35,12 +35,12 @@ pub(super) const SCENARIOS: &[Scenario] = &[
 
 fn slow_node(scene: &Scene) -> Result {
     let locks = scene.locks(0)?;
-    scene.way(0, 1).cut(Direction::Both);
+    scene.proxy(0, 1).cut(Direction::Both);
     without_it(scene, move || Ok(locks))
 }
 
 fn black_hole(scene: &Scene) -> Result {
-    scene.way(0, 1).cut(Direction::Both);
+    scene.proxy(0, 1).cut(Direction::Both);
     let builder = scene.builder(0)?;
     without_it(scene, move || Ok(built(builder)?))
 }
@@ -65,7 +65,7 @@ fn without_it(scene: &Scene, locks: impl FnOnce() -> Result<redlock::Locks> + Se
 fn even_split(scene: &Scene) -> Result {
     let clients = [scene.locks(0)?, scene.locks(1)?];
     for (client, nodes) in [(0, [2, 3]), (1, [0, 1])] {
-        nodes.into_iter().for_each(|node| scene.way(client, node).cut(Direction::Both));
+        nodes.into_iter().for_each(|node| scene.proxy(client, node).cut(Direction::Both));
     }
     let locks = clients.clone();
     let both = by_itself(scene, move || {
@@ -103,13 +103,13 @@ fn majority_down(scene: &Scene) -> Result {
 
 fn two_addresses(scene: &Scene) -> Result {
     // The second address leads to the first server, which must accept its password.
-    let (config, second) = (scene.config(0), scene.way(0, 1).reached_at());
+    let (config, second) = (scene.config(0), scene.proxy(0, 1).reached_at());
     let login = config.split_once(&format!("@{second}")).map_or("", |(before, _)| before);
     let password = login.rsplit_once(':').map_or("", |(_, password)| password);
     scene.command(0, &["ACL", "SETUSER", "locker", &format!(">{password}")])?;
     scene.lead(0, 1, 0);
     // The start needs both addresses for its quorum, so it waits for both.
-    scene.way(0, 2).cut(Direction::Both);
+    scene.proxy(0, 2).cut(Direction::Both);
     match built(scene.builder(0)?) {
         Err(BuildError::SameServer { .. }) => Ok(Finding::Good),
         Err(error) => Err(error.into()),

@@ -63,7 +63,7 @@ fn all_admitted(scene: &Scene, locks: &Locks) -> Result<()> {
 pub(super) fn rebind(scene: &Scene, client: usize, node: usize, server: usize) -> Result<()> {
     scene.command(server, &["ACL", "SETUSER", "locker", "nopass"])?;
     scene.lead(client, node, server);
-    scene.way(client, node).reset();
+    scene.proxy(client, node).reset();
     Ok(())
 }
 
@@ -85,9 +85,9 @@ fn edited_list(scene: &Scene) -> Result {
     all_admitted(scene, &right)?;
     // This client's list differs in one address from the list of `init`.
     let edited = built(scene.builder_of(OPERATOR, &[0, 1, 3], 0)?)?;
-    scene.way(0, 1).cut(Direction::Both);
+    scene.proxy(0, 1).cut(Direction::Both);
     let held = scene.acquire(&right)?;
-    scene.way(OPERATOR, 0).cut(Direction::Both);
+    scene.proxy(OPERATOR, 0).cut(Direction::Both);
     // A quarantine and a late admission take two TTLs.
     if overlaps(scene, &held, &edited, scene.ttl() * 8)? {
         return bad("clients of the right and of the edited list hold the lock");
@@ -109,7 +109,7 @@ fn edited_list(scene: &Scene) -> Result {
 fn address_moves_to_member(scene: &Scene) -> Result {
     let (holder, other) = (scene.locks(0)?, scene.locks(1)?);
     scene.token(&other)?;
-    scene.way(0, 1).cut(Direction::Both);
+    scene.proxy(0, 1).cut(Direction::Both);
     let held = scene.acquire(&holder)?;
     rebind(scene, 1, 0, 1)?;
     if overlaps(scene, &held, &other, scene.ttl() * 3)? {
@@ -133,7 +133,7 @@ fn server_returns(scene: &Scene) -> Result {
         Ok(has_moved(&holder) && has_moved(&other))
     })?;
     scene.token(&other)?;
-    scene.way(0, 1).cut(Direction::Both);
+    scene.proxy(0, 1).cut(Direction::Both);
     let held = scene.acquire(&holder)?;
     // The holder follows a moment later, as it would after a change of DNS.
     rebind(scene, 1, 0, 0)?;
@@ -151,7 +151,7 @@ fn server_returns(scene: &Scene) -> Result {
 
 fn name_moves(scene: &Scene) -> Result {
     scene.act_on(0..2, Action::Flush)?;
-    let [old, new] = [0, 1].map(|node| scene.way(0, node).reached_at());
+    let [old, new] = [0, 1].map(|node| scene.proxy(0, node).reached_at());
     let resolver = Resolver::new(&[&old]);
     let url = scene.urls(0)[0].replace("127.0.0.1", "localhost");
     // Clients must notice a move within `maxExpiration` minus their TTL.
@@ -206,7 +206,7 @@ fn query_during_change(scene: &Scene) -> Result {
     step(scene, || block_on(addition.open()))?;
     let (old, new) = (built(scene.builder_of(0, list, 0)?)?, built(scene.builder_of(1, THREE, 1)?)?);
     all_admitted(scene, &new)?;
-    scene.way(1, 0).cut(Direction::Both);
+    scene.proxy(1, 0).cut(Direction::Both);
     let held = scene.acquire(&new)?;
     let is_vacant = block_on(old.look(NAME))?.is_held_by_nobody();
     bad_if(is_vacant && held.is_valid(), "a query says that nobody holds a lock that is held")

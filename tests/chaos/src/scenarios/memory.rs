@@ -104,7 +104,7 @@ fn promotion(scene: &Scene) -> Result {
     let (locks, other) = (scene.locks(0)?, scene.locks(1)?);
     scene.act(0, Action::Lag)?;
     // The lock is on the first two nodes.
-    scene.way(0, 2).cut(Direction::Both);
+    scene.proxy(0, 2).cut(Direction::Both);
     let guard = scene.hold(&locks)?;
     scene.act(0, Action::Promote)?;
     scene.await_connections(&other)?;
@@ -213,9 +213,9 @@ fn short_quarantine(scene: &Scene) -> Result {
     scene.eventually("node 0 has a marker", || {
         Ok(scene.command(0, &["EXISTS", "#redlock:marker"])?.as_u64() == Some(1))
     })?;
-    scene.way(1, 0).cut(Direction::Both);
-    scene.way(0, 0).mend();
-    scene.way(0, 0).reset();
+    scene.proxy(1, 0).cut(Direction::Both);
+    scene.proxy(0, 0).mend();
+    scene.proxy(0, 0).reset();
     // A holder inspects the markers every 2 s, and a real quarantine leaves it time for that.
     let limit = if scene.protections().max_ttl_lowered { LIMIT / 2 } else { 3 * scene.ttl() };
     let started = Instant::now();

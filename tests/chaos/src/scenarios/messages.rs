@@ -67,12 +67,12 @@ fn late_replies(scene: &Scene) -> Result {
     let lock = locks.lock(NAME).ttl(SHORT);
     let acquiring = thread::spawn(move || block_on(lock.try_acquire()));
     scene.eventually("the replies are on their way", || {
-        Ok(scene.with_lock()? == scene.nodes() && scene.ways(0).all(|way| way.waiting() > 0))
+        Ok(scene.with_lock()? == scene.nodes() && scene.proxies(0).all(|proxy| proxy.waiting() > 0))
     })?;
     let rival = scene.acquire(&other)?;
     // The timer of the round stays delayed, but the backoff after the round must be punctual.
     env.delay_timers(Duration::ZERO);
-    scene.ways(0).for_each(Proxy::mend);
+    scene.proxies(0).for_each(Proxy::mend);
     let handed_out = joined(acquiring)?;
     bad_if(
         rival.is_valid() && matches!(handed_out, Ok(Some(_))),
@@ -93,7 +93,7 @@ fn late_extension(scene: &Scene) -> Result {
     let revived = thread::scope(|scope| {
         let extending = scope.spawn(|| block_on(guard.extend()));
         let over = scene.eventually("the validity has ended", || Ok(!guard.is_valid()));
-        scene.ways(0).for_each(Proxy::mend);
+        scene.proxies(0).for_each(Proxy::mend);
         let extended = extending.join().map_err(|_| "a client has panicked")?;
         over.map(|()| extended.is_ok() || guard.is_valid())
     })?;
@@ -110,7 +110,7 @@ fn delayed_request(scene: &Scene) -> Result {
     let lock = locks.lock(NAME);
     let acquiring = thread::spawn(move || block_on(lock.try_acquire()));
     scene.eventually("the requests have left the client", || {
-        Ok(scene.has_lock(2)? && (0..2).all(|node| scene.way(0, node).waiting() == 0))
+        Ok(scene.has_lock(2)? && (0..2).all(|node| scene.proxy(0, node).waiting() == 0))
     })?;
     // No later request arrives, as if the client had died.
     scene.cut(0, Direction::Requests);
@@ -175,17 +175,19 @@ const SLOW: Duration = Duration::from_millis(900);
 
 fn lost_reply(scene: &Scene) -> Result {
     let locks = built(scene.builder(0)?.node_timeout(SLOW))?;
-    scene.ways(0).for_each(|way| way.lose_reply_to("EVALSHA"));
+    scene.proxies(0).for_each(|proxy| proxy.lose_reply_to("EVALSHA"));
     let lock = locks.lock(NAME);
     let acquiring = thread::spawn(move || block_on(lock.try_acquire()));
-    scene.eventually("the replies are lost", || Ok(scene.ways(0).all(|way| !way.is_losing_a_reply())))?;
+    scene.eventually("the replies are lost", || {
+        Ok(scene.proxies(0).all(|proxy| !proxy.is_losing_a_reply()))
+    })?;
     // The releases that follow are blocked too.
     scene.cut(0, Direction::Requests);
     drop(joined(acquiring)?);
     let failed = Instant::now();
     scene.eventually("the releases are given up", || Ok(Instant::now().saturating_since(failed) > SLOW))?;
-    scene.ways(0).for_each(Proxy::reset);
-    scene.ways(0).for_each(Proxy::mend);
+    scene.proxies(0).for_each(Proxy::reset);
+    scene.proxies(0).for_each(Proxy::mend);
     scene.leaves_nothing(&locks)
 }
 
@@ -219,6 +221,6 @@ fn dropped_acquire(scene: &Scene) -> Result {
     }
     scene.eventually("the nodes have granted", || Ok(scene.with_lock()? == scene.nodes()))?;
     drop(acquiring);
-    scene.ways(0).for_each(Proxy::mend);
+    scene.proxies(0).for_each(Proxy::mend);
     scene.leaves_nothing(&locks)
 }

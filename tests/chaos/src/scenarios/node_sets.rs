@@ -39,7 +39,7 @@ fn replaced_node(scene: &Scene) -> Result {
     begun(scene, REPLACED[0])?;
     let old = built(scene.builder_of(0, REPLACED[0], 0)?)?;
     // The operator does not reach the node that is removed.
-    scene.way(OPERATOR, 0).cut(Direction::Both);
+    scene.proxy(OPERATOR, 0).cut(Direction::Both);
 
     let held = scene.acquire(&old)?;
     let removal = removed(scene, REPLACED[0], 0, 0)?;
@@ -71,8 +71,8 @@ fn replaced_node(scene: &Scene) -> Result {
     scene.eventually("all nodes are in order", || Ok(new.nodes().iter().all(|node| is_admitted(&**node))))?;
 
     // The old list has a majority that does not overlap the holder's.
-    scene.way(0, 2).cut(Direction::Both);
-    scene.way(1, 1).cut(Direction::Both);
+    scene.proxy(0, 2).cut(Direction::Both);
+    scene.proxy(1, 1).cut(Direction::Both);
     let news = scene.acquire(&new)?;
     // Without the safeguard it takes the old client a moment to judge the markers that the change has left.
     let olds = scene.insist(&old.lock(NAME));
@@ -100,7 +100,7 @@ const LAST: &[usize] = &[2];
 fn client_of_all(scene: &Scene) -> Result<Locks> {
     begun(scene, ALL)?;
     let old = built(scene.builder_of(0, ALL, 0)?)?;
-    scene.way(0, 2).cut(Direction::Both);
+    scene.proxy(0, 2).cut(Direction::Both);
     Ok(old)
 }
 
@@ -141,8 +141,8 @@ const GROWN: [&[usize]; 3] = [&[0, 1, 2], &[0, 1, 2, 3], &[0, 1, 2, 3, 4]];
 fn added_nodes(scene: &Scene) -> Result {
     begun(scene, GROWN[0])?;
     let old = built(scene.builder_of(0, GROWN[0], 0)?)?;
-    scene.way(0, 2).cut(Direction::Both);
-    scene.way(OPERATOR, 0).cut(Direction::Both);
+    scene.proxy(0, 2).cut(Direction::Both);
+    scene.proxy(OPERATOR, 0).cut(Direction::Both);
     for (number, list) in (0..).zip(&GROWN[..2]) {
         let addition = added(scene, list, number, list.len())?;
         step(scene, || block_on(addition.open()))?;
@@ -152,7 +152,7 @@ fn added_nodes(scene: &Scene) -> Result {
         step(scene, || block_on(addition.finish()))?;
     }
     let new = built(scene.builder_of(1, GROWN[2], 2)?)?;
-    (0..2).for_each(|node| scene.way(1, node).cut(Direction::Both));
+    (0..2).for_each(|node| scene.proxy(1, node).cut(Direction::Both));
     scene.act(1, Action::Kill)?;
     scene.act(1, Action::StartEmpty)?;
     scene.eventually("the client with the old list has its quorum again", || {

@@ -19,7 +19,7 @@ fn repeated_reply(scene: &Scene) -> Result {
     for trial in 0..5 {
         let (locks, free) = (scene.locks(1)?, format!("free-{trial}"));
         let name = free.clone();
-        scene.way(1, 0).falsify(move |request| match request.get(3) {
+        scene.proxy(1, 0).falsify(move |request| match request.get(3) {
             Some(key) if key.ends_with(&name) => Treatment::Repeat,
             _ => Treatment::Pass,
         });

@@ -187,30 +187,30 @@ impl Scene {
         Ok((locks, links))
     }
 
-    pub(super) fn way(&self, client: usize, node: usize) -> &Proxy {
-        self.network.way(client, node)
+    pub(super) fn proxy(&self, client: usize, node: usize) -> &Proxy {
+        self.network.proxy(client, node)
     }
 
     /// The proxies of a client.
-    pub(super) fn ways(&self, client: usize) -> impl Iterator<Item = &Proxy> {
-        (0..self.nodes()).map(move |node| self.way(client, node))
+    pub(super) fn proxies(&self, client: usize) -> impl Iterator<Item = &Proxy> {
+        (0..self.nodes()).map(move |node| self.proxy(client, node))
     }
 
     /// Redirects a client's proxy of one node to another node.
     pub(super) fn lead(&self, client: usize, node: usize, to: usize) {
-        self.way(client, node).lead_to(&self.fleet.addresses()[to]);
+        self.proxy(client, node).lead_to(&self.fleet.addresses()[to]);
     }
 
     /// Cuts all proxies of a client in this direction.
     pub(super) fn cut(&self, client: usize, direction: Direction) {
-        self.ways(client).for_each(|way| way.cut(direction));
+        self.proxies(client).for_each(|proxy| proxy.cut(direction));
     }
 
     /// Repairs all proxies of a client, and waits until the blocked messages have arrived.
     pub(super) fn mend(&self, client: usize) -> Result<()> {
-        self.ways(client).for_each(Proxy::mend);
+        self.proxies(client).for_each(Proxy::mend);
         self.eventually("what was held up has arrived", || {
-            Ok(self.ways(client).all(|way| way.waiting() == 0))
+            Ok(self.proxies(client).all(|proxy| proxy.waiting() == 0))
         })
     }
 

@@ -92,7 +92,7 @@ fn revoked_while_working(scene: &Scene) -> Result {
     );
     block_on(Arc::clone(&other.nodes()[0]).revoke(request))?;
     // The next renewal needs the reply of that node.
-    scene.way(0, 1).cut(Direction::Replies);
+    scene.proxy(0, 1).cut(Direction::Replies);
     if block_on(guard.extend()).is_ok() || block_on(guard.lost()) != Some(LostReason::Revoked) {
         return bad("a holder that was revoked is not told so");
     }

@@ -52,8 +52,8 @@ pub(super) const SCENARIOS: &[Scenario] = &[
 fn token_of_a_minority(scene: &Scene) -> Result {
     let (first, second) = (scene.locks(0)?, scene.locks(1)?);
     scene.count_ahead(0)?;
-    scene.way(0, 2).cut(Direction::Both);
-    scene.way(1, 0).cut(Direction::Both);
+    scene.proxy(0, 2).cut(Direction::Both);
+    scene.proxy(1, 0).cut(Direction::Both);
     rises(scene.token(&first)?, scene.token(&second)?)
 }
 
@@ -158,7 +158,7 @@ const CLIENT: usize = 0;
 
 /// The first node loses its data, and the last node becomes unreachable.
 fn lose_first_and_last(scene: &Scene) -> Result<()> {
-    scene.way(CLIENT, 2).cut(Direction::Both);
+    scene.proxy(CLIENT, 2).cut(Direction::Both);
     scene.act(0, Action::Kill)?;
     scene.act(0, Action::StartEmpty)
 }
@@ -166,9 +166,9 @@ fn lose_first_and_last(scene: &Scene) -> Result<()> {
 /// Takes a token from the first and the last node, whose counters are `ahead` of the clock.
 fn token_of_first_and_last(scene: &Scene, locks: &Locks, ahead: Duration) -> Result<u64> {
     [0, 2].into_iter().try_for_each(|node| scene.count_ahead_by(node, ahead))?;
-    scene.way(CLIENT, 1).cut(Direction::Both);
+    scene.proxy(CLIENT, 1).cut(Direction::Both);
     let token = scene.token(locks)?;
-    scene.way(CLIENT, 1).mend();
+    scene.proxy(CLIENT, 1).mend();
     Ok(token)
 }
 
@@ -195,23 +195,23 @@ fn absent_tokens_back(scene: &Scene) -> Result {
     scene.eventually("the node that forgot is admitted", || {
         Ok(marker(&locks, 0).is_some_and(|marker| is_new(&marker)))
     })?;
-    scene.way(CLIENT, 2).mend();
+    scene.proxy(CLIENT, 2).mend();
     scene.eventually("it has learned what the other one knows", || {
         let is_certain = marker(&locks, 0).is_some_and(|marker| is_new(&marker) && !marker.provisional);
         Ok(is_certain || !scene.protections().provisional_floor)
     })?;
-    scene.way(CLIENT, 2).cut(Direction::Both);
+    scene.proxy(CLIENT, 2).cut(Direction::Both);
     rises(token, scene.token(&locks)?)
 }
 
 fn absent_clock(scene: &Scene) -> Result {
     scene.act(2, Action::ClockForward(Duration::from_secs(3_600)))?;
     let locks = scene.locks(CLIENT)?;
-    scene.way(CLIENT, 1).cut(Direction::Both);
+    scene.proxy(CLIENT, 1).cut(Direction::Both);
     // After this time, the client trusts any clock that runs at the right rate.
     let guard = poll(scene.ttl() * 6, || scene.take(&locks), Option::is_some);
     let Some(token) = guard.map(|guard| token_of(&guard)).transpose()? else { return Ok(Finding::Good) };
-    scene.way(CLIENT, 1).mend();
+    scene.proxy(CLIENT, 1).mend();
     lose_first_and_last(scene)?;
     rises(token, scene.token(&locks)?)
 }

@@ -26,7 +26,7 @@ impl Fixture {
             shared.lock().unwrap().push(message.clone());
             None
         });
-        let stream = TcpStream::connect(network.way(1, 0).reached_at()).unwrap();
+        let stream = TcpStream::connect(network.proxy(1, 0).reached_at()).unwrap();
         stream.set_read_timeout(Some(LIMIT)).unwrap();
         stream.set_nodelay(true).unwrap();
         Self { server, network, stream: BufReader::new(stream), log }

@@ -70,9 +70,11 @@ macro_rules! scenarios {
             in_containers!($scenario $($native)?);
 
             $(mod without {
-                $(in_tier!($tier fn $switch() {
+                $(#[test]
+                #[ignore = "second tier: tests the scenario, not the library"]
+                fn $switch() {
                     super::super::is_missed(stringify!($scenario), stringify!($switch));
-                });)+
+                })+
             })?
         })*
 

@@ -30,8 +30,8 @@ struct Raw {
 }
 
 impl Raw {
-    fn connect(way: &Proxy) -> Self {
-        Self::to(&way.reached_at())
+    fn connect(proxy: &Proxy) -> Self {
+        Self::to(&proxy.reached_at())
     }
 
     fn to(address: &str) -> Self {

@@ -177,7 +177,7 @@ fn reader_is_revoked_while_a_node_is_in_quarantine() {
     let revoker = block_on(lasting(client(urls)).build()).unwrap();
     eventually("all nodes are connected", || block_on(revoker.preflight()).readiness().granting() == 2);
     // The node in quarantine and one other confirm the reader before the third has replied.
-    network.way(0, 2).delay(Some(Duration::from_millis(50)..Duration::from_millis(51)), 0);
+    network.proxy(0, 2).delay(Some(Duration::from_millis(50)..Duration::from_millis(51)), 0);
     assert_eq!(block_on(revoker.revoke("job")).unwrap().unwrap().readers, 1);
     assert_eq!(guard.state(), LockState::Lost(LostReason::Revoked));
 }

@@ -11,18 +11,18 @@ use redlock_testkit::support::{LIMIT, eventually, steady_sentinels};
 #[track_caller]
 fn assert_renews_despite_late_replies(scheme: &str, address: String) {
     let network = Network::start_for(Protocol::Bytes, &[address], 1).unwrap();
-    let way = network.way(0, 0);
-    assert_renews(Locks::builder().nodes([format!("{scheme}://{}", way.reached_at())]), way);
+    let proxy = network.proxy(0, 0);
+    assert_renews(Locks::builder().nodes([format!("{scheme}://{}", proxy.reached_at())]), proxy);
 }
 
 #[track_caller]
-fn assert_renews(builder: LocksBuilder, way: &Proxy) {
+fn assert_renews(builder: LocksBuilder, proxy: &Proxy) {
     let ttl = millis(20_000);
     let builder = builder.max_ttl(ttl).ttl(ttl);
     let locks = block_on(builder.init()).unwrap();
     let guard = block_on(locks.lock("a").wait_at_most(LIMIT).acquire()).unwrap();
     // Each round trip exceeds the second after which a connection with a short TTL is closed.
-    way.delay(Some(millis(700)..millis(701)), 1);
+    proxy.delay(Some(millis(700)..millis(701)), 1);
     for _ in 0..2 {
         let earlier = guard.valid_until();
         eventually("the lock is renewed or lost", || guard.valid_until() > earlier || !guard.is_valid());
@@ -44,7 +44,7 @@ fn behind_sentinels() {
     let network =
         Network::start_with_sentinels([127, 0, 0, 1].into(), &SentinelGroup::of(&sentinels), 1).unwrap();
     let config = RedisConfig::sentinel(RedisSentinels::MASTER_NAME, network.reached_at(0)).unwrap();
-    assert_renews(Locks::builder().redis(config), network.way(0, 0));
+    assert_renews(Locks::builder().redis(config), network.proxy(0, 0));
 }
 
 #[test]

@@ -1,5 +1,7 @@
 //! For each safeguard, a seed that fails without it. This saves a search through thousands of seeds.
 
+use std::collections::BTreeSet;
+
 use redlock::Protections;
 
 use super::violation_of;
@@ -75,6 +77,11 @@ const SEEDS: &[(&str, u64)] = &[
     ("aof_replay", 149),
     ("node_set_closed", 59),
 ];
+
+/// Together these seeds need every safeguard that the simulation can test.
+pub fn known_seeds() -> BTreeSet<u64> {
+    SEEDS.iter().map(|&(_, seed)| seed).collect()
+}
 
 /// Runs the known seed without its safeguard. `None` if there is none, or a change of the workload has outdated it.
 pub fn known_violation(safeguard: &str) -> Option<(u64, String)> {

@@ -131,12 +131,17 @@ async fn error_within(limit: Duration, locks: Locks, index: usize) -> Option<Acq
     named(&locks, index).wait_at_most(limit).acquire().await.err()
 }
 
-/// Defines a module with one test for each list of arguments.
+/// Defines a module with one test for each list of arguments. Only the first is in the first tier.
 macro_rules! cases {
-    ($test:ident: $($case:ident $arguments:tt),+) => {
+    ($test:ident: $first:ident $first_arguments:tt $(, $case:ident $arguments:tt)+) => {
         mod $test {
             use super::*;
+            #[test]
+            fn $first() {
+                $test $first_arguments;
+            }
             $(#[test]
+            #[ignore = "second tier: a variant that takes seconds of CPU time"]
             fn $case() {
                 $test $arguments;
             })+
@@ -182,7 +187,7 @@ fn queries_cost_no_lock(layout: Layout, clients: usize) {
     assert_eq!(unknown, 0);
 }
 
-cases!(tenfold_load_keeps_the_throughput: near(NEAR, 1, 1), pairs(FAR, 1, 2), pairs_of_four_clients(NEAR, 4, 2));
+cases!(tenfold_load_keeps_the_throughput: pairs_of_four_clients(NEAR, 4, 2), near(NEAR, 1, 1), pairs(FAR, 1, 2));
 
 /// Each call wants `names` free locks. It gets them, or fails in time as overloaded.
 fn tenfold_load_keeps_the_throughput(layout: Layout, clients: usize, names: usize) {
@@ -209,6 +214,7 @@ fn tenfold_load_keeps_the_throughput(layout: Layout, clients: usize, names: usiz
 }
 
 #[test]
+#[ignore = "second tier: takes seconds of CPU time"]
 fn waiters_and_free_locks_take_turns() {
     let fleet = Fleet::start([(2, 300); 3], 2);
     let guards = fleet.burst(0..800, |_, index| hold(fleet.clients[0].locks.clone(), index));
@@ -310,6 +316,7 @@ fn varying_delay_costs_no_calls(phases: &[(Range<u32>, u32)]) {
 
 /// One slow reply widens the windows, but only until the queue shows that the nodes are saturated.
 #[test]
+#[ignore = "second tier: takes seconds of CPU time"]
 fn overload_after_a_stall_keeps_a_short_queue() {
     let fleet = Fleet::start(NEAR, 1);
     fleet.set_round_trip(200 * MS);
@@ -326,6 +333,7 @@ fn overload_after_a_stall_keeps_a_short_queue() {
 }
 
 #[test]
+#[ignore = "second tier: takes seconds of CPU time"]
 fn busy_clients_do_not_take_their_queue_for_distance() {
     let fleet = Fleet::start(NEAR, 8);
     let calls = fleet.offer(0..5_000, MS, |locks, index| error_within(WAIT, locks, index));

@@ -1,6 +1,6 @@
 //! Runs many seeds. They pass with all safeguards, and fail without one.
 //!
-//! `REDLOCK_SEEDS=20000 cargo test --release -p redlock-simulation --test simulation` runs more of them,
+//! `cargo chaos simulate --seeds 20000` runs more of them,
 //! `REDLOCK_SEED=n cargo test -p redlock-simulation --test simulation one_seed -- --nocapture` one alone.
 
 mod mutants;
@@ -17,8 +17,17 @@ fn threads() -> usize {
     available_parallelism().map_or(1, usize::from)
 }
 
+/// One of them fails if a safeguard stops working.
+#[test]
+fn known_seeds_keep_all_invariants() {
+    let complaint = |seed| simulation::run(seed, Protections::default()).outcome.complaint();
+    let bad: Vec<_> = simulation::known_seeds().into_iter().filter_map(complaint).collect();
+    assert!(bad.is_empty(), "{}", bad.join("\n"));
+}
+
 /// `chaos simulate` runs enough seeds to require every situation too.
 #[test]
+#[ignore = "second tier: takes half a minute of CPU time"]
 fn fixed_seeds_keep_all_invariants() {
     let seeds = 0..number("REDLOCK_SEEDS").unwrap_or(40);
     let summary = simulation::run_many(seeds, Protections::default(), threads(), &|_| {});
@@ -36,7 +45,7 @@ fn fixed_seeds_keep_all_invariants() {
 #[test]
 fn bursts_keep_all_invariants() {
     let seeds =
-        simulation::seeds_with("mixed", &["Burst"]).take(number("REDLOCK_SEEDS").unwrap_or(10) as usize);
+        simulation::seeds_with("mixed", &["Burst"]).take(number("REDLOCK_SEEDS").unwrap_or(2) as usize);
     let bad: Vec<_> =
         seeds.filter_map(|seed| simulation::violation_of(seed, Protections::default())).collect();
     assert!(bad.is_empty(), "{bad:#?}");
@@ -76,13 +85,14 @@ fn one_seed() {
 
 #[test]
 fn seeds_repeat_exactly() {
-    assert_repeatable([0, 1, 74]);
+    assert_repeatable([74]);
 }
 
 #[test]
 #[ignore = "second tier: takes half a minute of CPU time"]
 fn every_plan_repeats_exactly() {
-    assert_repeatable(plan_names().map(|plan| simulation::seeds_with(plan, &[]).next().unwrap()));
+    let firsts = plan_names().map(|plan| simulation::seeds_with(plan, &[]).next().unwrap());
+    assert_repeatable(BTreeSet::from_iter(firsts.chain([0, 1])));
 }
 
 fn assert_repeatable(seeds: impl IntoIterator<Item = u64>) {

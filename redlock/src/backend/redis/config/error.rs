@@ -86,7 +86,7 @@ pub enum RedisConfigError {
         /// The database.
         db: u32,
     },
-    /// A Cluster keeps no marker of its memory, since every master would need one.
+    /// A Cluster keeps no restart marker, since every master would need one.
     #[error(
         "the restart guard is configured, but a Redis Cluster does not support it; use independent \
          masters, or a master behind Sentinel"

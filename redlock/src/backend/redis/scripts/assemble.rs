@@ -29,17 +29,24 @@ pub(super) fn append(script: &mut String, source: &str, constants: &Constants, p
         if let Some(file) = included(line) {
             append(script, file, constants, protections);
         } else if let Some(code) = code(line, protections) {
-            for piece in code.split_inclusive(is_separator) {
-                let word = piece.trim_end_matches(is_separator);
-                let is_capital = word.starts_with(|first: char| first.is_ascii_uppercase());
-                let constant =
-                    if is_capital { constants.iter().find(|(name, _)| *name == word) } else { None };
-                script.push_str(constant.map_or(word, |(_, value)| value));
-                script.push_str(&piece[word.len()..]);
-            }
+            substitute(script, code, constants);
             script.push('\n');
         }
     }
+}
+
+/// Appends `code`, with each constant replaced by its value. Every process runs this, so it only examines capitals.
+fn substitute(script: &mut String, mut code: &str, constants: &Constants) {
+    while let Some(start) = code.as_bytes().iter().position(u8::is_ascii_uppercase) {
+        let (before, rest) = code.split_at(start);
+        let (word, after) = rest.split_at(rest.find(is_separator).unwrap_or(rest.len()));
+        let is_whole = before.is_empty() || before.ends_with(is_separator);
+        let constant = constants.iter().find(|(name, _)| is_whole && *name == word);
+        script.push_str(before);
+        script.push_str(constant.map_or(word, |(_, value)| value));
+        code = after;
+    }
+    script.push_str(code);
 }
 
 fn included(line: &str) -> Option<&'static str> {
@@ -55,8 +62,11 @@ fn included(line: &str) -> Option<&'static str> {
 
 /// The part of a line that is sent.
 fn code<'a>(line: &'a str, protections: &Protections) -> Option<&'a str> {
-    match line.split_once(SAFEGUARD) {
-        _ if line.is_empty() || line.starts_with("--") => None,
+    if line.is_empty() || line.starts_with("--") {
+        return None;
+    }
+    // Few lines have a colon, and that search is far cheaper.
+    match line.find(':').and_then(|_| line.split_once(SAFEGUARD)) {
         Some((code, safeguard)) => is_on(protections, safeguard).then_some(code),
         None => Some(line),
     }

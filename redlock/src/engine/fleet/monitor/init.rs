@@ -114,7 +114,7 @@ impl NodeMonitor<'_> {
             None => {
                 Vec::from_iter(guarded.next().map(|node| (node, request(self.health.guard.wanted, None))))
             }
-            // A node leaves another fleet only for a request that names its memory.
+            // A node leaves another fleet only for a request that names its incarnation.
             Some(config) => guarded
                 .filter(|&node| statuses[node].admitted() != Some(config))
                 .map(|node| (node, request(config, statuses[node].incarnation())))

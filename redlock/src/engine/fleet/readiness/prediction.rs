@@ -118,7 +118,7 @@ impl FleetSnapshot {
                 }
                 _ => return None,
             };
-            let provisional = restart::floor(index, seen, quorum, agreed, true).is_none();
+            let provisional = restart::floor(index, seen, quorum, agreed).is_none();
             if provisional && !(is_late && restart::provisional_floor(index, seen, agreed).is_some()) {
                 return None;
             }

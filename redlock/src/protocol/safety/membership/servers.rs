@@ -33,7 +33,7 @@ impl ServerHistory {
     }
 }
 
-/// Two nodes that share a process or a memory. A node of several processes joins their ids with `+`.
+/// Two nodes that share a process or an incarnation. A node of several processes joins their ids with `+`.
 pub(crate) fn same_server(nodes: &[(Option<&str>, Option<Incarnation>)]) -> Option<(usize, usize)> {
     let processes = |node: usize| nodes[node].0.into_iter().flat_map(|ids| ids.split('+'));
     let are_same = |&(first, second): &(usize, usize)| {

@@ -45,19 +45,9 @@ impl Knowledge {
 /// | The node has a provisional floor | wait | It grants already, so waiting costs nothing |
 /// | Silent and provisional nodes could complete the witnesses | wait | |
 /// | Otherwise | floor | Too many nodes have forgotten. The order of tokens depends on the clocks |
-///
-/// `from_others` is the switch `fence_floor`.
-pub(crate) fn floor(
-    node: usize,
-    seen: &[ObservedNode],
-    quorum: Quorum,
-    agreed: Agreed,
-    from_others: bool,
-) -> Option<u64> {
-    let own = seen.get(node)?.counter_bound?;
-    if !from_others {
-        return Some(own);
-    }
+pub(crate) fn floor(node: usize, seen: &[ObservedNode], quorum: Quorum, agreed: Agreed) -> Option<u64> {
+    // A floor must cover the node's own counters too.
+    seen.get(node)?.counter_bound?;
     let count = |wanted| others(node, seen).filter(|other| Knowledge::of(other) == wanted).count();
     let (witnesses, silent) = (count(Knowledge::Witness), count(Knowledge::Silent));
     let change = agreed.marks.filter(|config| config.stage != Stage::Settled);

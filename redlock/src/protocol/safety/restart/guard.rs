@@ -55,7 +55,7 @@ impl RestartGuard {
     }
 
     /// The state of a node that was probed between two readings of its status. After a change, the counter bound may
-    /// concern an earlier memory, or the time before its admission.
+    /// concern an earlier incarnation, or the time before its admission.
     pub(crate) fn observed(
         &self,
         before: MemoryStatus,
@@ -130,7 +130,12 @@ impl RestartGuard {
         {
             return None;
         }
-        if let Some(floor) = floor(node, seen, self.quorum, agreed, self.on.fence_floor()) {
+        let final_floor = if self.on.fence_floor() {
+            floor(node, seen, self.quorum, agreed)
+        } else {
+            seen.get(node)?.counter_bound
+        };
+        if let Some(floor) = final_floor {
             return Some(Mark::Admit { floor: floor.max(timing.min_floor) });
         }
         let after = if self.on.late_admission() { self.wanted.max_ttl } else { Duration::ZERO };

@@ -5,7 +5,8 @@ use std::time::Duration;
 use super::{ObservedNode, RestartGuard};
 use crate::id::{Incarnation, Instant, MemoryStatus, Ttl};
 
-/// `maxExpiration` is at least this, or the default TTL if that is longer.
+/// `maxExpiration` is at least this, or the default TTL if that is longer. It allows three times the default TTL.
+/// A greater value would lengthen every quarantine.
 pub(crate) const DEFAULT_MAX_TTL: Ttl = Ttl::from_const(Duration::from_secs(30));
 
 /// Locks are given up this long before a short quarantine ends. Until then the markers may be repaired, and

@@ -139,7 +139,7 @@ fn floor_meets_every_quorum() {
     let good = |counter_bound| seen(marked(1, Some(0)), counter_bound);
     let floor = |others: [ObservedNode; 4]| {
         let [a, b, c, d] = others;
-        super::floor(0, &[lost, a, b, c, d], quorum, settled(5), true)
+        super::floor(0, &[lost, a, b, c, d], quorum, settled(5))
     };
     let unknown = seen(MemoryStatus::Unknown, None);
     assert_eq!(floor([good(Some(7)), good(Some(9)), good(Some(8)), unknown]), Some(9));
@@ -149,10 +149,10 @@ fn floor_meets_every_quorum() {
     assert_eq!(floor([lost, lost, lost, lost]), Some(5));
     assert_eq!(floor([good(Some(7)), unknown, lost, lost]), Some(7), "the silent node makes no three");
     let changing = Agreed { marks: Some(set(5, 4).at(OPEN)), ..settled(5) };
-    assert_eq!(super::floor(0, &[lost; 5], quorum, changing, true), None);
+    assert_eq!(super::floor(0, &[lost; 5], quorum, changing), None);
     let single = Quorum::majority(1).unwrap();
-    assert_eq!(super::floor(0, &[lost], single, settled(1), true), Some(5));
-    assert_eq!(super::floor(0, &[seen(marked(1, None), None)], single, settled(1), true), None);
+    assert_eq!(super::floor(0, &[lost], single, settled(1)), Some(5));
+    assert_eq!(super::floor(0, &[seen(marked(1, None), None)], single, settled(1)), None);
 }
 
 fn provisional(status: MemoryStatus) -> MemoryStatus {
@@ -165,7 +165,7 @@ fn provisional(status: MemoryStatus) -> MemoryStatus {
 #[test]
 fn provisional_floor_is_confirmed_later() {
     let quorum = Quorum::majority(3).unwrap();
-    let floor = |nodes: [ObservedNode; 3]| super::floor(0, &nodes, quorum, settled(3), true);
+    let floor = |nodes: [ObservedNode; 3]| super::floor(0, &nodes, quorum, settled(3));
     let late = |counter_bound| seen(provisional(marked(1, Some(0))), Some(counter_bound));
     let good = |counter_bound| seen(marked(1, Some(0)), Some(counter_bound));
     let away = seen(MemoryStatus::Unknown, None);

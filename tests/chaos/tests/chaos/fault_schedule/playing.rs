@@ -162,7 +162,7 @@ fn played(mock: &Mock, injections: &[Injection]) -> (Result<(), String>, Vec<Run
         stop.store(progress.started == progress.of && progress.elapsed > brief().length, Ordering::SeqCst);
     })
     .map(drop);
-    assert!(!network.ways().any(|way| way.is_losing_a_reply()));
+    assert!(!network.proxies().any(|way| way.is_losing_a_reply()));
     (outcome, events.into_inner())
 }
 
@@ -265,13 +265,13 @@ fn stopped_run_repairs_its_faults() {
     play(&injector, &brief(), &lasting(), &|event| events.borrow_mut().push(event), &stop, &|progress| {
         if progress.started == lasting().len() {
             assert!(mock.nodes.lock().unwrap()[0].dead && mock.clients.lock().unwrap()[1].stopped);
-            assert!(network.way(0, 0).is_losing_a_reply());
+            assert!(network.proxy(0, 0).is_losing_a_reply());
             stop.store(true, Ordering::SeqCst);
         }
     })
     .unwrap();
     mock.assert_healed();
-    assert!(!network.way(0, 0).is_losing_a_reply());
+    assert!(!network.proxy(0, 0).is_losing_a_reply());
     for id in 0..6 {
         assert!(events.borrow().contains(&RunEvent::Healed { id }), "{id}");
     }

@@ -104,8 +104,8 @@ fn dark(plan: &Plan, injections: &[Injection]) -> Duration {
 fn share(plan: &Plan, one: &Injection, other: &Injection) -> bool {
     let both = |kinds: &[FaultKind]| is_about(one, kinds) && is_about(other, kinds);
     if both(&OF_WAYS) {
-        let taken = other.ways(plan.clients, plan.nodes);
-        return one.ways(plan.clients, plan.nodes).iter().any(|way| taken.contains(way));
+        let taken = other.links(plan.clients, plan.nodes);
+        return one.links(plan.clients, plan.nodes).iter().any(|link| taken.contains(link));
     }
     if one.kind.waits_for_step() || other.kind.waits_for_step() {
         return true;
@@ -275,7 +275,7 @@ fn a_default_run_has_splits_and_each_fault_at_a_step() {
         assert!(splits.len() >= 2, "seed {seed}");
         for split in splits {
             let parts = injections.iter().filter(|part| part.after == split.after);
-            let cut: Vec<_> = parts.flat_map(|part| part.ways(3, 5)).collect();
+            let cut: Vec<_> = parts.flat_map(|part| part.links(3, 5)).collect();
             let reached = |client| (0..5).filter(|&node| !cut.contains(&(client, node))).collect::<Vec<_>>();
             let mut sides = [0, 1, 2].map(reached);
             sides.sort_by_key(Vec::len);

@@ -55,7 +55,7 @@ fn failover_loses_writes_and_keeps_clients_behind_proxies() {
     fleet.act(0, Action::Kill).and_then(|()| fleet.act(0, Action::Start)).unwrap();
     assert_eq!(send(&new, &["SET", "written", "1"]).as_deref(), Some("OK"));
 
-    network.way(0, 0).cut(Direction::Both);
+    network.proxy(0, 0).cut(Direction::Both);
     for address in [&new, &sentinels[0]] {
         assert!(ask(&format!("redis://{address}"), &["PING"], Duration::from_millis(200)).is_err());
     }

@@ -63,7 +63,7 @@ fn ask(node: &Arc<dyn Node>, kind: u8, number: u8) -> BoxFuture<'static, Result<
 /// Runs random requests whose replies get random faults. `usual` treats the other replies.
 fn try_streams(
     count: u32,
-    way: &Proxy,
+    proxy: &Proxy,
     usual: impl Fn(&Request) -> Treatment + Copy + Send + Sync + 'static,
     start: impl Fn() -> Arc<dyn Node>,
 ) -> Result<(), String> {
@@ -73,11 +73,11 @@ fn try_streams(
     let run = TestRunner::new(Config { max_shrink_iters: 0, ..cases(count) }).run(
         &streams,
         |(asked, treatments)| {
-            way.falsify(usual);
+            proxy.falsify(usual);
             let node = start();
             eventually("it is connected", || ends(&env, "asking", ask(&node, 5, 0)).is_ok());
             let treatments = Mutex::new(treatments.into_iter());
-            way.falsify(move |request| match is(request, "EVALSHA") || is(request, "GET") {
+            proxy.falsify(move |request| match is(request, "EVALSHA") || is(request, "GET") {
                 true => treatments.lock().unwrap().next().unwrap_or(Treatment::Pass),
                 false => usual(request),
             });
@@ -107,12 +107,12 @@ fn try_streams(
 
 fn on_one_server(count: u32, server: &RedisServer, protections: Protections) -> Result<(), String> {
     let network = Network::start(&[server.address()], 1).unwrap();
-    let (way, env) = (network.way(0, 0), environment());
-    let config = redis_config(&server.url().replace(&server.address(), &way.reached_at()));
+    let (proxy, env) = (network.proxy(0, 0), environment());
+    let config = redis_config(&server.url().replace(&server.address(), &proxy.reached_at()));
     fill(server);
     try_streams(
         count,
-        way,
+        proxy,
         |_| Treatment::Pass,
         || RedisNode::start(config.clone(), Arc::clone(&env), protections).unwrap(),
     )
@@ -135,18 +135,18 @@ fn results_are_mixed_up_without_call_ids() {
 fn cluster_gives_no_request_the_result_of_another() {
     let cluster = steady_cluster(RedisCluster::start(1).unwrap());
     let network = Network::start(&[cluster.master(0).address()], 1).unwrap();
-    let (way, env) = (network.way(0, 0), environment());
-    let port: u16 = way.reached_at().rsplit(':').next().unwrap().parse().unwrap();
+    let (proxy, env) = (network.proxy(0, 0), environment());
+    let port: u16 = proxy.reached_at().rsplit(':').next().unwrap().parse().unwrap();
     let slots = move |request: &Request| match is(request, "CLUSTER SLOTS") {
         true => Treatment::Replace(
             format!("*1\r\n*3\r\n:0\r\n:16383\r\n*2\r\n$9\r\n127.0.0.1\r\n:{port}\r\n").into(),
         ),
         false => Treatment::Pass,
     };
-    let config = RedisConfig::cluster([way.reached_at()]).unwrap().connect_timeout(CONNECT_TIMEOUT);
+    let config = RedisConfig::cluster([proxy.reached_at()]).unwrap().connect_timeout(CONNECT_TIMEOUT);
     let start = || RedisClusterNode::start(config.clone(), Arc::clone(&env), Protections::default()).unwrap();
     fill(cluster.master(0));
-    try_streams(10, way, slots, || start()).unwrap();
+    try_streams(10, proxy, slots, || start()).unwrap();
 }
 
 #[test]
@@ -158,7 +158,7 @@ fn sentinel_gives_no_request_the_result_of_another() {
     let (config, env) = (config.connect_timeout(CONNECT_TIMEOUT), environment());
     let start = || RedisNode::start(config.clone(), Arc::clone(&env), Protections::default()).unwrap();
     fill(sentinels.server(0));
-    try_streams(10, network.way(0, 0), |_| Treatment::Pass, || start()).unwrap();
+    try_streams(10, network.proxy(0, 0), |_| Treatment::Pass, || start()).unwrap();
 }
 
 #[test]

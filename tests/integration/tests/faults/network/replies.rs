@@ -8,28 +8,28 @@ use super::{Raw, encoded, exists, server_and_way};
 #[test]
 fn command_runs_although_its_reply_is_lost() {
     let (server, network) = server_and_way();
-    let way = network.way(0, 0);
-    let mut client = Raw::connect(way);
+    let proxy = network.proxy(0, 0);
+    let mut client = Raw::connect(proxy);
     assert_eq!(client.ask(&["PING"]), "+PONG");
-    way.lose_next_reply();
+    proxy.lose_next_reply();
     // The second command runs too, and its reply is lost with the first.
     client.write(&[encoded(&["SET", "a", "1"]), encoded(&["SET", "b", "1"])].concat());
-    eventually("it is lost", || !way.is_losing_a_reply());
+    eventually("it is lost", || !proxy.is_losing_a_reply());
     eventually("both are run", || exists(&server, "a") && exists(&server, "b"));
     client.assert_ends_without_a_word();
-    assert_eq!(Raw::connect(way).ask(&["PING"]), "+PONG", "one reply is lost and no other");
+    assert_eq!(Raw::connect(proxy).ask(&["PING"]), "+PONG", "one reply is lost and no other");
 }
 
 #[test]
 fn push_message_is_not_a_reply() {
     let (server, network) = server_and_way();
-    let way = network.way(0, 0);
-    let mut client = Raw::connect(way);
+    let proxy = network.proxy(0, 0);
+    let mut client = Raw::connect(proxy);
     client.send(&["HELLO", "3"]);
     assert!(client.line().starts_with('%'));
     client.send(&["CLIENT", "TRACKING", "ON", "BCAST"]);
     while client.line() != "+OK" {}
-    way.lose_reply_to("PING");
+    proxy.lose_reply_to("PING");
     server.command(&["SET", "a", "1"]).unwrap();
     let push: Vec<_> = (0..6).map(|_| client.line()).collect();
     assert_eq!(push, [">2", "$10", "invalidate", "*1", "$1", "a"]);
@@ -50,8 +50,8 @@ fn push_message_is_not_a_reply() {
 fn redirect_applies_from_the_next_request() {
     let (server, network) = server_and_way();
     let other = RedisServer::start().unwrap();
-    let way = network.way(0, 0);
-    let mut client = Raw::connect(way);
+    let proxy = network.proxy(0, 0);
+    let mut client = Raw::connect(proxy);
     assert_eq!(client.ask(&["SET", "a", "1"]), "+OK");
     // The old server replies to the request that was sent before the redirect.
     client.send(&["BRPOPLPUSH", "from", "to", "0"]);
@@ -59,9 +59,9 @@ fn redirect_applies_from_the_next_request() {
         let clients = server.command(&["INFO", "clients"]).unwrap();
         clients.text().unwrap().lines().any(|line| line == "blocked_clients:1")
     });
-    way.lead_to(&other.address());
+    proxy.lead_to(&other.address());
     client.send(&["INCR", "a"]);
-    eventually("it waits for the reply to the one before", || way.waiting() == 1);
+    eventually("it waits for the reply to the one before", || proxy.waiting() == 1);
     server.command(&["RPUSH", "from", "x"]).unwrap();
     assert_eq!([client.line(), client.line(), client.line()], ["$1", "x", ":1"]);
     assert_eq!(client.ask(&["INCR", "a"]), ":2");

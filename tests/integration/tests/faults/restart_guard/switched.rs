@@ -25,8 +25,8 @@ fn assert_one_holder_after_failover(redis: RedisKind, disconnects: bool) {
     let options = redis.options().arg("--repl-diskless-sync-delay", "0");
     let fleet = RedisFleet::start_with(3, &options).unwrap();
     let network = Network::start(&[fleet.server(0).address()], 1).unwrap();
-    let way = network.way(0, 0);
-    let urls = [format!("redis://{}", way.reached_at()), fleet.server(1).url(), fleet.server(2).url()];
+    let proxy = network.proxy(0, 0);
+    let urls = [format!("redis://{}", proxy.reached_at()), fleet.server(1).url(), fleet.server(2).url()];
     let replica = fleet.server(0).start_replica().unwrap();
     let has_lock = |server: &RedisServer| server.lock_keys().unwrap().len() == 1;
     let [holder, rival] = [(); 2].map(|()| block_on(builder_of(urls.to_vec(), LONG).init()).unwrap());
@@ -39,9 +39,9 @@ fn assert_one_holder_after_failover(redis: RedisKind, disconnects: bool) {
     for server in [&replica, fleet.server(2)] {
         server.command(&["DEL", "redlock:a"]).unwrap();
     }
-    way.lead_to(&replica.address());
+    proxy.lead_to(&replica.address());
     if disconnects {
-        way.reset();
+        proxy.reset();
     }
     eventually("the rival has noticed the new server", || {
         let has_noticed = incarnation(&rival).is_some_and(|now| Some(now) != earlier);

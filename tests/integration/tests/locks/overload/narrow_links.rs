@@ -28,7 +28,7 @@ impl Fixture {
         let fleet = RedisFleet::start(3).unwrap();
         let addresses: Vec<_> = fleet.iter().map(RedisServer::address).collect();
         let network = Network::start_for(Protocol::Bytes, &addresses, 1).unwrap();
-        for way in network.ways().skip(near) {
+        for way in network.proxies().skip(near) {
             way.delay(Some(DELAY..DELAY), 0);
             way.limit_bandwidth(BANDWIDTH);
         }

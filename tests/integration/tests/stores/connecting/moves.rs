@@ -33,7 +33,7 @@ fn assert_stays(url: &str, address: &str) {
     let node = node(&resolving(client(url), &resolver));
     let before = probe(&node).unwrap();
     let proxy = proxy(address);
-    resolver.set_and_wait(&[&proxy.way(0, 0).reached_at()]);
+    resolver.set_and_wait(&[&proxy.proxy(0, 0).reached_at()]);
     resolver.set_and_wait(&[]);
     drop(proxy);
     assert_eq!(probe(&node).unwrap(), before);
@@ -113,7 +113,7 @@ fn zookeeper_opens_a_new_session_only_for_another_ensemble() {
     assert!(!before.is_empty());
 
     let proxy = proxy(&old.addresses()[0]);
-    resolver.set_and_wait(&[&*proxy.way(0, 0).reached_at(); 2]);
+    resolver.set_and_wait(&[&*proxy.proxy(0, 0).reached_at(); 2]);
     assert_eq!(sessions(&old), before);
 
     resolver.set(&[&*new.addresses()[0]; 2]);

@@ -16,10 +16,10 @@ use super::*;
 /// a round trip of 300 ms.
 fn assert_locks_from_afar(builder: LocksBuilder, address: String) {
     let network = Network::start_for(Protocol::Bytes, &[address], 1).unwrap();
-    network.way(0, 0).delay(Some(Duration::from_millis(150)..Duration::from_millis(151)), 0);
+    network.proxy(0, 0).delay(Some(Duration::from_millis(150)..Duration::from_millis(151)), 0);
     let silent = BlackHole::new();
     let resolver =
-        Resolver::slow(Duration::from_secs(2), &[&silent.address, &network.way(0, 0).reached_at()]);
+        Resolver::slow(Duration::from_secs(2), &[&silent.address, &network.proxy(0, 0).reached_at()]);
     let locks = block_on(builder.env(resolver).init()).unwrap();
     assert_renews(&block_on(locks.lock("job").wait_at_most(Duration::from_secs(30)).acquire()).unwrap());
 }

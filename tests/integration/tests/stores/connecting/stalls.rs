@@ -62,9 +62,9 @@ fn requests_outlast_a_stall_of_zookeeper() {
 fn quarantine_ends_despite_a_long_round_trip() {
     let server = RedisServer::start().unwrap();
     let network = Network::start_for(Protocol::Bytes, &[server.address()], 1).unwrap();
-    network.way(0, 0).delay(Some(Duration::from_millis(600)..Duration::from_millis(601)), 0);
+    network.proxy(0, 0).delay(Some(Duration::from_millis(600)..Duration::from_millis(601)), 0);
     let ttl = Duration::from_secs(10);
-    let builder = client(&network.way(0, 0).reached_at()).restart_guard(true).ttl(ttl).max_ttl(ttl);
+    let builder = client(&network.proxy(0, 0).reached_at()).restart_guard(true).ttl(ttl).max_ttl(ttl);
     let locks = block_on(builder.build()).unwrap();
     assert_renews(&block_on(locks.lock("job").wait_at_most(2 * LIMIT).acquire()).unwrap());
 }

@@ -75,7 +75,7 @@ fn holder_outlasts_an_omitted_reply_to_its_login(redis: RedisKind) {
     let (server, token) = (redis.options().start().unwrap(), Arc::new(Mutex::new("first")));
     set_password(&server, "first");
     let network = Network::start(&[server.address()], 1).unwrap();
-    let (guard, _busy) = hold_while_busy(&server, client_with(&network.way(0, 0).reached_at(), &token).0);
+    let (guard, _busy) = hold_while_busy(&server, client_with(&network.proxy(0, 0).reached_at(), &token).0);
     let mut open = Vec::new();
     eventually("only the connection for votes is open", || {
         open = connections(&server, "locker");
@@ -83,7 +83,7 @@ fn holder_outlasts_an_omitted_reply_to_its_login(redis: RedisKind) {
     });
     // Each token is sent twice: on a new connection, and then on the open one.
     let logins = AtomicUsize::new(0);
-    network.way(0, 0).falsify(move |request| {
+    network.proxy(0, 0).falsify(move |request| {
         let is_lost = request[0] == "AUTH" && matches!(logins.fetch_add(1, Ordering::SeqCst), 1 | 3);
         if is_lost { Treatment::Lose } else { Treatment::Pass }
     });
@@ -94,10 +94,10 @@ fn holder_outlasts_an_omitted_reply_to_its_login(redis: RedisKind) {
 fn a_holder_logs_in_again_after_noauth(redis: RedisKind) {
     let server = redis.options().arg("--requirepass", "secret").start().unwrap();
     let network = Network::start(&[server.address()], 2).unwrap();
-    let builder = || client(&network.way(0, 0).reached_at()).password("secret");
+    let builder = || client(&network.proxy(0, 0).reached_at()).password("secret");
     let guard = hold(builder());
     // The client stays connected, but the proxy's new connection to the server is not logged in.
-    network.way(0, 0).lead_to(&network.way(1, 0).reached_at());
+    network.proxy(0, 0).lead_to(&network.proxy(1, 0).reached_at());
     assert_renews(&guard);
     let errors = server.command(&["INFO", "errorstats"]).unwrap();
     let errors = errors.text().unwrap();
@@ -107,7 +107,7 @@ fn a_holder_logs_in_again_after_noauth(redis: RedisKind) {
     // A batch is too long for a connection without a login, so the server closes that one instead.
     drop(guard);
     let (guard, _busy) = hold_while_busy(&server, builder());
-    network.way(0, 0).lead_to(&server.address());
+    network.proxy(0, 0).lead_to(&server.address());
     assert_renews(&guard);
 }
 

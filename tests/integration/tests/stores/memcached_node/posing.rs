@@ -11,9 +11,9 @@ use super::*;
 /// The port of a proxy to this server. The proxy runs until the process ends.
 fn relay(server: &MemcachedServer, requests: Rewrite, replies: Rewrite) -> u16 {
     let network = Network::start_for(Protocol::Bytes, &[server.address()], 1).unwrap();
-    let way = Box::leak(Box::new(network)).way(0, 0);
-    way.rewrite_lines(requests, replies);
-    way.reached_at().parse::<std::net::SocketAddr>().unwrap().port()
+    let proxy = Box::leak(Box::new(network)).proxy(0, 0);
+    proxy.rewrite_lines(requests, replies);
+    proxy.reached_at().parse::<std::net::SocketAddr>().unwrap().port()
 }
 
 const AS_IT_IS: Rewrite = |_| None;

@@ -34,12 +34,12 @@ fn timed_out_acquire_leaves_no_lock_without_a_release() {
     let network = Network::start(&ensemble.addresses(), 1).unwrap();
     let config = ZooKeeperConfig::new(network.reached_at(0)).unwrap().prefix("cut").touch_delay(TOUCH_DELAY);
     let node = connected(config.session_timeout(SESSION));
-    network.way(0, 0).cut(Direction::Requests);
+    network.proxy(0, 0).cut(Direction::Requests);
     let mut request = acquisition("late", 1, 300);
     request.deadline = from_now(200);
     let error = block_on(Arc::clone(&node).acquire(request)).unwrap_err();
     assert_eq!((error.kind, error.effect), (NodeErrorKind::Timeout, Effect::Unknown));
-    network.way(0, 0).mend();
+    network.proxy(0, 0).mend();
     eventually("it is connected again", || acquire(&node, "other", 2, 300).is_ok());
     eventually("nothing is left", || locked(&ensemble, "/cut") == 0);
 }

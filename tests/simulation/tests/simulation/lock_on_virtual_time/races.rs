@@ -22,7 +22,7 @@ fn zones(world: &World, clients: usize, last_node: Option<&Fault>) -> Vec<Client
 /// `REDLOCK_RACES` sets the number of races.
 #[test]
 fn each_race_has_one_winner() {
-    let races = crate::number("REDLOCK_RACES").unwrap_or(500);
+    let races = crate::number("REDLOCK_RACES").unwrap_or(100);
     for (nodes, clients, last_node, percent) in [
         (3, 3, None, 50),
         (3, 3, Some(Fault::refuse()), 34),

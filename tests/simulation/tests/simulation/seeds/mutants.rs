@@ -6,16 +6,19 @@ use redlock_simulation::simulation::{first_violation_in, known_violation, run_wi
 
 /// A test for each safeguard, with a plan, the switches that its seeds must have, and the most runs.
 ///
-/// The test searches only if the seed in `known_seeds.rs` is outdated, and prints the new one.
+/// The first tier relies on `known_seeds.rs`. So the test fails if its seed there is outdated, and names a new one.
 macro_rules! missed {
     ($($plan:ident $switches:tt: $($safeguard:ident $limit:literal)+;)+) => {
         $($(#[test]
+        #[ignore = "second tier: tests the seed, not the library"]
         fn $safeguard() {
-            let protections = Protections::without(stringify!($safeguard)).unwrap();
-            let (seed, what) = known_violation(stringify!($safeguard))
-                .or_else(|| first_violation_in(stringify!($plan), &$switches, protections, $limit))
-                .expect("the safeguard is off, and nothing happens");
-            println!("{} @ {seed}: {what}", stringify!($safeguard));
+            let name = stringify!($safeguard);
+            if known_violation(name).is_none() {
+                let protections = Protections::without(name).unwrap();
+                let (seed, what) = first_violation_in(stringify!($plan), &$switches, protections, $limit)
+                    .expect("the safeguard is off, and nothing happens");
+                panic!("known_seeds.rs is outdated: write ({name:?}, {seed}), which fails with: {what}");
+            }
         })+)+
 
         const MISSED: &[&str] = &[$($(stringify!($safeguard)),+),+];

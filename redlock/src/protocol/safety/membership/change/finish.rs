@@ -9,7 +9,7 @@ use crate::protocol::safety::restart::{self, Agreed, ObservedNode};
 /// The evidence that no client of the old set gets a quorum any more.
 #[derive(Debug)]
 pub(crate) struct Closure {
-    /// The old nodes that refuse those clients, each with its memory.
+    /// The old nodes that refuse those clients, each with its incarnation.
     closed: Vec<(usize, Option<Incarnation>)>,
     was_serving: bool,
     /// The time by which their locks have ended.
@@ -101,6 +101,6 @@ impl View<'_> {
         let seen: Vec<_> = self.new_nodes().map(seen).collect();
         let place = self.new_nodes().position(|new| new.index == node)?;
         let ours = NodeSetConfig { fleet: self.fleet?, ..self.plan.new.wanted };
-        restart::floor(place, &seen, self.plan.new.quorum, Agreed { ours, marks: Some(ours) }, true)
+        restart::floor(place, &seen, self.plan.new.quorum, Agreed { ours, marks: Some(ours) })
     }
 }

@@ -79,8 +79,8 @@ pub(super) fn duplicate_server_is_reported_once(stage: &Stage) {
     let builder = Locks::builder().restart_guard(false).node_timeout(support::NODE_TIMEOUT);
     let locks =
         stage.connect(reached_at.iter().fold(builder, |builder, address| builder.redis(config(address))));
-    network.way(0, 0).lead_to(&addresses[1]);
-    network.way(0, 0).reset();
+    network.proxy(0, 0).lead_to(&addresses[1]);
+    network.proxy(0, 0).reset();
     let reports = || {
         reached_at
             .iter()
