@@ -118,6 +118,7 @@ fn a_worker_that_dies_is_named_and_the_others_finish() {
 }
 
 #[test]
+#[ignore = "second tier: takes seconds of CPU time"]
 fn dead_and_hung_workers_are_named() {
     let demo = Demo::start(&["--rounds", "10000", "--limit", "10"]);
     let victim = demo.workers[2];

@@ -61,7 +61,7 @@ mod watched;
 mod workload;
 mod world;
 
-pub use known_seeds::{known_seeds, known_violation};
+pub use known_seeds::{known_seed, known_violation};
 pub use many::{
     Summary, first_violation, first_violation_in, plan_names, run_many, run_many_in, seeds_with, violation_of,
 };

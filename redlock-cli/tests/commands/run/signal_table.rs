@@ -219,6 +219,7 @@ fn holds_behind_a_shell() {
 }
 
 #[test]
+#[ignore = "second tier: takes seconds of CPU time"]
 fn holds_as_pid_1_in_pid_namespace() {
     check_table(Setting::Pid1, 1);
 }

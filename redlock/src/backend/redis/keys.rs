@@ -109,6 +109,7 @@ fn tag_in_slot(slot: u16) -> String {
 mod tests {
     use proptest::collection::vec;
     use proptest::prelude::*;
+    use proptest::test_runner::RngAlgorithm;
 
     use super::*;
     use crate::backend::common::main_key::LEAD;
@@ -152,7 +153,9 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig { cases: 512, failure_persistence: None, ..ProptestConfig::default() })]
+        #![proptest_config(ProptestConfig {
+            cases: 512, rng_algorithm: RngAlgorithm::XorShift, failure_persistence: None, ..ProptestConfig::default()
+        })]
 
         #[test]
         fn an_auxiliary_key_lies_in_the_slot_of_its_main_key(key in bytes()) {

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use redlock::Protections;
 use redlock_chaos::scenarios::{self, Finding, Outcome, Scenario, Unplayed};
+use redlock_simulation::simulation;
 
 fn scenario(module: &str) -> &'static Scenario {
     let name = module.replace('_', "-");
@@ -206,6 +207,18 @@ fn every_scenario_and_safeguard_is_tested() {
     assert_eq!(tested, there);
     let killed: BTreeSet<_> = scenarios::all().flat_map(|scenario| scenario.kills).collect();
     assert_eq!(killed, Protections::NAMES.iter().collect());
+}
+
+/// Each of these seeds fails if its safeguard stops working. They stand in for the scenarios that need real time.
+#[test]
+fn seeds_cover_the_safeguards_of_the_second_tier() {
+    let lacks_scenario = |name: &&&str| !FIRST_TIER.iter().any(|(_, switches)| switches.contains(name));
+    let names = Protections::NAMES.iter().filter(lacks_scenario);
+    let seeds: BTreeSet<_> = names.filter_map(|name| simulation::known_seed(name)).collect();
+    assert!(!seeds.is_empty());
+    for seed in seeds {
+        assert_eq!(simulation::run(seed, Protections::default()).outcome.complaint(), None);
+    }
 }
 
 #[test]

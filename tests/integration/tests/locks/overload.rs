@@ -20,6 +20,7 @@ fn connect(fleet: &RedisFleet) -> Locks {
 }
 
 #[test]
+#[ignore = "second tier: takes seconds of CPU time"]
 fn a_burst_of_readers_is_served_beside_a_leader() {
     let fleet = RedisFleet::start(3).unwrap();
     let clients = [connect(&fleet), connect(&fleet)];

@@ -1,7 +1,5 @@
 //! For each safeguard, a seed that fails without it. This saves a search through thousands of seeds.
 
-use std::collections::BTreeSet;
-
 use redlock::Protections;
 
 use super::violation_of;
@@ -78,13 +76,12 @@ const SEEDS: &[(&str, u64)] = &[
     ("node_set_closed", 59),
 ];
 
-/// Together these seeds need every safeguard that the simulation can test.
-pub fn known_seeds() -> BTreeSet<u64> {
-    SEEDS.iter().map(|&(_, seed)| seed).collect()
+/// `None` if only real servers can test the safeguard.
+pub fn known_seed(safeguard: &str) -> Option<u64> {
+    SEEDS.iter().find(|(name, _)| *name == safeguard).map(|&(_, seed)| seed)
 }
 
 /// Runs the known seed without its safeguard. `None` if there is none, or a change of the workload has outdated it.
 pub fn known_violation(safeguard: &str) -> Option<(u64, String)> {
-    let &(_, seed) = SEEDS.iter().find(|(name, _)| *name == safeguard)?;
-    violation_of(seed, Protections::without(safeguard)?)
+    violation_of(known_seed(safeguard)?, Protections::without(safeguard)?)
 }

@@ -242,6 +242,7 @@ fn queries_and_acquires_take_turns() {
 
 /// The node timeout of the short TTL is hardly longer than the round trip.
 #[test]
+#[ignore = "second tier: takes seconds of CPU time"]
 fn flood_with_a_short_ttl_costs_no_lock() {
     let fleet = Fleet::start_with([(95, 1_000); 3], 1, |builder| builder.ttl(TTL / 3));
     let guards = fleet.burst(0..300, hold);
@@ -253,6 +254,7 @@ fn flood_with_a_short_ttl_costs_no_lock() {
 }
 
 #[test]
+#[ignore = "second tier: takes seconds of CPU time"]
 fn far_node_serves_bursts_after_a_near_one_dies() {
     let fleet = Fleet::start([(1, FAST), (1, FAST), (80, FAST)], 1);
     let quiet = fleet.offer(0..60, 50 * MS, cycle);

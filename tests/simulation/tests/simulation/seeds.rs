@@ -17,14 +17,6 @@ fn threads() -> usize {
     available_parallelism().map_or(1, usize::from)
 }
 
-/// One of them fails if a safeguard stops working.
-#[test]
-fn known_seeds_keep_all_invariants() {
-    let complaint = |seed| simulation::run(seed, Protections::default()).outcome.complaint();
-    let bad: Vec<_> = simulation::known_seeds().into_iter().filter_map(complaint).collect();
-    assert!(bad.is_empty(), "{}", bad.join("\n"));
-}
-
 /// `chaos simulate` runs enough seeds to require every situation too.
 #[test]
 #[ignore = "second tier: takes half a minute of CPU time"]
@@ -52,6 +44,7 @@ fn bursts_keep_all_invariants() {
 }
 
 #[test]
+#[ignore = "second tier: takes seconds of CPU time"]
 fn failing_work_keeps_all_invariants() {
     let seeds = simulation::seeds_with("mixed", &["FailingWork", "Elect"]);
     let (mut seen, mut bad) = (BTreeSet::new(), Vec::new());

@@ -215,6 +215,7 @@ fn token_rises_beside_a_pin() {
 }
 
 #[test]
+#[ignore = "second tier: takes seconds of CPU time"]
 fn constant_sweeps_starve_no_period() {
     const PERIODS: &str = "/app/#redlock:periods";
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();

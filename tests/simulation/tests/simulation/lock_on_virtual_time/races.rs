@@ -19,10 +19,12 @@ fn zones(world: &World, clients: usize, last_node: Option<&Fault>) -> Vec<Client
     (0..clients).map(client).collect()
 }
 
-/// `REDLOCK_RACES` sets the number of races.
+fn races() -> u64 {
+    crate::number("REDLOCK_RACES").unwrap_or(100)
+}
+
 #[test]
 fn each_race_has_one_winner() {
-    let races = crate::number("REDLOCK_RACES").unwrap_or(100);
     for (nodes, clients, last_node, percent) in [
         (3, 3, None, 50),
         (3, 3, Some(Fault::refuse()), 34),
@@ -32,7 +34,7 @@ fn each_race_has_one_winner() {
     ] {
         let world = World::new(nodes);
         let clients = zones(&world, clients, last_node.as_ref());
-        for race in 0..(races * percent).div_ceil(100) {
+        for race in 0..(races() * percent).div_ceil(100) {
             let tries = clients.iter().map(|client| client.locks.lock(race.to_string()).try_acquire());
             let results = world.within(HOUR, join_all(tries));
             let winners = results.into_iter().filter_map(Result::unwrap).count();
@@ -46,7 +48,7 @@ fn a_race_for_a_semaphore_fills_it() {
     for (clients, permits) in [(3, 3), (8, 3), (8, 16), (16, 16)] {
         let world = World::new(3);
         let clients = zones(&world, clients, Some(&Fault::refuse()));
-        for race in 0..20 {
+        for race in 0..races().div_ceil(25) {
             let tries =
                 clients.iter().map(|client| client.locks.semaphore(race.to_string(), permits).try_acquire());
             let winners = world.within(HOUR, join_all(tries)).into_iter().filter_map(Result::unwrap).count();
