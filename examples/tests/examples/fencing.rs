@@ -86,6 +86,7 @@ async fn postgres_row_refuses_a_late_write() {
 }
 
 #[tokio::test]
+#[ignore = "second tier: needs much CPU time"]
 async fn postgres_row_loses_an_update_with_unfenced_reads() {
     let (_server, [db]) = postgres().await;
     let read = async |_| Ok(number(&db, "SELECT balance FROM account").await);
@@ -165,6 +166,7 @@ async fn postgres_leader_sees_every_row_of_its_predecessor() {
 }
 
 #[tokio::test]
+#[ignore = "second tier: needs much CPU time"]
 async fn postgres_leader_misses_a_row_if_the_fence_is_only_selected() {
     let (_server, [mut old_db, mut new_db]) = postgres().await;
     let [old, new] = tokens().await;
@@ -177,6 +179,7 @@ async fn postgres_leader_misses_a_row_if_the_fence_is_only_selected() {
 }
 
 #[tokio::test]
+#[ignore = "second tier: needs much CPU time"]
 async fn postgres_leader_is_not_blocked_by_a_paused_predecessor() {
     let (_server, [mut old_db, mut new_db]) = postgres().await;
     let [old, new] = tokens().await;

@@ -135,6 +135,7 @@ fn fenced_resource_refuses_a_late_write() {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn fenced_postgres_refuses_former_holders() {
     run(env!("CARGO_BIN_EXE_fenced_postgres")).prints_in_order(&[
         "the balance is 110",

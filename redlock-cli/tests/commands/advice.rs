@@ -92,6 +92,7 @@ fn init_shows_holders_on_nodes_without_markers() {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn finished_quarantine_asks_for_a_client() {
     let fleet = RedisFleet::start(3).unwrap();
     let command = |arguments: &[&str]| finish(quick(&fleet.urls(), arguments));

@@ -91,6 +91,7 @@ fn demo_times_out_without_a_majority() {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn ended_demo_leaves_no_process_or_directory() {
     for (signal, code) in
         [(Signal::INT, Some(130)), (Signal::TERM, Some(143)), (Signal::HUP, Some(129)), (Signal::KILL, None)]
@@ -118,7 +119,7 @@ fn a_worker_that_dies_is_named_and_the_others_finish() {
 }
 
 #[test]
-#[ignore = "second tier: takes seconds of CPU time"]
+#[ignore = "second tier: needs much CPU time"]
 fn dead_and_hung_workers_are_named() {
     let demo = Demo::start(&["--rounds", "10000", "--limit", "10"]);
     let victim = demo.workers[2];

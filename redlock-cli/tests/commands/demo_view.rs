@@ -55,6 +55,7 @@ fn view_respects_width_and_colour_settings() {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn plain_flag_or_dumb_terminal_disables_the_view() {
     for (options, environment) in [(&["--plain"][..], ("NO_COLOR", "1")), (&[], ("TERM", "dumb"))] {
         let shown = demo(80, options, &[environment]);

@@ -34,7 +34,7 @@ fn through(program: &[&str], input: &str) -> Option<Finished> {
 }
 
 #[test]
-#[ignore = "second tier: takes seconds of CPU time"]
+#[ignore = "second tier: needs much CPU time"]
 fn every_page_renders_without_a_complaint() {
     let mut pages = vec![(String::new(), page(&[]))];
     pages.extend(subcommands().into_iter().map(|name| (name.clone(), page(&[&name]))));

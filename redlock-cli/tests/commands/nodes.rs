@@ -83,6 +83,7 @@ fn dead_node_is_replaced_under_a_held_lock() {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn interrupted_add_resumes_and_a_remove_follows() {
     let fleet = start(2, 1);
     let add = ["add", &fleet.server(2).url(), "--yes"];

@@ -51,12 +51,14 @@ fn memcached_keeps_a_period() {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn etcd_keeps_a_period() {
     let ensemble = EtcdEnsemble::start(1).unwrap();
     runs_again_only_after_a_reset(caller(&ensemble.url()));
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn zookeeper_keeps_a_period() {
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();
     runs_again_only_after_a_reset(caller(&ensemble.url()));

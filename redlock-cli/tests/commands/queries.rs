@@ -76,6 +76,7 @@ fn readers_write_nothing_to_memcached() {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn readers_write_nothing_to_zookeeper_and_see_its_locks() {
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();
     let read = |reader: &[&str]| finish(at(&[ensemble.url()], reader));

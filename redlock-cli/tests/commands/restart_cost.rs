@@ -79,6 +79,7 @@ impl Setup {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn following_the_advice_avoids_the_quarantine() {
     let trusting = &["--trust-aof"][..];
     for (settings, options, why) in [
@@ -212,6 +213,7 @@ fn other_stores_and_a_missing_guard_have_their_own_cost() {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn flag_beats_variable_beats_file() {
     let fleet = RedisFleet::start_with(1, &RedisServer::options().persistent()).unwrap();
     let (sandbox, url) = (Sandbox::new(), fleet.server(0).admin_url());

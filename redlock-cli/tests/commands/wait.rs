@@ -80,6 +80,7 @@ fn timeout_names_the_reason_of_each_node() {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn second_restart_begins_the_wait_again() {
     let fleet = quick_fleet(3);
     // The node that is down keeps the command waiting.
@@ -94,6 +95,7 @@ fn second_restart_begins_the_wait_again() {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn max_expiration_is_read_from_nodes_that_come_later() {
     let fleet = RedisFleet::start_with(3, &RedisServer::options().persistent()).unwrap();
     finish(quick(&fleet.urls(), &["init", "--yes"])).exits(0);
@@ -145,6 +147,7 @@ fn eviction_on_a_returning_node_ends_the_wait() {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn edited_address_never_becomes_ready() {
     let (fleet, stranger) = (quick_fleet(3), RedisServer::start().unwrap());
     let nodes = [fleet.server(0).url(), fleet.server(1).url(), stranger.url()];
@@ -167,6 +170,7 @@ fn wrong_node_list_ends_the_wait() {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn restart_during_a_change_of_nodes_ends() {
     let (fleet, new) = (quick_fleet(3), RedisServer::start().unwrap());
     let admins = fleet.admin_urls();

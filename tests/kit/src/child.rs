@@ -16,7 +16,7 @@ use capture::Capture;
 pub use finished::{Finished, finish, finish_within};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::support::{eventually, poll};
+use crate::support::{eventually, paced, poll};
 
 /// The longest wait for an exit. It is below nextest's limit, so that the failure names the command.
 pub const EXIT_TIMEOUT: Duration = Duration::from_secs(270);
@@ -145,7 +145,7 @@ impl Process {
     #[track_caller]
     pub fn wait(&mut self) -> ExitStatus {
         let _open = self.child.stdin.take();
-        let status = poll(EXIT_TIMEOUT, || self.child.try_wait().unwrap(), Option::is_some);
+        let status = poll(EXIT_TIMEOUT, paced(|| self.child.try_wait().unwrap()), Option::is_some);
         let Some(status) = status else { panic!("{} has not exited within {EXIT_TIMEOUT:?}", self.command) };
         status
     }

@@ -38,17 +38,21 @@ pub const LONG: Duration = Duration::from_secs(300);
 
 /// Waits until a condition holds.
 #[track_caller]
-pub fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
-    // A condition that starts a process would keep a core busy. So the pause grows with its cost.
-    let mut cost = Duration::ZERO;
-    let paced = || {
-        thread::sleep((4 * cost).min(Duration::from_millis(200)));
-        let start = Instant::now();
-        let holds = condition();
-        cost = start.elapsed();
-        holds
-    };
-    assert!(poll(LIMIT, paced, |&holds| holds), "not within {LIMIT:?}: {what}");
+pub fn eventually(what: &str, condition: impl FnMut() -> bool) {
+    assert!(poll(LIMIT, paced(condition), |&holds| holds), "not within {LIMIT:?}: {what}");
+}
+
+/// Pauses before each read, so that a long wait or a read that starts a process keeps no core busy.
+pub(crate) fn paced<T>(mut read: impl FnMut() -> T) -> impl FnMut() -> T {
+    let (start, mut pause) = (Instant::now(), Duration::ZERO);
+    move || {
+        thread::sleep(pause);
+        let before = Instant::now();
+        let value = read();
+        let backoff = (start.elapsed() / 10).min(Duration::from_millis(50));
+        pause = (4 * before.elapsed()).clamp(backoff, Duration::from_millis(200));
+        value
+    }
 }
 
 /// Whether a condition holds within the limit. An error ends the wait.

@@ -31,6 +31,7 @@ fn with_first_node_ahead(fleet: &RedisFleet, command: &mut Command) -> Finished 
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn second_fleet_is_reported_and_flushed() {
     let fleet = start(1, 2);
     for (nodes, number) in [(&[0][..], 0), (&[0, 1], 1)] {
@@ -110,6 +111,7 @@ fn copy(from: &Path, to: &Path) {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn copied_marker_is_reported_and_deleted() {
     let fleet = RedisFleet::start_with(3, &RedisServer::options().persistent()).unwrap();
     // `trust_aof` reads the settings of the servers.

@@ -126,6 +126,7 @@ fn dead_node_of_two_causes_no_warning() {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn memcached_receives_other_prefixes_and_cannot_list() {
     let (fleet, memcached) = (start(1, 0), MemcachedServer::start().unwrap());
     allow_scan(fleet.server(0));

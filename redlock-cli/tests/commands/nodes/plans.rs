@@ -37,6 +37,7 @@ fn other_change_is_refused_in_each_step() {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn mistyped_address_is_refused() {
     let fleet = start(4, 2);
     let [b, removed, spare, typo] = [1, 3, 4, 5].map(|node| fleet.server(node).url());
@@ -102,6 +103,7 @@ fn abandoned_plan_admits_another_change() {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn replace_abandons_its_unfinished_half() {
     let fleet = start(2, 2);
     let (old, first, second) = (fleet.server(1).url(), fleet.server(2).url(), fleet.server(3).url());

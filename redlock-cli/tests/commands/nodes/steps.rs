@@ -94,6 +94,7 @@ fn steps_keep_their_numbers_with_the_current_list() {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn replace_validates_the_new_node_first() {
     let fleet = start(4, 2);
     let remove = ["remove", &fleet.server(3).address(), "--yes"];

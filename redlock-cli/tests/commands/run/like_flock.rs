@@ -120,30 +120,31 @@ fn loops_end_and_pagers_work() {
 }
 
 #[test]
-#[ignore = "second tier: takes seconds of CPU time"]
+#[ignore = "second tier: needs much CPU time"]
 fn loops_end_and_pagers_work_with_elect() {
     compare(BASIC, Wrapper::Elect);
 }
 
 #[test]
-#[ignore = "second tier: takes seconds of CPU time"]
+#[ignore = "second tier: needs much CPU time"]
 fn keys_have_the_same_effect() {
     compare(KEYS, Wrapper::Run);
 }
 
 #[test]
-#[ignore = "second tier: takes seconds of CPU time"]
+#[ignore = "second tier: needs much CPU time"]
 fn callers_get_the_keys_too() {
     compare(CALLERS, Wrapper::Run);
 }
 
 #[test]
-#[ignore = "second tier: takes seconds of CPU time"]
+#[ignore = "second tier: needs much CPU time"]
 fn pipelines_share_the_terminal() {
     compare(PIPELINES, Wrapper::Run);
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn background_jobs_leave_the_terminal_alone() {
     compare(BACKGROUND, Wrapper::Run);
 }

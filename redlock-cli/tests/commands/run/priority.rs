@@ -64,6 +64,7 @@ fn stop(replica: Process) {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn rollout_changes_the_leader_once() {
     let replicas = Replicas::new();
     let mut running: VecDeque<_> =
@@ -124,6 +125,7 @@ fn successful_leader_keeps_its_priority() {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn health_file_remembers_a_failure() {
     for (signal, priority, expected) in [
         (None, "9", "healthy"),

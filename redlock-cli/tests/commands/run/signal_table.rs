@@ -208,18 +208,19 @@ fn holds_for_a_plain_command() {
 }
 
 #[test]
-#[ignore = "second tier: takes seconds of CPU time"]
+#[ignore = "second tier: needs much CPU time"]
 fn holds_for_every_signal_of_a_row() {
     check_table(Setting::Direct, usize::MAX);
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn holds_behind_a_shell() {
     check_table(Setting::BehindShell, 1);
 }
 
 #[test]
-#[ignore = "second tier: takes seconds of CPU time"]
+#[ignore = "second tier: needs much CPU time"]
 fn holds_as_pid_1_in_pid_namespace() {
     check_table(Setting::Pid1, 1);
 }

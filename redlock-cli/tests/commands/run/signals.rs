@@ -132,7 +132,7 @@ fn a_signal_ends_the_wait_and_nothing_is_held_then() {
 }
 
 #[test]
-#[ignore = "second tier: takes seconds of CPU time"]
+#[ignore = "second tier: needs much CPU time"]
 fn ctrl_c_ends_the_wait_at_every_moment_of_the_start() {
     let sandbox = Sandbox::new();
     let mut holder = hold(&sandbox);

@@ -20,7 +20,7 @@ fn connect(fleet: &RedisFleet) -> Locks {
 }
 
 #[test]
-#[ignore = "second tier: takes seconds of CPU time"]
+#[ignore = "second tier: needs much CPU time"]
 fn a_burst_of_readers_is_served_beside_a_leader() {
     let fleet = RedisFleet::start(3).unwrap();
     let clients = [connect(&fleet), connect(&fleet)];
@@ -36,6 +36,7 @@ fn a_burst_of_readers_is_served_beside_a_leader() {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn a_burst_of_names_is_served_while_a_node_hangs() {
     let fleet = RedisFleet::start(3).unwrap();
     let locks = connect(&fleet);

@@ -129,6 +129,7 @@ fn build_reports_a_shortage() {
 
 /// ZooKeeper's client library panics, which the node catches.
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn zookeeper_outlasts_a_lack_of_threads() {
     isolated(|| {
         let ensemble = ZooKeeperEnsemble::start(1).unwrap();

@@ -33,7 +33,9 @@ fn every_small_bound_has_its_test() {
 macro_rules! counterexamples {
     ($($switch:ident, $bound:literal, $property:literal;)+) => {
         mod without {
-            $(#[test] fn $switch() { super::is_violated(stringify!($switch), $bound, $property); })+
+            $(#[test]
+            #[ignore = "second tier: tests the model, not the library"]
+            fn $switch() { super::is_violated(stringify!($switch), $bound, $property); })+
         }
     };
 }

@@ -141,7 +141,7 @@ macro_rules! cases {
                 $test $first_arguments;
             }
             $(#[test]
-            #[ignore = "second tier: a variant that takes seconds of CPU time"]
+            #[ignore = "second tier: a variant that needs much CPU time"]
             fn $case() {
                 $test $arguments;
             })+
@@ -214,7 +214,7 @@ fn tenfold_load_keeps_the_throughput(layout: Layout, clients: usize, names: usiz
 }
 
 #[test]
-#[ignore = "second tier: takes seconds of CPU time"]
+#[ignore = "second tier: needs much CPU time"]
 fn waiters_and_free_locks_take_turns() {
     let fleet = Fleet::start([(2, 300); 3], 2);
     let guards = fleet.burst(0..800, |_, index| hold(fleet.clients[0].locks.clone(), index));
@@ -231,6 +231,7 @@ fn waiters_and_free_locks_take_turns() {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn queries_and_acquires_take_turns() {
     let fleet = Fleet::start([(2, 300); 3], 1);
     let views = fleet.offer(0..1_500, Duration::ZERO, |locks, index| async move {
@@ -242,7 +243,7 @@ fn queries_and_acquires_take_turns() {
 
 /// The node timeout of the short TTL is hardly longer than the round trip.
 #[test]
-#[ignore = "second tier: takes seconds of CPU time"]
+#[ignore = "second tier: needs much CPU time"]
 fn flood_with_a_short_ttl_costs_no_lock() {
     let fleet = Fleet::start_with([(95, 1_000); 3], 1, |builder| builder.ttl(TTL / 3));
     let guards = fleet.burst(0..300, hold);
@@ -254,7 +255,7 @@ fn flood_with_a_short_ttl_costs_no_lock() {
 }
 
 #[test]
-#[ignore = "second tier: takes seconds of CPU time"]
+#[ignore = "second tier: needs much CPU time"]
 fn far_node_serves_bursts_after_a_near_one_dies() {
     let fleet = Fleet::start([(1, FAST), (1, FAST), (80, FAST)], 1);
     let quiet = fleet.offer(0..60, 50 * MS, cycle);
@@ -318,7 +319,7 @@ fn varying_delay_costs_no_calls(phases: &[(Range<u32>, u32)]) {
 
 /// One slow reply widens the windows, but only until the queue shows that the nodes are saturated.
 #[test]
-#[ignore = "second tier: takes seconds of CPU time"]
+#[ignore = "second tier: needs much CPU time"]
 fn overload_after_a_stall_keeps_a_short_queue() {
     let fleet = Fleet::start(NEAR, 1);
     fleet.set_round_trip(200 * MS);
@@ -335,7 +336,7 @@ fn overload_after_a_stall_keeps_a_short_queue() {
 }
 
 #[test]
-#[ignore = "second tier: takes seconds of CPU time"]
+#[ignore = "second tier: needs much CPU time"]
 fn busy_clients_do_not_take_their_queue_for_distance() {
     let fleet = Fleet::start(NEAR, 8);
     let calls = fleet.offer(0..5_000, MS, |locks, index| error_within(WAIT, locks, index));

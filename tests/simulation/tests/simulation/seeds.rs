@@ -44,7 +44,7 @@ fn bursts_keep_all_invariants() {
 }
 
 #[test]
-#[ignore = "second tier: takes seconds of CPU time"]
+#[ignore = "second tier: needs much CPU time"]
 fn failing_work_keeps_all_invariants() {
     let seeds = simulation::seeds_with("mixed", &["FailingWork", "Elect"]);
     let (mut seen, mut bad) = (BTreeSet::new(), Vec::new());
@@ -58,6 +58,7 @@ fn failing_work_keeps_all_invariants() {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn votes_and_releases_use_submit() {
     let record = simulation::run_many(0..2, Protections::default(), 1, &|_| {}).record;
     let count = |wanted| record.counts().find(|(situation, _)| *situation == wanted).unwrap().1;
@@ -78,14 +79,14 @@ fn one_seed() {
 
 #[test]
 fn seeds_repeat_exactly() {
-    assert_repeatable([74]);
+    assert_repeatable([0]);
 }
 
 #[test]
 #[ignore = "second tier: takes half a minute of CPU time"]
 fn every_plan_repeats_exactly() {
     let firsts = plan_names().map(|plan| simulation::seeds_with(plan, &[]).next().unwrap());
-    assert_repeatable(BTreeSet::from_iter(firsts.chain([0, 1])));
+    assert_repeatable(BTreeSet::from_iter(firsts.chain([1, 74])));
 }
 
 fn assert_repeatable(seeds: impl IntoIterator<Item = u64>) {
@@ -100,6 +101,7 @@ fn assert_repeatable(seeds: impl IntoIterator<Item = u64>) {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn failure_report_names_replay_command_and_missing_coverage() {
     let protections = Protections::without("adopt_stragglers").unwrap();
     let (seed, what) = simulation::first_violation_in("mixed", &["Cancel"], protections, 20).unwrap();

@@ -211,6 +211,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "second tier: needs much CPU time"]
     fn every_kind_is_injected_if_it_fits(mut plan in plans()) {
         let rounds = if plan.nodes < 3 { 150 } else { 40 };
         plan.length = (plan.max_ttl + 3 * plan.store.granularity) * rounds + Duration::from_secs(rounds.into());

@@ -97,6 +97,7 @@ fn etcd_members_restart_with_their_data() {
 
 /// The actions on members are shared with etcd, whose test covers them.
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn zookeeper_lists_only_lock_znodes() {
     let fleet = ZooKeeperFleet::start(1).unwrap();
     assert_eq!((fleet.servers(), fleet.leader().unwrap()), (Servers::Members, 0));

@@ -74,6 +74,7 @@ fn connected(server: &HostileServer, env: &Arc<dyn Env>) -> Arc<RedisNode> {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn malformed_replies_never_grant_hang_or_leak() {
     let (real, env) = (RedisServer::start().unwrap(), environment());
     let server = HostileServer::before(&real);

@@ -61,6 +61,7 @@ fn bad_handshake_is_reported_and_the_client_recovers() {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn closed_or_silent_handshake_is_abandoned() {
     let (real, env) = (RedisServer::start().unwrap(), environment());
     let mut treatments = silences();

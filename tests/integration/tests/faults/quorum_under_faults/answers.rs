@@ -77,6 +77,7 @@ fn silent_majority_is_named_without_a_hang() {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn nodes_that_come_back_vote_again() {
     let use_once = |locks: &Locks| drop(block_on(locks.lock("a").acquire()).unwrap());
     // A connection to a silent server is given up after a while.

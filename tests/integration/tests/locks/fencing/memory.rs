@@ -22,7 +22,7 @@ fn used_memory(server: &RedisServer) -> u64 {
 }
 
 #[test]
-#[ignore = "second tier: takes seconds of CPU time"]
+#[ignore = "second tier: needs much CPU time"]
 fn unused_counters_expire() {
     let fleet = RedisFleet::start_with(1, &RedisServer::options().clock_shim(clock_shim())).unwrap();
     let server = fleet.server(0);

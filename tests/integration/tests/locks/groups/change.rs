@@ -103,6 +103,7 @@ fn two_hold(sets: &Sets, in_between: Duration) -> bool {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn mixing_first_and_last_step_gives_two_holders() {
     for sets in &Sets::both() {
         assert!(two_hold(sets, Duration::ZERO) && two_hold(sets, STEP / 4));

@@ -38,6 +38,7 @@ fn a_guard_outlives_the_runtime_and_the_locks_that_made_it() {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn many_blocking_calls_inside_a_runtime_complete() {
     let fleet = RedisFleet::start(5).unwrap();
     let (done, finished) = std::sync::mpsc::channel();

@@ -22,6 +22,7 @@ fn await_waiters(observer: &Locks, count: usize) {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn clients_behind_a_foreign_holder_are_served_in_order() {
     let fleet = start_with_slow_clocks(3);
     let observer = connect(&fleet);
@@ -95,6 +96,7 @@ fn length(server: &RedisServer, key: &str) -> u64 {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn clients_behind_a_full_queue_are_listed_and_served() {
     let fleet = RedisFleet::start(1).unwrap();
     let server = fleet.server(0);

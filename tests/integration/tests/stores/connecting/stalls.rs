@@ -52,6 +52,7 @@ fn requests_outlast_a_stall_of_etcd() {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn requests_outlast_a_stall_of_zookeeper() {
     let ensemble = redlock::testing::servers::ZooKeeperEnsemble::start(1).unwrap();
     assert_outlasts_stall(&ensemble.url(), || ensemble.member(0).pause(), || ensemble.member(0).resume());

@@ -24,7 +24,7 @@ fn a_denied_status_only_hides_version_and_size() {
 }
 
 #[test]
-#[ignore = "second tier: takes seconds of CPU time"]
+#[ignore = "second tier: needs much CPU time"]
 fn a_lease_keeps_a_bounded_number_of_counters() {
     let ensemble = EtcdEnsemble::start(1).unwrap();
     let node = start(config(&ensemble));

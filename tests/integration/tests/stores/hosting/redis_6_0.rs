@@ -9,6 +9,7 @@ use redlock_testkit::asking::{acquisition, is_granted, name};
 use super::imitation::{REDIS_6_0, connect};
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn keeps_the_contract() {
     REDIS_6_0.start().conformance().assert_ok();
 }

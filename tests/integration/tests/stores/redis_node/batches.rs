@@ -54,7 +54,7 @@ fn batch_equals_single_scripts(redis: RedisKind) {
 }
 
 #[test]
-#[ignore = "second tier: takes seconds of CPU time"]
+#[ignore = "second tier: needs much CPU time"]
 fn comparison_catches_planted_faults() {
     for (state, right, wrong) in [
         (Admitted, "now <= deadline", "true"),

@@ -102,6 +102,7 @@ fn moved_reader_keeps_writers_out() {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn moved_readers_are_shown_with_their_time() {
     in_both_directions(|test| {
         assert!(is_granted(&test.read(1, 59_000)) && is_granted(&test.read(2, 179_000)));
@@ -170,6 +171,7 @@ fn tokens_rise_across_a_move() {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn moved_queue_regains_its_order() {
     in_both_directions(|test| {
         let wait = |number: u8| {

@@ -44,6 +44,7 @@ fn looks(server: &RedisServer) -> u64 {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn slot_refreshes_are_rate_limited() {
     let cluster = steady_cluster(RedisCluster::start(3).unwrap());
     let node = connected(of_cluster(&cluster));

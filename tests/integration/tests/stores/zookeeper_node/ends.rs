@@ -5,6 +5,7 @@ use futures::FutureExt as _;
 use super::*;
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn unrenewed_lock_expires_and_leaves_nothing() {
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();
     // These sessions outlast every wait of the test.

@@ -151,6 +151,7 @@ fn token_rises_beside_a_sweep_in_two_steps() {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn name_in_use_does_not_stop_a_sweep() {
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();
     let sweeper = Delayed::connect(&ensemble, DELETE);
@@ -183,6 +184,7 @@ fn sweep_spares_the_lock_of_an_outer_prefix() {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn constant_sweeps_starve_no_acquire() {
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();
     let (far, (_runtime, sweeper)) = (Delayed::at(&ensemble, CHECK, SWEPT), plain_client(&ensemble));
@@ -215,7 +217,7 @@ fn token_rises_beside_a_pin() {
 }
 
 #[test]
-#[ignore = "second tier: takes seconds of CPU time"]
+#[ignore = "second tier: needs much CPU time"]
 fn constant_sweeps_starve_no_period() {
     const PERIODS: &str = "/app/#redlock:periods";
     let ensemble = ZooKeeperEnsemble::start(1).unwrap();

@@ -74,6 +74,7 @@ fn assert_one_turn_each(candidates: &[(u64, Option<Failure>)]) {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn each_failing_candidate_gets_one_turn() {
     for (first, second) in FAILURES.into_iter().zip(FAILURES.into_iter().rev()) {
         for [a, b, healthy] in [[9, 9, 0], [9, 9, 9], [2, u64::MAX, 1]] {

@@ -8,6 +8,7 @@ use redlock::testing::faulty::Op;
 use crate::world::World;
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn simultaneous_calls_agree_on_one_fleet_at_any_distances() {
     for case in 0..60_u64 {
         let count = [1, 3, 5][(case % 3) as usize];

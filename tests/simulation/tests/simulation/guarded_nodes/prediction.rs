@@ -9,6 +9,7 @@ use crate::world::{World, millis};
 const MOMENT: Duration = Duration::from_millis(400);
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn retry_after_is_kept() {
     for nodes in [1, 2, 3, 4, 5] {
         let quorum = nodes / 2 + 1;

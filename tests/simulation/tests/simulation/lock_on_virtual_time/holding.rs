@@ -168,7 +168,7 @@ fn shutdown_refuses_acquires_and_keeps_held_locks() {
 }
 
 #[test]
-#[ignore = "second tier: takes seconds of CPU time"]
+#[ignore = "second tier: needs much CPU time"]
 fn many_locks_outlast_a_short_outage() {
     let world = World::new(5);
     let client = world.client_with(|builder| builder.ttl(3 * SECOND));

@@ -285,6 +285,7 @@ fn idle_queries_block_nobody() {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn a_crowd_with_retries_skips_attempts_but_not_the_last() {
     let world = World::new(1);
     let (_held, client) = (world.acquire(&world.client(), "a", 10 * SECOND), client(&world, MS, None));

@@ -77,7 +77,7 @@ fn candidates_lead_in_the_order_of_arrival() {
 }
 
 #[test]
-#[ignore = "second tier: takes seconds of CPU time"]
+#[ignore = "second tier: needs much CPU time"]
 fn order_and_cost_hold_behind_a_full_queue() {
     let world = World::new(3);
     let (clients, held) = (clients(&world, 300), world.acquire(&world.client(), "a", 10 * SECOND));
@@ -92,7 +92,7 @@ fn order_and_cost_hold_behind_a_full_queue() {
 }
 
 #[test]
-#[ignore = "second tier: takes seconds of CPU time"]
+#[ignore = "second tier: needs much CPU time"]
 fn a_waiter_behind_a_full_queue_rarely_asks() {
     let world = World::new(3);
     let (clients, _held) = (clients(&world, 65), world.acquire(&world.client(), "a", 10 * SECOND));

@@ -82,6 +82,7 @@ fn a_waiter_goes_on_although_every_notification_is_lost() {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn nodes_without_notifications_are_polled_only_if_needed() {
     let world = World::new(5);
     let holder = world.client();
