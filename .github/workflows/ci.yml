@@ -77,7 +77,7 @@ jobs:
       - run: cargo build --locked --all-features -p redlock-quorum -p redlock-cli
       - run: target/debug/redlock run --nodes "file://$RUNNER_TEMP/locks" job -- true
       - run: target/debug/redlock demo --in-process --plain
-      - run: ./run-tests --quick
+      - run: ./run-tests --quick -- --include-ignored
 
   # The checkout has no symbolic links, as with the defaults of Git for Windows.
   windows:
@@ -93,4 +93,4 @@ jobs:
       - uses: Swatinem/rust-cache@v2
       - run: cargo run --locked -p quick-start
       # Only this step runs the test unix_only_nodes_are_refused of the library.
-      - run: ./run-tests --quick --features metrics,serde,tls
+      - run: ./run-tests --quick --features metrics,serde,tls -- --include-ignored

@@ -4,7 +4,7 @@
 //! their assumptions. Read the modules in the order of this table.
 //!
 //! A *switch* turns one rule off in builds with the feature `testing`. The table of safeguards in `docs/testing.md`
-//! shows the scenario on real servers that then fails. `./run-tests TEST` runs a test. Debug builds also assert the
+//! shows the scenario on real servers that then fails. `./run-tests --all TEST` runs a test. Debug builds also assert the
 //! invariants of leases, rounds and verdicts at each step, so every simulated run checks them.
 //!
 //! # Rules

@@ -41,7 +41,6 @@ fn job_started_on_three_hosts_runs_once() {
 }
 
 #[test]
-#[ignore = "second tier: needs much CPU time"]
 fn minimum_hold_works_locally_but_not_on_zookeeper() {
     let name = format!("test-{}", std::process::id());
     finish(redlock(["run", "--local", "--at-least", "2m", "-w", "60", &name, "true"])).exits(0);

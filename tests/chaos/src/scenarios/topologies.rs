@@ -40,8 +40,7 @@ fn stale_sentinel(protections: Protections) -> Result {
     others.iter().try_for_each(|sentinel| sentinel.pause())?;
 
     let env = real_env()?;
-    let config =
-        RedisConfig::sentinel(name, sentinels.sentinel_addresses())?.connect_timeout(Duration::from_secs(3));
+    let config = RedisConfig::sentinel(name, sentinels.sentinel_addresses())?.connect_timeout(LIMIT);
     let node: Arc<dyn Node> = RedisNode::start(config, Arc::clone(&env), protections)?;
     let patience = env.sleep_until(Instant::now().saturating_add(PATIENCE));
     let early = block_on(async {

@@ -128,6 +128,7 @@ scenarios! {
     even_split;
     majority_down;
     two_addresses;
+    stale_sentinel [sentinel_majority]: native;
     job_runs_twice [at_least];
     reader_after_writer [reader_exclusion]: native;
     short_reader [reader_expiry]: native;
@@ -179,7 +180,6 @@ scenarios! {
     absent_tokens_back [provisional_floor];
     absent_clock [near_clocks]: native;
     handed_over_for_ever [handoff_bound];
-    stale_sentinel [sentinel_majority]: native;
     moved_slot [settle_everywhere]: native;
     etcd_leader_killed: native;
     etcd_leader_stopped: native;
@@ -214,9 +214,10 @@ fn every_scenario_and_safeguard_is_tested() {
 fn seeds_cover_the_safeguards_of_the_second_tier() {
     let lacks_scenario = |name: &&&str| !FIRST_TIER.iter().any(|(_, switches)| switches.contains(name));
     let names = Protections::NAMES.iter().filter(lacks_scenario);
-    let seeds: BTreeSet<_> = names.filter_map(|name| simulation::known_seed(name)).collect();
-    assert!(!seeds.is_empty());
-    for seed in seeds {
+    let (simulated, others): (Vec<&str>, _) = names.partition(|name| simulation::known_seed(name).is_some());
+    // Their tests are in `stores::topology`, `stores::connecting::moves` and `simulation::guarded_nodes::max_ttl`.
+    assert_eq!(others, ["settle_everywhere", "moved_name", "max_ttl_lowered"]);
+    for seed in BTreeSet::from_iter(simulated.into_iter().filter_map(simulation::known_seed)) {
         assert_eq!(simulation::run(seed, Protections::default()).outcome.complaint(), None);
     }
 }

@@ -97,7 +97,6 @@ fn etcd_follows_its_name() {
 }
 
 #[test]
-#[ignore = "second tier: needs much CPU time"]
 fn zookeeper_opens_a_new_session_only_for_another_ensemble() {
     let [old, new] = [(); 2].map(|()| ZooKeeperEnsemble::start(1).unwrap());
     // The client library resolves the name itself. It gets the addresses of the fake resolver only if there
