@@ -85,6 +85,7 @@ fn worker_refuses_a_foreign_server() {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn demo_times_out_without_a_majority() {
     let ran = demo(&["--nodes", "3", "--kill", "2", "--limit", "3"]).exits(1);
     ran.prints("0 of them overlapping").prints("not finished after 3 s");

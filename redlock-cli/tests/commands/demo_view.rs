@@ -35,6 +35,7 @@ fn assert_no_view_is_left(lines: &[String]) {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn view_redraws_in_place_and_leaves_only_events() {
     let shown = demo(100, &[], &[]);
     assert!(sequences(&shown.written, 'A') > 1, "{}", shown.written);
@@ -48,6 +49,7 @@ fn view_redraws_in_place_and_leaves_only_events() {
 }
 
 #[test]
+#[ignore = "second tier: needs much CPU time"]
 fn view_respects_width_and_colour_settings() {
     let shown = demo(24, &[], &[("NO_COLOR", "1")]);
     assert!(sequences(&shown.written, 'A') > 1 && sequences(&shown.written, 'm') == 0, "{}", shown.written);

@@ -44,7 +44,9 @@ states! {
     dead_redis: redis, kill_redis, "unreachable", DOWN, "connection";
     hung_redis: redis, pause_redis, "unreachable", DOWN, "no reply";
     full_redis: redis, |server| set(server, "maxmemory", "1", "0"), "read_only", REFUSES, "maxmemory";
+    #[ignore = "second tier: a variant that needs much CPU time"]
     redis_with_full_disk: redis, break_snapshots, "read_only", REFUSES, "MISCONF";
+    #[ignore = "second tier: a variant that needs much CPU time"]
     redis_without_replicas: redis, |server| set(server, "min-replicas-to-write", "1", "0"), "read_only", REFUSES, "NOREPLICAS";
     #[ignore = "second tier: waits for a quarantine"]
     redis_as_replica: redis, demote, "read_only", REFUSES, "replica";
@@ -55,6 +57,7 @@ states! {
     foreign_redis: redis, estrange_redis, "foreign", FOREIGN, "fleet";
     #[ignore = "second tier: waits for a quarantine"]
     dead_memcached: memcached, kill_memcached, "unreachable", DOWN, "connection";
+    #[ignore = "second tier: a variant that needs much CPU time"]
     hung_memcached: memcached, pause_memcached, "unreachable", DOWN, "no reply";
     full_memcached: memcached, fill, "read_only", REFUSES, "no memory left";
     #[ignore = "second tier: waits for a quarantine"]

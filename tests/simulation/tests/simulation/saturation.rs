@@ -131,12 +131,13 @@ async fn error_within(limit: Duration, locks: Locks, index: usize) -> Option<Acq
     named(&locks, index).wait_at_most(limit).acquire().await.err()
 }
 
-/// Defines a module with one test for each list of arguments. Only the first is in the first tier.
+/// Defines a module with one test for each list of arguments. At most the first is in the first tier.
 macro_rules! cases {
-    ($test:ident: $first:ident $first_arguments:tt $(, $case:ident $arguments:tt)+) => {
+    ($(#[$tier:meta])? $test:ident: $first:ident $first_arguments:tt $(, $case:ident $arguments:tt)+) => {
         mod $test {
             use super::*;
             #[test]
+            $(#[$tier])?
             fn $first() {
                 $test $first_arguments;
             }
@@ -158,7 +159,10 @@ fn dropped_guards_cost_no_lock(layout: Layout, clients: usize) {
     assert!((0..2_000).all(|index| fleet.world.holders(&format!("name-{index}")) == 0));
 }
 
-cases!(death_under_load_costs_no_lock: one_far(ONE_FAR, 1), one_weak(ONE_WEAK, 1), four_clients(ONE_FAR, 4));
+cases!(
+    #[ignore = "second tier: needs much CPU time"]
+    death_under_load_costs_no_lock: one_far(ONE_FAR, 1), one_weak(ONE_WEAK, 1), four_clients(ONE_FAR, 4)
+);
 
 fn death_under_load_costs_no_lock(layout: Layout, clients: usize) {
     let fleet = Fleet::start(layout, clients);
@@ -173,7 +177,10 @@ fn death_under_load_costs_no_lock(layout: Layout, clients: usize) {
     assert!(guards.into_iter().all(|guard| guard.unwrap().is_valid()));
 }
 
-cases!(queries_cost_no_lock: far(FAR, 1), one_weak(ONE_WEAK, 1), four_clients(NEAR, 4));
+cases!(
+    #[ignore = "second tier: needs much CPU time"]
+    queries_cost_no_lock: far(FAR, 1), one_weak(ONE_WEAK, 1), four_clients(NEAR, 4)
+);
 
 fn queries_cost_no_lock(layout: Layout, clients: usize) {
     let fleet = Fleet::start(layout, clients);
@@ -187,7 +194,10 @@ fn queries_cost_no_lock(layout: Layout, clients: usize) {
     assert_eq!(unknown, 0);
 }
 
-cases!(tenfold_load_keeps_the_throughput: pairs_of_four_clients(NEAR, 4, 2), near(NEAR, 1, 1), pairs(FAR, 1, 2));
+cases!(
+    #[ignore = "second tier: needs much CPU time"]
+    tenfold_load_keeps_the_throughput: pairs_of_four_clients(NEAR, 4, 2), near(NEAR, 1, 1), pairs(FAR, 1, 2)
+);
 
 /// Each call wants `names` free locks. It gets them, or fails in time as overloaded.
 fn tenfold_load_keeps_the_throughput(layout: Layout, clients: usize, names: usize) {
@@ -279,7 +289,10 @@ fn many_queries_take_few_round_trips() {
     assert!(fleet.world.since(began) < 4 * 80 * MS, "{:?}", fleet.world.since(began));
 }
 
-cases!(slower_route_costs_no_calls: near_target(55, WAIT), short_limit(100, 150 * MS), third_of_timeout(160, WAIT));
+cases!(
+    #[ignore = "second tier: needs much CPU time"]
+    slower_route_costs_no_calls: near_target(55, WAIT), short_limit(100, 150 * MS), third_of_timeout(160, WAIT)
+);
 
 fn slower_route_costs_no_calls(round_trip: u32, limit: Duration) {
     let fleet = Fleet::start([(2, FAST); 3], 1);
