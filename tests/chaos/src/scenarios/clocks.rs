@@ -66,7 +66,22 @@ fn fast_nodes(scene: &Scene) -> Result {
 /// The length of the server's pause. A TTL that starts at its stale clock would end this much too early.
 const STANDS_STILL: Duration = Duration::from_millis(2_200);
 
+/// A resumed memcached updates its clock in one thread, and runs requests in another. On a busy machine, the request
+/// comes first only half of the time. So this many servers are paused side by side, each with its own clients.
+const PAUSED_SERVERS: usize = 12;
+
 fn memcached_stopped(scene: &Scene) -> Result {
+    const ONE: Scenario = scenario("memcached-stopped", acquire_during_pause).on("memcached").nodes(1);
+    let others = [(); PAUSED_SERVERS - 1].map(|()| {
+        let (program, protections) = (scene.program().to_owned(), scene.protections());
+        thread::spawn(move || Ok(ONE.play("process", &program, protections)?.finding))
+    });
+    let own = acquire_during_pause(scene);
+    let others = others.map(|other| joined(other)?);
+    others.into_iter().try_fold(own?, |worst, other| if worst.is_good() { other } else { Ok(worst) })
+}
+
+fn acquire_during_pause(scene: &Scene) -> Result {
     let (locks, other) = (scene.locks(0)?, scene.locks(1)?);
     scene.act(0, Action::Pause)?;
     let paused = Instant::now();
