@@ -10,12 +10,13 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use futures::FutureExt;
 use futures::executor::block_on;
-use futures::future::join;
+use redlock::Protections;
 use redlock::backend::redis::RedisNode;
 use redlock::node::{
     AcquireRequest, Blocker, Fence, Incarnation, LockMode, Mark, MarkRequest, Node, NodeSetConfig,
     QueuePlace, ReaderEntry, ReleaseRequest, Ticket,
 };
+use redlock::testing::real_env;
 use redlock_testkit::asking::{
     RETENTION, acquire, acquisition, extend, extension, is_granted, look, millis, name, owner, raise,
 };
@@ -196,7 +197,8 @@ fn fill_shared_lock(imitation: &Imitation, node: &Arc<RedisNode>) {
 /// Releases a lock that was waited for: alone, and in a batch.
 fn release_and_leave(imitation: &Imitation) {
     for backlog in [0, 140] {
-        let node = connect(imitation.config().restart_guard(false));
+        let (config, env) = (imitation.config().restart_guard(false), real_env().unwrap());
+        let node = RedisNode::start(config, Arc::clone(&env), Protections::default()).unwrap();
         let builder = patient().node(node.clone()).restart_guard(false);
         let locks = block_on(builder.ttl(millis(60_000)).node_timeout(millis(20_000)).build()).unwrap();
         let lock = format!("turn-{backlog}");
@@ -207,16 +209,20 @@ fn release_and_leave(imitation: &Imitation) {
             imitation.server().command(&["DEL", &format!("redlock:{lock}")]).unwrap();
             waiter.join().unwrap().unwrap()
         });
-        imitation.server().pause().unwrap();
-        for number in 0..backlog {
-            // The later owners are never released, so that requests are refused too.
-            let mut fenced = request("busy", 1 + number / 40, LockMode::Exclusive);
-            fenced.fence = Some(Fence::new(now(), 1, RETENTION));
-            Arc::clone(&node).acquire(fenced).now_or_never();
-            Arc::clone(&node).extend(extension("busy", 1, 60_000)).now_or_never();
-            Arc::clone(&node).release(ReleaseRequest::new(name("busy"), owner(1), None)).now_or_never();
+        // This runs on the I/O thread, which cannot flush the batch before the release has joined it.
+        let (task, released) = async move {
+            for number in 0..backlog {
+                // The later owners are never released, so that requests are refused too.
+                let mut fenced = request("busy", 1 + number / 40, LockMode::Exclusive);
+                fenced.fence = Some(Fence::new(now(), 1, RETENTION));
+                Arc::clone(&node).acquire(fenced).now_or_never();
+                Arc::clone(&node).extend(extension("busy", 1, 60_000)).now_or_never();
+                Arc::clone(&node).release(ReleaseRequest::new(name("busy"), owner(1), None)).now_or_never();
+            }
+            guard.release().await
         }
-        let (released, ()) = block_on(join(guard.release(), async { imitation.server().resume().unwrap() }));
-        released.unwrap();
+        .remote_handle();
+        env.spawn(Box::pin(task));
+        block_on(released).unwrap();
     }
 }
