@@ -40,6 +40,11 @@ pub(super) fn is_up(history: &History, indexed: &IndexedHistory<'_>, client: usi
             Target::Client(_) => outages.all(until_recovered(fault.at, end)),
             Target::Node(node) | Target::Way { node, .. } => {
                 outages.node(node, until_recovered(fault.at, end));
+                if kind == Some(FaultKind::Slew) {
+                    // A client that has seen the clock move may start the quarantine only after its pause.
+                    resumptions(indexed, (fault.at, end))
+                        .for_each(|at| outages.node(node, until_recovered(at, at)));
+                }
                 if !history.run.restarts_forget {
                     outages.all(until_recovered(fault.at, fault.at));
                     outages.all(until_recovered(end, end));
@@ -51,6 +56,13 @@ pub(super) fn is_up(history: &History, indexed: &IndexedHistory<'_>, client: usi
     starts.for_each(|at| outages.all(until_recovered(at, at)));
     indexed.starved.get(&client).into_iter().flatten().for_each(|&span| outages.all(span));
     outages.majority()
+}
+
+/// The ends of the clients' pauses that began within this span.
+fn resumptions(indexed: &IndexedHistory<'_>, (from, to): Span) -> impl Iterator<Item = u64> {
+    let pauses =
+        indexed.faults.iter().filter(|fault| matches!(fault.kind.parse(), Ok(FaultKind::ClientPause)));
+    pauses.filter(move |pause| (from..=to).contains(&pause.at)).filter_map(|pause| pause.healed_at)
 }
 
 fn is_start(event: &Event, of: usize) -> bool {

@@ -107,6 +107,17 @@ fn only_faults_affecting_the_client_excuse_a_wait() {
 }
 
 #[test]
+fn client_paused_during_a_slew_may_quarantine_the_node_later() {
+    for (paused_at, recovered_at) in [(90, 1_000), (150, 1_400 + RECOVERY), (210, 1_000)] {
+        must_get_it_by(recovered_at + PROMPT, |forge| {
+            kill(forge, 2, 80, None);
+            forge.fault(100, FaultKind::Slew, Target::Node(0), Some(200));
+            forge.fault(paused_at, FaultKind::ClientPause, Target::Client(1), Some(1_400));
+        });
+    }
+}
+
+#[test]
 fn clients_must_acquire_and_exit_after_the_faults() {
     let faults_repaired = |second: &dyn Fn(&mut Forge)| {
         let mut forge = Forge::new(2);
