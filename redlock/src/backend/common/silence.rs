@@ -1,14 +1,14 @@
 //! Notices that a connection is dead, because its server stays silent.
 //!
 //! A slow server is silent for a while too. So a connection with a long TTL may stay silent for longer, unless a new
-//! connection gets a reply first.
+//! connection gets a reply first. New connections are tried again and again, so the long TTL delays no other lock.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use futures::FutureExt as _;
-use futures::future::Fuse;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 
 use super::access::Access;
 use super::failure::Failure;
@@ -24,6 +24,8 @@ const MAX_SILENCE: Duration = Duration::from_secs(10);
 /// The limit is this part of the TTL. That covers the wait of a repeated renewal, and leaves time to connect again.
 const PART_OF_TTL: u32 = 8;
 const CHECK_EVERY: Duration = Duration::from_millis(250);
+/// While a new connection hangs, the next one is tried after this time.
+const NEW_CONNECTION_INTERVAL: Duration = Duration::from_secs(1);
 /// An idle connection is tested after this many checks.
 const IDLE_CHECKS: u32 = 20;
 
@@ -79,31 +81,66 @@ pub(crate) async fn until_silent<
         idle = 0;
         // Replies may have arrived but be unread. A ping shows whether the server still replies.
         let mut ping = std::pin::pin!(ping());
-        let (mut silent, mut seen) = (Duration::ZERO, replies());
-        let (mut other, mut is_overtaken): (Option<Fuse<_>>, _) = (None, false);
+        let mut silence = Silence::after(replies());
         loop {
-            let pings = async {
-                loop {
-                    tokio::select! {
-                        biased;
-                        result = &mut ping => return result,
-                        Some(has_reply) = async { Some(other.as_mut()?.await) } => is_overtaken = has_reply,
-                    }
-                }
-            };
-            match within(env, CHECK_EVERY, pings).await {
+            match within(env, CHECK_EVERY, silence.poll_beside(&mut ping)).await {
                 Some(Ok(())) => break,
                 Some(Err(failure)) => return failure,
                 // Checks are counted and not time: after a pause of this process the replies may be here, unread.
-                None if replies() == seen => silent += CHECK_EVERY,
-                None => (silent, seen, other, is_overtaken) = (Duration::ZERO, replies(), None, false),
+                None if replies() == silence.replies => silence.length += CHECK_EVERY,
+                None => silence = Silence::after(replies()),
             }
-            if silent >= limit {
-                if is_overtaken || silent >= ttls.tolerated_silence(env.now()) {
-                    let detail = format!("no reply to any request within {silent:?}");
-                    return Failure::new(NodeErrorKind::Unreachable, detail);
-                }
-                other.get_or_insert_with(|| Box::pin(ping_anew()).fuse());
+            if silence.length < limit {
+                continue;
+            }
+
+            if silence.is_overtaken || silence.length >= ttls.tolerated_silence(env.now()) {
+                let detail = format!("no reply to any request within {:?}", silence.length);
+                return Failure::new(NodeErrorKind::Unreachable, detail);
+            }
+            silence.connect_if_due(&ping_anew);
+        }
+    }
+}
+
+/// A time without replies, and the new connections that are tried in it.
+struct Silence<N> {
+    /// The number of replies before it.
+    replies: u64,
+    length: Duration,
+    attempts: FuturesUnordered<N>,
+    /// The length at the start of the latest attempt.
+    attempted_after: Duration,
+    /// A new connection has got a reply, so the server is not merely slow.
+    is_overtaken: bool,
+}
+
+impl<N: Future<Output = bool>> Silence<N> {
+    fn after(replies: u64) -> Self {
+        Self {
+            replies,
+            length: Duration::ZERO,
+            attempts: FuturesUnordered::new(),
+            attempted_after: Duration::ZERO,
+            is_overtaken: false,
+        }
+    }
+
+    /// An attempt during an outage may hang for ever. It still goes on, because its server may only be distant.
+    fn connect_if_due(&mut self, ping_anew: impl Fn() -> N) {
+        if self.attempts.is_empty() || self.length >= self.attempted_after + NEW_CONNECTION_INTERVAL {
+            self.attempts.push(ping_anew());
+            self.attempted_after = self.length;
+        }
+    }
+
+    /// Runs the attempts until `ping` completes.
+    async fn poll_beside<T>(&mut self, mut ping: impl Future<Output = T> + Unpin) -> T {
+        loop {
+            tokio::select! {
+                biased;
+                result = &mut ping => return result,
+                Some(has_reply) = self.attempts.next() => self.is_overtaken |= has_reply,
             }
         }
     }
@@ -111,6 +148,8 @@ pub(crate) async fn until_silent<
 
 #[cfg(test)]
 mod tests {
+    use futures::FutureExt as _;
+
     use super::*;
     use crate::backend::common::task::sleep;
     use crate::testing::virtual_env::VirtualEnv;
@@ -137,6 +176,37 @@ mod tests {
         ] {
             let closed = closed_after(&Ttls::default(), &VirtualEnv::new(1), seconds, anew);
             assert!((limit..=limit + 0.25).contains(&closed), "{seconds:?}: {closed}");
+        }
+    }
+
+    #[test]
+    fn new_connections_are_tried_until_an_outage_ends() {
+        const OUTAGE: Duration = Duration::from_millis(3_400);
+        for (do_attempts_hang, max_delay) in [(false, 2 * CHECK_EVERY), (true, 5 * CHECK_EVERY)] {
+            let sim = VirtualEnv::new(1);
+            let env = sim.env();
+            let access = Access { node_timeout: Some(CHECK_EVERY), ..Access::default() };
+            let ttls = Ttls::default();
+            ttls.note(Ttl::new(Duration::from_secs(120)).unwrap());
+
+            let back_at = env.now().saturating_add(OUTAGE);
+            let ping_anew = || async {
+                let is_back = env.now() >= back_at;
+                if do_attempts_hang && !is_back {
+                    return std::future::pending().await;
+                }
+                is_back
+            };
+            sim.block_on(until_silent(
+                &*env,
+                &access,
+                &ttls,
+                || true,
+                || 0,
+                (std::future::pending, ping_anew),
+            ));
+
+            assert!((back_at..=back_at.saturating_add(max_delay)).contains(&env.now()), "{do_attempts_hang}");
         }
     }
 
