@@ -15,6 +15,7 @@ mod error;
 mod examination;
 pub(crate) mod fence;
 mod finding;
+mod notice;
 mod page;
 mod period;
 mod queue;
@@ -42,12 +43,13 @@ pub use abilities::{Abilities, Durability, LateRequests};
 pub use clock::ClockReading;
 pub use description::Description;
 pub use error::{Effect, NodeError, NodeErrorKind};
-#[cfg(feature = "redis")]
-pub(crate) use examination::AofDefect;
 pub use examination::Examination;
+#[cfg(feature = "redis")]
+pub(crate) use examination::{AofDefect, Diagnosis};
 pub(crate) use examination::{AofSetup, SettingsAccess, is_this_machine};
 pub use fence::{Fence, Raise};
 pub use finding::{Finding, FindingKind, Persistence, Severity};
+pub(crate) use notice::ReplyNotice;
 pub use page::NamePage;
 pub use period::{PeriodRequest, PeriodWrite};
 pub use queue::{Blocker, QueuePlace, Ticket};

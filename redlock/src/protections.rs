@@ -219,4 +219,6 @@ protections! {
     process_check,
     /// A reply of Redis counts only for the call whose id it returns, not for the one whose turn it is.
     reply_id,
+    /// Behind Sentinel, a grant counts only if no replica was promoted, and a renewal waits for the replicas.
+    planned_failover,
 }

@@ -154,13 +154,14 @@ impl RedisNode {
             config,
             dialer,
             queries: ask::Queries::default(),
-            replicas: sentinel::Replicas::default(),
+            failover: sentinel::FailoverState::default(),
             protections,
             env,
             clock: Mutex::new(NodeClock::default()),
             judged: Mutex::new(Instant::from_nanos(0)),
             patience: 1.into(),
             ttls: Ttls::default(),
+            silence: tokio::sync::Notify::new(),
             is_new: true.into(),
             has_failed: false.into(),
             state: Connectivity::new(),
@@ -202,7 +203,8 @@ impl Node for RedisNode {
     }
 
     fn abilities(&self) -> Abilities {
-        Abilities { notification: true, descriptions: true, ..Abilities::default() }
+        let awaits_replicas = self.core.config.topology.has_sentinels();
+        Abilities { notification: true, descriptions: true, awaits_replicas, ..Abilities::default() }
     }
 
     fn probe(self: Arc<Self>) -> NodeFuture<Identity> {

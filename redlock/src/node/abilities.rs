@@ -36,6 +36,8 @@ pub struct Abilities {
     /// Has no effect.
     #[deprecated = "it has no effect"]
     pub wakes_when_answered: bool,
+    /// Whether an extension waits for replicas after the server's reply, and so uses its `ReplyNotice`.
+    pub(crate) awaits_replicas: bool,
 }
 
 /// The effect of a restart of the store on its locks.
@@ -80,6 +82,7 @@ impl Default for Abilities {
             descriptions: false,
             outlives_holder: true,
             wakes_when_answered: false,
+            awaits_replicas: false,
         }
     }
 }

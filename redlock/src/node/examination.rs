@@ -1,10 +1,15 @@
 //! A node's report of its configuration.
 
+use std::fmt;
 use std::net::IpAddr;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
+
 use super::{ClockReading, FindingKind, NodeError};
-use crate::id::Incarnation;
+use crate::id::{Incarnation, Ttl};
 
 /// A node's report of its configuration. Contains findings about this node alone, and values that are
 /// compared with those of other nodes.
@@ -30,6 +35,33 @@ pub struct Examination {
     pub(crate) expiring: Vec<FindingKind>,
     /// The examined processes, as their grants name them. Empty if the store names none.
     pub(crate) processes: Vec<Incarnation>,
+    pub(crate) diagnosis: Option<Diagnosis>,
+}
+
+/// Further checks that wait for other servers. They run only for operators, so they delay no client's start.
+#[derive(Clone)]
+pub(crate) struct Diagnosis(Arc<AssertUnwindSafe<Box<Diagnose>>>);
+
+type Diagnose = dyn Fn(Ttl) -> BoxFuture<'static, Vec<FindingKind>> + Send + Sync;
+
+impl Diagnosis {
+    #[cfg(feature = "redis")]
+    pub(crate) fn new(
+        diagnose: impl Fn(Ttl) -> BoxFuture<'static, Vec<FindingKind>> + Send + Sync + 'static,
+    ) -> Self {
+        Self(Arc::new(AssertUnwindSafe(Box::new(diagnose))))
+    }
+
+    /// Returns the findings for locks with this TTL.
+    pub(crate) fn run(&self, ttl: Ttl) -> BoxFuture<'static, Vec<FindingKind>> {
+        (self.0.0)(ttl)
+    }
+}
+
+impl fmt::Debug for Diagnosis {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Diagnosis").finish_non_exhaustive()
+    }
 }
 
 /// The differences between a Redis and one that `trustAof` can trust.

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Description, Fence, LockMode, QueuePlace, Raise, Released, Reply, ReplyTo, Ticket};
+use super::{Description, Fence, LockMode, QueuePlace, Raise, Released, Reply, ReplyNotice, ReplyTo, Ticket};
 use crate::id::{Instant, LockName, OwnerToken, Ttl};
 
 /// Asks a node to grant a name.
@@ -50,6 +50,8 @@ pub struct ExtendRequest {
     /// Replaces the description from the acquisition. `None` to keep that one. If the name is restored, this
     /// description is stored with it. See [`AcquireRequest::description`].
     pub description: Option<Description>,
+    #[cfg_attr(not(feature = "redis"), allow(dead_code, reason = "only Redis waits for replicas"))]
+    pub(crate) notice: Option<ReplyNotice>,
 }
 
 /// Asks a node to raise the fencing counter of a name.
@@ -163,6 +165,7 @@ impl ExtendRequest {
             fence: None,
             restore: false,
             description: None,
+            notice: None,
         }
     }
 }

@@ -45,6 +45,9 @@
 //! | A holder relies on a learnt `maxExpiration` for 30 s at most | `MaxTtlSource::reliable_part` | | `learnt_max_ttl_is_relied_on_up_to_the_default` |
 //! | **aof** | | | |
 //! | With `trustAof`, a restart skips the quarantine only after a complete replay of a recently signed AOF | `aof::judge_aof` | `aof_replay` | `scenarios::idle_clone` |
+//! | **failover** | | | |
+//! | Behind Sentinel, a grant counts only if no replica that has left was promoted | `ReplicaSet::decide`, `Suspect::decide`, `SentinelEvidence::of` | `planned_failover` | `scenarios::promoted_replica` |
+//! | A renewal waits until each replica has acknowledged it | `Follower::decide` | `planned_failover` | `only_a_renewal_waits_for_every_replica` |
 //! | **clocks** | | | |
 //! | A node whose clock has moved loses its vote | `Clocks::trust`, `RestartGuard::after_clock_move` | `clock_guard` | `scenarios::clock_jump` |
 //! | If a quorum of clocks moves together, ours is wrong | `RestartGuard::after_own_clock_move` | `own_clock` | `scenarios::clocks_jump_together` |
@@ -123,11 +126,12 @@
 //! | `backend/redis/scripts/period.lua`, `backend/redis/period.rs` | Only a greater version replaces a record | `period_order` |
 //! | `backend/common/dial/moves.rs` | A client leaves a server whose name has moved | `moved_name` |
 //! | `backend/redis/sentinel.rs`, `backend/redis/cluster.rs`, `backend/redis/cluster/map.rs` | Only with Sentinel or Cluster: requests reach the right master | `sentinel_majority`, `settle_everywhere` |
-//! | `backend/redis/sentinel` | Only with Sentinel: a grant counts only if no replica was promoted, and a renewal waits for the replicas. The tests `topology::switchover` show it | |
+//! | `backend/redis/sentinel` | Only with Sentinel: each grant is decided by a listing that follows it on the same connection. The tests `topology::switchover` and `topology::replicas` show it | |
 
 pub(crate) mod admit;
 pub(crate) mod aof;
 pub(crate) mod clocks;
+pub(crate) mod failover;
 pub(crate) mod fleet;
 pub(crate) mod lease;
 pub(crate) mod membership;

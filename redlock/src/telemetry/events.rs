@@ -54,6 +54,11 @@ pub(crate) fn sharded_unguarded(node: &str) {
 }
 
 #[cfg(feature = "redis")]
+pub(crate) fn failover_unprotected(node: &str, reason: &str, advice: &str) {
+    warn!(target: NODE, node, reason, advice, "a planned failover can give a lock a second holder");
+}
+
+#[cfg(feature = "redis")]
 pub(crate) fn cluster_unguarded(node: &str) {
     warn!(target: NODE, node, "node is a Cluster, which the restart guard does not cover");
 }

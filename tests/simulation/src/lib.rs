@@ -16,4 +16,5 @@ pub const ON_REAL_SERVERS: &[&str] = &[
     "reader_clock_shift",
     "prompt_restore",
     "reply_id",
+    "planned_failover",
 ];

@@ -8,7 +8,7 @@ use futures::StreamExt as _;
 use super::{BuildError, LocksBuilder, Source, WaitFor, refuse_duplicates};
 use crate::api::inspector::Inspector;
 use crate::engine::fleet::voting::health::NodeHealth;
-use crate::engine::fleet::voting::preflight::{self, Criteria, Report};
+use crate::engine::fleet::voting::preflight::{self, Criteria, Depth, Report};
 use crate::engine::fleet::{Driver, start};
 use crate::engine::period;
 use crate::engine::query::look::{self, FleetView, NodeState};
@@ -105,7 +105,7 @@ impl LocksBuilder {
         let criteria = Criteria::new(quorum, &settings);
         let identities = preflight::probe(&env, nodes, criteria).await;
         let health = self.guard(quorum, &settings, &env, nodes, &identities);
-        let mut report = preflight::run_for_client(&env, nodes, identities, criteria).await;
+        let mut report = preflight::run_for_client(&env, nodes, identities, criteria, Depth::Diagnosis).await;
         self.add_look_alike_warnings(&mut report);
         self.add_plain_text_warnings(&mut report);
         if let Some(health) = health {
@@ -157,8 +157,14 @@ impl LocksBuilder {
             period::look_at_each(&driver, jobs, &reached, timeout).await
         };
         let criteria = Criteria::new(quorum, &settings);
-        let report =
-            preflight::run_for_client(&driver.env, driver.nodes(), identities.clone(), criteria).await;
+        let report = preflight::run_for_client(
+            &driver.env,
+            driver.nodes(),
+            identities.clone(),
+            criteria,
+            Depth::Readiness,
+        )
+        .await;
         let report = match &driver.health {
             Some(health) => report.hindered_by(health.assess(&*driver.env, driver.nodes()).await),
             None => report,

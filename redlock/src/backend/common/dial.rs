@@ -131,13 +131,6 @@ impl Dialer {
         self.open_at(server, self.resolve(server).await?).await
     }
 
-    /// Whether a new connection gets any reply to this request, which needs no login.
-    #[cfg(any(feature = "redis", feature = "memcached"))]
-    pub(crate) async fn gets_reply(&self, server: &Endpoint, request: &[u8]) -> bool {
-        let Ok((stream, _)) = self.open(server).await else { return false };
-        greet(stream, request).await.is_ok()
-    }
-
     /// As [`open`](Self::open), for a name that is resolved already.
     pub(crate) fn open_at<'a>(
         &'a self,
@@ -209,7 +202,7 @@ impl Dialer {
 }
 
 /// Succeeds if the server replies. A port with TLS that gets plain text closes the connection, or sends an alert.
-async fn greet(stream: Stream, greeting: &[u8]) -> Result<(), Failure> {
+pub(crate) async fn greet(stream: Stream, greeting: &[u8]) -> Result<(), Failure> {
     const TLS_ALERT: u8 = 0x15;
     let mut stream = stream.boxed();
     match stream.write_all(greeting).await.and(stream.flush().await).and(stream.read_u8().await) {

@@ -2,7 +2,6 @@
 
 use super::RedisConfig;
 use super::keys;
-use super::topology::Topology;
 use crate::backend::common::failure::Failure;
 
 /// The commands that every node needs.
@@ -45,7 +44,7 @@ pub(super) fn rule(config: &RedisConfig) -> String {
     words.extend(COMMANDS.map(str::to_owned));
     words.extend((config.restart_guard && config.trust_aof).then(|| TRUST_AOF.to_owned()));
     words.extend((config.database() != 0).then(|| DATABASE.to_owned()));
-    words.extend(matches!(config.topology, Topology::Sentinel { .. }).then(|| SENTINEL.to_owned()));
+    words.extend(config.topology.has_sentinels().then(|| SENTINEL.to_owned()));
     words.join(" ")
 }
 

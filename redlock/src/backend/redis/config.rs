@@ -88,8 +88,9 @@ impl RedisConfig {
     /// connects to the master that most of them name, and uses it only if it says itself that it is a master.
     ///
     /// A grant counts only if no replica of the master has been promoted, which costs one more round trip. A renewal
-    /// also waits for the replicas. So in a planned failover the holder follows the new master, or loses the lock
-    /// before its key ends there.
+    /// also waits for the replicas, which takes a second connection. So in a planned failover the holder follows the
+    /// new master, or loses the lock before its key ends there. A replica that needs more than a sixth of the TTL, or
+    /// more than 1 s, is skipped with a warning.
     ///
     /// # What it does not guarantee
     /// Replication is asynchronous, so **a failover can lose a lock that was granted**. With the [restart

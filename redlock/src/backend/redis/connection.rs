@@ -128,17 +128,23 @@ pub(super) fn open<'a>(
     dialer: &'a Dialer,
 ) -> BoxFuture<'a, Result<(Arc<Connection>, Reader), Failure>> {
     Box::pin(async move {
-        #[cfg(windows)]
-        if config.socket.is_some() {
-            return Err(Failure::unix_only("a Unix socket"));
-        }
-        #[cfg(unix)]
-        if let Some(path) = &config.socket {
-            return Ok(Connection::new(dialer, dialer.open_unix(path).await?, Peer::Unix(path.clone())));
-        }
-        let (stream, address) = dialer.open(&config.endpoint()).await?;
-        Ok(Connection::new(dialer, stream, Peer::Tcp(address)))
+        let (stream, peer) = open_stream(config, dialer).await?;
+        Ok(Connection::new(dialer, stream, peer))
     })
+}
+
+pub(super) async fn open_stream(config: &RedisConfig, dialer: &Dialer) -> Result<(Stream, Peer), Failure> {
+    #[cfg(windows)]
+    if config.socket.is_some() {
+        return Err(Failure::unix_only("a Unix socket"));
+    }
+    #[cfg(unix)]
+    if let Some(path) = &config.socket {
+        return Ok((dialer.open_unix(path).await?, Peer::Unix(path.clone())));
+    }
+
+    let (stream, address) = dialer.open(&config.endpoint()).await?;
+    Ok((stream, Peer::Tcp(address)))
 }
 
 impl Connection {

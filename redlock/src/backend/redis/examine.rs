@@ -21,7 +21,7 @@ use super::identity::Server;
 use super::link::{Core, Session, read_clock};
 use super::loading::hash_of;
 use super::marker::Marker;
-use super::reply;
+use super::{reply, sentinel};
 use crate::backend::common::failure::Failure;
 use crate::compact::join_all;
 use crate::env::lock;
@@ -121,7 +121,7 @@ async fn complete_preview(core: &Core, session: &Session) -> Result<(Vec<ClockRe
     Ok((vec![first, second, third?], readings?))
 }
 
-pub(super) async fn examine(core: &Core, session: &Session) -> Result<Examination, Failure> {
+pub(super) async fn examine(core: &Arc<Core>, session: &Session) -> Result<Examination, Failure> {
     let (clocks, readings) = complete_preview(core, session).await?;
     let client = Client {
         user: core.config.access.login.username.as_deref().unwrap_or("default"),
@@ -145,7 +145,17 @@ pub(super) async fn examine(core: &Core, session: &Session) -> Result<Examinatio
     examination.eviction_policy = judge::eviction_policy(&readings.info).map(str::to_owned);
     examination.clock = clocks.iter().copied().min_by_key(ClockReading::error);
     examination.round_trips = clocks.iter().map(|clock| clock.error().saturating_mul(2)).collect();
+    if core.config.topology.has_sentinels() {
+        examination.diagnosis = Some(sentinel::diagnosis(core));
+    }
     Ok(examination)
+}
+
+/// Whether the ACL certainly forbids this command. The test leaves no entry in the `ACL LOG`.
+pub(super) async fn is_denied(core: &Core, session: &Session, command: Vec<Value>) -> bool {
+    let key = rights::main_key(&core.config);
+    let checked = check::check(&session.connection, &session.server, key, vec![command]).await;
+    checked.is_ok_and(|checked| checked.may() == Some(&[check::May::No]))
 }
 
 /// The cause for which `trustAof` distrusts a restarted server. The new marker of a quarantine replaces the evidence.

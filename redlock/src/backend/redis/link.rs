@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, Either, join, pending, select};
+use tokio::sync::Notify;
 
 use super::ask::Queries;
 use super::config::RedisConfig;
@@ -19,7 +20,7 @@ use super::opened::Opened;
 use super::scripts::Hashes;
 use super::topology::Topology;
 use super::{acl, aof, loading, login, reply, sentinel};
-use crate::backend::common::dial::Dialer;
+use crate::backend::common::dial::{Dialer, greet};
 use crate::backend::common::failure::Failure;
 use crate::backend::common::reconnect::{
     ConnectionState, Connectivity, ControlRequest, confirm_unmatched, keep_connected,
@@ -38,7 +39,7 @@ pub(super) struct Core {
     pub(super) config: RedisConfig,
     pub(super) dialer: Arc<Dialer>,
     pub(super) queries: Queries,
-    pub(super) replicas: sentinel::Replicas,
+    pub(super) failover: sentinel::FailoverState,
     pub(super) protections: Protections,
     pub(super) env: Arc<dyn Env>,
     pub(super) clock: Mutex<NodeClock>,
@@ -47,6 +48,8 @@ pub(super) struct Core {
     /// The next set-up waits for its scripts for this many connect timeouts.
     pub(super) patience: AtomicU32,
     pub(super) ttls: Ttls,
+    /// The server is silent, and only a long TTL keeps its connection open. A failover may have replaced it.
+    pub(super) silence: Notify,
     /// No set-up has succeeded yet.
     pub(super) is_new: AtomicBool,
     /// The latest attempt to connect has failed.
@@ -221,6 +224,14 @@ pub(super) fn judge(connection: &Arc<Connection>) -> BoxFuture<'_, Result<Server
     })
 }
 
+/// Whether a new connection to the server of `config` gets a reply.
+async fn replies_anew(dialer: &Dialer, config: &RedisConfig) -> bool {
+    const PING: &[u8] = b"*1\r\n$4\r\nPING\r\n";
+
+    let Ok((stream, _)) = connection::open_stream(config, dialer).await else { return false };
+    greet(stream, PING).await.is_ok()
+}
+
 /// Lets the connection to the server of `config` be used until it ends; returns why it did.
 async fn watch_over(
     core: &Core,
@@ -233,8 +244,9 @@ async fn watch_over(
         let _ = read_clock(core, connection).await;
         Ok(())
     };
-    let ping_anew = || async {
-        config.socket.is_none() && core.dialer.gets_reply(&config.endpoint(), b"*1\r\n$4\r\nPING\r\n").await
+    let ping_anew = || {
+        core.silence.notify_one();
+        replies_anew(&core.dialer, config)
     };
     let (has_waiting, replies) = (|| connection.is_waited_for(), || connection.replies());
     let auth = |arguments| connection.command("AUTH", arguments);
@@ -243,7 +255,7 @@ async fn watch_over(
             biased;
             why = connection.ended() => why,
             why = until_silent(&*core.env, &core.config.access, &core.ttls, has_waiting, replies, (ping, ping_anew)) => why,
-            why = sentinel::moved(core, config) => why,
+            why = sentinel::watch(core, config) => why,
             why = until_moved(core, config, connection) => why,
             never = aof::keep_signed(core) => match never {},
             never = login::stay_logged_in(&core.dialer, config, valid_for, auth) => match never {},

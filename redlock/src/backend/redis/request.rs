@@ -14,6 +14,7 @@ use super::operation::{Count, Least, Operation, Queued, Terms};
 use super::readers::Action;
 use super::reply::Returned;
 use super::scripts::{Guard, Script};
+use super::sentinel::VoteContext;
 use super::{RedisNode, keys};
 use crate::id::{FencingToken, Instant, LockName, OwnerToken, Ttl, millis_up};
 use crate::node::{
@@ -41,19 +42,31 @@ impl RedisNode {
     pub(super) fn submit_attempt(self: &Arc<Self>, request: NodeRequest, attempt: Attempt) {
         match request {
             NodeRequest::Acquire(request, callback) => {
-                self.send_vote(&request.name, self.encode_acquire(&request), attempt, None, callback);
+                let context = VoteContext { ttl: request.ttl, is_renewal: false, notice: None };
+                self.send_vote(
+                    &request.name,
+                    self.encode_acquire(&request),
+                    context,
+                    attempt,
+                    None,
+                    callback,
+                );
             }
             NodeRequest::Extend(request, callback) => {
                 let (name, encoded) = (request.name.clone(), self.encode_extend(&request));
+                let context =
+                    VoteContext { ttl: request.ttl, is_renewal: true, notice: request.notice.clone() };
                 let repeat =
                     (!request.restore).then(|| Box::new(|to| NodeRequest::Extend(request, to)) as Repeat);
-                self.send_vote(&name, encoded, attempt, repeat, callback);
+                self.send_vote(&name, encoded, context, attempt, repeat, callback);
             }
             NodeRequest::Raise(request, callback) => {
                 let (name, encoded) = (request.name.clone(), self.encode_raise(&request));
+                let context = VoteContext { ttl: request.ttl, is_renewal: false, notice: None };
                 self.send_vote(
                     &name,
                     encoded,
+                    context,
                     attempt,
                     Some(Box::new(|to| NodeRequest::Raise(request, to))),
                     callback,
@@ -85,6 +98,7 @@ impl RedisNode {
         self: &Arc<Self>,
         name: &LockName,
         encoded: Result<(Arc<Session>, Operation), NodeError>,
+        context: VoteContext,
         attempt: Attempt,
         repeat: Option<Repeat>,
         callback: ReplyTo<Reply>,
@@ -93,12 +107,8 @@ impl RedisNode {
             Ok(encoded) => encoded,
             Err(error) => return callback(Err(error)),
         };
-        let is_renewal = matches!(
-            operation,
-            Operation::Extend { .. } | Operation::Shared { action: Action::Extend | Action::Restore, .. }
-        );
         let proposed = operation.counter();
-        self.send_confirmed(&session, is_renewal, attempt.give_up_at, callback, |reply_to| {
+        self.send_confirmed(&session, context, attempt.give_up_at, callback, |reply_to| {
             let vote = |origin| Callback::Vote { origin, proposed, repeat, reply_to };
             self.send_script(&session, name, operation, attempt, vote);
         });

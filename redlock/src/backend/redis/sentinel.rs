@@ -1,10 +1,18 @@
 //! Which server is the master now, as Redis Sentinel has it.
 //!
 //! All sentinels are asked at once, and the majority decides. A sentinel that was cut off together with a
-//! former master goes on naming it. [`replicas`] covers the time until the sentinels name a promoted replica.
+//! former master goes on naming it.
+//!
+//! The modules cover the time until the sentinels name a promoted replica. [`confirm`] holds each grant back until
+//! the pure rule decides on it. [`acks`] and [`suspects`] get the evidence, and [`warnings`] reports when it is missing.
 
-mod known;
-mod replicas;
+mod acks;
+mod confirm;
+mod diagnosis;
+mod listing;
+mod state;
+mod suspects;
+mod warnings;
 
 use std::time::Duration;
 
@@ -22,12 +30,16 @@ use crate::backend::common::endpoint::{Endpoint, join};
 use crate::backend::common::failure::{Failure, permanent_kind};
 use crate::backend::common::task::{sleep, within};
 use crate::node::NodeErrorKind;
-pub(super) use replicas::{Replicas, confirm_grants};
+pub(super) use confirm::{VoteContext, confirm_grants};
+pub(super) use diagnosis::diagnosis;
+use listing::MonitoredReplica;
+pub(super) use state::FailoverState;
+use warnings::{Cause, warn};
 
 /// The longest pause between two queries whether the master is still the one that we are connected to.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
+const MAX_POLL_PAUSE: Duration = Duration::from_secs(5);
 /// The same during a failover. It then grows with the failover's length.
-const LOOK_DURING_FAILOVER: Duration = Duration::from_millis(200);
+const FAILOVER_POLL_PAUSE: Duration = Duration::from_millis(200);
 
 /// Where to connect to now: the configuration of that one server.
 pub(super) async fn find(core: &Core) -> Result<RedisConfig, Failure> {
@@ -38,57 +50,90 @@ pub(super) async fn find(core: &Core) -> Result<RedisConfig, Failure> {
     let listed = std::mem::take(&mut replies.replicas);
     let random = usize::try_from(core.env.jitter()).unwrap_or(0);
     let master = replies.master(random).map_err(|why| why.say(master_name, sentinels))?;
-    core.replicas.known().expect(&master, listed);
+    core.failover.follow(&master, listed);
     Ok(core.config.at(&master))
 }
 
-/// Completes when most sentinels name another master than the one at `current`.
-pub(super) async fn moved(core: &Core, current: &RedisConfig) -> Failure {
+/// Watches the master at `current` and its replicas. Completes when most sentinels name another master.
+pub(super) async fn watch(core: &Core, current: &RedisConfig) -> Failure {
     let Topology::Sentinel { master_name, sentinels } = &core.config.topology else {
         return pending().await;
     };
-    let current = current.endpoint();
+
+    let master = current.endpoint();
+    let successor = tokio::select! {
+        biased;
+        never = acks::request_on_demand(core, current) => match never {},
+        never = suspects::investigate(core, &master) => match never {},
+        successor = await_successor(core, master_name, sentinels, &master) => successor,
+    };
+
+    let detail = format!("the sentinels name {successor} as the master, and no longer {master}");
+    Failure::new(NodeErrorKind::Unreachable, detail)
+}
+
+async fn await_successor(
+    core: &Core,
+    master_name: &str,
+    sentinels: &[Endpoint],
+    current: &Endpoint,
+) -> Endpoint {
     let first = usize::try_from(core.env.jitter() % 64).unwrap_or(0);
-    for one in sentinels.iter().cycle().skip(first) {
-        let suspected_for = core.replicas.known().suspected_for(core.env.now());
-        let longest =
-            suspected_for.map_or(LOOK_EVERY, |time| (time / 4).clamp(LOOK_DURING_FAILOVER, LOOK_EVERY));
-        let mut pause =
-            longest / 2 + longest / 2 * u32::try_from(core.env.jitter() % 1_024).unwrap_or(0) / 1_024;
-        if sentinels.iter().any(Endpoint::is_name) {
-            // Each query resolves the name again, and so notices that it has moved to other sentinels.
-            pause = pause.min(core.config.access.resolve_interval);
-        }
-        let look = async {
-            sleep(&*core.env, pause).await;
-            // A client without grants must learn of new replicas too.
-            core.replicas.request_check();
-            // One sentinel is asked at a time. The others are asked only if it names another master, or delays a failover.
-            let reply = ask_one(core, master_name, one, false);
-            let reply = match suspected_for {
-                Some(_) => within(&*core.env, replicas::patience(core), reply).await,
-                None => Some(reply.await),
-            };
-            if reply.is_none_or(|reply| matches!(reply, Ok((Some(master), _)) if master != current))
-                && let Some(master) = ask_all(core, master_name, sentinels, false).await.named_by_most()
-                && master != current
-            {
-                return Some(master);
-            }
-            replicas::ask_suspects(core).await;
-            None
-        };
-        let master = tokio::select! {
+    for sentinel in sentinels.iter().cycle().skip(first) {
+        // One sentinel is asked at a time. All are asked only if there is a sign of a failover.
+        let may_have_moved = tokio::select! {
             biased;
-            master = look => master,
-            () = core.replicas.suspected.notified() => None,
+            may_have_moved = poll_sentinel(core, master_name, sentinel, current) => may_have_moved,
+            () = core.silence.notified() => true,
+            // The next pause is shorter.
+            () = core.failover.suspected.notified() => false,
         };
-        if let Some(master) = master {
-            let detail = format!("the sentinels name {master} as the master, and no longer {current}");
-            return Failure::new(NodeErrorKind::Unreachable, detail);
+        if !may_have_moved {
+            continue;
+        }
+
+        let named = ask_all(core, master_name, sentinels, false).await.named_by_most();
+        if let Some(successor) = named.filter(|named| named != current) {
+            return successor;
         }
     }
     pending().await
+}
+
+/// Asks one sentinel after a pause. Returns whether it names another master, or is slow during a failover.
+async fn poll_sentinel(core: &Core, master_name: &str, sentinel: &Endpoint, current: &Endpoint) -> bool {
+    let mut pause = poll_pause(core);
+    if core.config.topology.named_hosts().next().is_some() {
+        // Each query resolves the name again, and so notices that it has moved to other sentinels.
+        pause = pause.min(core.config.access.resolve_interval);
+    }
+    sleep(&*core.env, pause).await;
+
+    // A client without grants must learn of new replicas too.
+    core.failover.checks.request(Duration::ZERO);
+
+    let has_suspect = core.failover.master().replicas.suspected_for(core.env.now()).is_some();
+    let query = ask_one(core, master_name, sentinel, false);
+    let reply =
+        if has_suspect { within(&*core.env, query_timeout(core), query).await } else { Some(query.await) };
+    match reply {
+        None => true,
+        Some(Ok(reply)) => reply.master.is_some_and(|master| master != *current),
+        Some(Err(_)) => false,
+    }
+}
+
+/// A random pause between two queries. It is short after a replica has left.
+fn poll_pause(core: &Core) -> Duration {
+    let suspected_for = core.failover.master().replicas.suspected_for(core.env.now());
+    let longest =
+        suspected_for.map_or(MAX_POLL_PAUSE, |time| (time / 4).clamp(FAILOVER_POLL_PAUSE, MAX_POLL_PAUSE));
+    longest / 2 + longest / 2 * u32::try_from(core.env.jitter() % 1_024).unwrap_or(0) / 1_024
+}
+
+/// The timeout of a query: one node timeout each for the connect, TLS, the login and the command.
+fn query_timeout(core: &Core) -> Duration {
+    core.config.access.reply_timeout(Duration::from_millis(125)).saturating_mul(4)
 }
 
 /// Asks all at once; returns when more than half of them agree, or all have replied or failed.
@@ -106,11 +151,11 @@ fn ask_all<'a>(
         let mut replies = Replies { asked: sentinels.len(), ..Replies::default() };
         while let Some((sentinel, reply)) = asked.next().await {
             match reply {
-                Ok((Some(master), replicas)) => {
+                Ok(SentinelReply { master: Some(master), replicas }) => {
                     replies.count(master);
                     replies.replicas.extend(replicas);
                 }
-                Ok((None, _)) => replies.unknown += 1,
+                Ok(SentinelReply { master: None, .. }) => replies.unknown += 1,
                 Err(failure) => replies.failed.push((sentinel.clone(), failure)),
             }
             let first_is_enough = !core.protections.sentinel_majority() && !replies.named.is_empty();
@@ -122,13 +167,20 @@ fn ask_all<'a>(
     })
 }
 
-/// Returns the master, if the sentinel knows that name. Also returns its replicas, if they are wanted and permitted.
+/// The reply of one sentinel.
+struct SentinelReply {
+    /// `None` if it knows no master of that name.
+    master: Option<Endpoint>,
+    /// Empty unless they are wanted and permitted.
+    replicas: Vec<MonitoredReplica>,
+}
+
 async fn ask_one(
     core: &Core,
     master_name: &str,
     sentinel: &Endpoint,
     with_replicas: bool,
-) -> Result<(Option<Endpoint>, Vec<Endpoint>), Failure> {
+) -> Result<SentinelReply, Failure> {
     let query = |subcommand: &str| vec![subcommand.into(), master_name.into()];
     // The replicas come first. A sentinel that switches in between would name the old master, and omit the new one.
     let (first, second) = (with_replicas.then(|| query("replicas")), query("get-master-addr-by-name"));
@@ -140,7 +192,14 @@ async fn ask_one(
         }
         failure
     })?;
-    Ok((read(&master)?, replicas.as_ref().map(read_replicas).unwrap_or_default()))
+
+    let master = read(&master)?;
+    if with_replicas && master.is_some() && replicas.is_none() {
+        warn(core, Cause::ListDenied(sentinel.clone()));
+    }
+
+    let replicas = replicas.as_ref().map(MonitoredReplica::parse_all).unwrap_or_default();
+    Ok(SentinelReply { master, replicas })
 }
 
 fn read(frame: &Resp3Frame) -> Result<Option<Endpoint>, Failure> {
@@ -154,18 +213,6 @@ fn read(frame: &Resp3Frame) -> Result<Option<Endpoint>, Failure> {
     endpoint(reply::text(host), reply::text(port)).map(Some).ok_or_else(malformed)
 }
 
-/// The replicas in a reply to `SENTINEL REPLICAS`, apart from those that are down. Sentinels never forget one.
-fn read_replicas(frame: &Resp3Frame) -> Vec<Endpoint> {
-    let Resp3Frame::Array { data, .. } = frame else { return Vec::new() };
-    let replica = |frame| {
-        let fields = reply::texts(frame)?;
-        let value = |name| fields.chunks_exact(2).find(|pair| pair[0] == name).map(|pair| pair[1]);
-        endpoint(value("ip"), value("port"))
-            .filter(|_| !value("flags").is_some_and(|flags| flags.contains("s_down")))
-    };
-    data.iter().filter_map(replica).collect()
-}
-
 fn endpoint(host: Option<&str>, port: Option<&str>) -> Option<Endpoint> {
     Endpoint::from_server(host?, port?.parse().ok()?)
 }
@@ -176,7 +223,7 @@ struct Replies {
     asked: usize,
     /// Each master that was named, and by how many.
     named: Vec<(Endpoint, usize)>,
-    replicas: Vec<Endpoint>,
+    replicas: Vec<MonitoredReplica>,
     /// How many know no master of that name.
     unknown: usize,
     failed: Vec<(Endpoint, Failure)>,

@@ -16,6 +16,10 @@ pub(super) enum Topology {
 }
 
 impl Topology {
+    pub(super) fn has_sentinels(&self) -> bool {
+        matches!(self, Self::Sentinel { .. })
+    }
+
     /// The sentinels or seeds that are given by name.
     pub(super) fn named_hosts(&self) -> impl Iterator<Item = &Endpoint> {
         let hosts = match self {

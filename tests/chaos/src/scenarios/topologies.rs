@@ -7,11 +7,11 @@ use futures::FutureExt as _;
 use futures::executor::block_on;
 use futures::future::{Either, select};
 use redlock::backend::redis::{RedisClusterNode, RedisConfig, RedisNode};
-use redlock::node::{AcquireRequest, Node, NodeError, ReleaseRequest};
+use redlock::node::{AcquireRequest, ExtendRequest, Node, NodeError, ReleaseRequest, Reply};
 use redlock::testing::real_env;
 use redlock::testing::servers::{RedisCluster, RedisSentinels, RedisServer, ServerError};
 use redlock::{Instant, LockName, OwnerToken, Protections, Ttl};
-use redlock_testkit::support::{LIMIT, poll};
+use redlock_testkit::support::{LIMIT, poll, steady_sentinels};
 
 use super::{Finding, Result, Scenario, bad_if, on_its_own};
 
@@ -20,6 +20,10 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .about("a client asks one sentinel, which has missed a failover, and locks at a master that nobody else uses")
         .source("clients of Sentinel that take the first answer; Redis' guidelines for clients of Sentinel")
         .ttl(1_000).kills(&["sentinel_majority"]),
+    on_its_own("promoted-replica", promoted_replica)
+        .about("a holder renews at its old master after a replica was promoted, so its key ends early on the new master")
+        .source("our own tests of SENTINEL FAILOVER")
+        .ttl(60_000).kills(&["planned_failover"]),
     on_its_own("moved-slot", moved_slot)
         .about("a client releases at a Cluster's new master, while the old one may still execute the acquire")
         .source("our own review; clients of Cluster that repeat commands elsewhere")
@@ -58,6 +62,31 @@ fn stale_sentinel(protections: Protections) -> Result {
         return Ok(Finding::Good);
     }
     bad_if(followed == run_id(&stale)?, "a client locks at a master that one of three sentinels alone names")
+}
+
+fn promoted_replica(protections: Protections) -> Result {
+    const TTL: Duration = Duration::from_secs(60);
+    let sentinels = steady_sentinels(RedisSentinels::start()?);
+    let config = RedisConfig::sentinel(RedisSentinels::MASTER_NAME, sentinels.sentinel_addresses())?;
+    let node: Arc<dyn Node> = RedisNode::start(config.connect_timeout(LIMIT), real_env()?, protections)?;
+    instance(&node)?;
+
+    let name = LockName::new("job")?;
+    let owner = OwnerToken::from_bytes([1; OwnerToken::BYTES]);
+    let ttl = Ttl::new(TTL)?;
+    let deadline = Instant::now().saturating_add(TTL);
+    block_on(Arc::clone(&node).acquire(AcquireRequest::new(name.clone(), owner, ttl, deadline)))?;
+
+    // A replica without its first copy would not continue the master's history.
+    let replica = sentinels.server(1);
+    poll(LIMIT, || replica.lock_keys(), |keys| keys.as_ref().is_ok_and(|keys| !keys.is_empty()))?;
+    replica.promote()?;
+
+    let renewal = block_on(node.extend(ExtendRequest::new(name, owner, ttl, deadline)));
+    bad_if(
+        matches!(renewal, Ok(Reply::Granted(_))),
+        "a renewal counts that the promoted replica does not have",
+    )
 }
 
 fn instance(node: &Arc<dyn Node>) -> Result<String, NodeError> {

@@ -129,6 +129,7 @@ scenarios! {
     majority_down;
     two_addresses;
     stale_sentinel [sentinel_majority]: native;
+    promoted_replica [planned_failover]: native;
     job_runs_twice [at_least];
     reader_after_writer [reader_exclusion]: native;
     short_reader [reader_expiry]: native;

@@ -79,9 +79,13 @@ fn modules_use_only_lower_layers_and_no_other_backend() {
             assert!(["lib", "testing"].contains(&&*module), "{file}: its module is in no layer");
             continue;
         };
-        // A backend applies one rule itself, because only it has the evidence.
-        let code =
-            if module == "backend" { code.replace("crate::protocol::safety::aof::", "") } else { code };
+        // A backend applies two rules itself, because only it has the evidence.
+        let code = if module == "backend" {
+            code.replace("crate::protocol::safety::aof::", "")
+                .replace("crate::protocol::safety::failover::", "")
+        } else {
+            code
+        };
         for used in named_after("crate::", &code) {
             let used = if LAYERS.iter().any(|(name, _)| *name == used) { used } else { "root".to_owned() };
             if used != module && !below.contains(&&*used) {

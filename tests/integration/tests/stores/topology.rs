@@ -5,6 +5,7 @@ mod clocks;
 mod cluster;
 mod migration;
 mod refused;
+mod replicas;
 mod sentinel;
 mod sentinels_down;
 mod strangers;

@@ -92,21 +92,29 @@ async fn follow_slots(core: &Core) {
 
 /// Completes when there is a reason to look again.
 async fn reason(core: &Core) {
-    let down = |master: Arc<RedisNode>| {
-        async move {
-            // This cannot fail while we hold the node.
-            drop(master.core.state.wait_for(ConnectionState::is_down).await);
-        }
-        .boxed()
-    };
     let masters = core.masters();
-    let any_down = async {
-        match masters.is_empty() {
-            true => pending().await,
-            false => drop(select_all(masters.into_iter().map(down)).await),
+    let any_failing = async {
+        if masters.is_empty() {
+            return pending().await;
         }
+        select_all(masters.iter().map(|master| until_failing(core, master).boxed())).await;
     };
-    select(std::pin::pin!(core.look.notified()), std::pin::pin!(any_down)).await;
+    select(std::pin::pin!(core.look.notified()), std::pin::pin!(any_failing)).await;
+}
+
+/// Completes when a master is down or silent.
+async fn until_failing(core: &Core, master: &Arc<RedisNode>) {
+    tokio::select! {
+        biased;
+        _ = master.core.state.wait_for(ConnectionState::is_down) => return,
+        () = master.core.silence.notified() => {}
+    }
+
+    // The silent master still counts as connected, and must not be the first that is asked.
+    let is_other = |other: &Arc<RedisNode>| !Arc::ptr_eq(other, master) && !other.core.state.now().is_down();
+    if let Some(other) = core.masters().into_iter().find(is_other) {
+        lock(&core.informant).get_or_insert(other.server());
+    }
 }
 
 /// Reads the slots and publishes them. Says whether all masters are connected.

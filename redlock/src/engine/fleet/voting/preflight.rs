@@ -63,6 +63,15 @@ impl Criteria {
     }
 }
 
+/// The extent of a report for an operator.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Depth {
+    /// Only the checks that decide whether a node votes.
+    Readiness,
+    /// Also the checks that wait for other servers, such as replicas.
+    Diagnosis,
+}
+
 /// The reply of one node.
 #[derive(Debug)]
 struct ExaminedNode {
@@ -115,8 +124,13 @@ pub(crate) async fn run_for_client(
     nodes: &[Arc<dyn Node>],
     identities: Vec<Result<Identity, NodeError>>,
     criteria: Criteria,
+    depth: Depth,
 ) -> Report {
     let (mut looked, costs) = examine(env, nodes, identities, criteria).await;
+    if depth == Depth::Diagnosis {
+        join_all(looked.iter_mut().map(|node| diagnose(node, criteria.ttl))).await;
+    }
+
     for (node, cost) in looked.iter_mut().zip(&costs) {
         if let Ok((_, examination)) = &mut node.reply {
             examination.findings.append(&mut examination.expiring);
@@ -127,6 +141,13 @@ pub(crate) async fn run_for_client(
         }
     }
     report(&looked, costs, criteria)
+}
+
+async fn diagnose(node: &mut ExaminedNode, ttl: Ttl) {
+    let Ok((_, examination)) = &mut node.reply else { return };
+    if let Some(diagnosis) = examination.diagnosis.take() {
+        examination.findings.extend(diagnosis.run(ttl).await);
+    }
 }
 
 /// Runs the preflight checks for a running client, and adds the known state of the nodes.

@@ -13,7 +13,8 @@ use crate::engine::fleet::report::NodeVote;
 use crate::engine::fleet::vote_of;
 use crate::id::{Instant, OwnerToken};
 use crate::node::{
-    Effect, NodeError, NodeRequest, Raise, RaiseRequest, ReleaseRequest, Released, Reply, ReplyTo,
+    Effect, NodeError, NodeRequest, Raise, RaiseRequest, ReleaseRequest, Released, Reply, ReplyNotice,
+    ReplyTo,
 };
 use crate::protocol::safety::admit::{Evidence, Facts, Rejection};
 use crate::protocol::safety::lease::Event;
@@ -47,12 +48,15 @@ impl Lease {
             let timeout_at = sent.at.saturating_add(timeout);
             deadline.map_or(timeout_at, |deadline| deadline.min(timeout_at))
         };
+        let may_extend = matches!(envelope.kind, RequestKind::Renewal | RequestKind::FollowUp);
+        let awaits_replicas = may_extend && self.driver.nodes()[node].abilities().awaits_replicas;
+
         if let Some(sent) = dispatcher.try_send(node, &envelope, now) {
-            return self.submit(node, give_up_at(&sent), sent, request, on_reply);
+            return self.submit(node, awaits_replicas, give_up_at(&sent), sent, request, on_reply);
         }
         let lease = Arc::clone(self);
         let job = move |sent| match sent {
-            Ok(sent) => lease.submit(node, give_up_at(&sent), sent, request, on_reply),
+            Ok(sent) => lease.submit(node, awaits_replicas, give_up_at(&sent), sent, request, on_reply),
             Err(error) => on_reply(&lease, Err(error)),
         };
         dispatcher.enqueue(node, &self.name, envelope, now, Box::new(job));
@@ -62,17 +66,38 @@ impl Lease {
     fn submit<T: 'static>(
         self: &Arc<Self>,
         node: usize,
+        awaits_replicas: bool,
         give_up_at: Instant,
         sent: Sent,
         request: impl FnOnce(ReplyTo<T>) -> NodeRequest,
         on_reply: impl FnOnce(&Arc<Self>, Result<T, NodeError>) + Send + 'static,
     ) {
         let lease = Arc::clone(self);
-        let callback: ReplyTo<T> = Box::new(move |reply| {
-            lease.driver.dispatcher.finish(node, sent, reply.as_ref().err());
+        let target = &self.driver.nodes()[node];
+        if !awaits_replicas {
+            let callback: ReplyTo<T> = Box::new(move |reply| {
+                lease.driver.dispatcher.finish(node, sent, reply.as_ref().err());
+                on_reply(&lease, reply);
+            });
+            return submit(self.env(), target, request(callback), give_up_at);
+        }
+
+        // The request leaves the flow control at the node's notice, or else at its reply.
+        let notice = self.reply_notice(node, sent);
+        let fallback = notice.clone();
+        let mut request = request(Box::new(move |reply| {
+            fallback.send(reply.as_ref().err());
             on_reply(&lease, reply);
-        });
-        submit(self.env(), &self.driver.nodes()[node], request(callback), give_up_at);
+        }));
+        if let NodeRequest::Extend(extension, _) = &mut request {
+            extension.notice = Some(notice);
+        }
+        submit(self.env(), target, request, give_up_at);
+    }
+
+    fn reply_notice(&self, node: usize, sent: Sent) -> ReplyNotice {
+        let dispatcher = Arc::clone(&self.driver.dispatcher);
+        ReplyNotice::new(move |error| dispatcher.finish(node, sent, error))
     }
 
     pub(super) fn on_vote(

@@ -3,6 +3,7 @@
 mod acquisitions;
 mod clocks;
 mod elections;
+mod failovers;
 mod holds;
 mod restarts;
 mod settings;
@@ -61,6 +62,10 @@ scenarios! {
         a_leader_stalls_and_panics,
         #[ignore = "second tier: needs real time"]
         an_election_is_won_too_late,
+    }
+    failovers {
+        failover_lacks_permissions,
+        replica_misses_renewals,
     }
     holds {
         #[ignore = "second tier: needs real time"]

@@ -10,7 +10,7 @@ use super::*;
 const TTL: u64 = 300_000;
 
 /// Sentinels that go on naming the old master after a promotion, because they cannot change a server's role.
-fn slow_sentinels() -> RedisSentinels {
+pub(super) fn slow_sentinels() -> RedisSentinels {
     let group = steady_sentinels(RedisSentinels::start().unwrap());
     for index in 0..3 {
         let command = ["SENTINEL", "SET", "mymaster", "rename-command", "SLAVEOF", "ECHO"];
@@ -26,7 +26,7 @@ fn info(server: &RedisServer, section: &str) -> String {
     ask().or_else(|_| ask()).unwrap().text().unwrap().to_owned()
 }
 
-fn await_replicas(master: &RedisServer, count: usize) {
+pub(super) fn await_replicas(master: &RedisServer, count: usize) {
     eventually("the replicas follow", || {
         let info = info(master, "replication");
         info.matches("state=online").count() == count && info.matches("state=").count() == count

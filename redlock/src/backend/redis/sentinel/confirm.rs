@@ -1,0 +1,315 @@
+//! Holds each grant back until the [rule for failovers](crate::protocol::safety::failover::ReplicaSet) decides on it.
+//!
+//! A *check* asks the master for its replicas (`INFO`), on the connection of the votes. Concurrent grants share one.
+//! The first check of a renewal follows it in the same pipeline. Checks repeat while a grant waits for evidence, and
+//! such a grant delays no other.
+
+use std::convert::Infallible;
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
+
+use tokio::sync::{Notify, oneshot};
+
+use super::listing::{MasterInfo, read_info};
+use super::warnings::{Cause, warn};
+use crate::backend::common::endpoint::Endpoint;
+use crate::backend::common::failure::Failure;
+use crate::backend::common::task::within;
+use crate::backend::redis::RedisNode;
+use crate::backend::redis::connection::Connection;
+use crate::backend::redis::link::{Core, Session};
+use crate::env::lock;
+use crate::id::{Instant, Ttl};
+use crate::node::{Effect, NodeErrorKind, Reply, ReplyNotice, ReplyTo};
+use crate::protocol::safety::failover::{Decision, Listing, Objection, PendingGrant, Position};
+
+/// The shortest timeout of a check.
+const MIN_TIMEOUT: Duration = Duration::from_millis(250);
+/// The pause between two checks equals the longest wait so far, within these bounds.
+const MIN_PAUSE: Duration = Duration::from_millis(1);
+const MAX_PAUSE: Duration = Duration::from_millis(20);
+
+/// The facts about a vote that its confirmation needs.
+pub(in super::super) struct VoteContext {
+    pub(in super::super) ttl: Ttl,
+    pub(in super::super) is_renewal: bool,
+    pub(in super::super) notice: Option<ReplyNotice>,
+}
+
+/// The grants that have had no check yet.
+#[derive(Default)]
+pub(super) struct Checks {
+    queue: Mutex<CheckQueue>,
+    due: Notify,
+}
+
+/// Checks run one at a time, and are numbered from 1.
+#[derive(Default)]
+struct CheckQueue {
+    started: u64,
+    finished: u64,
+    /// The timeout of the next check, if one is due.
+    next_timeout: Option<Duration>,
+    /// Each with the number of a check that is sent behind its request.
+    grants: Vec<(u64, HeldGrant)>,
+}
+
+struct HeldGrant {
+    connection: Arc<Connection>,
+    ttl: Ttl,
+    is_renewal: bool,
+    /// The timeout of the request. That of a repeated renewal exceeds the node timeout.
+    timeout: Duration,
+    callback: Box<dyn FnOnce(Result<(), Failure>) + Send>,
+}
+
+/// A grant after its first check.
+struct CheckedGrant {
+    grant: HeldGrant,
+    /// The end of the master's stream at that check, which includes the grant.
+    position: Position,
+}
+
+impl RedisNode {
+    /// Sends a vote with `send`. Behind sentinels, a grant is checked before it reaches `callback`.
+    #[inline]
+    pub(in super::super) fn send_confirmed(
+        &self,
+        session: &Session,
+        context: VoteContext,
+        give_up_at: Option<Instant>,
+        callback: ReplyTo<Reply>,
+        send: impl FnOnce(ReplyTo<Reply>),
+    ) {
+        if !self.core.config.topology.has_sentinels() {
+            return send(callback);
+        }
+
+        let VoteContext { ttl, is_renewal, notice } = context;
+        let core = Arc::clone(&self.core);
+        let address = Arc::clone(&self.address);
+        let connection = Arc::clone(&session.connection);
+        let timeout = give_up_at.unwrap_or_default().saturating_since(core.env.now());
+        let pipelined_check = Arc::new(OnceLock::new());
+        let known_check = Arc::clone(&pipelined_check);
+
+        send(Box::new(move |reply| {
+            let Ok(Reply::Granted(_)) = reply else { return callback(reply) };
+            if let Some(notice) = notice {
+                notice.send(None);
+            }
+
+            let callback = Box::new(move |result: Result<(), Failure>| match result {
+                Ok(()) => callback(reply),
+                Err(failure) => callback(Err(failure.with_effect(Effect::Unknown).to_error(&address))),
+            });
+            let grant = HeldGrant { connection, ttl, is_renewal, timeout, callback };
+            core.failover.checks.push(grant, known_check.get().copied());
+        }));
+
+        // A renewal is nearly always granted, so its check does not wait for the reply.
+        if is_renewal {
+            pipelined_check.get_or_init(|| self.core.failover.checks.request(timeout));
+        }
+    }
+}
+
+impl Checks {
+    /// Returns the number of a check that has not started yet.
+    pub(super) fn request(&self, timeout: Duration) -> u64 {
+        let check = lock(&self.queue).request(timeout);
+        self.due.notify_one();
+        check
+    }
+
+    fn push(&self, grant: HeldGrant, pipelined_check: Option<u64>) {
+        let mut queue = lock(&self.queue);
+        let check = match pipelined_check {
+            Some(check) if check > queue.finished => check,
+            _ => queue.request(grant.timeout),
+        };
+        queue.grants.push((check, grant));
+        drop(queue);
+
+        self.due.notify_one();
+    }
+
+    /// Starts the next check if one is due, and returns its timeout.
+    fn start(&self) -> Option<Duration> {
+        let mut queue = lock(&self.queue);
+        let timeout = queue.next_timeout.take()?;
+        queue.started += 1;
+        Some(timeout)
+    }
+
+    /// Returns the grants that the running check covers.
+    fn finish(&self) -> Vec<HeldGrant> {
+        let mut queue = lock(&self.queue);
+        let finished = queue.started;
+        queue.finished = finished;
+        queue.grants.extract_if(.., |(check, _)| *check <= finished).map(|(_, grant)| grant).collect()
+    }
+}
+
+impl CheckQueue {
+    fn request(&mut self, timeout: Duration) -> u64 {
+        self.next_timeout = self.next_timeout.max(Some(timeout));
+        self.started + 1
+    }
+}
+
+/// Treats the master's writes so far as a renewal with this TTL, and waits for the decision.
+pub(super) async fn confirm_as_renewal(core: &Core, session: &Session, ttl: Ttl) -> Result<(), Failure> {
+    let (sender, receiver) = oneshot::channel();
+    let grant = HeldGrant {
+        connection: Arc::clone(&session.connection),
+        ttl,
+        is_renewal: true,
+        timeout: Duration::ZERO,
+        callback: Box::new(|result| drop(sender.send(result))),
+    };
+
+    core.failover.checks.push(grant, None);
+    receiver.await.unwrap_or_else(|_| Err(ended()))
+}
+
+/// Checks the grants, and runs their callbacks.
+pub(in super::super) async fn confirm_grants(core: &Core) -> Infallible {
+    let mut waiting: Vec<CheckedGrant> = Vec::new();
+    loop {
+        let waiting_since = waiting.first().map(|checked| checked.position.reached_at);
+        let requested_timeout = next_check(core, waiting_since).await;
+        let timeout =
+            waiting.iter().map(|checked| checked.grant.timeout).fold(requested_timeout, Duration::max);
+
+        let checked = Box::pin(check(core, timeout)).await;
+        let new_grants = core.failover.checks.finish();
+
+        let (connection, position) = match checked {
+            Ok(checked) => checked,
+            Err(failure) => {
+                for grant in waiting.drain(..).map(|checked| checked.grant).chain(new_grants) {
+                    (grant.callback)(Err(failure.clone()));
+                }
+                continue;
+            }
+        };
+
+        let has_renewal = new_grants.iter().any(|grant| grant.is_renewal);
+        if has_renewal && core.failover.master().replicas.await_acks(position) {
+            core.failover.acks_due.notify_one();
+        }
+        waiting.extend(new_grants.into_iter().map(|grant| CheckedGrant { grant, position }));
+
+        for checked in std::mem::take(&mut waiting) {
+            match conclude(core, &connection, &checked) {
+                Some(result) => (checked.grant.callback)(result),
+                None => waiting.push(checked),
+            }
+        }
+    }
+}
+
+/// Waits until a check is due, starts it, and returns its timeout.
+async fn next_check(core: &Core, waiting_since: Option<Instant>) -> Duration {
+    let checks = &core.failover.checks;
+    loop {
+        if let Some(requested) = checks.start() {
+            return requested.max(core.config.access.reply_timeout(MIN_TIMEOUT));
+        }
+
+        let Some(since) = waiting_since else {
+            checks.due.notified().await;
+            continue;
+        };
+
+        let pause = core.env.now().saturating_since(since).clamp(MIN_PAUSE, MAX_PAUSE);
+        if within(&*core.env, pause, checks.due.notified()).await.is_none() {
+            checks.request(Duration::ZERO);
+        }
+    }
+}
+
+/// Records the master's replicas. Returns the connection that was used, and the end of the master's stream.
+async fn check(core: &Core, timeout: Duration) -> Result<(Arc<Connection>, Position), Failure> {
+    let session = core.state.now().session().cloned().ok_or_else(ended)?;
+    let connection = &session.connection;
+
+    // A command would overtake the renewals that wait for their batch.
+    connection.send_collected();
+    let requested_at = core.env.now();
+    let Some(info) = within(&*core.env, timeout, read_info(connection, vec!["replication".into()])).await
+    else {
+        return Err(Failure::new(NodeErrorKind::Timeout, format!("no reply to INFO within {timeout:.1?}")));
+    };
+    let MasterInfo { replication_id, offset, replicas } = MasterInfo::parse(&info?)?;
+
+    // The next connection may have another master, whose replicas are known by now.
+    if connection.end().is_some() {
+        return Err(ended());
+    }
+
+    let now = core.env.now();
+    let mut master = core.failover.master();
+    master.replication_id = replication_id;
+    let has_new_suspect = master.replicas.update(Listing { requested_at, replicas }, now);
+    drop(master);
+
+    if has_new_suspect {
+        core.failover.inquiry_due.notify_one();
+        core.failover.suspected.notify_one();
+    }
+    Ok((Arc::clone(connection), Position { offset, reached_at: now }))
+}
+
+/// Returns the result of a grant after a check on `connection`, or `None` if the grant must wait.
+fn conclude(
+    core: &Core,
+    connection: &Arc<Connection>,
+    checked: &CheckedGrant,
+) -> Option<Result<(), Failure>> {
+    if !Arc::ptr_eq(connection, &checked.grant.connection) {
+        return Some(Err(ended()));
+    }
+
+    let master = core.failover.master();
+    // Without `WAIT`, each renewal would take until the next periodic acknowledgement.
+    let awaits_acks = checked.grant.is_renewal && !master.refuses_wait;
+    let grant = PendingGrant {
+        ttl: checked.grant.ttl.get(),
+        node_timeout: core.config.access.reply_timeout(Duration::ZERO),
+        position: awaits_acks.then_some(checked.position),
+    };
+    let decision = master.replicas.decide(&grant, &core.protections, core.env.now());
+    drop(master);
+
+    match decision {
+        Decision::Wait => None,
+        Decision::Refuse(objection) => Some(Err(refusal(&objection))),
+        Decision::Count(gaps) => {
+            for gap in gaps {
+                warn(core, Cause::Replica(gap));
+            }
+            Some(Ok(()))
+        }
+    }
+}
+
+fn refusal(objection: &Objection<Endpoint>) -> Failure {
+    let detail = match objection {
+        Objection::Promoted(replica) => format!("a failover is under way: {replica} was promoted"),
+        Objection::Reported(replica) => {
+            format!(
+                "a failover is under way: {replica} has left its master, and a sentinel reports a promotion"
+            )
+        }
+        Objection::Silent(replica) => {
+            format!("a failover may be under way: {replica} has left its master, and does not reply")
+        }
+    };
+    Failure::new(NodeErrorKind::NotReady, detail)
+}
+
+fn ended() -> Failure {
+    Failure::new(NodeErrorKind::Disconnected, "the connection ended before the grant was confirmed")
+}

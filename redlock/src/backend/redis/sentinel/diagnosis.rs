@@ -1,0 +1,69 @@
+//! Tests for an operator whether a planned failover is protected. It takes the steps of a renewal, without a write.
+
+use std::sync::{Arc, Weak};
+
+use futures::future::join;
+use tokio::sync::oneshot;
+
+use super::warnings::Cause;
+use super::{acks, confirm, suspects};
+use crate::backend::common::task::Task;
+use crate::backend::redis::examine;
+use crate::backend::redis::link::{Core, Session};
+use crate::id::Ttl;
+use crate::node::{Diagnosis, FindingKind, Severity};
+
+pub(in super::super) fn diagnosis(core: &Arc<Core>) -> Diagnosis {
+    let core = Arc::downgrade(core);
+    Diagnosis::new(move |ttl| Box::pin(run_on_io_thread(Weak::clone(&core), ttl)))
+}
+
+/// The caller may have no runtime in which a connection can be opened.
+async fn run_on_io_thread(core: Weak<Core>, ttl: Ttl) -> Vec<FindingKind> {
+    let Some(core) = core.upgrade() else { return Vec::new() };
+    let env = Arc::clone(&core.env);
+
+    let (sender, findings) = oneshot::channel();
+    let _task = Task::start(&*env, async move { drop(sender.send(diagnose(&core, ttl).await)) });
+    findings.await.unwrap_or_default()
+}
+
+async fn diagnose(core: &Core, ttl: Ttl) -> Vec<FindingKind> {
+    let Some(session) = core.state.now().session().cloned() else {
+        let what = vec!["the state of the replicas".to_owned()];
+        return vec![FindingKind::Unreadable { what, reason: "the connection has ended".to_owned() }];
+    };
+
+    let master = session.config.endpoint();
+    let renewal = async {
+        // The request also extends the replication stream, so the replicas of an idle master have work too.
+        request_acks(core, &session).await;
+        confirm::confirm_as_renewal(core, &session, ttl).await
+    };
+    // A sentinel that denies its list leaves a warning.
+    let (confirmed, _) = join(renewal, suspects::query_sentinels(core, &master, &[])).await;
+
+    let mut findings = Vec::new();
+    for cause in core.failover.warnings.current(core.env.now()) {
+        let what = format!("a planned failover can give a lock a second holder: {}", cause.description());
+        findings.push(warning(what, cause.advice()));
+    }
+    if let Err(failure) = confirmed {
+        let what = format!("grants no lock now: {}", failure.detail);
+        findings.push(warning(what, "check again in a minute"));
+    }
+    findings
+}
+
+async fn request_acks(core: &Core, session: &Session) {
+    let command = [vec!["WAIT".into()], acks::wait_arguments()].concat();
+    if examine::is_denied(core, session, command).await {
+        return acks::give_up(core, Cause::WaitDenied);
+    }
+
+    acks::request_on_new_connection(core, &session.config).await;
+}
+
+fn warning(what: String, advice: &str) -> FindingKind {
+    FindingKind::Other { severity: Severity::Warning, what, advice: Some(advice.to_owned()) }
+}

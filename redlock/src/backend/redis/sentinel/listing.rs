@@ -1,0 +1,137 @@
+//! Parses the lists of replicas that masters and sentinels give.
+
+use std::time::Duration;
+
+use fred::interfaces::Resp3Frame;
+use fred::types::Value;
+
+use super::endpoint;
+use crate::backend::common::endpoint::Endpoint;
+use crate::backend::common::failure::Failure;
+use crate::backend::redis::connection::Connection;
+use crate::backend::redis::failure::not_redis;
+use crate::backend::redis::identity::field;
+use crate::backend::redis::reply;
+use crate::node::NodeErrorKind;
+use crate::protocol::safety::failover::{ListedReplica, MAX_REPLICAS};
+
+/// A master's `INFO replication`.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct MasterInfo {
+    pub(super) replication_id: String,
+    /// The end of its replication stream.
+    pub(super) offset: u64,
+    pub(super) replicas: Vec<ListedReplica<Endpoint>>,
+}
+
+/// An entry in a reply to `SENTINEL REPLICAS`.
+#[derive(Debug)]
+pub(super) struct MonitoredReplica {
+    pub(super) address: Endpoint,
+    /// This sentinel leads a failover, and has chosen this replica.
+    pub(super) is_promoted: bool,
+    /// This sentinel could choose it.
+    pub(super) is_eligible: bool,
+    /// The age of the oldest ping without a reply.
+    pub(super) silence: Duration,
+}
+
+pub(super) async fn read_info(connection: &Connection, sections: Vec<Value>) -> Result<String, Failure> {
+    let frame = connection.call_unbounded("INFO", sections).await.of_command("INFO", false)?;
+    reply::text(&frame).map(str::to_owned).ok_or_else(|| not_redis("its reply to INFO is not text"))
+}
+
+impl MasterInfo {
+    pub(super) fn parse(info: &str) -> Result<Self, Failure> {
+        if field(info, "role") != Some("master") {
+            return Err(Failure::new(NodeErrorKind::NotReady, "the server is no master any more"));
+        }
+
+        let lines = (0..MAX_REPLICAS).map_while(|index| field(info, &format!("slave{index}")));
+        Ok(Self {
+            replication_id: field(info, "master_replid").unwrap_or_default().to_owned(),
+            // Without an offset, no replica may seem up to date.
+            offset: number(field(info, "master_repl_offset")).unwrap_or(u64::MAX),
+            replicas: lines.filter_map(parse_listed).collect(),
+        })
+    }
+}
+
+/// Returns `None` for a backup, which appears as a replica with port 0.
+fn parse_listed(line: &str) -> Option<ListedReplica<Endpoint>> {
+    let value = |name| line.split(',').find_map(|pair| pair.strip_prefix(name));
+    let is_online = value("state=") == Some("online");
+
+    Some(ListedReplica {
+        address: endpoint(value("ip="), value("port="))?,
+        acknowledged: if is_online { number(value("offset=")) } else { None },
+        lag: Duration::from_secs(number(value("lag=")).unwrap_or(0)),
+    })
+}
+
+impl MonitoredReplica {
+    pub(super) fn parse_all(frame: &Resp3Frame) -> Vec<Self> {
+        let Resp3Frame::Array { data, .. } = frame else { return Vec::new() };
+        data.iter().filter_map(Self::parse).collect()
+    }
+
+    fn parse(frame: &Resp3Frame) -> Option<Self> {
+        let fields = reply::texts(frame)?;
+        let value = |name| fields.chunks_exact(2).find(|pair| pair[0] == name).map(|pair| pair[1]);
+        let has_flag = |wanted| value("flags").unwrap_or_default().split(',').any(|flag| flag == wanted);
+
+        // Sentinels never forget a server. They list a replaced master too, without an id until it replies.
+        let has_replied = value("runid") != Some("");
+
+        Some(Self {
+            address: endpoint(value("ip"), value("port"))?,
+            is_promoted: has_flag("promoted"),
+            is_eligible: has_replied && !has_flag("s_down"),
+            silence: Duration::from_millis(number(value("last-ping-sent")).unwrap_or(0)),
+        })
+    }
+}
+
+fn number(text: Option<&str>) -> Option<u64> {
+    text?.parse().ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn replica(port: u16, acknowledged: Option<u64>, lag: u64) -> ListedReplica<Endpoint> {
+        let address = Endpoint { host: "h".to_owned(), port };
+        ListedReplica { address, acknowledged, lag: Duration::from_secs(lag) }
+    }
+
+    #[test]
+    fn sentinels_choose_no_replica_that_is_down_or_has_never_replied() {
+        for (run_id, flags, is_eligible, is_promoted) in [
+            ("id", "slave", true, false),
+            ("id", "slave,promoted", true, true),
+            ("id", "s_down,slave", false, false),
+            ("", "slave", false, false),
+        ] {
+            let fields = ["ip", "h", "port", "1", "runid", run_id, "flags", flags, "last-ping-sent", "40"];
+            let data = fields.map(|text| Resp3Frame::BlobString { data: text.into(), attributes: None });
+            let replica =
+                MonitoredReplica::parse(&Resp3Frame::Array { data: data.into(), attributes: None }).unwrap();
+
+            assert_eq!((replica.is_eligible, replica.is_promoted), (is_eligible, is_promoted), "{fields:?}");
+            assert_eq!(replica.silence, Duration::from_millis(40));
+        }
+    }
+
+    #[test]
+    fn listing_skips_backups_and_trusts_only_online_offsets() {
+        let info = "role:master\r\nslave0:ip=h,port=1,state=online,offset=7,lag=0\r\n\
+                    slave1:ip=h,port=0,state=online\r\nslave2:ip=h,port=2,state=wait_bgsave,offset=9\r\n\
+                    slave3:ip=h,port=3,state=online,offset=2,lag=40\r\nmaster_replid:old\r\nmaster_repl_offset:9";
+        let replicas = vec![replica(1, Some(7), 0), replica(2, None, 0), replica(3, Some(2), 40)];
+        let expected = MasterInfo { replication_id: "old".to_owned(), offset: 9, replicas };
+
+        assert_eq!(MasterInfo::parse(info), Ok(expected));
+        assert!(MasterInfo::parse("role:slave\r\n").is_err());
+    }
+}

@@ -1,0 +1,57 @@
+//! The state that the tasks of a node behind sentinels share.
+
+use std::sync::{Mutex, MutexGuard};
+
+use tokio::sync::Notify;
+
+use super::confirm::Checks;
+use super::listing::MonitoredReplica;
+use super::warnings::Warnings;
+use crate::backend::common::endpoint::Endpoint;
+use crate::env::lock;
+use crate::protocol::safety::failover::ReplicaSet;
+
+#[derive(Default)]
+pub(in super::super) struct FailoverState {
+    master: Mutex<Master>,
+    pub(super) checks: Checks,
+    pub(super) warnings: Warnings,
+    /// A renewal waits for acknowledgements.
+    pub(super) acks_due: Notify,
+    /// A new suspect must be queried.
+    pub(super) inquiry_due: Notify,
+    /// The sentinels may name another master soon.
+    pub(super) suspected: Notify,
+}
+
+/// The master that the sentinels named at the latest connection attempt.
+#[derive(Default)]
+pub(super) struct Master {
+    address: Option<Endpoint>,
+    pub(super) replication_id: String,
+    pub(super) replicas: ReplicaSet<Endpoint>,
+    /// It has refused `WAIT` since that attempt.
+    pub(super) refuses_wait: bool,
+}
+
+impl FailoverState {
+    pub(super) fn master(&self) -> MutexGuard<'_, Master> {
+        lock(&self.master)
+    }
+
+    /// Records the replies of the sentinels before a connection attempt.
+    pub(super) fn follow(&self, address: &Endpoint, replicas: Vec<MonitoredReplica>) {
+        let mut master = self.master();
+        if master.address.as_ref() != Some(address) {
+            *master = Master { address: Some(address.clone()), ..Master::default() };
+        }
+        master.refuses_wait = false;
+
+        for replica in replicas {
+            // A sentinel that has missed a failover still lists the new master as a replica.
+            if replica.address != *address && (replica.is_eligible || replica.is_promoted) {
+                master.replicas.announce(replica.address, replica.silence);
+            }
+        }
+    }
+}

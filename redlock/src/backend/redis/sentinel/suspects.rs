@@ -1,0 +1,166 @@
+//! Collects the evidence on replicas that have left their master, from those replicas and from the sentinels.
+
+use std::convert::Infallible;
+use std::pin::pin;
+use std::time::Duration;
+
+use futures::future::{join, pending};
+
+use super::listing::read_info;
+use super::warnings::{Cause, warn};
+use super::{SentinelReply, ask_one, poll_pause, query_timeout};
+use crate::backend::common::endpoint::Endpoint;
+use crate::backend::common::task::{sleep, within};
+use crate::backend::redis::identity::field;
+use crate::backend::redis::link::Core;
+use crate::backend::redis::login;
+use crate::backend::redis::opened::Opened;
+use crate::backend::redis::topology::Topology;
+use crate::compact::join_all;
+use crate::protocol::safety::failover::Gap;
+use crate::protocol::safety::failover::suspect::{Inquiry, SentinelEvidence, SentinelReport};
+
+/// Queries each new suspect at once. It repeats the queries, because a failover can be abandoned, and a silent
+/// replica can reply later.
+pub(super) async fn investigate(core: &Core, master: &Endpoint) -> Infallible {
+    loop {
+        // A new suspect starts a new round, because earlier replies of the sentinels say nothing about it.
+        tokio::select! {
+            biased;
+            () = core.failover.inquiry_due.notified() => {}
+            () = Box::pin(run_round(core, master)) => {}
+        }
+    }
+}
+
+/// Completes when the next round is due.
+async fn run_round(core: &Core, master: &Endpoint) {
+    let suspects = core.failover.master().replicas.suspects();
+    if suspects.is_empty() {
+        return pending().await;
+    }
+
+    let inquiries = suspects.iter().map(|replica| async move {
+        let inquiry = inquire(core, replica).await;
+        core.failover.master().replicas.record_inquiry(replica, inquiry);
+    });
+    let sentinels = async {
+        if !core.failover.master().replicas.needs_sentinels() {
+            return;
+        }
+
+        let evidence = query_sentinels(core, master, &suspects).await;
+        core.failover.master().replicas.record_sentinels(&suspects, evidence);
+    };
+    join(join_all(inquiries), sentinels).await;
+
+    sleep(&*core.env, poll_pause(core)).await;
+}
+
+/// Asks every sentinel whether it replaces this master.
+pub(super) async fn query_sentinels(
+    core: &Core,
+    master: &Endpoint,
+    suspects: &[Endpoint],
+) -> SentinelEvidence {
+    let Topology::Sentinel { master_name, sentinels } = &core.config.topology else {
+        return SentinelEvidence::Inconclusive;
+    };
+
+    let reports = sentinels.iter().map(|sentinel| async move {
+        match within_running_time(core, ask_one(core, master_name, sentinel, true)).await {
+            Some(Ok(reply)) => report(&reply, master, suspects),
+            Some(Err(failure)) if failure.is_connection_refused() => SentinelReport::Stopped,
+            Some(Err(_)) | None => SentinelReport::Unknown,
+        }
+    });
+    SentinelEvidence::of(&join_all(reports).await)
+}
+
+fn report(reply: &SentinelReply, master: &Endpoint, suspects: &[Endpoint]) -> SentinelReport {
+    // Our master keeps the flag until the end of the failover that has promoted it.
+    if reply.replicas.iter().any(|replica| replica.is_promoted && replica.address != *master) {
+        return SentinelReport::Failover;
+    }
+
+    match &reply.master {
+        Some(named) if suspects.contains(named) => SentinelReport::Failover,
+        Some(named) if named != master => SentinelReport::Unknown,
+        // This includes a sentinel that denies the list. The client has warned of that.
+        Some(_) | None => SentinelReport::NoFailover,
+    }
+}
+
+/// Asks a suspect whether it has succeeded its master.
+async fn inquire(core: &Core, replica: &Endpoint) -> Inquiry {
+    let connect = async { core.dialer.open_tcp(core.dialer.resolve(replica).await?).await };
+    let address = match within_running_time(core, connect).await {
+        Some(Ok((_, address))) => address,
+        Some(Err(failure)) if failure.is_connection_refused() => return Inquiry::Stopped,
+        Some(Err(_)) | None => return Inquiry::Unreachable,
+    };
+
+    let query = async {
+        let credentials = login::credentials(&core.dialer, &core.config.at(replica)).await?;
+        let (opened, _) = Opened::connect(&core.dialer, replica, vec![address], credentials.as_ref()).await?;
+        read_info(&opened.connection, Vec::new()).await
+    };
+    let info = match within(&*core.env, evidence_timeout(core), query).await {
+        Some(Ok(info)) => info,
+        Some(Err(_)) => return Inquiry::Unreachable,
+        None => return Inquiry::Silent,
+    };
+
+    if is_successor(&info, &core.failover.master().replication_id) {
+        return Inquiry::Promoted;
+    }
+
+    // Sentinels may still choose a replica whose link is down.
+    if field(&info, "master_link_status") == Some("down") {
+        warn(core, Cause::Replica(Gap::NotReplicating(replica.clone())));
+    }
+    Inquiry::NotPromoted
+}
+
+/// A promotion keeps the old master's id as the second one. From Redis 7.0 a restart from a snapshot does that too,
+/// but such a process has received nothing from a master.
+fn is_successor(info: &str, replication_id: &str) -> bool {
+    field(info, "master_replid2") == Some(replication_id)
+        && field(info, "total_net_repl_input_bytes") != Some("0")
+}
+
+/// Ends before the timeout of any step of a connection, so that silence is not taken for a failed login.
+fn evidence_timeout(core: &Core) -> Duration {
+    query_timeout(core).min(core.config.access.connect_timeout / 2)
+}
+
+/// Runs `work` within the timeout for evidence. It counts slices and not time: after a pause of this process the
+/// reply may be there, unnoticed.
+async fn within_running_time<T>(core: &Core, work: impl Future<Output = T> + Send) -> Option<T> {
+    const SLICES: u32 = 4;
+
+    let mut work = pin!(work);
+    for _ in 0..SLICES {
+        if let Some(output) = within(&*core.env, evidence_timeout(core) / SLICES, &mut work).await {
+            return Some(output);
+        }
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_promoted_replica_is_a_successor() {
+        for (info, expected) in [
+            ("role:master\r\nmaster_replid2:old", true),
+            ("role:master\r\nmaster_replid:older\r\nmaster_replid2:000", false),
+            ("role:slave\r\nmaster_replid:old\r\nmaster_replid2:older", false),
+            ("role:master\r\nmaster_replid2:old\r\ntotal_net_repl_input_bytes:0", false),
+        ] {
+            assert_eq!(is_successor(info, "old"), expected, "{info}");
+        }
+    }
+}

@@ -1,0 +1,294 @@
+//! Sentinel: decides whether a master's grant counts, although a planned failover may be replacing that master.
+//!
+//! In a planned failover the old master accepts writes for about 10 s more, and most sentinels name it for about 1 s
+//! more. But a promoted replica leaves its master at once. So the master lists its replicas after each grant:
+//!
+//! 1. A replica that has left is a [suspect]. Grants wait until it or the sentinels show whether it was
+//!    promoted. After a promotion they fail.
+//! 2. A renewal also waits until each replica has acknowledged it, or has left. Otherwise a renewal at the moment of
+//!    the promotion would move the validity beyond the end of the key on the new master.
+//!
+//! A failing replica must not stop a healthy master, so both waits are limited. A grant that counts without its
+//! evidence names the [`Gap`] in its protection.
+//!
+//! The type parameter `A` is the address of a server.
+#![cfg_attr(not(feature = "redis"), allow(dead_code, reason = "only Redis has sentinels"))]
+
+pub(crate) mod suspect;
+#[cfg(test)]
+mod tests;
+
+use std::mem::take;
+use std::time::Duration;
+
+use crate::id::Instant;
+use crate::protections::Protections;
+use suspect::{Inquiry, MAX_SILENCE, SentinelEvidence, Suspect};
+
+/// The most replicas that are tracked.
+pub(crate) const MAX_REPLICAS: usize = 64;
+/// A renewal waits for the replicas for this part of its TTL. It began after a third, so half of the TTL remains.
+const ACK_PART_OF_TTL: u32 = 6;
+/// A replica that needs longer is not merely distant.
+const MAX_ACK_WAIT: Duration = Duration::from_secs(1);
+
+/// A master's list of its replicas.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Listing<A> {
+    /// The time at which the list was requested. The list is no older than that.
+    pub(crate) requested_at: Instant,
+    pub(crate) replicas: Vec<ListedReplica<A>>,
+}
+
+/// An entry of a [`Listing`].
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct ListedReplica<A> {
+    pub(crate) address: A,
+    /// The replication offset that it has acknowledged. `None` while it copies the master's data.
+    pub(crate) acknowledged: Option<u64>,
+    /// The time since its last acknowledgement. A healthy replica sends one each second.
+    pub(crate) lag: Duration,
+}
+
+/// A position in the master's replication stream.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Position {
+    pub(crate) offset: u64,
+    /// The master had reached the offset by this time.
+    pub(crate) reached_at: Instant,
+}
+
+/// A grant that the master has made before its latest listing.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct PendingGrant {
+    pub(crate) ttl: Duration,
+    /// The time that a server may take to reply.
+    pub(crate) node_timeout: Duration,
+    /// The position that the replicas must acknowledge. Only a renewal has one.
+    pub(crate) position: Option<Position>,
+}
+
+/// The decision on a grant.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Decision<A> {
+    /// The grant counts. It is fully protected if there is no gap.
+    Count(Vec<Gap<A>>),
+    /// The evidence is incomplete. A later listing decides.
+    Wait,
+    Refuse(Objection<A>),
+}
+
+/// The reason why no grant counts now.
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) enum Objection<A> {
+    /// This replica says that it has succeeded its master.
+    Promoted(A),
+    /// This replica has left, and a sentinel reports a failover.
+    Reported(A),
+    /// This replica has left, and nothing excludes its promotion.
+    Silent(A),
+}
+
+/// A replica whose promotion could give a lock a second holder.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Gap<A> {
+    /// It has not acknowledged a renewal in time.
+    Lagging(A),
+    /// It runs, but does not receive the master's writes.
+    NotReplicating(A),
+    /// It has left, and neither it nor all sentinels reply.
+    Unexplained(A),
+}
+
+/// A replica that follows the master.
+#[derive(Debug)]
+struct Follower<A> {
+    listed: ListedReplica<A>,
+    /// The earliest position of a renewal that it has yet to acknowledge.
+    outstanding: Option<Position>,
+}
+
+/// The replicas of one master. It outlasts a connection, so that a reconnect to an old master forgets no promotion.
+#[derive(Debug)]
+pub(crate) struct ReplicaSet<A> {
+    /// The replicas that the sentinels have named since the latest listing, and for how long each had been silent.
+    announced: Vec<(A, Duration)>,
+    followers: Vec<Follower<A>>,
+    listed_at: Instant,
+    suspects: Vec<Suspect<A>>,
+}
+
+impl<A> Default for ReplicaSet<A> {
+    fn default() -> Self {
+        Self {
+            announced: Vec::new(),
+            followers: Vec::new(),
+            listed_at: Instant::default(),
+            suspects: Vec::new(),
+        }
+    }
+}
+
+impl<A: Clone + PartialEq> ReplicaSet<A> {
+    /// Decides whether a grant counts.
+    pub(crate) fn decide(
+        &self,
+        grant: &PendingGrant,
+        protections: &Protections,
+        now: Instant,
+    ) -> Decision<A> {
+        if !protections.planned_failover() {
+            return Decision::Count(Vec::new());
+        }
+
+        let by_suspects = self.suspects.iter().map(|suspect| suspect.decide(grant, now));
+        let by_followers = self.followers.iter().map(|follower| follower.decide(grant, self.listed_at));
+
+        let mut must_wait = false;
+        let mut all_gaps = Vec::new();
+        for decision in by_suspects.chain(by_followers) {
+            match decision {
+                Decision::Refuse(objection) => return Decision::Refuse(objection),
+                Decision::Wait => must_wait = true,
+                Decision::Count(gaps) => all_gaps.extend(gaps),
+            }
+        }
+
+        if must_wait { Decision::Wait } else { Decision::Count(all_gaps) }
+    }
+
+    /// Records a replica that a sentinel names. A new client must know of one that has left already.
+    pub(crate) fn announce(&mut self, address: A, silence: Duration) {
+        if let Some((_, known)) = self.announced.iter_mut().find(|(known, _)| *known == address) {
+            // Any sentinel that still reaches the replica can promote it.
+            *known = silence.min(*known);
+            return;
+        }
+
+        if self.announced.len() < MAX_REPLICAS {
+            self.announced.push((address, silence));
+        }
+    }
+
+    /// Records a listing. Returns whether it shows a new suspect.
+    pub(crate) fn update(&mut self, listing: Listing<A>, now: Instant) -> bool {
+        let earlier_followers = take(&mut self.followers);
+        let announced = take(&mut self.announced);
+
+        self.listed_at = listing.requested_at;
+        for listed in listing.replicas {
+            self.suspects.retain(|suspect| suspect.address != listed.address);
+            self.followers.push(Follower::new(listed, &earlier_followers));
+        }
+        self.suspects.retain(|suspect| !suspect.has_expired(now));
+
+        let known_suspects = self.suspects.len();
+        for follower in earlier_followers {
+            // The lag has whole seconds and is 1 for many healthy replicas, so only a long one shows silence.
+            let silence = if follower.has_stalled() { MAX_SILENCE } else { Duration::ZERO };
+            self.suspect_if_missing(follower.listed.address, silence, now);
+        }
+        for (address, silence) in announced {
+            self.suspect_if_missing(address, silence, now);
+        }
+
+        self.suspects.len() > known_suspects
+    }
+
+    fn suspect_if_missing(&mut self, address: A, silence: Duration, now: Instant) {
+        let is_follower = self.followers.iter().any(|follower| follower.listed.address == address);
+        let is_suspect = self.suspects.iter().any(|suspect| suspect.address == address);
+        if is_follower || is_suspect || self.suspects.len() >= MAX_REPLICAS {
+            return;
+        }
+
+        self.suspects.push(Suspect::new(address, silence, now));
+    }
+
+    /// Records the position of new renewals. Returns whether a replica has yet to acknowledge it.
+    pub(crate) fn await_acks(&mut self, position: Position) -> bool {
+        let mut is_outstanding = false;
+        for follower in &mut self.followers {
+            if follower.listed.acknowledged.is_some_and(|offset| offset < position.offset) {
+                follower.outstanding.get_or_insert(position);
+                is_outstanding = true;
+            }
+        }
+
+        is_outstanding
+    }
+
+    /// Records the result of a query to a suspect.
+    pub(crate) fn record_inquiry(&mut self, address: &A, inquiry: Inquiry) {
+        let Some(index) = self.suspects.iter().position(|suspect| suspect.address == *address) else {
+            return;
+        };
+
+        let is_cleared = self.suspects[index].record_inquiry(inquiry);
+        if is_cleared {
+            self.suspects.remove(index);
+        }
+    }
+
+    /// Records the replies of the sentinels. Their queries must have begun after these suspects had left.
+    pub(crate) fn record_sentinels(&mut self, addresses: &[A], evidence: SentinelEvidence) {
+        for suspect in self.suspects.iter_mut().filter(|suspect| addresses.contains(&suspect.address)) {
+            suspect.record_sentinels(evidence);
+        }
+    }
+
+    pub(crate) fn suspects(&self) -> Vec<A> {
+        self.suspects.iter().map(|suspect| suspect.address.clone()).collect()
+    }
+
+    /// Whether the replies of the sentinels can still change a decision.
+    pub(crate) fn needs_sentinels(&self) -> bool {
+        self.suspects.iter().any(Suspect::needs_sentinels)
+    }
+
+    /// The time since the latest suspect has left, if there is one.
+    pub(crate) fn suspected_for(&self, now: Instant) -> Option<Duration> {
+        let current = self.suspects.iter().filter(|suspect| !suspect.has_expired(now));
+        current.map(|suspect| suspect.age(now)).min()
+    }
+}
+
+impl<A: Clone + PartialEq> Follower<A> {
+    fn new(listed: ListedReplica<A>, earlier_followers: &[Self]) -> Self {
+        let earlier = earlier_followers.iter().find(|earlier| earlier.listed.address == listed.address);
+        let outstanding = earlier.and_then(|earlier| earlier.outstanding);
+        let is_behind = outstanding.is_some_and(|position| listed.acknowledged < Some(position.offset));
+
+        Self { listed, outstanding: if is_behind { outstanding } else { None } }
+    }
+
+    fn has_stalled(&self) -> bool {
+        self.listed.lag >= MAX_SILENCE
+    }
+
+    /// Decides on a grant as far as this replica is concerned.
+    fn decide(&self, grant: &PendingGrant, listed_at: Instant) -> Decision<A> {
+        let Some(position) = grant.position else {
+            return Decision::Count(Vec::new());
+        };
+        let Some(acknowledged) = self.listed.acknowledged else {
+            return Decision::Count(vec![Gap::NotReplicating(self.listed.address.clone())]);
+        };
+        if acknowledged >= position.offset {
+            return Decision::Count(Vec::new());
+        }
+
+        // A replica that hangs delays only the first renewals: later ones count its silence since then.
+        let oldest = self.outstanding.unwrap_or(position);
+        let behind_since = oldest.reached_at.min(position.reached_at);
+
+        // The time of the listing counts, because this process may have been paused since then.
+        let behind_for = listed_at.saturating_since(behind_since);
+        let limit = (grant.ttl / ACK_PART_OF_TTL).min(MAX_ACK_WAIT);
+        if behind_for >= limit || self.has_stalled() {
+            return Decision::Count(vec![Gap::Lagging(self.listed.address.clone())]);
+        }
+
+        Decision::Wait
+    }
+}

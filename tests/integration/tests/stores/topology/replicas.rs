@@ -1,0 +1,147 @@
+//! A healthy master behind sentinels serves while its replicas fail, lag or are distant.
+
+use futures::FutureExt as _;
+use futures::future::join_all;
+use redlock_testkit::asking::millis;
+use redlock_testkit::network::{Network, Protocol};
+
+use super::switchover::{await_replicas, slow_sentinels};
+use super::*;
+
+const TTL: u64 = 20_000;
+
+/// The master loses both replicas, whose addresses still accept connections.
+fn silence_replicas(group: &RedisSentinels) {
+    group.servers().skip(1).for_each(|replica| replica.pause().unwrap());
+    group.server(0).command(&["CLIENT", "KILL", "TYPE", "replica"]).unwrap();
+}
+
+fn holder(config: RedisConfig) -> Arc<dyn Node> {
+    let node = connected(config);
+    assert!(is_granted(&acquire(&node, "a", 1)));
+    node
+}
+
+#[track_caller]
+fn assert_renews(node: &Arc<dyn Node>) {
+    let vote = extend(node, "a", 1, TTL);
+    assert!(is_granted(&vote), "{vote:?}");
+}
+
+#[test]
+fn silent_replicas_fail_no_grant() {
+    let group = slow_sentinels();
+    let node = holder(by_sentinels(&group));
+
+    group.sentinel(2).kill();
+    silence_replicas(&group);
+
+    assert_renews(&node);
+    assert_renews(&connected(by_sentinels(&group)));
+}
+
+#[test]
+fn silent_sentinel_clears_no_silent_replica() {
+    let group = slow_sentinels();
+    let node = holder(by_sentinels(&group));
+
+    group.sentinel(2).pause().unwrap();
+    silence_replicas(&group);
+    let error = extend(&node, "a", 1, TTL).unwrap_err();
+    assert!(error.detail.contains("a failover may be under way"), "{error}");
+
+    group.sentinel(2).resume().unwrap();
+    eventually("the lock is renewed", || is_granted(&extend(&node, "a", 1, TTL)));
+}
+
+#[test]
+fn wait_has_a_connection_of_its_own() {
+    let group = slow_sentinels();
+    let master = group.server(0);
+    add_locker(master);
+    let node = holder(by_sentinels(&group).login("locker", "pw"));
+    assert_eq!(connections(master), 1);
+
+    group.server(1).pause().unwrap();
+    assert_renews(&node);
+    eventually("the second connection is open", || connections(master) == 2);
+
+    drop(node);
+    eventually("both are closed", || connections(master) == 0);
+}
+
+#[test]
+#[ignore = "second tier: needs real time, because a stall suspends the sentinels"]
+fn one_sentinel_reveals_the_promotion_of_a_silent_replica() {
+    let group = slow_sentinels();
+    let node = holder(by_sentinels(&group));
+    let leader = group.sentinel(0);
+    leader.command(&["SENTINEL", "SET", "mymaster", "failover-timeout", "300000"]).unwrap();
+
+    eventually("a sentinel begins", || group.fail_over().is_ok());
+    eventually("it has chosen a replica", || {
+        format!("{:?}", leader.command(&["SENTINEL", "MASTER", "mymaster"]).unwrap().texts())
+            .contains("wait_promotion")
+    });
+    silence_replicas(&group);
+
+    let error = extend(&node, "a", 1, TTL).unwrap_err();
+    assert!(error.detail.contains("a sentinel reports a promotion"), "{error}");
+}
+
+#[test]
+#[ignore = "second tier: needs real time, because a stall suspends the sentinels"]
+fn successor_of_a_frozen_master_grants_at_once() {
+    let group = steady_sentinels(RedisSentinels::start().unwrap());
+    let old = group.server(0);
+    let node = holder(by_sentinels(&group));
+    assert_renews(&node);
+
+    old.pause().unwrap();
+    eventually("a sentinel begins", || group.fail_over().is_ok());
+    eventually("all sentinels have switched", || group.master().is_some_and(|new| new.port() != old.port()));
+
+    // A sentinel often shares the machine of the master.
+    group.sentinel(2).pause().unwrap();
+    assert_renews(&connected(by_sentinels(&group)));
+}
+
+#[test]
+#[ignore = "second tier: needs real time"]
+fn distant_replica_has_each_renewal_that_counts() {
+    let group = slow_sentinels();
+    let replica = group.server(1);
+    let network = Network::start_for(Protocol::Bytes, &[group.server(0).address()], 1).unwrap();
+    let address = network.proxy(0, 0).reached_at();
+    let (host, port) = address.split_once(':').unwrap();
+    replica.command(&["REPLICAOF", host, port]).unwrap();
+    let node = holder(by_sentinels(&group));
+    eventually("it follows through the proxy", || {
+        replica.lock_keys().is_ok_and(|keys| keys == ["redlock:a"])
+    });
+    await_replicas(group.server(0), 2);
+
+    network.proxy(0, 0).delay(Some(millis(300)..millis(301)), 1);
+    for hours in 1..=3 {
+        assert!(is_granted(&extend(&node, "a", 1, hours * 3_600_000)));
+        let left = replica.command(&["TTL", "redlock:a"]).unwrap().integer().unwrap();
+        assert_eq!(left.unsigned_abs().div_ceil(3_600), hours);
+    }
+}
+
+#[test]
+#[ignore = "second tier: needs real time"]
+fn calls_pass_more_waiting_renewals_than_the_flow_control_admits() {
+    let group = slow_sentinels();
+    let locks = locks(by_sentinels(&group));
+    let acquire = |index| block_on(locks.lock(format!("held-{index}")).acquire()).unwrap();
+    let guards: Vec<_> = (0..200).map(acquire).collect();
+
+    group.server(1).pause().unwrap();
+    let mut renewals: Vec<_> = guards.iter().map(|guard| Box::pin(guard.extend())).collect();
+    assert!(renewals.iter_mut().all(|renewal| renewal.now_or_never().is_none()));
+
+    block_on(locks.lock("free").run(|_| async {})).unwrap();
+    assert!(renewals.iter_mut().all(|renewal| renewal.now_or_never().is_none()));
+    assert!(block_on(join_all(renewals)).iter().all(Result::is_ok));
+}
