@@ -8,13 +8,13 @@ use fred::types::Value;
 use futures::future::BoxFuture;
 
 use super::config::RedisConfig;
-use super::connection;
-use super::failure::NO_PASSWORD;
+use super::failure::{NO_PASSWORD, is_for};
 use super::opened::Opened;
 use crate::backend::common::credentials::Credentials;
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::task::sleep;
+use crate::node::NodeErrorKind;
 use crate::telemetry::events;
 
 /// The shortest pause between two logins. A provider may return its cached token until that expires.
@@ -82,8 +82,21 @@ async fn log_in_again<F: Future<Output = Result<Resp3Frame, Failure>> + Send>(
     let Some(credentials) = credentials(dialer, config).await? else { return Ok(None) };
     // Redis from 7.2 may omit its reply to a refused AUTH on a busy connection, which then has to close. So a new
     // connection tries the token first.
-    let (connection, reader) = connection::open(config, dialer).await?;
-    Opened::start(dialer, connection, reader, |_, _| ()).log_in(dialer, Some(&credentials)).await?;
+    let trial = Opened::open(dialer, config, Some(&credentials)).await.map(drop);
+
+    // A server at its limit of connections allows no trial, and the open connection must not expire for that.
+    if let Err(failure) = trial
+        && !may_be_full(&failure)
+    {
+        return Err(failure);
+    }
+
     log_in(dialer, &credentials, auth).await?;
     Ok(credentials.valid_for)
+}
+
+/// A full server closes a new connection at once, even before the TLS handshake. So its error may be lost.
+fn may_be_full(failure: &Failure) -> bool {
+    matches!(failure.kind, NodeErrorKind::Unreachable | NodeErrorKind::Tls)
+        || is_for(&failure.detail, "max number of clients")
 }

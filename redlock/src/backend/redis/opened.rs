@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 
-use super::connection::{Connection, Outcome, Peer, Reader};
+use super::config::RedisConfig;
+use super::connection::{self, Connection, Outcome, Peer, Reader};
 use super::failure::is_final;
 use super::login;
 use crate::backend::common::credentials::Credentials;
@@ -30,6 +31,18 @@ impl Opened {
         on_clock: impl Fn(u64, Instant) + Send + 'static,
     ) -> Self {
         Self { connection, _reader: Task::start(&*dialer.env, reader.run(on_clock)) }
+    }
+
+    /// Opens a further connection to a server that is known to be a Redis, and logs in.
+    pub(super) async fn open(
+        dialer: &Dialer,
+        config: &RedisConfig,
+        credentials: Option<&Credentials>,
+    ) -> Result<Self, Failure> {
+        let (connection, reader) = connection::open(config, dialer).await?;
+        let opened = Self::start(dialer, connection, reader, |_, _| ());
+        opened.log_in(dialer, credentials).await?;
+        Ok(opened)
     }
 
     /// Connects to one of the addresses of `server`, and logs in. Also returns the address that was reached.

@@ -16,7 +16,7 @@ use crate::backend::redis::config::RedisConfig;
 use crate::backend::redis::failure::is_for;
 use crate::backend::redis::link::Core;
 use crate::backend::redis::opened::Opened;
-use crate::backend::redis::{connection, loading, login};
+use crate::backend::redis::{loading, login};
 use crate::node::NodeErrorKind;
 use crate::protocol::safety::failover::MAX_REPLICAS;
 
@@ -78,9 +78,7 @@ pub(super) fn give_up(core: &Core, cause: Cause) {
 
 async fn connect_and_send_wait(core: &Core, master: &RedisConfig) -> Result<Opened, Failure> {
     let credentials = login::credentials(&core.dialer, master).await?;
-    let (connection, reader) = connection::open(master, &core.dialer).await?;
-    let opened = Opened::start(&core.dialer, connection, reader, |_, _| ());
-    opened.log_in(&core.dialer, credentials.as_ref()).await?;
+    let opened = Opened::open(&core.dialer, master, credentials.as_ref()).await?;
 
     send_wait(core, &opened).await?;
     Ok(opened)

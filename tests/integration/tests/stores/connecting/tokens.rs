@@ -1,5 +1,7 @@
 //! Short-lived credentials from a provider.
 
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpStream;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -11,6 +13,7 @@ use super::*;
 on_every_redis!(
     open_connections_log_in_again_before_the_token_expires,
     refused_token_closes_no_connection,
+    token_is_renewed_at_the_limit_of_connections,
     holder_outlasts_an_omitted_reply_to_its_login,
     a_holder_logs_in_again_after_noauth,
 );
@@ -68,6 +71,28 @@ fn refused_token_closes_no_connection(redis: RedisKind) {
     eventually("three tokens are refused", || calls.load(Ordering::SeqCst) > earlier + 3);
     // No new connection can log in, so this is the first one.
     block_on(guard.extend()).unwrap();
+}
+
+fn token_is_renewed_at_the_limit_of_connections(redis: RedisKind) {
+    let server = redis.options().start().unwrap();
+    set_password(&server, "first");
+    let _guard = hold(client_with(&server.address(), &Arc::new(Mutex::new("first"))).0);
+
+    // The test gets no new connection either.
+    let admin = TcpStream::connect(server.address()).unwrap();
+    let send = |command: &str| -> String {
+        write!(&admin, "{command}\r\nPING\r\n").unwrap();
+        BufReader::new(&admin).lines().map(Result::unwrap).take_while(|line| line != "+PONG").collect()
+    };
+    assert_eq!(send("CONFIG SET maxclients 1"), "+OK");
+
+    // The first token may have had its trial already.
+    for _ in 0..3 {
+        assert_eq!(send("CONFIG RESETSTAT"), "+OK");
+        eventually("the open connection logs in again", || {
+            send("INFO commandstats").contains("cmdstat_auth")
+        });
+    }
 }
 
 /// Redis from 7.2 does that if it refuses a token on a busy connection.
