@@ -1,6 +1,7 @@
 //! The connections of a proxy: each is one task, and one more that reads from the server.
 
 use std::future::pending;
+use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
@@ -61,7 +62,7 @@ async fn serve(client: Arc<TcpStream>, proxy: Arc<Proxy>, route: Arc<Route>, tap
     let end = tokio::select! {
         biased;
         _ = conditions.wait_for(|now| now.resets != resets) => End::Reset,
-        end = carry(&client, &proxy, &route, &server, &tap) => end,
+        end = until_crash(&proxy, carry(&client, &proxy, &route, &server, &tap)) => end,
     };
     if let End::Reset = end {
         let server = server.lock().unwrap_or_else(PoisonError::into_inner).upgrade();
@@ -70,6 +71,24 @@ async fn serve(client: Arc<TcpStream>, proxy: Arc<Proxy>, route: Arc<Route>, tap
             let _ = stream.set_zero_linger();
         }
     }
+}
+
+/// Runs `traffic` until the proxy crashes, and then never returns.
+async fn until_crash(proxy: &Proxy, traffic: impl Future<Output = End>) -> End {
+    let mut conditions = proxy.watch();
+    let Conditions { crashes, is_down, .. } = *conditions.borrow();
+    if is_down {
+        return End::Reset;
+    }
+
+    // The future outlives the crash, because dropping it would close the connection to the server.
+    let mut traffic = pin!(traffic);
+    tokio::select! {
+        biased;
+        _ = conditions.wait_for(|now| now.crashes != crashes) => {}
+        end = &mut traffic => return end,
+    }
+    pending().await
 }
 
 /// Forwards traffic until the connection ends. Stores the current server in `server`, so that a reset can reach it.

@@ -60,6 +60,10 @@ pub(super) struct Conditions {
     pub(super) delay: Option<Range<Duration>>,
     /// How often it has been reset.
     pub(super) resets: u64,
+    /// How often it has crashed.
+    pub(super) crashes: u64,
+    /// Whether it has crashed, and has not recovered yet.
+    pub(super) is_down: bool,
 }
 
 impl Conditions {
@@ -83,6 +87,8 @@ impl Proxy {
             replies_are_cut: false,
             delay: None,
             resets: 0,
+            crashes: 0,
+            is_down: false,
         };
         Self {
             at,
@@ -155,6 +161,20 @@ impl Proxy {
     /// Resets all connections (RST) at both ends. Buffered data is lost.
     pub fn reset(&self) {
         self.conditions.send_modify(|now| now.resets += 1);
+    }
+
+    /// Forgets all open connections, as a gateway does when it restarts. They stay open and silent at both ends.
+    /// New connections are reset until [`Proxy::recover`].
+    pub fn crash(&self) {
+        self.conditions.send_modify(|now| {
+            now.crashes += 1;
+            now.is_down = true;
+        });
+    }
+
+    /// Serves new connections again after [`Proxy::crash`]. The old ones stay silent.
+    pub fn recover(&self) {
+        self.conditions.send_modify(|now| now.is_down = false);
     }
 
     /// Redirects later requests to another server, while clients stay connected. The connection's state

@@ -115,3 +115,20 @@ fn a_reset_ends_connections_at_both_ends_and_new_ones_work() {
     assert_eq!(Raw::connect(proxy).ask(&["PING"]), "+PONG");
     assert!(!exists(&server, "lost"));
 }
+
+#[test]
+fn crash_leaves_old_connections_silent() {
+    let (server, network) = server_and_way();
+    let proxy = network.proxy(0, 0);
+    let mut old = Raw::connect(proxy);
+    assert_eq!(old.ask(&["CLIENT", "SETNAME", "old"]), "+OK");
+
+    proxy.crash();
+    proxy.recover();
+    old.send(&["SET", "lost", "1"]);
+
+    assert_eq!(Raw::connect(proxy).ask(&["PING"]), "+PONG");
+    assert!(old.has_nothing());
+    assert!(!exists(&server, "lost"));
+    assert!(server.command(&["CLIENT", "LIST"]).unwrap().text().unwrap().contains("name=old"));
+}
