@@ -1,0 +1,100 @@
+#!/usr/bin/env bash
+# Builds the client against each version of the library, and runs the drills. docs/testing.md describes them.
+set -euo pipefail
+cd "$(dirname "${BASH_SOURCE[0]}")/../.."
+. .ci/common
+unset "${!REDLOCK_@}"
+
+usage() {
+    cat <<END
+Usage: tests/drills/run.sh [OPTION...] [LAYOUT | EVENT | LAYOUT/EVENT]...
+
+Runs the named cells, or all. A BUILD is a commit, or "tree" for the working tree.
+
+  --candidate BUILD  The build to judge. Default: tree
+  --baseline BUILD   A build to compare with; can be repeated. Default: the last two releases
+  --jobs N           The number of cells that run side by side. Default: 5
+  --list             Lists the cells, and runs nothing
+END
+}
+
+commit_of() { # BUILD
+    git rev-parse --quiet --verify "$1^{commit}" ||
+        fail "this clone has no commit $1: check the name, or run \`git fetch --unshallow\`"
+}
+
+# Prints the version of a release, and the given name of any other build.
+name_of() { # BUILD
+    local commit
+    for commit in $(released_commits); do
+        if [[ $1 != tree && $(commit_of "$1") == "$commit"* ]]; then
+            git show "$commit:Cargo.toml" | sed -n 's/^version = "\(.*\)"/\1/p'
+            return
+        fi
+    done
+    echo "$1"
+}
+
+# add_client OPTION BUILD: builds the client, and adds it to `arguments`.
+# All clients have the same profile, lock file and target folder. So they share their compiled dependencies.
+add_client() {
+    local id=tree library="path = '$PWD/redlock'" name package
+    if [ "$2" != tree ]; then
+        id=$(commit_of "$2")
+        library="git = '$(repository_url)', rev = '$id'"
+    fi
+    name=$(name_of "$2")
+    package=$CARGO_TARGET_DIR/drills/$id
+
+    mkdir -p "$package"
+    cp Cargo.lock "$package"
+    cat >"$package/Cargo.toml" <<END
+[package]
+name = "drills-client-$id"
+edition = "2024"
+
+[[bin]]
+name = "drills-client-$id"
+path = '$PWD/tests/drills/src/client/main.rs'
+
+[dependencies]
+anyhow = "1"
+redlock = { package = "redlock-quorum", $library, features = ["config", "etcd", "memcached", "zookeeper"] }
+tokio = { version = "1", features = ["macros", "rt", "time"] }
+
+[workspace]
+END
+    echo "building the client of $name" >&2
+    cargo build --quiet --profile demo --manifest-path "$package/Cargo.toml"
+    arguments+=("$1" "$name=$CARGO_TARGET_DIR/demo/drills-client-$id")
+}
+
+candidate=tree baselines=() arguments=() only_lists=false
+while [ $# != 0 ]; do
+    case $1 in
+        -h | --help) usage && exit ;;
+        --candidate) candidate=${2:?--candidate needs a build} && shift ;;
+        --baseline) baselines+=("${2:?--baseline needs a build}") && shift ;;
+        --jobs) arguments+=("$1" "${2:?--jobs needs a number}") && shift ;;
+        --list) only_lists=true ;;
+        -*) usage >&2 && exit 64 ;;
+        *) arguments+=("$1") ;;
+    esac
+    shift
+done
+[ ${#baselines[@]} != 0 ] || mapfile -t baselines < <(released_commits | tail -n 2 | tac)
+
+./run-tests --install
+cargo build --quiet --locked --workspace --all-features --example drills
+drills=$CARGO_TARGET_DIR/debug/examples/drills
+
+# A mistyped cell is refused before the clients are built.
+cells=$("$drills" --list "${arguments[@]}")
+if $only_lists; then echo "$cells" && exit; fi
+
+add_client --candidate "$candidate"
+for baseline in "${baselines[@]}"; do add_client --baseline "$baseline"; done
+
+logs=$CARGO_TARGET_DIR/drills/logs
+rm -rf "$logs"
+exec "$drills" --logs "$logs" "${arguments[@]}"

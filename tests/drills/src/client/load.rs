@@ -1,0 +1,193 @@
+//! The work of one client: leaders, held locks, free locks and a contended lock.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::Result;
+use redlock::{Leadership, LockGuard, Locks, LocksBuilder};
+use tokio::time::{MissedTickBehavior, interval, sleep};
+
+use crate::holders::Holders;
+
+const LEADERS: u32 = 12;
+/// The hash tags lead to the three masters of a Cluster. So an event hits the same locks of each client.
+const SHARDS: [&str; 3] = ["{b}", "{c}", "{a}"];
+const LONG_LOCK: &str = "{b}long";
+const CONTENDED_LOCK: &str = "{b}contended";
+const CONTENDED_HOLD_TIME: Duration = Duration::from_millis(300);
+const WAIT_LIMIT: Duration = Duration::from_secs(4);
+const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+
+#[derive(Clone)]
+pub(crate) struct Load {
+    short_locks: u32,
+    short_ttl: Duration,
+    start: Instant,
+    holders: Arc<Holders>,
+}
+
+impl Load {
+    pub(crate) fn new(short_locks: u32, short_ttl: Duration) -> Self {
+        Self { short_locks, short_ttl, start: Instant::now(), holders: Arc::default() }
+    }
+
+    /// Prints a line of the log: `SECONDS KIND [DETAIL]`.
+    pub(crate) fn report(&self, entry: &str) {
+        println!("{:.6} {}", self.start.elapsed().as_secs_f64(), entry.replace('\n', " "));
+    }
+
+    /// Wins all elections, and leads in the background.
+    pub(crate) async fn lead(&self, locks: &Locks) -> Result<()> {
+        let mut pace = interval(spacing(locks.ttl(), LEADERS));
+        for name in names("leader", LEADERS) {
+            pace.tick().await;
+            let leadership = locks.election(&name).wait_at_most(WAIT_LIMIT).campaign().await?;
+            self.check_leader(&name, &leadership);
+
+            let load = self.clone();
+            tokio::spawn(async move {
+                let reason = leadership.stop_requested().await;
+                load.report(&format!("stopped {name} {reason:?}"));
+            });
+        }
+        Ok(())
+    }
+
+    /// Takes the long lock and the short ones, and holds them in the background.
+    pub(crate) async fn hold(&self, locks: &Locks) -> Result<()> {
+        self.hold_one(locks, LONG_LOCK.to_owned(), locks.max_ttl()).await?;
+
+        let mut pace = interval(spacing(self.short_ttl, self.short_locks));
+        let mut tasks = Vec::new();
+        for name in names("short", self.short_locks) {
+            pace.tick().await;
+            let load = self.clone();
+            let locks = locks.clone();
+            tasks.push(tokio::spawn(async move { load.hold_one(&locks, name, load.short_ttl).await }));
+        }
+
+        for task in tasks {
+            task.await??;
+        }
+        Ok(())
+    }
+
+    async fn hold_one(&self, locks: &Locks, name: String, ttl: Duration) -> Result<()> {
+        let guard = locks.lock(&name).ttl(ttl).wait_at_most(WAIT_LIMIT).acquire().await?;
+        self.check_holder(&name, &guard);
+
+        let load = self.clone();
+        tokio::spawn(async move {
+            let reason = guard.lost().await;
+            load.report(&format!("lost {name} {reason:?}"));
+        });
+        Ok(())
+    }
+
+    /// Starts calls at a fixed pace, however long the earlier ones take.
+    pub(crate) async fn take_free_locks(self, locks: Locks, call_interval: Duration) {
+        let mut pace = interval(call_interval);
+        pace.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        for (number, shard) in SHARDS.into_iter().cycle().enumerate() {
+            pace.tick().await;
+            let load = self.clone();
+            let locks = locks.clone();
+            tokio::spawn(async move {
+                if let Err(error) = load.take_free_lock(&locks, shard, number).await {
+                    load.report(&format!("failed {error}"));
+                }
+            });
+        }
+    }
+
+    async fn take_free_lock(&self, locks: &Locks, shard: &str, number: usize) -> Result<()> {
+        self.report(&format!("called {shard}"));
+        let start = Instant::now();
+        let Some(guard) = locks.lock(format!("{shard}free{number}")).try_acquire().await? else {
+            anyhow::bail!("a free lock was refused as held");
+        };
+        let acquire_time = start.elapsed();
+        self.report(&format!("granted {shard}"));
+
+        let start = Instant::now();
+        guard.release().await?;
+        self.report(&format!("cycle {}", (acquire_time + start.elapsed()).as_secs_f64()));
+        Ok(())
+    }
+
+    pub(crate) async fn contend(self, locks: Locks) {
+        let lock = locks.lock(CONTENDED_LOCK).ttl(self.short_ttl).wait_at_most(WAIT_LIMIT);
+        loop {
+            match lock.acquire().await {
+                Ok(guard) => {
+                    self.check_holder(CONTENDED_LOCK, &guard);
+                    self.report("turn");
+                    sleep(CONTENDED_HOLD_TIME).await;
+                }
+                Err(error) => self.report(&format!("failed {error}")),
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
+    }
+
+    /// Starts a new `Locks`, which knows nothing of the time before the event. It asks for every held name.
+    pub(crate) async fn join(self, builder: LocksBuilder) {
+        self.report("joining");
+        let builder = builder.acquire_interval(RETRY_INTERVAL).wait_at_most(WAIT_LIMIT);
+        let locks = loop {
+            match builder.clone().build().await {
+                Ok(locks) => break locks,
+                Err(error) => self.report(&format!("failed {error}")),
+            }
+            sleep(RETRY_INTERVAL).await;
+        };
+
+        for name in names("short", self.short_locks).chain([LONG_LOCK.to_owned()]) {
+            tokio::spawn(self.clone().challenge_holder(locks.clone(), name));
+        }
+        for name in names("leader", LEADERS) {
+            tokio::spawn(self.clone().challenge_leader(locks.clone(), name));
+        }
+
+        while let Err(error) = locks.lock("{b}first").acquire().await {
+            self.report(&format!("failed {error}"));
+            sleep(RETRY_INTERVAL).await;
+        }
+        self.report("joined");
+    }
+
+    async fn challenge_holder(self, locks: Locks, name: String) {
+        if let Ok(guard) = locks.lock(&name).acquire().await {
+            self.check_holder(&name, &guard);
+        }
+    }
+
+    async fn challenge_leader(self, locks: Locks, name: String) {
+        if let Ok(leadership) = locks.election(&name).wait_at_most(WAIT_LIMIT).campaign().await {
+            self.check_leader(&name, &leadership);
+        }
+    }
+
+    fn check_holder(&self, name: &str, guard: &LockGuard) {
+        let held = guard.held();
+        if self.holders.add(name, move || held.is_valid()) {
+            self.report(&format!("overlap {name}"));
+        }
+    }
+
+    fn check_leader(&self, name: &str, leadership: &Leadership) {
+        let term = leadership.term();
+        if self.holders.add(name, move || term.is_valid()) {
+            self.report(&format!("overlap {name}"));
+        }
+    }
+}
+
+fn names(kind: &'static str, count: u32) -> impl Iterator<Item = String> {
+    (0..count).zip(SHARDS.into_iter().cycle()).map(move |(number, shard)| format!("{shard}{kind}{number}"))
+}
+
+/// Spreads locks evenly over their renewal interval. The losses then hardly depend on the moment of the event.
+fn spacing(ttl: Duration, count: u32) -> Duration {
+    ttl / 3 / count
+}

@@ -1,0 +1,115 @@
+//! Plays the rounds of a cell. In a round, the clients of all builds live through one event on the same new servers.
+
+use std::iter;
+use std::path::PathBuf;
+use std::thread::sleep;
+use std::time::Duration;
+
+use anyhow::Result;
+
+use crate::cell::Cell;
+use crate::process::{Build, Client};
+use crate::servers::{self, Servers};
+use crate::verdict::{Round, Verdict};
+
+/// The time under full load before the event.
+const WARM_UP_TIME: Duration = Duration::from_secs(2);
+/// The time after the event. A leader that cannot renew any more is stopped within it.
+const OBSERVATION_TIME: Duration = Duration::from_secs(9);
+/// On a busy machine, servers can fail to start or to elect a master.
+const MAX_SETUP_ATTEMPTS: usize = 3;
+
+pub(crate) struct Drill {
+    pub(crate) candidate: Build,
+    pub(crate) baselines: Vec<Build>,
+    pub(crate) logs: PathBuf,
+}
+
+pub(crate) struct Outcome {
+    pub(crate) cell: Cell,
+    pub(crate) rounds: Vec<Round>,
+    pub(crate) verdict: Result<Verdict>,
+}
+
+impl Outcome {
+    pub(crate) fn has_passed(&self) -> bool {
+        self.verdict.as_ref().is_ok_and(|verdict| !verdict.has_failed())
+    }
+}
+
+/// A round whose event has happened.
+struct Stage {
+    clients: Vec<Client>,
+    _servers: Box<dyn Servers>,
+}
+
+impl Drill {
+    /// Plays rounds until the verdict is final.
+    pub(crate) fn run(&self, cell: Cell) -> Outcome {
+        let baselines: Vec<_> = self.baselines.iter().map(|build| build.name.as_str()).collect();
+        let mut rounds = Vec::new();
+        loop {
+            match self.play_round(cell, rounds.len() + 1) {
+                Ok(round) => rounds.push(round),
+                Err(error) => return Outcome { cell, rounds, verdict: Err(error) },
+            }
+
+            let verdict = Verdict::new(cell, &baselines, &rounds);
+            if verdict.is_final() {
+                return Outcome { cell, rounds, verdict: Ok(verdict) };
+            }
+
+            let doubts: Vec<_> = verdict.doubts.iter().map(|figure| figure.name()).collect();
+            eprintln!("{cell}: doubtful after round {} ({})", rounds.len(), doubts.join(", "));
+        }
+    }
+
+    fn play_round(&self, cell: Cell, number: usize) -> Result<Round> {
+        let mut stage = self.set_up(cell)?;
+        begin_phase(&mut stage.clients, "join");
+        sleep(OBSERVATION_TIME);
+        begin_phase(&mut stage.clients, "end");
+
+        let mut figures = Vec::new();
+        for (position, client) in stage.clients.into_iter().enumerate() {
+            let role = if position == 0 { "candidate".to_owned() } else { format!("baseline{position}") };
+            let file = format!("{cell}.round{number}.{role}.log").replace('/', ".");
+            figures.push(client.finish(&self.logs.join(file))?);
+        }
+        Ok(Round { candidate: figures.remove(0), baselines: figures })
+    }
+
+    fn set_up(&self, cell: Cell) -> Result<Stage> {
+        for _ in 1..MAX_SETUP_ATTEMPTS {
+            match self.try_set_up(cell) {
+                Ok(stage) => return Ok(stage),
+                Err(error) => eprintln!("{cell}: starts again, because {error:#}"),
+            }
+        }
+        self.try_set_up(cell)
+    }
+
+    fn try_set_up(&self, cell: Cell) -> Result<Stage> {
+        let servers = servers::start(cell)?;
+        let mut clients = Vec::new();
+        for (position, build) in iter::once(&self.candidate).chain(&self.baselines).enumerate() {
+            clients.push(Client::start(build, position, cell, &servers.configuration())?);
+        }
+
+        begin_phase(&mut clients, "hold");
+        for client in &mut clients {
+            client.wait_for("holding")?;
+        }
+        begin_phase(&mut clients, "call");
+        sleep(WARM_UP_TIME);
+
+        servers.cause(cell.event)?;
+        Ok(Stage { clients, _servers: servers })
+    }
+}
+
+fn begin_phase(clients: &mut [Client], phase: &str) {
+    for client in clients {
+        client.begin_phase(phase);
+    }
+}

@@ -1,0 +1,104 @@
+//! Runs a candidate and released builds through the same everyday events, and compares their figures.
+//!
+//! `run.sh` builds the clients and starts this program. `docs/testing.md` describes the drills.
+
+mod cell;
+mod drill;
+mod exceptions;
+mod figures;
+mod process;
+mod servers;
+mod table;
+mod verdict;
+
+use std::fs;
+use std::num::NonZeroUsize;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
+use std::time::Instant;
+
+use anyhow::{Context as _, Result};
+use clap::Parser;
+
+use cell::Cell;
+use drill::{Drill, Outcome};
+use process::Build;
+
+#[derive(Parser)]
+struct Options {
+    /// The client to judge, as NAME=PROGRAM.
+    #[arg(long)]
+    candidate: Option<Build>,
+    /// A client to compare with, as NAME=PROGRAM.
+    #[arg(long, required_unless_present = "list")]
+    baseline: Vec<Build>,
+    /// The number of cells that run side by side.
+    #[arg(long, default_value = "5")]
+    jobs: NonZeroUsize,
+    /// The folder for the logs of the clients.
+    #[arg(long, default_value = "target/drills/logs")]
+    logs: PathBuf,
+    /// Lists the cells, and runs nothing.
+    #[arg(long)]
+    list: bool,
+    /// Layouts, events or cells.
+    filters: Vec<String>,
+}
+
+fn main() -> ExitCode {
+    run(Options::parse()).unwrap_or_else(|error| {
+        eprintln!("error: {error:#}");
+        ExitCode::from(2)
+    })
+}
+
+fn run(options: Options) -> Result<ExitCode> {
+    let cells = Cell::select(&options.filters)?;
+    if options.list {
+        cells.iter().for_each(|cell| println!("{cell}"));
+        return Ok(ExitCode::SUCCESS);
+    }
+
+    let candidate = options.candidate.context("--candidate is missing")?;
+    let drill = Drill { candidate, baselines: options.baseline, logs: options.logs };
+    fs::create_dir_all(&drill.logs).with_context(|| format!("cannot create {}", drill.logs.display()))?;
+
+    let start = Instant::now();
+    let outcomes = run_side_by_side(&drill, &cells, options.jobs.get());
+    table::print(&drill, &outcomes);
+
+    let passed = outcomes.iter().filter(|outcome| outcome.has_passed()).count();
+    let seconds = start.elapsed().as_secs();
+    println!(
+        "{passed} of {} cells passed in {seconds} s. The logs are in {}.",
+        cells.len(),
+        drill.logs.display()
+    );
+    Ok(if passed == cells.len() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+/// Returns the outcomes in the order of the cells.
+fn run_side_by_side(drill: &Drill, cells: &[Cell], jobs: usize) -> Vec<Outcome> {
+    let outcomes: Vec<_> = cells.iter().map(|_| OnceLock::new()).collect();
+
+    // This order mixes the layouts, so that costly servers do not start together. It ends with the quiet
+    // events, which are seldom repeated.
+    let mut queue: Vec<_> = cells.iter().zip(&outcomes).collect();
+    queue.sort_by_key(|(cell, _)| std::cmp::Reverse(cell.event as usize));
+
+    let next = AtomicUsize::new(0);
+    thread::scope(|scope| {
+        for _ in 0..jobs.min(cells.len()) {
+            scope.spawn(|| {
+                while let Some(&(&cell, outcome)) = queue.get(next.fetch_add(1, Ordering::Relaxed)) {
+                    let outcome = outcome.get_or_init(|| drill.run(cell));
+                    eprintln!("{cell}: {}", if outcome.has_passed() { "ok" } else { "FAILED" });
+                }
+            });
+        }
+    });
+    outcomes.into_iter().filter_map(OnceLock::into_inner).collect()
+}

@@ -1,0 +1,128 @@
+//! Prints the table, the prices that were paid, and the reasons of failures.
+
+use crate::drill::{Drill, Outcome};
+use crate::exceptions::{PRICES, Price, is_stated_unsafe};
+use crate::figures::{Figure, Figures, median};
+use crate::verdict::Verdict;
+
+pub(crate) fn print(drill: &Drill, outcomes: &[Outcome]) {
+    for layout in outcomes.chunk_by(|one, next| one.cell.layout == next.cell.layout) {
+        print_heading();
+        for outcome in layout {
+            print_cell(drill, outcome);
+        }
+    }
+    println!(
+        "\nA repeated cell shows medians, but the maximum for two holders. A * marks a figure that fails.\n"
+    );
+
+    for (number, price) in (1..).zip(PRICES) {
+        if outcomes.iter().any(|outcome| has_paid(outcome, price)) {
+            println!("Price {number}: {}.\n         {}.\n", price.quote, price.reason);
+        }
+    }
+    for outcome in outcomes {
+        print_failures(drill, outcome);
+    }
+}
+
+fn print_row(cell: &str, build: &str, columns: [String; Figure::ALL.len()], remark: &str) {
+    let columns = columns.map(|column| format!("{column:>10}")).concat();
+    println!("{}", format!("{cell:<27}{build:<8}{columns} {remark}").trim_end());
+}
+
+fn print_heading() {
+    let names = Figure::ALL.map(|figure| figure.name().split_once(' ').unwrap_or_default());
+    println!();
+    print_row("", "", names.map(|(first, _)| format!("{first} ")), "");
+    print_row("cell", "build", names.map(|(_, second)| format!("{second} ")), "result");
+}
+
+fn print_cell(drill: &Drill, outcome: &Outcome) {
+    let cell = outcome.cell.to_string();
+    let Ok(verdict) = &outcome.verdict else {
+        return print_row(&cell, &drill.candidate.name, Default::default(), "FAILED to run");
+    };
+
+    let candidate = candidate_summary(outcome);
+    let columns = Figure::ALL.map(|figure| {
+        let mark = if fails(verdict, figure) { '*' } else { ' ' };
+        format!("{}{mark}", figure.format(candidate[figure]))
+    });
+    print_row(&cell, &drill.candidate.name, columns, &result(outcome));
+
+    for (index, build) in drill.baselines.iter().enumerate() {
+        let baseline = baseline_summary(outcome, index);
+        let columns = Figure::ALL.map(|figure| format!("{} ", figure.format(baseline[figure])));
+        let remark = if verdict.unfair_baselines.contains(&index) { "unsafe, so no baseline" } else { "" };
+        print_row("", &build.name, columns, remark);
+    }
+}
+
+fn result(outcome: &Outcome) -> String {
+    let mut parts = vec![if outcome.has_passed() { "ok" } else { "FAILED" }.to_owned()];
+    if outcome.rounds.len() > 1 {
+        parts.push(format!("{} rounds", outcome.rounds.len()));
+    }
+    if is_stated_unsafe(outcome.cell) && candidate_summary(outcome)[Figure::TwoHolders] > 0.0 {
+        parts.push("stated as unsafe".to_owned());
+    }
+    for (number, price) in (1..).zip(PRICES) {
+        if has_paid(outcome, price) {
+            parts.push(format!("price {number}"));
+        }
+    }
+    parts.join(", ")
+}
+
+fn print_failures(drill: &Drill, outcome: &Outcome) {
+    let cell = outcome.cell;
+    let verdict = match &outcome.verdict {
+        Ok(verdict) => verdict,
+        Err(error) => return println!("FAILED {cell}: {error:#}"),
+    };
+
+    if verdict.breaks_exclusion {
+        println!("FAILED {cell}: a lock had two holders in round {}", outcome.rounds.len());
+    }
+    for &(figure, index) in &verdict.regressions {
+        let candidate = figure.format(candidate_summary(outcome)[figure]);
+        let baseline = figure.format(baseline_summary(outcome, index)[figure]);
+        println!(
+            "FAILED {cell}: {}: {candidate}, but {baseline} with {}",
+            figure.name(),
+            drill.baselines[index].name
+        );
+    }
+}
+
+fn fails(verdict: &Verdict, figure: Figure) -> bool {
+    if figure == Figure::TwoHolders && verdict.breaks_exclusion {
+        return true;
+    }
+    verdict.regressions.iter().any(|&(worse, _)| worse == figure)
+}
+
+fn has_paid(outcome: &Outcome, price: &'static Price) -> bool {
+    outcome.verdict.as_ref().is_ok_and(|verdict| verdict.prices.contains(&price))
+}
+
+fn candidate_summary(outcome: &Outcome) -> Figures {
+    summary(outcome.rounds.iter().map(|round| round.candidate))
+}
+
+fn baseline_summary(outcome: &Outcome, index: usize) -> Figures {
+    summary(outcome.rounds.iter().map(|round| round.baselines[index]))
+}
+
+fn summary(rounds: impl Iterator<Item = Figures> + Clone) -> Figures {
+    let mut summary = Figures::default();
+    for figure in Figure::ALL {
+        let values = rounds.clone().map(|figures| figures[figure]);
+        summary[figure] = match figure {
+            Figure::TwoHolders => values.fold(0.0, f64::max),
+            _ => median(values),
+        };
+    }
+    summary
+}

@@ -1,0 +1,85 @@
+use super::*;
+use Figure::{GrantsResume, Latency, LeadersStopped, LocksLost, TwoHolders};
+
+/// The values are those of the candidate, of 0.2.3 and of 0.2.2.
+fn round(figure: Figure, values: [f64; 3]) -> Round {
+    let [candidate, baselines @ ..] = values.map(|value| {
+        let mut figures = Figures::default();
+        figures[figure] = value;
+        figures
+    });
+    Round { candidate, baselines: baselines.to_vec() }
+}
+
+fn repeated(figure: Figure, values: [f64; 3]) -> Vec<Round> {
+    vec![round(figure, values); ROUNDS_TO_FAIL]
+}
+
+fn judge(cell: &str, rounds: &[Round]) -> Verdict {
+    Verdict::new(Cell::select(&[cell.to_owned()]).unwrap()[0], &["0.2.3", "0.2.2"], rounds)
+}
+
+#[test]
+fn small_difference_passes_in_one_round() {
+    assert_eq!(judge("etcd/killed", &[round(GrantsResume, [2.5, 2.0, 9.0])]), Verdict::default());
+}
+
+#[test]
+fn better_release_sets_the_limit() {
+    let verdict = judge("three-redis/gateway", &repeated(LeadersStopped, [12.0, 12.0, 0.0]));
+    assert_eq!(verdict.regressions, [(LeadersStopped, 1)]);
+}
+
+#[test]
+fn single_loss_in_every_round_fails() {
+    assert!(judge("etcd/killed", &repeated(LocksLost, [1.0, 0.0, 0.0])).has_failed());
+}
+
+#[test]
+fn doubt_lasts_until_two_good_or_four_bad_rounds() {
+    let cases: [(&[f64], bool); 4] = [
+        (&[9.0, 0.0, 0.0], false),
+        (&[9.0, 9.0, 9.0, 0.0, 0.0], false),
+        (&[9.0, 9.0, 9.0, 9.0], true),
+        (&[9.0, 0.0, 9.0, 9.0, 9.0], true),
+    ];
+
+    for (losses, fails) in cases {
+        let rounds: Vec<_> = losses.iter().map(|&lost| round(LocksLost, [lost, 0.0, 0.0])).collect();
+        let needed = (1..=rounds.len()).find(|&count| judge("etcd/killed", &rounds[..count]).is_final());
+        assert_eq!(needed, Some(rounds.len()), "{losses:?}");
+        assert_eq!(judge("etcd/killed", &rounds).has_failed(), fails, "{losses:?}");
+    }
+}
+
+#[test]
+fn two_holders_fail_at_once_even_if_the_releases_have_more() {
+    assert!(judge("sentinel/failover", &[round(TwoHolders, [1.0, 5.0, 5.0])]).has_failed());
+}
+
+#[test]
+fn unsafe_cell_compares_two_holders_like_any_figure() {
+    assert_eq!(judge("one-redis/killed", &repeated(TwoHolders, [5.0, 5.0, 5.0])), Verdict::default());
+    assert!(judge("sentinel/killed", &repeated(TwoHolders, [5.0, 0.0, 0.0])).has_failed());
+}
+
+#[test]
+fn release_with_two_holders_is_no_baseline() {
+    let mut rounds = repeated(GrantsResume, [9.0, 0.0, 0.0]);
+    rounds[2].baselines[1][TwoHolders] = 1.0;
+
+    let verdict = judge("sentinel/failover", &rounds);
+    assert_eq!(verdict.unfair_baselines, [1]);
+    assert_eq!(verdict.regressions, [(GrantsResume, 0)]);
+}
+
+#[test]
+fn price_covers_only_its_cells_releases_figures_and_amount() {
+    let verdict = judge("sentinel/distant", &[round(Latency, [60.0, 60.0, 40.0])]);
+    assert_eq!(verdict, Verdict { prices: vec![&PRICES[0]], ..Verdict::default() });
+
+    assert!(judge("cluster/distant", &repeated(Latency, [60.0, 60.0, 40.0])).has_failed());
+    assert!(judge("sentinel/distant", &repeated(Latency, [60.0, 40.0, 60.0])).has_failed());
+    assert!(judge("sentinel/distant", &repeated(LocksLost, [60.0, 60.0, 40.0])).has_failed());
+    assert!(judge("sentinel/distant", &repeated(Latency, [80.0, 80.0, 40.0])).has_failed());
+}
