@@ -134,12 +134,26 @@ impl Cell {
         filter == self.layout.name() || filter == self.event.name() || filter == self.to_string()
     }
 
+    /// Whether the servers need several times the CPU time of Redis.
+    pub(crate) fn is_costly(self) -> bool {
+        matches!(self.layout, Layout::Etcd | Layout::ZooKeeper)
+    }
+
+    pub(crate) fn shards(self) -> usize {
+        if self.layout == Layout::Cluster { 3 } else { 1 }
+    }
+
+    /// Standbys cost CPU time, but they find even a short overlap while two masters accept writes.
+    pub(crate) fn has_standbys(self) -> bool {
+        self.layout == Layout::Sentinel && matches!(self.event, Event::Failover | Event::FailoverDistant)
+    }
+
     /// The number of short locks that each client holds.
     pub(crate) fn short_locks(self) -> u32 {
         match (self.layout, self.event) {
             // A renewal must be on its way to the replicas at any moment.
             (Layout::Sentinel, Event::ReplicaDistant | Event::FailoverDistant) => 60,
-            _ => 12,
+            _ => 6,
         }
     }
 

@@ -40,7 +40,7 @@ pub(crate) const PRICES: &[Price] = &[
         costs: &[
             (Figure::GrantsResume, Cost::Plus(2.0)),
             (Figure::ContendedGap, Cost::Plus(2.0)),
-            (Figure::FailedCalls, Cost::Plus(20.0)),
+            (Figure::FailedCalls, Cost::Plus(10.0)),
             (Figure::LeadersStopped, Cost::Plus(12.0)),
             (Figure::LocksLost, Cost::Plus(60.0)),
         ],

@@ -7,6 +7,7 @@ mod drill;
 mod exceptions;
 mod figures;
 mod process;
+mod schedule;
 mod servers;
 mod table;
 mod verdict;
@@ -15,16 +16,13 @@ use std::fs;
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::sync::OnceLock;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::thread;
 use std::time::Instant;
 
 use anyhow::{Context as _, Result};
 use clap::Parser;
 
 use cell::Cell;
-use drill::{Drill, Outcome};
+use drill::Drill;
 use process::Build;
 
 #[derive(Parser)]
@@ -67,7 +65,7 @@ fn run(options: Options) -> Result<ExitCode> {
     fs::create_dir_all(&drill.logs).with_context(|| format!("cannot create {}", drill.logs.display()))?;
 
     let start = Instant::now();
-    let outcomes = run_side_by_side(&drill, &cells, options.jobs.get());
+    let outcomes = schedule::run(&drill, &cells, options.jobs.get());
     table::print(&drill, &outcomes);
 
     let passed = outcomes.iter().filter(|outcome| outcome.has_passed()).count();
@@ -78,27 +76,4 @@ fn run(options: Options) -> Result<ExitCode> {
         drill.logs.display()
     );
     Ok(if passed == cells.len() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
-}
-
-/// Returns the outcomes in the order of the cells.
-fn run_side_by_side(drill: &Drill, cells: &[Cell], jobs: usize) -> Vec<Outcome> {
-    let outcomes: Vec<_> = cells.iter().map(|_| OnceLock::new()).collect();
-
-    // This order mixes the layouts, so that costly servers do not start together. It ends with the quiet
-    // events, which are seldom repeated.
-    let mut queue: Vec<_> = cells.iter().zip(&outcomes).collect();
-    queue.sort_by_key(|(cell, _)| std::cmp::Reverse(cell.event as usize));
-
-    let next = AtomicUsize::new(0);
-    thread::scope(|scope| {
-        for _ in 0..jobs.min(cells.len()) {
-            scope.spawn(|| {
-                while let Some(&(&cell, outcome)) = queue.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    let outcome = outcome.get_or_init(|| drill.run(cell));
-                    eprintln!("{cell}: {}", if outcome.has_passed() { "ok" } else { "FAILED" });
-                }
-            });
-        }
-    });
-    outcomes.into_iter().filter_map(OnceLock::into_inner).collect()
 }

@@ -12,6 +12,9 @@ use redlock_testkit::child::Process;
 use crate::cell::Cell;
 use crate::figures::Figures;
 
+/// The long lock has the longest TTL. Waiters poll seldom, which saves CPU time.
+const SETTINGS: &str = "expiration = '10s'\nmaxExpiration = '2m'\nacquireInterval = '200ms'";
+
 /// The client program for one version of the library.
 #[derive(Debug, Clone)]
 pub(crate) struct Build {
@@ -36,11 +39,14 @@ pub(crate) struct Client {
 impl Client {
     /// Starts a client with a prefix of its own, and waits until it has connected.
     pub(crate) fn start(build: &Build, position: usize, cell: Cell, store: &str) -> Result<Self> {
-        let configuration =
-            format!("{store}\nprefix = 'drill{position}'\nexpiration = '10s'\nmaxExpiration = '2m'\n");
         let mut command = Command::new(&build.program);
-        command.arg(configuration).arg(position.to_string());
-        command.arg(cell.short_locks().to_string()).arg(cell.short_ttl().as_millis().to_string());
+        command.env("CONFIGURATION", format!("{store}\nprefix = 'drill{position}'\n{SETTINGS}"));
+        command.env("SHARDS", cell.shards().to_string());
+        command.env("SHORT_LOCKS", cell.short_locks().to_string());
+        command.env("SHORT_TTL_MS", cell.short_ttl().as_millis().to_string());
+        command.env("HAS_STANDBYS", cell.has_standbys().to_string());
+        // With equal intervals, one client could always wait for the CPU behind another.
+        command.env("CALL_INTERVAL_MS", (200 + 3 * position).to_string());
         command.env("RUST_LIB_BACKTRACE", "0");
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
 

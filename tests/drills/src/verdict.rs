@@ -105,7 +105,7 @@ fn limit(figure: Figure, baseline: f64) -> f64 {
         // A single loss counts where the baseline has none.
         Figure::TwoHolders | Figure::LeadersStopped | Figure::LocksLost if baseline == 0.0 => 0.0,
         Figure::TwoHolders | Figure::LeadersStopped | Figure::LocksLost => 2.0,
-        Figure::FailedCalls => 5.0,
+        Figure::FailedCalls => 3.0,
         Figure::GrantsResume => 0.7,
         // By chance, an unconfirmed release blocks the lock for its TTL.
         Figure::ContendedGap => 3.0,

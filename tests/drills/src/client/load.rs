@@ -14,21 +14,34 @@ const LEADERS: u32 = 12;
 const SHARDS: [&str; 3] = ["{b}", "{c}", "{a}"];
 const LONG_LOCK: &str = "{b}long";
 const CONTENDED_LOCK: &str = "{b}contended";
-const CONTENDED_HOLD_TIME: Duration = Duration::from_millis(300);
+const CONTENDED_HOLD_TIME: Duration = Duration::from_millis(600);
 const WAIT_LIMIT: Duration = Duration::from_secs(4);
+/// New servers on a busy machine are slow at first.
+const SETUP_LIMIT: Duration = Duration::from_secs(20);
 const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+
+#[derive(Clone, Copy)]
+pub(crate) struct Settings {
+    /// The number of shards over which the free locks are spread.
+    pub(crate) shards: usize,
+    pub(crate) short_locks: u32,
+    pub(crate) short_ttl: Duration,
+    /// The time between two calls for free locks.
+    pub(crate) call_interval: Duration,
+    /// Whether the new client waits for all held names at once. Otherwise it tries one after the other.
+    pub(crate) has_standbys: bool,
+}
 
 #[derive(Clone)]
 pub(crate) struct Load {
-    short_locks: u32,
-    short_ttl: Duration,
+    settings: Settings,
     start: Instant,
     holders: Arc<Holders>,
 }
 
 impl Load {
-    pub(crate) fn new(short_locks: u32, short_ttl: Duration) -> Self {
-        Self { short_locks, short_ttl, start: Instant::now(), holders: Arc::default() }
+    pub(crate) fn new(settings: Settings) -> Self {
+        Self { settings, start: Instant::now(), holders: Arc::default() }
     }
 
     /// Prints a line of the log: `SECONDS KIND [DETAIL]`.
@@ -41,7 +54,7 @@ impl Load {
         let mut pace = interval(spacing(locks.ttl(), LEADERS));
         for name in names("leader", LEADERS) {
             pace.tick().await;
-            let leadership = locks.election(&name).wait_at_most(WAIT_LIMIT).campaign().await?;
+            let leadership = locks.election(&name).wait_at_most(SETUP_LIMIT).campaign().await?;
             self.check_leader(&name, &leadership);
 
             let load = self.clone();
@@ -57,13 +70,15 @@ impl Load {
     pub(crate) async fn hold(&self, locks: &Locks) -> Result<()> {
         self.hold_one(locks, LONG_LOCK.to_owned(), locks.max_ttl()).await?;
 
-        let mut pace = interval(spacing(self.short_ttl, self.short_locks));
+        let mut pace = interval(spacing(self.settings.short_ttl, self.settings.short_locks));
         let mut tasks = Vec::new();
-        for name in names("short", self.short_locks) {
+        for name in names("short", self.settings.short_locks) {
             pace.tick().await;
             let load = self.clone();
             let locks = locks.clone();
-            tasks.push(tokio::spawn(async move { load.hold_one(&locks, name, load.short_ttl).await }));
+            tasks.push(tokio::spawn(
+                async move { load.hold_one(&locks, name, load.settings.short_ttl).await },
+            ));
         }
 
         for task in tasks {
@@ -73,7 +88,7 @@ impl Load {
     }
 
     async fn hold_one(&self, locks: &Locks, name: String, ttl: Duration) -> Result<()> {
-        let guard = locks.lock(&name).ttl(ttl).wait_at_most(WAIT_LIMIT).acquire().await?;
+        let guard = locks.lock(&name).ttl(ttl).wait_at_most(SETUP_LIMIT).acquire().await?;
         self.check_holder(&name, &guard);
 
         let load = self.clone();
@@ -85,10 +100,10 @@ impl Load {
     }
 
     /// Starts calls at a fixed pace, however long the earlier ones take.
-    pub(crate) async fn take_free_locks(self, locks: Locks, call_interval: Duration) {
-        let mut pace = interval(call_interval);
+    pub(crate) async fn take_free_locks(self, locks: Locks) {
+        let mut pace = interval(self.settings.call_interval);
         pace.set_missed_tick_behavior(MissedTickBehavior::Skip);
-        for (number, shard) in SHARDS.into_iter().cycle().enumerate() {
+        for (number, shard) in SHARDS.into_iter().take(self.settings.shards).cycle().enumerate() {
             pace.tick().await;
             let load = self.clone();
             let locks = locks.clone();
@@ -116,7 +131,7 @@ impl Load {
     }
 
     pub(crate) async fn contend(self, locks: Locks) {
-        let lock = locks.lock(CONTENDED_LOCK).ttl(self.short_ttl).wait_at_most(WAIT_LIMIT);
+        let lock = locks.lock(CONTENDED_LOCK).ttl(self.settings.short_ttl).wait_at_most(WAIT_LIMIT);
         loop {
             match lock.acquire().await {
                 Ok(guard) => {
@@ -133,7 +148,7 @@ impl Load {
     /// Starts a new `Locks`, which knows nothing of the time before the event. It asks for every held name.
     pub(crate) async fn join(self, builder: LocksBuilder) {
         self.report("joining");
-        let builder = builder.acquire_interval(RETRY_INTERVAL).wait_at_most(WAIT_LIMIT);
+        let builder = builder.wait_at_most(WAIT_LIMIT);
         let locks = loop {
             match builder.clone().build().await {
                 Ok(locks) => break locks,
@@ -142,11 +157,10 @@ impl Load {
             sleep(RETRY_INTERVAL).await;
         };
 
-        for name in names("short", self.short_locks).chain([LONG_LOCK.to_owned()]) {
-            tokio::spawn(self.clone().challenge_holder(locks.clone(), name));
-        }
-        for name in names("leader", LEADERS) {
-            tokio::spawn(self.clone().challenge_leader(locks.clone(), name));
+        if self.settings.has_standbys {
+            self.start_standbys(&locks);
+        } else {
+            tokio::spawn(self.clone().try_held_names(locks.clone()));
         }
 
         while let Err(error) = locks.lock("{b}first").acquire().await {
@@ -156,13 +170,42 @@ impl Load {
         self.report("joined");
     }
 
-    async fn challenge_holder(self, locks: Locks, name: String) {
+    fn held_locks(&self) -> impl Iterator<Item = String> + use<> {
+        names("short", self.settings.short_locks).chain([LONG_LOCK.to_owned()])
+    }
+
+    async fn try_held_names(self, locks: Locks) {
+        for name in self.held_locks() {
+            if let Ok(Some(guard)) = locks.lock(&name).try_acquire().await {
+                self.check_holder(&name, &guard);
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
+
+        for name in names("leader", LEADERS) {
+            if let Ok(Some(leadership)) = locks.election(&name).try_campaign().await {
+                self.check_leader(&name, &leadership);
+            }
+            sleep(RETRY_INTERVAL).await;
+        }
+    }
+
+    fn start_standbys(&self, locks: &Locks) {
+        for name in self.held_locks() {
+            tokio::spawn(self.clone().wait_for_lock(locks.clone(), name));
+        }
+        for name in names("leader", LEADERS) {
+            tokio::spawn(self.clone().wait_for_leadership(locks.clone(), name));
+        }
+    }
+
+    async fn wait_for_lock(self, locks: Locks, name: String) {
         if let Ok(guard) = locks.lock(&name).acquire().await {
             self.check_holder(&name, &guard);
         }
     }
 
-    async fn challenge_leader(self, locks: Locks, name: String) {
+    async fn wait_for_leadership(self, locks: Locks, name: String) {
         if let Ok(leadership) = locks.election(&name).wait_at_most(WAIT_LIMIT).campaign().await {
             self.check_leader(&name, &leadership);
         }

@@ -1,4 +1,4 @@
-//! The client of the drills: `drills-client CONFIGURATION POSITION SHORT_LOCKS SHORT_TTL_MS`.
+//! The client of the drills. Environment variables hold its configuration and the size of its load.
 //!
 //! It is built against each version of the library, so it may use only the API that they all have.
 //! Each line on stdin starts its next phase. It reports on stdout, and the runner computes the figures.
@@ -7,26 +7,28 @@ mod holders;
 mod load;
 
 use std::path::Path;
+use std::str::FromStr;
 use std::time::Duration;
 use std::{env, io};
 
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context as _, Result, ensure};
 use redlock::config::Config;
 use tokio::task::spawn_blocking;
 
-use load::Load;
+use load::{Load, Settings};
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
-    let arguments: Vec<String> = env::args().skip(1).collect();
-    let [configuration, position, short_locks, short_ttl] = arguments.as_slice() else {
-        bail!("usage: drills-client CONFIGURATION POSITION SHORT_LOCKS SHORT_TTL_MS");
-    };
-    let load = Load::new(short_locks.parse()?, Duration::from_millis(short_ttl.parse()?));
-    // With equal intervals, one client could always wait for the CPU behind another.
-    let call_interval = Duration::from_millis(100 + position.parse::<u64>()?);
+    let load = Load::new(Settings {
+        shards: variable("SHARDS")?,
+        short_locks: variable("SHORT_LOCKS")?,
+        short_ttl: Duration::from_millis(variable("SHORT_TTL_MS")?),
+        call_interval: Duration::from_millis(variable("CALL_INTERVAL_MS")?),
+        has_standbys: variable("HAS_STANDBYS")?,
+    });
 
-    let builder = Config::from_toml_str(configuration, Path::new("drills.toml"))?.into_builder()?;
+    let configuration: String = variable("CONFIGURATION")?;
+    let builder = Config::from_toml_str(&configuration, Path::new("drills.toml"))?.into_builder()?;
     let locks = builder.clone().init().await?;
     let rival = builder.clone().build().await?;
     println!("connected");
@@ -37,7 +39,7 @@ async fn main() -> Result<()> {
 
     await_phase("call").await?;
     load.report("begin");
-    tokio::spawn(load.clone().take_free_locks(locks.clone(), call_interval));
+    tokio::spawn(load.clone().take_free_locks(locks.clone()));
     tokio::spawn(load.clone().contend(locks));
     tokio::spawn(load.clone().contend(rival));
 
@@ -48,6 +50,11 @@ async fn main() -> Result<()> {
     load.report("end");
     println!("ended");
     Ok(())
+}
+
+fn variable<T: FromStr>(name: &str) -> Result<T> {
+    let value = env::var(name).ok().and_then(|text| text.parse().ok());
+    value.with_context(|| format!("{name} is missing or invalid; tests/drills/run.sh starts this program"))
 }
 
 async fn await_phase(phase: &str) -> Result<()> {
