@@ -5,12 +5,13 @@ use std::path::PathBuf;
 use std::thread::sleep;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, bail};
 
 use crate::cell::Cell;
 use crate::process::{Build, Client};
 use crate::servers::{self, Servers};
-use crate::verdict::{Round, Verdict};
+use crate::starvation::Starvation;
+use crate::verdict::{Round, Verdict, breaks_exclusion};
 
 /// The time under full load before the event.
 const WARM_UP_TIME: Duration = Duration::from_secs(2);
@@ -32,6 +33,10 @@ pub(crate) struct Outcome {
 }
 
 impl Outcome {
+    pub(crate) fn was_starved(&self) -> bool {
+        self.verdict.as_ref().is_err_and(|error| error.is::<Starvation>())
+    }
+
     pub(crate) fn has_passed(&self) -> bool {
         self.verdict.as_ref().is_ok_and(|verdict| !verdict.has_failed())
     }
@@ -68,6 +73,7 @@ impl Drill {
         let mut stage = self.set_up(cell)?;
         begin_phase(&mut stage.clients, "join");
         sleep(OBSERVATION_TIME);
+        let starvation = Starvation::detect(stage.clients.iter().map(Client::pid));
         begin_phase(&mut stage.clients, "end");
 
         let mut figures = Vec::new();
@@ -76,7 +82,15 @@ impl Drill {
             let file = format!("{cell}.round{number}.{role}.log").replace('/', ".");
             figures.push(client.finish(&self.logs.join(file))?);
         }
-        Ok(Round { candidate: figures.remove(0), baselines: figures })
+
+        // A busy machine is no excuse for two holders.
+        let candidate = figures.remove(0);
+        if let Some(starvation) = starvation
+            && !breaks_exclusion(cell, &candidate)
+        {
+            bail!(starvation);
+        }
+        Ok(Round { candidate, baselines: figures })
     }
 
     fn set_up(&self, cell: Cell) -> Result<Stage> {

@@ -18,7 +18,8 @@ pub(crate) enum Figure {
     ContendedGap,
     /// The time until a client that starts after the event has its first lock, in seconds.
     NewClient,
-    /// The median time to acquire and release a free lock, in milliseconds.
+    /// The time to acquire and release a free lock, in milliseconds. It is the lower quartile, because on a
+    /// busy machine the medians of equal clients differ by a factor of two.
     Latency,
 }
 
@@ -77,7 +78,7 @@ impl Figures {
         figures[Figure::GrantsResume] = longest_wait(&entries, end);
         figures[Figure::ContendedGap] = longest_gap(&entries, end);
         figures[Figure::NewClient] = joined - joining;
-        figures[Figure::Latency] = median_cycle(&entries) * 1_000.0;
+        figures[Figure::Latency] = cycle_time(&entries) * 1_000.0;
         Ok(figures)
     }
 }
@@ -135,16 +136,17 @@ fn longest_gap(entries: &[Entry<'_>], end: f64) -> f64 {
     turns.windows(2).map(|pair| pair[1] - pair[0]).fold(0.0, f64::max)
 }
 
-fn median_cycle(entries: &[Entry<'_>]) -> f64 {
+fn cycle_time(entries: &[Entry<'_>]) -> f64 {
     let cycles = entries.iter().filter(|entry| entry.kind == "cycle");
-    median(cycles.filter_map(|entry| entry.detail.parse().ok()))
+    quantile(0.25, cycles.filter_map(|entry| entry.detail.parse().ok()))
 }
 
 /// Infinite if there are no values.
-pub(crate) fn median(values: impl Iterator<Item = f64>) -> f64 {
+pub(crate) fn quantile(share: f64, values: impl Iterator<Item = f64>) -> f64 {
     let mut values: Vec<_> = values.collect();
     values.sort_by(f64::total_cmp);
-    values.get(values.len() / 2).copied().unwrap_or(f64::INFINITY)
+    let index = (values.len() as f64 * share) as usize;
+    values.get(index).copied().unwrap_or(f64::INFINITY)
 }
 
 #[cfg(test)]

@@ -9,6 +9,7 @@ mod figures;
 mod process;
 mod schedule;
 mod servers;
+mod starvation;
 mod table;
 mod verdict;
 

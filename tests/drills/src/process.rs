@@ -55,6 +55,10 @@ impl Client {
         Ok(client)
     }
 
+    pub(crate) fn pid(&self) -> i32 {
+        self.process.pid()
+    }
+
     pub(crate) fn begin_phase(&mut self, phase: &str) {
         // If the client has exited, the next wait reports that with its error message.
         let _ = writeln!(self.process.stdin(), "{phase}");

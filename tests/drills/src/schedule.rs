@@ -6,8 +6,21 @@ use std::thread;
 use crate::cell::Cell;
 use crate::drill::{Drill, Outcome};
 
-/// Returns the outcomes in the order of the cells.
+/// Returns the outcomes in the order of the cells. Starved cells run again, with half as many side by side.
 pub(crate) fn run(drill: &Drill, cells: &[Cell], jobs: usize) -> Vec<Outcome> {
+    let mut outcomes = run_once(drill, cells, jobs);
+
+    if jobs > 1 {
+        let starved = outcomes.extract_if(.., |outcome| outcome.was_starved());
+        let starved: Vec<_> = starved.map(|outcome| outcome.cell).collect();
+        outcomes.extend(run(drill, &starved, jobs / 2));
+    }
+
+    outcomes.sort_by_key(|outcome| cells.iter().position(|cell| *cell == outcome.cell));
+    outcomes
+}
+
+fn run_once(drill: &Drill, cells: &[Cell], jobs: usize) -> Vec<Outcome> {
     // This order mixes the layouts. It ends with the quiet events, which are seldom repeated.
     let mut queue = cells.to_vec();
     queue.sort_by_key(|cell| std::cmp::Reverse(cell.event as usize));
@@ -20,7 +33,11 @@ pub(crate) fn run(drill: &Drill, cells: &[Cell], jobs: usize) -> Vec<Outcome> {
             scope.spawn(move || {
                 while let Some(cell) = take_next(queue, worker) {
                     let outcome = drill.run(cell);
-                    eprintln!("{cell}: {}", if outcome.has_passed() { "ok" } else { "FAILED" });
+                    match &outcome.verdict {
+                        Ok(verdict) if verdict.has_failed() => eprintln!("{cell}: FAILED"),
+                        Ok(_) => eprintln!("{cell}: ok"),
+                        Err(error) => eprintln!("{cell}: no result, because {error:#}"),
+                    }
                     // The receiver outlives the workers.
                     let _ = sender.send(outcome);
                 }
@@ -28,9 +45,7 @@ pub(crate) fn run(drill: &Drill, cells: &[Cell], jobs: usize) -> Vec<Outcome> {
         }
     });
 
-    let mut outcomes: Vec<_> = receiver.try_iter().collect();
-    outcomes.sort_by_key(|outcome| cells.iter().position(|cell| *cell == outcome.cell));
-    outcomes
+    receiver.try_iter().collect()
 }
 
 fn take_next(queue: &Mutex<Vec<Cell>>, worker: usize) -> Option<Cell> {

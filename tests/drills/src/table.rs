@@ -2,7 +2,7 @@
 
 use crate::drill::{Drill, Outcome};
 use crate::exceptions::{PRICES, Price, is_stated_unsafe};
-use crate::figures::{Figure, Figures, median};
+use crate::figures::{Figure, Figures, quantile};
 use crate::verdict::Verdict;
 
 pub(crate) fn print(drill: &Drill, outcomes: &[Outcome]) {
@@ -121,7 +121,7 @@ fn summary(rounds: impl Iterator<Item = Figures> + Clone) -> Figures {
         let values = rounds.clone().map(|figures| figures[figure]);
         summary[figure] = match figure {
             Figure::TwoHolders => values.fold(0.0, f64::max),
-            _ => median(values),
+            _ => quantile(0.5, values),
         };
     }
     summary

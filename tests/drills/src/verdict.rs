@@ -95,7 +95,7 @@ impl Verdict {
     }
 }
 
-fn breaks_exclusion(cell: Cell, figures: &Figures) -> bool {
+pub(crate) fn breaks_exclusion(cell: Cell, figures: &Figures) -> bool {
     figures[Figure::TwoHolders] > 0.0 && !is_stated_unsafe(cell)
 }
 
