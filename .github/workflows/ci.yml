@@ -23,7 +23,7 @@ env:
 jobs:
   checks:
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 200
     env:
       TIER: ${{ (github.event_name == 'schedule' || github.event_name == 'workflow_dispatch') && 'full' || '' }}
     steps:
@@ -53,6 +53,7 @@ jobs:
           name: findings
           path: |
             target/chaos-*.html
+            target/drills/logs
             fuzz/artifacts
           if-no-files-found: ignore
 
