@@ -139,6 +139,15 @@ impl Cell {
         matches!(self.layout, Layout::Etcd | Layout::ZooKeeper)
     }
 
+    /// The longest mean wait for the CPU with which a round still counts. A lock takes about ten such waits.
+    pub(crate) fn max_cpu_wait(self) -> Duration {
+        match (self.layout, self.event) {
+            // Longer waits would hide a call that waits 16 ms for the replicas.
+            (Layout::Sentinel, Event::ReplicaDistant) => Duration::from_millis(1),
+            _ => Duration::from_millis(3),
+        }
+    }
+
     pub(crate) fn shards(self) -> usize {
         if self.layout == Layout::Cluster { 3 } else { 1 }
     }

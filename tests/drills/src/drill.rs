@@ -73,7 +73,7 @@ impl Drill {
         let mut stage = self.set_up(cell)?;
         begin_phase(&mut stage.clients, "join");
         sleep(OBSERVATION_TIME);
-        let starvation = Starvation::detect(stage.clients.iter().map(Client::pid));
+        let starvation = Starvation::detect(stage.clients.iter().map(Client::pid), cell.max_cpu_wait());
         begin_phase(&mut stage.clients, "end");
 
         let mut figures = Vec::new();

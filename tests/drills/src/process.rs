@@ -7,6 +7,8 @@ use std::process::{Command, Stdio};
 use std::str::FromStr;
 
 use anyhow::{Context as _, Error, Result, bail};
+use rand::TryRng as _;
+use rand::rngs::SysRng;
 use redlock_testkit::child::Process;
 
 use crate::cell::Cell;
@@ -45,8 +47,8 @@ impl Client {
         command.env("SHORT_LOCKS", cell.short_locks().to_string());
         command.env("SHORT_TTL_MS", cell.short_ttl().as_millis().to_string());
         command.env("HAS_STANDBYS", cell.has_standbys().to_string());
-        // With equal intervals, one client could always wait for the CPU behind another.
-        command.env("CALL_INTERVAL_MS", (200 + 3 * position).to_string());
+        // A fixed interval would give one client the same disadvantage in each round: a moment when the CPU is busy.
+        command.env("CALL_INTERVAL_MS", SysRng.try_next_u32().map(|number| 203 + number % 20)?.to_string());
         command.env("RUST_LIB_BACKTRACE", "0");
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
 

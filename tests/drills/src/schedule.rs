@@ -1,10 +1,14 @@
 //! Runs cells side by side. Costly cells would starve each other, so only two workers take them.
 
-use std::sync::{Mutex, PoisonError, mpsc};
+use std::panic::resume_unwind;
+use std::sync::{Mutex, PoisonError};
 use std::thread;
+use std::time::Duration;
 
 use crate::cell::Cell;
 use crate::drill::{Drill, Outcome};
+
+const STARVATION_BACKOFF: Duration = Duration::from_secs(40);
 
 /// Returns the outcomes in the order of the cells. Starved cells run again, with half as many side by side.
 pub(crate) fn run(drill: &Drill, cells: &[Cell], jobs: usize) -> Vec<Outcome> {
@@ -26,26 +30,34 @@ fn run_once(drill: &Drill, cells: &[Cell], jobs: usize) -> Vec<Outcome> {
     queue.sort_by_key(|cell| std::cmp::Reverse(cell.event as usize));
     let queue = &Mutex::new(queue);
 
-    let (sender, receiver) = mpsc::channel();
     thread::scope(|scope| {
-        for worker in 0..jobs.min(cells.len()) {
-            let sender = &sender;
-            scope.spawn(move || {
-                while let Some(cell) = take_next(queue, worker) {
-                    let outcome = drill.run(cell);
-                    match &outcome.verdict {
-                        Ok(verdict) if verdict.has_failed() => eprintln!("{cell}: FAILED"),
-                        Ok(_) => eprintln!("{cell}: ok"),
-                        Err(error) => eprintln!("{cell}: no result, because {error:#}"),
-                    }
-                    // The receiver outlives the workers.
-                    let _ = sender.send(outcome);
-                }
-            });
-        }
-    });
+        let workers: Vec<_> = (0..jobs.min(cells.len()))
+            .map(|worker| scope.spawn(move || work(drill, queue, worker)))
+            .collect();
+        workers
+            .into_iter()
+            .flat_map(|worker| worker.join().unwrap_or_else(|panic| resume_unwind(panic)))
+            .collect()
+    })
+}
 
-    receiver.try_iter().collect()
+fn work(drill: &Drill, queue: &Mutex<Vec<Cell>>, worker: usize) -> Vec<Outcome> {
+    let mut outcomes = Vec::new();
+    while let Some(cell) = take_next(queue, worker) {
+        // The first two workers go on, and get the CPU time of the others.
+        if worker >= 2 && outcomes.last().is_some_and(Outcome::was_starved) {
+            thread::sleep(STARVATION_BACKOFF);
+        }
+
+        let outcome = drill.run(cell);
+        match &outcome.verdict {
+            Ok(verdict) if verdict.has_failed() => eprintln!("{cell}: FAILED"),
+            Ok(_) => eprintln!("{cell}: ok"),
+            Err(error) => eprintln!("{cell}: no result, because {error:#}"),
+        }
+        outcomes.push(outcome);
+    }
+    outcomes
 }
 
 fn take_next(queue: &Mutex<Vec<Cell>>, worker: usize) -> Option<Cell> {

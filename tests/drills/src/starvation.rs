@@ -3,21 +3,22 @@
 use std::time::Duration;
 use std::{fmt, fs};
 
-/// A lock takes about ten wake-ups. Longer waits for the CPU would add up to more than a distant server costs.
-const MAX_CPU_WAIT: Duration = Duration::from_millis(3);
-
 /// The mean time for which a runnable thread has waited for the CPU, if that was too long.
 #[derive(Debug)]
-pub(crate) struct Starvation(Duration);
+pub(crate) struct Starvation {
+    wait: Duration,
+    limit: Duration,
+}
 
 impl Starvation {
     /// Reads the scheduler's statistics of these running processes. Without statistics it finds nothing.
-    pub(crate) fn detect(pids: impl Iterator<Item = i32>) -> Option<Self> {
+    pub(crate) fn detect(pids: impl Iterator<Item = i32>, limit: Duration) -> Option<Self> {
         let threads = pids.flat_map(|pid| fs::read_dir(format!("/proc/{pid}/task"))).flatten().flatten();
-        Self::from_statistics(threads.flat_map(|thread| fs::read_to_string(thread.path().join("schedstat"))))
+        let statistics = threads.flat_map(|thread| fs::read_to_string(thread.path().join("schedstat")));
+        Self::from_statistics(statistics, limit)
     }
 
-    fn from_statistics(threads: impl Iterator<Item = String>) -> Option<Self> {
+    fn from_statistics(threads: impl Iterator<Item = String>, limit: Duration) -> Option<Self> {
         let mut total_nanos = 0;
         let mut total_slices = 0;
         for line in threads {
@@ -29,7 +30,7 @@ impl Starvation {
         }
 
         let wait = Duration::from_nanos(total_nanos.checked_div(total_slices)?);
-        (wait > MAX_CPU_WAIT).then_some(Self(wait))
+        (wait > limit).then_some(Self { wait, limit })
     }
 }
 
@@ -37,8 +38,8 @@ impl fmt::Display for Starvation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(
             f,
-            "the machine is too busy: threads waited {:.1?} for the CPU; the limit is {MAX_CPU_WAIT:?}",
-            self.0
+            "the machine is too busy: threads waited {:.1?} for the CPU; the limit is {:?}",
+            self.wait, self.limit
         )
     }
 }
@@ -48,7 +49,8 @@ mod tests {
     use super::*;
 
     fn is_starved(threads: &[&str]) -> bool {
-        Starvation::from_statistics(threads.iter().map(ToString::to_string)).is_some()
+        Starvation::from_statistics(threads.iter().map(ToString::to_string), Duration::from_millis(3))
+            .is_some()
     }
 
     #[test]

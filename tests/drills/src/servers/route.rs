@@ -36,6 +36,15 @@ impl Route {
         Self { addresses: gateway.reached_at(0), gateway: Some(gateway) }
     }
 
+    /// Leads new connections to this server. The old ones stay silent.
+    pub(super) fn divert_to(&self, address: &str) {
+        for proxy in self.gateway.iter().flat_map(Network::proxies) {
+            proxy.crash();
+            proxy.lead_to(address);
+            proxy.recover();
+        }
+    }
+
     /// Causes an event that leaves the servers alone.
     pub(super) fn cause(&self, event: Event) -> Result<()> {
         match (event, &self.gateway) {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use redlock::testing::servers::ZooKeeperEnsemble;
+use redlock_testkit::network::{Network, Protocol};
 
 use super::route::Route;
 use super::{RESTART_TIME, Servers, wait_until};
@@ -21,8 +22,15 @@ pub(super) struct ZooKeeper {
 impl ZooKeeper {
     pub(super) fn start(event: Event) -> Result<Self> {
         let ensemble = ZooKeeperEnsemble::options().longest_session(MAX_SESSION_TIMEOUT).start(3)?;
-        let route = Route::new(ensemble.addresses(), event)?;
-        Ok(Self { ensemble, route })
+        if !matches!(event, Event::Frozen | Event::ReplicaVanishes) {
+            return Ok(Self { route: Route::new(ensemble.addresses(), event)?, ensemble });
+        }
+
+        // Clients choose a member at random, so luck would decide which of them meet the silent one.
+        // A load balancer leads all of them there, and later away from it.
+        let addresses = vec![ensemble.member(target(&ensemble, event)?).address(); ensemble.len()];
+        let balancer = Network::start_for(Protocol::Bytes, &addresses, 1)?;
+        Ok(Self { ensemble, route: Route::through(balancer, event) })
     }
 }
 
@@ -32,24 +40,35 @@ impl Servers for ZooKeeper {
     }
 
     fn cause(&self, event: Event) -> Result<()> {
-        let index = self.ensemble.leader().context("ZooKeeper has no leader")?;
-        let leader = self.ensemble.member(index);
-        let followers = [1, 2].map(|offset| self.ensemble.member((index + offset) % self.ensemble.len()));
+        let index = target(&self.ensemble, event)?;
+        let member = self.ensemble.member(index);
+        let others = [1, 2].map(|offset| self.ensemble.member((index + offset) % self.ensemble.len()));
 
         match event {
-            Event::Killed => leader.kill(),
-            Event::Frozen => leader.pause()?,
-            Event::Restarted => {
-                leader.kill();
-                sleep(RESTART_TIME);
-                return Ok(leader.restart()?);
+            Event::Killed => member.kill(),
+            Event::Frozen | Event::ReplicaVanishes => {
+                member.pause()?;
+                self.route.divert_to(&others[0].address());
             }
-            Event::ReplicaVanishes => return Ok(followers[0].pause()?),
+            Event::Restarted => {
+                member.kill();
+                sleep(RESTART_TIME);
+                return Ok(member.restart()?);
+            }
             _ => return self.route.cause(event),
         }
 
-        wait_until("ZooKeeper had a new leader", || {
-            followers.iter().any(|member| member.mode().as_deref() == Some("leader"))
+        wait_until("ZooKeeper had a leader", || {
+            others.iter().any(|other| other.mode().as_deref() == Some("leader"))
         })
     }
+}
+
+/// The index of the member that the event hits.
+fn target(ensemble: &ZooKeeperEnsemble, event: Event) -> Result<usize> {
+    let leader = ensemble.leader().context("ZooKeeper has no leader")?;
+    if event == Event::ReplicaVanishes {
+        return Ok((leader + 1) % ensemble.len());
+    }
+    Ok(leader)
 }
