@@ -69,8 +69,8 @@ impl Drill {
         }
     }
 
-    fn play_round(&self, cell: Cell, number: usize) -> Result<Round> {
-        let mut stage = self.set_up(cell)?;
+    fn play_round(&self, cell: Cell, round_number: usize) -> Result<Round> {
+        let mut stage = self.set_up(cell, round_number)?;
         begin_phase(&mut stage.clients, "join");
         sleep(OBSERVATION_TIME);
         let starvation = Starvation::detect(stage.clients.iter().map(Client::pid), cell.max_cpu_wait());
@@ -79,7 +79,7 @@ impl Drill {
         let mut figures = Vec::new();
         for (position, client) in stage.clients.into_iter().enumerate() {
             let role = if position == 0 { "candidate".to_owned() } else { format!("baseline{position}") };
-            let file = format!("{cell}.round{number}.{role}.log").replace('/', ".");
+            let file = format!("{cell}.round{round_number}.{role}.log").replace('/', ".");
             figures.push(client.finish(&self.logs.join(file))?);
         }
 
@@ -93,22 +93,19 @@ impl Drill {
         Ok(Round { candidate, baselines: figures })
     }
 
-    fn set_up(&self, cell: Cell) -> Result<Stage> {
+    fn set_up(&self, cell: Cell, round_number: usize) -> Result<Stage> {
         for _ in 1..MAX_SETUP_ATTEMPTS {
-            match self.try_set_up(cell) {
+            match self.try_set_up(cell, round_number) {
                 Ok(stage) => return Ok(stage),
                 Err(error) => eprintln!("{cell}: starts again, because {error:#}"),
             }
         }
-        self.try_set_up(cell)
+        self.try_set_up(cell, round_number)
     }
 
-    fn try_set_up(&self, cell: Cell) -> Result<Stage> {
+    fn try_set_up(&self, cell: Cell, round_number: usize) -> Result<Stage> {
         let servers = servers::start(cell)?;
-        let mut clients = Vec::new();
-        for (position, build) in iter::once(&self.candidate).chain(&self.baselines).enumerate() {
-            clients.push(Client::start(build, position, cell, &servers.configuration())?);
-        }
+        let mut clients = self.start_clients(cell, round_number, &servers.configuration())?;
 
         begin_phase(&mut clients, "hold");
         for client in &mut clients {
@@ -119,6 +116,21 @@ impl Drill {
 
         servers.cause(cell.event)?;
         Ok(Stage { clients, _servers: servers })
+    }
+
+    /// Returns the candidate first. But the builds take turns to start first, because that shifts their timers.
+    fn start_clients(&self, cell: Cell, round_number: usize, store: &str) -> Result<Vec<Client>> {
+        let mut builds: Vec<_> = iter::once(&self.candidate).chain(&self.baselines).collect();
+        let shift = round_number % builds.len();
+        builds.rotate_left(shift);
+
+        let mut clients = Vec::new();
+        for (position, build) in builds.into_iter().enumerate() {
+            clients.push(Client::start(build, position, cell, store)?);
+        }
+
+        clients.rotate_right(shift);
+        Ok(clients)
     }
 }
 

@@ -103,7 +103,7 @@ pub(crate) fn breaks_exclusion(cell: Cell, figures: &Figures) -> bool {
 fn limit(figure: Figure, baseline: f64) -> f64 {
     let margin = match figure {
         // A single loss counts where the baseline has none.
-        Figure::TwoHolders | Figure::LeadersStopped | Figure::LocksLost if baseline == 0.0 => 0.0,
+        Figure::LeadersStopped | Figure::LocksLost if baseline == 0.0 => 0.0,
         Figure::TwoHolders | Figure::LeadersStopped | Figure::LocksLost => 2.0,
         Figure::FailedCalls => 3.0,
         Figure::GrantsResume => 0.7,
