@@ -43,11 +43,12 @@ check "options of mutants" offers mutants --fast --seeds --write
 check "options of soak" offers soak --for
 # Values are parsed before --version is reached.
 faults=kill,pause,outage,amnesia,power,flush,promote,replica,backup,full,clock,slew,partition,delay,reset
-faults+=,stall,late-grant,late-release
+faults+=,stall,late-grant,late-release,switchover
 for option in --faults={$faults,reply-lost,client-kill,client-pause,all} --scope={minority,mixed,majority} \
     --fleet={process,docker,memcached,etcd,zookeeper,file,sentinel} --without=quarantine; do
     check "$option" ends 0 "$option" --version
 done
+check "a duration without a unit" ends 0 --ttl=4 --version
 check "an unknown fault is refused" ends 2 --faults=other --version
 check "the list of scenarios" ends 0 scenarios --list
 
@@ -63,6 +64,7 @@ check "the result of a pass" json '
 check "the rules of a pass" json '
     ["mutual_exclusion", "token_order", "liveness", "data_check"] - [.rules[] | select(.status == "passed").rule] == []
     and all(.rules[]; [.violations, .exercised, .evidence | type] == ["number", "number", "string"])'
+check "the idle locks of a pass" json '.idle_locks == []'
 check "the report" grep -qi '<html' report.html
 check "the history" jq -es 'length > 1' history.jsonl
 
