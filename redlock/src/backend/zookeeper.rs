@@ -109,7 +109,8 @@ use change::{LockRequest, RequestKind};
 /// # Counters
 /// Counters follow the leader's clock, which is seen with every write. Clients remove the expired counters of
 /// names that they have used, a few hundred a second at most. About every ten minutes they look for what
-/// other clients have left (up to 10,000 names). The highest removed value is kept, so that new counters
+/// other clients have left (up to 10,000 names). One client in 16 also does so while it connects (up to
+/// 100,000 names), so short-lived clients clean up too. The highest removed value is kept, so that new counters
 /// begin above it whatever the clocks say. An acquire that overlaps a removal reads its counter again.
 ///
 /// # Drop

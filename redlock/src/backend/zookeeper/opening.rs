@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use futures::future::join;
 use zookeeper_client::{Client, CreateMode, Error};
 
 use super::clash;
@@ -9,6 +10,7 @@ use super::connect::{self, Addresses};
 use super::core::Core;
 use super::heartbeats::Heartbeats;
 use super::session::{Session, found};
+use super::sweep::sweep_at_start;
 use crate::backend::common::failure::Failure;
 use crate::env::fresh_owner;
 use crate::id::Instant;
@@ -71,8 +73,26 @@ pub(super) async fn prepare_write(core: &Core) -> Result<(), NodeError> {
 }
 
 async fn register(core: &Core, session: &Session) -> Result<(), Failure> {
-    let create = || create_marker(core, &session.client, core.tree.session(&session.id));
-    session.registered.get_or_try_init(create).await.copied()
+    session.registered.get_or_try_init(|| register_once(core, session)).await.copied()
+}
+
+async fn register_once(core: &Core, session: &Session) -> Result<(), Failure> {
+    // Renewals may be waiting for a later session, so only the first one sweeps.
+    let may_sweep = core.former().is_empty() && !core.config.for_reader;
+    create_marker(core, &session.client, core.tree.session(&session.id)).await?;
+
+    // Both take four round trips, which they share.
+    let read_state = async {
+        read_top(core, &session.client).await?;
+        identify(core, &session.client).await
+    };
+    let sweep = async {
+        if may_sweep {
+            // A failed sweep leaves its counters to a later client.
+            drop(sweep_at_start(core, session).await);
+        }
+    };
+    join(read_state, sweep).await.0
 }
 
 async fn create_marker(core: &Core, client: &Client, marker: String) -> Result<(), Failure> {
@@ -91,9 +111,7 @@ async fn create_marker(core: &Core, client: &Client, marker: String) -> Result<(
         created => created?.0,
     };
     core.saw_time(stat.mtime, sent);
-    fence_off(core, client, &marker).await?;
-    read_top(core, client).await?;
-    identify(core, client).await
+    fence_off(core, client, &marker).await
 }
 
 /// Fences off earlier sessions: each of their writes checks the version of its session's marker, and so fails

@@ -6,11 +6,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::future::try_join_all;
-use zookeeper_client::{Error, MultiWriteError};
+use zookeeper_client::{Error, MultiWriteError, Stat};
 
 use super::core::Core;
 use super::record::Counter;
-use super::session::{Session, found};
+use super::session::Session;
 use super::swept::Swept;
 use crate::backend::common::task::sleep;
 use crate::env::lock;
@@ -29,6 +29,12 @@ const AGAIN: Duration = Duration::from_secs(60);
 /// lists.
 const LISTING: Duration = Duration::from_secs(600);
 const MOST_LISTED: i32 = 10_000;
+/// One of this many clients sweeps when it starts.
+const STARTS_PER_SWEEP: u16 = 16;
+/// No lock request waits behind that listing, so it may be longer.
+const MAX_LISTED_AT_START: i32 = 100_000;
+/// That sweep begins no further round after this time.
+const MAX_START_DELAY: Duration = Duration::from_millis(250);
 
 /// The names that this client has used, and when their counters may be removed.
 #[derive(Debug, Default)]
@@ -88,22 +94,65 @@ pub(super) async fn sweep(core: Arc<Core>) {
     }
 }
 
-/// Notes some of the existing names, whoever has used them: clients that crash remove nothing.
-async fn list(core: &Core, session: &Session) -> Result<(), Error> {
-    let root = core.tree.shown_root();
-    let stat = session.client.check_stat(root).await?;
-    if stat.is_none_or(|stat| stat.num_children > MOST_LISTED) {
+/// Removes counters that earlier clients have left, if it is the turn of this session.
+///
+/// A short-lived client ends before its own counters expire, and before [`sweep`] lists any others.
+pub(super) async fn sweep_at_start(core: &Core, session: &Session) -> Result<(), Error> {
+    if !has_turn(session.client.session_id().0) {
         return Ok(());
     }
-    let parts = session.client.list_children(root).await?;
-    let now = core.env.now();
-    let begin = usize::try_from(core.env.jitter()).unwrap_or(0).checked_rem(parts.len()).unwrap_or(0);
-    for part in parts.iter().cycle().skip(begin).take(A_ROUND.min(parts.len())) {
-        if core.tree.listed(part).is_some() && !lock(&core.used.names).contains_key(part) {
-            core.used.put(part.clone(), now);
+
+    let max_delay = MAX_START_DELAY.min(core.config.access.connect_timeout / 8);
+    let deadline = core.env.now().saturating_add(max_delay);
+    let parts = stored_names(core, session, MAX_LISTED_AT_START).await?;
+
+    for batch in parts.chunks(A_ROUND) {
+        let removed = remove_expired(core, session, batch.to_vec()).await?;
+
+        // Only a backlog is worth a further round.
+        if removed < A_ROUND / 2 || core.env.now() >= deadline {
+            break;
         }
     }
     Ok(())
+}
+
+/// Whether a session sweeps at its start. A server counts its sessions in the low bits of their ids.
+///
+/// Fibonacci hashing spreads the turns evenly, also if other programs open every second session.
+fn has_turn(session_id: i64) -> bool {
+    /// 2^16 divided by the golden ratio.
+    const MULTIPLIER: u16 = 40_503;
+
+    let number = (session_id as u16).wrapping_add(1);
+    number.wrapping_mul(MULTIPLIER) <= u16::MAX / STARTS_PER_SWEEP
+}
+
+/// Notes some of the existing names, whoever has used them: clients that crash remove nothing.
+async fn list(core: &Core, session: &Session) -> Result<(), Error> {
+    let parts = stored_names(core, session, MOST_LISTED).await?;
+
+    let now = core.env.now();
+    for part in parts.into_iter().take(A_ROUND) {
+        if !lock(&core.used.names).contains_key(&part) {
+            core.used.put(part, now);
+        }
+    }
+    Ok(())
+}
+
+/// Lists all names, beginning at a random one. ZooKeeper has no pages, so this lists none above `limit`.
+async fn stored_names(core: &Core, session: &Session, limit: i32) -> Result<Vec<String>, Error> {
+    let root = core.tree.shown_root();
+    let stat = session.client.check_stat(root).await?;
+    if stat.is_none_or(|stat| stat.num_children > limit) {
+        return Ok(Vec::new());
+    }
+
+    let mut parts = session.client.list_children(root).await?;
+    let first = (core.env.jitter() as usize).checked_rem(parts.len()).unwrap_or(0);
+    parts.rotate_left(first);
+    Ok(parts)
 }
 
 /// Removes the counters whose time is up, unless somebody has the name or waits for it. Returns their number.
@@ -143,16 +192,10 @@ struct Expired {
 
 /// Reads a counter. Forgets its name if it is gone, and postpones it if it must stay.
 async fn read_expired(core: &Core, session: &Session, part: String) -> Result<Option<Expired>, Error> {
-    let found = match core.tree.listed(&part) {
-        Some(paths) => found(session.client.get_data(&paths.name).await)?.map(|read| (paths.name, read)),
-        None => None,
-    };
-    // An ephemeral znode is no counter. It is a lock or a waiter of a prefix that this one continues.
-    let Some((path, (data, stat))) = found.filter(|(_, (_, stat))| stat.ephemeral_owner == 0) else {
+    let Some((path, Counter { value, keep_until }, stat)) = read_counter(core, session, &part).await? else {
         core.used.forget(&part);
         return Ok(None);
     };
-    let Counter { value, keep_until } = Counter::parse(&data).unwrap_or_default();
     let wait = match keep_until.checked_sub(core.leader_micros() / 1_000) {
         Some(left) => Duration::from_millis(left).saturating_add(PAUSE),
         // The name is in use. ZooKeeper removes no znode that has children.
@@ -161,4 +204,38 @@ async fn read_expired(core: &Core, session: &Session, part: String) -> Result<Op
     };
     core.used.put(part, core.env.now().saturating_add(wait));
     Ok(None)
+}
+
+/// Reads a counter with its path. `None`: the znode is gone, or belongs to another user or program.
+async fn read_counter(
+    core: &Core,
+    session: &Session,
+    part: &str,
+) -> Result<Option<(String, Counter, Stat)>, Error> {
+    let Some(paths) = core.tree.listed(part) else { return Ok(None) };
+    let (data, stat) = match session.client.get_data(&paths.name).await {
+        Err(Error::NoNode | Error::NoAuth) => return Ok(None),
+        reply => reply?,
+    };
+
+    // An ephemeral znode is no counter. It is a lock or a waiter of a prefix that this one continues.
+    if stat.ephemeral_owner != 0 {
+        return Ok(None);
+    }
+
+    Ok(Counter::parse(&data).map(|counter| (paths.name, counter, stat)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn turns_are_even_beside_sessions_of_other_programs() {
+        for stride in 1..=32 {
+            let sessions = (0..1_600).map(|run| 0x0100_0abc_def0_0000 + run * stride);
+            let turns = sessions.filter(|id| has_turn(*id)).count();
+            assert!((85..=115).contains(&turns), "{turns} turns with a stride of {stride}");
+        }
+    }
 }

@@ -7,7 +7,7 @@ use std::thread;
 
 use redlock_testkit::moved_env::MovedEnv;
 use redlock_testkit::support::{LIMIT, fake_server, patient};
-use zookeeper_client::Client;
+use zookeeper_client::{Acl, Acls, AuthId, Client, CreateMode, Permission};
 
 use super::*;
 
@@ -132,6 +132,38 @@ fn token_rises_after_a_sweep() {
     });
     let stored = String::from_utf8(ensemble.data(SWEPT).unwrap().unwrap()).unwrap();
     assert_eq!(stored.parse(), Ok(last), "every release reads the value in this way");
+}
+
+#[test]
+fn short_lived_clients_remove_only_expired_counters() {
+    let ensemble = ZooKeeperEnsemble::start(1).unwrap();
+    let holder = client(&ensemble.url(), "app");
+    counter(acquire(&holder, "held", 1, 50_000));
+    // The clock alone would give a smaller token than this.
+    let highest = tokens(&holder, "kept", Duration::from_secs(3_600)).1 + 3_600_000_000;
+
+    let (_runtime, other) = plain_client(&ensemble);
+    let public = CreateMode::Persistent.with_acls(Acls::anyone_all());
+    let write_only = [Acl::new(Permission::WRITE, AuthId::anyone())];
+    let private = CreateMode::Persistent.with_acls(Acls::new(&write_only));
+    let mut writer = other.new_multi_writer();
+    writer.add_create("/app/foreign", b"no counter", &public).unwrap();
+    writer.add_create("/app/private", b"1 1", &private).unwrap();
+    for item in 0..100 {
+        writer.add_create(&format!("/app/early-{item}"), format!("{highest} 1").as_bytes(), &public).unwrap();
+    }
+    block_on(writer.commit()).unwrap();
+
+    // Two turns are at most 21 sessions apart.
+    for _ in 0..21 {
+        drop(client(&ensemble.url(), "app"));
+    }
+
+    let mut names = ensemble.children("/app").unwrap();
+    names.retain(|name| !name.starts_with('#'));
+    names.sort();
+    assert_eq!(names, ["foreign", "held", "kept", "private"]);
+    assert!(tokens(&holder, "early-0", LIMIT).0 > highest);
 }
 
 /// Version 0.2.0 stores the highest value first, and deletes in a later transaction.
