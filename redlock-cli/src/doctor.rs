@@ -4,6 +4,7 @@ mod attempt;
 mod files;
 mod memory;
 mod restart;
+mod space;
 mod text;
 mod trial;
 
@@ -109,6 +110,7 @@ async fn examine(builder: &LocksBuilder, is_json: bool) -> Result<(Report, Readi
     findings.retain(|finding| finding.severity() == Severity::Good || !is_unusable(&finding.node));
     findings.extend(readiness.obstacles.iter().filter_map(|obstacle| lost_vote(obstacle, &report)));
     findings.extend(nodes.iter().filter_map(|node| files::finding(node.address())));
+    findings.extend(nodes.iter().filter_map(|node| space::finding(node.address())));
     if has_none_to_spare(&readiness) {
         let advice = "bring the other nodes back, and restart none until `redlock wait` ends";
         findings.push(warning(format!("no node to spare: {readiness}"), advice));
@@ -135,8 +137,9 @@ impl Args {
         let builder = self.source.builder()?;
         let (mut report, mut readiness) = examine(&builder, self.json).await?;
         let attempt = if self.tries { Some(Attempt::make(builder.clone(), &report).await) } else { None };
-        // The trial's client may have created a directory, or ended a quarantine.
-        if !readiness.is_ready() && attempt.as_ref().is_some_and(|attempt| attempt.error().is_none()) {
+        // The trial's client may have created a directory, freed space, or ended a quarantine.
+        let may_be_outdated = !readiness.is_ready() || space::is_reported(&report);
+        if may_be_outdated && attempt.as_ref().is_some_and(|attempt| attempt.error().is_none()) {
             (report, readiness) = examine(&builder, self.json).await?;
         }
         attempt.iter().flat_map(Attempt::findings).for_each(|finding| report.add(finding));

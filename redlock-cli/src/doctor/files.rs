@@ -15,10 +15,15 @@ const NAMED: usize = 5;
 /// Precedes the command that mends the files.
 pub(super) const RUN_AS_ROOT: &str = "run as root:";
 
+/// The path of the node with this address, if it is a directory.
+pub(super) fn directory(address: &str) -> Option<PathBuf> {
+    // An address escapes quotes.
+    Some(address.strip_prefix("file://")?.replace("\\'", "'").replace("\\\"", "\"").into())
+}
+
 /// The finding for the node with this address, if it is a directory with such files. Root checks for the directory's owner.
 pub(super) fn finding(address: &str) -> Option<Finding> {
-    // An address escapes quotes.
-    let directory = PathBuf::from(address.strip_prefix("file://")?.replace("\\'", "'").replace("\\\"", "\""));
+    let directory = directory(address)?;
     // The library reports a directory that this user may not use at all.
     access(&directory, Access::WRITE_OK).ok()?;
     let top = directory.metadata().ok()?;

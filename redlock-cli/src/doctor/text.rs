@@ -6,7 +6,7 @@ use redlock::Readiness;
 use redlock::preflight::{Report, Severity};
 
 use super::attempt::{self, Attempt};
-use super::{files, restart};
+use super::{files, restart, space};
 use crate::readiness;
 use crate::terminal::{self, Colours, Tone, wrap};
 
@@ -81,6 +81,9 @@ pub(super) fn summary(
         _ if !readiness.is_ready() && !readiness.is_new() => (Tone::Bad, readiness::sentence(readiness)),
         Severity::Warning if readiness.is_new() => {
             (Tone::Warning, "Ready for `redlock wait`; see the warnings.".to_owned())
+        }
+        Severity::Warning if space::is_reported(report) => {
+            (Tone::Bad, "A directory is full, so locks can fail: see the warnings.".to_owned())
         }
         _ if attempt.and_then(Attempt::error).is_some() => {
             (Tone::Bad, "The nodes look ready, but the trial lock has failed.".to_owned())

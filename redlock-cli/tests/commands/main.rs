@@ -9,6 +9,7 @@ mod directories;
 mod doctor;
 mod doctor_screen;
 mod doctor_try;
+mod full_directory;
 mod init;
 mod json;
 mod list;

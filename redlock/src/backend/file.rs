@@ -10,7 +10,8 @@
 //! * After a reboot all locks are free, since their holders are gone. Fencing tokens go on from where they
 //!   were, even after a power failure and with a wrong wall clock. For that one number is synced to disk
 //!   ahead of its need, about once a minute of use. No lock waits for a disk.
-//! * Files of unused locks are removed as new ones come, each after its fencing retention.
+//! * Files of unused locks are removed as new ones come, each after its fencing retention. Files of released
+//!   locks go earlier if the file system is nearly full. Tokens rise in both cases.
 //! * All users of a directory must have the same clock. Known network file systems are refused. So are
 //!   processes of another time namespace, while one of the first is there. Containers of one machine share
 //!   its clock, whatever boot id they show.
@@ -32,6 +33,7 @@
 mod carry;
 mod clock_folder;
 mod config;
+mod cursor;
 mod directory;
 mod failure;
 mod file_system;
@@ -42,10 +44,12 @@ mod machine;
 mod name;
 #[cfg(target_os = "linux")]
 mod notify;
+mod number_file;
 mod open;
 mod period;
 mod record;
 mod root;
+mod sweep;
 mod table;
 
 use std::sync::Arc;
@@ -69,7 +73,7 @@ use crate::node::{
 };
 use crate::protections::Protections;
 use carry::carried;
-use directory::{LEAD, OpenDirectory};
+use directory::{Clocks, LEAD, OpenDirectory};
 use failure::{Result, cannot};
 use name::Key;
 use open::LazyDirectory;
@@ -233,13 +237,18 @@ impl FileNode {
         match found {
             Found::Locked(locked) => locked.write(key, &new)?,
             _ => {
-                place.sweep(now);
-                let Some(made) = place.create(key, new)? else { return Ok(Step::Again) };
+                let clocks = Clocks { now, wall };
+                let created = place.with_space(clocks, || place.create(key, new.clone()))?;
+                let Some(made) = created else { return Ok(Step::Again) };
                 if place.floor()? != floor {
                     // While this process was held up, the lock may have been used and forgotten again.
                     made.write(key, &Record { written: now, ..Record::default() })?;
                     return Ok(Step::Again);
                 }
+
+                // The sweep comes last, because it raises the floor.
+                drop(made);
+                place.sweep(clocks);
             }
         }
         Ok(Step::Done(value))

@@ -128,13 +128,14 @@ mod tests {
 
     use tempfile::TempDir;
 
-    use super::super::directory::{Access, OpenDirectory};
+    use super::super::directory::{Access, Clocks, OpenDirectory};
     use super::super::root::Root;
     use super::*;
 
     fn open_as(root: &TempDir, machine: &Machine, access: Access) -> Option<OpenDirectory> {
         let root = Root { path: root.path().to_owned(), may_be_created: true };
-        OpenDirectory::open(&root, Some(machine), 1_000, access).unwrap()
+        let clocks = Clocks { now: crate::id::Instant::from_nanos(0), wall: 1_000 };
+        OpenDirectory::open(&root, Some(machine), clocks, access).unwrap()
     }
 
     fn on_boot(root: &TempDir, boot: &str) -> OpenDirectory {

@@ -11,33 +11,49 @@
 //!     floor.lock
 //!     locks/             one file for each lock
 //!     new/               files that will be locks
+//!     sweep              the position in `locks/` at which the next sweep begins
 //! ```
 //!
 //! No lock must survive a power failure, since no holder does. Each boot has its own folder, so records
 //! that a power failure has damaged are never read.
 
 use std::fs::File;
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use rustix::fs::{Dir, FlockOperation, OFlags, flock, fstat, stat};
+use rustix::fs::{FlockOperation, OFlags, flock, fstat, stat};
 use rustix::io::Errno;
 
 use super::clock_folder::{self, Stamp};
-use super::failure::{Result, cannot, cannot_io, damaged};
+use super::failure::{Result, cannot, cannot_io, may_be_full};
 use super::file_system::FileSystem;
 use super::folder::Folder;
 use super::machine::Machine;
-use super::record::{decode_number, encode_number};
+use super::number_file::{NumberFile, read_number};
+use super::record::encode_number;
 use super::root::Root;
 use crate::backend::common::failure::{Failure, lack_of_descriptors};
-use crate::id::FencingToken;
+use crate::env::Env;
+use crate::id::{FencingToken, Instant};
 use crate::node::NodeErrorKind;
 use crate::node::fence::LARGEST_LEAD;
 
 /// The mark is set this far ahead, in the counters' microseconds. So it is written and synced no more often
 /// than that, and counters skip no more than that after a power failure.
 pub(super) const LEAD: u64 = 60_000_000;
+
+/// One reading of both clocks.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Clocks {
+    pub(super) now: Instant,
+    /// In microseconds.
+    pub(super) wall: u64,
+}
+
+impl Clocks {
+    pub(super) fn read(env: &dyn Env) -> Self {
+        Self { now: env.now(), wall: env.wall_micros() }
+    }
+}
 
 /// Why a directory is opened.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,8 +78,8 @@ pub(super) struct OpenDirectory {
     mark: AtomicU64,
     /// Numbers the files that this process makes.
     pub(super) made: AtomicU64,
-    /// The sweep's position in the folder.
-    pub(super) sweep: Mutex<Option<Dir>>,
+    /// Counts the files that this process has added to `locks`.
+    pub(super) added: AtomicU64,
     /// Locked as long as this is open.
     alive: File,
 }
@@ -74,7 +90,7 @@ impl OpenDirectory {
     pub(super) fn open(
         root: &Root,
         machine: Option<&Machine>,
-        wall: u64,
+        clocks: Clocks,
         access: Access,
     ) -> Result<Option<Self>> {
         let path = &root.path;
@@ -122,8 +138,10 @@ impl OpenDirectory {
         let mark = read_number(&root, "mark")?;
         // The highest counters so far. A directory without a mark is new or was cleared. Its counters
         // followed the clock, and led it by no more than a hint can.
-        let reached = mark.unwrap_or(wall.saturating_add(LARGEST_LEAD).min(FencingToken::MAX));
+        let reached = mark.unwrap_or(clocks.wall.saturating_add(LARGEST_LEAD).min(FencingToken::MAX));
         if is_empty || !folder.has("floor")? {
+            // The first sweep needs this file, perhaps when no inode is left.
+            folder.lock_file("floor.lock")?;
             folder.replace("floor", &encode_number(reached), false)?;
         }
         let place = Self {
@@ -134,12 +152,12 @@ impl OpenDirectory {
             instance,
             mark: AtomicU64::new(mark.unwrap_or(0)),
             made: AtomicU64::new(0),
-            sweep: Mutex::new(None),
+            added: AtomicU64::new(0),
             alive,
         };
         if access == Access::Write {
             place.clear_new();
-            place.raise_mark(wall)?;
+            place.raise_mark(clocks.wall, clocks)?;
         }
         Ok(Some(place))
     }
@@ -165,17 +183,17 @@ impl OpenDirectory {
     }
 
     /// Raises the mark above `counter`. It is on disk when this returns, so this blocks meanwhile.
-    pub(super) fn reserve(&self, counter: u64) -> Result<()> {
+    pub(super) fn reserve(&self, counter: u64, clocks: Clocks) -> Result<()> {
         let _lock = self.root.lock()?;
-        self.raise_mark(counter)
+        self.raise_mark(counter, clocks)
     }
 
     /// The caller has locked the whole directory, so the changes of other processes are on disk as well.
-    fn raise_mark(&self, counter: u64) -> Result<()> {
+    fn raise_mark(&self, counter: u64, clocks: Clocks) -> Result<()> {
         let mut mark = self.read_mark()?;
         if mark < counter.saturating_add(LEAD / 2).min(FencingToken::MAX) {
             mark = counter.saturating_add(LEAD).min(FencingToken::MAX);
-            self.root.replace("mark", &encode_number(mark), true)?;
+            self.with_space(clocks, || self.root.replace("mark", &encode_number(mark), true))?;
         }
         self.mark.fetch_max(mark, Ordering::SeqCst);
         Ok(())
@@ -191,15 +209,35 @@ impl OpenDirectory {
         if self.floor()? >= counter {
             return Ok(true);
         }
-        let lock = self.folder.lock_file("floor.lock")?;
+
+        let lock = match self.folder.lock_file("floor.lock") {
+            Err(failure) if may_be_full(&failure) => {
+                // Clients up to 0.2.3 set up a directory without this file, and now no inode is left for it.
+                // While it is missing, no process can be replacing the floor.
+                if self.raise_floor_in_place(counter)? && !self.folder.has("floor.lock")? {
+                    return Ok(true);
+                }
+                self.folder.lock_file("floor.lock")?
+            }
+            lock => lock?,
+        };
         match flock(&lock, FlockOperation::NonBlockingLockExclusive) {
             Err(Errno::WOULDBLOCK) => return Ok(false),
             locked => locked.map_err(cannot("lock", &self.folder.path.join("floor.lock")))?,
         }
-        if self.floor()? < counter {
-            self.folder.replace("floor", &encode_number(counter), false)?;
+        if self.floor()? >= counter {
+            return Ok(true);
         }
-        Ok(true)
+
+        // Clients up to 0.2.3 report a read that overlaps a write as damage, so a new file is preferred.
+        match self.folder.replace("floor", &encode_number(counter), false) {
+            Err(failure) if may_be_full(&failure) => self.raise_floor_in_place(counter),
+            replaced => replaced.map(|()| true),
+        }
+    }
+
+    fn raise_floor_in_place(&self, counter: u64) -> Result<bool> {
+        NumberFile::open(&self.folder, "floor")?.map_or(Ok(false), |floor| floor.raise(counter))
     }
 
     /// Removes files that killed processes have left. A file that is still being made is locked.
@@ -212,12 +250,4 @@ impl OpenDirectory {
             }
         }
     }
-}
-
-/// `None`: the file is missing.
-fn read_number(folder: &Folder, name: &str) -> Result<Option<u64>> {
-    let decode = |bytes: Vec<u8>| {
-        decode_number(&bytes).ok_or_else(|| damaged(&folder.path.join(name), "a valid counter file"))
-    };
-    folder.read(name)?.map(decode).transpose()
 }

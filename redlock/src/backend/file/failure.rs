@@ -60,6 +60,11 @@ pub(super) fn cannot_io(what: &'static str, path: &Path) -> impl FnOnce(io::Erro
     }
 }
 
+/// Whether free space may mend the failure. A read-only file system has the same kind.
+pub(super) fn may_be_full(failure: &Failure) -> bool {
+    failure.kind == NodeErrorKind::ReadOnly
+}
+
 fn judge(errno: Errno) -> (NodeErrorKind, &'static str) {
     match errno {
         Errno::ACCESS | Errno::PERM => (
@@ -67,7 +72,9 @@ fn judge(errno: Errno) -> (NodeErrorKind, &'static str) {
             "; run all programs that share its locks as one user, or give the directory to a group of theirs with \
              chmod 2770 before its first use; `redlock doctor` names files that need another owner",
         ),
-        Errno::NOSPC | Errno::DQUOT => (NodeErrorKind::ReadOnly, "; make room there"),
+        Errno::NOSPC | Errno::DQUOT => {
+            (NodeErrorKind::ReadOnly, "; make room there, but keep the files of locks: they may be held")
+        }
         Errno::ROFS => (NodeErrorKind::ReadOnly, "; it must be writable"),
         Errno::MFILE | Errno::NFILE | Errno::NOMEM => {
             (NodeErrorKind::Overloaded, "; the process or the machine has too many open files (ulimit -n)")

@@ -180,7 +180,11 @@ impl Folder {
         // A file that is there already may be a hard link to any other.
         self.remove(&new)?;
         let mut file = self.create_new(&new)?.ok_or_else(|| cannot("create", &path)(Errno::EXIST))?;
-        file.write_all(content).map_err(cannot_io("write", &path))?;
+        if let Err(error) = file.write_all(content) {
+            // The empty file would keep an inode of a file system that is full.
+            let _ = self.remove(&new);
+            return Err(cannot_io("write", &path)(error));
+        }
         if sync {
             file.sync_all().map_err(cannot_io("sync", &path))?;
         }

@@ -7,7 +7,7 @@ use tokio::sync::oneshot;
 
 use super::LEAD;
 use super::carry::carried;
-use super::directory::{Access, OpenDirectory};
+use super::directory::{Access, Clocks, OpenDirectory};
 use super::failure::{Result, cannot};
 use super::machine::Machine;
 use super::root::Root;
@@ -81,9 +81,13 @@ impl LazyDirectory {
         if let Some(place) = self.opened() {
             return Ok(Some(place));
         }
-        let (root, machine, wall) = (self.root.clone(), self.machine.clone(), self.env.wall_micros());
-        let place =
-            self.run(move || OpenDirectory::open(&root, machine.as_ref(), wall, access)).await?.map(Arc::new);
+        let root = self.root.clone();
+        let machine = self.machine.clone();
+        let clocks = Clocks::read(&*self.env);
+        let place = self
+            .run(move || OpenDirectory::open(&root, machine.as_ref(), clocks, access))
+            .await?
+            .map(Arc::new);
         lock(&self.place).clone_from(&place);
         Ok(place)
     }
@@ -95,7 +99,8 @@ impl LazyDirectory {
             return Ok(());
         }
         let place = Arc::clone(place);
-        self.run(move || place.reserve(counter)).await
+        let clocks = Clocks::read(&*self.env);
+        self.run(move || place.reserve(counter, clocks)).await
     }
 
     /// Reserves more counters in the background before the present ones are used up.
@@ -105,9 +110,10 @@ impl LazyDirectory {
         }
         let Ok(work) = Arc::clone(&self.work).try_lock_owned() else { return };
         let place = Arc::clone(place);
+        let clocks = Clocks::read(&*self.env);
         self.env.spawn_blocking(Box::new(move || {
             // A later request reports the error if it needs more counters.
-            let _ = place.reserve(wall);
+            let _ = place.reserve(wall, clocks);
             drop(work);
         }));
     }

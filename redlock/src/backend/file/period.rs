@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::FileNode;
+use super::directory::Clocks;
 use super::failure::{Result, damaged};
 use super::folder::Folder;
 use super::name::{Key, name_of};
@@ -23,11 +24,12 @@ impl FileNode {
         };
         let (place, env) = (self.opening.place().await?, Arc::clone(&self.env));
         let store = move || {
-            let (folder, is_new) = place.root.make_folder(FOLDER)?;
+            let clocks = Clocks::read(&*env);
+            let (folder, is_new) = place.with_space(clocks, || place.root.make_folder(FOLDER))?;
             if is_new {
                 place.root.sync()?;
             }
-            let _lock = folder.lock()?;
+            let _lock = place.with_space(clocks, || folder.lock())?;
             let stored = read_own(&folder, &key)?;
             if !write.replaces(stored.as_ref()) {
                 return Ok(stored);
@@ -41,7 +43,7 @@ impl FileNode {
                 }
             }
             let text = format!("{}\n{}", key.text, write.record.to_text());
-            folder.replace(&file_name(&key), text.as_bytes(), true)?;
+            place.with_space(clocks, || folder.replace(&file_name(&key), text.as_bytes(), true))?;
             Ok(Some(write.record))
         };
         self.opening.run(store).await

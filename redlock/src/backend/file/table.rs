@@ -14,7 +14,7 @@ use std::process;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use rustix::fs::{AtFlags, Dir, FlockOperation, OFlags, flock, fstat, linkat, statat, unlinkat};
+use rustix::fs::{AtFlags, FlockOperation, OFlags, flock, fstat, linkat, statat, unlinkat};
 use rustix::io::Errno;
 
 use super::directory::OpenDirectory;
@@ -22,12 +22,9 @@ use super::failure::{Result, cannot, cannot_io, damaged};
 use super::name::Key;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::rules::Record;
-use crate::env::lock;
 use crate::id::Instant;
 use crate::node::{Effect, NodeErrorKind};
 
-/// This many files are checked for each new one, to remove those that are not needed any more.
-const SWEEP: usize = 3;
 /// Longer than any record.
 const LONGEST: usize = 8_192;
 /// The clock of macOS can step back by microseconds. That only makes a lock last longer, and is no sign of another clock.
@@ -109,28 +106,6 @@ impl OpenDirectory {
         Ok(is_there?.then(|| Locked { file, path: self.path(key), record }))
     }
 
-    /// Removes some files whose lock nobody has and whose counter was kept for long enough. This is constant
-    /// work, done whenever a file is made.
-    pub(super) fn sweep(&self, now: Instant) {
-        let mut sweep = lock(&self.sweep);
-        for _ in 0..SWEEP {
-            let entry = match sweep.as_mut().and_then(Dir::read) {
-                Some(Ok(entry)) => entry,
-                // At the end of the directory the next sweep begins anew.
-                None | Some(Err(_)) => {
-                    *sweep = Dir::read_from(&self.locks).ok();
-                    return;
-                }
-            };
-            if let Ok(name) = entry.file_name().to_str()
-                && !name.starts_with('.')
-            {
-                // A file that cannot be removed stays. A later request reports the error.
-                let _ = self.forget(name, now);
-            }
-        }
-    }
-
     /// The texts of all keys that have a record. They never change, so no file is locked for this.
     pub(super) fn key_texts(&self) -> Result<Vec<String>> {
         let mut texts = Vec::new();
@@ -141,22 +116,17 @@ impl OpenDirectory {
         Ok(texts)
     }
 
-    fn forget(&self, file_name: &str, now: Instant) -> Result<()> {
+    /// Locks and reads the record in a file, whatever its key. `None`: the file is gone, or is no record.
+    pub(super) fn take_file(&self, file_name: &str) -> Result<Option<Locked>> {
         let path = self.locks.path.join(file_name);
-        let Some(file) = self.locks.open(file_name, OFlags::RDWR)? else { return Ok(()) };
+        let Some(file) = self.locks.open(file_name, OFlags::RDWR)? else { return Ok(None) };
         flock(&file, FlockOperation::NonBlockingLockExclusive).map_err(cannot("lock", &path))?;
         if !self.is_at(&file, file_name, &path)? {
-            return Ok(());
+            return Ok(None);
         }
-        let Some(record) = Record::decode_any(&read(&file, &path)?, file_name) else {
-            return Ok(());
-        };
-        let is_needed = record.holder(now).is_some() || record.kept > now || record.written > now;
-        // The floor is raised first, so that new counters are above all forgotten ones.
-        if !is_needed && self.raise_floor(record.counter)? {
-            unlinkat(&self.locks, file_name, AtFlags::empty()).map_err(cannot("remove", &path))?;
-        }
-        Ok(())
+
+        let record = Record::decode_any(&read(&file, &path)?, file_name);
+        Ok(record.map(|record| Locked { file, path, record }))
     }
 
     /// Whether this file has this name now. Having any name is not enough: a maker that was killed may have

@@ -57,3 +57,32 @@ fn unused_files_are_swept_without_lowering_counters() {
     env.set_wall(-HOUR);
     assert!(token(&node, "first", 2, 20) > first);
 }
+
+#[test]
+fn short_lived_clients_sweep_past_files_that_stay() {
+    let directory = Directory::new();
+    let env = MovedEnv::new();
+    let node = start(directory.config(), Arc::clone(&env) as _);
+    let mut last = 0;
+    for item in 0..40 {
+        token(&node, &format!("held-{item}"), 1, 10_000_000);
+        last = token(&node, &format!("early-{item}"), 1, 600_000);
+    }
+    let foreign = directory.files()[0].with_file_name("notes");
+    fs::write(&foreign, "no record").unwrap();
+    fs::write(foreign.parent().unwrap().with_file_name("sweep"), "damaged").unwrap();
+    env.pass(1_000 * SECOND);
+
+    for item in 0..40 {
+        let before = directory.files().len();
+        let client = start(directory.config(), Arc::clone(&env) as _);
+        token(&client, &format!("late-{item}"), 1, 600_000);
+        assert!(directory.files().len() + 12 > before, "one run removed more than a batch");
+    }
+
+    let files = directory.files();
+    assert!(!files.iter().any(|file| file.to_str().unwrap().contains("/early-")), "{files:?}");
+    assert_eq!(files.len(), 81, "a held lock or a foreign file is gone");
+    env.set_wall(-HOUR);
+    assert!(token(&node, "early-39", 2, 20) > last);
+}

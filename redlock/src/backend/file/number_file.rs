@@ -1,0 +1,79 @@
+//! Files that hold one number.
+
+use std::fs::File;
+use std::os::unix::fs::FileExt as _;
+use std::path::PathBuf;
+
+use rustix::fs::{FlockOperation, OFlags, flock};
+use rustix::io::Errno;
+
+use super::failure::{Result, cannot, cannot_io, damaged};
+use super::folder::Folder;
+use super::record::{decode_number, encode_number};
+
+/// Longer than any stored number.
+const MAX_BYTES: usize = 128;
+/// A read that overlaps a write in place can fail its checksum, and is then repeated.
+const READ_ATTEMPTS: usize = 3;
+
+/// Reads a number. `None`: the file is missing.
+pub(super) fn read_number(folder: &Folder, name: &str) -> Result<Option<u64>> {
+    let Some(file) = folder.open(name, OFlags::RDONLY)? else { return Ok(None) };
+    Ok(Some(NumberFile::read(file, folder.path.join(name))?.value))
+}
+
+/// A number that is changed in place, which needs no free space.
+///
+/// The content was validated through the same descriptor, so a hard link to an unrelated file is never written.
+pub(super) struct NumberFile {
+    file: File,
+    path: PathBuf,
+    value: u64,
+}
+
+impl NumberFile {
+    /// `None`: the file is missing.
+    pub(super) fn open(folder: &Folder, name: &str) -> Result<Option<Self>> {
+        let Some(file) = folder.open(name, OFlags::RDWR)? else { return Ok(None) };
+        Self::read(file, folder.path.join(name)).map(Some)
+    }
+
+    fn read(file: File, path: PathBuf) -> Result<Self> {
+        let mut bytes = [0; MAX_BYTES];
+        for _ in 0..READ_ATTEMPTS {
+            let length = file.read_at(&mut bytes, 0).map_err(cannot_io("read", &path))?;
+            if let Some(value) = decode_number(&bytes[..length]) {
+                return Ok(Self { file, path, value });
+            }
+        }
+
+        Err(damaged(&path, "a valid counter file"))
+    }
+
+    pub(super) fn value(&self) -> u64 {
+        self.value
+    }
+
+    /// All numbers have the same length, so a kill leaves either the old or the new one.
+    pub(super) fn overwrite(self, value: u64) -> Result<()> {
+        if value == self.value {
+            return Ok(());
+        }
+
+        self.file.write_all_at(&encode_number(value), 0).map_err(cannot_io("write", &self.path))
+    }
+
+    /// Raises the number to at least `minimum`. `false`: another process is raising it.
+    pub(super) fn raise(self, minimum: u64) -> Result<bool> {
+        match flock(&self.file, FlockOperation::NonBlockingLockExclusive) {
+            Err(Errno::WOULDBLOCK) => return Ok(false),
+            locked => locked.map_err(cannot("lock", &self.path))?,
+        }
+
+        // The number may have risen before the lock was taken.
+        let current = Self::read(self.file, self.path)?;
+        let value = current.value.max(minimum);
+        current.overwrite(value)?;
+        Ok(true)
+    }
+}
