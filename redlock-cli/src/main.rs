@@ -63,6 +63,10 @@ enum Command {
     Exec(supervise::ExecArgs),
     #[command(hide = true)]
     Witness,
+    #[command(hide = true)]
+    Listener {
+        group: i32,
+    },
     Leading(leading::Args),
     Observe(observe::Args),
     Init(init::Args),
@@ -98,6 +102,7 @@ fn main() -> ExitCode {
         Command::ElectCheck(args) => elect::run_check_process(&args),
         Command::Exec(args) => supervise::exec(args),
         Command::Witness => supervise::witness(),
+        Command::Listener { group } => supervise::listener(group),
         Command::Leading(args) => leading::run(&args),
         Command::Observe(args) => observe::run(args),
         Command::Init(args) => init::run(args),

@@ -36,8 +36,10 @@ pub(crate) use explain::warn_of_self_deadlock;
 /// Signals are passed on to the command. TERM, INT and QUIT ask it to stop, also behind `sh -c`. It has no time limit for that, unless you
 /// give --stop-timeout. These signals end the wait for the lock, and so do HUP, USR1, USR2 and ALRM.
 ///
-/// On a terminal, keys and pipelines work as under flock(1). A command that is stopped with Ctrl-Z keeps its
-/// lock. redlock cannot stop a process of another user, so write `sudo redlock run NAME COMMAND`, not `redlock run NAME sudo COMMAND`.
+/// The command has a process group of its own. On a terminal, keys and pipelines work as under flock(1). A command that is stopped
+/// with Ctrl-Z keeps its lock. So does one that cleans up after Ctrl-C, even if the caller kills redlock at that key.
+///
+/// redlock cannot stop a process of another user, so write `sudo redlock run NAME COMMAND`, not `redlock run NAME sudo COMMAND`.
 /// Nor can it stop work that the command has started elsewhere, as with curl, ssh or `docker exec`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\

@@ -9,12 +9,11 @@
 //!   When the front dies, the socket between them closes. The keeper then kills the command at once and releases the lock.
 //! * The **command** first asks the kernel to kill it when the keeper dies, and then calls `exec`.
 //!
-//! On a terminal, the command of `run` stays in the caller's process group, as under flock(1). So it shares the terminal with
-//! scripts and pipelines. The keeper waits in that group too, and leaves the session once it has started the command. A fourth
-//! process, the [`witness`], tells which signals the command has got without the keeper.
+//! The command always leads a process group of its own. On a terminal, that group and the caller's act as one job:
 //!
-//! Otherwise the command has a group of its own, because only that reaches its workers where `/proc` does not show them.
-//! It takes the terminal at its start. In a pipeline, it gets the terminal only when it asks for it.
+//! * A signal to the caller's group is repeated for the command's. The [`witness`] tells it from a signal to the front alone.
+//! * A signal of the terminal to the command's group is repeated for the caller's. The [`listener`](mod@listener) reports it.
+//! * The [`terminal`] goes to the group that needs it.
 //!
 //! On Linux, orphans of the command become children of the keeper, or of the front if the keeper is dead (`PR_SET_CHILD_SUBREAPER`).
 //! This includes processes that have started a session of their own. So keeper and front can find every process of the command, and
@@ -36,16 +35,19 @@ mod front;
 mod job;
 mod keeper;
 mod lease;
+mod listener;
 mod margins;
 mod messages;
 mod notify;
 mod options;
+mod pipeline;
 mod process;
 mod recipients;
 mod rule;
 mod signals;
 mod stop;
 mod supervisor;
+mod terminal;
 mod witness;
 
 use std::ffi::OsString;
@@ -56,6 +58,7 @@ pub(crate) use exec::{Args as ExecArgs, exec};
 pub(crate) use front::{front, kill_orphans};
 pub(crate) use job::{FENCING_TOKEN, Job, LOCK_NAME, program_name};
 pub(crate) use keeper::Keeper;
+pub(crate) use listener::listener;
 pub(crate) use margins::Margins;
 pub(crate) use options::SignalArgs;
 pub(crate) use rule::Workload;

@@ -9,6 +9,7 @@ use rustix::net::{
     RecvAncillaryBuffer, RecvAncillaryMessage, RecvFlags, SendAncillaryBuffer, SendAncillaryMessage,
     SendFlags, recvmsg, sendmsg,
 };
+use rustix::stdio::dup2_stdin;
 
 /// One end of the socket. It never blocks, because the other process may be stopped.
 pub(super) struct Channel {
@@ -93,8 +94,15 @@ pub(super) fn send_file(socket: &UnixStream, file: impl AsFd) -> io::Result<()> 
     Ok(())
 }
 
+/// Replaces stdin, which is a socket, with the file that arrives on it. Returns the socket.
+pub(super) fn receive_stdin() -> io::Result<UnixStream> {
+    let socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
+    dup2_stdin(receive_file(&socket)?)?;
+    Ok(socket)
+}
+
 /// Waits for the file that [`send_file`] passes.
-pub(super) fn receive_file(socket: &UnixStream) -> io::Result<OwnedFd> {
+fn receive_file(socket: &UnixStream) -> io::Result<OwnedFd> {
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
     let mut ancillary = RecvAncillaryBuffer::new(&mut space);
     let mut byte = [0];

@@ -18,10 +18,10 @@ const UNKNOWN: &str = "a process that /proc hides";
 /// How long such a child is searched. It may be about to die of a signal to its group.
 const SEARCH_TIME: Duration = Duration::from_secs(1);
 
-/// The processes that a signal was sent to, and those that may not be signalled. Each is named by program and process id.
+/// The processes that a signal was sent to, and the names of those that may not be signalled.
 #[derive(Debug, Default)]
 pub(super) struct Delivery {
-    pub(super) signalled: Vec<String>,
+    pub(super) signalled: Vec<Process>,
     pub(super) refused: Vec<String>,
 }
 
@@ -60,7 +60,7 @@ pub(super) fn signal_all(signal: Signal) -> Delivery {
         match process.send(signal) {
             Err(rustix::io::Errno::PERM) => delivery.refused.push(process.to_string()),
             Ok(()) => {
-                delivery.signalled.push(process.to_string());
+                delivery.signalled.push(process.clone());
                 // The workers of a hidden process would otherwise run until it has freed its memory.
                 if process.is_hidden
                     && signal == Signal::KILL
@@ -97,10 +97,10 @@ impl Killer {
     }
 }
 
-/// Kills a process group that has a child of this process. That child keeps the group's id from being used again.
-pub(super) fn kill_group(group: Pid) {
+/// Signals a process group that has a child of this process. That child keeps the group's id from being used again.
+pub(super) fn signal_group(group: Pid, signal: Signal) {
     if has_child(WaitId::Pgid(Some(group))) {
-        let _ = kill_process_group(group, Signal::KILL);
+        let _ = kill_process_group(group, signal);
     }
 }
 
@@ -113,10 +113,7 @@ fn has_child(id: WaitId<'_>) -> bool {
 /// Whether this process descends from another one.
 pub(crate) fn is_ancestor(pid: u32) -> bool {
     let (Some(own), all) = (Process::own(), Process::all()) else { return false };
-    let parent = |child: &Process| all.iter().find(|process| process.pid == child.parent);
-    // `/proc` changes while it is read, so the parents may form a circle.
-    std::iter::successors(parent(&own), |child| parent(child))
-        .take(all.len())
+    own.ancestors(&all)
         .filter_map(Process::local_pid)
         .any(|ancestor| u32::try_from(ancestor.as_raw_pid()) == Ok(pid))
 }
@@ -126,7 +123,7 @@ pub(crate) fn is_ancestor(pid: u32) -> bool {
 pub(super) fn is_orphaned_group() -> bool {
     let (Some(own), all) = (Process::own(), Process::all()) else { return false };
     !all.iter().filter(|process| process.group == own.group && !process.is_zombie).any(|member| {
-        let parent = all.iter().find(|process| process.pid == member.parent);
+        let parent = member.parent_in(&all);
         parent.is_some_and(|parent| parent.group != own.group && parent.session == member.session)
     })
 }

@@ -5,9 +5,9 @@ use std::io::{self, ErrorKind};
 use std::os::unix::process::CommandExt as _;
 use std::process::{Command, ExitCode};
 
-use rustix::process::{Pid, getppid};
+use rustix::process::{Pid, Signal, getppid};
 
-use super::foreground;
+use super::{channel, foreground, signals};
 use crate::exit;
 use crate::telemetry::log;
 
@@ -18,7 +18,9 @@ const NOT_FOUND: u8 = 127;
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     keeper: i32,
-    front_group: i32,
+    /// Stdin is a socket. The keeper sends the real one when it has set up job control.
+    #[arg(long)]
+    on_terminal: bool,
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     command_line: Vec<OsString>,
 }
@@ -38,10 +40,17 @@ pub(crate) fn exec(args: Args) -> ExitCode {
 
 fn prepare(args: &Args) -> io::Result<()> {
     #[cfg(target_os = "linux")]
-    rustix::process::set_parent_process_death_signal(Some(rustix::process::Signal::KILL))?;
+    rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?;
     if getppid() != Pid::from_raw(args.keeper) {
         return Err(io::Error::other("the process that holds the lock has exited"));
     }
-    foreground::pass_outside_pipeline(Pid::from_raw(args.front_group), foreground::own_group());
+
+    if args.on_terminal {
+        // These signals are the requests for the terminal. A shell has `$(...)` ignore them.
+        signals::restore_default(Signal::TTIN)?;
+        signals::restore_default(Signal::TTOU)?;
+        channel::receive_stdin()?;
+    }
+
     foreground::unblock_sigttou()
 }

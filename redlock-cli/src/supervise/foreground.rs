@@ -5,9 +5,10 @@ use std::io;
 
 use nix::sys::signal::{SigSet, Signal};
 use nix::unistd::{getpgid, getpgrp, getppid};
-use rustix::fs::{FileType, Stat, fstat};
 use rustix::process::Pid;
-use rustix::termios::{isatty, tcgetpgrp, tcsetpgrp};
+use rustix::termios::{tcgetpgrp, tcsetpgrp};
+
+use super::process::Process;
 
 /// Lets this thread change the foreground group from the background, where SIGTTOU would stop it. Threads and processes that it starts
 /// later inherit this.
@@ -44,10 +45,14 @@ pub(super) fn has_terminal() -> bool {
     controlling_terminal().is_some()
 }
 
+/// The group in the foreground.
+fn current() -> Option<Pid> {
+    tcgetpgrp(controlling_terminal()?).ok()
+}
+
 /// Whether this group is in the foreground.
 pub(super) fn is(group: Option<Pid>) -> bool {
-    controlling_terminal()
-        .is_some_and(|terminal| tcgetpgrp(&terminal).is_ok_and(|found| Some(found) == group))
+    group.is_some() && current() == group
 }
 
 /// Puts the group `to` into the foreground if `from` is there now. Returns whether it did.
@@ -55,14 +60,21 @@ pub(super) fn pass(from: Option<Pid>, to: Option<Pid>) -> bool {
     is(from) && controlling_terminal().zip(to).is_some_and(|(terminal, to)| tcsetpgrp(&terminal, to).is_ok())
 }
 
-/// Does the same only if stdin is the terminal, and no output goes to a pipe. Other programs of a pipeline may need the terminal.
-pub(super) fn pass_outside_pipeline(from: Option<Pid>, to: Option<Pid>) {
-    let is_pipe =
-        |found: Stat| matches!(FileType::from_raw_mode(found.st_mode), FileType::Fifo | FileType::Socket);
-    if isatty(io::stdin())
-        && !fstat(io::stdout()).is_ok_and(is_pipe)
-        && !fstat(io::stderr()).is_ok_and(is_pipe)
-    {
-        pass(from, to);
+/// Does the same if the group `job` is there, or the command of any run in that group.
+pub(super) fn pass_within_job(job: Option<Pid>, to: Option<Pid>) -> bool {
+    let Some(job) = job else { return false };
+    let Some(holder) = current() else { return false };
+    if Some(holder) == to {
+        return true;
     }
+
+    (holder == job || has_borrowed_from(holder, job)) && pass(Some(holder), to)
+}
+
+/// Whether the leader of this group was started from the group `job`, and not as another job of a shell there.
+fn has_borrowed_from(group: Pid, job: Pid) -> bool {
+    let all = Process::all();
+    let Some(leader) = all.iter().find(|process| process.local_pid() == Some(group)) else { return false };
+
+    leader.ancestors(&all).find(|ancestor| ancestor.is_in(job)).is_some_and(|lender| !lender.is_shell())
 }

@@ -20,7 +20,7 @@ use super::channel::{self, Channel};
 use super::messages::ToFront;
 use super::notify::Notifier;
 use super::options::SignalArgs;
-use super::process::{self, Process};
+use super::process::Process;
 use super::rule::{self, Workload};
 use super::signals::{SignalSet, Signals, without_signals};
 use super::witness::Witness;
@@ -80,7 +80,6 @@ fn require_proc() -> Result<(), CliError> {
 async fn run(workload: Workload, stop_timeout: Option<Duration>) -> Result<(u8, Option<Death>), CliError> {
     adopt_orphans();
     let (witness, signals) = without_signals(|| {
-        // Without a witness, the command gets a group of its own.
         let witness = foreground::has_terminal().then(Witness::start).and_then(Result::ok);
         (witness.unwrap_or_default(), Signals::catch_handled())
     });
@@ -89,6 +88,8 @@ async fn run(workload: Workload, stop_timeout: Option<Duration>) -> Result<(u8, 
     let mut front = Front::start(workload, stop_timeout, witness, signals.ignored())?;
     // The keeper and the command must inherit the ignored signals, so handlers are installed after the start.
     signals.catch_ignored()?;
+    let mut terminal_requests =
+        Signals::catch(if front.had_terminal { &[Signal::TTIN, Signal::TTOU] } else { &[] })?;
     loop {
         front.reap();
         front.handle_messages();
@@ -103,6 +104,7 @@ async fn run(workload: Workload, stop_timeout: Option<Duration>) -> Result<(u8, 
             biased;
             () = front.channel.wait(), if !front.channel.is_closed() => {}
             signal = signals.next() => front.forward(signal),
+            signal = terminal_requests.next() => front.serve_caller(signal),
             _ = children.recv() => {}
             () = sleep(pause) => front.check_keeper(),
         }
@@ -124,10 +126,8 @@ struct Front {
     catching_up_until: Instant,
     is_lost: bool,
     notifier: Option<Notifier>,
-    /// The id of the running command, and of its own process group if it has one.
+    /// The id of the running command, and of its process group.
     command: Option<Pid>,
-    /// Whether the command starts in the group of this process.
-    shares_group: bool,
     witness: Witness,
     had_terminal: bool,
     /// The signals that this process ignored at its start.
@@ -136,8 +136,6 @@ struct Front {
     resumes: u64,
     /// That number at the last suspension.
     suspended_at: Option<u64>,
-    /// The signal of a key that has killed the last command, while that had the terminal.
-    typed: Option<i32>,
 }
 
 impl Front {
@@ -150,11 +148,6 @@ impl Front {
         let (ours, theirs) = UnixStream::pair()?;
         let mut program = this_program()?;
         let notifier = Notifier::start(&mut program, stop_timeout);
-        // A keeper that has left the session could not start the command of a second term in it.
-        let shares_group = workload == Workload::Job && witness.is_running() && process::shows_all();
-        if !shares_group {
-            program.process_group(0);
-        }
         let keeper = match workload {
             Workload::Job => "run-keeper",
             Workload::Service => "elect-keeper",
@@ -163,6 +156,7 @@ impl Front {
             .arg(keeper)
             .args(env::args_os().skip(2))
             .stdin(Stdio::from(OwnedFd::from(theirs)))
+            .process_group(0)
             .spawn()?;
         witness.keeper = Some(Pid::from_child(&child));
         // The keeper's end of the socket must close when the keeper ends.
@@ -183,13 +177,11 @@ impl Front {
             is_lost: false,
             notifier,
             command: None,
-            shares_group,
             witness,
             had_terminal: foreground::has_terminal(),
             ignored,
             resumes: 0,
             suspended_at: None,
-            typed: None,
         })
     }
 
@@ -205,18 +197,17 @@ impl Front {
                 Some(ToFront::Standby) => self.notifier.iter().for_each(Notifier::standby),
                 Some(ToFront::Stopping) => self.notifier.iter().for_each(Notifier::stopping),
                 Some(ToFront::Started(pid)) => {
-                    (self.command, self.typed) = (Pid::from_raw(pid), None);
-                    self.witness.set_has_command(true);
+                    self.command = Pid::from_raw(pid);
+                    self.witness.clear_recent();
                 }
                 Some(ToFront::Free) => {
-                    self.witness.set_has_command(false);
-                    self.reclaim_terminal();
                     (self.until, self.command) = (None, None);
                 }
                 Some(ToFront::Say(text)) => exit::say(text),
                 Some(ToFront::Warn(text)) => exit::warn(text),
                 Some(ToFront::Stopped { number, resumes }) => self.suspend(number, resumes),
-                Some(ToFront::Typed(number)) => self.typed = Some(number),
+                Some(ToFront::Relay(number)) => self.relay(number),
+                Some(ToFront::Interrupted) => self.witness.clear_recent(),
                 None => {}
             }
         }
@@ -285,7 +276,7 @@ impl Front {
             }
             return Ok(exit::TRY_LATER);
         }
-        // Ctrl-C reaches the whole group, and so the keeper until it has caught signals or left the group.
+        // Ctrl-C reaches the whole group, and so the keeper until it has a group of its own.
         let signal = keeper
             .terminating_signal()
             .filter(|&number| Signal::from_named_raw(number).is_some_and(rule::is_fatal));
@@ -299,7 +290,9 @@ impl Front {
 pub(crate) fn kill_orphans(group: Option<Pid>) -> Vec<String> {
     let mut killer = descendants::Killer::default();
     loop {
-        group.into_iter().for_each(descendants::kill_group);
+        if let Some(group) = group {
+            descendants::signal_group(group, Signal::KILL);
+        }
         let delivery = killer.kill_all();
         match wait(WaitOptions::NOHANG) {
             Err(Errno::CHILD) => return Vec::new(),

@@ -2,15 +2,20 @@
 
 use std::ffi::{OsStr, OsString};
 use std::io;
+use std::os::fd::OwnedFd;
 use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::time::Duration;
 
 use redlock::{FencingToken, LockName};
 use rustix::process::Pid;
+use rustix::termios::isatty;
 
-use super::{foreground, this_program};
+use super::listener::Listener;
+use super::terminal::Terminal;
+use super::{channel, foreground, pipeline, this_program};
 use crate::source::PASSWORD;
 
 /// The variable that tells a command the name of its lock.
@@ -36,6 +41,14 @@ pub(crate) struct Job {
     pub(super) max_time: Option<Duration>,
 }
 
+/// A command that has just started.
+pub(super) struct Started {
+    /// The id of the command, and of its process group.
+    pub(super) group: Pid,
+    pub(super) terminal: Terminal,
+    pub(super) listener: Option<Listener>,
+}
+
 impl Job {
     /// The command line is the program and its arguments.
     pub(crate) fn new(lock: &LockName, command_line: Vec<OsString>) -> Self {
@@ -55,20 +68,45 @@ impl Job {
         Self { max_time: limit.filter(|limit| !limit.is_zero()), ..self }
     }
 
-    /// Starts the command and returns its id. It gets a new process group, unless the keeper is in the front's group.
-    pub(super) fn start(&self, token: Option<FencingToken>, front_group: Option<Pid>) -> io::Result<Pid> {
+    /// Starts the command in a new process group.
+    pub(super) fn start(&self, token: Option<FencingToken>, front_group: Option<Pid>) -> io::Result<Started> {
+        if !foreground::has_terminal() {
+            let group = self.spawn(token, None)?;
+            return Ok(Started { group, terminal: Terminal::new(front_group, group, true), listener: None });
+        }
+
+        // The new process waits for its stdin, so that the command begins with the listener and the terminal.
+        let (ours, theirs) = UnixStream::pair()?;
+        let group = self.spawn(token, Some(theirs))?;
+
+        // A command without a stream on the terminal seldom uses it. Its listener starts with its first request.
+        let has_stream = isatty(io::stdin()) || isatty(io::stdout()) || isatty(io::stderr());
+        let listener = if has_stream { Listener::start(group).ok() } else { None };
+
+        // Without a listener, the caller would miss the keys.
+        let is_shared = listener.is_none() || pipeline::may_need_terminal();
+        let terminal = Terminal::new(front_group, group, is_shared);
+        terminal.lend_unless_shared();
+
+        // After a failure the process exits, and its status says so.
+        let _ = channel::send_file(&ours, io::stdin());
+        Ok(Started { group, terminal, listener })
+    }
+
+    fn spawn(&self, token: Option<FencingToken>, socket: Option<UnixStream>) -> io::Result<Pid> {
         let mut program = this_program()?;
+        program.arg("exec-command");
+        if let Some(socket) = socket {
+            program.arg("--on-terminal").stdin(OwnedFd::from(socket));
+        }
+
         program
-            .arg("exec-command")
             .arg(std::process::id().to_string())
-            .arg(Pid::as_raw(front_group).to_string())
             .arg("--")
             .args(&self.command_line)
             .env(LOCK_NAME, &self.lock_name)
-            .env_remove(PASSWORD);
-        if foreground::own_group() != front_group {
-            program.process_group(0);
-        }
+            .env_remove(PASSWORD)
+            .process_group(0);
         let numbers = [
             (FENCING_TOKEN, token.map(|token| token.get().to_string())),
             (SLOT, self.slot.map(|slot| slot.to_string())),

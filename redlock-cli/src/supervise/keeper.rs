@@ -1,24 +1,20 @@
 //! The keeper's connection to the front.
 
-use std::os::fd::AsFd as _;
-use std::os::unix::net::UnixStream;
+use std::env;
 use std::pin::pin;
 use std::process::ExitCode;
 use std::time::Duration;
-use std::{env, io};
 
 use redlock::{Instant, ReleaseError};
 use rustix::process::{Pid, Signal};
-use rustix::stdio::dup2_stdin;
 use tokio::time::sleep;
 
 use super::channel::{self, Channel};
-use super::messages::{ToFront, ToKeeper};
+use super::messages::{Received, ToFront, ToKeeper};
 use super::options::SignalArgs;
-use super::process::Process;
 use super::rule::{Context, Meaning, Rule, Workload};
-use super::signals::{SignalSet, Signals};
-use super::{adopt_orphans, descendants, foreground, notify};
+use super::signals::Signals;
+use super::{LOCK_NAME, adopt_orphans, descendants, foreground, notify};
 use crate::exit::{self, CliError};
 
 pub(crate) struct Keeper {
@@ -29,8 +25,6 @@ pub(crate) struct Keeper {
     stop_timeout: Option<Duration>,
     /// How many SIGCONT the front has passed on.
     resumes: u64,
-    /// Set once this process has left the front's group.
-    unpaired: Option<Unpaired>,
     /// Until when the command may run.
     until: Option<Instant>,
     /// The value of `until` that the front was last told.
@@ -39,22 +33,13 @@ pub(crate) struct Keeper {
     signals: Signals,
 }
 
-/// `killall redlock` signals the witness too, so the front takes it for a signal to the group. Only that one also reaches the
-/// keeper. These signals wait for their counterpart, which may come before or after them.
-#[derive(Default)]
-struct Unpaired {
-    reported: SignalSet,
-    received: SignalSet,
-}
-
 impl Keeper {
     /// Connects to the front that has started this process. Needs a runtime, and must come before any other thread is started.
     pub(crate) fn connect(options: &SignalArgs, workload: Workload) -> Result<Self, CliError> {
         adopt_orphans();
         foreground::block_sigttou()?;
-        let socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
         // The command reads the front's stdin, and the configuration may come from there.
-        dup2_stdin(channel::receive_file(&socket)?).map_err(io::Error::from)?;
+        let socket = channel::receive_stdin()?;
         Ok(Self {
             channel: Channel::new(socket)?,
             front_pid: std::os::unix::process::parent_id(),
@@ -62,7 +47,6 @@ impl Keeper {
             rule: options.rule(workload)?,
             stop_timeout: options.stop_timeout,
             resumes: 0,
-            unpaired: None,
             until: None,
             reported: None,
             signals: Signals::catch_handled()?,
@@ -112,7 +96,8 @@ impl Keeper {
     /// signals are ignored here, so that a standby keeps its place in the queue.
     async fn wait_as_standby(&mut self, wanted: Meaning) -> Result<(), CliError> {
         loop {
-            let received = self.next().await.ok_or(CliError::Interrupted(ExitCode::FAILURE))?;
+            let message = self.next().await.ok_or(CliError::Interrupted(ExitCode::FAILURE))?;
+            let ToKeeper::Signal(received) = message else { continue };
             match self.meaning(received, None) {
                 Meaning::Stop | Meaning::Fatal => {
                     return Err(CliError::Interrupted(exit::signal_code(received.signal.as_raw()).into()));
@@ -124,8 +109,8 @@ impl Keeper {
     }
 
     /// The meaning of a signal at this moment, with the id of the command if it runs.
-    pub(super) fn meaning(&self, received: ToKeeper, command: Option<Pid>) -> Meaning {
-        let ToKeeper { signal, has_hung_up, .. } = received;
+    pub(super) fn meaning(&self, received: Received, command: Option<Pid>) -> Meaning {
+        let Received { signal, has_hung_up, .. } = received;
         let is_ignored = self.signals.ignored().contains(signal)
             && command
                 .and_then(descendants::find)
@@ -133,35 +118,22 @@ impl Keeper {
         self.rule.meaning(signal, Context { is_ignored, has_hung_up })
     }
 
-    /// The next signal that the front has received; `None` once it is dead. Cancel safe.
+    /// The next message of the front; `None` once it is dead. Cancel safe.
     pub(super) async fn next(&mut self) -> Option<ToKeeper> {
         loop {
             while let Some(line) = self.channel.next_line() {
-                if let Some(mut received) = ToKeeper::parse(&line) {
-                    self.resumes += u64::from(received.signal == Signal::CONT);
-                    if let Some(unpaired) = self.unpaired.as_mut().filter(|_| received.has_reached_command) {
-                        match unpaired.received.take(received.signal) {
-                            true => received.has_reached_command = false,
-                            false => unpaired.reported = unpaired.reported.with(received.signal),
-                        }
-                    }
-                    return Some(received);
+                let Some(message) = ToKeeper::parse(&line) else { continue };
+                if matches!(message, ToKeeper::Signal(Received { signal: Signal::CONT, .. })) {
+                    self.resumes += 1;
                 }
+                return Some(message);
             }
             if self.channel.is_closed() {
                 return None;
             }
             tokio::select! {
                 biased;
-                signal = self.signals.next() => {
-                    self.warn_of_kill_mode(signal);
-                    if let Some(unpaired) = &mut self.unpaired {
-                        if unpaired.reported.take(signal) {
-                            return Some(ToKeeper { signal, has_reached_command: false, has_hung_up: false });
-                        }
-                        unpaired.received = unpaired.received.with(signal);
-                    }
-                }
+                signal = self.signals.next() => self.warn_of_kill_mode(signal),
                 () = self.channel.wait() => self.report_until(),
             }
         }
@@ -182,22 +154,6 @@ impl Keeper {
         if self.rule.workload == Workload::Service || notify::is_main_process(self.front_pid) {
             self.send(&ToFront::Standby);
         }
-    }
-
-    /// Reports the start of the command. Returns its process group in `/proc`, if it shares that of the front.
-    ///
-    /// The keeper then leaves the whole session. As a parent in the session it would keep the group from being orphaned, and
-    /// a suspended job would outlive its shell.
-    pub(super) fn report_start(&mut self, command: Pid) -> Option<i32> {
-        self.send(&ToFront::Started(command.as_raw_pid()));
-        if foreground::own_group() != self.front_group {
-            return None;
-        }
-        let group = Process::own().map(|own| own.group);
-        // This fails only for the leader of a group.
-        let _ = rustix::process::setsid();
-        self.unpaired = Some(Unpaired::default());
-        group
     }
 
     /// Tells the front that this signal has suspended the command or the wait.
@@ -260,6 +216,15 @@ impl Keeper {
 
     pub(super) fn front_group(&self) -> Option<Pid> {
         self.front_group
+    }
+
+    /// Whether the front is a job of its own, and neither a step of a script nor the command of an outer run.
+    pub(super) fn is_front_a_job(&self) -> bool {
+        u32::try_from(Pid::as_raw(self.front_group)) == Ok(self.front_pid) && env::var_os(LOCK_NAME).is_none()
+    }
+
+    pub(super) fn workload(&self) -> Workload {
+        self.rule.workload
     }
 
     pub(super) fn stop_timeout(&self) -> Option<Duration> {

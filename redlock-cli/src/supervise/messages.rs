@@ -5,12 +5,43 @@ use std::fmt;
 use redlock::Instant;
 use rustix::process::Signal;
 
-/// From the front to the keeper: a signal that the front has received.
+/// From the front to the keeper.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct ToKeeper {
+pub(super) enum ToKeeper {
+    Signal(Received),
+    /// A process of the caller's group has needed the terminal.
+    ShareTerminal,
+    /// The command waits for the terminal, but no shell can bring the job to the foreground.
+    Detach,
+}
+
+/// The processes that a signal was sent to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Target {
+    Front,
+    CallerGroup,
+    CommandGroup,
+}
+
+impl Target {
+    fn name(self) -> &'static str {
+        match self {
+            Self::Front => "front",
+            Self::CallerGroup => "caller",
+            Self::CommandGroup => "command",
+        }
+    }
+
+    fn parse(name: &str) -> Option<Self> {
+        [Self::Front, Self::CallerGroup, Self::CommandGroup].into_iter().find(|target| target.name() == name)
+    }
+}
+
+/// A signal that the front or the listener has received.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Received {
     pub(super) signal: Signal,
-    /// The signal went to the whole process group, which the command shares.
-    pub(super) has_reached_command: bool,
+    pub(super) target: Target,
     /// The terminal that the front was started on has closed.
     pub(super) has_hung_up: bool,
 }
@@ -30,8 +61,10 @@ pub(super) enum ToFront {
     Stopping,
     /// This signal has suspended the command, after the keeper had got so many SIGCONT from the front.
     Stopped { number: i32, resumes: u64 },
-    /// The command had the terminal in the place of the front, and died of this signal of a key.
-    Typed(i32),
+    /// The terminal has sent this signal to the command's group, in the place of the caller's.
+    Relay(i32),
+    /// The command has got the SIGINT of the whole job, so its exit code is its answer.
+    Interrupted,
     /// Print this. The keeper does not print it itself, so that the messages keep their order.
     Say(String),
     /// As `Say`, for a problem.
@@ -40,7 +73,13 @@ pub(super) enum ToFront {
 
 impl fmt::Display for ToKeeper {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "signal {} {} {}", self.signal.as_raw(), self.has_reached_command, self.has_hung_up)
+        match self {
+            Self::Signal(Received { signal, target, has_hung_up }) => {
+                write!(f, "signal {} {} {has_hung_up}", signal.as_raw(), target.name())
+            }
+            Self::ShareTerminal => f.write_str("share"),
+            Self::Detach => f.write_str("detach"),
+        }
     }
 }
 
@@ -48,12 +87,13 @@ impl fmt::Display for ToFront {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Until(at) => write!(f, "until {}", at.as_nanos()),
+            Self::Interrupted => f.write_str("interrupted"),
             Self::Free => f.write_str("free"),
             Self::Stopping => f.write_str("stopping"),
             Self::Standby => f.write_str("standby"),
             Self::Started(pid) => write!(f, "started {pid}"),
             Self::Stopped { number, resumes } => write!(f, "stopped {number} {resumes}"),
-            Self::Typed(number) => write!(f, "typed {number}"),
+            Self::Relay(number) => write!(f, "relay {number}"),
             Self::Warn(text) => write!(f, "warn {}", text.replace('\n', " ")),
             Self::Say(text) => write!(f, "say {}", text.replace('\n', " ")),
         }
@@ -62,10 +102,20 @@ impl fmt::Display for ToFront {
 
 impl ToKeeper {
     pub(super) fn parse(line: &str) -> Option<Self> {
+        match line {
+            "share" => Some(Self::ShareTerminal),
+            "detach" => Some(Self::Detach),
+            _ => Received::parse(line).map(Self::Signal),
+        }
+    }
+}
+
+impl Received {
+    fn parse(line: &str) -> Option<Self> {
         let mut words = line.strip_prefix("signal ")?.split(' ');
         Some(Self {
             signal: Signal::from_named_raw(words.next()?.parse().ok()?)?,
-            has_reached_command: words.next()?.parse().ok()?,
+            target: Target::parse(words.next()?)?,
             has_hung_up: words.next()?.parse().ok()?,
         })
     }
@@ -80,11 +130,12 @@ impl ToFront {
                 let (number, resumes) = numbers.split_once(' ')?;
                 Some(Self::Stopped { number: number.parse().ok()?, resumes: resumes.parse().ok()? })
             }
-            Some(("typed", number)) => number.parse().ok().map(Self::Typed),
+            Some(("relay", number)) => number.parse().ok().map(Self::Relay),
             Some(("warn", text)) => Some(Self::Warn(text.to_owned())),
             Some(("say", text)) => Some(Self::Say(text.to_owned())),
             None if line == "standby" => Some(Self::Standby),
             None if line == "stopping" => Some(Self::Stopping),
+            None if line == "interrupted" => Some(Self::Interrupted),
             None if line == "free" => Some(Self::Free),
             _ => None,
         }
@@ -97,8 +148,16 @@ mod tests {
 
     #[test]
     fn every_message_survives_being_written_and_read() {
-        for (signal, flag) in [(Signal::TERM, true), (Signal::CONT, false)] {
-            let message = ToKeeper { signal, has_reached_command: flag, has_hung_up: !flag };
+        for message in [
+            ToKeeper::Signal(Received {
+                signal: Signal::TERM,
+                target: Target::CallerGroup,
+                has_hung_up: false,
+            }),
+            ToKeeper::Signal(Received { signal: Signal::CONT, target: Target::Front, has_hung_up: true }),
+            ToKeeper::ShareTerminal,
+            ToKeeper::Detach,
+        ] {
             assert_eq!(ToKeeper::parse(&message.to_string()), Some(message));
         }
         for message in [
@@ -108,7 +167,8 @@ mod tests {
             ToFront::Stopping,
             ToFront::Started(7),
             ToFront::Stopped { number: 20, resumes: 3 },
-            ToFront::Typed(2),
+            ToFront::Relay(2),
+            ToFront::Interrupted,
             ToFront::Warn("lost".to_owned()),
             ToFront::Say("two words".to_owned()),
         ] {

@@ -6,13 +6,12 @@
 //! With `hidepid`, `/proc` hides even a process of the same user that has switched core dumps off. The kernel still lists
 //! it among the children of its parent.
 
-use std::path::Path;
+use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::{fmt, fs};
 
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::signals::SignalSet;
-use crate::mounts;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct Process {
@@ -24,6 +23,8 @@ pub(super) struct Process {
     /// Whether all its threads have ended.
     pub(super) is_zombie: bool,
     pub(super) may_be_stopped: bool,
+    /// Whether it runs, or waits for a processor or a disk.
+    pub(super) is_busy: bool,
     /// Whether only its id and its parent are known.
     pub(super) is_hidden: bool,
     /// Tells two processes with the same id apart.
@@ -95,6 +96,36 @@ impl Process {
         SHELLS.contains(&name.trim_end_matches(" (deleted)"))
     }
 
+    pub(super) fn parent_in<'a>(&self, all: &'a [Self]) -> Option<&'a Self> {
+        all.iter().find(|process| process.pid == self.parent)
+    }
+
+    /// Its parent, the parent of that, and so on.
+    pub(super) fn ancestors<'a>(&self, all: &'a [Self]) -> impl Iterator<Item = &'a Self> {
+        // `/proc` changes while it is read, so the parents may form a circle.
+        std::iter::successors(self.parent_in(all), |child| child.parent_in(all)).take(all.len())
+    }
+
+    /// Whether it is in this process group, whose id is that of system calls.
+    pub(super) fn is_in(&self, group: Pid) -> bool {
+        self.local_pid().and_then(group_of) == Some(group)
+    }
+
+    /// The device and inode of the pipe that it has open as this descriptor.
+    pub(super) fn pipe(&self, descriptor: i32) -> Option<(u64, u64)> {
+        let file = fs::metadata(format!("/proc/{}/fd/{descriptor}", self.pid)).ok()?;
+        file.file_type().is_fifo().then(|| (file.dev(), file.ino()))
+    }
+
+    /// Whether its only thread waits for input from a pipe.
+    pub(super) fn is_blocked_on_pipe(&self) -> bool {
+        let threads = fs::read_dir(format!("/proc/{}/task", self.pid)).map_or(0, Iterator::count);
+        let function = fs::read_to_string(format!("/proc/{}/wchan", self.pid)).unwrap_or_default();
+
+        // The name of the function depends on the kernel's version.
+        threads == 1 && (function.contains("pipe_read") || function.contains("pipe_wait"))
+    }
+
     /// Its id in the PID namespace of this process.
     pub(super) fn local_pid(&self) -> Option<Pid> {
         let pid = match namespace_ids("self").len() {
@@ -119,9 +150,10 @@ impl Process {
     }
 }
 
-/// Whether `/proc` shows every process.
-pub(super) fn shows_all() -> bool {
-    mounts::containing(Path::new("/proc"), "self").is_some_and(|proc| !proc.file_system.contains("hidepid="))
+/// The group of a process. `None` also if it lies outside of the PID namespace, where rustix would return an invalid id.
+pub(super) fn group_of(pid: Pid) -> Option<Pid> {
+    let group = nix::unistd::getpgid(Some(nix::unistd::Pid::from_raw(pid.as_raw_pid()))).ok()?;
+    Pid::from_raw(group.as_raw())
 }
 
 /// The ids of a process's children, hidden ones included. Empty on a kernel without `CONFIG_PROC_CHILDREN`.
@@ -157,6 +189,7 @@ fn parse(line: &str) -> Option<Process> {
         program: program.to_owned(),
         is_zombie: has_main_ended && threads <= 1,
         may_be_stopped: has_main_ended || *fields.first()? == "T",
+        is_busy: matches!(*fields.first()?, "R" | "D"),
         is_hidden: false,
         parent: fields.get(1)?.parse().ok()?,
         group: fields.get(2)?.parse().ok()?,
@@ -183,6 +216,7 @@ mod tests {
             session: 3,
             is_zombie: false,
             may_be_stopped: false,
+            is_busy: false,
             is_hidden: false,
             start_time: 4_242,
             ignored: SignalSet::default().with(Signal::HUP).with(Signal::PIPE),

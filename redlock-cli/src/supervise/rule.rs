@@ -101,6 +101,11 @@ pub(super) fn is_fatal(signal: Signal) -> bool {
         && matches!(default_meaning(signal, Workload::Job), Meaning::Stop | Meaning::Fatal)
 }
 
+/// Whether the kernel sends this signal to a group that uses the terminal from the background.
+pub(super) fn wants_terminal(signal: Signal) -> bool {
+    matches!(signal, Signal::TTIN | Signal::TTOU)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

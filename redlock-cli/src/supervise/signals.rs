@@ -1,10 +1,12 @@
 //! Catches signals, so that they can be forwarded to the command.
 
+use std::ffi::c_void;
 use std::future::poll_fn;
-use std::io;
+use std::io::{self, Write as _};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
 
+use nix::libc::siginfo_t;
 use nix::sys::signal::{self as system, SaFlags, SigAction, SigHandler, SigSet, SigmaskHow};
 use rustix::process::Signal;
 use tokio::signal::unix::{SignalKind, signal};
@@ -82,11 +84,46 @@ pub(crate) fn without_signals<T>(work: impl FnOnce() -> T) -> T {
 
 /// Runs `send`, which sends this signal. The signal then has its default action, although this process catches it.
 pub(super) fn with_default_action(signal: Signal, send: impl FnOnce()) {
-    let caught = set_action(signal, &SigAction::new(SigHandler::SigDfl, SaFlags::empty(), SigSet::empty()));
-    without_signals(send);
+    with_handler(signal, SigHandler::SigDfl, || without_signals(send));
+}
+
+/// Runs `send`, which sends this signal. This process does not get it.
+pub(super) fn ignoring(signal: Signal, send: impl FnOnce()) {
+    with_handler(signal, SigHandler::SigIgn, send);
+}
+
+fn with_handler(signal: Signal, handler: SigHandler, work: impl FnOnce()) {
+    let caught = set_action(signal, &SigAction::new(handler, SaFlags::empty(), SigSet::empty()));
+    work();
     if let Ok(caught) = caught {
         let _ = set_action(signal, &caught);
     }
+}
+
+pub(super) fn restore_default(signal: Signal) -> io::Result<()> {
+    install(signal, SigHandler::SigDfl)
+}
+
+/// Prints a line with the signal's number and its sender's process id, whenever the signal arrives.
+pub(super) fn print_on_arrival(signal: Signal) -> io::Result<()> {
+    #[allow(unsafe_code, reason = "the sender of a signal has no safe and portable wrapper")]
+    extern "C" fn print(number: i32, info: *mut siginfo_t, _context: *mut c_void) {
+        // SAFETY: The kernel passes an initialised structure to a handler with SA_SIGINFO.
+        let sender = unsafe { (*info).si_pid() };
+
+        // A handler must not allocate or lock.
+        let mut line = [0; 16];
+        let _ = writeln!(line.as_mut_slice(), "{number:04} {sender:010}");
+        let _ = rustix::io::write(rustix::stdio::stdout(), &line);
+    }
+
+    install(signal, SigHandler::SigAction(print))
+}
+
+/// Sets the handler of a signal, and unblocks it.
+fn install(signal: Signal, handler: SigHandler) -> io::Result<()> {
+    set_action(signal, &SigAction::new(handler, SaFlags::SA_RESTART, SigSet::all()))?;
+    Ok(SigSet::from(system::Signal::try_from(signal.as_raw())?).thread_unblock()?)
 }
 
 static RECORDED: AtomicU64 = AtomicU64::new(0);
@@ -102,10 +139,8 @@ pub(super) fn record_handled() -> io::Result<()> {
             RECORDED.fetch_and(!bit(Signal::STOP), Ordering::SeqCst);
         }
     }
-    let action = SigAction::new(SigHandler::Handler(record), SaFlags::SA_RESTART, SigSet::all());
     for (_, signal) in HANDLED {
-        set_action(signal, &action)?;
-        SigSet::from(system::Signal::try_from(signal.as_raw())?).thread_unblock()?;
+        install(signal, SigHandler::Handler(record))?;
     }
     Ok(())
 }
@@ -119,7 +154,7 @@ pub(super) fn take_recorded() -> u64 {
 #[allow(unsafe_code, reason = "sigaction has no safe wrapper")]
 fn set_action(signal: Signal, action: &SigAction) -> nix::Result<SigAction> {
     let signal = system::Signal::try_from(signal.as_raw())?;
-    // SAFETY: The action is the default, a handler that only changes an atomic, or the one that was installed before.
+    // SAFETY: The action has no handler, an async-signal-safe one of this file, or the one that was installed before.
     unsafe { system::sigaction(signal, action) }
 }
 

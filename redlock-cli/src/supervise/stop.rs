@@ -25,7 +25,7 @@ pub(super) enum Alive {
     Others,
 }
 
-/// The progress of a stop. It only moves down this list, except in [`Stop::backdate_request`].
+/// The progress of a stop. It only moves down this list, except in [`Stop::limit_wait`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stage {
     Running,
@@ -101,10 +101,10 @@ impl Stop {
         }
     }
 
-    /// Records that the command has died of a signal that was reported too late. Its processes are no orphans then.
-    pub(super) fn backdate_request(&mut self) {
-        if matches!(self.stage, Stage::Orphans(_)) {
-            self.stage = Stage::Running;
+    /// Treats the processes that an exited command has left as orphans, if the wait for them has no limit.
+    pub(super) fn limit_wait(&mut self, now: Instant) {
+        if self.stage == Stage::Asked && self.limit.is_none() {
+            self.stage = Stage::Orphans(now.saturating_add(self.grace));
         }
     }
 

@@ -4,6 +4,7 @@
 //! step may have overlapped with the next holder.
 
 mod forwarding;
+mod job_control;
 mod stopping;
 
 use std::io;
@@ -16,15 +17,16 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
 use super::descendants;
-use super::foreground;
-use super::job::Job;
+use super::job::{Job, Started};
 use super::keeper::Keeper;
 use super::lease::Lease;
+use super::listener::Listener;
 use super::margins::Margins;
 use super::messages::ToFront;
 use super::process::Process;
 use super::signals::SignalSet;
 use super::stop::{Cause, Stage, Stop};
+use super::terminal::Terminal;
 use crate::exit;
 
 /// How a command has ended. All its processes have exited, except those that cannot be killed.
@@ -78,17 +80,20 @@ impl Job {
     ) -> io::Result<Outcome> {
         let mut watch = Some(Box::pin(watch));
         let mut children = signal(SignalKind::child())?;
-        let group = self.start(lease.token(), keeper.front_group())?;
-        let shared_group = keeper.report_start(group);
+        let Started { group, terminal, listener } = self.start(lease.token(), keeper.front_group())?;
+        keeper.send(&ToFront::Started(group.as_raw_pid()));
         let mut supervisor = Supervisor {
             lease,
             margins,
             stop: Stop::new(margins.grace, keeper.stop_timeout()),
             keeper,
             group,
-            shared_group,
+            terminal,
+            listener,
             group_signals: SignalSet::default(),
-            repeats_job_control: false,
+            has_front: true,
+            is_unattended: false,
+            interrupted_at: None,
             leaves_services: self.leaves_services,
             exit_code: None,
             reason: EndReason::Normal,
@@ -105,8 +110,9 @@ impl Job {
             max_time: self.max_time.map(|length| (Instant::now().saturating_add(length), length)),
             has_timed_out: false,
         };
-        let (mut is_lost, mut is_late, mut has_front) = (false, false, true);
-        while supervisor.reap() && !supervisor.is_given_up {
+        let mut is_lost = false;
+        let mut is_late = false;
+        while (supervisor.reap() || supervisor.listener.is_some()) && !supervisor.is_given_up {
             supervisor.advance();
             if watch.take_if(|_| supervisor.stop.stage() != Stage::Running).is_some() {
                 supervisor.keeper.send(&ToFront::Stopping);
@@ -133,12 +139,13 @@ impl Job {
                     supervisor.stop_before_expiry(None, warning);
                     supervisor.report_renewal_error();
                 }
-                received = supervisor.keeper.next(), if has_front => match received {
-                    Some(received) => supervisor.forward(received),
-                    None => {
-                        has_front = false;
-                        supervisor.kill_all(EndReason::FrontDied);
-                    }
+                Some(heard) = async { Some(supervisor.listener.as_mut()?.next().await) } => match heard {
+                    Some(signal) => supervisor.handle_terminal_signal(signal),
+                    None => supervisor.listener = None,
+                },
+                message = supervisor.keeper.next(), if supervisor.has_front => match message {
+                    Some(message) => supervisor.handle_message(message),
+                    None => supervisor.front_died(),
                 },
                 _ = children.recv() => {}
                 Some(why) = async { Some(watch.as_mut()?.await) } => {
@@ -155,14 +162,18 @@ struct Supervisor<'a, L> {
     lease: &'a L,
     margins: Margins,
     keeper: &'a mut Keeper,
-    /// The id of the command, and of its own process group if it has one.
+    /// The id of the command, and of its process group.
     group: Pid,
-    /// The caller's process group in `/proc`, if the command was started in it.
-    shared_group: Option<i32>,
-    /// The signals that last came to that whole group, and not to the front alone.
+    terminal: Terminal,
+    /// Runs on a terminal, until the command itself has ended.
+    listener: Option<Listener>,
+    /// The signals that last went to the command's whole group.
     group_signals: SignalSet,
-    /// Whether the keeper has had to pass SIGTSTP or SIGCONT on.
-    repeats_job_control: bool,
+    has_front: bool,
+    /// Whether the terminal or the front is gone, so that nobody would notice a stop that never ends.
+    is_unattended: bool,
+    /// The time of the latest request to stop, if that was a key.
+    interrupted_at: Option<Instant>,
     leaves_services: bool,
     /// Known once the command itself has ended.
     exit_code: Option<u8>,
@@ -184,7 +195,7 @@ struct Supervisor<'a, L> {
     terminated: Vec<Process>,
     /// The signal of the latest request to stop.
     stop_signal: Option<Signal>,
-    /// Whether the front has got SIGTSTP, and no SIGCONT since.
+    /// Whether the job has got SIGTSTP, and no SIGCONT since.
     is_suspending: bool,
     /// The deadline and the length of `--max-time`.
     max_time: Option<(Instant, Duration)>,
@@ -196,67 +207,47 @@ impl<L: Lease> Supervisor<'_, L> {
     fn reap(&mut self) -> bool {
         loop {
             match wait(WaitOptions::NOHANG | WaitOptions::UNTRACED) {
-                Ok(Some((pid, status))) if pid == self.group => self.command_changed(status),
-                // The service has outlived its wrapper.
-                Ok(Some((_, status))) if self.exit_code.is_some() && status.stopped() => {
-                    self.command_changed(status);
-                }
-                // An orphan.
-                Ok(Some(_)) | Err(Errno::INTR) => {}
+                Ok(Some((pid, status))) => self.child_changed(pid, status),
+                Err(Errno::INTR) => {}
                 Ok(None) => return !(self.leaves_services && self.exit_code.is_some()),
                 Err(_) => return false,
             }
         }
     }
 
-    fn command_changed(&mut self, status: WaitStatus) {
+    fn child_changed(&mut self, child: Pid, status: WaitStatus) {
+        if let Some(signal) = status.stopping_signal().and_then(Signal::from_named_raw) {
+            return self.child_stopped(child, signal);
+        }
+        if child != self.group {
+            return;
+        }
+
+        // The listener must not count as a process that the command has left. Later keys arrive through the front.
+        self.leave_terminal_to_caller();
+        if let Some(listener) = &mut self.listener {
+            listener.dismiss();
+        }
+
         if let Some(code) = status.exit_status() {
             self.exit_code = Some(u8::try_from(code).unwrap_or(u8::MAX));
         } else if let Some(number) = status.terminating_signal() {
             self.exit_code = Some(exit::signal_code(number));
             if let Some(signal) = Signal::from_named_raw(number) {
-                let is_typed =
-                    matches!(signal, Signal::INT | Signal::QUIT) && self.stop_signal != Some(signal);
-                if is_typed && foreground::is(Some(self.group)) {
-                    self.was_told_to_end = true;
-                    self.keeper.send(&ToFront::Typed(number));
-                }
                 self.command_died_of(signal);
             }
-        } else if let Some(number) = status.stopping_signal() {
-            self.command_stopped(number);
         }
     }
 
-    fn command_stopped(&mut self, number: i32) {
-        if !self.stop.is_up_to_service() || self.reason != EndReason::Normal {
-            // A stopped process cannot react to SIGTERM. Orphans that keep asking for the terminal would be continued in a loop.
-            if self.exit_code.is_none() {
-                self.signal_group(Signal::CONT);
-            }
-        } else if wants_terminal(number) && self.pass_terminal() {
-            self.signal_job(Signal::CONT);
-        } else if self.is_job_control(number) {
-            // The front stops as well, so that its caller notices. The lock is still renewed.
-            let is_asked = self.is_suspending && !wants_terminal(number);
-            self.keeper.report_stop(if is_asked { Signal::TSTP.as_raw() } else { number });
-        }
+    /// The running processes of the command.
+    fn processes(&self) -> Vec<Process> {
+        let mut processes = descendants::all();
+        processes.retain(|process| !self.is_listener(process));
+        processes
     }
 
-    /// Whether the front's caller waits for this stop. Nobody would continue the front after a pause by a third party.
-    fn is_job_control(&self, number: i32) -> bool {
-        match number == Signal::STOP.as_raw() {
-            _ if self.is_suspending => true,
-            // The terminal has stopped the front itself. Only the front can judge the other stops.
-            _ if self.shared_group.is_some() => !wants_terminal(number),
-            // Some programs catch Ctrl-Z, and then stop themselves with SIGSTOP.
-            true => foreground::is(Some(self.group)),
-            false => foreground::has_terminal(),
-        }
-    }
-
-    fn pass_terminal(&self) -> bool {
-        foreground::pass(self.keeper.front_group(), Some(self.group))
+    fn is_listener(&self, process: &Process) -> bool {
+        self.listener_pid().is_some_and(|listener| process.local_pid() == Some(listener))
     }
 
     /// Does what is due by now.
@@ -275,12 +266,17 @@ impl<L: Lease> Supervisor<'_, L> {
             );
         }
         self.advance_stop();
+        self.advance_terminal();
     }
 
     fn pause(&self) -> Duration {
         let is_calm =
             self.stop.is_up_to_service() && self.exit_code.is_none() && self.reason == EndReason::Normal;
-        let interval = if is_calm { self.margins.check_interval() } else { POLL_INTERVAL };
+        let interval = if is_calm && !self.terminal.is_pending() {
+            self.margins.check_interval()
+        } else {
+            POLL_INTERVAL
+        };
         let deadlines = self.stop.deadline().into_iter().chain(self.max_time.map(|(deadline, _)| deadline));
         deadlines.map(|deadline| deadline.saturating_since(Instant::now())).fold(interval, Duration::min)
     }
@@ -300,7 +296,7 @@ impl<L: Lease> Supervisor<'_, L> {
     }
 
     fn finish(mut self) -> Outcome {
-        foreground::pass(Some(self.group), self.keeper.front_group());
+        self.terminal.give_back();
         if let (Some(reason), EndReason::Normal) = (self.lease.loss(), self.reason) {
             self.reason = EndReason::LockLost(Some(reason));
         }
@@ -320,8 +316,4 @@ impl<L: Lease> Supervisor<'_, L> {
             has_survivors: self.is_given_up,
         }
     }
-}
-
-fn wants_terminal(number: i32) -> bool {
-    [Signal::TTIN, Signal::TTOU].iter().any(|signal| signal.as_raw() == number)
 }

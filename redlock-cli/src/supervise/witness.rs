@@ -28,17 +28,14 @@ pub(super) struct Witness {
     process: Option<(Child, UnixStream)>,
     /// Each request names it, once it has started.
     pub(super) keeper: Option<Pid>,
-    has_command: bool,
     /// Whether the group got SIGTSTP, and no SIGCONT since. The front receives the two in any order.
     is_suspended: bool,
     /// All signals to the group so far.
     seen: SignalSet,
     /// Those that the front has yet to handle.
     pending: SignalSet,
-    /// Those that came since a command last started or ended.
+    /// Those that came since a command last started or was interrupted.
     recent: SignalSet,
-    /// The pending ones that came while a command ran.
-    with_command: SignalSet,
 }
 
 impl Witness {
@@ -55,24 +52,21 @@ impl Witness {
         Ok(witness)
     }
 
-    pub(super) fn is_running(&self) -> bool {
-        self.process.is_some()
-    }
-
-    /// Records that a command has started or ended.
-    pub(super) fn set_has_command(&mut self, has_command: bool) {
+    /// Records that the signals so far are up to the command.
+    pub(super) fn clear_recent(&mut self) {
         self.update();
-        (self.has_command, self.recent) = (has_command, SignalSet::default());
+        self.recent = SignalSet::default();
     }
 
-    /// Whether a signal that the front has received went to the whole group while a command ran. Call it once for each.
+    /// Whether a signal that the front has received went to the whole group. Call it once for each.
     pub(super) fn claim(&mut self, signal: Signal) -> bool {
         self.update();
-        if !self.pending.take(signal) && signal == Signal::CONT {
+        let is_for_group = self.pending.take(signal);
+        if !is_for_group && signal == Signal::CONT {
             // The keeper continues the command.
             self.is_suspended = false;
         }
-        self.with_command.take(signal)
+        is_for_group
     }
 
     /// Whether the group runs again after a SIGCONT that the front has yet to handle.
@@ -95,7 +89,7 @@ impl Witness {
     /// Whether the group got this signal when no command was left to handle it.
     pub(super) fn came_too_late(&mut self, signal: Signal) -> bool {
         self.update();
-        !self.has_command && self.recent.contains(signal)
+        self.recent.contains(signal)
     }
 
     fn update(&mut self) {
@@ -112,9 +106,6 @@ impl Witness {
         self.is_suspended = new.contains(Signal::STOP) || (self.is_suspended && !new.contains(Signal::CONT));
         for set in [&mut self.seen, &mut self.pending, &mut self.recent] {
             set.extend(new);
-        }
-        if self.has_command {
-            self.with_command.extend(new);
         }
     }
 

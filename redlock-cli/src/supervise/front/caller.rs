@@ -1,10 +1,10 @@
-//! Shows the caller what a terminal has done to the command: the front is suspended with it, and dies of its Ctrl-C.
+//! Shows the caller what a terminal has done to the command: the front relays its keys, is suspended with it, and dies of its Ctrl-C.
 
 use rustix::process::{Signal, getpid, kill_current_process_group, kill_process};
 
-use super::super::messages::ToKeeper;
-use super::super::signals::{with_default_action, without_signals};
-use super::super::{descendants, foreground, rule};
+use super::super::messages::{Received, Target, ToKeeper};
+use super::super::signals::{ignoring, with_default_action, without_signals};
+use super::super::{descendants, foreground, listener, rule};
 use super::Front;
 use crate::exit;
 
@@ -12,8 +12,6 @@ use crate::exit;
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Death {
     signal: Signal,
-    /// The caller's group gets it too, because the command had the terminal in its place.
-    is_for_group: bool,
 }
 
 impl Death {
@@ -24,7 +22,7 @@ impl Death {
         let _ = rustix::process::setrlimit(rustix::process::Resource::Core, no_core);
         #[cfg(target_os = "linux")]
         let _ = rustix::process::set_dumpable_behavior(rustix::process::DumpableBehavior::NotDumpable);
-        with_default_action(self.signal, || raise(self.signal, self.is_for_group));
+        with_default_action(self.signal, || raise(self.signal, false));
     }
 }
 
@@ -35,31 +33,49 @@ fn raise(signal: Signal, is_for_group: bool) {
 impl Front {
     /// Passes a signal that this process has received to the keeper.
     pub(super) fn forward(&mut self, signal: Signal) {
-        let has_reached_command = self.witness.claim(signal) && self.shares_group;
-        self.send(signal, has_reached_command);
+        let target = if self.witness.claim(signal) { Target::CallerGroup } else { Target::Front };
+        self.send(signal, target);
         // The group may have been suspended again, and the keeper must get that last.
         if signal == Signal::CONT && self.witness.is_suspended() {
-            self.send(Signal::TSTP, has_reached_command);
+            self.send(Signal::TSTP, target);
         }
     }
 
-    fn send(&mut self, signal: Signal, has_reached_command: bool) {
+    fn send(&mut self, signal: Signal, target: Target) {
         self.resumes += u64::from(signal == Signal::CONT);
         let has_hung_up = self.had_terminal && !foreground::has_terminal();
-        self.channel.send(&ToKeeper { signal, has_reached_command, has_hung_up }.to_string());
+        self.channel.send(&ToKeeper::Signal(Received { signal, target, has_hung_up }).to_string());
+    }
+
+    /// Repeats a signal of the terminal for the caller's group. The command has got it already.
+    pub(super) fn relay(&mut self, number: i32) {
+        let Some(signal) = Signal::from_named_raw(number) else { return };
+
+        listener::announce_relay();
+        ignoring(signal, || raise(signal, true));
+        self.witness.claim(signal);
+    }
+
+    /// Handles SIGTTIN or SIGTTOU: a process of the caller's group needs the terminal, and the kernel has stopped the others.
+    pub(super) fn serve_caller(&mut self, signal: Signal) {
+        self.channel.send(&ToKeeper::ShareTerminal.to_string());
+
+        // The shell has seen a calling script stop, and takes the terminal itself. In a plain pipeline it waits for this process.
+        let group = foreground::own_group();
+        let is_in_script = foreground::parent_group().is_ok_and(|parent| parent == group);
+        if !is_in_script && without_signals(|| foreground::pass_within_job(group, group)) {
+            raise(Signal::CONT, true);
+        } else if !foreground::is(group) {
+            self.stop(signal, false);
+        }
     }
 
     /// Stops like the command, so that the caller notices. `resumes` tells whether SIGCONT has overtaken the report.
     pub(super) fn suspend(&mut self, number: i32, resumes: u64) {
         let is_outdated = resumes < self.resumes || self.suspended_at == Some(resumes);
-        // A third party has paused the command, and would not continue this process.
-        let is_pause = self.shares_group
-            && number == Signal::STOP.as_raw()
-            && !foreground::is(foreground::own_group())
-            && !foreground::is(self.command);
         // A terminal would have stopped the whole group: a pipeline or a script. The check for SIGCONT must follow this one.
         let is_for_group = foreground::has_terminal() && !self.witness.is_suspended();
-        if is_outdated || is_pause || self.witness.was_continued() {
+        if is_outdated || self.witness.was_continued() {
             return;
         }
         let signal =
@@ -68,11 +84,22 @@ impl Front {
         if std::process::id() == 1 || self.ignored.contains(signal) || descendants::is_orphaned_group() {
             // No shell could continue this process. The kernel ignores Ctrl-Z in such a group, so the command goes on too.
             if number == Signal::TSTP.as_raw() {
-                self.send(Signal::CONT, false);
+                self.send(Signal::CONT, Target::Front);
+            } else if rule::wants_terminal(signal) {
+                self.channel.send(&ToKeeper::Detach.to_string());
             }
             return;
         }
         self.suspended_at = Some(resumes);
+        self.stop(signal, is_for_group);
+    }
+
+    /// Returns when this process is continued.
+    fn stop(&mut self, signal: Signal, is_for_group: bool) {
+        if is_for_group {
+            listener::announce_relay();
+        }
+
         with_default_action(signal, || {
             raise(signal, is_for_group);
             if is_for_group {
@@ -85,23 +112,23 @@ impl Front {
         });
     }
 
-    /// Takes the terminal back from the command's own group. An interactive shell makes one, also in a shared group.
+    /// Takes the terminal back from the command after the keeper's death.
     pub(super) fn reclaim_terminal(&self) {
-        without_signals(|| foreground::pass(self.command, foreground::own_group()));
+        if without_signals(|| foreground::pass(self.command, foreground::own_group())) {
+            // The keeper may have paused readers of the command's output.
+            raise(Signal::CONT, true);
+        }
     }
 
     /// The signal to die of instead of exiting with this code. A signal to this process alone is reported by the code.
     pub(super) fn death(&mut self, code: u8) -> Option<Death> {
         let signal =
             match Signal::from_named_raw(i32::from(code) - 128).filter(|&signal| rule::is_fatal(signal)) {
-                Some(signal) if self.typed == Some(signal.as_raw()) => {
-                    return Some(Death { signal, is_for_group: true });
-                }
                 Some(signal) if self.witness.has_seen(signal) => signal,
                 // Ctrl-C during the release must end a loop too.
                 _ if code != exit::TRY_LATER && self.witness.came_too_late(Signal::INT) => Signal::INT,
                 _ => return None,
             };
-        (!self.ignored.contains(signal)).then_some(Death { signal, is_for_group: false })
+        (!self.ignored.contains(signal)).then_some(Death { signal })
     }
 }

@@ -1,74 +1,104 @@
 //! Applies the rule for signals to a running command.
 
+use redlock::Instant;
 use rustix::process::{Signal, kill_process, kill_process_group};
 
+use super::super::descendants;
 use super::super::lease::Lease;
-use super::super::messages::ToKeeper;
-use super::super::process::Process;
+use super::super::messages::{Received, Target, ToFront};
+use super::super::process::{self, Process};
 use super::super::recipients::{Recipients, Search};
-use super::super::rule::Meaning;
+use super::super::rule::{Meaning, Workload};
 use super::super::stop::{Cause, Stage};
-use super::super::{descendants, foreground};
 use super::Supervisor;
 use crate::exit;
 
 impl<L: Lease> Supervisor<'_, L> {
-    /// Handles a signal that the front has received.
-    pub(super) fn forward(&mut self, received: ToKeeper) {
-        let signal = received.signal;
-        // A signal of the keeper may arrive after the group's next one, and undo that. So it then repeats all later ones too.
-        let is_job_control = matches!(signal, Signal::TSTP | Signal::CONT);
-        self.repeats_job_control |= is_job_control && !received.has_reached_command;
+    /// Handles a signal that the front or the listener has received.
+    pub(super) fn forward(&mut self, received: Received) {
+        let Received { signal, target, .. } = received;
+        let meaning = self.keeper.meaning(received, self.exit_code.is_none().then_some(self.group));
+        let is_for_group = self.is_for_group(received);
+
         self.group_signals.take(signal);
-        if received.has_reached_command && !(is_job_control && self.repeats_job_control) {
+        if is_for_group {
             self.group_signals = self.group_signals.with(signal);
         }
-        let has_died_of_it =
-            received.has_reached_command && self.exit_code == Some(exit::signal_code(signal.as_raw()));
-        if has_died_of_it {
-            self.stop.backdate_request();
+        self.record(received, meaning);
+
+        // In a pipeline, the command may have reached the end of its input before Ctrl-C is repeated for it.
+        if is_for_group
+            && signal == Signal::INT
+            && (target == Target::CommandGroup || descendants::find(self.group).is_some())
+        {
+            self.keeper.send(&ToFront::Interrupted);
         }
-        let front = self.keeper.front_group();
-        // The terminal would have sent Ctrl-C to the command's whole group.
-        let is_typed = matches!(signal, Signal::INT | Signal::QUIT) && foreground::is(front);
-        let meaning = self.keeper.meaning(received, self.exit_code.is_none().then_some(self.group));
+
+        if is_for_group && target == Target::CallerGroup {
+            self.signal_group(signal);
+        }
+        self.signal_recipients(received, meaning);
+
+        if meaning == Meaning::Stop {
+            self.resume_stopped();
+        }
+        // Ctrl-Z suspends the caller, whatever the command does.
+        if meaning == Meaning::Suspend && is_for_group {
+            self.suspend_front(signal);
+        }
+        // The command's death may be noticed before its cause.
+        if target == Target::CommandGroup && self.exit_code == Some(exit::signal_code(signal.as_raw())) {
+            self.command_died_of(signal);
+        }
+    }
+
+    /// Whether every process in the command's group is to have the signal.
+    fn is_for_group(&self, received: Received) -> bool {
+        match received.target {
+            Target::Front => false,
+            // A service stops its workers in its own order, also after `kill %1`.
+            Target::CallerGroup => self.keeper.workload() == Workload::Job || is_key(received),
+            Target::CommandGroup => true,
+        }
+    }
+
+    /// Updates the state before the signal is passed on.
+    fn record(&mut self, received: Received, meaning: Meaning) {
         match meaning {
             Meaning::Stop => {
                 self.was_told_to_end = true;
-                self.begin_stop(Cause::Signal, signal);
+                self.interrupted_at = is_key(received).then(Instant::now);
+                if received.signal == Signal::HUP && received.has_hung_up {
+                    self.is_unattended = true;
+                }
+                self.begin_stop(Cause::Signal, received.signal);
             }
-            Meaning::Fatal => self.fatal_signals = self.fatal_signals.with(signal),
+            Meaning::Fatal => self.fatal_signals = self.fatal_signals.with(received.signal),
             Meaning::Suspend => self.is_suspending = true,
             Meaning::Resume => {
                 self.is_suspending = false;
-                foreground::pass_outside_pipeline(front, Some(self.group));
+                self.terminal.lend_unless_shared();
             }
             Meaning::Reload | Meaning::Ignored | Meaning::Notice => {}
         }
+    }
+
+    /// Sends the signal to those that the rule names, unless they have got it with the group.
+    fn signal_recipients(&mut self, received: Received, meaning: Meaning) {
+        let signal = received.signal;
         match meaning {
-            _ if is_typed => self.signal_job(signal),
+            // A key is only for the group, and not for the background jobs of an interactive shell.
+            _ if is_key(received) && self.exit_code.is_none() => self.signal_command(signal),
             Meaning::Notice | Meaning::Suspend | Meaning::Resume => self.signal_job(signal),
             Meaning::Stop | Meaning::Reload => self.signal_service(signal, meaning),
             Meaning::Fatal | Meaning::Ignored if self.exit_code.is_none() => self.signal_command(signal),
             Meaning::Fatal | Meaning::Ignored => self.signal_service(signal, Meaning::Reload),
         }
-        if meaning == Meaning::Stop {
-            self.resume_stopped();
-        }
-        // The calling script is suspended already, whatever the command does.
-        if meaning == Meaning::Suspend && received.has_reached_command {
-            self.keeper.report_stop(signal.as_raw());
-        }
-        if has_died_of_it {
-            self.command_died_of(signal);
-        }
-        // The keeper's own SIGCONT must reach every process.
-        self.group_signals.take(Signal::CONT);
     }
 
-    /// Whether a process has got the signal with the caller's group. A second one often aborts a clean-up.
+    /// Whether a process has got the signal with the command's group. A second one often aborts a clean-up.
     pub(super) fn has_got(&self, process: &Process, signal: Signal) -> bool {
-        self.shared_group == Some(process.group) && self.group_signals.contains(signal)
+        self.group_signals.contains(signal) && process.is_in(self.group)
     }
 
     /// Sends a signal unless the process has got it. Returns whether it has it now.
@@ -92,7 +122,7 @@ impl<L: Lease> Supervisor<'_, L> {
 
     /// Sends a stop or reload signal to the command, or to the service behind it.
     fn signal_service(&mut self, signal: Signal, meaning: Meaning) {
-        let tree = descendants::all();
+        let tree = self.processes();
         let Recipients { mut wrappers, service } = self.recipients(&tree, signal, meaning);
         if service.is_empty() {
             self.terminated.extend(self.command_in(&tree).filter(|_| signal == Signal::TERM).cloned());
@@ -128,8 +158,8 @@ impl<L: Lease> Supervisor<'_, L> {
     }
 
     pub(super) fn signal_command(&self, signal: Signal) {
-        let has_got = self.group_signals.contains(signal)
-            && descendants::find(self.group).is_some_and(|command| self.has_got(&command, signal));
+        let has_got =
+            self.group_signals.contains(signal) && process::group_of(self.group) == Some(self.group);
         // Once the command was waited for, its process id may be used again.
         if self.exit_code.is_none() && !has_got {
             let _ = kill_process(self.group, signal);
@@ -140,24 +170,28 @@ impl<L: Lease> Supervisor<'_, L> {
         // The same holds for the group. But where descendants cannot be found, it is the only way to reach them.
         if self.exit_code.is_none() || !cfg!(target_os = "linux") {
             let _ = kill_process_group(self.group, signal);
-        }
-        // The shared group also has the caller's processes.
-        if let Some(group) = self.shared_group.filter(|_| self.exit_code.is_none()) {
-            for process in descendants::all().iter().filter(|process| process.group == group) {
-                self.deliver(process, signal);
-            }
+        } else {
+            descendants::signal_group(self.group, signal);
         }
     }
 
-    /// Signals the command's process group, or the processes that the command has left.
-    pub(super) fn signal_job(&self, signal: Signal) {
-        self.signal_group(signal);
+    /// Signals the command's process group, and the processes that the command has left.
+    fn signal_job(&self, signal: Signal) {
+        if !self.group_signals.contains(signal) {
+            self.signal_group(signal);
+        }
+
         if self.exit_code.is_some() {
-            for process in descendants::all() {
-                self.deliver(&process, signal);
+            for process in self.processes().iter().filter(|process| !process.is_in(self.group)) {
+                let _ = process.send(signal);
             }
         }
     }
+}
+
+/// Whether the signal is that of Ctrl-C or Ctrl-\, to a whole group on a terminal.
+fn is_key(received: Received) -> bool {
+    received.target != Target::Front && matches!(received.signal, Signal::INT | Signal::QUIT)
 }
 
 fn tops(tree: &[Process]) -> impl Iterator<Item = &Process> {

@@ -3,7 +3,7 @@
 use redlock::{Instant, LostReason};
 use rustix::process::Signal;
 
-use super::super::descendants::{self, Delivery};
+use super::super::descendants::Delivery;
 use super::super::lease::Lease;
 use super::super::process::Process;
 use super::super::recipients::{Reach, Recipients, steps};
@@ -17,7 +17,18 @@ impl<L: Lease> Supervisor<'_, L> {
         if self.stop.stage() == Stage::Killed {
             return drop(self.kill_all(EndReason::Normal));
         }
+
+        // The listener may yet report a key that has ended the command. The other processes are no orphans then.
+        if self.exit_code.is_some() && self.listener.is_some() {
+            return;
+        }
+
         let is_serving = self.exit_code.is_none() || self.service.iter().any(Process::is_alive);
+        // A handler is no promise to exit: many servers take SIGHUP for a reload.
+        if is_serving && self.is_unattended && self.exit_code.is_some() {
+            self.stop.limit_wait(Instant::now());
+        }
+
         match self.stop.step(if is_serving { Alive::Service } else { Alive::Others }, Instant::now()) {
             None => {}
             Some(Action::TerminateSteps) => {
@@ -51,13 +62,13 @@ impl<L: Lease> Supervisor<'_, L> {
         let is_first = self.stop.stage() == Stage::Running;
         self.stop.request(cause, Instant::now());
         self.stop_signal = Some(signal);
-        let tree = descendants::all();
+        let tree = self.processes();
         let service = self.recipients(&tree, signal, Meaning::Stop).service;
         // Later processes may belong to the clean-up.
         if is_first {
             self.steps = steps(&tree, &service, Reach::All, Process::is_shell).into_iter().cloned().collect();
         }
-        // A signal to the caller's group has asked each process in it.
+        // A signal to the whole group has asked each process in it.
         let asked: Vec<_> =
             tree.iter().filter(|process| cause == Cause::Signal && self.has_got(process, signal)).collect();
         self.terminated.extend(asked.iter().copied().filter(|_| signal == Signal::TERM).cloned());
@@ -116,7 +127,7 @@ impl<L: Lease> Supervisor<'_, L> {
         if !cfg!(target_os = "linux") {
             self.signal_group(Signal::TERM);
         }
-        let names = self.terminate(&descendants::all());
+        let names = self.terminate(&self.processes());
         self.resume_stopped();
         names
     }
@@ -126,7 +137,7 @@ impl<L: Lease> Supervisor<'_, L> {
         if !cfg!(target_os = "linux") {
             self.signal_group(Signal::CONT);
         }
-        for process in descendants::all().iter().filter(|process| process.may_be_stopped) {
+        for process in self.processes().iter().filter(|process| process.may_be_stopped) {
             let _ = process.send(Signal::CONT);
         }
     }
@@ -136,9 +147,14 @@ impl<L: Lease> Supervisor<'_, L> {
         let is_new_loss = self.reason == EndReason::Normal && matches!(reason, EndReason::LockLost(_));
         self.set_reason(reason);
         self.leaves_services = false;
-        self.signal_group(Signal::KILL);
+
+        // The search for orphans comes before the signal to their group, so that it finds their names.
+        if self.exit_code.is_none() {
+            self.signal_group(Signal::KILL);
+        }
         let Delivery { signalled, refused } = self.killer.kill_all();
-        descendants::kill_group(self.group);
+        self.signal_group(Signal::KILL);
+
         if let EndReason::LockLost(Some(reason)) = reason
             && self.stop.stage() != Stage::Killed
         {
@@ -158,6 +174,7 @@ impl<L: Lease> Supervisor<'_, L> {
         }
         self.unkillable = refused;
         self.is_given_up = !self.unkillable.is_empty() && signalled.is_empty() && !self.lease.is_valid();
-        signalled
+
+        signalled.iter().filter(|process| !self.is_listener(process)).map(Process::to_string).collect()
     }
 }

@@ -23,7 +23,7 @@ const PAGE: Step = See("More");
 /// A line, and what the user then does. `locked` is the wrapper; `session.rs` has the other programs.
 type Row = (&'static str, &'static [Step]);
 
-/// These rows also hold for a command in a process group of its own.
+/// These rows also hold for `elect`.
 const BASIC: &[Row] = &[
     ("locked work a", &[RUNS, CTRL_C, INTERRUPTED]),
     ("locked work a", &[RUNS, CTRL_Z, SUSPENDED, FG, END, SUCCESS]),
@@ -104,6 +104,91 @@ const BACKGROUND: &[Row] = &[
     ("locked work a", &[RUNS, CTRL_Z, SUSPENDED, Type("bg; kill %1; wait %1\n"), See("code=143>>")]),
 ];
 
+const ROLLED_BACK: &[Step] =
+    &[RUNS, CTRL_C, SUCCESS, END, See("rolled back"), Type("locked true\n"), SUCCESS];
+const CONTINUED: &[Step] = &[See("continued"), END, SUCCESS];
+const WENT_ON: &[Step] = &[See("went on"), SUCCESS];
+const ANSWERED: &[Step] = &[ASKS, PASSWORD, See("got secret"), SUCCESS];
+
+/// A helper that takes SIGHUP for a reload must not keep the lock. flock(1) fails these rows.
+const HANG_UPS: &[Row] = &[
+    (
+        "WRAPPER=\"${WRAPPER% a} --grace 0.1 a\" remote sh -c 'locked sh -c \"reloads & wait\"; exit'",
+        &[See("helper runs"), SUCCESS],
+    ),
+    (
+        "WRAPPER=\"${WRAPPER% a} --grace 0.1 a\" remote locked sh -c 'reloads & wait'",
+        &[See("helper runs"), SUCCESS],
+    ),
+];
+
+/// The command has a process group of its own. flock(1) fails these rows.
+const OWN_GROUP: &[Row] = &[
+    (
+        "remote sh -c '${WRAPPER% a} -o a sh -c \"work a >&3 &\"; echo deployed; read line' 3>&1",
+        &[See("deployed"), SUCCESS, END, See("a ends")],
+    ),
+    (
+        "locked timeout 1000 sh -c 'ask; echo $$ >worker; exec work a'",
+        &[
+            ASKS,
+            PASSWORD,
+            See("got secret"),
+            RUNS,
+            CTRL_Z,
+            SUSPENDED,
+            Type("stopped $(cat worker)\n"),
+            SUCCESS,
+            FG,
+            END,
+            SUCCESS,
+        ],
+    ),
+    ("echo | locked timeout 1000 ask", ANSWERED),
+    (
+        "sh -c 'inner work b >log & locked sh -c \"kill 0\"; echo went on; wait $!'",
+        &[See("went on"), END, SUCCESS],
+    ),
+    ("sh -c 'locked sh -c \"kill -INT 0\" | cat; echo went on'", WENT_ON),
+];
+
+/// Another process kills the wrapper after Ctrl-C, or pauses the command. The order of the output depends on timing.
+const THIRD_PARTIES: &[Row] = &[
+    ("impatient locked rollback", ROLLED_BACK),
+    ("impatient locked rollback </dev/null", ROLLED_BACK),
+    ("sh -c 'locked sh -c \"echo \\$\\$ >cue; exec work a\" & pause; wait'", CONTINUED),
+    ("sh -c 'pause & locked sh -c \"echo \\$\\$ >cue; exec work a\"; wait'", CONTINUED),
+];
+
+/// Keys and the terminal pass between several process groups.
+const GROUPS: &[Row] = &[
+    ("for host in a b; do locked inner work $host; done", &[RUNS, CTRL_C, INTERRUPTED]),
+    ("locked inner work a", &[RUNS, CTRL_Z, SUSPENDED, FG, END, SUCCESS]),
+    (
+        "for host in a b; do locked sh -c 'ask; exec work a >/dev/tty' </dev/null >log 2>&1; done",
+        &[ASKS, PASSWORD, RUNS, CTRL_C, INTERRUPTED],
+    ),
+    ("echo | locked inner ask", ANSWERED),
+    ("locked work a </dev/null", &[RUNS, CTRL_Z, SUSPENDED, FG, END, SUCCESS]),
+    (
+        "sh -c '{ read go <cue; inner ask; } & locked sh -c \"echo >cue; read end <food\"; wait'",
+        &[ASKS, PASSWORD, See("got secret"), END, SUCCESS],
+    ),
+    (
+        "sh -c 'locked sh -c \"ask; seq 99999\" | { read first; ask; }'",
+        &[ASKS, PASSWORD, ASKS, PASSWORD, See("got secret"), SUCCESS],
+    ),
+    // The manual's advice for a program that cannot wait for the terminal.
+    ("locked sh -c 'echo | foreground | cat'", &[See("foreground=1"), SUCCESS]),
+];
+
+/// Takes the steps of each row, without a comparison.
+fn follow(rows: &[Row], wrapper: Wrapper) {
+    for (line, steps) in rows {
+        screen("bash", wrapper, line, steps);
+    }
+}
+
 fn compare(rows: &[Row], wrapper: Wrapper) {
     for (line, steps) in rows {
         for shell in ["bash", "dash"] {
@@ -147,6 +232,53 @@ fn pipelines_share_the_terminal() {
 #[ignore = "second tier: needs much CPU time"]
 fn background_jobs_leave_the_terminal_alone() {
     compare(BACKGROUND, Wrapper::Run);
+}
+
+#[test]
+fn closed_terminal_frees_the_lock() {
+    follow(HANG_UPS, Wrapper::Run);
+}
+
+#[test]
+fn command_has_a_group_of_its_own() {
+    follow(OWN_GROUP, Wrapper::Run);
+}
+
+#[test]
+fn rollback_and_pause_end_normally() {
+    follow(THIRD_PARTIES, Wrapper::Flock);
+    follow(THIRD_PARTIES, Wrapper::Run);
+}
+
+#[test]
+fn several_groups_act_as_one_job() {
+    follow(GROUPS, Wrapper::Flock);
+    follow(GROUPS, Wrapper::Run);
+}
+
+#[test]
+fn rollback_keeps_the_lock_without_the_front() {
+    let try_lock = Type("${WRAPPER% a} -n a true\n");
+    let steps = [RUNS, CTRL_C, SUCCESS, try_lock, See("code=1>>"), END, Type("locked true\n"), SUCCESS];
+    screen("bash", Wrapper::Run, "impatient locked rollback", &steps);
+}
+
+#[test]
+fn command_before_a_filter_starts_in_the_foreground() {
+    // The first line shows that the filter has started.
+    let line = "{ echo piped; read go; locked foreground; } | cat";
+    screen("bash", Wrapper::Run, line, &[See("piped"), Type("\n"), See("foreground=1"), SUCCESS]);
+}
+
+#[test]
+fn caller_that_reads_keeps_the_terminal_after_fg() {
+    let line = "bash -c 'locked sh -c \"echo >cue; read end <food\" <&0 & read go <cue; ask; wait'";
+    let steps = [See("Stopped"), PROMPT, Stopped, FG, ASKS, PASSWORD, See("got secret"), END, SUCCESS];
+    screen("bash", Wrapper::Run, line, &steps);
+
+    // The manual's advice for such a caller.
+    let steps = [ASKS, PASSWORD, See("got secret"), END, SUCCESS];
+    screen("bash", Wrapper::Run, &line.replace("<&0", "</dev/null"), &steps);
 }
 
 #[test]

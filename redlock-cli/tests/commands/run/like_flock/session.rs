@@ -37,11 +37,30 @@ program locked 'echo $$ >pid; exec $WRAPPER "$@"'
 program work 'echo "$1 runs"; while read -r word && [ "$word" != end ]; do echo "fed $word"; done <food; echo "$1 ends"'
 program ask 'stty -echo </dev/tty; printf password: >/dev/tty; read -r word </dev/tty; echo "got $word"'
 program stopped 'while grep -q "^State:.[^T]" /proc/$1/task/*/status; do sleep 0.01; done'
+program rollback 'trap "echo >cue; work rollback; stty -echo 2>/dev/null; echo rolled back; exit 130" INT; work a'
+program reloads 'trap : HUP; echo helper runs; while :; do sleep 0.1; done 2>/dev/null'
+program pause 'read -r pid <cue; kill -STOP $pid; stopped $pid; sleep 0.1; kill -CONT $pid; echo continued'
+program foreground 'set -- $(cat /proc/$$/stat); echo foreground=$(($5 == $8))'
+program inner 'exec ${WRAPPER}2 "$@"'
+# As `subprocess.run`, but it waits for the rollback to begin, and not for 0.25 s.
+program impatient 'exec python3 -Sc "import signal, subprocess, sys
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])
+child = subprocess.Popen(sys.argv[1:], preexec_fn=lambda: signal.pthread_sigmask(signal.SIG_SETMASK, []))
+signal.sigwait([signal.SIGINT])
+open(\"cue\").read()
+child.kill()
+child.wait()" "$@"'
+# As `ssh -t`. The connection breaks after the first line of output.
+program remote 'exec python3 -Sc "import os, pty, sys
+pid, terminal = pty.fork()
+if pid == 0: os.execvp(sys.argv[1], sys.argv[1:])
+with open(terminal) as screen: print(screen.readline())
+os.wait()" "$@"'
 echo 'for host in a b; do locked work $host; done' >deploy
 printf 'all: a b\na b:\n\tlocked work $@\n' >Makefile
 echo a b >hosts
-chmod +x locked work ask stopped
-mkfifo food"#;
+chmod +x locked work ask stopped rollback reloads pause foreground inner impatient remote
+mkfifo food cue"#;
 
 /// Typed text is not echoed, because the echo may come before or after the output.
 const START: &str = "ulimit -c 0; stty -echo noflsh; exec \"$@\"";

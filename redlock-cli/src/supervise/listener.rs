@@ -1,0 +1,154 @@
+//! Reports the signals that a terminal sends to the command's process group.
+//!
+//! The command may handle or ignore them, so its status does not show them. The listener is a child of the keeper in that group.
+//! The keeper stays outside, because the command may stop or kill its whole group.
+
+use std::io::{self, Read as _};
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
+use std::os::unix::process::CommandExt as _;
+use std::process::{ExitCode, Stdio};
+
+use rustix::process::{Pid, Signal, WaitOptions, kill_current_process_group, waitpid};
+
+use super::channel::Channel;
+use super::signals::{self, without_signals};
+use super::{foreground, rule, this_program};
+
+/// The signals that a terminal sends.
+const FROM_TERMINAL: [Signal; 7] =
+    [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TSTP, Signal::WINCH, Signal::TTIN, Signal::TTOU];
+/// The signal of [`announce_relay`]. Every program must expect a spurious one.
+const ANNOUNCEMENT: Signal = Signal::CHILD;
+/// The sender of a terminal's signals.
+const KERNEL: i32 = 0;
+
+/// The keeper's side.
+pub(super) struct Listener {
+    pid: Pid,
+    channel: Channel,
+    filter: Filter,
+}
+
+impl Listener {
+    /// Starts the process in this group. Signals wait for its handlers, so none is missed from now on.
+    pub(super) fn start(group: Pid) -> io::Result<Self> {
+        let (ours, theirs) = UnixStream::pair()?;
+        let channel = Channel::new(ours)?;
+
+        let mut program = this_program()?;
+        program
+            .arg("listener")
+            .arg(group.as_raw_pid().to_string())
+            .process_group(group.as_raw_pid())
+            .stdin(OwnedFd::from(theirs.try_clone()?))
+            .stdout(OwnedFd::from(theirs))
+            .stderr(Stdio::null());
+        let child = without_signals(|| program.spawn())?;
+
+        Ok(Self { pid: Pid::from_child(&child), channel, filter: Filter::default() })
+    }
+
+    pub(super) fn pid(&self) -> Pid {
+        self.pid
+    }
+
+    /// Asks the process to report the remaining signals, and to exit.
+    pub(super) fn dismiss(&mut self) {
+        self.channel.send("");
+    }
+
+    /// The terminal's next signal; `None` once the process has exited. Cancel safe.
+    pub(super) async fn next(&mut self) -> Option<Signal> {
+        loop {
+            while let Some(line) = self.channel.next_line() {
+                let accepted = parse(&line).and_then(|(signal, sender)| self.filter.accept(signal, sender));
+                if accepted.is_some() {
+                    return accepted;
+                }
+            }
+
+            if self.channel.is_closed() {
+                // The socket closes during the exit. The process must be gone before anybody searches for orphans.
+                let _ = waitpid(Some(self.pid), WaitOptions::empty());
+                return None;
+            }
+            self.channel.wait().await;
+        }
+    }
+}
+
+fn parse(line: &str) -> Option<(Signal, i32)> {
+    let (number, sender) = line.split_once(' ')?;
+    Some((Signal::from_named_raw(number.parse().ok()?)?, sender.parse().ok()?))
+}
+
+/// Tells the terminal's signals from others, such as the command's `kill -INT 0`. Those must not reach the caller.
+#[derive(Debug, Default)]
+struct Filter {
+    /// The front of a nested run, which relays the terminal's signals.
+    relay: Option<i32>,
+    /// The last refused signal and its sender. A pending signal may overtake its announcement.
+    refused: Option<(Signal, i32)>,
+}
+
+impl Filter {
+    fn accept(&mut self, signal: Signal, sender: i32) -> Option<Signal> {
+        if signal == ANNOUNCEMENT {
+            self.relay = Some(sender);
+            let (refused, refused_sender) = self.refused.take()?;
+            return (refused_sender == sender).then_some(refused);
+        }
+
+        // An interactive shell asks for the terminal with a SIGTTIN of its own.
+        if sender == KERNEL || self.relay == Some(sender) || rule::wants_terminal(signal) {
+            return Some(signal);
+        }
+
+        self.refused = Some((signal, sender));
+        None
+    }
+}
+
+/// Tells the listener of an outer run that this process relays the terminal's signals to its group.
+pub(super) fn announce_relay() {
+    let _ = kill_current_process_group(ANNOUNCEMENT);
+}
+
+/// Prints the signals to this group until it is dismissed. All other signals stay blocked.
+pub(crate) fn listener(group: i32) -> ExitCode {
+    if foreground::own_group().map(Pid::as_raw_pid) != Some(group) {
+        return ExitCode::FAILURE;
+    }
+    if FROM_TERMINAL.into_iter().chain([ANNOUNCEMENT]).try_for_each(signals::print_on_arrival).is_err() {
+        return ExitCode::FAILURE;
+    }
+
+    // The handlers have run before the read returns.
+    if io::stdin().read_exact(&mut [0]).is_err() {
+        // The keeper has died, and the front may be dead too.
+        let _ = kill_current_process_group(Signal::KILL);
+    }
+    ExitCode::SUCCESS
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn accepted(signals: &[(Signal, i32)]) -> Vec<Signal> {
+        let mut filter = Filter::default();
+        signals.iter().filter_map(|&(signal, sender)| filter.accept(signal, sender)).collect()
+    }
+
+    #[test]
+    fn signal_of_a_process_is_no_key() {
+        assert_eq!(accepted(&[(Signal::INT, 7), (ANNOUNCEMENT, 8), (Signal::QUIT, KERNEL)]), [Signal::QUIT]);
+    }
+
+    #[test]
+    fn relayed_key_is_accepted_in_either_order() {
+        assert_eq!(accepted(&[(ANNOUNCEMENT, 7), (Signal::INT, 7)]), [Signal::INT]);
+        assert_eq!(accepted(&[(Signal::INT, 7), (ANNOUNCEMENT, 7)]), [Signal::INT]);
+    }
+}

@@ -1,0 +1,149 @@
+//! Makes the command's process group act as a part of the caller's job: keys, suspension, and requests for the terminal.
+
+use std::time::Duration;
+
+use redlock::Instant;
+use rustix::process::{Pid, Signal, kill_process};
+
+use super::super::lease::Lease;
+use super::super::listener::Listener;
+use super::super::messages::{Received, Target, ToFront, ToKeeper};
+use super::super::stop::Cause;
+use super::super::terminal::Answer;
+use super::super::{foreground, process, rule};
+use super::{EndReason, Supervisor};
+
+/// A front that dies so soon after a key was killed by its caller. Python's `subprocess.run` does that after 0.25 s.
+const CALLER_REACTION_TIME: Duration = Duration::from_secs(2);
+
+impl<L: Lease> Supervisor<'_, L> {
+    pub(super) fn handle_message(&mut self, message: ToKeeper) {
+        match message {
+            ToKeeper::Signal(received) => self.forward(received),
+            ToKeeper::ShareTerminal => self.terminal.set_shared(),
+            ToKeeper::Detach => self.detach(),
+        }
+    }
+
+    /// Handles a signal that the terminal has sent to the command's group.
+    pub(super) fn handle_terminal_signal(&mut self, signal: Signal) {
+        if rule::wants_terminal(signal) {
+            return self.terminal.request(signal);
+        }
+
+        // A paused reader could not react to the signal.
+        if signal != Signal::WINCH {
+            self.terminal.resume_readers();
+        }
+        // The front passes Ctrl-Z on when it suspends itself.
+        if signal != Signal::TSTP {
+            self.keeper.send(&ToFront::Relay(signal.as_raw()));
+        }
+
+        self.forward(Received { signal, target: Target::CommandGroup, has_hung_up: signal == Signal::HUP });
+    }
+
+    /// Handles the stop of a child: the command, the listener, or an orphan.
+    pub(super) fn child_stopped(&mut self, child: Pid, signal: Signal) {
+        let is_listener = Some(child) == self.listener_pid();
+        if is_listener {
+            let _ = kill_process(child, Signal::CONT);
+        } else if child != self.group && self.exit_code.is_none() {
+            // An orphan counts only as a service that has outlived its wrapper.
+            return;
+        }
+
+        if rule::wants_terminal(signal) && foreground::has_terminal() {
+            if process::group_of(child) == Some(self.group) {
+                self.ensure_listener();
+                self.terminal.request(signal);
+            }
+        } else if !self.may_be_suspended() {
+            // A stopped process cannot react to SIGTERM.
+            self.signal_group(Signal::CONT);
+        } else if self.is_suspending {
+            self.suspend_front(Signal::TSTP);
+        } else if self.has_suspended_itself(signal, is_listener) {
+            self.suspend_front(signal);
+        }
+    }
+
+    fn ensure_listener(&mut self) {
+        if self.listener.is_none() && self.exit_code.is_none() {
+            self.listener = Listener::start(self.group).ok();
+        }
+    }
+
+    fn may_be_suspended(&self) -> bool {
+        self.has_front && self.stop.is_up_to_service() && self.reason == EndReason::Normal
+    }
+
+    /// Tells an editor that reads Ctrl-Z itself from a pause by a third party. Nobody would continue the caller after a pause.
+    fn has_suspended_itself(&self, signal: Signal, is_whole_group: bool) -> bool {
+        if !foreground::is(Some(self.group)) {
+            return false;
+        }
+
+        // SIGSTOP to one process may be either. A shell would report it for its own child, and a script would not.
+        signal == Signal::TSTP || is_whole_group || self.keeper.is_front_a_job()
+    }
+
+    /// Suspends the front, so that its caller notices. The lock is still renewed.
+    pub(super) fn suspend_front(&mut self, signal: Signal) {
+        self.terminal.resume_readers();
+        self.keeper.report_stop(signal.as_raw());
+    }
+
+    pub(super) fn advance_terminal(&mut self) {
+        // A grant would continue the command of a suspended job.
+        if self.is_suspending && self.terminal.cancel_request() {
+            self.suspend_front(Signal::TSTP);
+        }
+
+        match self.terminal.poll() {
+            None => {}
+            Some(Answer::Granted) => self.signal_group(Signal::CONT),
+            Some(Answer::Refused(signal)) if self.may_be_suspended() => self.suspend_front(signal),
+            Some(Answer::Refused(_)) if !self.has_front => self.detach(),
+            // The time limit of the stop ends this wait.
+            Some(Answer::Refused(_)) => {}
+        }
+    }
+
+    /// Continues a command that would wait for the terminal for ever, because no shell can bring it to the foreground.
+    fn detach(&mut self) {
+        if self.terminal.detach() {
+            self.signal_group(Signal::CONT);
+        } else {
+            self.stop_with(
+                Cause::Failure,
+                "the command waits for a terminal that it cannot get; stopping it",
+            );
+        }
+    }
+
+    /// Kills the command, unless it has just begun to clean up after a key. It keeps the lock for that.
+    pub(super) fn front_died(&mut self) {
+        self.has_front = false;
+        self.leave_terminal_to_caller();
+
+        let follows_key =
+            self.interrupted_at.is_some_and(|at| Instant::now().saturating_since(at) < CALLER_REACTION_TIME);
+        if !follows_key || self.is_suspending {
+            self.kill_all(EndReason::FrontDied);
+            return;
+        }
+
+        self.is_unattended = true;
+        self.resume_stopped();
+    }
+
+    pub(super) fn leave_terminal_to_caller(&mut self) {
+        self.terminal.set_shared();
+        self.terminal.give_back();
+    }
+
+    pub(super) fn listener_pid(&self) -> Option<Pid> {
+        self.listener.as_ref().map(Listener::pid)
+    }
+}
