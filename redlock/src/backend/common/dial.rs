@@ -18,7 +18,7 @@ use tokio::net::TcpStream;
 
 use super::access::Access;
 use super::endpoint::Endpoint;
-use super::failure::{Failure, io_message};
+use super::failure::{Cause, Failure, io_message};
 use super::task::{Timed, within};
 #[cfg(feature = "_tls")]
 use super::tls::Tls;
@@ -100,7 +100,7 @@ impl Dialer {
         self.timeouts.fetch_add(1, Ordering::Relaxed);
         let times = if factor == 1 { String::new() } else { format!("{factor} x ") };
         let detail = format!("no reply within {timeout:?} ({times}connectTimeout) during {step}");
-        Failure::new(NodeErrorKind::Unreachable, detail)
+        Failure { cause: Cause::Timeout, ..Failure::new(NodeErrorKind::Unreachable, detail) }
     }
 
     /// The addresses of a server; at least one.
@@ -201,8 +201,20 @@ impl Dialer {
     }
 }
 
+/// Whether a new connection gets a reply to this request, or is refused or closed. A slow server does neither.
+#[cfg(any(feature = "redis", feature = "memcached"))]
+pub(crate) async fn gets_reaction(opened: Result<Stream, Failure>, request: &[u8]) -> bool {
+    match opened {
+        Ok(stream) => {
+            let _ = greet(stream, request).await;
+            true
+        }
+        Err(failure) => failure.cause != Cause::Timeout,
+    }
+}
+
 /// Succeeds if the server replies. A port with TLS that gets plain text closes the connection, or sends an alert.
-pub(crate) async fn greet(stream: Stream, greeting: &[u8]) -> Result<(), Failure> {
+async fn greet(stream: Stream, greeting: &[u8]) -> Result<(), Failure> {
     const TLS_ALERT: u8 = 0x15;
     let mut stream = stream.boxed();
     match stream.write_all(greeting).await.and(stream.flush().await).and(stream.read_u8().await) {

@@ -1,7 +1,7 @@
 //! Notices that a connection is dead, because its server stays silent.
 //!
 //! A slow server is silent for a while too. So a connection with a long TTL may stay silent for longer, unless a new
-//! connection gets a reply first. New connections are tried again and again, so the long TTL delays no other lock.
+//! connection gets a reply or is refused. That test is repeated, so the long TTL delays no other lock.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -55,7 +55,7 @@ impl Ttls {
 }
 
 /// Completes when a connection has become silent. `ping` sends a request and waits for its reply. It
-/// fails when the connection has ended. `ping_anew` returns whether a new connection gets a reply.
+/// fails when the connection has ended. `ping_anew` returns whether a new connection gets a reply or is refused.
 pub(crate) async fn until_silent<
     F: Future<Output = Result<(), Failure>> + Send,
     N: Future<Output = bool> + Send,
@@ -90,15 +90,17 @@ pub(crate) async fn until_silent<
                 None if replies() == silence.replies => silence.length += CHECK_EVERY,
                 None => silence = Silence::after(replies()),
             }
-            if silence.length < limit {
-                continue;
-            }
 
-            if silence.is_overtaken || silence.length >= ttls.tolerated_silence(env.now()) {
+            let tolerated = ttls.tolerated_silence(env.now());
+            if silence.length >= limit && (silence.is_overtaken || silence.length >= tolerated) {
                 let detail = format!("no reply to any request within {:?}", silence.length);
                 return Failure::new(NodeErrorKind::Unreachable, detail);
             }
-            silence.connect_if_due(&ping_anew);
+
+            // The first attempt begins one check early, so that its result is known at the limit.
+            if tolerated > limit && silence.length + CHECK_EVERY >= limit {
+                silence.connect_if_due(&ping_anew);
+            }
         }
     }
 }
@@ -111,7 +113,7 @@ struct Silence<N> {
     attempts: FuturesUnordered<N>,
     /// The length at the start of the latest attempt.
     attempted_after: Duration,
-    /// A new connection has got a reply, so the server is not merely slow.
+    /// A new connection has got a reply or was refused, so the server is not merely slow.
     is_overtaken: bool,
 }
 
@@ -140,7 +142,7 @@ impl<N: Future<Output = bool>> Silence<N> {
             tokio::select! {
                 biased;
                 result = &mut ping => return result,
-                Some(has_reply) = self.attempts.next() => self.is_overtaken |= has_reply,
+                Some(has_reacted) = self.attempts.next() => self.is_overtaken |= has_reacted,
             }
         }
     }

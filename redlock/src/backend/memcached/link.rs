@@ -16,7 +16,7 @@ use super::version::{self, Quirks};
 use super::{canary, keys};
 use crate::backend::common::credentials::Credentials;
 use crate::backend::common::dial::Stream;
-use crate::backend::common::dial::greet;
+use crate::backend::common::dial::gets_reaction;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::incarnation_of;
 use crate::backend::common::marker_text;
@@ -317,8 +317,8 @@ async fn watch_over(shard: &Shard, connection: &Arc<Connection>) -> Failure {
         Ok(())
     };
     let ping_anew = || async {
-        let Ok((stream, _)) = shard.dialer.open(&shard.server).await else { return false };
-        greet(stream, b"version\r\n").await.is_ok()
+        let opened = shard.dialer.open(&shard.server).await;
+        gets_reaction(opened.map(|(stream, _)| stream), b"version\r\n").await
     };
     let (has_waiting, replies) = (|| connection.is_waited_for(), || connection.reply_count());
     let mut silence = std::pin::pin!(until_silent(

@@ -20,7 +20,7 @@ use super::opened::Opened;
 use super::scripts::Hashes;
 use super::topology::Topology;
 use super::{acl, aof, loading, login, reply, sentinel};
-use crate::backend::common::dial::{Dialer, greet};
+use crate::backend::common::dial::{Dialer, gets_reaction};
 use crate::backend::common::failure::Failure;
 use crate::backend::common::reconnect::{
     ConnectionState, Connectivity, ControlRequest, confirm_unmatched, keep_connected,
@@ -224,12 +224,12 @@ pub(super) fn judge(connection: &Arc<Connection>) -> BoxFuture<'_, Result<Server
     })
 }
 
-/// Whether a new connection to the server of `config` gets a reply.
-async fn replies_anew(dialer: &Dialer, config: &RedisConfig) -> bool {
+/// Whether a new connection to the server of `config` gets a reply or is refused.
+async fn reacts_anew(dialer: &Dialer, config: &RedisConfig) -> bool {
     const PING: &[u8] = b"*1\r\n$4\r\nPING\r\n";
 
-    let Ok((stream, _)) = connection::open_stream(config, dialer).await else { return false };
-    greet(stream, PING).await.is_ok()
+    let opened = connection::open_stream(config, dialer).await;
+    gets_reaction(opened.map(|(stream, _)| stream), PING).await
 }
 
 /// Lets the connection to the server of `config` be used until it ends; returns why it did.
@@ -246,7 +246,7 @@ async fn watch_over(
     };
     let ping_anew = || {
         core.silence.notify_one();
-        replies_anew(&core.dialer, config)
+        reacts_anew(&core.dialer, config)
     };
     let (has_waiting, replies) = (|| connection.is_waited_for(), || connection.replies());
     let auth = |arguments| connection.command("AUTH", arguments);
