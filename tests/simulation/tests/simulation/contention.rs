@@ -1,0 +1,30 @@
+//! Rates and waits under contention, beside an ideal FIFO server.
+
+use redlock_simulation::contention::workloads::{self, FAR, LONG_HOLD, NEAR, SHORT_HOLD, on_redis};
+use redlock_simulation::contention::{Figures, Group, Kind, Workload};
+
+use crate::world::SECOND;
+
+fn measure(workload: &Workload, round_trips: u32) -> Vec<Figures> {
+    workload.measure(workload.round_trip * round_trips, 1)
+}
+
+#[track_caller]
+fn assert_reaches_percent_of_ideal(workload: &Workload, round_trips: u32, percent: u32) {
+    let measured = measure(workload, round_trips)[0];
+    let ideal = workload.ideal(workload.round_trip * round_trips)[0];
+    assert!(measured.turns * 100 >= ideal.turns * percent, "{measured:?} against {ideal:?}");
+}
+
+#[test]
+fn ideal_server_passes_a_permit_on_in_one_round_trip() {
+    let ideal = workloads::scarce_permits().ideal(16 * SECOND)[0];
+    assert_eq!(ideal.turns, 16 * 50);
+    assert_eq!(ideal.longest_wait, FAR + LONG_HOLD + FAR);
+}
+
+#[test]
+fn contended_lock_is_nearly_always_in_use() {
+    let workload = on_redis(NEAR, [Group::new(Kind::Lock, 4, 4, SHORT_HOLD)]);
+    assert_reaches_percent_of_ideal(&workload, 1_000, 100);
+}
