@@ -6,6 +6,7 @@
 mod local;
 mod overload;
 mod pauses;
+mod permits;
 mod request;
 mod round;
 pub(crate) mod sequence;
@@ -21,13 +22,13 @@ use crate::engine::deadline::before;
 use crate::engine::fleet::report::readiness_of;
 use crate::engine::hold::lease::{Hold, RoundError};
 use crate::engine::hold::lease_guard::LeaseGuard;
-use crate::engine::hold::line::{LockKind, Place};
+use crate::engine::hold::line::{Contention, LockKind, Place};
 use crate::engine::hold::wait_queue::Enqueued;
-use crate::engine::query::{SlotView, Survey};
+use crate::engine::query::Survey;
 use crate::env::{Env, RandomError};
 use crate::id::{Instant, OwnerToken};
 use crate::node::{OwnerId, QueuePlace};
-use crate::protocol::{AcquireVote, FailedRound, RoundFailure, SlotState, Step, WaitPolicy, Waiter};
+use crate::protocol::{AcquireVote, FailedRound, RoundFailure, Step, WaitPolicy, Waiter};
 use crate::telemetry::{AcquisitionSpan, events};
 pub(crate) use request::{Position, Request};
 use watching::Watching;
@@ -94,6 +95,8 @@ pub(crate) struct Acquisition<'a> {
     watching: Vec<Watching>,
     /// The watches of a waiter behind a full queue. They outlast its rounds.
     room: Option<Box<Watching>>,
+    /// The slots that the next round may ask for out of turn, or for the local waiters behind this one.
+    spare_slots: Vec<usize>,
     outage: Outage,
     is_own_hold_reported: bool,
 }
@@ -129,6 +132,7 @@ impl<'a> Acquisition<'a> {
             enqueued: None,
             watching: Vec::new(),
             room: None,
+            spare_slots: Vec::new(),
             outage: Outage::None,
             is_own_hold_reported: false,
             request,
@@ -173,6 +177,7 @@ impl<'a> Acquisition<'a> {
             Step::Round if self.is_in_the_way() => return Err(self.make_way().await),
             Step::Round => return self.ask().await,
             Step::Attempt => return self.begin_attempt().await,
+            Step::TakeSpare { refresh_at } => return self.take_spare(refresh_at).await,
             Step::Survey => Box::pin(self.find_slot()),
             Step::Backoff { until } => Box::pin(self.back_off(until)),
             Step::Reconnect => Box::pin(self.reconnect()),
@@ -210,7 +215,7 @@ impl<'a> Acquisition<'a> {
         };
         if self.failure.is_none()
             && !self.core.has_wait_queue
-            && self.core.hot_names.contains(&self.request.key.name, round.ended)
+            && self.core.hot_until.get(&self.request.key.name).is_some_and(|until| round.ended < until)
         {
             self.waiter.expect_rivals();
         }
@@ -221,6 +226,9 @@ impl<'a> Acquisition<'a> {
             vote => matches!(vote, AcquireVote::Queued),
         });
         self.throttled_since = None;
+        if self.contention() == Contention::Absent {
+            self.set_contention(Contention::Possible);
+        }
         // A round that ran out of time says less about the nodes than the one before it.
         let had_no_time = failure.cut_short && failure.cause == RoundFailure::Unreachable;
         if !had_no_time || self.failure.is_none() {
@@ -243,16 +251,6 @@ impl<'a> Acquisition<'a> {
             }
             unchanged => unchanged,
         };
-    }
-
-    async fn find_slot(&mut self) -> Step {
-        let state = |slot: &SlotView| match slot.holder() {
-            Some(_) => SlotState::Held,
-            None if slot.view.has_free_quorum() => SlotState::Free,
-            None => SlotState::Unknown,
-        };
-        let states: Vec<SlotState> = self.survey().await.iter().map(state).collect();
-        self.waiter.on_survey(&states, self.env().now(), self.env().jitter())
     }
 
     fn survey(&self) -> impl Future<Output = Survey> + use<'a> {

@@ -46,6 +46,8 @@ impl Acquisition<'_> {
                     }
                 }
                 HeadView::Held(leases) => self.wait_for_holders(&head, &leases).await,
+                // A process that wants fewer permits than there are need not make way.
+                HeadView::Yield(_) if self.core.has_wait_queue && self.wants_few_permits(&head) => break,
                 HeadView::Yield(until) => {
                     Box::pin(before(self.env(), Some(until), head.changed())).await;
                 }
@@ -54,6 +56,10 @@ impl Acquisition<'_> {
         }
         self.head = Some(head);
         None
+    }
+
+    fn wants_few_permits(&self, head: &Place<'_>) -> bool {
+        self.slots_held_here() + head.waiting() < self.request.permits.len()
     }
 
     /// Waits until the queue changes, or one of these leases ends.

@@ -1,18 +1,22 @@
 //! Makes one round of an acquisition, and takes its result.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use super::permits::Batch;
 use super::{Acquired, Acquisition, NotAcquired, StepResult};
 use crate::engine::dispatch::Reservation;
 use crate::engine::hold::lease::{Claim, Lease, RoundError, RoundOutcome};
 use crate::engine::hold::lease_guard::LeaseGuard;
-use crate::engine::hold::line::{LockKind, Place, QueueKind, Try};
+use crate::engine::hold::line::{Contention, LockKind, Place, QueueKind, Try};
 use crate::engine::hold::open_leases::OpenLease;
 use crate::env::fresh_owner;
 use crate::protocol::{RoundFailure, Step};
 
 /// The number of its own failed rounds that an acquisition recognises.
 const MAX_EARLIER_OWNERS: usize = 64;
+/// The time for which a lock counts as changing hands quickly, after a waiter has seen that.
+const HOT_TIME: Duration = Duration::from_secs(1);
 
 impl<'a> Acquisition<'a> {
     /// Carries out [`Step::Round`]: waits for earlier tries and for room, and then asks the nodes.
@@ -29,7 +33,20 @@ impl<'a> Acquisition<'a> {
         }
         let reservation = if core.driver.dispatcher.is_open() { None } else { Some(self.pass_gate().await?) };
         let shared = joined.map(|(place, _)| Place::begin_try(place));
-        match self.round(reservation).await? {
+
+        let mut claim = self.claim(self.slot(), reservation)?;
+        claim.queue = self.ticket_for_round(claim.hint);
+        if claim.queue.is_some() && self.request.permits.len() > 1 {
+            let slots = self.slots_for_followers();
+            if !slots.is_empty() {
+                return match self.ask_for_several(claim, slots).await? {
+                    Batch::Offered => Ok(StepResult::Next(Step::Attempt)),
+                    Batch::Failed(failure) => self.on_own_failure(failure, shared).map(StepResult::Next),
+                };
+            }
+        }
+
+        match Lease::acquire(core, claim, &self.request.options).await {
             RoundOutcome::Granted(lease) => {
                 shared.into_iter().for_each(Try::granted);
                 Ok(self.on_grant(lease).await)
@@ -39,8 +56,12 @@ impl<'a> Acquisition<'a> {
         }
     }
 
-    /// Asks every node once, with a new owner token.
-    async fn round(&mut self, reservation: Option<Reservation<'a>>) -> Result<RoundOutcome, NotAcquired> {
+    /// Prepares a round with a new owner token, and without a ticket.
+    pub(super) fn claim(
+        &mut self,
+        slot: usize,
+        reservation: Option<Reservation<'a>>,
+    ) -> Result<Claim<'a>, NotAcquired> {
         let core = self.core;
         let owner = match self.last_owner {
             Some(owner) if !core.driver.protections.fresh_owner() => owner,
@@ -52,16 +73,17 @@ impl<'a> Acquisition<'a> {
         }
         self.span.round();
         let hint = core.driver.hint();
-        let queue = self.ticket_for_round(hint);
-        let name = self.request.names()[self.slot()].clone();
-        let claim = Claim { name, owner, hint, queue, budget: self.request.budget(), reservation };
-        Ok(Lease::acquire(core, claim, &self.request.options).await)
+        let name = self.request.names()[slot].clone();
+        Ok(Claim { name, owner, hint, queue: None, budget: self.request.budget(), reservation })
     }
 
-    async fn on_grant(&mut self, lease: OpenLease) -> StepResult {
+    pub(super) async fn on_grant(&mut self, lease: OpenLease) -> StepResult {
         let (core, key) = (self.core, &self.request.key);
         if !core.has_wait_queue && self.waiter.has_met_rivals() {
-            core.hot_names.record(&key.name, self.env().now());
+            core.hot_until.record(&key.name, self.env().now().saturating_add(HOT_TIME));
+        }
+        if self.request.permits.len() > 1 && self.failure.is_none() {
+            self.set_contention(Contention::Absent);
         }
         if key.kind == LockKind::Shared {
             lease.lease.keep_slot(core.lines.reader_granted(&key.name, self.reader.take()));

@@ -1,5 +1,6 @@
 //! Waits for a turn in the wait queue. On each node, a waiter watches what that node's refusal has named.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use futures::StreamExt;
@@ -48,30 +49,45 @@ impl Acquisition<'_> {
     pub(super) async fn await_turn(&mut self, refresh_at: Instant) -> Step {
         self.watching.clear();
         let env = self.env();
-        let (turn, slot) = {
-            let Some(failure) = &self.failure else { return Step::Attempt };
-            // Only the first waiter of a semaphore watches all slots.
-            let slots = match failure.cause {
-                RoundFailure::Queued => self.slot()..self.slot() + 1,
-                _ => 0..self.request.names().len(),
-            };
+        let Some(failure) = &self.failure else { return Step::Attempt };
+
+        let (turn, slot) = 'watch: {
             let blockers = Blockers {
                 driver: &self.core.driver,
                 request: &self.request,
                 failure,
                 asked_slot: self.slot(),
             };
-            let any_slot = select_all(slots.map(|slot| Box::pin(blockers.turn(slot))));
+            let mut turn = pin!(blockers.any_turn());
+
+            if self.may_find_spare(failure) && env.now() < refresh_at {
+                // The watches run during the inspection, so that it delays no turn.
+                let survey = tokio::select! {
+                    biased;
+                    turn = &mut turn => break 'watch turn,
+                    survey = self.survey() => survey,
+                };
+                self.spare_slots = self.spare_in(&survey);
+                if !self.spare_slots.is_empty() {
+                    return Step::TakeSpare { refresh_at };
+                }
+            }
+
             tokio::select! {
                 biased;
                 () = released_here(self.head.as_ref()) => return Step::Attempt,
-                (turn, ..) = any_slot => turn,
+                turn = turn => turn,
                 () = env.sleep_until(refresh_at) => return Step::Attempt,
             }
         };
-        let step = self.waiter.on_turn(turn, slot, env.now(), self.env().jitter());
+        self.on_turn(turn, slot)
+    }
+
+    fn on_turn(&mut self, turn: Turn, slot: usize) -> Step {
+        let step = self.waiter.on_turn(turn, slot, self.env().now(), self.env().jitter());
         if !self.waiter.carries_ticket() {
-            (self.enqueued, self.room) = (None, None);
+            self.enqueued = None;
+            self.room = None;
         }
         step
     }
@@ -105,6 +121,15 @@ struct Blockers<'a> {
 }
 
 impl Blockers<'_> {
+    async fn any_turn(&self) -> (Turn, usize) {
+        // Only the first waiter of a semaphore watches all slots.
+        let slots = match self.failure.cause {
+            RoundFailure::Queued => self.asked_slot..self.asked_slot + 1,
+            _ => 0..self.request.names().len(),
+        };
+        select_all(slots.map(|slot| Box::pin(self.turn(slot)))).await.0
+    }
+
     /// Watches all nodes until the turn for this slot is decided.
     async fn turn(&self, slot: usize) -> (Turn, usize) {
         let quorum = self.driver.quorum;

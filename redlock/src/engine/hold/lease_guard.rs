@@ -73,9 +73,18 @@ impl LeaseGuard {
     /// released, if nobody waits or if it must not be handed over.
     pub(crate) fn hand_over(mut self: Box<Self>, hold: &Hold) -> Result<(), Box<Self>> {
         let core = Arc::clone(&self.core);
-        if core.driver.was_left_by_fork() || core.is_closed() || !core.lines.is_waited_for(&self.key) {
+        if core.driver.was_left_by_fork() || core.is_closed() {
             return Err(self);
         }
+
+        if matches!(self.key.kind, LockKind::Semaphore { .. }) {
+            let tenure = self.lease().inspect(|machine, now| now.saturating_since(machine.granted_at()));
+            core.tenures.record(&self.key.name, tenure);
+        }
+        if !core.lines.is_waited_for(&self.key) {
+            return Err(self);
+        }
+
         match hold.offer() {
             Outcome::Done => core.lines.offer(self),
             Outcome::Yield => {
@@ -90,6 +99,13 @@ impl LeaseGuard {
             }
             _ => Err(self),
         }
+    }
+
+    /// Offers a new lease to the waiters in this process. It is released if none of them needs it.
+    pub(crate) fn set_aside(self: Box<Self>) {
+        self.lease().step(Event::SetAside);
+        let lines = Arc::clone(&self.core.lines);
+        drop(lines.offer(self));
     }
 
     /// Ends the hold, so that the drop leaves the keys on the nodes.

@@ -24,7 +24,7 @@ use crate::id::LockName;
 use crate::node::{LockMode, ReaderEntry};
 use crate::protocol::ReaderWindow;
 use handoff::Handoff;
-pub(crate) use handoff::HeadView;
+pub(crate) use handoff::{Contention, HeadView};
 use order::Order;
 pub(crate) use readers::ReaderSlot;
 use tries::Tries;

@@ -56,6 +56,11 @@ pub(crate) enum Step {
     AwaitTurn {
         refresh_at: Instant,
     },
+    /// Ask for the [spare](super::spare) slots that were found during [`Step::AwaitTurn`], without the ticket. On failure
+    /// continue with that step.
+    TakeSpare {
+        refresh_at: Instant,
+    },
     /// Watch a full wait queue, and call [`Waiter::after_notification`] when it has room. Begin an attempt at
     /// `poll_at`.
     AwaitRoom {
@@ -161,6 +166,11 @@ impl<O: Copy + Eq> Waiter<O> {
         self.attempts
     }
 
+    /// The duration of the latest failed round.
+    pub(crate) fn last_round(&self) -> Duration {
+        self.last_round
+    }
+
     /// Whether the next round takes part in the wait queue.
     pub(crate) fn carries_ticket(&self) -> bool {
         self.queueing == Queueing::On
@@ -248,7 +258,9 @@ impl<O: Copy + Eq> Waiter<O> {
     }
 
     pub(crate) fn on_survey(&mut self, states: &[SlotState], now: Instant, random: u64) -> Step {
-        let has_candidate = self.slots.choose_in(states, SlotState::Free, random)
+        // Callers that pass the queue leave it the lowest free slot.
+        let position = if self.carries_ticket() { 0 } else { random };
+        let has_candidate = self.slots.choose_in(states, SlotState::Free, position)
             || (self.is_last_attempt() && self.slots.choose_in(states, SlotState::Unknown, random));
         if has_candidate {
             return Step::Round;

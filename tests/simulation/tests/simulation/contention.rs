@@ -28,3 +28,31 @@ fn contended_lock_is_nearly_always_in_use() {
     let workload = on_redis(NEAR, [Group::new(Kind::Lock, 4, 4, SHORT_HOLD)]);
     assert_reaches_percent_of_ideal(&workload, 1_000, 100);
 }
+
+#[test]
+fn tasks_of_few_clients_use_most_permits() {
+    assert_reaches_percent_of_ideal(&workloads::permits_for_tasks(), 150, 60);
+}
+
+#[test]
+fn many_clients_use_most_permits() {
+    assert_reaches_percent_of_ideal(&workloads::permits_for_clients(), 300, 60);
+}
+
+#[test]
+fn scarce_permits_are_mostly_in_use() {
+    assert_reaches_percent_of_ideal(&workloads::scarce_permits(), 300, 60);
+}
+
+#[test]
+fn load_for_half_of_the_permits_is_served() {
+    let figures = measure(&workloads::half_used_permits(), 200)[0];
+    assert!(figures.turns > 150 && figures.failed == 0, "{figures:?}");
+}
+
+#[test]
+fn long_holders_of_permits_take_turns() {
+    let workload = workloads::long_held_permits();
+    let figures = measure(&workload, 2_000)[0];
+    assert!(figures.longest_wait < workload.groups[0].hold * 5 / 4, "{figures:?}");
+}
