@@ -160,9 +160,10 @@ impl Lock {
     /// are N + 1 attempts. No limit by default. The pauses are short, so prefer
     /// [`wait_at_most`](Lock::wait_at_most): 31 retries can end within half a second.
     ///
-    /// An acquisition with a limit of retries does not wait in the FIFO queue of this process. It asks the
-    /// nodes about every [`LocksBuilder::acquire_interval`](crate::LocksBuilder::acquire_interval), and does
-    /// not wait for their notifications. If more than 128 tasks retry one name, each skips some of its
+    /// An acquisition with a limit of retries does not wait in the FIFO queue of this process. It makes an attempt
+    /// about every [`LocksBuilder::acquire_interval`](crate::LocksBuilder::acquire_interval). On Redis, it has a place in the
+    /// [wait queue](crate::LocksBuilder::wait_queue) meanwhile, and taking its turn there costs no attempt. The last
+    /// attempt takes a free lock even if others wait. If more than 128 tasks retry one name, each skips some of its
     /// attempts, but never the last.
     pub fn retries(self, retries: u32) -> Self {
         self.with(|lock| lock.max_retries = Some(retries))

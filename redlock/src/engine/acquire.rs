@@ -22,7 +22,7 @@ use crate::engine::deadline::before;
 use crate::engine::fleet::report::readiness_of;
 use crate::engine::hold::lease::{Hold, RoundError};
 use crate::engine::hold::lease_guard::LeaseGuard;
-use crate::engine::hold::line::{Contention, LockKind, Place};
+use crate::engine::hold::line::{Contention, LockKind, Place, QueueKind};
 use crate::engine::hold::wait_queue::Enqueued;
 use crate::engine::query::Survey;
 use crate::env::{Env, RandomError};
@@ -85,6 +85,8 @@ pub(crate) struct Acquisition<'a> {
     head: Option<Place<'a>>,
     /// The place in the local queue of readers.
     reader: Option<Place<'a>>,
+    /// The place among the callers with retries.
+    retrier: Option<Place<'a>>,
     /// The time spent waiting for room on the nodes.
     throttled: Duration,
     /// The start of that wait in the current attempt.
@@ -125,6 +127,7 @@ impl<'a> Acquisition<'a> {
             }),
             head: None,
             reader: None,
+            retrier: None,
             throttled: Duration::ZERO,
             throttled_since: None,
             earlier_owners: Vec::new(),
@@ -161,6 +164,7 @@ impl<'a> Acquisition<'a> {
         self.enqueued = None;
         self.head = None;
         self.reader = None;
+        self.retrier = None;
         self.watching.clear();
         self.room = None;
     }
@@ -198,6 +202,9 @@ impl<'a> Acquisition<'a> {
             if let Some(acquired) = handed_over.await? {
                 return Ok(StepResult::Done(acquired));
             }
+        } else if self.retrier.is_none() && self.request.max_retries.is_some_and(|retries| retries > 0) {
+            let key = &self.request.key;
+            self.retrier = Some(core.lines.join(&key.name, QueueKind::Retries(key.kind)).0);
         }
         if let Some((ours, theirs)) = core.driver.health.as_ref().and_then(|health| health.replaced()) {
             return Err(NotAcquired::NodeSetChanged { ours, theirs });

@@ -173,7 +173,7 @@ impl Acquisition<'_> {
 }
 
 /// Whether a reader was refused because other readers have all entries.
-fn is_full(failure: &RoundError) -> bool {
+pub(super) fn is_full(failure: &RoundError) -> bool {
     let mut refusals = failure.nodes.iter().filter_map(|node| match &node.vote {
         NodeVote::Refused(refusal) => Some(refusal.owner),
         _ => None,

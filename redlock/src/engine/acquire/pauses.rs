@@ -6,7 +6,7 @@ use super::Acquisition;
 use super::watching::Watching;
 use crate::engine::deadline::before;
 use crate::engine::hold::lease::RoundError;
-use crate::engine::hold::line::{Place, QueueKind};
+use crate::engine::hold::line::Place;
 use crate::id::Instant;
 use crate::protocol::{RoundFailure, Step};
 
@@ -27,12 +27,10 @@ impl Acquisition<'_> {
 
     pub(super) async fn sleep(&mut self, mut until: Instant) -> Step {
         self.watching.clear();
-        let _sleeper = self.request.max_retries.map(|_| {
-            let sleepers = QueueKind::Sleepers(self.request.options.mode());
-            let (sleeper, _) = self.core.lines.join(&self.request.key.name, sleepers);
-            until = until.saturating_add(self.waiter.skip_attempts(sleeper.waiting() - 1));
-            sleeper
-        });
+        if let Some(retrier) = &self.retrier {
+            until = until.saturating_add(self.waiter.skip_attempts(retrier.waiting() - 1));
+        }
+
         let lacks_nodes =
             self.failure.as_ref().is_some_and(|failure| failure.cause == RoundFailure::Unreachable);
         let disconnected = lacks_nodes.then(|| self.core.driver.disconnected());

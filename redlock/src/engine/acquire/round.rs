@@ -22,7 +22,11 @@ impl<'a> Acquisition<'a> {
     /// Carries out [`Step::Round`]: waits for earlier tries and for room, and then asks the nodes.
     pub(super) async fn ask(&mut self) -> Result<StepResult, NotAcquired> {
         let core = self.core;
-        let tries = QueueKind::Tries(self.request.options.mode());
+        let tries = if self.waiter.carries_ticket() {
+            QueueKind::QueuedTries(self.request.key.kind)
+        } else {
+            QueueKind::Tries(self.request.options.mode())
+        };
         let joined =
             self.request.max_retries.map(|_| core.lines.join(&self.request.names()[self.slot()], tries));
         if let Some((place, false)) = &joined
@@ -87,6 +91,9 @@ impl<'a> Acquisition<'a> {
         }
         if key.kind == LockKind::Shared {
             lease.lease.keep_slot(core.lines.reader_granted(&key.name, self.reader.take()));
+        }
+        if let Some(retrier) = &self.retrier {
+            self.enqueued = lease.lease.ticket().and_then(|ticket| retrier.take_ticket(ticket));
         }
         // A holder keeps its place, so that the next waiter is woken once, by the release. Behind a permit, the
         // next waiter may get another slot. Nobody waits for one particular reader.

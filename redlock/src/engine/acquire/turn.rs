@@ -7,6 +7,7 @@ use futures::StreamExt;
 use futures::future::select_all;
 use futures::stream::FuturesUnordered;
 
+use super::local::is_full;
 use super::pauses::released_here;
 use super::watching::Watching;
 use super::{Acquisition, Request};
@@ -26,17 +27,23 @@ impl Acquisition<'_> {
         if !self.waiter.carries_ticket() {
             return None;
         }
+
         // Without the nodes' time, a ticket would rank before all others.
-        if self.enqueued.is_none() && hint > 0 {
+        let can_draw = hint > 0;
+        if let Some(retrier) = &self.retrier {
+            if can_draw && retrier.shared_entries().is_none() {
+                retrier.share_ticket(self.draw_ticket(0, hint));
+            }
+            return retrier.shared_entries();
+        }
+
+        if can_draw && self.enqueued.is_none() {
             // Backdate the ticket by the wait behind local tasks that gave up, or a process with wait limits would
             // starve. After a release, the process goes to the end of the queue.
             let released_at = self.head.as_ref().map(Place::released_at).unwrap_or_default();
             let waited = self.env().now().saturating_since(self.request.started.max(released_at));
             let arrival = hint.saturating_sub(u64::try_from(waited.as_micros()).unwrap_or(u64::MAX));
-            let ticket = Ticket::with_priority(self.request.priority, arrival, self.env().jitter())
-                .with_mode(self.request.options.mode());
-            let place = QueuePlace::new(self.request.queue_name().clone(), ticket);
-            let enqueued = Enqueued::new(&self.core.driver, place, self.request.options.terms.node_timeout);
+            let enqueued = self.draw_ticket(self.request.priority, arrival);
             if let Some(head) = &self.head {
                 head.set_entries(enqueued.entries());
             }
@@ -45,11 +52,35 @@ impl Acquisition<'_> {
         self.enqueued.as_ref().map(|enqueued| Arc::clone(enqueued.entries()))
     }
 
+    fn draw_ticket(&self, priority: u64, arrival: u64) -> Enqueued {
+        let options = &self.request.options;
+        let ticket = Ticket::with_priority(priority, arrival, self.env().jitter()).with_mode(options.mode());
+        let place = QueuePlace::new(self.request.queue_name().clone(), ticket);
+        Enqueued::new(&self.core.driver, place, options.terms.node_timeout)
+    }
+
+    /// Whether the caller watches for its turn. One with retries asks again at `refresh_at` anyway.
+    fn should_watch(&self, failure: &RoundError, refresh_at: Instant) -> bool {
+        let Some(retrier) = &self.retrier else { return true };
+
+        // No node notifies a reader when another reader leaves.
+        if self.request.key.kind == LockKind::Shared && is_full(failure) {
+            return false;
+        }
+        self.waiter.is_worth_watching(refresh_at.saturating_since(self.env().now()), retrier.waiting())
+    }
+
     /// Carries out [`Step::AwaitTurn`].
     pub(super) async fn await_turn(&mut self, refresh_at: Instant) -> Step {
         self.watching.clear();
         let env = self.env();
         let Some(failure) = &self.failure else { return Step::Attempt };
+
+        let should_watch = self.should_watch(failure, refresh_at);
+        let should_inspect = self.may_find_spare(failure) && env.now() < refresh_at;
+        if !should_watch && !should_inspect {
+            return self.sleep(refresh_at).await;
+        }
 
         let (turn, slot) = 'watch: {
             let blockers = Blockers {
@@ -58,9 +89,17 @@ impl Acquisition<'_> {
                 failure,
                 asked_slot: self.slot(),
             };
-            let mut turn = pin!(blockers.any_turn());
+            let retrier = self.retrier.as_ref();
+            let mut turn = pin!(async {
+                match retrier {
+                    Some(retrier) if should_watch => retrier.turn().await,
+                    Some(_) => std::future::pending().await,
+                    None => {}
+                }
+                blockers.any_turn().await
+            });
 
-            if self.may_find_spare(failure) && env.now() < refresh_at {
+            if should_inspect {
                 // The watches run during the inspection, so that it delays no turn.
                 let survey = tokio::select! {
                     biased;
@@ -88,6 +127,11 @@ impl Acquisition<'_> {
         if !self.waiter.carries_ticket() {
             self.enqueued = None;
             self.room = None;
+            if let Some(retrier) = &self.retrier
+                && let Some(entries) = retrier.shared_entries()
+            {
+                drop(retrier.take_ticket(entries.place.ticket));
+            }
         }
         step
     }

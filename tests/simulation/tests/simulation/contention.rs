@@ -1,7 +1,7 @@
 //! Rates and waits under contention, beside an ideal FIFO server.
 
 use redlock_simulation::contention::workloads::{self, FAR, LONG_HOLD, NEAR, SHORT_HOLD, on_redis};
-use redlock_simulation::contention::{Figures, Group, Kind, Workload};
+use redlock_simulation::contention::{Figures, Group, Kind, Wait, Workload};
 
 use crate::world::SECOND;
 
@@ -55,4 +55,36 @@ fn long_holders_of_permits_take_turns() {
     let workload = workloads::long_held_permits();
     let figures = measure(&workload, 2_000)[0];
     assert!(figures.longest_wait < workload.groups[0].hold * 5 / 4, "{figures:?}");
+}
+
+#[test]
+fn few_retries_mostly_win_beside_a_busy_client() {
+    let figures = measure(&workloads::retries_beside_busy_client(3), 1_000)[1];
+    assert!(figures.turns >= 30 && figures.turns >= 3 * figures.failed, "{figures:?}");
+}
+
+#[track_caller]
+fn assert_visitor_is_always_served(workload: &Workload, round_trips: u32) {
+    let figures = measure(workload, round_trips)[1];
+    assert!(figures.turns >= 5 && figures.failed == 0, "{figures:?} in {workload:?}");
+}
+
+#[test]
+fn ten_retries_always_win_beside_a_busy_client() {
+    for (busy, visiting) in [
+        (Kind::Lock, Kind::Lock),
+        (Kind::Lock, Kind::Reader),
+        (Kind::Reader, Kind::Lock),
+        (Kind::Permits(2), Kind::Permits(2)),
+    ] {
+        let groups = [Group::new(busy, 1, 4, LONG_HOLD), workloads::visitor(visiting, Wait::Retries(10))];
+        assert_visitor_is_always_served(&on_redis(FAR, groups), 250);
+    }
+}
+
+#[test]
+fn retries_starve_no_queued_waiter() {
+    for (kind, tasks) in [(Kind::Lock, 1), (Kind::Lock, 3), (Kind::Permits(2), 2)] {
+        assert_visitor_is_always_served(&workloads::waiter_beside_retries(kind, tasks), 200);
+    }
 }

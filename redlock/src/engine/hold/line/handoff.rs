@@ -122,7 +122,9 @@ impl Lines {
     /// Releases the leases that were offered and not taken, and leaves the wait queues of the nodes.
     pub(crate) fn shut_down(&self) {
         let (mut offers, mut entries) = (Vec::new(), Vec::new());
-        for handoff in self.state().queues.iter_mut().filter_map(|(_, queue)| queue.handoff()) {
+        for (_, queue) in &mut self.state().queues {
+            entries.extend(queue.shared_entries());
+            let Some(handoff) = queue.handoff() else { continue };
             offers.append(&mut handoff.offered);
             entries.extend(handoff.entries.upgrade());
         }
