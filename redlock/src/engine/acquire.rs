@@ -99,6 +99,8 @@ pub(crate) struct Acquisition<'a> {
     room: Option<Box<Watching>>,
     /// The slots that the next round may ask for out of turn, or for the local waiters behind this one.
     spare_slots: Vec<usize>,
+    /// The start of the streak of holds that this call continues.
+    streak_began: Option<Instant>,
     outage: Outage,
     is_own_hold_reported: bool,
 }
@@ -136,6 +138,7 @@ impl<'a> Acquisition<'a> {
             watching: Vec::new(),
             room: None,
             spare_slots: Vec::new(),
+            streak_began: None,
             outage: Outage::None,
             is_own_hold_reported: false,
             request,
@@ -184,6 +187,7 @@ impl<'a> Acquisition<'a> {
             Step::TakeSpare { refresh_at } => return self.take_spare(refresh_at).await,
             Step::Survey => Box::pin(self.find_slot()),
             Step::Backoff { until } => Box::pin(self.back_off(until)),
+            Step::CheckHolder => Box::pin(self.check_holder()),
             Step::Reconnect => Box::pin(self.reconnect()),
             Step::Sleep { until } => Box::pin(self.sleep(until)),
             Step::AwaitTurn { refresh_at } => Box::pin(self.await_turn(refresh_at)),
@@ -206,6 +210,9 @@ impl<'a> Acquisition<'a> {
             let key = &self.request.key;
             self.retrier = Some(core.lines.join(&key.name, QueueKind::Retries(key.kind)).0);
         }
+        if let Some(until) = self.join_streak() {
+            interruptible(core, self.request.deadline, self.env().sleep_until(until)).await?;
+        }
         if let Some((ours, theirs)) = core.driver.health.as_ref().and_then(|health| health.replaced()) {
             return Err(NotAcquired::NodeSetChanged { ours, theirs });
         }
@@ -220,11 +227,8 @@ impl<'a> Acquisition<'a> {
             ended: self.env().now(),
             is_permanent: failure.is_permanent(),
         };
-        if self.failure.is_none()
-            && !self.core.has_wait_queue
-            && self.core.hot_until.get(&self.request.key.name).is_some_and(|until| round.ended < until)
-        {
-            self.waiter.expect_rivals();
+        if self.failure.is_none() && !self.core.has_wait_queue {
+            self.recall_rivals(round.ended);
         }
         let step = self.waiter.on_failure(&round, self.env().jitter());
         let step = if step == Step::GiveUp { step } else { self.requeue_reader(&failure).unwrap_or(step) };

@@ -18,6 +18,7 @@ use crate::engine::hold::renewal::Renewal;
 use crate::engine::query::Queries;
 use crate::engine::settings::Settings;
 use crate::id::Instant;
+use crate::protocol::yielding::Streak;
 
 /// The state that all clones and guards of a `Locks` share. Dropping it ends the background work.
 #[derive(Debug)]
@@ -31,8 +32,12 @@ pub(crate) struct Core {
     pub(crate) lines: Arc<Lines>,
     /// The time until which a lock counts as changing hands quickly. Without a wait queue, its waiters then poll at once.
     pub(super) hot_until: RecentNames<Instant>,
+    /// The time until which a lock counts as polled by many. Its waiters then poll slowly.
+    pub(super) crowded_until: RecentNames<Instant>,
     /// The time for which this client has last occupied a slot of a semaphore.
     pub(super) tenures: RecentNames<Duration>,
+    /// The holds up to the latest release, if there is no wait queue.
+    pub(super) streaks: RecentNames<Streak>,
     /// Whether waiters use the wait queue of the nodes.
     pub(crate) has_wait_queue: bool,
     pub(crate) queries: Queries,
@@ -66,7 +71,9 @@ impl Core {
             renewal,
             lines: Arc::default(),
             hot_until: RecentNames::new(),
+            crowded_until: RecentNames::new(),
             tenures: RecentNames::new(),
+            streaks: RecentNames::new(),
             open_leases: OpenLeases::new(),
             closed: AtomicBool::new(false),
             closing: Notify::new(),

@@ -11,12 +11,15 @@ use crate::engine::hold::lease_guard::LeaseGuard;
 use crate::engine::hold::line::{Contention, LockKind, Place, QueueKind, Try};
 use crate::engine::hold::open_leases::OpenLease;
 use crate::env::fresh_owner;
+use crate::id::Instant;
 use crate::protocol::{RoundFailure, Step};
 
 /// The number of its own failed rounds that an acquisition recognises.
 const MAX_EARLIER_OWNERS: usize = 64;
 /// The time for which a lock counts as changing hands quickly, after a waiter has seen that.
 const HOT_TIME: Duration = Duration::from_secs(1);
+/// The same for a crowd of pollers. Slow polls seldom meet, so the evidence must last longer.
+const CROWDED_TIME: Duration = Duration::from_secs(10);
 
 impl<'a> Acquisition<'a> {
     /// Carries out [`Step::Round`]: waits for earlier tries and for room, and then asks the nodes.
@@ -83,8 +86,8 @@ impl<'a> Acquisition<'a> {
 
     pub(super) async fn on_grant(&mut self, lease: OpenLease) -> StepResult {
         let (core, key) = (self.core, &self.request.key);
-        if !core.has_wait_queue && self.waiter.has_met_rivals() {
-            core.hot_until.record(&key.name, self.env().now().saturating_add(HOT_TIME));
+        if !core.has_wait_queue {
+            self.remember_rivals();
         }
         if self.request.permits.len() > 1 && self.failure.is_none() {
             self.set_contention(Contention::Absent);
@@ -98,12 +101,36 @@ impl<'a> Acquisition<'a> {
         // A holder keeps its place, so that the next waiter is woken once, by the release. Behind a permit, the
         // next waiter may get another slot. Nobody waits for one particular reader.
         let enqueued = self.enqueued.take().filter(|_| key.kind == LockKind::Exclusive);
-        let guard = Box::new(LeaseGuard::new(Arc::clone(core), lease, key, enqueued));
+        let mut guard = Box::new(LeaseGuard::new(Arc::clone(core), lease, key, enqueued));
+        if self.counts_streaks() {
+            guard.streak_began = Some(self.streak_began.unwrap_or_else(|| self.env().now()));
+        }
         if let Some(hold) = guard.lease().first_hold() {
             return StepResult::Done(Acquired { guard, hold });
         }
         // The caller was not polled for much of the validity.
         self.take(guard).await.map_or(StepResult::Next(Step::Round), StepResult::Done)
+    }
+
+    /// Leaves this waiter's evidence of others to the next caller.
+    fn remember_rivals(&self) {
+        let name = &self.request.key.name;
+        if self.waiter.has_met_rivals() {
+            self.core.hot_until.record(name, self.env().now().saturating_add(HOT_TIME));
+        }
+        if self.waiter.has_met_crowd() {
+            self.core.crowded_until.record(name, self.env().now().saturating_add(CROWDED_TIME));
+        }
+    }
+
+    pub(super) fn recall_rivals(&mut self, now: Instant) {
+        let name = &self.request.key.name;
+        if self.core.hot_until.get(name).is_some_and(|until| now < until) {
+            self.waiter.expect_rivals();
+        }
+        if self.core.crowded_until.get(name).is_some_and(|until| now < until) {
+            self.waiter.expect_crowd();
+        }
     }
 
     fn on_own_failure(&mut self, failure: RoundError, shared: Option<Try<'_>>) -> Result<Step, NotAcquired> {

@@ -12,7 +12,9 @@ use crate::engine::hold::line::{LineKey, LockKind};
 use crate::engine::hold::open_leases::OpenLease;
 use crate::engine::hold::renewal::RenewalTicket;
 use crate::engine::hold::wait_queue::Enqueued;
+use crate::id::Instant;
 use crate::protocol::safety::lease::{Event, Outcome};
+use crate::protocol::yielding::Streak;
 use crate::protocol::{LostReason, yielding};
 
 /// Dropping it releases the lease in the background.
@@ -26,6 +28,8 @@ pub(crate) struct LeaseGuard {
     /// The holder's place in the wait queue.
     enqueued: Option<Enqueued>,
     next_turn: NextTurn,
+    /// The start of the [`Streak`] that this lease belongs to, if any.
+    pub(crate) streak_began: Option<Instant>,
 }
 
 /// The moment at which the next waiter of this process asks the nodes.
@@ -62,6 +66,7 @@ impl LeaseGuard {
             renewal: Some(renewal),
             enqueued,
             next_turn: NextTurn::AfterRelease,
+            streak_began: None,
         }
     }
 
@@ -124,6 +129,15 @@ impl LeaseGuard {
         }
     }
 
+    fn record_streak(&self) {
+        let Some(began) = self.streak_began else { return };
+
+        // The pause for other processes ends a streak too.
+        let released = self.core.driver.env.now();
+        let began = if self.next_turn == NextTurn::AfterPause { released } else { began };
+        self.core.streaks.record(&self.key.name, Streak { began, released, round_trip: self.round_trip() });
+    }
+
     fn round_trip(&self) -> Duration {
         self.lease().inspect(|machine, _| machine.took())
     }
@@ -166,6 +180,7 @@ impl Drop for LeaseGuard {
         lease.step(Event::Drop);
         leave(&self.core, &mut self.enqueued, &mut self.renewal);
         let env = &*self.core.driver.env;
+        self.record_streak();
         let yield_until = match self.next_turn {
             NextTurn::Begun => return,
             NextTurn::AfterRelease | NextTurn::BehindRelease => None,

@@ -9,6 +9,7 @@
 //! The engine carries out each [`Step`], and passes the result to the method that the step names. It also ends
 //! every step at the caller's deadline.
 
+mod polling;
 mod rivalry;
 mod seen_owners;
 mod slots;
@@ -21,6 +22,7 @@ use std::time::Duration;
 use super::backoff::{full_jitter, pause_after_overflow, pause_after_split, pause_for_load};
 use crate::id::Instant;
 use crate::protocol::{AcquireVote, Backoff, Quorum, RoundFailure, classify_failure};
+use polling::Polling;
 use rivalry::Rivalry;
 use seen_owners::SeenOwners;
 pub(crate) use slots::SlotState;
@@ -71,11 +73,14 @@ pub(crate) enum Step {
     AwaitRoom {
         poll_at: Instant,
     },
-    /// Watch all slots, and call [`Waiter::on_notified`] when one may be free. Begin an attempt at `poll_at` if
+    /// Watch all slots, and call [`Waiter::on_notified`] when one may be free. Call [`Waiter::on_poll`] at `poll_at` if
     /// too few nodes can notify.
     Watch {
         poll_at: Instant,
     },
+    /// Inspect all slots. Call [`Waiter::on_same_holder`] if all are held, and the chosen one by the owner that the latest
+    /// round has met. Otherwise begin an attempt.
+    CheckHolder,
     GiveUp,
 }
 
@@ -141,6 +146,7 @@ pub(crate) struct Waiter<O> {
     /// Consecutive rounds that failed for a permanent cause.
     permanent_failures: u32,
     has_reconnected: bool,
+    polling: Polling<O>,
     /// The cause of the latest failed round in the current attempt.
     failure: Option<RoundFailure>,
     last_round: Duration,
@@ -162,6 +168,7 @@ impl<O: Copy + Eq> Waiter<O> {
             overflows: 0,
             permanent_failures: 0,
             has_reconnected: false,
+            polling: Polling::new(policy.node_timeout),
             failure: None,
             last_round: Duration::ZERO,
         }
@@ -190,6 +197,16 @@ impl<O: Copy + Eq> Waiter<O> {
     /// Makes the waiter poll after its first failure, as if it had lost after a notification.
     pub(crate) fn expect_rivals(&mut self) {
         self.rivalry = Rivalry::Notified;
+    }
+
+    /// Makes the waiter poll slowly from its first failure on.
+    pub(crate) fn expect_crowd(&mut self) {
+        self.polling.expects_crowd = true;
+    }
+
+    /// Whether the polls of other waiters have got in each other's way during this wait.
+    pub(crate) fn has_met_crowd(&self) -> bool {
+        self.polling.has_met_crowd()
     }
 
     /// Whether the lock has changed hands quickly during this wait.
@@ -221,6 +238,7 @@ impl<O: Copy + Eq> Waiter<O> {
         self.failure = Some(failure);
         self.last_round = now.saturating_since(round.started);
         self.permanent_failures = if round.is_permanent { self.permanent_failures + 1 } else { 0 };
+        self.polling.record(round.votes, now);
         self.rivalry = self.rivalry.after_failure(round.votes);
         let was_suspended = self.queueing == Queueing::Suspended;
         if self.queueing != Queueing::Off {
@@ -298,7 +316,9 @@ impl<O: Copy + Eq> Waiter<O> {
 
         let mut pause = self.backoff.pause(failure, random);
         // Overloaded nodes may drop all waiters from the queue at once. Their polls must not add to the load.
-        if self.policy.refresh_interval().is_some() && failure != RoundFailure::Unreachable {
+        // Without a queue, the polls of a crowd would split most votes.
+        let is_crowded = self.policy.entry_lifetime.is_some() || self.polling.is_crowded(now);
+        if is_crowded && self.policy.max_retries.is_none() && failure != RoundFailure::Unreachable {
             // A split vote lasts a whole timeout beside one hung node. That shows no load.
             let has_timed_out = failure == RoundFailure::Split && self.last_round >= self.policy.node_timeout;
             let draw = if has_timed_out { full_jitter } else { pause_for_load };
@@ -412,6 +432,25 @@ impl<O: Copy + Eq> Waiter<O> {
         self.backoff
             .throttle(now, random)
             .map_or(Step::Attempt, |pause| Step::Sleep { until: now.saturating_add(pause) })
+    }
+
+    /// Decides how to poll, from the votes of the latest round and its late replies.
+    /// A round must not occupy a node that a lasting holder lacks.
+    pub(crate) fn on_poll(&self, votes: &[AcquireVote<O>], now: Instant) -> Step {
+        if !self.polling.has_lasting_holder(now) {
+            return Step::Attempt;
+        }
+
+        let has_holder = matches!(classify_failure(votes, self.policy.quorum), RoundFailure::Held { .. });
+        let may_occupy = votes.iter().any(|vote| matches!(vote, AcquireVote::Granted | AcquireVote::Pending));
+        if has_holder && may_occupy { Step::CheckHolder } else { Step::Attempt }
+    }
+
+    /// Ends [`Step::CheckHolder`], which counts as an attempt.
+    pub(crate) fn on_same_holder(&mut self, now: Instant, random: u64) -> Step {
+        self.attempts = self.attempts.saturating_add(1);
+        self.failure = Some(RoundFailure::Held { remaining: None });
+        self.end_attempt(now, random)
     }
 
     /// A quorum of nodes has reported that this slot may be free.

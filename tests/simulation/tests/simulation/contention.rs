@@ -1,9 +1,9 @@
 //! Rates and waits under contention, beside an ideal FIFO server.
 
 use redlock_simulation::contention::workloads::{self, FAR, LONG_HOLD, NEAR, SHORT_HOLD, on_redis};
-use redlock_simulation::contention::{Figures, Group, Kind, Wait, Workload};
+use redlock_simulation::contention::{Figures, Group, Kind, Store, Wait, Workload};
 
-use crate::world::SECOND;
+use crate::world::{MS, SECOND};
 
 fn measure(workload: &Workload, round_trips: u32) -> Vec<Figures> {
     workload.measure(workload.round_trip * round_trips, 1)
@@ -87,4 +87,42 @@ fn retries_starve_no_queued_waiter() {
     for (kind, tasks) in [(Kind::Lock, 1), (Kind::Lock, 3), (Kind::Permits(2), 2)] {
         assert_visitor_is_always_served(&workloads::waiter_beside_retries(kind, tasks), 200);
     }
+}
+
+#[test]
+fn twelve_polling_clients_keep_the_rate_of_one() {
+    let alone = measure(&workloads::on_memcached(1), 600)[0];
+    let together = measure(&workloads::on_memcached(12), 600)[0];
+    assert!(together.turns * 10 >= alone.turns * 9, "{together:?} against {alone:?}");
+}
+
+#[test]
+fn worker_loop_lets_a_rival_in() {
+    for (store, kind, wait) in [
+        (Store::NoQueue, Kind::Lock, Wait::Unlimited),
+        (Store::NoQueue, Kind::Lock, Wait::Retries(100)),
+        (Store::NoQueue, Kind::Permits(1), Wait::Unlimited),
+        (Store::Memcached, Kind::Lock, Wait::Unlimited),
+    ] {
+        let mut workload = Workload { store, ..workloads::worker_loop() };
+        workload.groups[0].wait = wait;
+        workload.groups.iter_mut().for_each(|group| group.kind = kind);
+        assert_visitor_is_always_served(&workload, 4_000);
+    }
+}
+
+#[test]
+fn gaps_cost_a_lone_worker_few_turns() {
+    for round_trip in [NEAR, FAR] {
+        let groups = vec![Group::new(Kind::Lock, 1, 1, SHORT_HOLD)];
+        assert_reaches_percent_of_ideal(&Workload { store: Store::NoQueue, round_trip, groups }, 1_500, 95);
+    }
+}
+
+#[test]
+fn gaps_fail_no_call_with_a_short_wait() {
+    let worker = Group { wait: Wait::AtMost(5 * MS), ..Group::new(Kind::Lock, 1, 1, LONG_HOLD) };
+    let figures =
+        measure(&Workload { store: Store::NoQueue, round_trip: NEAR, groups: vec![worker] }, 2_000)[0];
+    assert!(figures.turns > 30 && figures.failed == 0, "{figures:?}");
 }
