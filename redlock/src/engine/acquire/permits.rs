@@ -34,9 +34,15 @@ impl<'a> Acquisition<'a> {
         let survey = self.survey().await;
         let states = self.record_survey(&survey);
 
-        // This caller asks for the lowest free slot itself.
+        // One free slot is for this caller.
         self.spare_slots = spare::slots(&states, 1 + self.reserved_slots(&survey));
-        self.waiter.on_survey(&states, self.env().now(), self.env().jitter())
+        let step = self.waiter.on_survey(&states, self.env().now(), self.env().jitter());
+
+        // A Cluster stores no queue for a semaphore. All its waiters would ask for the same slot.
+        if waiters_in(&survey).is_some_and(|waiters| waiters > 0) {
+            self.waiter.choose_reserved_slot(&states);
+        }
+        step
     }
 
     /// Whether an inspection is worth its requests, for a waiter behind others.
@@ -77,7 +83,7 @@ impl<'a> Acquisition<'a> {
 
     /// The number of free slots that are left to the other waiters on the nodes.
     fn reserved_slots(&self, survey: &[SlotView]) -> usize {
-        let Some(waiters) = survey.last().and_then(|slot| slot.view.waiters()) else { return survey.len() };
+        let Some(waiters) = waiters_in(survey) else { return survey.len() };
 
         let at_least = self.request.options.terms.at_least.unwrap_or_default();
         let tenure = self.core.tenures.get(&self.request.key.name).map(|tenure| tenure.max(at_least));
@@ -126,18 +132,24 @@ impl<'a> Acquisition<'a> {
             let Some(own_slot) = slots.pop() else { return Ok(keep_waiting) };
 
             let claim = self.claim(own_slot, reservation)?;
-            if !slots.is_empty() {
-                return match self.ask_for_several(claim, slots).await? {
-                    Batch::Offered => Ok(StepResult::Next(Step::Attempt)),
-                    Batch::Failed(_) => Ok(keep_waiting),
-                };
-            }
+            let failure = if slots.is_empty() {
+                match Lease::acquire(self.core, claim, &self.request.options).await {
+                    RoundOutcome::Granted(lease) => return Ok(self.on_grant(lease).await),
+                    RoundOutcome::Failed(failure) => failure,
+                    RoundOutcome::ShutDown => return Err(NotAcquired::ShutDown),
+                }
+            } else {
+                match self.ask_for_several(claim, slots).await? {
+                    Batch::Offered => return Ok(StepResult::Next(Step::Attempt)),
+                    Batch::Failed(failure) => failure,
+                }
+            };
 
-            match Lease::acquire(self.core, claim, &self.request.options).await {
-                RoundOutcome::Granted(lease) => Ok(self.on_grant(lease).await),
-                RoundOutcome::Failed(_) => Ok(keep_waiting),
-                RoundOutcome::ShutDown => Err(NotAcquired::ShutDown),
+            // Nodes that cannot grant would show the same free slots again, so the caller must back off.
+            if failure.cause == RoundFailure::Unreachable {
+                return self.on_own_failure(failure, None).map(StepResult::Next);
             }
+            Ok(keep_waiting)
         })
     }
 
@@ -212,6 +224,10 @@ async fn round_for(
         return None;
     }
     Some((caller, Lease::acquire(core, claim, options).await))
+}
+
+fn waiters_in(survey: &[SlotView]) -> Option<usize> {
+    survey.last()?.view.waiters()
 }
 
 fn state_of(slot: &SlotView) -> SlotState {

@@ -133,7 +133,11 @@ impl<'a> Acquisition<'a> {
         }
     }
 
-    fn on_own_failure(&mut self, failure: RoundError, shared: Option<Try<'_>>) -> Result<Step, NotAcquired> {
+    pub(super) fn on_own_failure(
+        &mut self,
+        failure: RoundError,
+        shared: Option<Try<'_>>,
+    ) -> Result<Step, NotAcquired> {
         if self.must_repeat(&failure)? {
             return Ok(Step::Round);
         }

@@ -290,9 +290,7 @@ impl<O: Copy + Eq> Waiter<O> {
     }
 
     pub(crate) fn on_survey(&mut self, states: &[SlotState], now: Instant, random: u64) -> Step {
-        // Callers that pass the queue leave it the lowest free slot. Those with retries share a ticket, and must spread.
-        let position = if self.waits_in_queue() { 0 } else { random };
-        let has_candidate = self.slots.choose_in(states, SlotState::Free, position)
+        let has_candidate = self.slots.choose_in(states, SlotState::Free, random)
             || (self.is_last_attempt() && self.slots.choose_in(states, SlotState::Unknown, random));
         if has_candidate {
             return Step::Round;
@@ -303,6 +301,14 @@ impl<O: Copy + Eq> Waiter<O> {
         // Every attempt has a round, whose replies tell an outage from a holder.
         self.slots.mark_all_taken();
         Step::Round
+    }
+
+    /// Moves to the lowest free slot, which callers that pass the queue leave alone. Callers with retries share a ticket,
+    /// so they stay on random slots.
+    pub(crate) fn choose_reserved_slot(&mut self, states: &[SlotState]) {
+        if self.waits_in_queue() {
+            self.slots.choose_in(states, SlotState::Free, 0);
+        }
     }
 
     fn end_attempt(&mut self, now: Instant, random: u64) -> Step {

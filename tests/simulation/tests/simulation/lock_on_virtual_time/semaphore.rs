@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use futures::future::{join_all, select};
-use redlock::testing::faulty::Op;
+use redlock::testing::faulty::{Fault, Op};
 use redlock::{AcquireError, InvalidName, LocksBuilder, RunError, Semaphore};
 
 use crate::world::{MS, SECOND, World};
@@ -251,4 +251,22 @@ fn error_behind_a_waiter_counts_only_the_taken_permits() {
     let error = world.within(SECOND, semaphore().wait_at_most(100 * MS).acquire()).unwrap_err();
     let expected = "other callers were first, and a holder was seen for 1 of 2 permits: held by ";
     assert!(error.to_string().contains(expected), "{error}");
+}
+
+#[test]
+fn caller_backs_off_if_the_nodes_cannot_grant_a_spare_permit() {
+    let world = World::new(1);
+    let semaphore = || world.client().locks.semaphore("a", 2);
+    let permits = [(); 2].map(|()| world.within(MS, semaphore().acquire()).unwrap());
+    let mut stalled = Box::pin(semaphore().acquire());
+    world.within(SECOND, select(&mut stalled, world.sim.sleep(MS)));
+    drop(permits);
+
+    // Only the first round arrives, and finds the earlier waiter.
+    let client = world.start(world.equal_links(1), LocksBuilder::build);
+    client.links[0].next(Op::Acquire, Fault::none());
+    client.meets_for(Op::Acquire, &Fault::refuse());
+    let limited = client.locks.semaphore("a", 2).wait_at_most(500 * MS);
+    assert!(world.within(SECOND, limited.acquire()).is_err());
+    assert!(client.requests() < 40, "{}", client.requests());
 }
