@@ -3,6 +3,7 @@
 mod both;
 mod duplicates;
 mod failure;
+mod ordered;
 mod period;
 mod priority;
 mod request;
@@ -26,6 +27,7 @@ use crate::engine::settings::DEFAULT_TTL;
 use crate::id::{Instant, InvalidName, LockName, slot};
 use crate::protocol::safety::lease::MOST_HANDOFF;
 use crate::telemetry::Purpose;
+use request::Siblings;
 pub use several::Several;
 use several::acquire_in_order;
 pub(crate) use several::in_places;
@@ -318,7 +320,7 @@ impl Lock {
                 let guards = acquire_in_order(&[&lock], Some((started, deadline))).await;
                 return Ok(guards?.swap_remove(0));
             }
-            let guard = lock.acquire_until(started, deadline, Position::default()).await?;
+            let guard = lock.acquire_until(started, deadline, Siblings::default()).await?;
             if lock.once_per.is_some() {
                 return lock.start_period(guard).await;
             }

@@ -6,6 +6,7 @@
 mod local;
 mod overload;
 mod pauses;
+pub(crate) mod pipeline;
 mod request;
 mod round;
 pub(crate) mod sequence;
@@ -14,6 +15,8 @@ mod watching;
 
 use std::sync::Arc;
 use std::time::Duration;
+
+use futures::future::{BoxFuture, poll_immediate};
 
 use crate::compact::precompiled;
 use crate::engine::core::Core;
@@ -29,6 +32,7 @@ use crate::id::{Instant, OwnerToken};
 use crate::node::{OwnerId, QueuePlace};
 use crate::protocol::{AcquireVote, FailedRound, RoundFailure, SlotState, Step, WaitPolicy, Waiter};
 use crate::telemetry::{AcquisitionSpan, events};
+use pipeline::WaitSignal;
 pub(crate) use request::{Position, Request};
 use watching::Watching;
 
@@ -136,12 +140,21 @@ impl<'a> Acquisition<'a> {
     }
 
     /// Cancel safe: dropping the future and the acquisition releases all that was granted.
+    ///
+    /// `signal` is raised before any wait for a rival or for a failed node.
     #[inline(never)]
-    pub(crate) fn run(&mut self) -> impl Future<Output = Result<Acquired, NotAcquired>> {
+    pub(crate) fn run(
+        &mut self,
+        signal: Option<&WaitSignal>,
+    ) -> impl Future<Output = Result<Acquired, NotAcquired>> {
         precompiled(async move {
             let mut step = Step::Attempt;
             let result = loop {
-                match self.carry_out(step).await {
+                let outcome = match signal {
+                    None => self.carry_out(step).await,
+                    Some(signal) => self.carry_out_signalling(step, signal).await,
+                };
+                match outcome {
                     Ok(StepResult::Next(next)) => step = next,
                     Ok(StepResult::Done(acquired)) => break Ok(acquired),
                     Err(reason) => break Err(reason),
@@ -150,6 +163,31 @@ impl<'a> Acquisition<'a> {
             // The next waiter need not wait for the diagnosis of a failure.
             self.leave_queues();
             result
+        })
+    }
+
+    /// Carries out a step, and raises `signal` unless a free lock takes that step too.
+    fn carry_out_signalling<'s>(
+        &'s mut self,
+        step: Step,
+        signal: &'s WaitSignal,
+    ) -> BoxFuture<'s, Result<StepResult, NotAcquired>> {
+        Box::pin(async move {
+            let has_failed = self.failure.is_some();
+            if has_failed || (step == Step::Round && self.is_in_the_way()) {
+                signal.raise();
+            }
+
+            let mut work = std::pin::pin!(self.carry_out(step));
+            if let Some(outcome) = poll_immediate(&mut work).await {
+                return outcome;
+            }
+
+            // A free lock waits for nothing but its round.
+            if step != Step::Round {
+                signal.raise();
+            }
+            work.await
         })
     }
 
@@ -168,7 +206,7 @@ impl<'a> Acquisition<'a> {
         let core = self.core;
         let deadline = self.request.deadline;
         // Waits are boxed, so that they do not enlarge the future of every free lock.
-        let wait: futures::future::BoxFuture<'_, Step> = match step {
+        let wait: BoxFuture<'_, Step> = match step {
             Step::GiveUp => return Err(NotAcquired::GaveUp),
             Step::Round if self.is_in_the_way() => return Err(self.make_way().await),
             Step::Round => return self.ask().await,
