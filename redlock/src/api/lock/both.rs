@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures::future::{BoxFuture, FutureExt as _, pending};
 
 use super::Lock;
-use super::failure::Contention;
+use super::failure::Rivals;
 use super::request::Siblings;
 use crate::api::error::AcquireError;
 use crate::api::guard::LockGuard;
@@ -44,13 +44,13 @@ impl Lock {
             let name = &name;
 
             // Both groups share one wait limit, even if the locks of the call do not.
-            let own_contention = Contention::default();
-            let contention = siblings.contention.unwrap_or(&own_contention);
+            let own_rivals = Rivals::default();
+            let rivals = siblings.rivals.unwrap_or(&own_rivals);
 
             let Position { earlier, later } = siblings.position;
             let acquire = |held: &[LockGuard]| {
                 let position = Position { earlier: earlier + held.len(), later: later + 1 - held.len() };
-                let siblings = Siblings { position, contention: Some(contention), ..siblings };
+                let siblings = Siblings { position, rivals: Some(rivals), ..siblings };
                 [self, second][held.len()].acquire_here(started, give_up_at, siblings)
             };
             let combine = |guards: Vec<LockGuard>, attempts| async move {
@@ -71,7 +71,7 @@ impl Lock {
                 combine,
             )
             .await
-            .map_err(|error| contention.explain(error))
+            .map_err(|error| rivals.explain(error))
         })
     }
 

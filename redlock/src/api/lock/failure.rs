@@ -20,7 +20,7 @@ use crate::telemetry::Outcome;
 
 /// The latest lock for which a call had to wait behind rivals, among locks that share a wait limit.
 #[derive(Default)]
-pub(super) struct Contention(Mutex<Option<ContendedLock>>);
+pub(super) struct Rivals(Mutex<Option<ContendedLock>>);
 
 #[derive(Clone)]
 struct ContendedLock {
@@ -29,7 +29,7 @@ struct ContendedLock {
     nodes: Vec<NodeReport>,
 }
 
-impl Contention {
+impl Rivals {
     /// Records a successful acquisition, if rivals have delayed it.
     pub(super) fn record(&self, acquisition: &mut Acquisition<'_>) {
         if !acquisition.has_met_others || is_outage(acquisition) {

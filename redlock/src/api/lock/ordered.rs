@@ -4,7 +4,7 @@ use futures::future::BoxFuture;
 
 use super::Lock;
 use super::duplicates::owners_of;
-use super::failure::{Contention, ran_out_of_time};
+use super::failure::{Rivals, ran_out_of_time};
 use super::request::Siblings;
 use crate::api::error::AcquireError;
 use crate::api::guard::LockGuard;
@@ -17,7 +17,7 @@ pub(super) struct Ordered<'a> {
     /// The start and the deadline of a wait for all locks. Without it, each has its own limit.
     pub(super) wait: Option<(Instant, Option<Instant>)>,
     /// The rivals that were met during that wait.
-    pub(super) contention: Contention,
+    pub(super) rivals: Rivals,
 }
 
 impl Ordered<'_> {
@@ -68,11 +68,9 @@ impl OrderedLocks for Ordered<'_> {
                 lock.refuse_if_held_by(&owners).await?;
             }
 
-            let contention = self.wait.is_some().then_some(&self.contention);
-            let siblings = Siblings { position: self.position(index), signal: Some(&signal), contention };
-            lock.acquire_until(started, deadline, siblings)
-                .await
-                .map_err(|error| self.contention.explain(error))
+            let rivals = self.wait.is_some().then_some(&self.rivals);
+            let siblings = Siblings { position: self.position(index), signal: Some(&signal), rivals };
+            lock.acquire_until(started, deadline, siblings).await.map_err(|error| self.rivals.explain(error))
         })
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::Lock;
-use super::failure::{Contention, explain, is_outage};
+use super::failure::{Rivals, explain, is_outage};
 use crate::api::error::AcquireError;
 use crate::api::guard::LockGuard;
 use crate::engine::acquire::pipeline::WaitSignal;
@@ -24,7 +24,7 @@ pub(super) struct Siblings<'a> {
     /// Releases the later locks before this one waits.
     pub(super) signal: Option<&'a WaitSignal>,
     /// Set if the locks share a wait limit.
-    pub(super) contention: Option<&'a Contention>,
+    pub(super) rivals: Option<&'a Rivals>,
 }
 
 impl Lock {
@@ -54,8 +54,8 @@ impl Lock {
         let mut acquisition = self.acquisition(started, deadline, siblings.position, max_retries)?;
         match acquisition.run(siblings.signal).await {
             Ok(acquired) => {
-                if let Some(contention) = siblings.contention {
-                    contention.record(&mut acquisition);
+                if let Some(rivals) = siblings.rivals {
+                    rivals.record(&mut acquisition);
                 }
                 Ok(guard(&mut acquisition, acquired))
             }

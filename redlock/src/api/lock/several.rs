@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, HashMap};
 use futures::future::BoxFuture;
 
 use super::Lock;
-use super::failure::Contention;
+use super::failure::Rivals;
 use super::ordered::Ordered;
 use crate::api::error::AcquireError;
 use crate::api::guard::LockGuard;
@@ -173,7 +173,7 @@ pub(super) fn acquire_in_order<'a>(
     Box::pin(async move {
         let Some(first) = locks.first() else { return Ok(Vec::new()) };
         let began = first.now()?;
-        let ordered = Ordered { locks, wait, contention: Contention::default() };
+        let ordered = Ordered { locks, wait, rivals: Rivals::default() };
 
         let is_limited = locks.iter().any(|lock| lock.wait_limit.is_some() || lock.max_retries.is_some());
         let restart_times = |guards: Vec<LockGuard>, attempts| async move {
