@@ -18,6 +18,7 @@ use crate::engine::hold::renewal::Renewal;
 use crate::engine::query::Queries;
 use crate::engine::settings::Settings;
 use crate::id::Instant;
+use crate::protocol::spare::PermitUse;
 use crate::protocol::yielding::Streak;
 
 /// The state that all clones and guards of a `Locks` share. Dropping it ends the background work.
@@ -34,8 +35,8 @@ pub(crate) struct Core {
     pub(super) hot_until: RecentNames<Instant>,
     /// The time until which a lock counts as polled by many. Its waiters then poll slowly.
     pub(super) crowded_until: RecentNames<Instant>,
-    /// The time for which this client has last occupied a slot of a semaphore.
-    pub(super) tenures: RecentNames<Duration>,
+    /// The latest use of each semaphore by this client.
+    pub(super) permit_uses: RecentNames<PermitUse>,
     /// The holds up to the latest release, if there is no wait queue.
     pub(super) streaks: RecentNames<Streak>,
     /// Whether waiters use the wait queue of the nodes.
@@ -72,7 +73,7 @@ impl Core {
             lines: Arc::default(),
             hot_until: RecentNames::new(),
             crowded_until: RecentNames::new(),
-            tenures: RecentNames::new(),
+            permit_uses: RecentNames::new(),
             streaks: RecentNames::new(),
             open_leases: OpenLeases::new(),
             closed: AtomicBool::new(false),

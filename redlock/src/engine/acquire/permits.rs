@@ -50,6 +50,19 @@ impl<'a> Acquisition<'a> {
         self.request.permits.len() > 1
             && failure.cause == RoundFailure::Queued
             && self.contention() != Contention::Full
+            && !(self.head.is_some() && self.prefers_handovers() && self.slots_held_here() > 0)
+    }
+
+    /// Whether the tasks of this process make more turns on few permits than with one each.
+    fn prefers_handovers(&self) -> bool {
+        let terms = &self.request.options.terms;
+        if terms.handoff.is_none() || terms.at_least.is_some() {
+            return false;
+        }
+        self.core
+            .permit_uses
+            .get(&self.request.key.name)
+            .is_some_and(|used| used.is_brief(self.request.permits.len()))
     }
 
     /// The slots that a waiter behind others may take.
@@ -86,7 +99,7 @@ impl<'a> Acquisition<'a> {
         let Some(waiters) = waiters_in(survey) else { return survey.len() };
 
         let at_least = self.request.options.terms.at_least.unwrap_or_default();
-        let tenure = self.core.tenures.get(&self.request.key.name).map(|tenure| tenure.max(at_least));
+        let tenure = self.core.permit_uses.get(&self.request.key.name).map(|used| used.tenure.max(at_least));
         spare::reserved(waiters.saturating_sub(1), tenure, self.waiter.last_round())
     }
 
@@ -94,6 +107,9 @@ impl<'a> Acquisition<'a> {
     fn followers(&self) -> usize {
         // A minimum hold time counts from the request, so such a lease cannot wait for its holder.
         if self.request.options.terms.at_least.is_some() {
+            return 0;
+        }
+        if self.prefers_handovers() {
             return 0;
         }
         self.head.as_ref().map_or(0, Place::unserved_followers)

@@ -14,6 +14,7 @@ use crate::engine::hold::renewal::RenewalTicket;
 use crate::engine::hold::wait_queue::Enqueued;
 use crate::id::Instant;
 use crate::protocol::safety::lease::{Event, Outcome};
+use crate::protocol::spare::PermitUse;
 use crate::protocol::yielding::Streak;
 use crate::protocol::{LostReason, yielding};
 
@@ -83,8 +84,12 @@ impl LeaseGuard {
         }
 
         if matches!(self.key.kind, LockKind::Semaphore { .. }) {
-            let tenure = self.lease().inspect(|machine, now| now.saturating_since(machine.granted_at()));
-            core.tenures.record(&self.key.name, tenure);
+            let used = self.lease().inspect(|machine, now| PermitUse {
+                tenure: now.saturating_since(machine.granted_at()),
+                hold: now.saturating_since(hold.acquired_at),
+                round_trip: machine.took(),
+            });
+            core.permit_uses.record(&self.key.name, used);
         }
         if !core.lines.is_waited_for(&self.key) {
             return Err(self);

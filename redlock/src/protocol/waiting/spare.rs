@@ -10,6 +10,26 @@ use super::waiter::SlotState;
 
 /// A waiter learns that it is first, inspects the slots, and asks for one.
 const ROUND_TRIPS_PER_WAITER: u32 = 3;
+/// Longer holds leave time for too few hand-overs of one lease.
+const MAX_BRIEF_HOLD: Duration = Duration::from_millis(50);
+/// Inspecting more slots can cost a busy client far more time than a round trip.
+const MAX_CHEAP_SLOTS: usize = 16;
+
+/// A client's latest use of a permit.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct PermitUse {
+    /// The time since the grant, with all hand-overs.
+    pub(crate) tenure: Duration,
+    pub(crate) hold: Duration,
+    pub(crate) round_trip: Duration,
+}
+
+impl PermitUse {
+    /// Whether a hand-over would serve the next local waiter sooner than another of so many `permits`.
+    pub(crate) fn is_brief(self, permits: usize) -> bool {
+        self.hold < MAX_BRIEF_HOLD && (self.hold < self.round_trip || permits > MAX_CHEAP_SLOTS)
+    }
+}
 
 /// The number of free slots that are left to so many other `waiters`. `tenure` is the time for which the caller expects to
 /// occupy a slot, if it knows.

@@ -126,3 +126,9 @@ fn gaps_fail_no_call_with_a_short_wait() {
         measure(&Workload { store: Store::NoQueue, round_trip: NEAR, groups: vec![worker] }, 2_000)[0];
     assert!(figures.turns > 30 && figures.failed == 0, "{figures:?}");
 }
+
+#[test]
+fn brief_holders_of_permits_keep_their_handovers() {
+    let workload = on_redis(FAR, [Group::new(Kind::Permits(16), 1, 4, SHORT_HOLD)]);
+    assert_reaches_percent_of_ideal(&workload, 150, 125);
+}
