@@ -161,7 +161,6 @@ impl RedisNode {
             judged: Mutex::new(Instant::from_nanos(0)),
             patience: 1.into(),
             ttls: Ttls::default(),
-            silence: tokio::sync::Notify::new(),
             is_new: true.into(),
             has_failed: false.into(),
             state: Connectivity::new(),

@@ -18,7 +18,7 @@ use tokio::net::TcpStream;
 
 use super::access::Access;
 use super::endpoint::Endpoint;
-use super::failure::{Cause, Failure, io_message};
+use super::failure::{Failure, io_message};
 use super::task::{Timed, within};
 #[cfg(feature = "_tls")]
 use super::tls::Tls;
@@ -100,7 +100,7 @@ impl Dialer {
         self.timeouts.fetch_add(1, Ordering::Relaxed);
         let times = if factor == 1 { String::new() } else { format!("{factor} x ") };
         let detail = format!("no reply within {timeout:?} ({times}connectTimeout) during {step}");
-        Failure { cause: Cause::Timeout, ..Failure::new(NodeErrorKind::Unreachable, detail) }
+        Failure::new(NodeErrorKind::Unreachable, detail)
     }
 
     /// The addresses of a server; at least one.
@@ -209,7 +209,8 @@ pub(crate) async fn gets_reaction(opened: Result<Stream, Failure>, request: &[u8
             let _ = greet(stream, request).await;
             true
         }
-        Err(failure) => failure.cause != Cause::Timeout,
+        // A failed DNS lookup or a lack of file descriptors says nothing about the server.
+        Err(failure) => failure.is_connection_refused(),
     }
 }
 

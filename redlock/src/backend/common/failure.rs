@@ -12,8 +12,6 @@ pub(crate) enum Cause {
     /// The server's first replies have no ids in the right places. One misplaced reply looks the same, so a second
     /// connection must confirm it.
     Unmatched,
-    /// A step of connecting got no reply in time.
-    Timeout,
     Other,
 }
 

@@ -1,7 +1,8 @@
 //! Notices that a connection is dead, because its server stays silent.
 //!
 //! A slow server is silent for a while too. So a connection with a long TTL may stay silent for longer, unless a new
-//! connection gets a reply or is refused. That test is repeated, so the long TTL delays no other lock.
+//! connection gets a reply or is refused. That test is repeated. Meanwhile, an acquire with a shorter TTL fails as if
+//! the connection were closed, so its caller waits for the node as after a disconnect.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,6 +10,7 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use tokio::sync::Notify;
 
 use super::access::Access;
 use super::failure::Failure;
@@ -29,19 +31,49 @@ const NEW_CONNECTION_INTERVAL: Duration = Duration::from_secs(1);
 /// An idle connection is tested after this many checks.
 const IDLE_CHECKS: u32 = 20;
 
-/// The longest TTL among the recent votes of a node.
+/// The longest TTL among the recent votes of a node, and the silence that it excuses.
 #[derive(Default)]
 pub(crate) struct Ttls {
     /// The longest one since the last check, in milliseconds.
     new: AtomicU64,
     /// The longest one before, and the time at which its lock has ended unless it was renewed.
     known: Mutex<(Duration, Instant)>,
+    /// The current silence in milliseconds, if only a long TTL keeps the connection open. Otherwise 0.
+    excused_millis: AtomicU64,
+    /// The connection's number of replies before that silence.
+    replies_before: AtomicU64,
+    /// Notified at each check during that silence.
+    excused: Notify,
 }
 
 impl Ttls {
     #[inline]
     pub(crate) fn note(&self, ttl: Ttl) {
         self.new.fetch_max(ttl.as_millis_up(), Ordering::Relaxed);
+    }
+
+    /// Fails if a client with this TTL alone would have closed the connection. `replies` counts its replies.
+    #[inline]
+    pub(crate) fn validate_silence(&self, ttl: Ttl, replies: impl FnOnce() -> u64) -> Result<(), Failure> {
+        let millis = self.excused_millis.load(Ordering::Relaxed);
+        if millis == 0 {
+            return Ok(());
+        }
+
+        // A reply ends the silence at once, although the next check comes later.
+        let has_ended = replies() != self.replies_before.load(Ordering::Relaxed);
+        let silence = Duration::from_millis(millis);
+        if has_ended || silence < ttl.get() / PART_OF_TTL {
+            return Ok(());
+        }
+
+        Err(no_reply(silence))
+    }
+
+    /// Completes when only a long TTL keeps a silent connection open. A failover may have replaced its server.
+    #[cfg(feature = "redis")]
+    pub(crate) async fn until_silence_is_excused(&self) {
+        self.excused.notified().await;
     }
 
     fn tolerated_silence(&self, now: Instant) -> Duration {
@@ -81,20 +113,22 @@ pub(crate) async fn until_silent<
         idle = 0;
         // Replies may have arrived but be unread. A ping shows whether the server still replies.
         let mut ping = std::pin::pin!(ping());
-        let mut silence = Silence::after(replies());
+        let mut silence = Silence::after(ttls, replies());
         loop {
             match within(env, CHECK_EVERY, silence.poll_beside(&mut ping)).await {
                 Some(Ok(())) => break,
                 Some(Err(failure)) => return failure,
                 // Checks are counted and not time: after a pause of this process the replies may be here, unread.
                 None if replies() == silence.replies => silence.length += CHECK_EVERY,
-                None => silence = Silence::after(replies()),
+                None => silence = Silence::after(ttls, replies()),
             }
 
             let tolerated = ttls.tolerated_silence(env.now());
-            if silence.length >= limit && (silence.is_overtaken || silence.length >= tolerated) {
-                let detail = format!("no reply to any request within {:?}", silence.length);
-                return Failure::new(NodeErrorKind::Unreachable, detail);
+            if silence.length >= limit {
+                if silence.is_overtaken || silence.length >= tolerated {
+                    return no_reply(silence.length);
+                }
+                silence.excuse();
             }
 
             // The first attempt begins one check early, so that its result is known at the limit.
@@ -105,8 +139,13 @@ pub(crate) async fn until_silent<
     }
 }
 
+fn no_reply(silence: Duration) -> Failure {
+    Failure::new(NodeErrorKind::Unreachable, format!("no reply to any request within {silence:?}"))
+}
+
 /// A time without replies, and the new connections that are tried in it.
-struct Silence<N> {
+struct Silence<'a, N> {
+    ttls: &'a Ttls,
     /// The number of replies before it.
     replies: u64,
     length: Duration,
@@ -117,15 +156,24 @@ struct Silence<N> {
     is_overtaken: bool,
 }
 
-impl<N: Future<Output = bool>> Silence<N> {
-    fn after(replies: u64) -> Self {
+impl<'a, N: Future<Output = bool>> Silence<'a, N> {
+    fn after(ttls: &'a Ttls, replies: u64) -> Self {
         Self {
+            ttls,
             replies,
             length: Duration::ZERO,
             attempts: FuturesUnordered::new(),
             attempted_after: Duration::ZERO,
             is_overtaken: false,
         }
+    }
+
+    /// Publishes that the connection stays open beyond its usual limit.
+    fn excuse(&self) {
+        let millis = u64::try_from(self.length.as_millis()).unwrap_or(u64::MAX);
+        self.ttls.replies_before.store(self.replies, Ordering::Relaxed);
+        self.ttls.excused_millis.store(millis, Ordering::Relaxed);
+        self.ttls.excused.notify_one();
     }
 
     /// An attempt during an outage may hang for ever. It still goes on, because its server may only be distant.
@@ -145,6 +193,12 @@ impl<N: Future<Output = bool>> Silence<N> {
                 Some(has_reacted) = self.attempts.next() => self.is_overtaken |= has_reacted,
             }
         }
+    }
+}
+
+impl<N> Drop for Silence<'_, N> {
+    fn drop(&mut self) {
+        self.ttls.excused_millis.store(0, Ordering::Relaxed);
     }
 }
 
@@ -210,6 +264,29 @@ mod tests {
 
             assert!((back_at..=back_at.saturating_add(max_delay)).contains(&env.now()), "{do_attempts_hang}");
         }
+    }
+
+    #[test]
+    fn short_ttl_fails_while_a_long_one_excuses_the_silence() {
+        let sim = VirtualEnv::new(1);
+        let env = sim.env();
+        let access = Access { node_timeout: Some(CHECK_EVERY), ..Access::default() };
+        let [short, long] = [8, 120].map(|seconds| Ttl::new(Duration::from_secs(seconds)).unwrap());
+        let ttls = Ttls::default();
+        ttls.note(long);
+
+        let pings = (std::future::pending, std::future::pending);
+        let mut watch = Box::pin(until_silent(&*env, &access, &ttls, || true, || 7, pings));
+        assert_eq!(sim.block_on(within(&*env, MIN_SILENCE, &mut watch)), None);
+        assert!(ttls.validate_silence(short, || 7).is_ok(), "the limit is not reached");
+
+        assert_eq!(sim.block_on(within(&*env, MIN_SILENCE, &mut watch)), None);
+        assert_eq!(ttls.validate_silence(short, || 7).unwrap_err().kind, NodeErrorKind::Unreachable);
+        assert!(ttls.validate_silence(long, || 7).is_ok());
+        assert!(ttls.validate_silence(short, || 8).is_ok(), "a reply has arrived");
+
+        drop(watch);
+        assert!(ttls.validate_silence(short, || 7).is_ok(), "the next connection starts afresh");
     }
 
     #[test]

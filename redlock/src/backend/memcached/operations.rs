@@ -22,6 +22,10 @@ impl Shard {
         let count = fence.map(|fence| Count::Up(fence, ttl.get()));
         let vote = Vote::new(self, &name, owner)?;
         let mut vote = Vote { ttl: ttl.get(), deadline, count, description, ..vote };
+
+        let silence = vote.shard.ttls.validate_silence(ttl, || vote.session.connection.reply_count());
+        silence.map_err(|failure| failure.to_error(&vote.shard.node))?;
+
         if let Some(reply) = vote.shard.may_not_grant(&vote.session).await? {
             return Ok(reply);
         }

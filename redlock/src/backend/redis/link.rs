@@ -6,7 +6,6 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::future::{BoxFuture, Either, join, pending, select};
-use tokio::sync::Notify;
 
 use super::ask::Queries;
 use super::config::RedisConfig;
@@ -48,8 +47,6 @@ pub(super) struct Core {
     /// The next set-up waits for its scripts for this many connect timeouts.
     pub(super) patience: AtomicU32,
     pub(super) ttls: Ttls,
-    /// The server is silent, and only a long TTL keeps its connection open. A failover may have replaced it.
-    pub(super) silence: Notify,
     /// No set-up has succeeded yet.
     pub(super) is_new: AtomicBool,
     /// The latest attempt to connect has failed.
@@ -244,10 +241,7 @@ async fn watch_over(
         let _ = read_clock(core, connection).await;
         Ok(())
     };
-    let ping_anew = || {
-        core.silence.notify_one();
-        reacts_anew(&core.dialer, config)
-    };
+    let ping_anew = || reacts_anew(&core.dialer, config);
     let (has_waiting, replies) = (|| connection.is_waited_for(), || connection.replies());
     let auth = |arguments| connection.command("AUTH", arguments);
     let mut reason = Box::pin(async {

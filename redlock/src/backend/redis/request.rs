@@ -216,6 +216,10 @@ impl RedisNode {
         let &AcquireRequest { owner, ttl, deadline, fence, .. } = request;
         let description = request.description.clone();
         let session = self.session()?;
+
+        let silence = self.core.ttls.validate_silence(ttl, || session.connection.replies());
+        silence.map_err(|failure| failure.to_error(&self.address))?;
+
         let terms = self.terms(owner, ttl, deadline)?;
         if request.mode == LockMode::Shared {
             let fence = fence.map(|fence| least(ttl, &Raise::new(fence.hint, fence.retention)));

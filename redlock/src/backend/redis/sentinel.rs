@@ -84,7 +84,7 @@ async fn await_successor(
         let may_have_moved = tokio::select! {
             biased;
             may_have_moved = poll_sentinel(core, master_name, sentinel, current) => may_have_moved,
-            () = core.silence.notified() => true,
+            () = core.ttls.until_silence_is_excused() => true,
             // The next pause is shorter.
             () = core.failover.suspected.notified() => false,
         };
@@ -153,7 +153,7 @@ fn ask_all<'a>(
             match reply {
                 Ok(SentinelReply { master: Some(master), replicas }) => {
                     replies.count(master);
-                    replies.replicas.extend(replicas);
+                    replies.replicas.extend(replicas.unwrap_or_default());
                 }
                 Ok(SentinelReply { master: None, .. }) => replies.unknown += 1,
                 Err(failure) => replies.failed.push((sentinel.clone(), failure)),
@@ -171,8 +171,8 @@ fn ask_all<'a>(
 struct SentinelReply {
     /// `None` if it knows no master of that name.
     master: Option<Endpoint>,
-    /// Empty unless they are wanted and permitted.
-    replicas: Vec<MonitoredReplica>,
+    /// `None` unless they are wanted and permitted.
+    replicas: Option<Vec<MonitoredReplica>>,
 }
 
 async fn ask_one(
@@ -198,7 +198,7 @@ async fn ask_one(
         warn(core, Cause::ListDenied(sentinel.clone()));
     }
 
-    let replicas = replicas.as_ref().map(MonitoredReplica::parse_all).unwrap_or_default();
+    let replicas = replicas.as_ref().map(MonitoredReplica::parse_all);
     Ok(SentinelReply { master, replicas })
 }
 

@@ -107,7 +107,7 @@ async fn until_failing(core: &Core, master: &Arc<RedisNode>) {
     tokio::select! {
         biased;
         _ = master.core.state.wait_for(ConnectionState::is_down) => return,
-        () = master.core.silence.notified() => {}
+        () = master.core.ttls.until_silence_is_excused() => {}
     }
 
     // The silent master still counts as connected, and must not be the first that is asked.

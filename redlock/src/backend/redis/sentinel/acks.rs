@@ -1,7 +1,7 @@
 //! Makes the master ask its replicas for an acknowledgement now. By themselves they send one each second.
 //!
 //! Only `WAIT` does that, and it blocks its connection. So it gets a second connection, from the first renewal on.
-//! No decision depends on its reply: the [checks](super::confirm) read the acknowledged offsets.
+//! The count in its reply is not used: the [checks](super::confirm) read the acknowledged offsets.
 
 use std::convert::Infallible;
 use std::time::Duration;

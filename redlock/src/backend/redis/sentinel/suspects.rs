@@ -78,17 +78,25 @@ pub(super) async fn query_sentinels(
 }
 
 fn report(reply: &SentinelReply, master: &Endpoint, suspects: &[Endpoint]) -> SentinelReport {
-    // Our master keeps the flag until the end of the failover that has promoted it.
-    if reply.replicas.iter().any(|replica| replica.is_promoted && replica.address != *master) {
+    // A sentinel that does not know the master cannot replace it.
+    let Some(named) = &reply.master else {
+        return SentinelReport::NoFailover;
+    };
+    if suspects.contains(named) {
         return SentinelReport::Failover;
     }
 
-    match &reply.master {
-        Some(named) if suspects.contains(named) => SentinelReport::Failover,
-        Some(named) if named != master => SentinelReport::Unknown,
-        // This includes a sentinel that denies the list. The client has warned of that.
-        Some(_) | None => SentinelReport::NoFailover,
+    // A sentinel that denies the list may be promoting a replica.
+    let Some(replicas) = &reply.replicas else {
+        return SentinelReport::Unknown;
+    };
+
+    // Our master keeps the flag until the end of the failover that has promoted it.
+    if replicas.iter().any(|replica| replica.is_promoted && replica.address != *master) {
+        return SentinelReport::Failover;
     }
+
+    if named == master { SentinelReport::NoFailover } else { SentinelReport::Unknown }
 }
 
 /// Asks a suspect whether it has succeeded its master.
@@ -151,6 +159,16 @@ async fn within_running_time<T>(core: &Core, work: impl Future<Output = T> + Sen
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn denied_list_does_not_exclude_a_failover() {
+        let master = Endpoint { host: "h".to_owned(), port: 1 };
+        let listed = SentinelReply { master: Some(master.clone()), replicas: Some(Vec::new()) };
+        assert_eq!(report(&listed, &master, &[]), SentinelReport::NoFailover);
+
+        let denied = SentinelReply { replicas: None, ..listed };
+        assert_eq!(report(&denied, &master, &[]), SentinelReport::Unknown);
+    }
 
     #[test]
     fn only_a_promoted_replica_is_a_successor() {

@@ -42,7 +42,7 @@ pub(crate) enum SentinelReport {
     NoFailover,
     /// Nothing listens at its address, so it leads no failover.
     Stopped,
-    /// It has not replied in time, or names an unknown master.
+    /// It has not replied in time, denies its list of replicas, or names an unknown master.
     Unknown,
 }
 
