@@ -40,7 +40,7 @@ jobs:
         with:
           key: ${{ env.TIER }}
       # The linters, the other Redis versions and the released commands.
-      - uses: actions/cache@v4
+      - uses: actions/cache@v5
         with:
           path: ~/.cache/redlock-tests
           key: tools-${{ env.TIER }}-${{ hashFiles('.ci/*', 'tests/compat/released') }}

@@ -55,7 +55,8 @@
 //! The manual lists all [promises and their conditions][guarantees].
 //!
 //! # Auditing
-//! `src/protocol/safety/` has the client-side rules that can cause two holders. They do no I/O.
+//! `src/protocol/safety/` has most of the rules that prevent two holders. They do no I/O. The backends have
+//! the others, such as the Lua scripts and the matching of replies to requests.
 //! Start with the [audit guide]. It names each rule's function, switch and test, and the other files to read.
 //!
 //! # Main types

@@ -3,6 +3,7 @@
 //! Others test its command lines (`redlock-cli/src/documented.rs`), exit codes (`redlock-cli/src/man/codes.rs`) and rights of the
 //! Redis user (`tests/integration/tests/stores/redis_node/rights.rs`).
 
+use std::collections::HashSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -57,6 +58,16 @@ fn every_link_leads_to_a_file_and_a_heading() {
         }
     }
     assert!(broken.is_empty(), "{}", broken.join("\n"));
+}
+
+/// A link to a repeated heading leads to its first occurrence, which each release changes.
+#[test]
+fn changelog_repeats_no_heading() {
+    let changelog = prose(&root().join("CHANGELOG.md"));
+    let mut anchors = HashSet::new();
+    for heading in changelog.lines().filter(|line| line.starts_with('#')) {
+        assert!(anchors.insert(anchor(heading)), "{heading} needs its version");
+    }
 }
 
 #[test]
