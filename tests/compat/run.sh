@@ -80,11 +80,17 @@ fi
     group has_features redlock-quorum serde
     group has_features redlock-cli production tls-aws-lc-rs
     group has_default_features memcached zookeeper tls-aws-lc-rs metrics demo
+
+    # These checks mostly wait, so three lanes run side by side.
+    released=("$work"/redlock-*)
+    half=$((${#released[@]} / 2))
+    FIRST_PORT=7560 group tests/compat/rolling.sh "$new" "${released[@]:0:half}" &
+    FIRST_PORT=7620 group tests/compat/rolling.sh "$new" "${released[@]:half}" &
     group "$programs/compat"
     group "$programs/testing"
     group tests/compat/cli.sh "$new"
     group tests/compat/chaos.sh "$chaos" "$new"
-    group tests/compat/rolling.sh "$new" "$work"/redlock-*
+    wait
 } | tee "$work/log"
 
 count() { grep -c "^$1 " "$work/log" || true; }
