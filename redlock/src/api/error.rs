@@ -130,14 +130,23 @@ impl fmt::Display for Meanwhile<'_> {
     }
 }
 
-/// Says that a semaphore with so many permits is full.
-struct Taken(u32);
+/// Says how many permits of a semaphore were seen with a holder.
+struct Taken {
+    permits: u32,
+    holders: usize,
+}
 
 impl fmt::Display for Taken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.0 {
-            1 => f.write_str("the only permit is taken"),
-            permits => write!(f, "all {permits} permits are taken"),
+        let Self { permits, holders } = *self;
+        if holders == 0 {
+            f.write_str("other callers were first, and no holder was seen afterwards")
+        } else if holders < permits as usize {
+            write!(f, "other callers were first, and a holder was seen for {holders} of {permits} permits")
+        } else if permits == 1 {
+            f.write_str("the only permit is taken")
+        } else {
+            write!(f, "all {permits} permits are taken")
         }
     }
 }
@@ -236,8 +245,13 @@ pub enum AcquireError {
         /// held the lock all the time.
         nodes: Vec<NodeReport>,
     },
-    /// All permits of a semaphore were taken until the wait limit or the last retry.
-    #[error("{name} was not acquired in {waited:.1?} and {}: {}{}", Attempts(*attempts), Taken(*permits), Holders(holders))]
+    /// Other callers held the permits of a semaphore, or were first in its queue, until the wait limit or the last retry.
+    #[error(
+        "{name} was not acquired in {waited:.1?} and {}: {}{}",
+        Attempts(*attempts),
+        Taken { permits: *permits, holders: holders.len() },
+        Holders(holders)
+    )]
     NoPermit {
         /// The semaphore.
         name: LockName,

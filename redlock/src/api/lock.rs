@@ -3,6 +3,7 @@
 mod both;
 mod duplicates;
 mod failure;
+mod ordered;
 mod period;
 mod priority;
 mod request;
@@ -26,6 +27,7 @@ use crate::engine::settings::DEFAULT_TTL;
 use crate::id::{Instant, InvalidName, LockName, slot};
 use crate::protocol::safety::lease::MOST_HANDOFF;
 use crate::telemetry::Purpose;
+use request::Siblings;
 pub use several::Several;
 use several::acquire_in_order;
 pub(crate) use several::in_places;
@@ -160,9 +162,10 @@ impl Lock {
     /// are N + 1 attempts. No limit by default. The pauses are short, so prefer
     /// [`wait_at_most`](Lock::wait_at_most): 31 retries can end within half a second.
     ///
-    /// An acquisition with a limit of retries does not wait in the FIFO queue of this process. It asks the
-    /// nodes about every [`LocksBuilder::acquire_interval`](crate::LocksBuilder::acquire_interval), and does
-    /// not wait for their notifications. If more than 128 tasks retry one name, each skips some of its
+    /// An acquisition with a limit of retries does not wait in the FIFO queue of this process. It makes an attempt
+    /// about every [`LocksBuilder::acquire_interval`](crate::LocksBuilder::acquire_interval). On Redis, it has a place in the
+    /// [wait queue](crate::LocksBuilder::wait_queue) meanwhile, and taking its turn there costs no attempt. The last
+    /// attempt takes a free lock even if others wait. If more than 128 tasks retry one name, each skips some of its
     /// attempts, but never the last.
     pub fn retries(self, retries: u32) -> Self {
         self.with(|lock| lock.max_retries = Some(retries))
@@ -318,7 +321,7 @@ impl Lock {
                 let guards = acquire_in_order(&[&lock], Some((started, deadline))).await;
                 return Ok(guards?.swap_remove(0));
             }
-            let guard = lock.acquire_until(started, deadline, Position::default()).await?;
+            let guard = lock.acquire_until(started, deadline, Siblings::default()).await?;
             if lock.once_per.is_some() {
                 return lock.start_period(guard).await;
             }

@@ -31,7 +31,8 @@ use crate::id::slot;
 /// * **The number of permits** belongs in the configuration, because all clients should use the same. While they differ,
 ///   the greatest is the limit, until the last holder of a higher slot has ended.
 /// * `semaphore("a", 1)` and `lock("a")` do not exclude each other.
-/// * Waiters with the same number of permits are served in order, as those of a [`Lock`] are.
+/// * Waiters with the same number of permits are served in order, as those of a [`Lock`] are. While several permits
+///   are free, a later caller may take one of them first.
 #[derive(Debug, Clone)]
 #[must_use = "a semaphore does nothing until a permit is acquired"]
 pub struct Semaphore {

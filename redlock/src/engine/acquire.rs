@@ -6,6 +6,8 @@
 mod local;
 mod overload;
 mod pauses;
+mod permits;
+pub(crate) mod pipeline;
 mod request;
 mod round;
 pub(crate) mod sequence;
@@ -15,20 +17,23 @@ mod watching;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::{BoxFuture, poll_immediate};
+
 use crate::compact::precompiled;
 use crate::engine::core::Core;
 use crate::engine::deadline::before;
 use crate::engine::fleet::report::readiness_of;
 use crate::engine::hold::lease::{Hold, RoundError};
 use crate::engine::hold::lease_guard::LeaseGuard;
-use crate::engine::hold::line::{LockKind, Place};
+use crate::engine::hold::line::{Contention, LockKind, Place, QueueKind};
 use crate::engine::hold::wait_queue::Enqueued;
-use crate::engine::query::{SlotView, Survey};
+use crate::engine::query::Survey;
 use crate::env::{Env, RandomError};
 use crate::id::{Instant, OwnerToken};
 use crate::node::{OwnerId, QueuePlace};
-use crate::protocol::{AcquireVote, FailedRound, RoundFailure, SlotState, Step, WaitPolicy, Waiter};
+use crate::protocol::{AcquireVote, FailedRound, RoundFailure, Step, WaitPolicy, Waiter};
 use crate::telemetry::{AcquisitionSpan, events};
+use pipeline::WaitSignal;
 pub(crate) use request::{Position, Request};
 use watching::Watching;
 
@@ -84,6 +89,8 @@ pub(crate) struct Acquisition<'a> {
     head: Option<Place<'a>>,
     /// The place in the local queue of readers.
     reader: Option<Place<'a>>,
+    /// The place among the callers with retries.
+    retrier: Option<Place<'a>>,
     /// The time spent waiting for room on the nodes.
     throttled: Duration,
     /// The start of that wait in the current attempt.
@@ -94,6 +101,10 @@ pub(crate) struct Acquisition<'a> {
     watching: Vec<Watching>,
     /// The watches of a waiter behind a full queue. They outlast its rounds.
     room: Option<Box<Watching>>,
+    /// The slots that the next round may ask for out of turn, or for the local waiters behind this one.
+    spare_slots: Vec<usize>,
+    /// The start of the streak of holds that this call continues.
+    streak_began: Option<Instant>,
     outage: Outage,
     is_own_hold_reported: bool,
 }
@@ -122,6 +133,7 @@ impl<'a> Acquisition<'a> {
             }),
             head: None,
             reader: None,
+            retrier: None,
             throttled: Duration::ZERO,
             throttled_since: None,
             earlier_owners: Vec::new(),
@@ -129,6 +141,8 @@ impl<'a> Acquisition<'a> {
             enqueued: None,
             watching: Vec::new(),
             room: None,
+            spare_slots: Vec::new(),
+            streak_began: None,
             outage: Outage::None,
             is_own_hold_reported: false,
             request,
@@ -136,12 +150,21 @@ impl<'a> Acquisition<'a> {
     }
 
     /// Cancel safe: dropping the future and the acquisition releases all that was granted.
+    ///
+    /// `signal` is raised before any wait for a rival or for a failed node.
     #[inline(never)]
-    pub(crate) fn run(&mut self) -> impl Future<Output = Result<Acquired, NotAcquired>> {
+    pub(crate) fn run(
+        &mut self,
+        signal: Option<&WaitSignal>,
+    ) -> impl Future<Output = Result<Acquired, NotAcquired>> {
         precompiled(async move {
             let mut step = Step::Attempt;
             let result = loop {
-                match self.carry_out(step).await {
+                let outcome = match signal {
+                    None => self.carry_out(step).await,
+                    Some(signal) => self.carry_out_signalling(step, signal).await,
+                };
+                match outcome {
                     Ok(StepResult::Next(next)) => step = next,
                     Ok(StepResult::Done(acquired)) => break Ok(acquired),
                     Err(reason) => break Err(reason),
@@ -153,10 +176,36 @@ impl<'a> Acquisition<'a> {
         })
     }
 
+    /// Carries out a step, and raises `signal` unless a free lock takes that step too.
+    fn carry_out_signalling<'s>(
+        &'s mut self,
+        step: Step,
+        signal: &'s WaitSignal,
+    ) -> BoxFuture<'s, Result<StepResult, NotAcquired>> {
+        Box::pin(async move {
+            let has_failed = self.failure.is_some();
+            if has_failed || (step == Step::Round && self.is_in_the_way()) {
+                signal.raise();
+            }
+
+            let mut work = std::pin::pin!(self.carry_out(step));
+            if let Some(outcome) = poll_immediate(&mut work).await {
+                return outcome;
+            }
+
+            // A free lock waits for nothing but its round.
+            if step != Step::Round {
+                signal.raise();
+            }
+            work.await
+        })
+    }
+
     fn leave_queues(&mut self) {
         self.enqueued = None;
         self.head = None;
         self.reader = None;
+        self.retrier = None;
         self.watching.clear();
         self.room = None;
     }
@@ -168,13 +217,15 @@ impl<'a> Acquisition<'a> {
         let core = self.core;
         let deadline = self.request.deadline;
         // Waits are boxed, so that they do not enlarge the future of every free lock.
-        let wait: futures::future::BoxFuture<'_, Step> = match step {
+        let wait: BoxFuture<'_, Step> = match step {
             Step::GiveUp => return Err(NotAcquired::GaveUp),
             Step::Round if self.is_in_the_way() => return Err(self.make_way().await),
             Step::Round => return self.ask().await,
             Step::Attempt => return self.begin_attempt().await,
+            Step::TakeSpare { refresh_at } => return self.take_spare(refresh_at).await,
             Step::Survey => Box::pin(self.find_slot()),
             Step::Backoff { until } => Box::pin(self.back_off(until)),
+            Step::CheckHolder => Box::pin(self.check_holder()),
             Step::Reconnect => Box::pin(self.reconnect()),
             Step::Sleep { until } => Box::pin(self.sleep(until)),
             Step::AwaitTurn { refresh_at } => Box::pin(self.await_turn(refresh_at)),
@@ -193,6 +244,12 @@ impl<'a> Acquisition<'a> {
             if let Some(acquired) = handed_over.await? {
                 return Ok(StepResult::Done(acquired));
             }
+        } else if self.retrier.is_none() && self.request.max_retries.is_some_and(|retries| retries > 0) {
+            let key = &self.request.key;
+            self.retrier = Some(core.lines.join(&key.name, QueueKind::Retries(key.kind)).0);
+        }
+        if let Some(until) = self.join_streak() {
+            interruptible(core, self.request.deadline, self.env().sleep_until(until)).await?;
         }
         if let Some((ours, theirs)) = core.driver.health.as_ref().and_then(|health| health.replaced()) {
             return Err(NotAcquired::NodeSetChanged { ours, theirs });
@@ -208,11 +265,8 @@ impl<'a> Acquisition<'a> {
             ended: self.env().now(),
             is_permanent: failure.is_permanent(),
         };
-        if self.failure.is_none()
-            && !self.core.has_wait_queue
-            && self.core.hot_names.contains(&self.request.key.name, round.ended)
-        {
-            self.waiter.expect_rivals();
+        if self.failure.is_none() && !self.core.has_wait_queue {
+            self.recall_rivals(round.ended);
         }
         let step = self.waiter.on_failure(&round, self.env().jitter());
         let step = if step == Step::GiveUp { step } else { self.requeue_reader(&failure).unwrap_or(step) };
@@ -221,6 +275,9 @@ impl<'a> Acquisition<'a> {
             vote => matches!(vote, AcquireVote::Queued),
         });
         self.throttled_since = None;
+        if self.contention() == Contention::Absent {
+            self.set_contention(Contention::Possible);
+        }
         // A round that ran out of time says less about the nodes than the one before it.
         let had_no_time = failure.cut_short && failure.cause == RoundFailure::Unreachable;
         if !had_no_time || self.failure.is_none() {
@@ -243,16 +300,6 @@ impl<'a> Acquisition<'a> {
             }
             unchanged => unchanged,
         };
-    }
-
-    async fn find_slot(&mut self) -> Step {
-        let state = |slot: &SlotView| match slot.holder() {
-            Some(_) => SlotState::Held,
-            None if slot.view.has_free_quorum() => SlotState::Free,
-            None => SlotState::Unknown,
-        };
-        let states: Vec<SlotState> = self.survey().await.iter().map(state).collect();
-        self.waiter.on_survey(&states, self.env().now(), self.env().jitter())
     }
 
     fn survey(&self) -> impl Future<Output = Survey> + use<'a> {

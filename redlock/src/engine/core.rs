@@ -11,12 +11,15 @@ use crate::engine::deadline::before;
 use crate::engine::fleet::Driver;
 use crate::engine::fleet::monitor::NodeMonitor;
 use crate::engine::hold::holder::HolderInfo;
-use crate::engine::hold::hot_names::HotNames;
 use crate::engine::hold::line::Lines;
 use crate::engine::hold::open_leases::OpenLeases;
+use crate::engine::hold::recent_names::RecentNames;
 use crate::engine::hold::renewal::Renewal;
 use crate::engine::query::Queries;
 use crate::engine::settings::Settings;
+use crate::id::Instant;
+use crate::protocol::spare::PermitUse;
+use crate::protocol::yielding::Streak;
 
 /// The state that all clones and guards of a `Locks` share. Dropping it ends the background work.
 #[derive(Debug)]
@@ -28,7 +31,14 @@ pub(crate) struct Core {
     pub(crate) renewal: Arc<Renewal>,
     /// Releases in the background keep only the lines alive. The core must be dropped with its last user.
     pub(crate) lines: Arc<Lines>,
-    pub(super) hot_names: HotNames,
+    /// The time until which a lock counts as changing hands quickly. Without a wait queue, its waiters then poll at once.
+    pub(super) hot_until: RecentNames<Instant>,
+    /// The time until which a lock counts as polled by many. Its waiters then poll slowly.
+    pub(super) crowded_until: RecentNames<Instant>,
+    /// The latest use of each semaphore by this client.
+    pub(super) permit_uses: RecentNames<PermitUse>,
+    /// The holds up to the latest release, if there is no wait queue.
+    pub(super) streaks: RecentNames<Streak>,
     /// Whether waiters use the wait queue of the nodes.
     pub(crate) has_wait_queue: bool,
     pub(crate) queries: Queries,
@@ -61,7 +71,10 @@ impl Core {
             by,
             renewal,
             lines: Arc::default(),
-            hot_names: HotNames::default(),
+            hot_until: RecentNames::new(),
+            crowded_until: RecentNames::new(),
+            permit_uses: RecentNames::new(),
+            streaks: RecentNames::new(),
             open_leases: OpenLeases::new(),
             closed: AtomicBool::new(false),
             closing: Notify::new(),

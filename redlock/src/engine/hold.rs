@@ -6,10 +6,10 @@
 
 pub(crate) mod error;
 pub(crate) mod holder;
-pub(crate) mod hot_names;
 pub(crate) mod lease;
 pub(crate) mod lease_guard;
 pub(crate) mod line;
 pub(crate) mod open_leases;
+pub(crate) mod recent_names;
 pub(crate) mod renewal;
 pub(crate) mod wait_queue;

@@ -5,5 +5,6 @@ pub(super) mod backoff;
 pub(super) mod failure;
 pub(super) mod flow;
 pub(super) mod readers;
+pub(crate) mod spare;
 pub(super) mod waiter;
 pub(crate) mod yielding;

@@ -9,7 +9,7 @@ use crate::section::Section;
 use crate::yardstick::Effort;
 use crate::{
     Result, contention, cost, failover, hung, instructions, latency, machine, maintenance, one_key, overload,
-    production, renewal, stores, throughput,
+    production, renewal, stores, throughput, workloads,
 };
 
 /// Measures on servers that it starts itself on loopback; tables go to stdout, progress to stderr
@@ -52,6 +52,8 @@ enum What {
     /// One of those processes
     #[command(hide = true)]
     ContentionClient(contention::client::Options),
+    /// Locks, semaphores and retries under contention, on virtual time beside an ideal server
+    Workloads(workloads::Effort),
     /// Acquire and release of free locks on every store
     Stores(stores::StoresEffort),
     /// What it costs to hold many locks
@@ -75,7 +77,7 @@ enum What {
 }
 
 /// The benchmarks in running order, each with the minimal options for a smoke test.
-const ALL: [(&str, &str); 13] = [
+const ALL: [(&str, &str); 14] = [
     ("production", "--blocks 1 --for 50ms --tasks 2 --processes 2"),
     ("latency", "--blocks 5 --cycles 10"),
     ("throughput", "--blocks 5 --cycles 5 --tasks 1,2"),
@@ -83,6 +85,7 @@ const ALL: [(&str, &str); 13] = [
         "contention",
         "--blocks 5 --handovers 1 --processes 2 --always 2 --flood 2 --crowd 2 --contend-millis 20",
     ),
+    ("workloads", "--round-trips 20"),
     ("one-key", "--blocks 5 --tasks 5 --handoffs 4,0"),
     ("overload", "--for 20ms --wait 200ms --burst 130 --loads pairs,one-name"),
     ("hung", "--blocks 5 --cycles 10"),
@@ -157,6 +160,7 @@ fn run(what: &What) -> Result<Section> {
         What::Throughput(effort) => throughput::run(effort),
         What::Production(effort) => production::run(effort),
         What::Contention(effort) => contention::run(effort),
+        What::Workloads(effort) => Ok(workloads::run(effort)),
         What::OneKey(effort) => one_key::run(effort),
         What::Overload(effort) => overload::run(effort),
         What::Renewal(effort) => renewal::run(effort),

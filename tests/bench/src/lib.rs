@@ -33,6 +33,7 @@ pub mod stores;
 pub mod table;
 pub mod throughput;
 pub mod usage;
+pub mod workloads;
 pub mod yardstick;
 
 use std::error::Error;

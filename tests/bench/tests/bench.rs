@@ -63,6 +63,7 @@ benchmarks! {
     one_key "| `handoff` ",
     overload "**Bursts** of 130" "| one weak, `acquire_each` ",
     contention,
+    workloads "| 40 ms, 16 permits ",
     stores,
     renewal,
     hung "| 2 dead ",

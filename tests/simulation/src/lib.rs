@@ -3,6 +3,7 @@
 #![allow(missing_docs, reason = "a name that says it all has no comment")]
 
 pub mod capacity;
+pub mod contention;
 pub mod model;
 pub mod simulation;
 

@@ -7,6 +7,8 @@ use std::sync::Arc;
 use futures::future::{BoxFuture, FutureExt as _, pending};
 
 use super::Lock;
+use super::failure::Rivals;
+use super::request::Siblings;
 use crate::api::error::AcquireError;
 use crate::api::guard::LockGuard;
 use crate::engine::acquire::Position;
@@ -32,7 +34,7 @@ impl Lock {
         second: &'a Self,
         started: Instant,
         give_up_at: Option<Instant>,
-        Position { earlier, later }: Position,
+        siblings: Siblings<'a>,
     ) -> BoxFuture<'a, Result<LockGuard, AcquireError>> {
         Box::pin(async move {
             // Report an invalid request before anything is held, so that it keeps nobody out.
@@ -40,9 +42,16 @@ impl Lock {
             second.checked()?;
             let is_limited = give_up_at.is_some() || self.max_retries.is_some();
             let name = &name;
+
+            // Both groups share one wait limit, even if the locks of the call do not.
+            let own_rivals = Rivals::default();
+            let rivals = siblings.rivals.unwrap_or(&own_rivals);
+
+            let Position { earlier, later } = siblings.position;
             let acquire = |held: &[LockGuard]| {
                 let position = Position { earlier: earlier + held.len(), later: later + 1 - held.len() };
-                [self, second][held.len()].acquire_here(started, give_up_at, position)
+                let siblings = Siblings { position, rivals: Some(rivals), ..siblings };
+                [self, second][held.len()].acquire_here(started, give_up_at, siblings)
             };
             let combine = |guards: Vec<LockGuard>, attempts| async move {
                 let Ok([here, there]) = <[_; 2]>::try_from(guards) else { return Ok(None) };
@@ -62,6 +71,7 @@ impl Lock {
                 combine,
             )
             .await
+            .map_err(|error| rivals.explain(error))
         })
     }
 

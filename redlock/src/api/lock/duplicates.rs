@@ -15,7 +15,7 @@ use crate::id::{LockName, OwnerToken};
 
 impl Lock {
     /// The `Locks` of each group that this lock is held in.
-    fn cores(&self) -> impl Iterator<Item = &Arc<Core>> {
+    pub(super) fn cores(&self) -> impl Iterator<Item = &Arc<Core>> {
         std::iter::once(self).chain(self.second.as_deref()).filter_map(|lock| lock.core.as_ref())
     }
 

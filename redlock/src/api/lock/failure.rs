@@ -1,5 +1,7 @@
 //! Turns a failed acquisition into an error that says who holds the lock, or which nodes are at fault.
 
+use std::sync::Mutex;
+
 use futures::future::BoxFuture;
 
 use crate::api::error::AcquireError;
@@ -11,9 +13,52 @@ use crate::engine::hold::lease::RoundError;
 use crate::engine::hold::line::LockKind;
 use crate::engine::query::SlotView;
 use crate::engine::query::look::Holding;
-use crate::id::Instant;
+use crate::env::lock;
+use crate::id::{Instant, LockName};
 use crate::protocol::RoundFailure;
 use crate::telemetry::Outcome;
+
+/// The latest lock for which a call had to wait behind rivals, among locks that share a wait limit.
+#[derive(Default)]
+pub(super) struct Rivals(Mutex<Option<ContendedLock>>);
+
+#[derive(Clone)]
+struct ContendedLock {
+    name: LockName,
+    attempts: u32,
+    nodes: Vec<NodeReport>,
+}
+
+impl Rivals {
+    /// Records a successful acquisition, if rivals have delayed it.
+    pub(super) fn record(&self, acquisition: &mut Acquisition<'_>) {
+        if !acquisition.has_met_others || is_outage(acquisition) {
+            return;
+        }
+
+        let name = acquisition.request.key.name.clone();
+        let attempts = acquisition.attempts();
+        let nodes = acquisition.failure.take().map(|failure| failure.nodes).unwrap_or_default();
+        *lock(&self.0) = Some(ContendedLock { name, attempts, nodes });
+    }
+
+    /// Reports the contended lock as busy if it has left a later one no time. An outage or an overload stays one.
+    pub(super) fn explain(&self, error: AcquireError) -> AcquireError {
+        let AcquireError::Unavailable { waited, .. } = error else { return error };
+        if error.is_overloaded() || !ran_out_of_time(&error) {
+            return error;
+        }
+
+        // Several locks can run out of time together, so the record stays.
+        let Some(ContendedLock { name, attempts, nodes }) = lock(&self.0).clone() else { return error };
+        AcquireError::Busy { name, waited, attempts, holder: None, nodes }
+    }
+}
+
+/// Whether a lock has failed although no rival was seen, and no node is at fault.
+pub(super) fn ran_out_of_time(error: &AcquireError) -> bool {
+    matches!(error, AcquireError::Unavailable { .. }) && error.readiness().is_none()
+}
 
 pub(super) fn explain<'a>(
     acquisition: &'a mut Acquisition<'_>,

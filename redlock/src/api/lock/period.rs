@@ -6,10 +6,10 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 
 use super::Lock;
+use super::request::Siblings;
 use crate::api::error::AcquireError;
 use crate::api::guard::LockGuard;
 use crate::api::holding::Seconds;
-use crate::engine::acquire::Position;
 use crate::engine::core::Core;
 use crate::engine::hold::holder::HolderInfo;
 use crate::engine::hold::lease::Hold;
@@ -74,7 +74,7 @@ impl Lock {
         async move {
             let started = lock.now()?;
             let deadline = lock.wait_limit.map(|limit| started.saturating_add(limit));
-            let guard = lock.acquire_until(started, deadline, Position::default()).await?;
+            let guard = lock.acquire_until(started, deadline, Siblings::default()).await?;
             let ended = period::reset(lock.registers(&guard)).await;
             // The release cannot undo the reset.
             let _ = guard.release().await;

@@ -13,7 +13,7 @@ impl Lock {
         self.with(|lock| lock.priority = priority)
     }
 
-    /// `Some` if the lock has a priority, and does not wait in the queue of the nodes.
+    /// `Some` if the lock has a priority, and no ticket of its own in the queue of the nodes.
     pub(crate) fn ignored_priority(&self) -> Option<IgnoredPriority> {
         let core = self.core.as_ref().filter(|_| self.priority > 0)?;
         let (reason, advice) = match core.driver.nodes().iter().find(|node| !node.has_queue()) {
@@ -25,7 +25,7 @@ impl Lock {
                 ("the wait queue is switched off".into(), "remove waitQueue = false, or set no priority")
             }
             None if self.max_retries.is_some() => (
-                "a candidate with a limit of retries does not queue".into(),
+                "a candidate with a limit of retries has no place of its own in the queue".into(),
                 "remove acquireMaxRetries, or set no priority",
             ),
             None => return None,

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use super::Lock;
-use super::failure::{explain, is_outage};
+use super::failure::{Rivals, explain, is_outage};
 use crate::api::error::AcquireError;
 use crate::api::guard::LockGuard;
+use crate::engine::acquire::pipeline::WaitSignal;
 use crate::engine::acquire::{Acquired, Acquisition, NotAcquired, Position, Request};
 use crate::engine::core::Core;
 use crate::engine::hold::holder::HolderInfo;
@@ -16,17 +17,27 @@ use crate::id::{Instant, LockName, Ttl, slot};
 use crate::protocol::safety::lease::Terms;
 use crate::telemetry::Outcome;
 
+/// The ties of an acquisition to the other locks of its call. The default is a call with one lock.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Siblings<'a> {
+    pub(super) position: Position,
+    /// Releases the later locks before this one waits.
+    pub(super) signal: Option<&'a WaitSignal>,
+    /// Set if the locks share a wait limit.
+    pub(super) rivals: Option<&'a Rivals>,
+}
+
 impl Lock {
     /// Waits until the lock is held, in both groups if it belongs to two. The guard is not delivered yet.
     pub(super) async fn acquire_until(
         &self,
         started: Instant,
         deadline: Option<Instant>,
-        position: Position,
+        siblings: Siblings<'_>,
     ) -> Result<LockGuard, AcquireError> {
         match &self.second {
-            None => self.acquire_here(started, deadline, position).await,
-            Some(second) => self.acquire_both(second, started, deadline, position).await,
+            None => self.acquire_here(started, deadline, siblings).await,
+            Some(second) => self.acquire_both(second, started, deadline, siblings).await,
         }
     }
 
@@ -35,14 +46,19 @@ impl Lock {
         &self,
         started: Instant,
         deadline: Option<Instant>,
-        position: Position,
+        siblings: Siblings<'_>,
     ) -> Result<LockGuard, AcquireError> {
         // No reply can meet a limit of zero, so it means one attempt.
         let (deadline, max_retries) =
             if deadline == Some(started) { (None, Some(0)) } else { (deadline, self.max_retries) };
-        let mut acquisition = self.acquisition(started, deadline, position, max_retries)?;
-        match acquisition.run().await {
-            Ok(acquired) => Ok(guard(&mut acquisition, acquired)),
+        let mut acquisition = self.acquisition(started, deadline, siblings.position, max_retries)?;
+        match acquisition.run(siblings.signal).await {
+            Ok(acquired) => {
+                if let Some(rivals) = siblings.rivals {
+                    rivals.record(&mut acquisition);
+                }
+                Ok(guard(&mut acquisition, acquired))
+            }
             Err(reason) => Err(explain(&mut acquisition, reason).await),
         }
     }
@@ -54,7 +70,7 @@ impl Lock {
         position: Position,
     ) -> Result<Option<LockGuard>, AcquireError> {
         let mut acquisition = self.acquisition(started, None, position, Some(0))?;
-        match acquisition.run().await {
+        match acquisition.run(None).await {
             Ok(acquired) => Ok(Some(guard(&mut acquisition, acquired))),
             Err(NotAcquired::GaveUp) if acquisition.has_met_others && !is_outage(&acquisition) => {
                 acquisition.span.end(Outcome::Busy);

@@ -1,16 +1,15 @@
 //! Acquires several locks together, with one guard for each argument.
 
 use std::collections::{BTreeMap, HashMap};
-use std::future::pending;
 
 use futures::future::BoxFuture;
 
 use super::Lock;
-use super::duplicates::owners_of;
+use super::failure::Rivals;
+use super::ordered::Ordered;
 use crate::api::error::AcquireError;
 use crate::api::guard::LockGuard;
-use crate::engine::acquire::Position;
-use crate::engine::acquire::sequence::acquire_sequence;
+use crate::engine::acquire::pipeline::acquire_pipelined;
 use crate::engine::hold::error::ExtendError;
 use crate::id::{Instant, LockName};
 
@@ -43,8 +42,9 @@ impl Lock {
     /// the tighter limits. Equal names on different `Locks` are different locks, as in
     /// [`acquire_each`](Lock::acquire_each).
     ///
-    /// The locks are acquired in the order of their names, whatever order they are given in, so two callers
-    /// cannot deadlock. Locks that are held already are renewed while the next one is waited for. Limits
+    /// Busy locks are waited for in the order of their names, whatever order they are given in, so two callers
+    /// cannot deadlock. Free locks are acquired together.
+    /// Locks that are held already are renewed while the next one is waited for. Limits
     /// apply to each lock separately. If one is lost meanwhile, all are acquired again.
     ///
     /// To get one guard for each argument, in their order, use [`acquire_each`](Lock::acquire_each).
@@ -76,8 +76,10 @@ impl Lock {
     /// # fn main() {}
     /// ```
     ///
-    /// The locks are acquired in the order of their names, compared byte by byte, whatever the order of the
+    /// Busy locks are waited for in the order of their names, compared byte by byte, whatever the order of the
     /// arguments. [`acquire_all`](Lock::acquire_all) uses the same order, so two callers cannot deadlock.
+    /// The first lock takes one round, and the others share the next, as far as the nodes have capacity. While one lock
+    /// is waited for, no later one is held. A lock with a single attempt gets another if the shared round refuses it.
     ///
     /// Equal names on different [`Locks`](crate::Locks) are different locks. They are acquired in the order
     /// of their nodes' addresses, so all clients must write these addresses alike. `Locks` whose nodes have
@@ -95,7 +97,7 @@ impl Lock {
     /// # Errors
     /// [`AcquireError::DuplicateName`] if a lock is given twice; none is held then. Otherwise the first
     /// error of [`acquire`](Lock::acquire); the locks that were acquired before it are released in the
-    /// background.
+    /// background. If rivals for one lock have used up the wait limit, [`AcquireError::Busy`] names that lock.
     pub async fn acquire_each<S: Several<Item = Self>>(locks: S) -> Result<S::Of<LockGuard>, AcquireError> {
         let locks: Vec<Self> = locks.into_iter().collect();
         Ok(in_places::<S, _>(acquire_each(&locks).await?))
@@ -162,7 +164,7 @@ fn acquire_each(locks: &[Lock]) -> BoxFuture<'_, Result<Vec<LockGuard>, AcquireE
     })
 }
 
-/// Acquires the locks one after the other, and starts over if one is lost meanwhile. `wait` is the start and
+/// Acquires the locks in their order, and starts over if one is lost meanwhile. `wait` is the start and
 /// the deadline of a wait for all of them. Without it, each lock has its own limit.
 pub(super) fn acquire_in_order<'a>(
     locks: &'a [&'a Lock],
@@ -171,20 +173,8 @@ pub(super) fn acquire_in_order<'a>(
     Box::pin(async move {
         let Some(first) = locks.first() else { return Ok(Vec::new()) };
         let began = first.now()?;
-        let acquire = |held: &[LockGuard]| {
-            let lock = locks[held.len()];
-            let position = Position { earlier: held.len(), later: locks.len() - held.len() - 1 };
-            let owners = lock.name.as_ref().map(|name| owners_of(name, held)).unwrap_or_default();
-            async move {
-                let now = lock.now()?;
-                let (started, deadline) =
-                    wait.unwrap_or((now, lock.wait_limit.map(|limit| now.saturating_add(limit))));
-                if !owners.is_empty() {
-                    lock.refuse_if_held_by(&owners).await?;
-                }
-                lock.acquire_until(started, deadline, position).await
-            }
-        };
+        let ordered = Ordered { locks, wait, rivals: Rivals::default() };
+
         let is_limited = locks.iter().any(|lock| lock.wait_limit.is_some() || lock.max_retries.is_some());
         let restart_times = |guards: Vec<LockGuard>, attempts| async move {
             match LockGuard::restart_times(&guards).await {
@@ -196,7 +186,7 @@ pub(super) fn acquire_in_order<'a>(
             }
         };
         // A loss does not abort a wait, so that its limit is reached.
-        let guards = acquire_sequence(locks.len(), acquire, |_| Box::pin(pending()), restart_times).await?;
+        let guards = acquire_pipelined(&ordered, restart_times).await?;
         if locks.iter().any(|lock| lock.once_per.is_some()) {
             return Lock::start_periods(locks, guards).await;
         }

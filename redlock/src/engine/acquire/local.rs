@@ -15,6 +15,7 @@ use crate::engine::hold::lease_guard::LeaseGuard;
 use crate::engine::hold::line::{HeadView, LineKey, LockKind, Place, QueueKind};
 use crate::id::Instant;
 use crate::node::OwnerId;
+use crate::protocol::yielding::NextHold;
 use crate::protocol::{RoundFailure, Step};
 use crate::telemetry::events;
 
@@ -46,6 +47,8 @@ impl Acquisition<'_> {
                     }
                 }
                 HeadView::Held(leases) => self.wait_for_holders(&head, &leases).await,
+                // A process that wants fewer permits than there are need not make way.
+                HeadView::Yield(_) if self.core.has_wait_queue && self.wants_few_permits(&head) => break,
                 HeadView::Yield(until) => {
                     Box::pin(before(self.env(), Some(until), head.changed())).await;
                 }
@@ -54,6 +57,35 @@ impl Acquisition<'_> {
         }
         self.head = Some(head);
         None
+    }
+
+    fn wants_few_permits(&self, head: &Place<'_>) -> bool {
+        self.slots_held_here() + head.waiting() < self.request.permits.len()
+    }
+
+    /// Whether a loop of such calls must leave gaps for other processes. A single attempt never waits.
+    pub(super) fn counts_streaks(&self) -> bool {
+        !self.core.has_wait_queue
+            && self.request.key.kind != LockKind::Shared
+            && self.request.max_retries != Some(0)
+    }
+
+    /// Continues the streak of this name. Returns the end of the gap if one is due instead.
+    pub(super) fn join_streak(&mut self) -> Option<Instant> {
+        if !self.counts_streaks() || self.attempts() > 0 {
+            return None;
+        }
+
+        let streak = self.core.streaks.get(&self.request.key.name)?;
+        match streak.next_hold(self.core.settings.acquire_interval, self.request.deadline, self.env().now()) {
+            NextHold::BeginsStreak => None,
+            // With several permits in one process, the gap of each would hold up the callers of all.
+            NextHold::WaitsUntil(until) if self.slots_held_here() == 0 => Some(until),
+            NextHold::WaitsUntil(_) | NextHold::ContinuesStreak => {
+                self.streak_began = Some(streak.began);
+                None
+            }
+        }
     }
 
     /// Waits until the queue changes, or one of these leases ends.
@@ -167,7 +199,7 @@ impl Acquisition<'_> {
 }
 
 /// Whether a reader was refused because other readers have all entries.
-fn is_full(failure: &RoundError) -> bool {
+pub(super) fn is_full(failure: &RoundError) -> bool {
     let mut refusals = failure.nodes.iter().filter_map(|node| match &node.vote {
         NodeVote::Refused(refusal) => Some(refusal.owner),
         _ => None,

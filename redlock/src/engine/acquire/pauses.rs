@@ -6,14 +6,15 @@ use super::Acquisition;
 use super::watching::Watching;
 use crate::engine::deadline::before;
 use crate::engine::hold::lease::RoundError;
-use crate::engine::hold::line::{Place, QueueKind};
+use crate::engine::hold::line::Place;
 use crate::id::Instant;
-use crate::protocol::{RoundFailure, Step};
+use crate::node::OwnerId;
+use crate::protocol::{AcquireVote, RoundFailure, Step};
 
 impl Acquisition<'_> {
     pub(super) async fn back_off(&mut self, until: Instant) -> Step {
         self.env().sleep_until(until).await;
-        let votes = self.failure.as_ref().map(RoundError::latest_votes).unwrap_or_default();
+        let votes = self.latest_votes();
         self.waiter.on_late_replies(&votes, self.env().now(), self.env().jitter())
     }
 
@@ -27,12 +28,10 @@ impl Acquisition<'_> {
 
     pub(super) async fn sleep(&mut self, mut until: Instant) -> Step {
         self.watching.clear();
-        let _sleeper = self.request.max_retries.map(|_| {
-            let sleepers = QueueKind::Sleepers(self.request.options.mode());
-            let (sleeper, _) = self.core.lines.join(&self.request.key.name, sleepers);
-            until = until.saturating_add(self.waiter.skip_attempts(sleeper.waiting() - 1));
-            sleeper
-        });
+        if let Some(retrier) = &self.retrier {
+            until = until.saturating_add(self.waiter.skip_attempts(retrier.waiting() - 1));
+        }
+
         let lacks_nodes =
             self.failure.as_ref().is_some_and(|failure| failure.cause == RoundFailure::Unreachable);
         let disconnected = lacks_nodes.then(|| self.core.driver.disconnected());
@@ -64,12 +63,35 @@ impl Acquisition<'_> {
         let random = self.env().jitter();
         let free_slot = tokio::select! {
             biased;
-            () = released_here(self.head.as_ref()) => None,
+            () = released_here(self.head.as_ref()) => return Step::Attempt,
             slot = until_one_is_free(&mut self.watching, random, poll_at) => slot,
         };
-        free_slot.map_or(Step::Attempt, |slot| {
-            self.waiter.on_notified(slot, self.env().now(), self.env().jitter())
-        })
+        match free_slot {
+            Some(slot) => self.waiter.on_notified(slot, self.env().now(), self.env().jitter()),
+            None => self.waiter.on_poll(&self.latest_votes(), self.env().now()),
+        }
+    }
+
+    pub(super) async fn check_holder(&mut self) -> Step {
+        // The next attempt reports a change of the node set.
+        if self.core.driver.health.as_ref().is_some_and(|health| health.replaced().is_some()) {
+            return Step::Attempt;
+        }
+
+        let survey = self.survey().await;
+        let is_full = survey.iter().all(|slot| slot.holder().is_some());
+        let is_same_holder = self.latest_votes().iter().any(|vote| match *vote {
+            AcquireVote::Held { owner: Some(owner), .. } => survey[self.slot()].view.is_held_by(owner),
+            _ => false,
+        });
+        if !is_full || !is_same_holder {
+            return Step::Attempt;
+        }
+        self.waiter.on_same_holder(self.env().now(), self.env().jitter())
+    }
+
+    fn latest_votes(&self) -> Vec<AcquireVote<OwnerId>> {
+        self.failure.as_ref().map(RoundError::latest_votes).unwrap_or_default()
     }
 }
 

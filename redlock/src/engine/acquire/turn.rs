@@ -1,11 +1,13 @@
 //! Waits for a turn in the wait queue. On each node, a waiter watches what that node's refusal has named.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use futures::StreamExt;
 use futures::future::select_all;
 use futures::stream::FuturesUnordered;
 
+use super::local::is_full;
 use super::pauses::released_here;
 use super::watching::Watching;
 use super::{Acquisition, Request};
@@ -25,17 +27,23 @@ impl Acquisition<'_> {
         if !self.waiter.carries_ticket() {
             return None;
         }
+
         // Without the nodes' time, a ticket would rank before all others.
-        if self.enqueued.is_none() && hint > 0 {
+        let can_draw = hint > 0;
+        if let Some(retrier) = &self.retrier {
+            if can_draw && retrier.shared_entries().is_none() {
+                retrier.share_ticket(self.draw_ticket(0, hint));
+            }
+            return retrier.shared_entries();
+        }
+
+        if can_draw && self.enqueued.is_none() {
             // Backdate the ticket by the wait behind local tasks that gave up, or a process with wait limits would
             // starve. After a release, the process goes to the end of the queue.
             let released_at = self.head.as_ref().map(Place::released_at).unwrap_or_default();
             let waited = self.env().now().saturating_since(self.request.started.max(released_at));
             let arrival = hint.saturating_sub(u64::try_from(waited.as_micros()).unwrap_or(u64::MAX));
-            let ticket = Ticket::with_priority(self.request.priority, arrival, self.env().jitter())
-                .with_mode(self.request.options.mode());
-            let place = QueuePlace::new(self.request.queue_name().clone(), ticket);
-            let enqueued = Enqueued::new(&self.core.driver, place, self.request.options.terms.node_timeout);
+            let enqueued = self.draw_ticket(self.request.priority, arrival);
             if let Some(head) = &self.head {
                 head.set_entries(enqueued.entries());
             }
@@ -44,34 +52,86 @@ impl Acquisition<'_> {
         self.enqueued.as_ref().map(|enqueued| Arc::clone(enqueued.entries()))
     }
 
+    fn draw_ticket(&self, priority: u64, arrival: u64) -> Enqueued {
+        let options = &self.request.options;
+        let ticket = Ticket::with_priority(priority, arrival, self.env().jitter()).with_mode(options.mode());
+        let place = QueuePlace::new(self.request.queue_name().clone(), ticket);
+        Enqueued::new(&self.core.driver, place, options.terms.node_timeout)
+    }
+
+    /// Whether the caller watches for its turn. One with retries asks again at `refresh_at` anyway.
+    fn should_watch(&self, failure: &RoundError, refresh_at: Instant) -> bool {
+        let Some(retrier) = &self.retrier else { return true };
+
+        // No node notifies a reader when another reader leaves.
+        if self.request.key.kind == LockKind::Shared && is_full(failure) {
+            return false;
+        }
+        self.waiter.is_worth_watching(refresh_at.saturating_since(self.env().now()), retrier.waiting())
+    }
+
     /// Carries out [`Step::AwaitTurn`].
     pub(super) async fn await_turn(&mut self, refresh_at: Instant) -> Step {
         self.watching.clear();
         let env = self.env();
-        let (turn, slot) = {
-            let Some(failure) = &self.failure else { return Step::Attempt };
-            // Only the first waiter of a semaphore watches all slots.
-            let slots = match failure.cause {
-                RoundFailure::Queued => self.slot()..self.slot() + 1,
-                _ => 0..self.request.names().len(),
-            };
+        let Some(failure) = &self.failure else { return Step::Attempt };
+
+        let should_watch = self.should_watch(failure, refresh_at);
+        let should_inspect = self.may_find_spare(failure) && env.now() < refresh_at;
+        if !should_watch && !should_inspect {
+            return self.sleep(refresh_at).await;
+        }
+
+        let (turn, slot) = 'watch: {
             let blockers = Blockers {
                 driver: &self.core.driver,
                 request: &self.request,
                 failure,
                 asked_slot: self.slot(),
             };
-            let any_slot = select_all(slots.map(|slot| Box::pin(blockers.turn(slot))));
+            let retrier = self.retrier.as_ref();
+            let mut turn = pin!(async {
+                match retrier {
+                    Some(retrier) if should_watch => retrier.turn().await,
+                    Some(_) => std::future::pending().await,
+                    None => {}
+                }
+                blockers.any_turn().await
+            });
+
+            if should_inspect {
+                // The watches run during the inspection, so that it delays no turn.
+                let survey = tokio::select! {
+                    biased;
+                    turn = &mut turn => break 'watch turn,
+                    survey = self.survey() => survey,
+                };
+                self.spare_slots = self.spare_in(&survey);
+                if !self.spare_slots.is_empty() {
+                    return Step::TakeSpare { refresh_at };
+                }
+            }
+
             tokio::select! {
                 biased;
                 () = released_here(self.head.as_ref()) => return Step::Attempt,
-                (turn, ..) = any_slot => turn,
+                turn = turn => turn,
                 () = env.sleep_until(refresh_at) => return Step::Attempt,
             }
         };
-        let step = self.waiter.on_turn(turn, slot, env.now(), self.env().jitter());
+        self.on_turn(turn, slot)
+    }
+
+    fn on_turn(&mut self, turn: Turn, slot: usize) -> Step {
+        let step = self.waiter.on_turn(turn, slot, self.env().now(), self.env().jitter());
         if !self.waiter.carries_ticket() {
-            (self.enqueued, self.room) = (None, None);
+            self.enqueued = None;
+            self.room = None;
+            if let Some(retrier) = &self.retrier
+                && let Some(entries) = retrier.shared_entries()
+            {
+                drop(retrier.take_ticket(entries.place.ticket));
+            }
         }
         step
     }
@@ -105,6 +165,15 @@ struct Blockers<'a> {
 }
 
 impl Blockers<'_> {
+    async fn any_turn(&self) -> (Turn, usize) {
+        // Only the first waiter of a semaphore watches all slots.
+        let slots = match self.failure.cause {
+            RoundFailure::Queued => self.asked_slot..self.asked_slot + 1,
+            _ => 0..self.request.names().len(),
+        };
+        select_all(slots.map(|slot| Box::pin(self.turn(slot)))).await.0
+    }
+
     /// Watches all nodes until the turn for this slot is decided.
     async fn turn(&self, slot: usize) -> (Turn, usize) {
         let quorum = self.driver.quorum;

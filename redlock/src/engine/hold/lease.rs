@@ -23,7 +23,7 @@ use crate::engine::hold::line::ReaderSlot;
 use crate::engine::hold::wait_queue::QueueEntries;
 use crate::env::{Env, lock};
 use crate::id::{Instant, LockName, OwnerToken};
-use crate::node::LockMode;
+use crate::node::{LockMode, Ticket};
 use crate::protocol::LostReason;
 use crate::protocol::safety::lease::{Actions, Change, End, Event, LeaseMachine, Outcome, State};
 use crate::protocol::safety::session::{NextRequest, ReleaseEvent};
@@ -89,6 +89,11 @@ impl Lease {
 
     pub(crate) fn was_left_by_fork(&self) -> bool {
         self.driver.was_left_by_fork()
+    }
+
+    /// The ticket that the acquire carried.
+    pub(crate) fn ticket(&self) -> Option<Ticket> {
+        self.queue.as_ref().map(|entries| entries.place.ticket)
     }
 
     /// Reads the machine, with the current time.

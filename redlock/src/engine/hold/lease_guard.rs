@@ -12,7 +12,10 @@ use crate::engine::hold::line::{LineKey, LockKind};
 use crate::engine::hold::open_leases::OpenLease;
 use crate::engine::hold::renewal::RenewalTicket;
 use crate::engine::hold::wait_queue::Enqueued;
+use crate::id::Instant;
 use crate::protocol::safety::lease::{Event, Outcome};
+use crate::protocol::spare::PermitUse;
+use crate::protocol::yielding::Streak;
 use crate::protocol::{LostReason, yielding};
 
 /// Dropping it releases the lease in the background.
@@ -26,6 +29,8 @@ pub(crate) struct LeaseGuard {
     /// The holder's place in the wait queue.
     enqueued: Option<Enqueued>,
     next_turn: NextTurn,
+    /// The start of the [`Streak`] that this lease belongs to, if any.
+    pub(crate) streak_began: Option<Instant>,
 }
 
 /// The moment at which the next waiter of this process asks the nodes.
@@ -62,6 +67,7 @@ impl LeaseGuard {
             renewal: Some(renewal),
             enqueued,
             next_turn: NextTurn::AfterRelease,
+            streak_began: None,
         }
     }
 
@@ -73,9 +79,22 @@ impl LeaseGuard {
     /// released, if nobody waits or if it must not be handed over.
     pub(crate) fn hand_over(mut self: Box<Self>, hold: &Hold) -> Result<(), Box<Self>> {
         let core = Arc::clone(&self.core);
-        if core.driver.was_left_by_fork() || core.is_closed() || !core.lines.is_waited_for(&self.key) {
+        if core.driver.was_left_by_fork() || core.is_closed() {
             return Err(self);
         }
+
+        if matches!(self.key.kind, LockKind::Semaphore { .. }) {
+            let used = self.lease().inspect(|machine, now| PermitUse {
+                tenure: now.saturating_since(machine.granted_at()),
+                hold: now.saturating_since(hold.acquired_at),
+                round_trip: machine.took(),
+            });
+            core.permit_uses.record(&self.key.name, used);
+        }
+        if !core.lines.is_waited_for(&self.key) {
+            return Err(self);
+        }
+
         match hold.offer() {
             Outcome::Done => core.lines.offer(self),
             Outcome::Yield => {
@@ -92,6 +111,13 @@ impl LeaseGuard {
         }
     }
 
+    /// Offers a new lease to the waiters in this process. It is released if none of them needs it.
+    pub(crate) fn set_aside(self: Box<Self>) {
+        self.lease().step(Event::SetAside);
+        let lines = Arc::clone(&self.core.lines);
+        drop(lines.offer(self));
+    }
+
     /// Ends the hold, so that the drop leaves the keys on the nodes.
     pub(crate) fn let_expire(&self) {
         let (lease, driver) = (self.lease(), &self.core.driver);
@@ -106,6 +132,15 @@ impl LeaseGuard {
             let kept = Arc::clone(driver);
             driver.env.spawn(Box::pin(async move { kept.env.sleep_until(expiry).await }));
         }
+    }
+
+    fn record_streak(&self) {
+        let Some(began) = self.streak_began else { return };
+
+        // The pause for other processes ends a streak too.
+        let released = self.core.driver.env.now();
+        let began = if self.next_turn == NextTurn::AfterPause { released } else { began };
+        self.core.streaks.record(&self.key.name, Streak { began, released, round_trip: self.round_trip() });
     }
 
     fn round_trip(&self) -> Duration {
@@ -150,6 +185,7 @@ impl Drop for LeaseGuard {
         lease.step(Event::Drop);
         leave(&self.core, &mut self.enqueued, &mut self.renewal);
         let env = &*self.core.driver.env;
+        self.record_streak();
         let yield_until = match self.next_turn {
             NextTurn::Begun => return,
             NextTurn::AfterRelease | NextTurn::BehindRelease => None,

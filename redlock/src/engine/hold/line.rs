@@ -7,6 +7,7 @@
 mod handoff;
 mod order;
 mod readers;
+mod retries;
 mod tries;
 
 use std::collections::HashMap;
@@ -19,12 +20,13 @@ use slab::Slab;
 use smallvec::SmallVec;
 
 use crate::engine::hold::lease::Lease;
+use crate::engine::hold::wait_queue::Enqueued;
 use crate::env::lock;
 use crate::id::LockName;
 use crate::node::{LockMode, ReaderEntry};
 use crate::protocol::ReaderWindow;
 use handoff::Handoff;
-pub(crate) use handoff::HeadView;
+pub(crate) use handoff::{Contention, HeadView};
 use order::Order;
 pub(crate) use readers::ReaderSlot;
 use tries::Tries;
@@ -49,8 +51,10 @@ pub(crate) enum LockKind {
 pub(crate) enum QueueKind {
     Waiters(LockKind),
     Tries(LockMode),
-    /// Callers with a limit of retries, between two attempts. They are only counted.
-    Sleepers(LockMode),
+    /// Rounds with the ticket of [`Retries`](Self::Retries). Their refusals do not apply to a round without it.
+    QueuedTries(LockKind),
+    /// Callers with retries, for their whole call.
+    Retries(LockKind),
 }
 
 /// Decides how many callers of a queue ask at a time.
@@ -59,7 +63,8 @@ enum Rule {
     Handoff(Handoff),
     Readers(ReaderWindow),
     Tries(Tries),
-    Sleepers,
+    /// Has the ticket that the callers share.
+    Retries(Option<Enqueued>),
 }
 
 impl Rule {
@@ -70,16 +75,17 @@ impl Rule {
             }
             QueueKind::Waiters(_) => Self::Handoff(Handoff::default()),
             QueueKind::Tries(mode) => Self::Tries(Tries::new(mode)),
-            QueueKind::Sleepers(_) => Self::Sleepers,
+            QueueKind::QueuedTries(LockKind::Shared) => Self::Tries(Tries::new(LockMode::Shared)),
+            QueueKind::QueuedTries(_) => Self::Tries(Tries::new(LockMode::Exclusive)),
+            QueueKind::Retries(_) => Self::Retries(None),
         }
     }
 
     fn width(&self) -> usize {
         match self {
-            Self::Handoff(_) => 1,
+            Self::Handoff(_) | Self::Retries(_) => 1,
             Self::Readers(window) => window.width(),
             Self::Tries(tries) => tries.width,
-            Self::Sleepers => 0,
         }
     }
 }

@@ -5,6 +5,7 @@
 //!                              ^                     |
 //!                              +--Begin-- Offered <--+ Offer
 //! ```
+//! An undelivered lease is also offered by `SetAside`, if it was acquired for another waiter.
 //! An undelivered, held or offered lease can become `Lost`. A lost or released one never becomes valid again.
 //! The holders of one process may have a lease in turn. Each has a *hold* with a fencing token of its own.
 
@@ -171,6 +172,7 @@ impl LeaseMachine {
             Event::Stall => self.renewal = Renewal::Stalled,
             Event::RaiseToken(token) => return self.raise_token(token),
             Event::Offer { hold } => return self.offer(hold, now),
+            Event::SetAside => self.set_aside(now),
             Event::Begin(terms) => return self.begin(terms, now),
             Event::Release => return self.release(now),
             Event::Drop => self.drop_guard(now),
@@ -337,6 +339,10 @@ impl LeaseMachine {
 
     pub(crate) fn ttl(&self) -> Ttl {
         self.terms.ttl
+    }
+
+    pub(crate) fn granted_at(&self) -> Instant {
+        self.granted_at
     }
 
     /// The duration of the first round.

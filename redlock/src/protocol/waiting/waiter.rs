@@ -3,9 +3,13 @@
 //! An *attempt* is one or more rounds. It repeats a round to move to a free slot of a semaphore. The last attempt
 //! also repeats split rounds, because a free lock must not be reported as busy. A plain lock has one slot.
 //!
+//! A caller with retries keeps the times of its attempts. If its turn comes in between, it makes another round of the
+//! current attempt.
+//!
 //! The engine carries out each [`Step`], and passes the result to the method that the step names. It also ends
 //! every step at the caller's deadline.
 
+mod polling;
 mod rivalry;
 mod seen_owners;
 mod slots;
@@ -18,6 +22,7 @@ use std::time::Duration;
 use super::backoff::{full_jitter, pause_after_overflow, pause_after_split, pause_for_load};
 use crate::id::Instant;
 use crate::protocol::{AcquireVote, Backoff, Quorum, RoundFailure, classify_failure};
+use polling::Polling;
 use rivalry::Rivalry;
 use seen_owners::SeenOwners;
 pub(crate) use slots::SlotState;
@@ -26,6 +31,8 @@ pub(crate) use turn::{NodeTurn, Turn};
 
 /// The most split rounds that the last attempt repeats.
 const MAX_SPLIT_RETRIES: u32 = 16;
+/// The most turns for which a caller with retries interrupts one pause.
+const MAX_TURNS_PER_PAUSE: u32 = 3;
 /// The callers of one process that may poll one name at the full rate. More would use up the CPU that the holder needs.
 const MAX_POLLERS: usize = 128;
 /// A waiter sleeps this much longer while too few nodes are connected, and at most a TTL longer. Their return wakes it,
@@ -56,16 +63,24 @@ pub(crate) enum Step {
     AwaitTurn {
         refresh_at: Instant,
     },
+    /// Ask for the [spare](super::spare) slots that were found during [`Step::AwaitTurn`], without the ticket. On failure
+    /// continue with that step.
+    TakeSpare {
+        refresh_at: Instant,
+    },
     /// Watch a full wait queue, and call [`Waiter::after_notification`] when it has room. Begin an attempt at
     /// `poll_at`.
     AwaitRoom {
         poll_at: Instant,
     },
-    /// Watch all slots, and call [`Waiter::on_notified`] when one may be free. Begin an attempt at `poll_at` if
+    /// Watch all slots, and call [`Waiter::on_notified`] when one may be free. Call [`Waiter::on_poll`] at `poll_at` if
     /// too few nodes can notify.
     Watch {
         poll_at: Instant,
     },
+    /// Inspect all slots. Call [`Waiter::on_same_holder`] if all are held, and the chosen one by the owner that the latest
+    /// round has met. Otherwise begin an attempt.
+    CheckHolder,
     GiveUp,
 }
 
@@ -84,8 +99,8 @@ pub(crate) struct WaitPolicy {
 }
 
 impl WaitPolicy {
-    /// The interval of the rounds that keep an entry alive. A caller with a limit of retries does not queue,
-    /// because it must get a lock that is free.
+    /// The interval of the rounds that keep an entry alive. A caller with a limit of retries has none, because its
+    /// attempts do that.
     fn refresh_interval(&self) -> Option<Duration> {
         self.entry_lifetime.filter(|_| self.max_retries.is_none()).map(|lifetime| lifetime / 3)
     }
@@ -122,12 +137,16 @@ pub(crate) struct Waiter<O> {
     seen_owners: SeenOwners<O>,
     rivalry: Rivalry<O>,
     attempts: u32,
+    /// The time of the next attempt of a queued caller with retries, once its pause has begun.
+    retry_at: Option<Instant>,
+    turns_in_pause: u32,
     split_retries: u32,
     /// The rounds that found the wait queue full.
     overflows: u32,
     /// Consecutive rounds that failed for a permanent cause.
     permanent_failures: u32,
     has_reconnected: bool,
+    polling: Polling<O>,
     /// The cause of the latest failed round in the current attempt.
     failure: Option<RoundFailure>,
     last_round: Duration,
@@ -138,15 +157,18 @@ impl<O: Copy + Eq> Waiter<O> {
         Self {
             policy,
             backoff: Backoff::new(policy.poll_interval),
-            queueing: if policy.refresh_interval().is_some() { Queueing::On } else { Queueing::Off },
+            queueing: if policy.entry_lifetime.is_some() { Queueing::On } else { Queueing::Off },
             slots: Slots::new(policy.slots),
             seen_owners: SeenOwners::new(policy.quorum, policy.node_timeout),
             rivalry: Rivalry::Alone,
             attempts: 0,
+            retry_at: None,
+            turns_in_pause: 0,
             split_retries: 0,
             overflows: 0,
             permanent_failures: 0,
             has_reconnected: false,
+            polling: Polling::new(policy.node_timeout),
             failure: None,
             last_round: Duration::ZERO,
         }
@@ -161,14 +183,30 @@ impl<O: Copy + Eq> Waiter<O> {
         self.attempts
     }
 
-    /// Whether the next round takes part in the wait queue.
+    /// The duration of the latest failed round.
+    pub(crate) fn last_round(&self) -> Duration {
+        self.last_round
+    }
+
+    /// Whether the next round takes part in the wait queue. The last attempt does not, because it must get a lock that is
+    /// free.
     pub(crate) fn carries_ticket(&self) -> bool {
-        self.queueing == Queueing::On
+        self.queueing == Queueing::On && !self.is_last_attempt()
     }
 
     /// Makes the waiter poll after its first failure, as if it had lost after a notification.
     pub(crate) fn expect_rivals(&mut self) {
         self.rivalry = Rivalry::Notified;
+    }
+
+    /// Makes the waiter poll slowly from its first failure on.
+    pub(crate) fn expect_crowd(&mut self) {
+        self.polling.expects_crowd = true;
+    }
+
+    /// Whether the polls of other waiters have got in each other's way during this wait.
+    pub(crate) fn has_met_crowd(&self) -> bool {
+        self.polling.has_met_crowd()
     }
 
     /// Whether the lock has changed hands quickly during this wait.
@@ -179,6 +217,9 @@ impl<O: Copy + Eq> Waiter<O> {
     /// Begins an attempt. The first one guesses a slot that this process does not hold.
     pub(crate) fn begin_attempt(&mut self, is_held_here: impl Fn(usize) -> bool, random: u64) -> Step {
         self.attempts = self.attempts.saturating_add(1);
+        self.retry_at = None;
+        self.turns_in_pause = 0;
+
         // A waiter behind others only refreshes its entry, for which any slot will do.
         let is_slot_stale = self.failure.take().is_some_and(|failure| failure != RoundFailure::Queued);
         self.slots.begin_attempt();
@@ -197,6 +238,7 @@ impl<O: Copy + Eq> Waiter<O> {
         self.failure = Some(failure);
         self.last_round = now.saturating_since(round.started);
         self.permanent_failures = if round.is_permanent { self.permanent_failures + 1 } else { 0 };
+        self.polling.record(round.votes, now);
         self.rivalry = self.rivalry.after_failure(round.votes);
         let was_suspended = self.queueing == Queueing::Suspended;
         if self.queueing != Queueing::Off {
@@ -207,7 +249,7 @@ impl<O: Copy + Eq> Waiter<O> {
             // A node that is being set up may refuse for a moment, so one failure is not enough.
             _ if self.permanent_failures >= 2 => Step::GiveUp,
             // This round has stored no entry, so later callers would pass until the next refresh.
-            _ if was_suspended && self.carries_ticket() => Step::Attempt,
+            _ if was_suspended && self.waits_in_queue() => Step::Attempt,
             RoundFailure::Held { .. } => self.on_holder(now, random),
             RoundFailure::Split if self.is_last_attempt() => self.resolve_split(round, random),
             RoundFailure::Unreachable if self.is_last_attempt() && !self.has_reconnected => {
@@ -261,14 +303,28 @@ impl<O: Copy + Eq> Waiter<O> {
         Step::Round
     }
 
+    /// Moves to the lowest free slot, which callers that pass the queue leave alone. Callers with retries share a ticket,
+    /// so they stay on random slots.
+    pub(crate) fn choose_reserved_slot(&mut self, states: &[SlotState]) {
+        if self.waits_in_queue() {
+            self.slots.choose_in(states, SlotState::Free, 0);
+        }
+    }
+
     fn end_attempt(&mut self, now: Instant, random: u64) -> Step {
         let Some(failure) = self.failure.filter(|_| !self.is_last_attempt()) else { return Step::GiveUp };
         if let Some(interval) = self.policy.refresh_interval().filter(|_| self.carries_ticket()) {
             return Step::AwaitTurn { refresh_at: now.saturating_add(interval) };
         }
+        if self.carries_ticket() {
+            return self.await_retry(failure, now, random);
+        }
+
         let mut pause = self.backoff.pause(failure, random);
         // Overloaded nodes may drop all waiters from the queue at once. Their polls must not add to the load.
-        if self.policy.refresh_interval().is_some() && failure != RoundFailure::Unreachable {
+        // Without a queue, the polls of a crowd would split most votes.
+        let is_crowded = self.policy.entry_lifetime.is_some() || self.polling.is_crowded(now);
+        if is_crowded && self.policy.max_retries.is_none() && failure != RoundFailure::Unreachable {
             // A split vote lasts a whole timeout beside one hung node. That shows no load.
             let has_timed_out = failure == RoundFailure::Split && self.last_round >= self.policy.node_timeout;
             let draw = if has_timed_out { full_jitter } else { pause_for_load };
@@ -287,10 +343,27 @@ impl<O: Copy + Eq> Waiter<O> {
         }
     }
 
+    /// Begins or continues the pause of a queued caller with retries.
+    fn await_retry(&mut self, failure: RoundFailure, now: Instant, random: u64) -> Step {
+        let retry_at =
+            *self.retry_at.get_or_insert_with(|| now.saturating_add(self.backoff.pause(failure, random)));
+        if self.turns_in_pause >= MAX_TURNS_PER_PAUSE {
+            return Step::Sleep { until: retry_at };
+        }
+        Step::AwaitTurn { refresh_at: retry_at }
+    }
+
+    /// Whether a notification can come before the next round of so many callers with retries, which share a ticket.
+    pub(crate) fn is_worth_watching(&self, pause: Duration, callers: usize) -> bool {
+        callers <= MAX_POLLERS && pause > self.last_round.saturating_mul(callers as u32)
+    }
+
     /// Skips attempts if many `others` in this process poll the same name, but never the last attempt. Returns the time
     /// that the skipped ones would have taken, by which [`Step::Sleep`] is longer.
     pub(crate) fn skip_attempts(&mut self, others: usize) -> Duration {
-        let (Some(retries), Some(RoundFailure::Held { .. })) = (self.policy.max_retries, self.failure) else {
+        let (Some(retries), Some(RoundFailure::Held { .. } | RoundFailure::Queued)) =
+            (self.policy.max_retries, self.failure)
+        else {
             return Duration::ZERO;
         };
         let skipped = u32::try_from(others / MAX_POLLERS)
@@ -320,6 +393,10 @@ impl<O: Copy + Eq> Waiter<O> {
 
     /// Ends [`Step::AwaitTurn`]. The engine leaves the queue if the next round carries no ticket.
     pub(crate) fn on_turn(&mut self, turn: Turn, slot: usize, now: Instant, random: u64) -> Step {
+        if let Some(retry_at) = self.retry_at {
+            return self.on_turn_in_pause(turn, slot, retry_at);
+        }
+
         match turn {
             Turn::Ready => self.on_ready(slot, now, random),
             Turn::Overflow => {
@@ -331,6 +408,21 @@ impl<O: Copy + Eq> Waiter<O> {
                 self.end_attempt(now, random)
             }
         }
+    }
+
+    fn on_turn_in_pause(&mut self, turn: Turn, slot: usize, retry_at: Instant) -> Step {
+        if turn == Turn::Unwatchable {
+            self.queueing = Queueing::Off;
+        }
+        if turn != Turn::Ready {
+            return Step::Sleep { until: retry_at };
+        }
+
+        self.turns_in_pause += 1;
+        self.slots.begin_attempt();
+        self.slots.choose(slot);
+        let was_queued = self.failure.take() == Some(RoundFailure::Queued);
+        if was_queued && self.policy.slots > 1 { Step::Survey } else { Step::Round }
     }
 
     fn on_ready(&mut self, slot: usize, now: Instant, random: u64) -> Step {
@@ -348,6 +440,25 @@ impl<O: Copy + Eq> Waiter<O> {
             .map_or(Step::Attempt, |pause| Step::Sleep { until: now.saturating_add(pause) })
     }
 
+    /// Decides how to poll, from the votes of the latest round and its late replies.
+    /// A round must not occupy a node that a lasting holder lacks.
+    pub(crate) fn on_poll(&self, votes: &[AcquireVote<O>], now: Instant) -> Step {
+        if !self.polling.has_lasting_holder(now) {
+            return Step::Attempt;
+        }
+
+        let has_holder = matches!(classify_failure(votes, self.policy.quorum), RoundFailure::Held { .. });
+        let may_occupy = votes.iter().any(|vote| matches!(vote, AcquireVote::Granted | AcquireVote::Pending));
+        if has_holder && may_occupy { Step::CheckHolder } else { Step::Attempt }
+    }
+
+    /// Ends [`Step::CheckHolder`], which counts as an attempt.
+    pub(crate) fn on_same_holder(&mut self, now: Instant, random: u64) -> Step {
+        self.attempts = self.attempts.saturating_add(1);
+        self.failure = Some(RoundFailure::Held { remaining: None });
+        self.end_attempt(now, random)
+    }
+
     /// A quorum of nodes has reported that this slot may be free.
     pub(crate) fn on_notified(&mut self, slot: usize, now: Instant, random: u64) -> Step {
         self.slots.choose(slot);
@@ -363,6 +474,11 @@ impl<O: Copy + Eq> Waiter<O> {
         }
         // The rivals were notified too, and would split the votes.
         Step::Sleep { until: now.saturating_add(self.backoff.pause_among_rivals(self.last_round, random)) }
+    }
+
+    /// Whether the caller has a ticket of its own, and asks only to take its turn or to keep it.
+    fn waits_in_queue(&self) -> bool {
+        self.carries_ticket() && self.policy.max_retries.is_none()
     }
 
     fn is_last_attempt(&self) -> bool {

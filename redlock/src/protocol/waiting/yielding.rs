@@ -1,4 +1,4 @@
-//! Decides when a process with local waiters leaves a released lock to other processes.
+//! Decides when a process leaves a released lock to other processes.
 //!
 //! The process learns of its own release first, and would always win. Tickets give queued waiters their turn. Callers
 //! that do not queue need a pause.
@@ -9,6 +9,12 @@ use crate::id::Instant;
 
 /// Beside a wait queue, pauses take at most this part of the time.
 const PART_OF_TIME: u32 = 10;
+/// The shortest [`Streak`] that ends with a gap.
+const MIN_STREAK: Duration = Duration::from_secs(1);
+/// A streak lasts at least this many times as long as its gap.
+const STREAK_PER_GAP: u32 = 25;
+/// The longest gap, however long the poll interval is.
+const MAX_GAP: Duration = Duration::from_millis(250);
 
 /// The time that others need to hear of a release, to look, and to ask. It begins when the release is confirmed.
 pub(crate) fn pause(round_trip: Duration, random: u64) -> Duration {
@@ -21,4 +27,50 @@ pub(crate) fn pause(round_trip: Duration, random: u64) -> Duration {
 pub(crate) fn is_due(last: Option<Instant>, round_trip: Duration, now: Instant) -> bool {
     let cost = round_trip.saturating_add(pause(round_trip, 0));
     last.is_none_or(|last| cost <= now.saturating_since(last) / PART_OF_TIME)
+}
+
+/// Holds of one name that follow each other too closely for a rival without a wait queue, as in a worker's loop.
+///
+/// Such rivals leave no trace on the nodes, so a long streak ends with a gap whether or not there are any.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Streak {
+    pub(crate) began: Instant,
+    pub(crate) released: Instant,
+    pub(crate) round_trip: Duration,
+}
+
+/// The relation of a new call to the [`Streak`] before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum NextHold {
+    /// Rivals have had their time.
+    BeginsStreak,
+    ContinuesStreak,
+    WaitsUntil(Instant),
+}
+
+impl Streak {
+    pub(crate) fn next_hold(
+        self,
+        poll_interval: Duration,
+        deadline: Option<Instant>,
+        now: Instant,
+    ) -> NextHold {
+        // A rival ends its round, sleeps, inspects the lock, and asks.
+        let gap = poll_interval.saturating_add(self.round_trip.saturating_mul(3)).min(MAX_GAP);
+        let until = self.released.saturating_add(gap);
+        if now >= until {
+            return NextHold::BeginsStreak;
+        }
+
+        if self.released.saturating_since(self.began) < MIN_STREAK.max(gap * STREAK_PER_GAP) {
+            return NextHold::ContinuesStreak;
+        }
+
+        // The gap must not make a call for a free lock fail.
+        let needed = gap.max(self.round_trip).saturating_mul(4);
+        if deadline.is_some_and(|deadline| deadline.saturating_since(now) < needed) {
+            return NextHold::ContinuesStreak;
+        }
+        NextHold::WaitsUntil(until)
+    }
 }

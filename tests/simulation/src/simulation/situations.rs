@@ -49,6 +49,7 @@ const ALL: &[&str] = &[
     "lost after a stall",
     "shut out with an old node set",
     "a permit of another slot",
+    "permits asked for together",
     "lost since it was revoked",
     "held in two groups",
     "several locks held",
@@ -164,6 +165,7 @@ fn situation(scene: &Scene, event: &Event<'_>) -> Option<&'static str> {
             {
                 "readers side by side"
             }
+            new if is_of_batch(scene, new) => "permits asked for together",
             new if has_passed_by_priority(scene, new) => "elected by priority",
             new if is_retry(scene, new) => "a job retried",
             new if is_in_change(scene, new.process) => "acquired during a change",
@@ -297,6 +299,19 @@ fn has_passed_by_priority(scene: &Scene, new: &Hold) -> bool {
                 && call.wants(&new.name)
                 && is_queued(call)
         })
+}
+
+/// Whether the rounds for this hold and for another waiter of its local queue were sent together.
+fn is_of_batch(scene: &Scene, new: &Hold) -> bool {
+    let Some(target) = scene.request_of(new).queue().filter(|target| target.keys.len() > 1) else {
+        return false;
+    };
+    scene.open_holds().any(|(_, other)| {
+        other.owner != new.owner
+            && other.process == new.process
+            && scene.request_of(other).queue() == Some(target)
+            && scene.leases[&other.owner].sent == scene.leases[&new.owner].sent
+    })
 }
 
 /// Whether a job starts within a period that was given back.

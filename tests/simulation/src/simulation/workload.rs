@@ -109,6 +109,10 @@ impl Process {
 
     async fn operate(&self) {
         let world = &self.world;
+        if world.sometimes(Feature::Rushes, 3) {
+            return Box::pin(self.rush()).await;
+        }
+
         match world.dice().weighted(&world.setting.operations).expect("every setting has an operation") {
             Operation::Acquire => self.lock(self.draw_request(Method::Acquire)).await,
             Operation::Try => self.lock(self.draw_request(Method::Try)).await,

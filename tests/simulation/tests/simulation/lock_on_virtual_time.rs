@@ -8,6 +8,7 @@ mod handoff;
 mod holding;
 mod interrupted;
 mod least_time;
+mod many_names;
 mod overload;
 mod periods;
 mod priority;

@@ -1,5 +1,6 @@
 //! Tests on virtual time. They need no server.
 
+mod contention;
 mod election;
 mod guarded_nodes;
 mod lock_on_virtual_time;

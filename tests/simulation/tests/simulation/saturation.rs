@@ -150,6 +150,20 @@ macro_rules! cases {
     };
 }
 
+#[test]
+fn call_with_many_names_leaves_capacity_for_others() {
+    let fleet = Fleet::start([(2, 300); 3], 1);
+    let many = fleet.offer(0..1, MS, |locks, _| {
+        Lock::acquire_all((0..600).map(|index| named(&locks, index).wait_at_most(WAIT)).collect::<Vec<_>>())
+    });
+    let others = fleet.offer(1_000..1_020, 100 * MS, |locks, index| error_within(WAIT, locks, index));
+
+    let errors = fleet.world.within(HOUR, others);
+    assert!(errors.iter().all(Option::is_none), "{errors:?}");
+    assert_eq!(fleet.world.within(SECOND, many).remove(0).unwrap().len(), 600);
+    fleet.assert_recovers_in(4 * SECOND);
+}
+
 cases!(dropped_guards_cost_no_lock: far(FAR, 1), one_weak(ONE_WEAK, 1), four_clients(NEAR, 4));
 
 fn dropped_guards_cost_no_lock(layout: Layout, clients: usize) {
@@ -196,7 +210,8 @@ fn queries_cost_no_lock(layout: Layout, clients: usize) {
 
 cases!(
     #[ignore = "second tier: needs much CPU time"]
-    tenfold_load_keeps_the_throughput: pairs_of_four_clients(NEAR, 4, 2), near(NEAR, 1, 1), pairs(FAR, 1, 2)
+    tenfold_load_keeps_the_throughput: pairs_of_four_clients(NEAR, 4, 2), near(NEAR, 1, 1), pairs(FAR, 1, 2),
+    five_names(NEAR, 1, 5)
 );
 
 /// Each call wants `names` free locks. It gets them, or fails in time as overloaded.

@@ -44,6 +44,18 @@ fn bursts_keep_all_invariants() {
 }
 
 #[test]
+fn rushes_for_permits_keep_all_invariants() {
+    let seeds = simulation::seeds_with("mixed", &["Rushes", "WaitQueue"]);
+    let mut seen = BTreeSet::new();
+    for seed in seeds.take(number("REDLOCK_SEEDS").unwrap_or(2) as usize) {
+        let run = simulation::run(seed, Protections::default());
+        assert_eq!(run.outcome.complaint(), None);
+        seen.extend(run.record.counts().filter(|(_, count)| *count > 0).map(|(situation, _)| situation));
+    }
+    assert!(seen.contains("permits asked for together"), "{seen:?}");
+}
+
+#[test]
 #[ignore = "second tier: needs much CPU time"]
 fn failing_work_keeps_all_invariants() {
     let seeds = simulation::seeds_with("mixed", &["FailingWork", "Elect"]);

@@ -47,6 +47,11 @@ impl Lease {
 
     /// Begins the next hold of an offered lease. Extends the lease first if too little of its validity is left.
     pub(crate) async fn begin(self: &Arc<Self>, options: &HoldOptions) -> Option<Hold> {
+        if self.describe_first_holder(options) {
+            // After a failure, the next renewal stores the description.
+            let _ = self.extend(Length::HalfTtl, RequestKind::FollowUp).await;
+        }
+
         let begin = || {
             let info = options.info.now(&*self.driver.env);
             self.step_with(Event::Begin(options.terms), |inner, outcome| match outcome {
@@ -65,6 +70,17 @@ impl Lease {
             }
             result => result.ok(),
         }
+    }
+
+    /// Replaces the text of the waiter that has acquired this lease for another one. Returns whether it has changed.
+    fn describe_first_holder(&self, options: &HoldOptions) -> bool {
+        let mut inner = self.inner();
+        if inner.machine.hold() > 0 || inner.info.text == options.info.text {
+            return false;
+        }
+
+        inner.info.text.clone_from(&options.info.text);
+        true
     }
 }
 

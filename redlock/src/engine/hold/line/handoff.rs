@@ -22,6 +22,18 @@ pub(super) struct Handoff {
     released_at: Instant,
     /// The entries of the head in the wait queue of the nodes.
     entries: Weak<QueueEntries>,
+    contention: Contention,
+}
+
+/// The latest evidence of other users of a semaphore. It passes from one head to the next.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Contention {
+    /// A head was refused no slot.
+    Absent,
+    #[default]
+    Possible,
+    /// An inspection has shown no free slot, and this process has released none since.
+    Full,
 }
 
 /// The state of a lock for the head of its queue.
@@ -110,7 +122,9 @@ impl Lines {
     /// Releases the leases that were offered and not taken, and leaves the wait queues of the nodes.
     pub(crate) fn shut_down(&self) {
         let (mut offers, mut entries) = (Vec::new(), Vec::new());
-        for handoff in self.state().queues.iter_mut().filter_map(|(_, queue)| queue.handoff()) {
+        for (_, queue) in &mut self.state().queues {
+            entries.extend(queue.shared_entries());
+            let Some(handoff) = queue.handoff() else { continue };
             offers.append(&mut handoff.offered);
             entries.extend(handoff.entries.upgrade());
         }
@@ -138,6 +152,9 @@ impl Lines {
             if kind == key.kind {
                 handoff.yield_until = yield_until.or(handoff.yield_until);
                 handoff.released_at = env.now();
+                if handoff.contention == Contention::Full {
+                    handoff.contention = Contention::Possible;
+                }
             }
             // Semaphores with different numbers of permits share slots.
             if std::mem::discriminant(&kind) == std::mem::discriminant(&key.kind) {
@@ -155,6 +172,10 @@ impl Place<'_> {
     /// The state of the lock, whose slots have these `names`. This call takes an offered lease out.
     pub(crate) fn inspect(&self, names: &[LockName], env: &dyn Env) -> HeadView {
         let State { queues, holders, .. } = &mut *self.lines.state();
+        if names.len() > 1 {
+            // Each permit that an earlier head has taken was a change. It would cost this one a round.
+            queues[self.queue].has_changed = false;
+        }
         let Some(handoff) = queues[self.queue].handoff() else { return HeadView::Free };
         if let Some(guard) = handoff.offered.pop() {
             return HeadView::Offered(guard);
@@ -163,6 +184,22 @@ impl Place<'_> {
             return HeadView::Held(leases);
         }
         handoff.yield_until.filter(|&until| env.now() < until).map_or(HeadView::Free, HeadView::Yield)
+    }
+
+    /// The number of waiters behind the head for which no lease is on offer.
+    pub(crate) fn unserved_followers(&self) -> usize {
+        self.with_queue(|queue| {
+            let offered = queue.handoff().map_or(0, |handoff| handoff.offered.len());
+            queue.order.len().saturating_sub(offered + 1)
+        })
+    }
+
+    pub(crate) fn contention(&self) -> Contention {
+        self.with_queue(|queue| queue.handoff().map(|handoff| handoff.contention)).unwrap_or_default()
+    }
+
+    pub(crate) fn set_contention(&self, contention: Contention) {
+        self.with_queue(|queue| queue.handoff().map(|handoff| handoff.contention = contention));
     }
 
     /// Records the head's entries on the nodes, for a shutdown.

@@ -45,6 +45,8 @@ pub(crate) enum Event {
     Offer {
         hold: usize,
     },
+    /// A lease that no caller has received waits for its first holder.
+    SetAside,
     /// A waiter takes the offered lease.
     Begin(Terms),
     /// The guard is released, and its caller waits for the replies.

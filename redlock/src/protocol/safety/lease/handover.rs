@@ -54,6 +54,13 @@ impl LeaseMachine {
         Outcome::Done
     }
 
+    /// Offers the first hold. No caller has seen its token, so that stays.
+    pub(super) fn set_aside(&mut self, now: Instant) {
+        if self.state == State::Undelivered {
+            self.await_holder(now);
+        }
+    }
+
     /// Renewal ends after one TTL, because the next holder may never be polled.
     pub(super) fn await_holder(&mut self, now: Instant) {
         self.state = State::Offered;
@@ -63,9 +70,10 @@ impl LeaseMachine {
 
     /// Begins the next hold on its own terms, with at least half of its TTL left.
     pub(super) fn begin(&mut self, terms: Terms, now: Instant) -> Outcome {
-        let is_first = self.former.is_empty();
+        // A lease that was set aside may have been acquired on the terms of another waiter.
+        let is_as_requested = self.former.is_empty() && terms == self.terms;
         let fits = terms.handovers().is_some() && terms.takeover_delay == self.terms.takeover_delay;
-        if self.state != State::Offered || !(is_first || fits) {
+        if self.state != State::Offered || !(is_as_requested || fits) {
             return Outcome::Refused;
         }
         let left = self.session.valid_until().saturating_since(now);

@@ -138,3 +138,27 @@ fn only_a_grant_that_has_run_out_is_restored() {
         grant(&mut lease, round, granting, None, now);
     }
 }
+
+#[test]
+fn lease_that_was_set_aside_begins_only_on_terms_that_it_meets() {
+    let without_handoff = Terms { handoff: None, ..PLAIN };
+    for (acquired, wanted, outcome) in [
+        (without_handoff, without_handoff, Outcome::Done),
+        (PLAIN, Terms { renew_limit: Some(SECOND), ..PLAIN }, Outcome::Done),
+        (PLAIN, Terms { ttl: Ttl::from_const(20 * SECOND), ..PLAIN }, Outcome::NeedsExtension),
+        (PLAIN, Terms { takeover_delay: SECOND, ..PLAIN }, Outcome::Refused),
+        (PLAIN, Terms { at_least: Some(SECOND), ..PLAIN }, Outcome::Refused),
+    ] {
+        let mut lease = granted(acquired, true, 0);
+        let _ = lease.step(Event::SetAside, at(0));
+        assert_eq!(lease.step(Event::Begin(wanted), at(0)).outcome, outcome, "{wanted:?}");
+    }
+}
+
+#[test]
+fn delivered_lease_cannot_be_set_aside() {
+    let mut lease = granted(PLAIN, true, 0);
+    let _ = lease.step(Event::Deliver, at(0));
+    let _ = lease.step(Event::SetAside, at(0));
+    assert_eq!(lease.state(), State::Held);
+}

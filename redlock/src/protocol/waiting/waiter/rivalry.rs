@@ -29,10 +29,14 @@ impl<O: Copy + Eq> Rivalry<O> {
     }
 }
 
-fn most_frequent_owner<O: Copy + Eq>(votes: &[AcquireVote<O>]) -> Option<O> {
-    let owners = votes.iter().filter_map(|vote| match *vote {
+pub(super) fn most_frequent_owner<O: Copy + Eq>(votes: &[AcquireVote<O>]) -> Option<O> {
+    owners(votes).max_by_key(|&owner| owners(votes).filter(|&other| other == owner).count())
+}
+
+/// The owner that each refusal names.
+pub(super) fn owners<O: Copy>(votes: &[AcquireVote<O>]) -> impl Iterator<Item = O> {
+    votes.iter().filter_map(|vote| match *vote {
         AcquireVote::Held { owner, .. } => owner,
         _ => None,
-    });
-    owners.clone().max_by_key(|&owner| owners.clone().filter(|&other| other == owner).count())
+    })
 }

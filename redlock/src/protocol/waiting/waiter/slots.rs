@@ -1,6 +1,6 @@
 //! Chooses the slot of a semaphore that a round asks for.
 //!
-//! Each round asks for one random free slot. Asking for all of them would split the votes.
+//! Each round asks for one free slot. Asking for all of them would split the votes.
 
 /// The result of inspecting one slot.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -81,8 +81,26 @@ fn a_try_waits_for_connections_once() {
 }
 
 #[test]
-fn only_a_waiter_without_a_limit_of_retries_queues() {
-    assert!(!begin(3, 1, Some(5)).carries_ticket());
+fn all_attempts_but_the_last_carry_a_ticket() {
+    assert!(!begin(3, 1, Some(0)).carries_ticket());
+
+    let mut waiter = begin(3, 1, Some(1));
+    assert!(waiter.carries_ticket());
+    waiter.begin_attempt(|_| false, RANDOM);
+    assert!(!waiter.carries_ticket());
+}
+
+#[test]
+fn lost_turn_costs_no_retry_and_keeps_the_pause() {
+    let mut waiter = begin(3, 1, Some(1));
+    let pause = fail(&mut waiter, "aa.", 0);
+    assert_eq!(waiter.on_turn(Turn::Ready, 0, at(2), RANDOM), Step::Round);
+    assert_eq!(fail(&mut waiter, "bb.", 2), pause);
+    assert_eq!(waiter.attempts(), 1);
+}
+
+#[test]
+fn waiter_refreshes_its_entry_after_a_third_of_its_lifetime() {
     assert_eq!(fail(&mut begin(3, 1, None), "<<.", 0), Step::AwaitTurn { refresh_at: at(501) });
 }
 

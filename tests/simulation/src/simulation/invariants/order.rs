@@ -24,7 +24,8 @@ pub(super) fn local_order(scene: &Scene, event: &Event<'_>) -> Verdict {
 }
 
 /// Processes in the wait queue of the nodes are served by priority, and equals in the order of their calls. Calls
-/// within a few round trips count as simultaneous. Only readers may pass each other.
+/// within a few round trips count as simultaneous. Readers may pass each other, and a caller may take a permit out of
+/// turn if it leaves another one.
 pub(super) fn first_come(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Some((_, hold)) = begun(scene, event) else { return Ok(()) };
     let winner = &scene.calls[hold.call];
@@ -32,6 +33,9 @@ pub(super) fn first_come(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Some(target) = queued_for(scene, winner).filter(|_| !is_handed_over) else {
         return Ok(());
     };
+    if leaves_another_permit(scene, hold, target) {
+        return Ok(());
+    }
     let was_passed = |(number, call): &(usize, &Call)| {
         let latest = match call.priority().cmp(&winner.priority()) {
             Ordering::Less => return false,
@@ -56,6 +60,16 @@ pub(super) fn first_come(scene: &Scene, event: &Event<'_>) -> Verdict {
         Some((earlier, _)) => Err(format!("call {} got {:?} before call {earlier}", hold.call, hold.name)),
         None => Ok(()),
     }
+}
+
+/// Whether another slot has lacked a holder since the inspection that may have led to this hold.
+fn leaves_another_permit(scene: &Scene, hold: &Hold, target: &Target) -> bool {
+    let inspected = scene.leases[&hold.owner].sent.saturating_sub(3 * MAX_ROUND_TRIP);
+    let is_held_throughout = |key| {
+        let mut holds = scene.holds.iter().filter(|other| other.name == key);
+        holds.any(|other| other.acquired < inspected && other.let_go.is_none() && other.held.is_valid())
+    };
+    target.keys.iter().any(|key| *key != hold.name && !is_held_throughout(key.clone()))
 }
 
 /// The target of a call that the wait queue of the nodes must serve in order.

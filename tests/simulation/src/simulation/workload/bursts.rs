@@ -39,7 +39,8 @@ impl Process {
         let calls = async {
             match burst {
                 Cycles(method) => {
-                    let each = names.chunks(if method == AcquireEach { 2 } else { 1 });
+                    let names_per_call = if method == AcquireEach { dice.one_of(&[2, 5, 20]) } else { 1 };
+                    let each = names.chunks(names_per_call);
                     join_all(each.map(|names| async { drop(self.obtain(&request(method, names)).await) }))
                         .await;
                 }

@@ -96,6 +96,8 @@ pub(crate) enum Feature {
     LateNodes,
     /// Work fails: holders call `let_expire`, and leaders return errors to `keep_running`.
     FailingWork,
+    /// Several tasks of several clients ask for the permits of a wide semaphore at about the same time.
+    Rushes,
 }
 
 impl Feature {

@@ -12,8 +12,10 @@ use crate::simulation::call::{Action, CallResult, Kind, Method, Request, Target}
 use crate::simulation::event::Event;
 use crate::simulation::sets::name_of;
 
-/// The most permits of a semaphore.
+/// The most permits of a semaphore, except in a rush.
 pub(super) const MAX_PERMITS: u32 = 3;
+/// Enough permits for some to be spare.
+const RUSH_PERMITS: u32 = 8;
 /// The interval at which cron jobs start, in nanoseconds.
 const CRON_PERIOD: u64 = 400_000_000;
 
@@ -79,9 +81,7 @@ impl Process {
     /// Waits for the next full period, and tries the same target as all other cron jobs of that period.
     pub(super) async fn cron(&self) {
         let world = &self.world;
-        let now = world.sim.now().as_nanos();
-        let period = now / CRON_PERIOD + 1;
-        world.sim.sleep(Duration::from_nanos(period * CRON_PERIOD - now)).await;
+        let period = self.await_period().await;
         let kind = match period % 4 {
             0 if world.setting.has(Feature::Semaphores) => Kind::Semaphore(2),
             2 if world.setting.has(Feature::Semaphores) => Kind::Semaphore(MAX_PERMITS),
@@ -89,6 +89,25 @@ impl Process {
         };
         let targets = vec![self.draw_target(&world.names[world.names.len() - 1], kind)];
         self.lock(Request { targets, ..self.draw_request(Method::Try) }).await;
+    }
+
+    /// Asks for several permits at the start of the next period, when other clients may do the same.
+    pub(super) async fn rush(&self) {
+        self.await_period().await;
+
+        let target = Target::new(&self.world.names[0], Kind::Semaphore(RUSH_PERMITS));
+        let tasks = self.world.dice().one_of(&[1, 3, 4]);
+        let requests = (0..tasks)
+            .map(|_| Request { targets: vec![target.clone()], ..self.draw_request(Method::Acquire) });
+        join_all(requests.map(|request| self.lock(request))).await;
+    }
+
+    /// Waits for the start of the next period, and returns its number.
+    async fn await_period(&self) -> u64 {
+        let now = self.world.sim.now().as_nanos();
+        let period = now / CRON_PERIOD + 1;
+        self.world.sim.sleep(Duration::from_nanos(period * CRON_PERIOD - now)).await;
+        period
     }
 
     /// Makes the call, works under the locks, and releases them.

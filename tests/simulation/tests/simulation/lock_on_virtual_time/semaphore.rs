@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use futures::future::join_all;
-use redlock::testing::faulty::Op;
+use futures::future::{join_all, select};
+use redlock::testing::faulty::{Fault, Op};
 use redlock::{AcquireError, InvalidName, LocksBuilder, RunError, Semaphore};
 
 use crate::world::{MS, SECOND, World};
@@ -195,4 +195,78 @@ fn semaphore_waiter_blocks_no_wider_semaphore_or_lock() {
     assert!(world.within(MS, async { futures::poll!(&mut narrow).is_pending() }));
     assert_eq!(world.within(MS, locks.semaphore("a", 2).acquire()).unwrap().slot(), 1);
     assert!(world.within(MS, locks.lock("a").acquire()).is_ok());
+}
+
+#[test]
+fn burst_of_tasks_gets_its_permits_in_two_round_trips() {
+    for handoff in [0, 128] {
+        let world = World::new(3);
+        let client = world.start(world.equal_links(5), |builder| builder.handoff(handoff).build());
+        let semaphore = client.locks.semaphore("a", 16);
+
+        let permits = world.within(21 * MS, join_all((0..12).map(|_| semaphore.acquire())));
+        let slots: BTreeSet<_> = permits.iter().flatten().map(|permit| permit.slot()).collect();
+        assert_eq!(slots.len(), 12);
+        assert_eq!(client.arrivals(Op::Acquire).len(), 12 * 3);
+    }
+}
+
+#[test]
+fn each_permit_of_a_burst_has_its_own_description() {
+    let world = World::new(3);
+    let locks = world.sim.block_on(world.near().build()).unwrap();
+    let calls = ["w", "x", "y", "z"].map(|text| locks.semaphore("a", 4).description(text).acquire());
+    let _permits = world.within(SECOND, join_all(calls));
+
+    let holders = format!("{:?}", world.within(SECOND, locks.semaphore("a", 4).retries(0).acquire()));
+    for text in ["w", "x", "y", "z"] {
+        assert!(holders.contains(&format!("text: {text:?}")), "{holders}");
+    }
+}
+
+#[test]
+fn cancelled_burst_leaves_no_permit_taken() {
+    for millis in 0..6 {
+        let world = World::new(3);
+        let locks = world.sim.block_on(world.near().build()).unwrap();
+        let burst = join_all((0..8).map(|_| locks.semaphore("a", 8).acquire()));
+        drop(world.within(SECOND, select(burst, world.sim.sleep(millis * MS))));
+
+        world.sim.advance(10 * MS);
+        assert!(world.within(SECOND, locks.list()).unwrap().is_empty(), "after {millis} ms");
+    }
+}
+
+#[test]
+fn error_behind_a_waiter_counts_only_the_taken_permits() {
+    let world = World::new(3);
+    let semaphore = || world.client().locks.semaphore("a", 2);
+    let _kept = world.within(MS, semaphore().acquire()).unwrap();
+    let freed = world.within(MS, semaphore().acquire()).unwrap();
+    let mut stalled = Box::pin(semaphore().acquire());
+    world.within(SECOND, select(&mut stalled, world.sim.sleep(MS)));
+    drop(freed);
+
+    // The only free permit is left to the earlier waiter.
+    let error = world.within(SECOND, semaphore().wait_at_most(100 * MS).acquire()).unwrap_err();
+    let expected = "other callers were first, and a holder was seen for 1 of 2 permits: held by ";
+    assert!(error.to_string().contains(expected), "{error}");
+}
+
+#[test]
+fn caller_backs_off_if_the_nodes_cannot_grant_a_spare_permit() {
+    let world = World::new(1);
+    let semaphore = || world.client().locks.semaphore("a", 2);
+    let permits = [(); 2].map(|()| world.within(MS, semaphore().acquire()).unwrap());
+    let mut stalled = Box::pin(semaphore().acquire());
+    world.within(SECOND, select(&mut stalled, world.sim.sleep(MS)));
+    drop(permits);
+
+    // Only the first round arrives, and finds the earlier waiter.
+    let client = world.start(world.equal_links(1), LocksBuilder::build);
+    client.links[0].next(Op::Acquire, Fault::none());
+    client.meets_for(Op::Acquire, &Fault::refuse());
+    let limited = client.locks.semaphore("a", 2).wait_at_most(500 * MS);
+    assert!(world.within(SECOND, limited.acquire()).is_err());
+    assert!(client.requests() < 40, "{}", client.requests());
 }

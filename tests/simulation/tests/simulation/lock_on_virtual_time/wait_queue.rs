@@ -211,3 +211,43 @@ fn shutdown_removes_the_entry_of_a_waiter_that_is_not_polled() {
     world.within(MS, locks.shutdown(SECOND));
     assert_eq!(waiters(), Some(0));
 }
+
+#[test]
+fn last_retry_gets_a_free_lock_behind_a_dead_waiter() {
+    let world = World::new(3);
+    let _dead = stalled_waiters(&world, 1);
+    assert!(world.within(60 * MS, world.client().locks.lock("a").retries(3).acquire()).is_ok());
+}
+
+#[test]
+fn caller_with_slow_retries_takes_its_turn_at_once() {
+    let world = World::new(3);
+    let held = world.acquire(&world.client(), "a", 30 * SECOND);
+    let client = world.client_with(|builder| builder.acquire_interval(HOUR));
+    let mut waiting = Box::pin(client.locks.lock("a").retries(1).acquire());
+    world.within(HOUR, select(&mut waiting, world.sim.sleep(MS)));
+
+    drop(held);
+    assert!(world.within(MS, waiting).is_ok());
+}
+
+#[test]
+fn callers_with_retries_share_one_entry_until_they_end() {
+    for shuts_down in [false, true] {
+        let world = World::new(3);
+        (0..3).for_each(|node| world.occupy(node, SECOND));
+        let locks = world.client().locks;
+        let waiters = || world.within(MS, locks.look("a")).unwrap().waiters();
+
+        let mut calls = join_all((0..10).map(|_| locks.lock("a").retries(10).acquire()));
+        world.within(HOUR, select(&mut calls, world.sim.sleep(MS)));
+        assert_eq!(waiters(), Some(1));
+
+        if shuts_down {
+            world.within(MS, locks.shutdown(SECOND));
+        } else {
+            assert!(world.within(SECOND, calls).iter().all(Result::is_err));
+        }
+        assert_eq!(waiters(), Some(0));
+    }
+}

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use futures::FutureExt;
-use futures::future::{join, join_all};
+use futures::future::{join, join_all, select};
 use redlock::config::Config;
 use redlock::testing::faulty::{Fault, Op};
 use redlock::{AcquireError, Lock, LockGuard};
@@ -216,4 +216,22 @@ fn limit_of_zero_is_one_attempt() {
     let _guard = world.within(10 * MS, lock.acquire()).unwrap();
     let second = world.within(10 * MS, lock.acquire());
     assert!(matches!(second, Err(AcquireError::Busy { attempts: 1, .. })), "{second:?}");
+}
+
+#[test]
+fn polling_standbys_leave_the_spare_node_to_the_holder() {
+    let world = World::new(3);
+    world.occupy(2, 10 * MS);
+    let holder = world.client();
+    let held = world.acquire(&holder, "a", 3 * SECOND);
+
+    let standbys = [(); 5].map(|()| world.start(world.equal_links(10), |it| it.wait_queue(false).build()));
+    standbys.iter().for_each(|standby| standby.meets_for(Op::Watch, &Fault::refuse()));
+    let mut waiting = join_all(standbys.iter().map(|standby| standby.locks.lock("a").acquire()));
+
+    // The first renewal restores the key, so the holder can lose another node.
+    world.within(HOUR, select(&mut waiting, world.sim.sleep(1_200 * MS)));
+    holder.links[0].hang();
+    world.within(HOUR, select(&mut waiting, world.sim.sleep(1_500 * MS)));
+    assert!(held.remaining() > 2 * SECOND, "{:?}", held.remaining());
 }

@@ -72,7 +72,7 @@ fn forced_init_gives_two_holders() {
     let overlaps = |&seed: &u64| {
         run_with_forced_init(seed).outcome.violations.iter().any(|found| found.invariant == "exclusion")
     };
-    let mut seeds = [34049].into_iter().chain(seeds_with("identity", &["InitCommand"]).take(600));
+    let mut seeds = [34124].into_iter().chain(seeds_with("identity", &["InitCommand"]).take(600));
     println!("forced init @ {}", seeds.find(overlaps).expect("init ignores locks, and nothing happens"));
 }
 

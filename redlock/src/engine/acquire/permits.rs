@@ -1,0 +1,255 @@
+//! Finds the free slots of a semaphore, and asks for [spare] ones and for those of local waiters.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+
+use super::{Acquisition, NotAcquired, StepResult};
+use crate::engine::core::Core;
+use crate::engine::deadline::before;
+use crate::engine::hold::lease::{Claim, HoldOptions, Lease, RoundError, RoundOutcome};
+use crate::engine::hold::lease_guard::LeaseGuard;
+use crate::engine::hold::line::{Contention, Place};
+use crate::engine::query::SlotView;
+use crate::id::Instant;
+use crate::protocol::{RoundFailure, SlotState, Step, spare};
+
+/// The least time for which a batch waits for its other rounds after the first grant.
+const MIN_GRACE: Duration = Duration::from_millis(2);
+
+/// The result of concurrent rounds for several slots.
+pub(super) enum Batch {
+    /// At least one permit is on offer in the local queue.
+    Offered,
+    /// The failure of the caller's own round.
+    Failed(RoundError),
+}
+
+impl<'a> Acquisition<'a> {
+    /// Carries out [`Step::Survey`].
+    pub(super) async fn find_slot(&mut self) -> Step {
+        let survey = self.survey().await;
+        let states = self.record_survey(&survey);
+
+        // One free slot is for this caller.
+        self.spare_slots = spare::slots(&states, 1 + self.reserved_slots(&survey));
+        let step = self.waiter.on_survey(&states, self.env().now(), self.env().jitter());
+
+        // A Cluster stores no queue for a semaphore. All its waiters would ask for the same slot.
+        if waiters_in(&survey).is_some_and(|waiters| waiters > 0) {
+            self.waiter.choose_reserved_slot(&states);
+        }
+        step
+    }
+
+    /// Whether an inspection is worth its requests, for a waiter behind others.
+    pub(super) fn may_find_spare(&self, failure: &RoundError) -> bool {
+        self.request.permits.len() > 1
+            && failure.cause == RoundFailure::Queued
+            && self.contention() != Contention::Full
+            && !(self.head.is_some() && self.prefers_handovers() && self.slots_held_here() > 0)
+    }
+
+    /// Whether the tasks of this process make more turns on few permits than with one each.
+    fn prefers_handovers(&self) -> bool {
+        let terms = &self.request.options.terms;
+        if terms.handoff.is_none() || terms.at_least.is_some() {
+            return false;
+        }
+        self.core
+            .permit_uses
+            .get(&self.request.key.name)
+            .is_some_and(|used| used.is_brief(self.request.permits.len()))
+    }
+
+    /// The slots that a waiter behind others may take.
+    pub(super) fn spare_in(&self, survey: &[SlotView]) -> Vec<usize> {
+        // The refusal has shown an earlier waiter, whatever the count says.
+        spare::slots(&self.record_survey(survey), self.reserved_slots(survey).max(1))
+    }
+
+    /// Notes whether the semaphore is full, and returns the state of each slot.
+    fn record_survey(&self, survey: &[SlotView]) -> Vec<SlotState> {
+        let states: Vec<SlotState> = survey.iter().map(state_of).collect();
+        let has_free_slot = states.contains(&SlotState::Free);
+        self.set_contention(if has_free_slot { Contention::Possible } else { Contention::Full });
+        states
+    }
+
+    pub(super) fn contention(&self) -> Contention {
+        self.head.as_ref().map(Place::contention).unwrap_or_default()
+    }
+
+    pub(super) fn set_contention(&self, contention: Contention) {
+        if let Some(head) = &self.head {
+            head.set_contention(contention);
+        }
+    }
+
+    /// The number of slots that this process holds.
+    pub(super) fn slots_held_here(&self) -> usize {
+        self.request.names().iter().filter(|name| self.core.lines.holder(name).is_some()).count()
+    }
+
+    /// The number of free slots that are left to the other waiters on the nodes.
+    fn reserved_slots(&self, survey: &[SlotView]) -> usize {
+        let Some(waiters) = waiters_in(survey) else { return survey.len() };
+
+        let at_least = self.request.options.terms.at_least.unwrap_or_default();
+        let tenure = self.core.permit_uses.get(&self.request.key.name).map(|used| used.tenure.max(at_least));
+        spare::reserved(waiters.saturating_sub(1), tenure, self.waiter.last_round())
+    }
+
+    /// The number of local waiters for which this one may ask too.
+    fn followers(&self) -> usize {
+        // A minimum hold time counts from the request, so such a lease cannot wait for its holder.
+        if self.request.options.terms.at_least.is_some() {
+            return 0;
+        }
+        if self.prefers_handovers() {
+            return 0;
+        }
+        self.head.as_ref().map_or(0, Place::unserved_followers)
+    }
+
+    /// The slots to ask for beside the caller's own, with the same ticket.
+    pub(super) fn slots_for_followers(&mut self) -> Vec<usize> {
+        let mut slots = std::mem::take(&mut self.spare_slots);
+        let followers = self.followers();
+        if followers == 0 {
+            return Vec::new();
+        }
+
+        // While no round is refused, guessing is cheaper than an inspection.
+        if self.contention() == Contention::Absent {
+            slots = (0..self.request.permits.len()).collect();
+        }
+        slots.retain(|&slot| {
+            slot != self.slot() && self.core.lines.holder(&self.request.permits[slot]).is_none()
+        });
+        spare::choose(slots, followers, self.env().jitter())
+    }
+
+    /// Carries out [`Step::TakeSpare`].
+    pub(super) fn take_spare(
+        &mut self,
+        refresh_at: Instant,
+    ) -> BoxFuture<'_, Result<StepResult, NotAcquired>> {
+        Box::pin(async move {
+            let reservation =
+                if self.core.driver.dispatcher.is_open() { None } else { Some(self.pass_gate().await?) };
+
+            let spare_slots = std::mem::take(&mut self.spare_slots);
+            let mut slots = spare::choose(spare_slots, 1 + self.followers(), self.env().jitter());
+            let keep_waiting = StepResult::Next(Step::AwaitTurn { refresh_at });
+            let Some(own_slot) = slots.pop() else { return Ok(keep_waiting) };
+
+            let claim = self.claim(own_slot, reservation)?;
+            let failure = if slots.is_empty() {
+                match Lease::acquire(self.core, claim, &self.request.options).await {
+                    RoundOutcome::Granted(lease) => return Ok(self.on_grant(lease).await),
+                    RoundOutcome::Failed(failure) => failure,
+                    RoundOutcome::ShutDown => return Err(NotAcquired::ShutDown),
+                }
+            } else {
+                match self.ask_for_several(claim, slots).await? {
+                    Batch::Offered => return Ok(StepResult::Next(Step::Attempt)),
+                    Batch::Failed(failure) => failure,
+                }
+            };
+
+            // Nodes that cannot grant would show the same free slots again, so the caller must back off.
+            if failure.cause == RoundFailure::Unreachable {
+                return self.on_own_failure(failure, None).map(StepResult::Next);
+            }
+            Ok(keep_waiting)
+        })
+    }
+
+    /// Makes the round of `own`, and one for each of `slots`. All grants go to the local queue, which serves its
+    /// callers in order.
+    pub(super) fn ask_for_several(
+        &mut self,
+        own: Claim<'a>,
+        slots: Vec<usize>,
+    ) -> BoxFuture<'_, Result<Batch, NotAcquired>> {
+        Box::pin(async move {
+            let mut others = Vec::with_capacity(slots.len());
+            for slot in slots {
+                others.push(Claim { queue: own.queue.clone(), ..self.claim(slot, None)? });
+            }
+            self.run_batch(own, others).await
+        })
+    }
+
+    async fn run_batch(&mut self, own: Claim<'a>, others: Vec<Claim<'a>>) -> Result<Batch, NotAcquired> {
+        let env = self.env();
+        let started = env.now();
+        let mut rounds = FuturesUnordered::new();
+        rounds.push(round_for(Caller::Head, self.core, own, &self.request.options));
+        for claim in others {
+            rounds.push(round_for(Caller::Follower, self.core, claim, &self.request.options));
+        }
+
+        let mut batch = None;
+        let mut cancel_at = None;
+        while let Some(Some(result)) = before(env, cancel_at, rounds.next()).await {
+            match result {
+                Some((_, RoundOutcome::Granted(lease))) => {
+                    Box::new(LeaseGuard::new(Arc::clone(self.core), lease, &self.request.key, None))
+                        .set_aside();
+                    batch = Some(Batch::Offered);
+
+                    // A split vote beside a hung node must not keep this permit idle for a whole timeout.
+                    let grace = env.now().saturating_since(started).max(MIN_GRACE);
+                    cancel_at.get_or_insert(env.now().saturating_add(grace));
+                }
+                Some((Caller::Head, RoundOutcome::Failed(failure))) => {
+                    self.set_contention(Contention::Possible);
+                    batch.get_or_insert(Batch::Failed(failure));
+                }
+                Some((Caller::Follower, RoundOutcome::Failed(_))) => {
+                    self.set_contention(Contention::Possible)
+                }
+                Some((_, RoundOutcome::ShutDown)) | None => {}
+            }
+        }
+
+        batch.ok_or(NotAcquired::ShutDown)
+    }
+}
+
+/// The caller for which a round of a batch is made.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Caller {
+    Head,
+    Follower,
+}
+
+/// Makes a round. Only the head has waited for room, so the others are left out if there is none.
+async fn round_for(
+    caller: Caller,
+    core: &Core,
+    claim: Claim<'_>,
+    options: &HoldOptions,
+) -> Option<(Caller, RoundOutcome)> {
+    if caller == Caller::Follower && !core.driver.dispatcher.is_open() {
+        return None;
+    }
+    Some((caller, Lease::acquire(core, claim, options).await))
+}
+
+fn waiters_in(survey: &[SlotView]) -> Option<usize> {
+    survey.last()?.view.waiters()
+}
+
+fn state_of(slot: &SlotView) -> SlotState {
+    match slot.holder() {
+        Some(_) => SlotState::Held,
+        None if slot.view.has_free_quorum() => SlotState::Free,
+        None => SlotState::Unknown,
+    }
+}

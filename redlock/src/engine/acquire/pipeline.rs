@@ -1,0 +1,206 @@
+//! Acquires many ordered locks, and overlaps the rounds of those that are free.
+//!
+//! Each lock has its ordinary acquisition, so it passes no waiter that a single call would not pass. When one must wait,
+//! all later ones are cancelled or released. So a caller waits only while it holds earlier locks, and cannot deadlock,
+//! also beside clients that acquire one lock after the other.
+//!
+//! The first lock goes alone. Callers that want the same locks meet there, and do not split the others between them.
+
+use std::collections::VecDeque;
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::task::{Context, Poll};
+
+use futures::future::{AbortHandle, Abortable, BoxFuture, FutureExt as _, abortable};
+use futures::stream::{FuturesUnordered, StreamExt as _};
+
+/// The locks of one call, in the order that all clients use.
+pub(crate) trait OrderedLocks {
+    type Guard: Send;
+    type Error: Send;
+
+    fn count(&self) -> usize;
+
+    /// Whether this lock may start while earlier ones are still being acquired.
+    fn may_overlap(&self, index: usize) -> bool;
+
+    /// Acquires one lock. `held` has the guards of the first locks. The future must raise `signal` before it waits.
+    fn acquire(&self, index: usize, held: &[Self::Guard], signal: WaitSignal)
+    -> BoxFuture<'_, Outcome<Self>>;
+
+    /// Whether the overlap may have caused this error, so that the lock must be tried again in its turn.
+    fn must_repeat(&self, index: usize, error: &Self::Error) -> bool;
+}
+
+type Outcome<L> = Result<<L as OrderedLocks>::Guard, <L as OrderedLocks>::Error>;
+/// An acquisition that returns its index with its outcome.
+type Running<'a, L> = Abortable<BoxFuture<'a, (usize, Outcome<L>)>>;
+
+/// The index that stands for no lock.
+const NO_LOCK: usize = usize::MAX;
+
+/// Notifies the pipeline that one lock must wait. It wakes no task, because the pipeline is polling that lock.
+pub(crate) struct WaitSignal {
+    index: usize,
+    first_waiting: Arc<AtomicUsize>,
+}
+
+impl WaitSignal {
+    pub(crate) fn raise(&self) {
+        self.first_waiting.fetch_min(self.index, Ordering::Relaxed);
+    }
+}
+
+/// Acquires all locks, and passes their guards to `confirm`, with the number of attempts. Starts over if that returns `None`.
+///
+/// Cancel safe: the guards and the acquisitions are dropped with the future.
+pub(crate) async fn acquire_pipelined<L, T, Confirm>(
+    locks: &L,
+    confirm: impl Fn(Vec<L::Guard>, u32) -> Confirm,
+) -> Result<T, L::Error>
+where
+    L: OrderedLocks,
+    Confirm: Future<Output = Result<Option<T>, L::Error>>,
+{
+    let mut attempts = 0_u32;
+    loop {
+        attempts = attempts.saturating_add(1);
+
+        let guards = acquire_once(locks).await?;
+        if let Some(confirmed) = confirm(guards, attempts).await? {
+            return Ok(confirmed);
+        }
+    }
+}
+
+/// Returns all guards in order, or the error of the first lock that fails.
+async fn acquire_once<L: OrderedLocks>(locks: &L) -> Result<Vec<L::Guard>, L::Error> {
+    let mut pipeline = Pipeline {
+        locks,
+        held: Vec::with_capacity(locks.count()),
+        started: VecDeque::new(),
+        running: FuturesUnordered::new(),
+        first_waiting: Arc::new(AtomicUsize::new(NO_LOCK)),
+        last_wait: None,
+    };
+
+    poll_fn(|context| pipeline.poll(context)).await?;
+    Ok(pipeline.held)
+}
+
+struct Pipeline<'a, L: OrderedLocks> {
+    locks: &'a L,
+    /// The guards of the first locks, without a gap.
+    held: Vec<L::Guard>,
+    /// The locks that follow `held`.
+    started: VecDeque<Started<L>>,
+    running: FuturesUnordered<Running<'a, L>>,
+    /// The lowest index that has raised its signal in the current poll.
+    first_waiting: Arc<AtomicUsize>,
+    /// The index of the lock that waits, or that waited last.
+    last_wait: Option<usize>,
+}
+
+struct Started<L: OrderedLocks> {
+    handle: AbortHandle,
+    has_overlapped: bool,
+    outcome: Option<Outcome<L>>,
+}
+
+impl<L: OrderedLocks> Pipeline<'_, L> {
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<(), L::Error>> {
+        while self.held.len() < self.locks.count() {
+            // A poll follows each start, so flow control has counted its requests before the next one.
+            if self.may_start() {
+                self.start();
+            }
+
+            let polled = self.running.poll_next_unpin(context);
+            let is_idle = polled.is_pending();
+            if let Poll::Ready(Some(Ok((index, outcome)))) = polled {
+                self.record(index, outcome);
+            }
+
+            let first_waiting = self.first_waiting.swap(NO_LOCK, Ordering::Relaxed);
+            if first_waiting != NO_LOCK {
+                self.cancel_after(first_waiting);
+            }
+
+            self.collect()?;
+            if is_idle && !self.may_start() {
+                return Poll::Pending;
+            }
+        }
+
+        Poll::Ready(Ok(()))
+    }
+
+    fn next_index(&self) -> usize {
+        self.held.len() + self.started.len()
+    }
+
+    fn may_start(&self) -> bool {
+        let index = self.next_index();
+        if index == self.locks.count() {
+            return false;
+        }
+
+        self.started.is_empty() || (self.started.len() < self.width() && self.locks.may_overlap(index))
+    }
+
+    /// The number of locks that may overlap.
+    fn width(&self) -> usize {
+        match self.last_wait {
+            // Only as many as were granted since the wait, so that busy locks cause no quadratic work.
+            Some(index) => self.held.len().saturating_sub(index),
+            None if self.held.is_empty() => 1,
+            None => usize::MAX,
+        }
+    }
+
+    fn start(&mut self) {
+        let index = self.next_index();
+        let signal = WaitSignal { index, first_waiting: Arc::clone(&self.first_waiting) };
+        let acquisition = self.locks.acquire(index, &self.held, signal);
+        let (running, handle) = abortable(acquisition.map(move |outcome| (index, outcome)).boxed());
+
+        let has_overlapped = !self.started.is_empty();
+        self.started.push_back(Started { handle, has_overlapped, outcome: None });
+        self.running.push(running);
+    }
+
+    fn record(&mut self, index: usize, outcome: Outcome<L>) {
+        if outcome.is_err() {
+            self.first_waiting.fetch_min(index, Ordering::Relaxed);
+        }
+
+        self.started[index - self.held.len()].outcome = Some(outcome);
+    }
+
+    /// Releases the later locks. An abort wakes this task, whose next poll drops the acquisition.
+    fn cancel_after(&mut self, index: usize) {
+        self.last_wait = Some(index);
+
+        for later in self.started.drain(index + 1 - self.held.len()..) {
+            later.handle.abort();
+        }
+    }
+
+    /// Takes the outcomes that are next in order.
+    fn collect(&mut self) -> Result<(), L::Error> {
+        while let Some(first) = self.started.front_mut()
+            && let Some(outcome) = first.outcome.take()
+        {
+            match outcome {
+                Ok(guard) => self.held.push(guard),
+                // The error has cancelled all later locks, so this one is the next to start.
+                Err(error) if first.has_overlapped && self.locks.must_repeat(self.held.len(), &error) => {}
+                Err(error) => return Err(error),
+            }
+            self.started.pop_front();
+        }
+
+        Ok(())
+    }
+}

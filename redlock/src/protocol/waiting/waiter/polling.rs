@@ -1,0 +1,58 @@
+//! Tells a waiter without a wait queue when its rounds get in the way of others.
+//!
+//! A failed round occupies each node that has granted, until its release arrives there. Many pollers so keep each other
+//! from a quorum. They also keep a holder's renewals from restoring its key on a node that lacks it.
+
+use std::time::Duration;
+
+use super::rivalry::{most_frequent_owner, owners};
+use crate::id::Instant;
+use crate::protocol::AcquireVote;
+
+/// Fewer rounds show no crowd: they may have met the old and the new key of one client in a loop.
+const MIN_CROWDED_ROUNDS: u32 = 3;
+
+/// The owners that a waiter's rounds have met. `O` identifies an owner.
+#[derive(Debug)]
+pub(super) struct Polling<O> {
+    /// The owner of most nodes, and the first of the consecutive rounds that have met it.
+    holder: Option<(O, Instant)>,
+    /// The rounds that have met two other owners.
+    crowded_rounds: u32,
+    /// Whether a recent call of this client has met a crowd.
+    pub(super) expects_crowd: bool,
+    node_timeout: Duration,
+}
+
+impl<O: Copy + Eq> Polling<O> {
+    pub(super) fn new(node_timeout: Duration) -> Self {
+        Self { holder: None, crowded_rounds: 0, expects_crowd: false, node_timeout }
+    }
+
+    pub(super) fn record(&mut self, votes: &[AcquireVote<O>], now: Instant) {
+        let Some(most_frequent) = most_frequent_owner(votes) else { return };
+        if owners(votes).any(|owner| owner != most_frequent) {
+            self.crowded_rounds = self.crowded_rounds.saturating_add(1);
+        }
+
+        let is_same_holder =
+            self.holder.is_some_and(|(holder, _)| owners(votes).any(|owner| owner == holder));
+        if !is_same_holder {
+            self.holder = Some((most_frequent, now));
+        }
+    }
+
+    pub(super) fn has_met_crowd(&self) -> bool {
+        self.crowded_rounds >= MIN_CROWDED_ROUNDS
+    }
+
+    /// Whether several pollers compete for a lock that changes hands. A lone rival must poll quickly to find a gap.
+    pub(super) fn is_crowded(&self, now: Instant) -> bool {
+        (self.expects_crowd || self.has_met_crowd()) && !self.has_lasting_holder(now)
+    }
+
+    /// Whether one owner has stayed for longer than a contender would, so that it may need renewals.
+    pub(super) fn has_lasting_holder(&self, now: Instant) -> bool {
+        self.holder.is_some_and(|(_, since)| now.saturating_since(since) > self.node_timeout)
+    }
+}

@@ -1,0 +1,103 @@
+//! Contended workloads on virtual time, beside an ideal FIFO server.
+
+use std::time::Duration;
+
+use redlock_simulation::contention::{Group, Kind, Store, Wait, Workload, workloads};
+
+use crate::section::Section;
+use crate::table::Table;
+
+#[derive(clap::Args)]
+pub struct Effort {
+    /// The virtual time of each workload, in round trips
+    #[arg(long, default_value_t = 3_000, value_parser = clap::value_parser!(u32).range(1..))]
+    round_trips: u32,
+    /// Decides the delays and the pauses
+    #[arg(long, default_value_t = 1)]
+    seed: u64,
+}
+
+pub fn run(effort: &Effort) -> Section {
+    let mut table = Table::new([
+        "workload",
+        "clients x tasks",
+        "hold, ms",
+        "turns/s",
+        "ideal turns/s",
+        "calls failed",
+        "longest wait, s",
+        "ideal wait, s",
+    ]);
+    for workload in workloads::all() {
+        add_rows(&mut table, &workload, effort);
+    }
+
+    Section::new("Contended workloads")
+        .text(format!(
+            "The real engine runs on virtual time, for {} round trips to three memory nodes. So the figures repeat \
+             exactly, and CPU time is free. The nodes have a wait queue as on Redis, unless stated. \"Like memcached\" \
+             has no notifications either, and needs two round trips for a grant or a release.",
+            effort.round_trips
+        ))
+        .text(
+            "Tasks call in a loop, unless a rate is given. A row with \"+\" competes with the row above it. \"Ideal\" is \
+             a FIFO server that passes a lock on in one round trip, and whose callers never give up.",
+        )
+        .table(table)
+}
+
+fn add_rows(table: &mut Table, workload: &Workload, effort: &Effort) {
+    let duration = workload.round_trip * effort.round_trips;
+    let measured = workload.measure(duration, effort.seed);
+    let ideal = workload.ideal(duration);
+
+    for (index, group) in workload.groups.iter().enumerate() {
+        let prefix = if index == 0 { describe_nodes(workload) } else { "+".to_owned() };
+        let figures = measured[index];
+        table.row([
+            format!("{prefix} {}", describe_calls(group)),
+            format!("{} x {}", group.clients, group.tasks),
+            group.hold.as_millis().to_string(),
+            format!("{:.1}", rate(figures.turns, duration)),
+            format!("{:.1}", rate(ideal[index].turns, duration)),
+            format!("{}/{}", figures.failed, figures.failed + figures.turns),
+            format!("{:.3}", figures.longest_wait.as_secs_f64()),
+            format!("{:.3}", ideal[index].longest_wait.as_secs_f64()),
+        ]);
+    }
+}
+
+fn describe_nodes(workload: &Workload) -> String {
+    let store = match workload.store {
+        Store::Redis => "",
+        Store::NoQueue => " no queue,",
+        Store::Memcached => " like memcached,",
+    };
+    format!("{} ms,{store}", workload.round_trip.as_millis())
+}
+
+fn describe_calls(group: &Group) -> String {
+    let mut parts = vec![match group.kind {
+        Kind::Lock => "lock".to_owned(),
+        Kind::Reader => "readers".to_owned(),
+        Kind::Permits(permits) => format!("{permits} permits"),
+        Kind::Names(count) => format!("`acquire_all` of {count} names"),
+    }];
+
+    if !group.period.is_zero() {
+        parts.push(format!("{:.0}/s", rate(group.clients * group.tasks, group.period)));
+    }
+    match group.wait {
+        Wait::Unlimited => {}
+        Wait::AtMost(limit) => parts.push(format!("waits {limit:?}")),
+        Wait::Retries(retries) => parts.push(format!("`retries({retries})`")),
+    }
+    if !group.awaits_release {
+        parts.push("drops its guard".to_owned());
+    }
+    parts.join(", ")
+}
+
+fn rate(count: u32, duration: Duration) -> f64 {
+    f64::from(count) / duration.as_secs_f64()
+}

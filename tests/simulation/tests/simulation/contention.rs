@@ -1,0 +1,134 @@
+//! Rates and waits under contention, beside an ideal FIFO server.
+
+use redlock_simulation::contention::workloads::{self, FAR, LONG_HOLD, NEAR, SHORT_HOLD, on_redis};
+use redlock_simulation::contention::{Figures, Group, Kind, Store, Wait, Workload};
+
+use crate::world::{MS, SECOND};
+
+fn measure(workload: &Workload, round_trips: u32) -> Vec<Figures> {
+    workload.measure(workload.round_trip * round_trips, 1)
+}
+
+#[track_caller]
+fn assert_reaches_percent_of_ideal(workload: &Workload, round_trips: u32, percent: u32) {
+    let measured = measure(workload, round_trips)[0];
+    let ideal = workload.ideal(workload.round_trip * round_trips)[0];
+    assert!(measured.turns * 100 >= ideal.turns * percent, "{measured:?} against {ideal:?}");
+}
+
+#[test]
+fn ideal_server_passes_a_permit_on_in_one_round_trip() {
+    let ideal = workloads::scarce_permits().ideal(16 * SECOND)[0];
+    assert_eq!(ideal.turns, 16 * 50);
+    assert_eq!(ideal.longest_wait, FAR + LONG_HOLD + FAR);
+}
+
+#[test]
+fn contended_lock_is_nearly_always_in_use() {
+    let workload = on_redis(NEAR, [Group::new(Kind::Lock, 4, 4, SHORT_HOLD)]);
+    assert_reaches_percent_of_ideal(&workload, 1_000, 100);
+}
+
+#[test]
+fn tasks_of_few_clients_use_most_permits() {
+    assert_reaches_percent_of_ideal(&workloads::permits_for_tasks(), 150, 60);
+}
+
+#[test]
+fn many_clients_use_most_permits() {
+    assert_reaches_percent_of_ideal(&workloads::permits_for_clients(), 300, 60);
+}
+
+#[test]
+fn scarce_permits_are_mostly_in_use() {
+    assert_reaches_percent_of_ideal(&workloads::scarce_permits(), 300, 60);
+}
+
+#[test]
+fn load_for_half_of_the_permits_is_served() {
+    let figures = measure(&workloads::half_used_permits(), 200)[0];
+    assert!(figures.turns > 150 && figures.failed == 0, "{figures:?}");
+}
+
+#[test]
+fn long_holders_of_permits_take_turns() {
+    let workload = workloads::long_held_permits();
+    let figures = measure(&workload, 2_000)[0];
+    assert!(figures.longest_wait < workload.groups[0].hold * 5 / 4, "{figures:?}");
+}
+
+#[test]
+fn few_retries_mostly_win_beside_a_busy_client() {
+    let figures = measure(&workloads::retries_beside_busy_client(3), 1_000)[1];
+    assert!(figures.turns >= 30 && figures.turns >= 3 * figures.failed, "{figures:?}");
+}
+
+#[track_caller]
+fn assert_visitor_is_always_served(workload: &Workload, round_trips: u32) {
+    let figures = measure(workload, round_trips)[1];
+    assert!(figures.turns >= 5 && figures.failed == 0, "{figures:?} in {workload:?}");
+}
+
+#[test]
+fn ten_retries_always_win_beside_a_busy_client() {
+    for (busy, visiting) in [
+        (Kind::Lock, Kind::Lock),
+        (Kind::Lock, Kind::Reader),
+        (Kind::Reader, Kind::Lock),
+        (Kind::Permits(2), Kind::Permits(2)),
+    ] {
+        let groups = [Group::new(busy, 1, 4, LONG_HOLD), workloads::visitor(visiting, Wait::Retries(10))];
+        assert_visitor_is_always_served(&on_redis(FAR, groups), 250);
+    }
+}
+
+#[test]
+fn retries_starve_no_queued_waiter() {
+    for (kind, tasks) in [(Kind::Lock, 1), (Kind::Lock, 3), (Kind::Permits(2), 2)] {
+        assert_visitor_is_always_served(&workloads::waiter_beside_retries(kind, tasks), 200);
+    }
+}
+
+#[test]
+fn twelve_polling_clients_keep_the_rate_of_one() {
+    let alone = measure(&workloads::on_memcached(1), 600)[0];
+    let together = measure(&workloads::on_memcached(12), 600)[0];
+    assert!(together.turns * 10 >= alone.turns * 9, "{together:?} against {alone:?}");
+}
+
+#[test]
+fn worker_loop_lets_a_rival_in() {
+    for (store, kind, wait) in [
+        (Store::NoQueue, Kind::Lock, Wait::Unlimited),
+        (Store::NoQueue, Kind::Lock, Wait::Retries(100)),
+        (Store::NoQueue, Kind::Permits(1), Wait::Unlimited),
+        (Store::Memcached, Kind::Lock, Wait::Unlimited),
+    ] {
+        let mut workload = Workload { store, ..workloads::worker_loop() };
+        workload.groups[0].wait = wait;
+        workload.groups.iter_mut().for_each(|group| group.kind = kind);
+        assert_visitor_is_always_served(&workload, 4_000);
+    }
+}
+
+#[test]
+fn gaps_cost_a_lone_worker_few_turns() {
+    for round_trip in [NEAR, FAR] {
+        let groups = vec![Group::new(Kind::Lock, 1, 1, SHORT_HOLD)];
+        assert_reaches_percent_of_ideal(&Workload { store: Store::NoQueue, round_trip, groups }, 1_500, 95);
+    }
+}
+
+#[test]
+fn gaps_fail_no_call_with_a_short_wait() {
+    let worker = Group { wait: Wait::AtMost(5 * MS), ..Group::new(Kind::Lock, 1, 1, LONG_HOLD) };
+    let figures =
+        measure(&Workload { store: Store::NoQueue, round_trip: NEAR, groups: vec![worker] }, 2_000)[0];
+    assert!(figures.turns > 30 && figures.failed == 0, "{figures:?}");
+}
+
+#[test]
+fn brief_holders_of_permits_keep_their_handovers() {
+    let workload = on_redis(FAR, [Group::new(Kind::Permits(16), 1, 4, SHORT_HOLD)]);
+    assert_reaches_percent_of_ideal(&workload, 150, 125);
+}
