@@ -20,7 +20,7 @@ use std::net::{SocketAddr, ToSocketAddrs as _};
 
 use futures::future::BoxFuture;
 
-use crate::id::{Instant, OwnerToken};
+use crate::id::{Instant, OwnerToken, debug_as_message};
 
 pub(crate) use host::host_name;
 pub(crate) use mutex::lock;
@@ -85,9 +85,11 @@ pub trait Env: Send + Sync + fmt::Debug + 'static {
 }
 
 /// The operating system's random source failed.
-#[derive(Debug, Clone, thiserror::Error)]
+#[derive(Clone, thiserror::Error)]
 #[error("the operating system's random source failed: {0}; no owner token can be drawn without it")]
 pub struct RandomError(pub String);
+
+debug_as_message!(RandomError);
 
 /// Draws a new owner token.
 pub(crate) fn fresh_owner(env: &dyn Env) -> Result<OwnerToken, RandomError> {

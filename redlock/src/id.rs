@@ -1,5 +1,6 @@
 //! Small value types, each validated when it is created.
 
+mod error_debug;
 mod fencing_token;
 mod mark;
 mod marker;
@@ -14,6 +15,7 @@ mod serialization;
 pub(crate) mod slot;
 mod time;
 
+pub(crate) use error_debug::debug_as_message;
 pub use fencing_token::{FencingToken, InvalidToken};
 pub use mark::{Mark, MarkRequest};
 pub use marker::{Incarnation, Marker, MemoryStatus, NodeSetConfig, Stage};

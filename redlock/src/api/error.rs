@@ -15,7 +15,7 @@ use crate::engine::fleet::report::{NodeReport, NodeVote, Nodes, readiness_of};
 use crate::engine::period::Period;
 use crate::engine::query::look::Holding;
 use crate::env::RandomError;
-use crate::id::{InvalidName, InvalidTtl, LockName, slot};
+use crate::id::{InvalidName, InvalidTtl, LockName, debug_as_message, slot};
 use crate::node::RefusalReason;
 use crate::protocol::LostReason;
 use crate::protocol::safety::restart::DEFAULT_MAX_TTL;
@@ -168,7 +168,7 @@ impl fmt::Display for Holders<'_> {
 }
 
 /// A lock was not acquired. Nothing is held, and anything that the attempts left on nodes is being released.
-#[derive(Debug, Clone, thiserror::Error)]
+#[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum AcquireError {
     /// The name cannot be used.
@@ -348,6 +348,8 @@ pub enum AcquireError {
     },
 }
 
+debug_as_message!(AcquireError);
+
 impl AcquireError {
     /// For [`AcquireError::Unavailable`]: which nodes prevented the lock, why, and until when.
     pub fn readiness(&self) -> Option<Readiness> {
@@ -359,7 +361,7 @@ impl AcquireError {
 }
 
 /// The closure given to [`Lock::run`](crate::Lock::run) was not run to its end under the lock.
-#[derive(Debug, Clone, thiserror::Error)]
+#[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum RunError {
     /// The lock was not acquired, and the closure was not called. The replies of the nodes are in the
@@ -370,6 +372,8 @@ pub enum RunError {
     #[error("the lock was lost while the work ran, and the work was cancelled: {0}")]
     Lost(LostReason),
 }
+
+debug_as_message!(RunError);
 
 fn did_not_run(why: &AcquireError, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     f.write_str("the work ")?;

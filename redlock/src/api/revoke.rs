@@ -6,11 +6,11 @@ use std::time::Duration;
 use crate::api::holding::Seconds;
 use crate::engine::fleet::report::in_one_line;
 use crate::engine::revoke::Failure;
-use crate::id::{InvalidName, LockName};
+use crate::id::{InvalidName, LockName, debug_as_message};
 use crate::node::NodeError;
 
 /// The end of a lock was not confirmed. Its holder may still be acting.
-#[derive(Debug, Clone, thiserror::Error)]
+#[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum RevokeError {
     /// The name cannot be used.
@@ -65,6 +65,8 @@ pub enum RevokeError {
         remaining: Duration,
     },
 }
+
+debug_as_message!(RevokeError);
 
 impl RevokeError {
     pub(crate) fn new(name: LockName, failure: Failure) -> Self {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use crate::backend::common::spelling;
+use crate::id::debug_as_message;
 
 /// The accepted format, for error messages.
 pub(super) const EXPECTED: &str = "a duration such as \"3s\" or \"500ms\" (units ns, us, ms, s, m, h, d)";
@@ -26,11 +27,13 @@ const AMBIGUOUS_UNIT: &str = "M";
 const MOST_DECIMALS: usize = 14;
 
 /// A text is not a duration.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{}expected {EXPECTED}", .cause.as_ref().map(|cause| format!("{cause}; ")).unwrap_or_default())]
 pub struct InvalidDuration {
     cause: Option<String>,
 }
+
+debug_as_message!(InvalidDuration);
 
 /// Parses a duration in the format of the configuration: one or more decimal numbers, each with a unit, such
 /// as `3s`, `1.5h` or `1m30s`. Fractions of a nanosecond are cut off, as in Go.

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use super::debug_as_message;
+
 /// A number that is strictly greater for every later holder of the same name. It protects data from holders
 /// that have lost the lock without noticing.
 ///
@@ -40,10 +42,12 @@ impl FromStr for FencingToken {
 }
 
 /// A value is not a [`FencingToken`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("expected a fencing token: an integer from 1 to {}", FencingToken::MAX)]
 #[non_exhaustive]
 pub struct InvalidToken;
+
+debug_as_message!(InvalidToken);
 
 impl From<FencingToken> for u64 {
     fn from(token: FencingToken) -> Self {

@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use super::{Readable, slot};
+use super::{Readable, debug_as_message, slot};
 
 /// The name of a lock: 1 to [`LockName::MAX_BYTES`] arbitrary bytes.
 ///
@@ -103,7 +103,7 @@ impl fmt::Debug for LockName {
 }
 
 /// The name cannot be used for a lock.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum InvalidName {
     /// The name is empty.
@@ -131,6 +131,8 @@ pub enum InvalidName {
     #[error("names that begin with {} belong to the permits of semaphores; choose another one", slot::LEAD)]
     Reserved,
 }
+
+debug_as_message!(InvalidName);
 
 #[cfg(test)]
 mod tests {

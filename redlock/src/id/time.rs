@@ -4,6 +4,8 @@ use std::fmt;
 use std::ops::Add;
 use std::time::Duration;
 
+use super::debug_as_message;
+
 /// How long a node keeps a lock that is not renewed: [`Ttl::MIN`] to [`Ttl::MAX`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Ttl(Duration);
@@ -42,12 +44,14 @@ impl Ttl {
 }
 
 /// A TTL outside [`Ttl::MIN`]..=[`Ttl::MAX`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("a TTL of {ttl:?} is out of range; it must be between {:?} and 365 days", Ttl::MIN)]
 pub struct InvalidTtl {
     /// The value that was given.
     pub ttl: Duration,
 }
+
+debug_as_message!(InvalidTtl);
 
 /// A point in time on this machine's clock that also counts suspend time, in nanoseconds since boot.
 ///

@@ -1,9 +1,10 @@
 //! The errors for a quorum or a drift factor that would be unsafe.
 
 use super::{DriftFactor, Quorum};
+use crate::id::debug_as_message;
 
 /// These numbers are not a valid quorum.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum InvalidQuorum {
     /// There are no nodes.
@@ -36,10 +37,14 @@ pub enum InvalidQuorum {
     },
 }
 
+debug_as_message!(InvalidQuorum);
+
 /// A drift factor out of range.
-#[derive(Debug, Clone, Copy, PartialEq, thiserror::Error)]
+#[derive(Clone, Copy, PartialEq, thiserror::Error)]
 #[error("a drift factor of {factor} is out of range; it must be between 0 and {}", DriftFactor::MAX)]
 pub struct InvalidDriftFactor {
     /// The factor that was given.
     pub factor: f64,
 }
+
+debug_as_message!(InvalidDriftFactor);

@@ -2,6 +2,8 @@
 
 use std::fmt;
 
+use crate::id::debug_as_message;
+
 /// A configuration cannot be used.
 ///
 /// The text names the file and line, the table, the key, the value that was found (never a secret) and what
@@ -10,12 +12,14 @@ use std::fmt;
 /// ```text
 /// etc.toml:14: [lock.redis] expiration = "3 parsecs": expected a duration such as "3s" or "500ms" (units ...)
 /// ```
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ConfigError(Box<Details>);
 
+debug_as_message!(ConfigError);
+
 /// Boxed, to keep a `Result` with this error small.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Clone, PartialEq, Eq)]
 struct Details {
     kind: ConfigErrorKind,
     origin: String,

@@ -1,7 +1,9 @@
 //! Errors of combining groups of nodes.
 
+use crate::id::debug_as_message;
+
 /// These groups of nodes cannot be used together.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum GroupsError {
     /// No group was given.
@@ -47,3 +49,5 @@ pub enum GroupsError {
     #[error("these groups are changing already; finish that change first")]
     AlreadyChanging,
 }
+
+debug_as_message!(GroupsError);

@@ -2,13 +2,13 @@
 
 use super::NodeSetChange;
 use crate::api::builder::BuildError;
-use crate::id::Members;
+use crate::id::{Members, debug_as_message};
 use crate::node::NodeError;
 use crate::protocol::safety::membership::change::{Refusal, Role};
 
 /// The node set was not changed, or not completely. Completed steps stay completed; they block nobody and
 /// endanger no lock. Solve the problem, and repeat the call.
-#[derive(Debug, Clone, thiserror::Error)]
+#[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum NodeSetError {
     /// The configuration is wrong.
@@ -168,6 +168,8 @@ pub enum NodeSetError {
         number: u64,
     },
 }
+
+debug_as_message!(NodeSetError);
 
 impl NodeSetChange {
     /// The error for a refusal. `nodes` are the failures that have preceded it.

@@ -10,6 +10,7 @@ use crate::backend::common::endpoint::{self, Endpoint, ListError};
 use crate::backend::common::login::Password;
 use crate::backend::common::spelling;
 pub use crate::backend::common::tls_files::TlsFiles;
+use crate::id::debug_as_message;
 
 /// How to reach one etcd ensemble.
 ///
@@ -135,7 +136,7 @@ impl fmt::Debug for EtcdConfig {
 }
 
 /// An error in an [`EtcdConfig`]. Never contains a secret.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum EtcdConfigError {
     /// The URL does not begin with a scheme of etcd.
@@ -219,5 +220,7 @@ pub enum EtcdConfigError {
         reason: String,
     },
 }
+
+debug_as_message!(EtcdConfigError);
 
 crate::backend::common::tls_files::impl_from_tls_problem!(EtcdConfigError);

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::machine::Machine;
 use crate::backend::common::url::decode_strictly;
+use crate::id::debug_as_message;
 
 /// Which directory, and how its locks are named.
 #[derive(Debug, Clone, PartialEq)]
@@ -22,7 +23,7 @@ pub struct FileConfig {
 }
 
 /// An error in a [`FileConfig`].
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum FileConfigError {
     /// The URL cannot be used. It is not repeated, since it may belong to another store and contain a
@@ -50,6 +51,8 @@ pub enum FileConfigError {
         len: usize,
     },
 }
+
+debug_as_message!(FileConfigError);
 
 impl FileConfig {
     /// The prefix of names if none is given.

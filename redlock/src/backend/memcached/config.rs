@@ -14,6 +14,7 @@ use crate::backend::common::spelling;
 pub use crate::backend::common::tls_files::TlsFiles;
 use crate::backend::common::tls_files::TlsProfile;
 use crate::env::Env;
+use crate::id::debug_as_message;
 
 /// How to reach one memcached, or several over which locks are spread as due spreads them. Neither errors nor
 /// `Debug` show a password.
@@ -204,7 +205,7 @@ impl fmt::Debug for MemcachedConfig {
 }
 
 /// An error in a [`MemcachedConfig`]. Never contains a secret.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum MemcachedConfigError {
     /// The text is not a memcached URL.
@@ -280,5 +281,7 @@ pub enum MemcachedConfigError {
         reason: String,
     },
 }
+
+debug_as_message!(MemcachedConfigError);
 
 crate::backend::common::tls_files::impl_from_tls_problem!(MemcachedConfigError);

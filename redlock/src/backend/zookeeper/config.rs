@@ -10,6 +10,7 @@ use crate::backend::common::endpoint::{self, Endpoint, ListError};
 use crate::backend::common::login::Login;
 use crate::backend::common::spelling;
 use crate::backend::common::tls_files::TlsProblem;
+use crate::id::debug_as_message;
 
 /// How to reach a ZooKeeper ensemble: all its members are one node. `Debug` shows no password.
 #[derive(Clone, PartialEq)]
@@ -27,7 +28,7 @@ pub struct ZooKeeperConfig {
 }
 
 /// An error in a [`ZooKeeperConfig`]. Never contains a secret.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum ZooKeeperConfigError {
     /// The URL has another scheme.
@@ -107,6 +108,8 @@ pub enum ZooKeeperConfigError {
     #[error("TLS is configured, but this program was built without the cargo feature `tls`")]
     NoTls,
 }
+
+debug_as_message!(ZooKeeperConfigError);
 
 impl From<TlsProblem> for ZooKeeperConfigError {
     fn from(problem: TlsProblem) -> Self {

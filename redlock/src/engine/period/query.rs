@@ -13,7 +13,7 @@ use crate::engine::deadline::before;
 use crate::engine::fleet::Driver;
 use crate::engine::fleet::report::{NodeReport, NodeVote, Nodes, in_one_line};
 use crate::engine::hold::holder::Holder;
-use crate::id::{InvalidName, LockName};
+use crate::id::{InvalidName, LockName, debug_as_message};
 use crate::node::{Description, NodeError};
 use crate::protocol::safety::admit::Purpose;
 use crate::protocol::safety::period::Reading;
@@ -38,7 +38,7 @@ pub struct Period {
 }
 
 /// A query for periods has failed, or a period may not have been given back.
-#[derive(Debug, Clone, thiserror::Error)]
+#[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum PeriodError {
     /// The name cannot be used.
@@ -62,6 +62,8 @@ pub enum PeriodError {
         nodes: Vec<NodeReport>,
     },
 }
+
+debug_as_message!(PeriodError);
 
 impl From<NoQuorum> for PeriodError {
     fn from(error: NoQuorum) -> Self {

@@ -2,8 +2,10 @@ use std::io;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use crate::id::debug_as_message;
+
 /// A server could not be started, controlled or queried.
-#[derive(Debug, thiserror::Error)]
+#[derive(thiserror::Error)]
 #[non_exhaustive]
 pub enum ServerError {
     /// The program of the server is not installed.
@@ -62,6 +64,8 @@ pub enum ServerError {
         source: io::Error,
     },
 }
+
+debug_as_message!(ServerError);
 
 /// How long servers may take to find each other. It is long because the machine may be busy with other tests.
 const LIMIT: Duration = Duration::from_secs(30);

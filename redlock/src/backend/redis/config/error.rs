@@ -3,9 +3,10 @@
 use std::path::PathBuf;
 
 use super::RedisConfig;
+use crate::id::debug_as_message;
 
 /// Why a [`RedisConfig`] cannot be used.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RedisConfigError {
     /// The text is not a URL.
@@ -145,5 +146,7 @@ pub enum RedisConfigError {
         url: String,
     },
 }
+
+debug_as_message!(RedisConfigError);
 
 crate::backend::common::tls_files::impl_from_tls_problem!(RedisConfigError);

@@ -10,7 +10,7 @@ use futures::stream::FuturesUnordered;
 use super::{LockView, Occupancy, RETRY_PAUSES, look_with_retries};
 use crate::engine::fleet::Driver;
 use crate::engine::fleet::report::in_one_line;
-use crate::id::LockName;
+use crate::id::{LockName, debug_as_message};
 use crate::node::{NodeError, NodeErrorKind};
 use crate::protocol::safety::admit::Purpose;
 
@@ -18,7 +18,7 @@ use crate::protocol::safety::admit::Purpose;
 const MAX_LOOKS: usize = 64;
 
 /// The list of locks may be incomplete: too few nodes have listed their locks, or a lock's holder is unknown.
-#[derive(Debug, Clone, thiserror::Error)]
+#[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub struct ListError {
     /// How many nodes have listed their locks. Nodes that have lost their data, or belong to another set, do not count.
@@ -30,6 +30,8 @@ pub struct ListError {
     /// The locks that were found, sorted by name. Each is [held or unknown](LockView::occupancy).
     pub found: Vec<LockView>,
 }
+
+debug_as_message!(ListError);
 
 impl fmt::Display for ListError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

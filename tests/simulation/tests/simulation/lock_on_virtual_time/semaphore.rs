@@ -218,7 +218,9 @@ fn each_permit_of_a_burst_has_its_own_description() {
     let calls = ["w", "x", "y", "z"].map(|text| locks.semaphore("a", 4).description(text).acquire());
     let _permits = world.within(SECOND, join_all(calls));
 
-    let holders = format!("{:?}", world.within(SECOND, locks.semaphore("a", 4).retries(0).acquire()));
+    let refused = world.within(SECOND, locks.semaphore("a", 4).retries(0).acquire());
+    let Err(AcquireError::NoPermit { holders, .. }) = refused else { panic!("{refused:?}") };
+    let holders = format!("{holders:?}");
     for text in ["w", "x", "y", "z"] {
         assert!(holders.contains(&format!("text: {text:?}")), "{holders}");
     }
