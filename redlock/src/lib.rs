@@ -124,6 +124,9 @@
 //! [`CampaignError`] and [`ProclaimError`] leave the details to their `source()`: print the whole chain, as
 //! `anyhow` does, or use `{error:#}`. [`LostReason`] says why a lock was lost.
 //!
+//! The `Debug` output of an error equals `{error:#}`. So `unwrap`, and a `main` that returns the error, print the
+//! message and its advice. [`LostReason`] and [`node::RefusalReason`] print the name of their variant.
+//!
 //! To tell a busy lock from an outage, [`AcquireError`], [`RunError`] and [`CampaignError`] have `is_busy()`,
 //! `is_unavailable()` and `retry_after()`. Their `public_text()` contains no addresses and names.
 //!

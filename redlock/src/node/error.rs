@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use crate::id::{Readable, shortened};
+use crate::id::{Readable, debug_as_message, shortened};
 
 /// A request to a node failed.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{node}: {}", self.said())]
 #[non_exhaustive]
 pub struct NodeError {
@@ -20,6 +20,8 @@ pub struct NodeError {
     /// Whether only one member of the node has failed, such as a master of a Cluster. `detail` names it.
     pub(crate) is_of_member: bool,
 }
+
+debug_as_message!(NodeError);
 
 /// Whether a failed request may have taken effect on the node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

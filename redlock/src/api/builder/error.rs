@@ -17,12 +17,12 @@ use crate::backend::redis::RedisConfigError;
 use crate::backend::zookeeper::ZooKeeperConfigError;
 use crate::engine::fleet::start;
 use crate::engine::fleet::voting::preflight;
-use crate::id::InvalidTtl;
+use crate::id::{InvalidTtl, debug_as_message};
 use crate::node::{Finding, NodeError};
 use crate::protocol::{InvalidDriftFactor, InvalidQuorum, Quorum};
 
 /// A [`Locks`](crate::Locks) could not be built. No connection and no thread is left behind.
-#[derive(Debug, Clone, thiserror::Error)]
+#[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum BuildError {
     /// There are no nodes or too many, or the quorum is not a majority of them.
@@ -157,6 +157,8 @@ pub enum BuildError {
     )]
     Threads(Arc<io::Error>),
 }
+
+debug_as_message!(BuildError);
 
 impl BuildError {
     /// Adds the position of a malformed URL. The URL itself may contain a password.

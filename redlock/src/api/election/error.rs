@@ -3,13 +3,14 @@
 use std::fmt;
 use std::time::Duration;
 
+use crate::id::debug_as_message;
 use crate::{AcquireError, ExtendError};
 
 /// The longest value that a leader can proclaim.
 pub(super) const MAX_VALUE_BYTES: usize = 512;
 
 /// A value was not proclaimed.
-#[derive(Debug, Clone, thiserror::Error)]
+#[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum ProclaimError {
     /// The value is too long to be stored on the nodes.
@@ -24,8 +25,10 @@ pub enum ProclaimError {
     Extend(#[from] ExtendError),
 }
 
+debug_as_message!(ProclaimError);
+
 /// The campaign was not won. Nothing is held.
-#[derive(Debug, Clone, thiserror::Error)]
+#[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum CampaignError {
     /// The lock of the election was not acquired: somebody else held it until a limit was reached, no quorum
@@ -41,6 +44,8 @@ pub enum CampaignError {
     #[error("this candidate has retired from the election")]
     Retired,
 }
+
+debug_as_message!(CampaignError);
 
 impl CampaignError {
     /// As [`AcquireError::is_busy`]: usually somebody else leads.

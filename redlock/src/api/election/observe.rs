@@ -14,6 +14,7 @@ use tokio::sync::watch;
 use super::Election;
 use super::feeds::{self, Feed};
 use super::view::{Disconnected, Leader, LeaderStatus};
+use crate::id::debug_as_message;
 use crate::node::OwnerId;
 use crate::{Instant, InvalidName, LockName, LockView, Locks};
 
@@ -91,7 +92,7 @@ impl fmt::Debug for Observer {
 }
 
 /// The leader is unknown.
-#[derive(Debug, Clone, thiserror::Error)]
+#[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum LeaderError {
     /// The name cannot be used.
@@ -101,6 +102,8 @@ pub enum LeaderError {
     #[error(transparent)]
     Disconnected(#[from] Disconnected),
 }
+
+debug_as_message!(LeaderError);
 
 impl Election {
     /// The current leader, on which a majority of nodes agrees. `None` if nobody leads.

@@ -4,6 +4,7 @@ use std::fmt;
 
 use super::candidate::Candidate;
 use super::record::{Record, describe_candidate};
+use crate::id::debug_as_message;
 use crate::node::{Inspection, OwnerId};
 use crate::{FencingToken, Holder, LockView};
 
@@ -37,13 +38,15 @@ impl fmt::Display for Leader {
 }
 
 /// No majority of nodes says who leads, or that nobody does.
-#[derive(Debug, Clone, thiserror::Error)]
+#[derive(Clone, thiserror::Error)]
 #[error("the leader is unknown: no majority of nodes confirms one{}", Failures(view))]
 #[non_exhaustive]
 pub struct Disconnected {
     /// The reply of each node.
     pub view: LockView,
 }
+
+debug_as_message!(Disconnected);
 
 struct Failures<'a>(&'a LockView);
 

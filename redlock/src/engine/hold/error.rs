@@ -1,12 +1,12 @@
 //! Errors of extending and releasing a held lock.
 
 use crate::engine::fleet::report::{NodeReport, Nodes};
-use crate::id::LockName;
+use crate::id::{LockName, debug_as_message};
 use crate::protocol::LostReason;
 use crate::telemetry::{ReleaseEnd, RenewalEnd};
 
 /// The lock was not extended. It stays valid until its previous `valid_until`.
-#[derive(Debug, Clone, thiserror::Error)]
+#[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum ExtendError {
     /// The lock was lost, so there is nothing to extend.
@@ -25,10 +25,12 @@ pub enum ExtendError {
     },
 }
 
+debug_as_message!(ExtendError);
+
 /// The lock was not held any more when it was released, or the release could not be confirmed. You need not
 /// do anything: whatever is left on the nodes is released in the background, and expires at the latest with
 /// its TTL.
-#[derive(Debug, Clone, thiserror::Error)]
+#[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReleaseError {
     /// The lock was lost before the release. Recent work under it may have overlapped with another holder.
@@ -51,6 +53,8 @@ pub enum ReleaseError {
         nodes: Vec<NodeReport>,
     },
 }
+
+debug_as_message!(ReleaseError);
 
 fn because(reason: Option<LostReason>) -> String {
     reason.map(|reason| format!(": {reason}")).unwrap_or_default()

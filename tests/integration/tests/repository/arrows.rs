@@ -146,7 +146,7 @@ fn named_after(prefix: &str, code: &str) -> BTreeSet<String> {
 }
 
 /// The files of the library, without their tests and comments.
-fn sources() -> Vec<(String, String)> {
+pub(crate) fn sources() -> Vec<(String, String)> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../redlock/src");
     let mut sources = Vec::new();
     let mut folders = vec![root.clone()];

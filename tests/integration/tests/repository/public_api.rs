@@ -7,6 +7,8 @@ use redlock::env::Env;
 use redlock::node::Node;
 use redlock::{Held, Lock, LockGuard, LockState, Locks, LocksBuilder};
 
+use crate::arrows::sources;
+
 fn sendable(_: impl Future + Send) {}
 
 #[test]
@@ -59,4 +61,28 @@ fn futures_of_a_release_are_sync() {
     fn sync(_: impl Future + Send + Sync) {}
     let _ = |guard: redlock::LockGuard| sync(guard.finish());
     let _ = |leadership: &mut redlock::Leadership| sync(leadership.resign());
+}
+
+/// A derived `Debug` hides the advice from a program that unwraps the error.
+#[test]
+fn public_errors_print_their_message_as_debug() {
+    let mut derived = Vec::new();
+    for (_, code) in sources() {
+        for item in code.split("thiserror::Error)]").skip(1) {
+            let Some(name) = public_type_name(item) else { continue };
+            if !code.contains(&format!("debug_as_message!({name});")) {
+                derived.push(name.to_owned());
+            }
+        }
+    }
+
+    // No call fails with these two, and programs use the names of their variants as labels.
+    derived.sort();
+    assert_eq!(derived, ["LostReason", "RefusalReason"]);
+}
+
+/// The name of the type that follows these attributes, if it is public.
+fn public_type_name(item: &str) -> Option<&str> {
+    let declaration = item.lines().find(|line| line.starts_with(char::is_alphabetic))?;
+    declaration.strip_prefix("pub ")?.split([' ', '(', ';']).nth(1)
 }
