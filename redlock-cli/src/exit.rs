@@ -12,7 +12,7 @@ use rustix::io::Errno;
 use tracing::Level;
 
 use crate::output;
-use crate::source::PASSWORD;
+use crate::source::{PASSWORD, hints};
 use crate::supervise::LOCK_NAME;
 use crate::telemetry::log;
 use crate::terminal;
@@ -178,6 +178,7 @@ impl CliError {
     pub(crate) fn report(self) -> ExitCode {
         if !matches!(self, Self::Interrupted(_)) {
             tell(Level::ERROR, format_args!("{}{}", self.message(), nested_login_hint(self.message())));
+            hints::for_text(self.message()).into_iter().for_each(say);
         }
         self.exit_code()
     }

@@ -1,6 +1,7 @@
 //! The options that name the nodes. Most subcommands share them.
 
 mod access;
+pub(crate) mod hints;
 mod local;
 pub(crate) mod variables;
 
@@ -86,6 +87,10 @@ impl Source {
         // The library logs them if it reads the environment.
         if !log::is_on() || self.has_node_option() {
             variables::warn();
+        }
+        // The hints describe the table for independent servers.
+        if !self.is_file() && !self.cluster {
+            hints::note_list();
         }
         let reader = self.reader()?;
         let config = match (&self.nodes, &self.config) {

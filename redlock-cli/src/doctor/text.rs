@@ -8,6 +8,7 @@ use redlock::preflight::{Report, Severity};
 use super::attempt::{self, Attempt};
 use super::{files, restart, space};
 use crate::readiness;
+use crate::source::hints;
 use crate::terminal::{self, Colours, Tone, wrap};
 
 /// Continued lines are indented to the text behind the severity, and continued advice to the text behind its arrow.
@@ -22,7 +23,11 @@ pub(super) fn width(out: &io::Stdout) -> usize {
 
 /// The library's text and the cost of a restart, wrapped to the terminal and with coloured severities.
 pub(super) fn report(report: &Report, colours: Colours, width: Option<usize>) -> String {
-    let text = report.to_string() + &restart::text(report);
+    let mut text = report.to_string() + &restart::text(report);
+    for hint in hints::for_text(&text) {
+        text.extend(["note     ", &hint, "\n"]);
+    }
+
     // Below the heading, only problems are set apart by blank lines.
     let text = match text.split_once("\n\n") {
         Some((heading, rest)) => {

@@ -78,7 +78,7 @@ impl Outcome {
             Feature::Queue => (
                 Severity::Warning,
                 "the wait queue failed, so waiters can fail or lose their turn",
-                "set waitQueue = false",
+                "set waitQueue = false and ignore this warning",
             ),
             Feature::Shared => {
                 (Severity::Error, "a shared lock failed, so readers can lose theirs", "use no shared locks")

@@ -6,7 +6,7 @@ use redlock::testing::servers::RedisServer;
 use redlock_testkit::hostile::{HostileServer, Treatment, is};
 use serde_json::json;
 
-use crate::support::{Finished, Sandbox, finish, redlock};
+use crate::support::{Finished, Sandbox, configured, finish, redlock};
 
 fn doctor(urls: &[String], options: &[&str]) -> Finished {
     let settings = "restartGuard = false\nexpiration = '60s'\nnodeTimeout = '20s'\nconnectTimeout = '20s'";
@@ -87,7 +87,16 @@ fn queue_that_stores_nothing_is_named() {
         return not string.find(key, ':queue:') and redis.pcall(command, key, ...)
     end}, {__index = redis})";
     let (_server, proxy) = with_prelude(RedisServer::start().unwrap(), prelude);
-    assert_failed(&[proxy.url()], "the wait queue").prints("not placed behind the first");
+    assert_failed(&[proxy.url()], "the wait queue")
+        .prints("not placed behind the first")
+        .prints("set waitQueue = false");
+
+    let settings = "restartGuard = false\nwaitQueue = false";
+    for _ in 0..2 {
+        // The second job meets the minimum hold time of the first.
+        let job = ["run", "-w", "20", "--at-least", "300ms", "job", "true"];
+        finish(configured(&[proxy.url()], settings, &job)).exits(0);
+    }
 }
 
 #[test]

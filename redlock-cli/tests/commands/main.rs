@@ -10,6 +10,7 @@ mod doctor;
 mod doctor_screen;
 mod doctor_try;
 mod full_directory;
+mod hints;
 mod init;
 mod json;
 mod list;

@@ -22,7 +22,7 @@ use crate::protocol::safety::restart::DEFAULT_MAX_TTL;
 
 /// Advice for a TTL that is meant to cover the work, as other libraries need it.
 pub(crate) const TTL_ADVICE: &str = "a held lock is renewed, so its TTL need not cover the work: keep the default \
-    TTL, and limit the work with renew_at_most (--max-time), or its rate with once_per (--once-per)";
+    TTL, and limit the work with renew_at_most (run --max-time), or its rate with once_per (run --once-per)";
 
 /// Says that a client has the list of nodes from before a change, and what to do about it.
 pub(crate) struct NodeSets {
@@ -36,7 +36,7 @@ impl fmt::Display for NodeSets {
         write!(
             f,
             "the node set was changed: this client has set {ours}, and its nodes have set {theirs}; \
-             restart it with the list of nodes of set {theirs} and nodeSet = {theirs} (`redlock nodes status`)"
+             restart it with the list of nodes of set {theirs} and nodeSet = {theirs} (--node-set; see `redlock nodes status`)"
         )
     }
 }
@@ -79,7 +79,7 @@ impl fmt::Display for QuarantineAdvice<'_> {
                 write!(f, ". A quarantine lasts for maxExpiration, which a long TTL raises; {TTL_ADVICE}")
             }
             Some(_) if self.0.quorum.nodes() == 1 => f.write_str(
-                ". If a second holder after a restart is harmless, give all clients restart_guard(false) (restartGuard)",
+                ". If a second holder after a restart is harmless, give all clients restartGuard = false (in Rust: restart_guard(false))",
             ),
             _ => Ok(()),
         }

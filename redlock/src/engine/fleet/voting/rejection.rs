@@ -126,7 +126,7 @@ impl fmt::Display for ConfigMismatch {
             Self::Replaced { theirs, ours } => write!(
                 f,
                 "it belongs to node set {theirs}, and this client is configured with node set {ours}, which has been replaced; \
-                 restart it with the list of nodes of set {theirs} and nodeSet = {theirs}"
+                 restart it with the list of nodes of set {theirs} and nodeSet = {theirs} (--node-set)"
             ),
             Self::Behind { theirs, ours } => write!(
                 f,

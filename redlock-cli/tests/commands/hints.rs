@@ -1,0 +1,66 @@
+//! A user with only a list of nodes can follow advice that names a key of the configuration file.
+
+use std::process::Command;
+
+use redlock::testing::servers::RedisServer;
+use redlock_testkit::support::{Certificates, LIMIT, poll};
+
+use crate::support::{Finished, Sandbox, at, finish, redlock};
+
+/// Returns the first run that prints this text. A list has the default timeouts, which a busy machine can exceed.
+fn run_until(command: &mut Command, text: &str) -> Finished {
+    let has_text = |ran: &Finished| ran.stdout.contains(text) || ran.stderr.contains(text);
+    let ran = poll(LIMIT, || finish(&mut *command), has_text);
+    assert!(has_text(&ran), "{ran}");
+    ran
+}
+
+/// Runs a job with the file that the last line of a failure describes.
+fn follow_hint(failure: &Finished, url: &str, settings: &str) {
+    let hint = failure.stderr.lines().last().unwrap();
+    let quoted: Vec<_> = hint.split('`').skip(1).step_by(2).collect();
+    let head = quoted.join("\n").replace("URL", url).replace(", ...", "");
+
+    let sandbox = Sandbox::new();
+    let file = sandbox.write("lock.toml", &format!("{head}\n{settings}"));
+    finish(redlock(["run", "-w", "20", "--config"]).arg(file).args(["job", "true"])).exits(0);
+}
+
+#[test]
+fn advice_on_the_restart_guard_works_with_a_list() {
+    const SETTING: &str = "restartGuard = false";
+    let server = RedisServer::start().unwrap();
+    let url = server.url();
+
+    let with_file = finish(at(&[server.url()], &["run", "-n", "job", "true"])).reports(SETTING);
+    assert!(!with_file.stderr.contains("has no flag"), "{with_file}");
+
+    let failure = run_until(&mut redlock(["run", "-n", "--nodes", &url, "job", "true"]), SETTING);
+    follow_hint(&failure, &url, SETTING);
+}
+
+#[test]
+fn advice_on_a_client_certificate_works_with_a_list() {
+    const HINT: &str = "certFile has no flag";
+    let certificates = Certificates::new();
+    let server = RedisServer::options().tls(certificates.server(true)).start().unwrap();
+    let url = server.tls_url().unwrap();
+    let [ca, cert, key] = ["ca.crt", "client.crt", "client.key"].map(|file| certificates.text(file));
+
+    run_until(redlock(["doctor", "--nodes", &url]).env("REDLOCK_CA_FILE", &ca), HINT);
+    let failure =
+        run_until(redlock(["run", "--nodes", &url, "job", "true"]).env("REDLOCK_CA_FILE", &ca), HINT);
+
+    let settings = format!("caFile = '{ca}'\ncertFile = '{cert}'\nkeyFile = '{key}'\nrestartGuard = false");
+    follow_hint(&failure, &url, &settings);
+}
+
+#[test]
+fn advice_on_a_self_signed_certificate_works_with_a_list() {
+    let certificates = Certificates::self_signed(2100);
+    let server = RedisServer::options().tls(certificates.server(false)).start().unwrap();
+    let mut init = redlock(["init", "--yes", "--nodes", &server.tls_url().unwrap()]);
+
+    run_until(init.env("SSL_CERT_FILE", certificates.path("ca.crt")), "set REDLOCK_CA_FILE");
+    run_until(init.env("REDLOCK_CA_FILE", certificates.path("server.crt")), "Admitted:").exits(0);
+}
