@@ -4,6 +4,7 @@ mod findings;
 mod report;
 mod restart;
 
+use std::mem::discriminant;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -127,9 +128,12 @@ pub(crate) async fn run_for_client(
     depth: Depth,
 ) -> Report {
     let (mut looked, costs) = examine(env, nodes, identities, criteria).await;
-    if depth == Depth::Diagnosis {
-        join_all(looked.iter_mut().map(|node| diagnose(node, criteria.ttl))).await;
-    }
+    let contradicted = match depth {
+        Depth::Diagnosis => {
+            join_all(looked.iter_mut().map(|node| diagnose(node, criteria.ttl))).await.concat()
+        }
+        Depth::Readiness => Vec::new(),
+    };
 
     for (node, cost) in looked.iter_mut().zip(&costs) {
         if let Ok((_, examination)) = &mut node.reply {
@@ -140,14 +144,31 @@ pub(crate) async fn run_for_client(
             node.reply = Err(NodeError::without_effect(&node.address, NodeErrorKind::Denied, detail));
         }
     }
-    report(&looked, costs, criteria)
+
+    // Findings about the whole fleet build on the passed checks, so those are removed last.
+    let mut findings = findings::judge(&looked, criteria);
+    findings.retain(|finding| !contradicted.iter().any(|passed| is_same_check(passed, finding)));
+    Report::new(criteria.quorum, &looked, findings).with_restart_costs(costs)
 }
 
-async fn diagnose(node: &mut ExaminedNode, ttl: Ttl) {
-    let Ok((_, examination)) = &mut node.reply else { return };
-    if let Some(diagnosis) = examination.diagnosis.take() {
-        examination.findings.extend(diagnosis.run(ttl).await);
+/// Adds the findings about a node's failover. Returns the passed checks that they contradict.
+async fn diagnose(node: &mut ExaminedNode, ttl: Ttl) -> Vec<Finding> {
+    let Ok((_, examination)) = &mut node.reply else { return Vec::new() };
+    let Some(diagnosis) = examination.diagnosis.take() else { return Vec::new() };
+    let problems = diagnosis.run(ttl).await;
+
+    let mut contradicted = vec![FindingKind::IndependentMaster];
+    if !problems.is_empty() {
+        // The check of the permissions has not covered the commands that protect a failover.
+        contradicted.push(FindingKind::Permitted);
     }
+
+    examination.findings.extend(problems);
+    contradicted.into_iter().map(|kind| Finding::new(Some(Arc::clone(&node.address)), kind)).collect()
+}
+
+fn is_same_check(one: &Finding, other: &Finding) -> bool {
+    one.node == other.node && discriminant(&one.kind) == discriminant(&other.kind)
 }
 
 /// Runs the preflight checks for a running client, and adds the known state of the nodes.
