@@ -97,7 +97,9 @@ impl NodeMonitor<'_> {
             return;
         }
         match current {
-            LoggedState::Foreign(mismatch) => events::node_foreign(address, mismatch),
+            LoggedState::Foreign(mismatch) => {
+                events::node_foreign(address, self.health.error(node, &address.into(), mismatch).detail)
+            }
             LoggedState::Quarantined(_) => {
                 self.driver.meters.quarantined(node);
                 events::node_quarantined(address, self.health.guard.quarantine);

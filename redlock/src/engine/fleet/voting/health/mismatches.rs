@@ -66,7 +66,7 @@ impl NodeHealth {
     }
 
     /// Formats a mismatch, with the addresses of the set that the client should have.
-    fn error(&self, node: usize, address: &Arc<str>, mismatch: ConfigMismatch) -> NodeError {
+    pub(crate) fn error(&self, node: usize, address: &Arc<str>, mismatch: ConfigMismatch) -> NodeError {
         let known = self.state().verdicts.expected_set(node, mismatch).map(|(number, members)| {
             format!(" (addresses of node set {number}: {})", members.addresses().join(", "))
         });
