@@ -24,7 +24,7 @@ use crate::duration;
 use crate::exit::{self, CliError};
 use crate::source::LockSource;
 use crate::supervise::{self, EndReason, Job, Keeper, Margins, Outcome, SignalArgs, Workload};
-use crate::telemetry::TelemetryArgs;
+use crate::telemetry::{TelemetryArgs, warnings};
 use check::CheckArgs;
 pub(crate) use check::{CheckProcessArgs, run_check_process};
 use health::State;
@@ -144,6 +144,7 @@ impl Args {
         // A candidate waits for a quorum. If it exited, a service manager would only start it again.
         let builder = self.source.builder()?.start_without_quorum().holder_pid(keeper.front_pid());
         let locks = keeper.unless_interrupted(|| builder.clone().build()).await??;
+        warnings::show();
         let margins = self.source.margins(&locks, self.grace)?;
         let election = locks.election(name.as_bytes()).description(supervise::program_name(&self.words));
         let election = self.takeover_delay.into_iter().fold(election, Election::takeover_delay);

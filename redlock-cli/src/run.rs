@@ -15,7 +15,7 @@ use crate::duration;
 use crate::exit::{self, CliError};
 use crate::source::LockSource;
 use crate::supervise::{self, EndReason, Job, Keeper, Margins, Outcome, SignalArgs, Workload};
-use crate::telemetry::{TelemetryArgs, log};
+use crate::telemetry::{TelemetryArgs, log, warnings};
 use crate::typed::Lenient;
 pub(crate) use explain::warn_of_self_deadlock;
 
@@ -179,6 +179,7 @@ impl Args {
         }
         let (locks, margins, acquired) = loop {
             let locks = keeper.unless_interrupted(|| builder.clone().build()).await??;
+            warnings::show();
             let margins = self.source.margins(&locks, self.grace)?;
             let waited = Instant::now().saturating_since(started);
             let limit = self.wait_limit().map(|limit| limit.saturating_sub(waited));

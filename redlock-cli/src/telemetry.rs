@@ -3,6 +3,7 @@
 pub(crate) mod log;
 #[cfg(feature = "metrics")]
 mod metrics_file;
+pub(crate) mod warnings;
 
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -55,6 +56,10 @@ impl TelemetryArgs {
         work: impl Future<Output = Result<ExitCode, CliError>>,
     ) -> Result<ExitCode, CliError> {
         self.start_log(verbose);
+        if self.log.is_none() {
+            warnings::collect();
+        }
+
         let metrics = self.start_metrics(name).await?;
         let result = work.await;
         if let Some((writer, thread)) = metrics {

@@ -62,6 +62,10 @@ pub(super) fn start(format: Format, verbose: bool) {
     };
 }
 
+pub(super) fn has_writer() -> bool {
+    QUEUE.get().is_some()
+}
+
 pub(crate) fn is_on() -> bool {
     FORMAT.get().is_some()
 }

@@ -1,0 +1,116 @@
+//! Shows two of the library's warnings without `--log`: a server that is no member, and an unprotected failover.
+//!
+//! Locks work in both cases, so the user would not notice them. Other events stay silent, because cron mails all output.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use tracing::field::{Field, Visit};
+use tracing::{Event, Level, Subscriber};
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
+
+use super::log;
+use crate::exit;
+
+/// The message of one event, and the start of the other's reason.
+const UNPROTECTED_FAILOVER: &str = "a planned failover can give a lock a second holder";
+const NOT_A_MEMBER: &str = "it is not a member of node set";
+
+static STATE: Mutex<State> = Mutex::new(State { seen: BTreeSet::new(), deferred: Some(Vec::new()) });
+
+struct State {
+    /// The node and the advice of each warning so far.
+    seen: BTreeSet<(String, String)>,
+    /// The warnings that wait for [`show`]. `None` after that call.
+    deferred: Option<Vec<String>>,
+}
+
+/// Starts to collect the warnings.
+pub(super) fn collect() {
+    // The events come from the thread that renews the lock, which must never wait for stderr.
+    if !log::has_writer() {
+        return;
+    }
+
+    let filter = Targets::new().with_target("redlock::node", Level::WARN);
+    let subscriber = tracing_subscriber::registry().with(WarningLayer).with(filter);
+    // Setting it fails only if another subscriber was set, and this program sets no other.
+    let _ = tracing::subscriber::set_global_default(subscriber);
+}
+
+/// Shows the collected warnings, and later ones at once. Call it when the client has started: the error of a
+/// failed start would repeat them.
+pub(crate) fn show() {
+    let deferred = state().deferred.take();
+    for warning in deferred.unwrap_or_default() {
+        exit::warn(warning);
+    }
+}
+
+fn state() -> MutexGuard<'static, State> {
+    STATE.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+struct WarningLayer;
+
+impl<S: Subscriber> Layer<S> for WarningLayer {
+    fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
+        let mut fields = Fields::default();
+        event.record(&mut fields);
+        let Some(warning) = fields.warning() else { return };
+
+        let mut state = state();
+        let is_new = state.seen.insert((fields.node, fields.advice));
+        if !is_new {
+            return;
+        }
+
+        match &mut state.deferred {
+            Some(deferred) => deferred.push(warning),
+            None => exit::warn(warning),
+        }
+    }
+}
+
+/// The fields of an event. A missing one is empty.
+#[derive(Default)]
+struct Fields {
+    message: String,
+    node: String,
+    reason: String,
+    advice: String,
+}
+
+impl Fields {
+    /// The text for the user, if this event is shown.
+    fn warning(&self) -> Option<String> {
+        let Self { message, node, reason, advice } = self;
+        if message == UNPROTECTED_FAILOVER {
+            return Some(format!("warning: {node}: {message}: {reason}; {advice}"));
+        }
+        if reason.starts_with(NOT_A_MEMBER) {
+            return Some(format!("warning: {node}: {reason}"));
+        }
+
+        None
+    }
+}
+
+impl Visit for Fields {
+    fn record_str(&mut self, field: &Field, value: &str) {
+        let text = match field.name() {
+            "message" => &mut self.message,
+            "node" => &mut self.node,
+            "reason" => &mut self.reason,
+            "advice" => &mut self.advice,
+            _ => return,
+        };
+        text.push_str(value);
+    }
+
+    fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
+        self.record_str(field, &format!("{value:?}"));
+    }
+}
