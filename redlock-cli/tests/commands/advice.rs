@@ -1,6 +1,11 @@
 //! Advice during an outage: `redlock init` only for new nodes, and only promises that come true.
 
-use redlock::testing::servers::{RedisFleet, RedisServer};
+use std::error::Error;
+use std::time::{Duration, SystemTime};
+
+use redlock::testing::servers::{MemcachedServer, RedisFleet, RedisServer};
+use redlock::{CampaignError, RunError};
+use redlock_testkit::clock_shim;
 
 use crate::support::{Finished, at, client, eventually, finish, fleet, on, quick};
 
@@ -37,6 +42,62 @@ fn new_nodes_get_the_advice_and_it_works() {
     finish(on(&fleet, &["run", "-n", "a", "true"])).exits(69).reports(INIT);
     finish(on(&fleet, &["init", "--yes"])).exits(0);
     finish(on(&fleet, &["run", "-w", "20", "a", "true"])).exits(0);
+}
+
+#[test]
+fn second_try_gets_the_advice_too() {
+    let redis = RedisFleet::start(3).unwrap();
+    let memcached = MemcachedServer::start().unwrap();
+
+    for urls in [redis.urls(), vec![memcached.url()]] {
+        for _ in 0..2 {
+            finish(at(&urls, &["run", "-n", "a", "true"])).exits(69).reports(INIT);
+        }
+        finish(at(&urls, &["status"])).prints(INIT);
+        finish(at(&urls, &["doctor"])).prints(INIT);
+
+        finish(at(&urls, &["init", "--yes"])).exits(0);
+        finish(at(&urls, &["run", "-w", "20", "a", "true"])).exits(0);
+    }
+}
+
+#[test]
+fn second_try_beside_a_held_lock_gets_no_advice() {
+    let fleet = fleet(3);
+    finish(on(&fleet, &["run", "-w", "20", "--at-least", "30s", "nightly", "true"])).exits(0);
+    delete_markers(&fleet);
+
+    finish(on(&fleet, &["run", "-n", "nightly", "true"])).exits(69);
+    assert_no_command_advises_init(&fleet);
+}
+
+#[test]
+fn unwrapped_error_prints_the_advice() {
+    let fleet = RedisFleet::start(3).unwrap();
+    let locks = client(&fleet.urls()).build_blocking().unwrap();
+    let error = locks.lock("a").try_acquire().unwrap_err();
+
+    let errors: [Box<dyn Error>; 3] =
+        [error.clone().into(), RunError::from(error.clone()).into(), CampaignError::from(error).into()];
+    for error in errors {
+        let text = format!("{error:?}");
+        assert!(text.contains("redlock wait") && text.contains(INIT), "{text}");
+        assert!(text.len() < 600, "{text}");
+    }
+}
+
+#[test]
+fn later_client_logs_the_remaining_quarantine() {
+    let server = RedisServer::options().clock_shim(clock_shim()).start().unwrap();
+    let urls = [server.url()];
+    let job = ["run", "-n", "--log", "text", "--max-ttl", "1000", "a", "true"];
+    finish(at(&urls, &job)).exits(69);
+    server.set_clock(SystemTime::now() + Duration::from_secs(600)).unwrap();
+
+    let ran = finish(at(&urls, &job)).exits(69).reports("lasts=");
+    let (_, logged) = ran.stderr.split_once("lasts=").unwrap();
+    let seconds: f64 = logged.split('s').next().unwrap().parse().unwrap();
+    assert!((200.0..420.0).contains(&seconds), "{ran}");
 }
 
 #[test]

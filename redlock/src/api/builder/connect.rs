@@ -53,6 +53,10 @@ impl LocksBuilder {
     pub async fn build(self) -> Result<Locks, BuildError> {
         let (driver, settings) = self.connect(WaitFor::Quorum).await?;
         if let Some(monitor) = NodeMonitor::of(&driver) {
+            // That marker leads to the advice `redlock init`, which cannot reach the program's own nodes.
+            if self.node_configs().next().is_some() {
+                monitor.health.usage.allow_founding_marker();
+            }
             monitor.look().await;
             if let Some((ours, theirs)) = monitor.health.replaced() {
                 return Err(BuildError::NodeSetChanged { ours, theirs });

@@ -22,6 +22,7 @@ impl NodeMonitor<'_> {
         let Some(judgement) = self.driver.judge(seen) else { return false };
         let roster = membership::roster_to_spread(&self.health.state().verdicts.list(seen), &judgement);
         let now = self.driver.env.now();
+        let mut founding = self.health.usage.take_founding_incarnation(self.health.guard.wanted.fleet);
         let mut requests = Vec::new();
         let (mut has_problem, mut replaced) = (false, Vec::new());
         for (node, known) in self.driver.nodes().iter().enumerate() {
@@ -33,7 +34,7 @@ impl NodeMonitor<'_> {
                 replaced.push(theirs);
             }
             let timing = self.timing(node, quarantine_over[node], now);
-            let fresh = || new_incarnation(self.driver);
+            let fresh = || founding.take().unwrap_or_else(|| new_incarnation(self.driver));
             let request = self.health.guard.next_mark(node, status, &judgement, timing, fresh);
             let floor = judgement.agreed.marks.map(|_| self.health.state().verdicts.token_floor(node));
             let request = request.or_else(|| RestartGuard::raise_floor(status, floor?));
@@ -73,6 +74,17 @@ impl NodeMonitor<'_> {
         }
     }
 
+    /// The rest of a quarantine, which another client may have begun. It is rounded up to the next millisecond.
+    fn remaining_quarantine(&self, node: usize, status: MemoryStatus) -> Duration {
+        let time = self.time_of(node, self.driver.env.now());
+        let Some((marker, time)) = status.marker().zip(time) else {
+            return self.health.guard.quarantine;
+        };
+
+        let micros = marker.until.saturating_sub(time);
+        Duration::from_millis(micros / 1_000 + 1)
+    }
+
     /// Logs each state of a node once.
     fn log_state(&self, node: usize, address: &str, status: MemoryStatus, exclusion: Option<ConfigMismatch>) {
         let mut state = self.health.state();
@@ -102,7 +114,7 @@ impl NodeMonitor<'_> {
             }
             LoggedState::Quarantined(_) => {
                 self.driver.meters.quarantined(node);
-                events::node_quarantined(address, self.health.guard.quarantine);
+                events::node_quarantined(address, self.remaining_quarantine(node, status));
             }
             // Do not log nodes that were in order from the start, or whose provisional floor became final.
             LoggedState::Admitted(_) if before.is_none() => {}

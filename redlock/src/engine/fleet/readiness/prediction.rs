@@ -13,9 +13,9 @@ use crate::protocol::safety::restart::{self, NodeSets, ObservedNode, Step};
 /// Whether the nodes were in use before their present state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Usage {
-    /// No evidence either way, for example if another client has begun all quarantines.
+    /// No evidence either way, for example if a client that was already running has begun all quarantines.
     Unknown,
-    /// This client has found them empty, and has seen no use since.
+    /// This client or their founder has found them empty, and this client has seen no use since.
     New,
     /// Clients may hold locks that the nodes have forgotten.
     Used,

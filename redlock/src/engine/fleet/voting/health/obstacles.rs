@@ -25,7 +25,7 @@ impl NodeHealth {
             let is_first_look = self.usage.get() == Usage::Unknown;
             self.usage.observe_markers(nodes);
             if is_first_look && self.usage.get() == Usage::New {
-                self.usage.search_unmarked(env, nodes).await;
+                self.usage.search_new_nodes(env, nodes).await;
             }
             let now = env.now();
             let snapshot = self.snapshot(nodes, now);

@@ -1,6 +1,9 @@
 //! Remembers whether this client's nodes were in use before.
 //!
 //! Nodes that restart without persistence look new. Only what was seen earlier, or is left on them, tells them apart.
+//!
+//! A client that finds all nodes empty at its start passes that on: its first marker has the fleet's random id as its
+//! incarnation. A client that has lived through their restart writes no such marker. Only advice depends on this.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,18 +13,20 @@ use crate::compact::join_all;
 use crate::engine::deadline::before;
 use crate::engine::fleet::readiness::Usage;
 use crate::env::Env;
-use crate::id::MemoryStatus;
+use crate::id::{Incarnation, Marker, MemoryStatus};
 use crate::node::{NamePage, Node, NodeFuture};
 
-/// The time that nodes without a marker get to list what they store.
+/// The time that nodes that look new get to list what they store.
 const LIST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Evidence only accumulates: no later restart takes it back.
 #[derive(Debug, Default)]
 pub(crate) struct UsageRecord {
-    /// This client has seen the nodes without any marker.
+    /// This client, or the founder of the fleet, has seen the nodes without any marker.
     was_empty: AtomicBool,
     was_used: AtomicBool,
+    /// The next inspection of the markers may write the founding marker.
+    may_found: AtomicBool,
 }
 
 impl UsageRecord {
@@ -40,6 +45,22 @@ impl UsageRecord {
         }
     }
 
+    /// Lets the next inspection of the markers write the founding marker. Call it once, at the start.
+    pub(crate) fn allow_founding_marker(&self) {
+        self.may_found.store(true, Ordering::Relaxed);
+    }
+
+    /// The incarnation of the founding marker. `own_fleet` is the id that this client has drawn.
+    pub(crate) fn take_founding_incarnation(&self, own_fleet: u64) -> Option<Incarnation> {
+        // An incarnation must never be used twice.
+        let may_found = self.may_found.swap(false, Ordering::Relaxed);
+        if !may_found || self.get() != Usage::New {
+            return None;
+        }
+
+        Some(Incarnation::new(own_fleet))
+    }
+
     /// Records what the markers show. Contacts no node.
     pub(crate) fn observe_markers(&self, nodes: &[Arc<dyn Node>]) {
         let (mut is_unmarked, mut is_quarantined) = (false, false);
@@ -51,16 +72,20 @@ impl UsageRecord {
                 MemoryStatus::Unguarded | MemoryStatus::Unknown => {}
             }
         }
-        // The client that has begun a quarantine may hold locks that the nodes have forgotten.
-        if is_unmarked && !is_quarantined {
+
+        // A client that has begun a quarantine without a founding marker may hold locks that the nodes have forgotten.
+        let has_founding_marker = nodes.iter().filter_map(|node| node.standing().marker()).any(is_founding);
+        if has_founding_marker || (is_unmarked && !is_quarantined) {
             self.was_empty.store(true, Ordering::Relaxed);
         }
     }
 
-    /// Searches nodes without a marker for locks and period records. For operators: most clients may not list.
-    pub(super) async fn search_unmarked(&self, env: &dyn Env, nodes: &[Arc<dyn Node>]) {
-        let unmarked = nodes.iter().filter(|node| node.standing() == MemoryStatus::Unmarked(None));
-        let lists = unmarked.flat_map(|node| {
+    /// Searches nodes that look new for locks and period records. For operators: most clients may not list.
+    pub(super) async fn search_new_nodes(&self, env: &dyn Env, nodes: &[Arc<dyn Node>]) {
+        let guarded = nodes
+            .iter()
+            .filter(|node| matches!(node.standing(), MemoryStatus::Unmarked(_) | MemoryStatus::Marked(_)));
+        let lists = guarded.flat_map(|node| {
             let periods = node.has_periods().then(|| Arc::clone(node).list_period_keys());
             periods.into_iter().chain([Arc::clone(node).list_pages()])
         });
@@ -81,4 +106,8 @@ impl UsageRecord {
             }
         }
     }
+}
+
+fn is_founding(marker: Marker) -> bool {
+    marker.incarnation.get() == marker.charter.fleet
 }
