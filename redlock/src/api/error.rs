@@ -15,14 +15,14 @@ use crate::engine::fleet::report::{NodeReport, NodeVote, Nodes, readiness_of};
 use crate::engine::period::Period;
 use crate::engine::query::look::Holding;
 use crate::env::RandomError;
-use crate::id::{InvalidName, InvalidTtl, LockName, slot};
+use crate::id::{InvalidName, InvalidTtl, LockName, debug_as_message, slot};
 use crate::node::RefusalReason;
 use crate::protocol::LostReason;
 use crate::protocol::safety::restart::DEFAULT_MAX_TTL;
 
 /// Advice for a TTL that is meant to cover the work, as other libraries need it.
 pub(crate) const TTL_ADVICE: &str = "a held lock is renewed, so its TTL need not cover the work: keep the default \
-    TTL, and limit the work with renew_at_most (--max-time), or its rate with once_per (--once-per)";
+    TTL, and limit the work with renew_at_most (run --max-time), or its rate with once_per (run --once-per)";
 
 /// Says that a client has the list of nodes from before a change, and what to do about it.
 pub(crate) struct NodeSets {
@@ -36,7 +36,7 @@ impl fmt::Display for NodeSets {
         write!(
             f,
             "the node set was changed: this client has set {ours}, and its nodes have set {theirs}; \
-             restart it with the list of nodes of set {theirs} and nodeSet = {theirs} (`redlock nodes status`)"
+             restart it with the list of nodes of set {theirs} and nodeSet = {theirs} (--node-set; see `redlock nodes status`)"
         )
     }
 }
@@ -79,7 +79,7 @@ impl fmt::Display for QuarantineAdvice<'_> {
                 write!(f, ". A quarantine lasts for maxExpiration, which a long TTL raises; {TTL_ADVICE}")
             }
             Some(_) if self.0.quorum.nodes() == 1 => f.write_str(
-                ". If a second holder after a restart is harmless, give all clients restart_guard(false) (restartGuard)",
+                ". If a second holder after a restart is harmless, give all clients restartGuard = false (in Rust: restart_guard(false))",
             ),
             _ => Ok(()),
         }
@@ -130,14 +130,23 @@ impl fmt::Display for Meanwhile<'_> {
     }
 }
 
-/// Says that a semaphore with so many permits is full.
-struct Taken(u32);
+/// Says how many permits of a semaphore were seen with a holder.
+struct Taken {
+    permits: u32,
+    holders: usize,
+}
 
 impl fmt::Display for Taken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.0 {
-            1 => f.write_str("the only permit is taken"),
-            permits => write!(f, "all {permits} permits are taken"),
+        let Self { permits, holders } = *self;
+        if holders == 0 {
+            f.write_str("other callers were first, and no holder was seen afterwards")
+        } else if holders < permits as usize {
+            write!(f, "other callers were first, and a holder was seen for {holders} of {permits} permits")
+        } else if permits == 1 {
+            f.write_str("the only permit is taken")
+        } else {
+            write!(f, "all {permits} permits are taken")
         }
     }
 }
@@ -159,7 +168,7 @@ impl fmt::Display for Holders<'_> {
 }
 
 /// A lock was not acquired. Nothing is held, and anything that the attempts left on nodes is being released.
-#[derive(Debug, Clone, thiserror::Error)]
+#[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum AcquireError {
     /// The name cannot be used.
@@ -236,8 +245,13 @@ pub enum AcquireError {
         /// held the lock all the time.
         nodes: Vec<NodeReport>,
     },
-    /// All permits of a semaphore were taken until the wait limit or the last retry.
-    #[error("{name} was not acquired in {waited:.1?} and {}: {}{}", Attempts(*attempts), Taken(*permits), Holders(holders))]
+    /// Other callers held the permits of a semaphore, or were first in its queue, until the wait limit or the last retry.
+    #[error(
+        "{name} was not acquired in {waited:.1?} and {}: {}{}",
+        Attempts(*attempts),
+        Taken { permits: *permits, holders: holders.len() },
+        Holders(holders)
+    )]
     NoPermit {
         /// The semaphore.
         name: LockName,
@@ -334,6 +348,8 @@ pub enum AcquireError {
     },
 }
 
+debug_as_message!(AcquireError);
+
 impl AcquireError {
     /// For [`AcquireError::Unavailable`]: which nodes prevented the lock, why, and until when.
     pub fn readiness(&self) -> Option<Readiness> {
@@ -345,7 +361,7 @@ impl AcquireError {
 }
 
 /// The closure given to [`Lock::run`](crate::Lock::run) was not run to its end under the lock.
-#[derive(Debug, Clone, thiserror::Error)]
+#[derive(Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum RunError {
     /// The lock was not acquired, and the closure was not called. The replies of the nodes are in the
@@ -356,6 +372,8 @@ pub enum RunError {
     #[error("the lock was lost while the work ran, and the work was cancelled: {0}")]
     Lost(LostReason),
 }
+
+debug_as_message!(RunError);
 
 fn did_not_run(why: &AcquireError, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     f.write_str("the work ")?;
