@@ -8,6 +8,8 @@ use std::thread;
 use std::time::Duration;
 
 use tracing::level_filters::LevelFilter;
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::layer::SubscriberExt as _;
 
 use crate::supervise::without_signals;
 
@@ -55,10 +57,16 @@ pub(super) fn start(format: Format, verbose: bool) {
     }
     let level = if verbose { LevelFilter::DEBUG } else { LevelFilter::INFO };
     let log = tracing_subscriber::fmt().with_ansi(false).with_max_level(level).with_writer(|| QueueWriter);
+
+    // The clients of the stores log each attempt to connect. The library reports an outage once.
+    let targets = Targets::new().with_target("redlock", level).with_default(LevelFilter::ERROR);
+
     // Setting it fails only if another subscriber was set, and this program sets no other.
     let _ = match format {
-        Format::Text => tracing::subscriber::set_global_default(log.finish()),
-        Format::Json => tracing::subscriber::set_global_default(log.json().flatten_event(true).finish()),
+        Format::Text => tracing::subscriber::set_global_default(log.finish().with(targets)),
+        Format::Json => {
+            tracing::subscriber::set_global_default(log.json().flatten_event(true).finish().with(targets))
+        }
     };
 }
 

@@ -8,14 +8,14 @@ use std::time::Duration;
 
 use fred::bytes_utils::Str;
 use fred::clients::{Client as FredClient, Pool};
-use fred::interfaces::{AuthInterface, ClientLike, Resp3Frame};
+use fred::interfaces::{AuthInterface, ClientLike, EventInterface, Resp3Frame};
 #[cfg(feature = "_tls")]
 use fred::types::config::TlsConnector;
 use fred::types::config::{Config, ConnectionConfig, PerformanceConfig, ServerConfig, TcpConfig};
-use fred::types::config::{Server as Address, UnresponsiveConfig};
+use fred::types::config::{ReconnectPolicy, Server as Address, UnresponsiveConfig};
 use fred::types::{ConnectHandle, CustomCommand, RespVersion, Value};
 use futures::future::{BoxFuture, Either, FutureExt, select};
-use tokio::sync::Notify;
+use tokio::sync::{Notify, broadcast};
 
 use super::call_id::CallId;
 use super::config::RedisConfig;
@@ -42,7 +42,8 @@ pub(super) struct Client {
 /// fred's task for a connection. Dropping this closes it, whatever is in its queue.
 pub(super) struct Running {
     pub(super) client: Arc<Client>,
-    pub(super) task: ConnectHandle,
+    task: ConnectHandle,
+    errors: broadcast::Receiver<(fred::error::Error, Option<Address>)>,
     /// How long the token of the login is valid.
     pub(super) valid_for: Option<Duration>,
 }
@@ -97,7 +98,8 @@ impl Running {
             let mut connected = Box::pin(client.fred.wait_for_connect());
             let early = connected.as_mut().now_or_never();
             let valid_for = credentials.as_ref().and_then(|credentials| credentials.valid_for);
-            let running = Self { client: Arc::clone(&client), task: start(&client.fred)?, valid_for };
+            let errors = client.fred.error_rx();
+            let running = Self { client: Arc::clone(&client), task: start(&client.fred)?, errors, valid_for };
             let connecting = async {
                 let result = match early {
                     Some(result) => result,
@@ -122,6 +124,11 @@ impl Running {
             dialer.long_step(factor, steps, connecting).await?;
             Ok(running)
         })
+    }
+
+    /// Completes when the connection has broken. Cancel safe.
+    pub(super) async fn broken(&mut self) {
+        select(std::pin::pin!(self.errors.recv()), &mut self.task).await;
     }
 }
 
@@ -242,8 +249,7 @@ fn fred_client(client: Config, connect_timeout: Duration) -> FredClient {
         // Our own timer ends an attempt first. fred's error would say less.
         connection_timeout: connect_timeout.saturating_mul(3),
         internal_command_timeout: connect_timeout.saturating_mul(3),
-        // Without a reconnect policy, a command whose connection broke fails instead of being kept for the
-        // next connection.
+        // A command whose connection broke fails instead of being kept for the next connection.
         max_command_attempts: 1,
         max_redirections: 1,
         // There is no limit in fred, since commands beyond it would fail after they were accepted.
@@ -259,5 +265,9 @@ fn fred_client(client: Config, connect_timeout: Duration) -> FredClient {
     // from skipping queued commands whose callers are gone.
     let performance =
         PerformanceConfig { default_command_timeout: Duration::ZERO, ..PerformanceConfig::default() };
-    FredClient::new(client, Some(performance), Some(connection), None)
+
+    // Without a policy, fred's task ends with its connection, and warns of each queued command. With this one it fails
+    // them quietly, and sleeps for 49 days. `Running` aborts it long before.
+    let never = ReconnectPolicy::new_constant(1, u32::MAX);
+    FredClient::new(client, Some(performance), Some(connection), Some(never))
 }

@@ -290,7 +290,6 @@ impl WakeupConnection {
     /// Forwards invalidation messages to the watchers.
     async fn listen(&self, running: &mut Running, mut told: Receiver<Invalidation>) -> Option<Failure> {
         let client = Arc::clone(&running.client);
-        let task = &mut running.task;
         let mut idle = Box::pin(self.idle());
         loop {
             tokio::select! {
@@ -302,7 +301,7 @@ impl WakeupConnection {
                     Err(RecvError::Lagged(_)) => self.watchers.tell_all(()),
                     Err(RecvError::Closed) => return Some(closed_early("the notification client has stopped")),
                 },
-                _ = &mut *task => {
+                () = running.broken() => {
                     let why = "the server closed the connection";
                     return Some(Failure::new(NodeErrorKind::Unreachable, why));
                 }
