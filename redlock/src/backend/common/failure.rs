@@ -71,6 +71,18 @@ impl Failure {
         self
     }
 
+    /// Removes a final question about TLS from the failure of a connection that was closed or silent.
+    pub(crate) fn without_tls_question(mut self) -> Self {
+        if self.kind == NodeErrorKind::Unreachable
+            && let Some((facts, question)) = self.detail.rsplit_once("; ")
+            && question.contains("TLS")
+            && question.ends_with('?')
+        {
+            self.detail.truncate(facts.len());
+        }
+        self
+    }
+
     pub(crate) fn is_connection_refused(&self) -> bool {
         NodeError::tells_of_refusal(&self.detail)
     }

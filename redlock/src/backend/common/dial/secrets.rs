@@ -123,6 +123,11 @@ impl Dialer {
     /// Records a failed attempt. A refusal of secrets that can change names any unusable file, and is
     /// transient for a while if they worked before.
     pub(crate) fn on_failure(&self, mut failure: Failure) -> Failure {
+        // These settings have worked, so the server is far more likely to be restarting.
+        if self.was_accepted() {
+            failure = failure.without_tls_question();
+        }
+
         let now = self.env.now();
         let rotation = &mut *lock(&self.rotation);
         let has_fixed_password = matches!(self.access.login.password, None | Some(Password::Text(_)));
