@@ -136,7 +136,9 @@ impl EtcdNode {
         let dialer =
             Dialer::new(&config.access, TlsProfile { alpn: Some("h2"), ..TlsProfile::default() }, &env)?;
         let address: Arc<str> = config.address().into();
-        let members = config.endpoints.iter().map(|endpoint| Member::new(endpoint.clone(), &dialer));
+        let has_any_reply = Arc::default();
+        let members =
+            config.endpoints.iter().map(|endpoint| Member::new(endpoint.clone(), &dialer, &has_any_reply));
         let ensemble = Ensemble::new(&address, members.collect(), Arc::clone(&env));
         let dispatch = Dispatch::new(&address, &env);
         let core =

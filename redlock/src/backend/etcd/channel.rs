@@ -24,17 +24,20 @@ const MIN_KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 pub(super) type Peer = watch::Receiver<Option<SocketAddr>>;
 
 /// Connects and logs in. The client reconnects by itself, with the certificates of that moment.
-pub(super) async fn connect(dialer: &Arc<Dialer>, server: &Endpoint) -> Result<(Client, Peer)> {
-    let has_tls = dialer.access.tls.is_some();
+pub(super) async fn connect(
+    dialer: &Arc<Dialer>,
+    server: &Endpoint,
+    may_need_tls: bool,
+) -> Result<(Client, Peer)> {
     let credentials = dialer.credentials(&dialer.access.login, &server.to_string()).await?;
-    let (channel, peer) = open(dialer, server).await.map_err(|error| Failure::of(&error, has_tls))?;
+    let (channel, peer) = open(dialer, server).await.map_err(|error| Failure::of(&error, may_need_tls))?;
     // A member that is cut off from its leader then says so at once, and ends its watches.
     let mut options = ConnectOptions::new().with_require_leader(true).with_auto_token_refresh(true);
     if let Some(credentials) = &credentials {
         options = options.with_user(credentials.user(), &credentials.password);
     }
     let login = async {
-        Client::from_channel(channel, Some(options)).await.map_err(|error| Failure::of(&error, has_tls))
+        Client::from_channel(channel, Some(options)).await.map_err(|error| Failure::of(&error, may_need_tls))
     };
     match dialer.step("the login", login).await {
         Ok(client) => Ok((client, peer)),

@@ -207,7 +207,7 @@ impl Ensemble {
         let client = member.client().await;
         let sent = self.env.now();
         let result = match client {
-            Ok(client) => request(client).await.map_err(|error| Failure::of(&error, member.has_tls())),
+            Ok(client) => request(client).await.map_err(|error| Failure::of(&error, member.may_need_tls())),
             Err(failure) => Err(failure),
         };
         (sent, result)

@@ -56,7 +56,7 @@ impl Core {
         self.rights_found(until, &mut findings).await;
         findings.extend(status.as_ref().map(size));
         self.alarms_found(until, &mut findings).await;
-        if self.ensemble.members().iter().all(|member| member.has_tls()) {
+        if self.ensemble.members().iter().all(|member| member.may_need_tls()) {
             findings.push(FindingKind::Encrypted);
         }
         let mut examination = Examination { absent_members, ..Examination::new(findings) };
@@ -116,7 +116,7 @@ impl Core {
         let share = until.saturating_since(self.env.now()) / 4;
         let asked = async {
             let client = member.client().await?;
-            let failed = |error| Failure::of(&error, member.has_tls());
+            let failed = |error| Failure::of(&error, member.may_need_tls());
             match read_status(client.clone()).await.map_err(failed)? {
                 Some(status) => Ok(status.leader() != 0),
                 // A linearizable read needs a leader.
@@ -124,7 +124,7 @@ impl Core {
             }
         };
         within(&*self.env, share, asked).await.unwrap_or_else(|| {
-            Err(Failure::unreachable(NodeErrorKind::Timeout, format!("no reply within {share:?}")))
+            Err(Failure::unreachable(NodeErrorKind::Timeout, format!("no reply within {share:.1?}")))
         })
     }
 

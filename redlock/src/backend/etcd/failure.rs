@@ -63,8 +63,8 @@ impl Failure {
         NodeError::new(node, self.kind, self.effect, self.detail)
     }
 
-    /// Classifies a member's error reply, or the lack of a reply. `tls`: whether the connection is encrypted.
-    pub(super) fn of(error: &Error, tls: bool) -> Self {
+    /// Classifies a member's error reply, or the lack of a reply. `may_need_tls`: whether a lack of TLS can be the cause.
+    pub(super) fn of(error: &Error, may_need_tls: bool) -> Self {
         if let Some(failure) = dial_failure(error) {
             return failure.clone().into();
         }
@@ -75,11 +75,11 @@ impl Failure {
                     Some(said) => of_server(said),
                     // Errors of etcd's parts that have no code of their own.
                     None if text.starts_with("auth: ") || text.starts_with("raft") => of_server(text),
-                    None => of_transport(text, &causes(status), tls),
+                    None => of_transport(text, &causes(status), may_need_tls),
                 }
             }
-            Error::TransportError(error) => of_transport(&error.to_string(), &causes(error), tls),
-            Error::IoError(error) => of_transport(&error.to_string(), &causes(error), tls),
+            Error::TransportError(error) => of_transport(&error.to_string(), &causes(error), may_need_tls),
+            Error::IoError(error) => of_transport(&error.to_string(), &causes(error), may_need_tls),
             other => Self::unexpected(&other.to_string()),
         }
     }
@@ -169,7 +169,7 @@ fn of_member(said: &str, told: impl Fn(NodeErrorKind, &str) -> Failure) -> Failu
 
 /// A connection that broke during a request. With TLS 1.3 a refusal of the client's certificate comes only
 /// then.
-fn of_transport(text: &str, causes: &str, tls: bool) -> Failure {
+fn of_transport(text: &str, causes: &str, may_need_tls: bool) -> Failure {
     let all = format!("{text}: {causes}");
     let has = |part: &str| all.contains(part);
     if has("certificate")
@@ -198,7 +198,7 @@ fn of_transport(text: &str, causes: &str, tls: bool) -> Failure {
     if has("grpc-status header missing") || has("content-type") {
         return speaks_otherwise().with_unknown_effect();
     }
-    let hint = if tls { "" } else { "; does the server want TLS?" };
+    let hint = if may_need_tls { "; the server may be restarting, or may accept only TLS" } else { "" };
     let detail = format!("the connection ended before the reply: {text}{hint}");
     Failure::unreachable(NodeErrorKind::Disconnected, detail).with_unknown_effect()
 }

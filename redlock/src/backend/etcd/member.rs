@@ -1,6 +1,7 @@
 //! One member of the ensemble. It is connected on demand, with growing pauses after failures.
 
 use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
 use etcd_client::Client;
@@ -22,6 +23,8 @@ pub(super) struct Member {
     pub(super) dialer: Arc<Dialer>,
     /// Signals that the member's name has moved, so that open streams must end.
     pub(super) moved: Notify,
+    /// Whether any member of the ensemble has ever replied.
+    has_any_reply: Arc<AtomicBool>,
     env: Arc<dyn Env>,
     state: watch::Sender<MemberState>,
 }
@@ -46,7 +49,7 @@ enum Connection {
 }
 
 impl Member {
-    pub(super) fn new(server: Endpoint, dialer: &Arc<Dialer>) -> Arc<Self> {
+    pub(super) fn new(server: Endpoint, dialer: &Arc<Dialer>, has_any_reply: &Arc<AtomicBool>) -> Arc<Self> {
         let rests_until = Instant::from_nanos(0);
         let state = MemberState { connection: Connection::Idle, latest: None, failures: 0, rests_until };
         Arc::new(Self {
@@ -54,6 +57,7 @@ impl Member {
             server,
             dialer: Arc::clone(dialer),
             moved: Notify::new(),
+            has_any_reply: Arc::clone(has_any_reply),
             env: Arc::clone(&dialer.env),
             state: watch::Sender::new(state),
         })
@@ -133,7 +137,7 @@ impl Member {
     }
 
     async fn connect(&self) -> Option<Peer> {
-        match Box::pin(channel::connect(&self.dialer, &self.server)).await {
+        match Box::pin(channel::connect(&self.dialer, &self.server, self.may_need_tls())).await {
             Ok((client, peer)) => {
                 self.dialer.on_accepted();
                 let ready = Connection::Ready(Box::new(client), self.env.now());
@@ -150,6 +154,7 @@ impl Member {
 
     /// The member has replied.
     pub(super) fn works(&self) {
+        self.has_any_reply.store(true, Ordering::Relaxed);
         self.state.send_if_modified(|state| {
             let changed = state.failures > 0;
             (state.failures, state.rests_until) = (0, Instant::from_nanos(0));
@@ -181,8 +186,9 @@ impl Member {
         });
     }
 
-    pub(super) fn has_tls(&self) -> bool {
-        self.dialer.access.tls.is_some()
+    /// Whether a lack of TLS can explain a closed connection.
+    pub(super) fn may_need_tls(&self) -> bool {
+        self.dialer.access.tls.is_none() && !self.has_any_reply.load(Ordering::Relaxed)
     }
 }
 

@@ -263,5 +263,5 @@ fn ended(why: &str) -> Failure {
 }
 
 fn failed(error: &Error, member: &Member) -> Failure {
-    Failure::of(error, member.has_tls())
+    Failure::of(error, member.may_need_tls())
 }

@@ -72,7 +72,10 @@ pub(super) fn not_redis(why: &str) -> Failure {
 /// The connection ended while it was being set up. Another kind of server does that, and so does one that is
 /// shutting down.
 pub(super) fn closed_early(why: &str) -> Failure {
-    let detail = format!("the server closed the connection while it was being set up ({why}); {HINT}");
+    let detail = format!(
+        "the server closed the connection while it was being set up ({why}); it may be restarting, or be a proxy \
+         that has no server or, like twemproxy, lacks commands. Otherwise, {HINT}"
+    );
     Failure::new(NodeErrorKind::Unreachable, detail)
 }
 

@@ -113,6 +113,9 @@ fn targets(core: &Core, trusted: Vec<(&Endpoint, &Vec<SocketAddr>)>) -> Vec<Stri
 async fn diagnose(core: &Core, error: Error) -> Failure {
     let no_session = match core.config.access.tls {
         Some(_) => "TLS works, but no session was granted; does the ensemble have a leader?",
+        None if core.dialer.was_accepted() => {
+            "it accepts connections but grants no session; does the ensemble have a leader?"
+        }
         None => {
             "it accepts connections but grants no session; does the ensemble have a leader, and is it \
              ZooKeeper without TLS?"
