@@ -6,6 +6,7 @@
 //! metric, because there can be too many. Names of elections may be labels.
 
 mod acquisition;
+mod durations;
 mod elections;
 mod ends;
 pub(crate) mod events;
@@ -18,11 +19,13 @@ mod names;
 #[cfg(not(feature = "metrics"))]
 mod no_facade;
 mod node_status;
+pub(crate) mod rounds;
 
 #[cfg(not(feature = "metrics"))]
 use no_facade as facade;
 
 pub(crate) use acquisition::{AcquisitionSpan, Outcome, Purpose};
+pub(crate) use durations::rounded;
 pub(crate) use elections::{CampaignFailure, ElectionMeters};
 pub(crate) use ends::{ReleaseEnd, RenewalEnd};
 #[cfg(any(feature = "redis", feature = "zookeeper", feature = "etcd", feature = "memcached"))]
@@ -38,6 +41,8 @@ mod target {
     pub(super) const NODE: &str = "redlock::node";
     /// A lock: its acquisition, renewal, loss and release.
     pub(super) const LOCK: &str = "redlock::lock";
+    /// A round: one request to the nodes, and their replies.
+    pub(super) const ROUND: &str = "redlock::round";
     /// An election: its campaigns and leaderships.
     pub(super) const ELECTION: &str = "redlock::election";
     /// A whole `Locks`, and this machine.

@@ -4,7 +4,7 @@
 //! - [`voting`] decides whether a server may vote, and whether a reply counts.
 //! - [`monitor`] writes markers and [`roster`]s. It begins and ends quarantines, and watches the clocks.
 //! - [`start`] and [`connecting`] wait for nodes. [`requests`] asks them outside of rounds.
-//! - [`report`], [`readiness`] and [`status_log`] explain why nodes do not grant.
+//! - [`report`], [`readiness`], [`round_log`] and [`status_log`] explain why nodes do not grant.
 //!
 //! This layer may use `dispatch`. It knows no single lease or caller: it can only renew or end all leases.
 
@@ -15,6 +15,7 @@ pub(crate) mod readiness;
 pub(crate) mod report;
 mod requests;
 pub(super) mod roster;
+pub(crate) mod round_log;
 pub(crate) mod start;
 pub(crate) mod status_log;
 pub(crate) mod voting;

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use crate::compact::{SortFew as _, join_all};
 use crate::engine::core::Core;
+use crate::engine::fleet::round_log::{NOT_ASKED, RoundSummary, describe_reply};
+use crate::engine::fleet::{Driver, IndexedReply};
 use crate::engine::hold::holder::HolderInfo;
 use crate::engine::query::look::{Holding, LockView, look_at_all, look_with_retries};
 use crate::engine::settings::DEFAULT_FENCING_RETENTION;
@@ -153,8 +155,12 @@ impl Revoker<'_> {
         request.mode = self.mode;
         request.retention = settings.fencing.unwrap_or(DEFAULT_FENCING_RETENTION);
         request.description.clone_from(&self.description);
+
+        let replies = driver.revoke(nodes, &request, self.timeout).await;
+        log_round(driver, name, now, &replies);
+
         let mut failures = Vec::new();
-        for (_, reply) in driver.revoke(nodes, &request, self.timeout).await {
+        for (_, reply) in replies {
             if matches!(reply, Ok(Reply::Granted(_)) | Err(NodeError { effect: Effect::Unknown, .. })) {
                 target.effect = Effect::Unknown;
             }
@@ -162,6 +168,25 @@ impl Revoker<'_> {
         }
         failures
     }
+}
+
+fn log_round(driver: &Driver, name: &LockName, started: Instant, replies: &[IndexedReply<Reply>]) {
+    // No node was asked, because none lacks the tombstone.
+    if replies.is_empty() {
+        return;
+    }
+
+    let is_done = replies.iter().all(|(_, reply)| matches!(reply, Ok(Reply::Granted(_))));
+    let verdict = if is_done { "done" } else { "incomplete" };
+
+    let round = RoundSummary { lock: Some(name), operation: "revoke", verdict, started };
+    driver.log_round(round, &|node| {
+        let outcome = describe_reply(replies, node, |reply| match reply {
+            Reply::Granted(_) => "revoked".to_owned(),
+            Reply::Refused(refusal) => refusal.reason.to_string(),
+        });
+        outcome.unwrap_or_else(|| NOT_ASKED.to_owned())
+    });
 }
 
 impl Target {

@@ -3,8 +3,8 @@
 use tracing::Span;
 use tracing::field::{Empty, debug};
 
-use super::Meters;
 use super::target::LOCK;
+use super::{Meters, events, rounded};
 use crate::env::Env;
 use crate::id::{FencingToken, Instant, LockName};
 
@@ -46,6 +46,8 @@ pub(crate) struct AcquisitionSpan<'a> {
     env: &'a dyn Env,
     /// A child of the caller's span. It is never entered, because no events are reported inside it.
     span: Span,
+    /// Only set if the span is enabled.
+    lock: Option<LockName>,
     started: Instant,
     /// When the latest round began. Only set if metrics are recorded.
     round: Option<Instant>,
@@ -65,8 +67,20 @@ impl<'a> AcquisitionSpan<'a> {
         let span = tracing::debug_span!(
             target: LOCK, "acquire", lock = &*lock.to_string(), outcome = Empty, waited = Empty, attempts = Empty, token = Empty
         );
+        let lock = (!span.is_disabled()).then(|| lock.clone());
+
         meters.waiting();
-        Self { meters, env, span, started, round: None, rounds: 0, purpose, outcome: Outcome::Cancelled }
+        Self {
+            meters,
+            env,
+            span,
+            lock,
+            started,
+            round: None,
+            rounds: 0,
+            purpose,
+            outcome: Outcome::Cancelled,
+        }
     }
 
     /// Call this when a round begins.
@@ -97,8 +111,14 @@ impl Drop for AcquisitionSpan<'_> {
             let outcome = Outcome::LABELS[self.outcome as usize];
             self.span
                 .record("outcome", outcome)
-                .record("waited", debug(took))
+                .record("waited", debug(rounded(took)))
                 .record("attempts", self.rounds);
+
+            if self.rounds == 0
+                && let Some(lock) = &self.lock
+            {
+                events::ended_without_round(lock, outcome, took);
+            }
         }
     }
 }

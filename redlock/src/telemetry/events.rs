@@ -1,4 +1,4 @@
-//! All events of the library. INFO and above report a change of state, once. DEBUG reports failed attempts.
+//! The events of the library, apart from rounds. INFO and above report a change of state, once. DEBUG reports attempts.
 //!
 //! Names and reasons are recorded as strings. Logs put strings in quotes, so their content cannot imitate
 //! other fields.
@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use tracing::{debug, error, info, warn};
 
+use super::rounded;
 use super::target::{ELECTION, LOCK, LOCKS, NODE};
 use crate::id::{FencingToken, LockName};
 use crate::node::NodeError;
@@ -69,11 +70,12 @@ pub(crate) fn setting_ignored(setting: &str, reason: &str, advice: &str) {
 
 /// `nodes` lists the nodes that the finding concerns. It is empty if it concerns all of them together.
 pub(crate) fn preflight_warning(nodes: &str, finding: &str, advice: &str) {
+    let nodes = if nodes.is_empty() { "all" } else { nodes };
     warn!(target: LOCKS, nodes, finding, advice, "preflight warns");
 }
 
 pub(crate) fn node_quarantined(node: &str, lasts: Duration) {
-    warn!(target: NODE, node, ?lasts, "node is in quarantine because it is new, restarted or flushed");
+    warn!(target: NODE, node, lasts = ?rounded(lasts), "node is in quarantine because it is new, restarted or flushed");
 }
 
 pub(super) fn node_refuses(node: &str, reason: &str) {
@@ -110,7 +112,7 @@ pub(crate) fn node_foreign(node: &str, reason: impl Display) {
 
 /// `by` is the distance by which the clock has moved.
 pub(crate) fn node_clock_moved(node: &str, by: impl Display) {
-    warn!(target: NODE, node, %by, "clock of node has moved");
+    warn!(target: NODE, node, by = &*by.to_string(), "clock of node has moved");
 }
 
 pub(crate) fn node_said_nothing(error: &NodeError) {
@@ -139,24 +141,24 @@ pub(crate) fn timer_failed(reason: &dyn Display) {
 
 /// `reason` says which nodes are the problem, why, and until when.
 pub(crate) fn waits_for_nodes(lock: &LockName, waited: Duration, reason: impl Display) {
-    info!(target: LOCK, lock = &*lock.to_string(), ?waited, reason = &*reason.to_string(), "acquisition waits for nodes");
+    info!(target: LOCK, lock = &*lock.to_string(), waited = ?rounded(waited), reason = &*reason.to_string(), "acquisition waits for nodes");
 }
 
 pub(crate) fn waits_for_own_process(lock: &LockName, waited: Duration, held_for: Duration) {
-    warn!(target: LOCK, lock = &*lock.to_string(), ?waited, ?held_for, "acquisition waits for a lock that this process holds itself");
+    warn!(target: LOCK, lock = &*lock.to_string(), waited = ?rounded(waited), held_for = ?rounded(held_for), "acquisition waits for a lock that this process holds itself");
 }
 
 /// `remaining` is the validity that is left.
 pub(crate) fn lock_suspect(lock: &LockName, remaining: Duration, nodes: impl Display) {
-    warn!(target: LOCK, lock = &*lock.to_string(), ?remaining, nodes = &*nodes.to_string(), "renewal fails; lock is held until its validity ends");
+    warn!(target: LOCK, lock = &*lock.to_string(), remaining = ?rounded(remaining), nodes = &*nodes.to_string(), "renewal fails; lock is held until its validity ends");
 }
 
 pub(crate) fn lock_healthy(lock: &LockName) {
     info!(target: LOCK, lock = &*lock.to_string(), "renewal succeeds again");
 }
 
-pub(crate) fn renewal_attempt_failed(lock: &LockName, nodes: impl Display) {
-    debug!(target: LOCK, lock = &*lock.to_string(), nodes = &*nodes.to_string(), "renewal attempt failed");
+pub(super) fn ended_without_round(lock: &LockName, outcome: &str, waited: Duration) {
+    debug!(target: LOCK, lock = &*lock.to_string(), outcome, waited = ?rounded(waited), "acquisition has ended without a round of its own");
 }
 
 pub(crate) fn lock_lost(lock: &LockName, reason: LostReason) {
@@ -196,7 +198,7 @@ pub(crate) fn won_too_late(election: &LockName, epoch: FencingToken) {
 }
 
 pub(crate) fn work_stalled(election: &LockName, epoch: FencingToken, timeout: Duration) {
-    error!(target: ELECTION, election = &*election.to_string(), epoch = epoch.get(), ?timeout, "work of leader has stalled; leadership is not renewed any more");
+    error!(target: ELECTION, election = &*election.to_string(), epoch = epoch.get(), timeout = ?rounded(timeout), "work of leader has stalled; leadership is not renewed any more");
 }
 
 pub(crate) fn work_failed(election: &LockName, epoch: FencingToken, reason: &str) {

@@ -62,6 +62,7 @@ fn text_and_json_logs_include_command_messages() {
     };
     assert_eq!(event("released")["target"], "redlock::command");
     event("is held, fencing token");
+    assert_eq!(event("round has ended")["target"], "redlock::round");
     assert_eq!(event("node is down")["node"], fleet.server(0).address());
 
     let held = ["run", "--log", "text", "q\" reason=\"x", "-c", "echo held; exec sleep 1000"];

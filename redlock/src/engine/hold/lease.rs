@@ -2,11 +2,13 @@
 
 mod acquire;
 mod extend;
+mod follow_up_log;
 mod hold;
 mod release;
 mod requests;
 mod state;
 mod subscription;
+mod vote_log;
 
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -30,6 +32,7 @@ use crate::protocol::safety::session::{NextRequest, ReleaseEvent};
 use crate::telemetry::{LockEvent, events};
 
 pub(crate) use acquire::{Claim, HoldOptions, RoundError, RoundOutcome};
+use follow_up_log::FollowUps;
 pub(crate) use hold::Hold;
 pub use state::LockState;
 use subscription::Subscriber;
@@ -72,6 +75,8 @@ struct Inner {
     has_warned: bool,
     /// The entry of a reader, until it is released or lost.
     reader: Option<ReaderSlot>,
+    /// The raises and releases that the DEBUG log waits for.
+    follow_ups: Option<Box<FollowUps>>,
 }
 
 impl Lease {
@@ -151,6 +156,7 @@ impl Lease {
         if requests.iter().any(|request| matches!(request, NextRequest::Raise { .. })) {
             meters.raise_round();
         }
+        self.log_requests(&requests, change, now);
         requests.into_iter().for_each(|request| self.send(request, now));
         match release {
             Some(ReleaseEvent::Settled) => {

@@ -117,6 +117,7 @@ pub(crate) async fn list(driver: &Arc<Driver>, timeout: Duration) -> Result<Vec<
     driver.confirm_markers(timeout).await.map_err(|nodes| PeriodError::Unavailable { nodes })?;
     let ask = |node| names_on(driver, node, Scope::OwnPrefix);
     let validator = driver.query_validator(Purpose::Record);
+    let started = driver.time_round();
     let mut lists: FuturesUnordered<_> = (0..driver.nodes().len()).map(ask).collect();
     let (mut names, mut replies, mut deadline) = (BTreeSet::new(), Vec::new(), None);
     while let Some(Some((node, reply))) = before(&*driver.env, deadline, lists.next()).await {
@@ -128,6 +129,8 @@ pub(crate) async fn list(driver: &Arc<Driver>, timeout: Duration) -> Result<Vec<
     }
     drop(lists);
     validator.validate(&mut replies);
+    driver.log_list("list periods", started, deadline.is_some(), &replies);
+
     let replies = replies.into_iter();
     if deadline.is_none() {
         return Err(PeriodError::Unavailable {

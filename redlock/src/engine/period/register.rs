@@ -7,12 +7,14 @@ use futures::future::BoxFuture;
 
 use crate::engine::dispatch::Rank;
 use crate::engine::fleet::report::{NodeReport, NodeVote};
+use crate::engine::fleet::round_log::{NO_REPLY_YET, NOT_ASKED, RoundSummary, describe_reply};
 use crate::engine::fleet::{Driver, IndexedReply};
-use crate::id::{LockName, PeriodRecord};
+use crate::id::{Instant, LockName, PeriodRecord};
 use crate::node::{NodeError, NodeErrorKind, PeriodRequest, PeriodWrite};
 use crate::protocol::RequestKind;
 use crate::protocol::safety::admit::Purpose;
 use crate::protocol::safety::period::{Reading, awaited_nodes, cancellation, is_outranked, is_quorum};
+use crate::telemetry::rounded;
 
 /// The pauses before a round without a quorum is repeated.
 const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(100)];
@@ -175,14 +177,52 @@ impl Register {
                     Scope::AllPrefixes => (node, store.period_by_key(request.clone())),
                 }
             };
+            let started = self.driver.time_round();
             let calls: Vec<_> = nodes.iter().map(call).collect();
             let mut replies = self
                 .driver
                 .ask_about(&self.name, self.kind, calls.into_iter(), self.timeout, is_enough)
                 .await;
             validator.validate(&mut replies);
+
+            if let Some(started) = started {
+                self.log_round(started, nodes, record, &replies);
+            }
             replies
         })
+    }
+
+    fn log_round(
+        &self,
+        started: Instant,
+        asked: &[usize],
+        written: Option<&PeriodRecord>,
+        replies: &Replies,
+    ) {
+        let operation = if written.is_some() { "write period" } else { "read period" };
+
+        // A repair may ask less than a quorum.
+        let has_enough = self.has_quorum(replies) || replies.iter().all(|(_, reply)| reply.is_ok());
+        let verdict = if has_enough { "replied" } else { "unavailable" };
+
+        let round = RoundSummary { lock: Some(&self.name), operation, verdict, started };
+        self.driver.log_round(round, &|node| {
+            let absence = if asked.contains(&node) { NO_REPLY_YET } else { NOT_ASKED };
+            describe_reply(replies, node, |stored| self.describe_record(stored.as_ref(), written))
+                .unwrap_or_else(|| absence.to_owned())
+        });
+    }
+
+    fn describe_record(&self, stored: Option<&PeriodRecord>, written: Option<&PeriodRecord>) -> String {
+        let Some(stored) = stored else { return "no record".to_owned() };
+        let remaining = Duration::from_micros(stored.due.saturating_sub(self.now()));
+
+        match written {
+            Some(written) if written == stored => "stored".to_owned(),
+            Some(_) => "keeps another record".to_owned(),
+            None if remaining.is_zero() => "due".to_owned(),
+            None => format!("due in {:?}", rounded(remaining)),
+        }
     }
 
     fn has_quorum(&self, replies: &[IndexedReply<Option<PeriodRecord>>]) -> bool {

@@ -3,6 +3,7 @@
 mod fleet;
 mod holding;
 mod list;
+mod log;
 mod readers;
 #[cfg(test)]
 mod tests;
@@ -261,8 +262,12 @@ fn of_another_set(node: &NodeView) -> NodeError {
 pub(crate) async fn look_at_all(driver: &Driver, name: LockName, timeout: Duration) -> LockView {
     let look = async {
         let validator = driver.query_validator(Purpose::Query);
+        let started = driver.time_round();
         let replies = driver.inspect(&name, timeout, |_| false).await;
-        view(driver, name, replies, &validator)
+
+        let view = view(driver, name, replies, &validator);
+        log::log_view(driver, started, &view);
+        view
     };
     driver.with_room(Rank::Query, Box::pin(look)).await
 }
@@ -302,8 +307,12 @@ fn look_now(driver: &Driver, name: LockName, timeout: Duration) -> BoxFuture<'_,
                 && !validator.awaits_second_fleet(replies)
                 && view(driver, name.clone(), replies.to_vec(), &validator).is_settled(more)
         };
+        let started = driver.time_round();
         let replies = driver.inspect(&name, timeout, is_enough).await;
-        view(driver, name, replies, &validator)
+
+        let view = view(driver, name, replies, &validator);
+        log::log_view(driver, started, &view);
+        view
     })
 }
 

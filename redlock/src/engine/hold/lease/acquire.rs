@@ -102,7 +102,7 @@ impl RoundError {
     }
 }
 
-fn acquire_vote(vote: &NodeVote) -> AcquireVote<OwnerId> {
+pub(super) fn acquire_vote(vote: &NodeVote) -> AcquireVote<OwnerId> {
     match vote {
         NodeVote::Granted => AcquireVote::Granted,
         NodeVote::Pending => AcquireVote::Pending,
@@ -164,6 +164,7 @@ impl Lease {
                 failed_renewal: None,
                 has_warned: false,
                 reader: None,
+                follow_ups: None,
             }),
             changed: Notify::new(),
         });

@@ -146,8 +146,6 @@ impl Lease {
                 events::lock_suspect(&self.name, remaining, Nodes(nodes));
             }
             self.changed.notify_waiters();
-        } else {
-            events::renewal_attempt_failed(&self.name, Nodes(nodes));
         }
     }
 }

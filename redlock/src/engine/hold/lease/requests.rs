@@ -137,6 +137,7 @@ impl Lease {
         if let Err(rejection) = result {
             reply = Err(self.driver.reject(node, &evidence, rejection));
         }
+        self.log_raise_reply(node, &reply);
         self.step_with(Event::Raised { round, node, counter: counter_of(&reply) }, |inner, _| {
             // This replaces the grant: a node that does not store the token is of no use.
             inner.publish(Topic::Acquire(round), node, NodeVote::of(reply));
@@ -155,6 +156,7 @@ impl Lease {
             },
             Err(error) => (ReleaseReply::Failed, Some(error)),
         };
+        self.log_release_reply(node, reply, error.as_ref());
         self.step_with(Event::ReleaseReply { node, reply }, |inner, _| {
             if let Some(error) = error {
                 inner.publish(Topic::Release, node, NodeVote::Failed(error));

@@ -55,7 +55,7 @@ impl Replies {
         (0..nodes).map(|node| self.vote(node)).collect()
     }
 
-    fn vote(&self, node: usize) -> NodeVote {
+    pub(super) fn vote(&self, node: usize) -> NodeVote {
         match self.others.iter().rfind(|&&(of, _)| of == node) {
             Some((_, vote)) => vote.clone(),
             None if self.granted.contains(node) => NodeVote::Granted,
@@ -119,19 +119,22 @@ pub(super) struct Subscription<'a> {
     lease: &'a Arc<Lease>,
     /// `None` once the result is taken.
     topic: Option<Topic>,
+    /// The start of the round, if it may be logged.
+    started: Option<Instant>,
 }
 
 impl<'a> Subscription<'a> {
     pub(super) fn new(lease: &'a Arc<Lease>, topic: Topic) -> Self {
-        Self { lease, topic: Some(topic) }
+        Self { lease, topic: Some(topic), started: lease.driver.time_round() }
     }
 
     /// Waits for the result of a round.
     pub(super) async fn concluded(self, round: RoundId) -> (Conclusion, Replies) {
         let lease = self.lease;
+        let started = self.started;
         self.until(|topic, waker| {
             let event = Event::Conclude { round, may_acquire: lease.voided().is_none() };
-            lease.step_with(event, |inner, outcome| {
+            let result = lease.step_with(event, |inner, outcome| {
                 let Outcome::Concluded(Some(conclusion)) = outcome else {
                     inner.swap_waker(topic, waker);
                     return None;
@@ -142,7 +145,12 @@ impl<'a> Subscription<'a> {
                     inner.subscribers.push(Subscriber { topic, waker: None, replies });
                 }
                 Some((conclusion, subscriber))
-            })
+            });
+
+            if let (Some(started), Some((conclusion, subscriber))) = (started, &result) {
+                lease.log_votes(topic, started, Some(*conclusion), &subscriber.replies);
+            }
+            result
         })
         .await
     }
@@ -181,9 +189,13 @@ impl Drop for Subscription<'_> {
     fn drop(&mut self) {
         // In a forked child, a thread of the parent may have held the mutex.
         let Some(topic) = self.topic.filter(|_| !self.lease.was_left_by_fork()) else { return };
-        let _subscriber = self.lease.inner().unsubscribe(topic);
+        let subscriber = self.lease.inner().unsubscribe(topic);
         if let Topic::Acquire(round) | Topic::Extend(round) = topic {
             self.lease.step(Event::Cancel(round));
+        }
+
+        if let (Some(started), Some(subscriber)) = (self.started, &subscriber) {
+            self.lease.log_votes(topic, started, None, &subscriber.replies);
         }
     }
 }

@@ -58,6 +58,7 @@ pub(crate) async fn list(driver: &Driver, timeout: Duration) -> Result<Vec<LockV
     let needed = validator.witnesses();
     let (mut names, mut replies) = (BTreeSet::new(), Vec::new());
     let ask = |node| async move { (node, names_and_clock_of(driver, node).await) };
+    let started = driver.time_round();
     let mut lists: FuturesUnordered<_> = (0..driver.nodes().len()).map(ask).collect();
     while (validator.count(&replies) < needed || validator.awaits_second_fleet(&replies))
         && let Some((node, reply)) = lists.next().await
@@ -67,6 +68,8 @@ pub(crate) async fn list(driver: &Driver, timeout: Duration) -> Result<Vec<LockV
     drop(lists);
     validator.validate(&mut replies);
     let listed = replies.iter().filter(|(_, reply)| reply.is_ok()).count();
+    driver.log_list("list", started, listed >= needed, &replies);
+
     let mut nodes: Vec<NodeError> = replies.into_iter().filter_map(|(_, reply)| reply.err()).collect();
     let looks = futures::stream::iter(names).map(|name| look_with_retries(driver, name, timeout));
     let looks = looks.buffered(MAX_LOOKS).filter(|view| std::future::ready(!view.is_held_by_nobody()));

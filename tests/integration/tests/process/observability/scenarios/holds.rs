@@ -28,7 +28,8 @@ pub(super) fn renewal_fails_for_a_while(stage: &Stage) {
     assert!(suspect.field("nodes").contains("127.0.0.1:"), "{suspect:?}");
     assert!(suspect.field("remaining").contains('s'), "{suspect:?}");
     stage.only("renewal succeeds again", "lock", &lock);
-    assert!(stage.said("renewal attempt failed", "lock", &lock) >= 2);
+    let rounds = stage.events("round has ended", "lock", &lock);
+    assert!(rounds.iter().filter(|round| round.field("verdict") == "unavailable").count() >= 3);
     assert_eq!(stage.said("lock is lost", "lock", &lock), 0);
     assert!(stage.recorder.count("redlock_renewal_seconds", &[("outcome", "failed")]) >= 3);
     assert_eq!(stage.recorder.count("redlock_renewal_seconds", &[("outcome", "extended")]), 1);

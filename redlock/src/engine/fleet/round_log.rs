@@ -1,0 +1,68 @@
+//! Times a round, and logs it with the outcome on each node.
+
+use super::{Driver, IndexedReply};
+use crate::id::{Instant, LockName};
+use crate::telemetry::rounds;
+
+pub(crate) const NOT_ASKED: &str = "not asked";
+pub(crate) const NO_REPLY_YET: &str = "no reply yet";
+
+/// The fields of a round's event, apart from its nodes.
+#[derive(Clone, Copy)]
+pub(crate) struct RoundSummary<'a> {
+    /// `None` for a list.
+    pub(crate) lock: Option<&'a LockName>,
+    pub(crate) operation: &'a str,
+    pub(crate) verdict: &'a str,
+    pub(crate) started: Instant,
+}
+
+impl Driver {
+    /// The start of a round, if it may be logged. Otherwise the clock is not read.
+    #[inline]
+    pub(crate) fn time_round(&self) -> Option<Instant> {
+        rounds::may_log().then(|| self.env.now())
+    }
+
+    /// Logs a round. `outcome` describes the node with this index. The caller must hold no mutex.
+    pub(crate) fn log_round(&self, round: RoundSummary<'_>, outcome: &dyn Fn(usize) -> String) {
+        let took = self.env.now().saturating_since(round.started);
+
+        rounds::log(round.lock, round.operation, round.verdict, took, &|| {
+            let addresses = self.addresses.iter().enumerate();
+            let nodes = addresses.map(|(node, address)| format!("{address}: {}", outcome(node)));
+            nodes.collect::<Vec<_>>().join("; ")
+        });
+    }
+
+    /// Logs a round that has asked every node for its names.
+    pub(crate) fn log_list(
+        &self,
+        operation: &str,
+        started: Option<Instant>,
+        is_complete: bool,
+        replies: &[IndexedReply<()>],
+    ) {
+        let Some(started) = started else { return };
+        let verdict = if is_complete { "listed" } else { "unavailable" };
+
+        let round = RoundSummary { lock: None, operation, verdict, started };
+        self.log_round(round, &|node| {
+            describe_reply(replies, node, |()| "listed".to_owned()).unwrap_or_else(|| NO_REPLY_YET.to_owned())
+        });
+    }
+}
+
+/// Describes the reply or the error of a node, if it has one.
+pub(crate) fn describe_reply<T>(
+    replies: &[IndexedReply<T>],
+    node: usize,
+    describe: impl FnOnce(&T) -> String,
+) -> Option<String> {
+    let (_, reply) = replies.iter().find(|(sender, _)| *sender == node)?;
+
+    match reply {
+        Ok(reply) => Some(describe(reply)),
+        Err(error) => Some(error.said()),
+    }
+}

@@ -1,0 +1,194 @@
+//! Logs the rounds that a lease sends by itself: raises and releases.
+//!
+//! Often no caller waits for them. So their replies are collected here, and the last one logs the round. Nothing is
+//! collected unless [`rounds::may_log`].
+
+use super::Lease;
+use crate::engine::fleet::round_log::{NO_REPLY_YET, NOT_ASKED, RoundSummary};
+use crate::id::Instant;
+use crate::node::{NodeError, RefusalReason, Reply};
+use crate::protocol::safety::lease::Change;
+use crate::protocol::safety::session::{NextRequest, ReleaseReply};
+use crate::protocol::{Quorum, ReleaseOutcome, Vote, VoteTally};
+use crate::telemetry::rounds;
+
+/// The rounds that still wait for a reply.
+#[derive(Debug, Default)]
+pub(super) struct FollowUps {
+    raise: Option<FollowUp>,
+    release: Option<FollowUp>,
+}
+
+#[derive(Debug)]
+struct FollowUp {
+    operation: Operation,
+    started: Instant,
+    nodes: Vec<NodeOutcome>,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Operation {
+    Raise,
+    /// The first attempt to release a held lock.
+    Release,
+    /// Removes the keys that a failed acquire, a loss or an earlier attempt has left.
+    CleanUp,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum NodeOutcome {
+    NotAsked,
+    Pending,
+    Raised,
+    Refused(RefusalReason),
+    Released,
+    NotHeld,
+    Failed(NodeError),
+}
+
+impl Lease {
+    /// Records the requests of a step. Call it before they are sent.
+    #[inline]
+    pub(super) fn log_requests(&self, requests: &[NextRequest], change: Option<Change>, now: Instant) {
+        if rounds::may_log() && !requests.is_empty() {
+            self.record_requests(requests, change, now);
+        }
+    }
+
+    pub(super) fn log_raise_reply(&self, node: usize, reply: &Result<Reply, NodeError>) {
+        if !rounds::may_log() {
+            return;
+        }
+
+        let outcome = match reply {
+            Ok(Reply::Granted(_)) => NodeOutcome::Raised,
+            Ok(Reply::Refused(refusal)) => NodeOutcome::Refused(refusal.reason),
+            Err(error) => NodeOutcome::Failed(error.clone()),
+        };
+        self.record_outcome(Operation::Raise, node, outcome);
+    }
+
+    #[inline]
+    pub(super) fn log_release_reply(&self, node: usize, reply: ReleaseReply, error: Option<&NodeError>) {
+        if !rounds::may_log() {
+            return;
+        }
+
+        let outcome = match (reply, error) {
+            (_, Some(error)) => NodeOutcome::Failed(error.clone()),
+            (ReleaseReply::Done { was_held: true, .. }, None) => NodeOutcome::Released,
+            (_, None) => NodeOutcome::NotHeld,
+        };
+        self.record_outcome(Operation::Release, node, outcome);
+    }
+
+    #[cold]
+    fn record_requests(&self, requests: &[NextRequest], change: Option<Change>, now: Instant) {
+        let was_held = matches!(change, Some(Change::Ended { lost: None, .. }));
+        let mut inner = self.inner();
+        let follow_ups = inner.follow_ups.get_or_insert_default();
+
+        for request in requests {
+            let (operation, node) = match *request {
+                NextRequest::Raise { node, .. } => (Operation::Raise, node),
+                NextRequest::Release { node, .. } if was_held => (Operation::Release, node),
+                NextRequest::Release { node, .. } => (Operation::CleanUp, node),
+            };
+
+            // The request that follows a late grant joins the open round.
+            let round = follow_ups.slot(operation).get_or_insert_with(|| FollowUp {
+                operation,
+                started: now,
+                nodes: vec![NodeOutcome::NotAsked; self.driver.quorum.nodes()],
+            });
+            round.nodes[node] = NodeOutcome::Pending;
+        }
+    }
+
+    #[cold]
+    fn record_outcome(&self, operation: Operation, node: usize, outcome: NodeOutcome) {
+        let mut inner = self.inner();
+        let finished = inner.follow_ups.as_mut().and_then(|open| open.record(operation, node, outcome));
+        drop(inner);
+        let Some(round) = finished else { return };
+
+        let summary = RoundSummary {
+            lock: Some(&self.name),
+            operation: round.operation.label(),
+            verdict: round.verdict(self.driver.quorum),
+            started: round.started,
+        };
+        self.driver.log_round(summary, &|node| round.nodes[node].describe());
+    }
+}
+
+impl FollowUps {
+    fn slot(&mut self, operation: Operation) -> &mut Option<FollowUp> {
+        match operation {
+            Operation::Raise => &mut self.raise,
+            Operation::Release | Operation::CleanUp => &mut self.release,
+        }
+    }
+
+    /// Returns the round if this was its last reply.
+    fn record(&mut self, operation: Operation, node: usize, outcome: NodeOutcome) -> Option<FollowUp> {
+        let slot = self.slot(operation);
+        slot.as_mut()?.nodes[node] = outcome;
+        slot.take_if(|round| !round.nodes.contains(&NodeOutcome::Pending))
+    }
+}
+
+impl FollowUp {
+    fn verdict(&self, quorum: Quorum) -> &'static str {
+        let has_failure =
+            self.nodes.iter().any(|node| matches!(node, NodeOutcome::Refused(_) | NodeOutcome::Failed(_)));
+
+        match self.operation {
+            Operation::Release => self.release_verdict(quorum),
+            Operation::Raise | Operation::CleanUp if has_failure => "incomplete",
+            Operation::Raise | Operation::CleanUp => "done",
+        }
+    }
+
+    fn release_verdict(&self, quorum: Quorum) -> &'static str {
+        let mut votes = VoteTally::new(quorum);
+        for (node, outcome) in self.nodes.iter().enumerate() {
+            let vote = match outcome {
+                NodeOutcome::Released => Vote::Granted,
+                NodeOutcome::NotHeld | NodeOutcome::NotAsked => Vote::NotGranted,
+                _ => Vote::Unknown,
+            };
+            votes.record(node, vote);
+        }
+
+        match votes.release_outcome() {
+            ReleaseOutcome::Released => "released",
+            ReleaseOutcome::NotHeld => "not held",
+            ReleaseOutcome::Unconfirmed | ReleaseOutcome::Pending => "unconfirmed",
+        }
+    }
+}
+
+impl Operation {
+    fn label(self) -> &'static str {
+        match self {
+            Self::Raise => "raise",
+            Self::Release => "release",
+            Self::CleanUp => "clean up",
+        }
+    }
+}
+
+impl NodeOutcome {
+    fn describe(&self) -> String {
+        match self {
+            Self::NotAsked => NOT_ASKED.to_owned(),
+            Self::Pending => NO_REPLY_YET.to_owned(),
+            Self::Raised => "raised".to_owned(),
+            Self::Refused(reason) => reason.to_string(),
+            Self::Released => "released".to_owned(),
+            Self::NotHeld => "did not have the lock".to_owned(),
+            Self::Failed(error) => error.said(),
+        }
+    }
+}
