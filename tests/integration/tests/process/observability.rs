@@ -1,9 +1,14 @@
 //! Compares the metrics, events and spans on real servers with the tables of `docs/monitoring.md`.
 
+mod closed;
+mod example;
 mod journal;
 mod once;
+mod outages;
 mod page;
 mod recorder;
+mod rounds;
 mod scenarios;
 mod stage;
 mod tables;
+mod text_log;

@@ -60,6 +60,12 @@ pub(crate) fn spans() -> BTreeSet<EventRow> {
     .collect()
 }
 
+/// The example of a log.
+pub(crate) fn example() -> &'static str {
+    let (_, rest) = PAGE.split_once("```text\n").unwrap();
+    rest.split_once("\n```").unwrap().0
+}
+
 fn plain(cell: &str) -> String {
     cell.replace('`', "").trim().to_owned()
 }

@@ -1,0 +1,53 @@
+//! Captures the log of the whole process, as the usual subscriber prints it. It includes the `log` crate.
+
+use std::io::{self, Write};
+use std::sync::Mutex;
+
+use tracing::Level;
+
+static TEXT: Mutex<String> = Mutex::new(String::new());
+
+/// Installs the subscriber. The test needs a process of its own.
+pub(crate) fn start(level: Level) {
+    let subscriber = tracing_subscriber::fmt().without_time().with_max_level(level).with_writer(|| Capture);
+    tracing::subscriber::set_global_default(subscriber.finish()).unwrap();
+
+    log::set_logger(&Capture).unwrap();
+    log::set_max_level(log::LevelFilter::Info);
+}
+
+/// The lines that contain `text`.
+pub(crate) fn lines_with(text: &str) -> Vec<String> {
+    let log = TEXT.lock().unwrap();
+    log.lines().filter(|line| line.contains(text)).map(str::to_owned).collect()
+}
+
+pub(crate) fn clear() {
+    TEXT.lock().unwrap().clear();
+}
+
+struct Capture;
+
+impl Write for Capture {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        TEXT.lock().unwrap().push_str(&String::from_utf8_lossy(line));
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+impl log::Log for Capture {
+    fn enabled(&self, _: &log::Metadata<'_>) -> bool {
+        true
+    }
+
+    fn log(&self, record: &log::Record<'_>) {
+        let line = format!("{:>5} {}: {}\n", record.level(), record.target(), record.args());
+        TEXT.lock().unwrap().push_str(&line);
+    }
+
+    fn flush(&self) {}
+}
