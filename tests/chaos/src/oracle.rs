@@ -54,7 +54,8 @@ pub fn evaluate(history: &History) -> Verdict {
     let is_uncertain = |violation: &mut Violation| starvation::explains(&history.run, &indexed, violation);
     let uncertain: Vec<_> = violations.extract_if(.., is_uncertain).collect();
     let figures = figures::figures(history, &indexed);
-    let rules = evidence::rules(&history.run, &indexed, &figures, &violations);
+    let mut rules = evidence::rules(&history.run, &indexed, &figures, &violations);
+    starvation::withdraw_passes(&mut rules, &uncertain);
     let missing_evidence = uncertain
         .first()
         .map(starvation::reason)

@@ -3,6 +3,7 @@
 mod container;
 mod copies;
 mod excerpt;
+mod heartbeats;
 pub mod holds;
 pub(crate) mod keeper;
 mod pauses;

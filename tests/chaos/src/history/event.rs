@@ -122,6 +122,10 @@ pub enum ClientEvent {
     ForeignRenewal {
         hold: HoldId,
     },
+    /// A program reported its hold for so long that waits for a CPU excuse nothing up to the event's time.
+    KeptReporting {
+        hold: HoldId,
+    },
 }
 
 impl ClientEvent {
@@ -139,6 +143,7 @@ impl ClientEvent {
             | Self::StillHolds { hold, .. }
             | Self::Delayed { hold, .. }
             | Self::ForeignRenewal { hold }
+            | Self::KeptReporting { hold }
             | Self::Releases { hold }
             | Self::Released { hold, .. }
             | Self::Added { hold, .. } => Some(*hold),

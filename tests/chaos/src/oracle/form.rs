@@ -172,6 +172,7 @@ impl Process {
                 ClientEvent::LateWork { .. }
                 | ClientEvent::StillHolds { .. }
                 | ClientEvent::Delayed { .. }
+                | ClientEvent::KeptReporting { .. }
                 | ClientEvent::ForeignRenewal { .. },
                 Some(state @ (Wanted | Held)),
             ) => (state, None),

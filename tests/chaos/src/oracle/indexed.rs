@@ -22,6 +22,8 @@ pub(super) struct IndexedHistory<'h> {
     pub(super) processes: Vec<Process<'h>>,
     /// The intervals in which each client waited for a CPU.
     pub(super) starved: BTreeMap<usize, Vec<(u64, u64)>>,
+    /// The time up to which those waits do not excuse a hold, by its client and id.
+    reporting_until: BTreeMap<(usize, HoldId), u64>,
     pub(super) faults: Vec<Fault<'h>>,
     pub(super) faults_failed: usize,
     pub(super) faults_repaired: Option<u64>,
@@ -39,6 +41,7 @@ pub(super) struct IndexedHistory<'h> {
 #[derive(Clone, Copy)]
 pub(super) struct LateWork<'h> {
     pub(super) client: usize,
+    pub(super) id: HoldId,
     pub(super) name: &'h str,
     pub(super) shared: bool,
     pub(super) from: u64,
@@ -187,6 +190,11 @@ impl<'h> IndexedHistory<'h> {
             counted_from = counted_from.min(start);
         }
         total
+    }
+
+    /// Whether the reports of a hold show that no wait for a CPU explains its work at this time.
+    pub(super) fn kept_reporting(&self, client: usize, id: HoldId, at: u64) -> bool {
+        self.reporting_until.get(&(client, id)).is_some_and(|&until| at <= until)
     }
 
     /// The earliest time at which a client could run, for an action that was due at `due` and happened at `done`.

@@ -36,7 +36,8 @@ pub(super) fn reason(run: &Run, indexed: &IndexedHistory<'_>) -> Option<String> 
     let (late, ttl) = (unexplained(run, indexed), from_millis(run.ttl_millis));
     let longest = late.iter().max_by_key(|work| work.to - work.from)?;
     let was_starved = |work: &LateWork<'_>| {
-        indexed.starved_time(work.client, work.from.saturating_sub(ttl), work.to) > ttl / 2
+        !indexed.kept_reporting(work.client, work.id, work.from)
+            && indexed.starved_time(work.client, work.from.saturating_sub(ttl), work.to) > ttl / 2
     };
     let advice = if late.iter().all(was_starved) {
         "the machine was overloaded; use a quieter machine or raise --ttl"

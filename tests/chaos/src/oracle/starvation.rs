@@ -1,8 +1,9 @@
 //! Finds the violations that an overloaded machine can have caused. They make a run inconclusive.
 
 use super::indexed::IndexedHistory;
-use super::{Rule, Violation};
+use super::{Rule, RuleResult, Status, Violation};
 use crate::history::{IdleState, ProgramRun, Run, Workload, from_millis};
+use crate::text::count;
 
 /// Clients have short timeouts. All their attempts can fail if they wait for a CPU for `1 / STARVED_SHARE` of the time.
 const STARVED_SHARE: u64 = 5;
@@ -23,6 +24,7 @@ pub(super) fn explains(run: &Run, indexed: &IndexedHistory<'_>, violation: &Viol
             // A reported validity is a promise that holds on any machine.
             violation.holds.iter().any(|&(client, id)| {
                 (!program.reports_validity || is_continued((client, id)))
+                    && !indexed.kept_reporting(client, id, at)
                     && indexed.starved_time(client, at.saturating_sub(ttl), at) > ttl / 2
             })
         }
@@ -44,6 +46,17 @@ fn prevented_recovery(run: &Run, program: &ProgramRun, indexed: &IndexedHistory<
     let timeout = from_millis(program.recovery_timeout_millis);
     let starved = |client| indexed.starved_time(client, from, from.saturating_add(timeout));
     (0..run.clients).any(|client| starved(client) > timeout / STARVED_SHARE)
+}
+
+/// A rule with such a violation has not passed.
+pub(super) fn withdraw_passes(rules: &mut [RuleResult], uncertain: &[Violation]) {
+    for result in rules.iter_mut().filter(|result| result.status == Status::Passed) {
+        let found = uncertain.iter().filter(|violation| violation.rule == result.rule).count();
+        if found > 0 {
+            result.status = Status::NotExercised;
+            result.evidence = count(found, "violation", "violations") + " that overload can explain";
+        }
+    }
 }
 
 /// The reason why a run with such a violation is inconclusive.

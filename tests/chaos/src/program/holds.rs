@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::heartbeats::Heartbeats;
 use super::pauses::{Pause, pauses, time_to_stop};
 use crate::history::{ClientEvent, Event, HoldId, nanos};
 
@@ -15,6 +16,7 @@ pub struct ReportedHold {
     pub(super) is_shared: bool,
     entered: u64,
     pub(super) last_line: u64,
+    heartbeats: Heartbeats,
     /// The time of the first `valid 0`.
     loss_reported: Option<u64>,
     has_left: bool,
@@ -46,6 +48,7 @@ impl ReportedHold {
             is_shared: false,
             entered: at,
             last_line: at,
+            heartbeats: Heartbeats::new(),
             loss_reported: None,
             has_left: false,
             validity: Validity::Unreported,
@@ -63,7 +66,7 @@ impl ReportedHold {
 
     /// Records `valid`. The program has read `remaining` between the reply at `last_ok` and `at`.
     pub fn valid(&mut self, at: u64, last_ok: u64, remaining: Duration) {
-        self.last_line = at;
+        self.alive(at);
         self.loss_reported = self.loss_reported.or(remaining.is_zero().then_some(at));
         self.validity = match self.validity {
             Validity::Ended(_) | Validity::Never => return,
@@ -89,12 +92,41 @@ impl ReportedHold {
         self.foreign_renewal.get_or_insert(at);
     }
 
-    pub const fn alive(&mut self, at: u64) {
+    pub fn alive(&mut self, at: u64) {
         self.last_line = at;
+        self.heartbeats.record(at);
     }
 
     pub const fn leave(&mut self, at: u64) {
         (self.last_line, self.has_left) = (at, true);
+    }
+
+    /// The time up to which a busy machine is no excuse, because the work then had its whole time to stop.
+    fn kept_reporting_until(&self, ttl: Duration) -> Option<u64> {
+        let until = self.heartbeats.last_followed_by(time_to_stop(ttl))?;
+
+        // The program already knew of its loss, so no later wait can have hidden it.
+        if self.loss_reported.is_some_and(|loss| loss <= until) {
+            return Some(self.last_line);
+        }
+
+        Some(until)
+    }
+
+    /// The pauses of the client, without the waits for a CPU that the reports of this hold refute.
+    fn own_pauses(&self, pauses: &[Pause], ttl: Duration) -> Vec<Pause> {
+        let reporting_until = self.kept_reporting_until(ttl).unwrap_or(0);
+        let mut own = Vec::new();
+
+        for &pause in pauses.iter().filter(|pause| pause.client == self.client) {
+            if pause.is_injected {
+                own.push(pause);
+            } else if pause.to > reporting_until {
+                own.push(Pause { from: pause.from.max(reporting_until), ..pause });
+            }
+        }
+
+        own
     }
 
     /// The end of the lock's cover. `None` if not even `enter` is certain to be covered.
@@ -113,9 +145,7 @@ impl ReportedHold {
     /// The intervals in which a hold may have lost its lock and not have noticed yet.
     fn excuses(&self, pauses: &[Pause], ttl: Duration) -> impl Iterator<Item = (u64, u64)> {
         // A pause shortly before `enter` may have begun after the acquire.
-        let affects = move |pause: &&Pause| {
-            pause.client == self.client && pause.to.saturating_add(nanos(ttl)) >= self.entered
-        };
+        let affects = move |pause: &&Pause| pause.to.saturating_add(nanos(ttl)) >= self.entered;
         let paused = pauses.iter().filter(affects).map(|pause| (pause.from, pause.to));
         let delayed = self.delay.map(|(_, until)| (until, until));
         paused.chain(delayed).map(move |(from, to)| (from, to.saturating_add(nanos(time_to_stop(ttl)))))
@@ -123,8 +153,7 @@ impl ReportedHold {
 
     /// The end of the time to stop after `valid 0`. A later pause only interrupts that time.
     fn stop_deadline(&self, loss_reported: u64, pauses: &[Pause], ttl: Duration) -> u64 {
-        let own =
-            pauses.iter().filter(|pause| pause.client == self.client).map(|pause| (pause.from, pause.to));
+        let own = pauses.iter().map(|pause| (pause.from, pause.to));
         let mut later: Vec<_> = own.chain(self.delay).filter(|&(_, to)| to > loss_reported).collect();
         later.sort_unstable();
         later.into_iter().fold(
@@ -174,6 +203,7 @@ impl ReportedHold {
     fn add_events(
         &self,
         hold: HoldId,
+        ttl: Duration,
         covered_until: Option<u64>,
         unexcused: &[(u64, u64)],
         events: &mut Vec<Event>,
@@ -185,6 +215,9 @@ impl ReportedHold {
         }
         if let Some(at) = self.foreign_renewal {
             add(at.min(self.last_line), ClientEvent::ForeignRenewal { hold });
+        }
+        if let Some(at) = self.kept_reporting_until(ttl) {
+            add(at, ClientEvent::KeptReporting { hold });
         }
         for &(from, to) in unexcused {
             add(
@@ -214,7 +247,8 @@ pub fn add_events(holds: &[ReportedHold], ttl: Duration, events: &mut Vec<Event>
     let with_validity = holds.iter().filter(|hold| hold.validity != Validity::Unreported);
     let with_validity: BTreeSet<_> = with_validity.map(|hold| &hold.name).collect();
     for (id, hold) in (0..).zip(holds) {
+        let pauses = hold.own_pauses(&pauses, ttl);
         let covered_until = hold.covered_until(&pauses, ttl, with_validity.contains(&hold.name));
-        hold.add_events(id, covered_until, &hold.unexcused(&pauses, ttl, covered_until), events);
+        hold.add_events(id, ttl, covered_until, &hold.unexcused(&pauses, ttl, covered_until), events);
     }
 }

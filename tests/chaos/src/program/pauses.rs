@@ -13,10 +13,12 @@ pub(crate) fn time_to_stop(ttl: Duration) -> Duration {
     (3 * ttl).max(Duration::from_secs(2))
 }
 
+#[derive(Clone, Copy)]
 pub(super) struct Pause {
     pub(super) client: usize,
     pub(super) from: u64,
     pub(super) to: u64,
+    pub(super) is_injected: bool,
 }
 
 /// Starvation counts from half a TTL on. The injected pauses of a client that has evaded one do not count.
@@ -27,7 +29,7 @@ pub(super) fn pauses(events: &[Event], ttl: Duration) -> Vec<Pause> {
             Event::Run { at, what: RunEvent::Fault { id, kind, target: Target::Client(client), .. } }
                 if kind.parse().is_ok_and(FaultKind::pauses_client) =>
             {
-                injected.insert(id, Pause { client: *client, from: *at, to: u64::MAX });
+                injected.insert(id, Pause { client: *client, from: *at, to: u64::MAX, is_injected: true });
             }
             Event::Run { at, what: RunEvent::Healed { id } } => {
                 injected.entry(id).and_modify(|pause| pause.to = *at);
@@ -36,7 +38,7 @@ pub(super) fn pauses(events: &[Event], ttl: Duration) -> Vec<Pause> {
             Event::Client { at, client, what: ClientEvent::Starved { from } }
                 if at.saturating_sub(*from) >= nanos(ttl) / 2 =>
             {
-                starved.push(Pause { client: *client, from: *from, to: *at });
+                starved.push(Pause { client: *client, from: *from, to: *at, is_injected: false });
             }
             _ => {}
         }

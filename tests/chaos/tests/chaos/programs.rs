@@ -8,6 +8,7 @@ mod evidence;
 mod explanations;
 mod libraries;
 mod liveness;
+mod overload;
 mod period;
 mod postgres;
 mod processes;

@@ -82,6 +82,9 @@ impl<'h> Reader<'h> {
             ClientEvent::ForeignRenewal { hold } => {
                 self.indexed.foreign_renewals.insert((client, *hold), at);
             }
+            ClientEvent::KeptReporting { hold } => {
+                self.indexed.reporting_until.insert((client, *hold), at);
+            }
             ClientEvent::Holds { hold, valid_until } => self.with(process, *hold, |hold| {
                 hold.certain_until = hold.certain_until.max(at);
                 hold.valid_until = hold.valid_until.max(*valid_until);
@@ -98,6 +101,7 @@ impl<'h> Reader<'h> {
                 self.with(process, *hold, |hold| hold.late_until = Some(at));
                 self.indexed.late_work.push(LateWork {
                     client,
+                    id: *hold,
                     name,
                     shared: self.readers.contains(&key),
                     from: *from,
