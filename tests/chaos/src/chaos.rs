@@ -38,8 +38,8 @@ pub fn run(options: &Options, tool: &Path) -> Result<Outcome> {
 
 fn record(options: &Options, tool: &Path) -> Result<(History, Verdict, Explanations)> {
     options.validate()?;
-    let session = Session::start(options, tool)?;
-    let history = if options.has_program() { external::run(&session) } else { built_in::run(&session) }?;
+    let mut session = Session::start(options, tool)?;
+    let history = if options.has_program() { external::run(&mut session) } else { built_in::run(&session) }?;
     let verdict = oracle::evaluate(&history);
     let explanations = session.diagnosis.explain(&history, &verdict, &session::direct_urls(&*session.fleet));
     Ok((history, verdict, explanations))

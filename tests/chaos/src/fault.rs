@@ -11,6 +11,7 @@ mod play;
 mod possible;
 mod refusals;
 mod schedule;
+pub(crate) mod sizing;
 mod span;
 mod steps;
 

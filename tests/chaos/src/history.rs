@@ -123,6 +123,12 @@ pub struct ProgramRun {
     pub confirms_faults: bool,
     /// Whether the program has sent `valid`.
     pub reports_validity: bool,
+    /// The greatest value of `valid`.
+    pub max_validity_millis: u64,
+    /// Whether the run's TTL comes from `valid`, and not from the options.
+    pub is_ttl_fitted: bool,
+    /// The value of `--until-handovers`.
+    pub until_handovers: Option<usize>,
     /// The longest wait for a hold after the faults, in milliseconds.
     pub recovery_timeout_millis: u64,
     /// Whether the nodes refused the lock throughout that wait.

@@ -11,6 +11,7 @@ mod caveats;
 mod check;
 mod evidence;
 mod exclusion;
+mod expiry;
 mod fencing;
 mod figures;
 mod form;
@@ -62,8 +63,9 @@ pub fn evaluate(history: &History) -> Verdict {
         .or_else(|| inconclusive::reason(&history.run, &indexed, &figures));
     let interrupted_after = history.run.interrupted_after_millis.map(Duration::from_millis);
     let untested = caveats::untested(history, &indexed);
-    let warnings =
-        liveness::warning(&indexed).into_iter().chain(caveats::idle_clients(history, &indexed)).collect();
+    let mut warnings = Vec::from_iter(liveness::warning(&indexed));
+    warnings.extend(caveats::idle_clients(history, &indexed));
+    warnings.extend(expiry::resize_warning(&history.run));
     let idle_locks = indexed.idle_locks.iter().map(|&(lock, _)| lock.clone()).collect();
     Verdict {
         violations,

@@ -39,6 +39,11 @@ pub(crate) fn readable(time: Duration) -> String {
     }
 }
 
+/// A duration as the value of an option, such as `1m30s`.
+pub(crate) fn option_value(time: Duration) -> String {
+    humantime::format_duration(time).to_string().replace(' ', "")
+}
+
 pub(crate) fn between(from: u64, to: u64) -> String {
     readable(Duration::from_nanos(to.saturating_sub(from)))
 }

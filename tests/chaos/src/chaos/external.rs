@@ -32,26 +32,32 @@ const MAX_FALSE_STARTS: usize = 2;
 
 struct Program<'a> {
     session: &'a Session<'a>,
-    copies: Copies,
+    copies: &'a Copies,
     commands: CommandCounter,
     /// Observed from the end of the faults on.
     refusals: OnceLock<Refusals>,
 }
 
-pub(super) fn run(session: &Session<'_>) -> Result<History> {
+pub(super) fn run(session: &mut Session<'_>) -> Result<History> {
     session.progress.phase("starting the program");
     let launchers = (0..session.plan.clients).map(|client| {
         let (command, addresses) = (session.options.program.clone(), session.network.reached_at(client));
         launcher(session, &format!("client-{client}"), &addresses, command)
     });
-    let copies = Copies::start(launchers.collect::<Result<_>>()?, session.plan.ttl, session.options.listen)?;
+    let mut copies =
+        Copies::start(launchers.collect::<Result<_>>()?, session.plan.ttl, session.options.listen)?;
     copies.observe(&session.network);
-    let program = Program { session, copies, commands: CommandCounter::default(), refusals: OnceLock::new() };
-    thread::scope(|scope| {
-        let (_running, finished) = mpsc::channel();
-        let program = &program;
-        scope.spawn(move || program.supervise(&finished));
-        program.wait_until_started()?;
+
+    let mut sampler = Sampler::start();
+    Program::new(session, &copies).supervised(&mut sampler, Program::wait_until_started)?;
+
+    if let Some(ttl) = session.options.fitted_ttl(copies.max_validity()) {
+        session.resize_faults(ttl);
+        copies.set_ttl(ttl);
+    }
+
+    let program = Program::new(session, &copies);
+    program.supervised(&mut sampler, |program| {
         if program.connected() == 0 {
             session.progress.warn(&format!(
                 "the program reports holds, but has not connected to {}; the run cannot pass until it does",
@@ -63,11 +69,12 @@ pub(super) fn run(session: &Session<'_>) -> Result<History> {
         program.wait_for_stale_holders()?;
         session.save_explanations(program)
     })?;
+
     // The shutdown is not evaluated: SIGTERM reaches the holder and its work in no certain order.
     let mut observed = program.observed();
     let mut events = program.events();
     session.progress.phase("stopping the program");
-    program.copies.terminate()?;
+    copies.terminate()?;
     if let Some(command) = &session.options.check {
         match check(session, command)? {
             Some(what) => events.push(Event::Run { at: redlock::Instant::now().as_nanos(), what }),
@@ -77,15 +84,28 @@ pub(super) fn run(session: &Session<'_>) -> Result<History> {
     Ok(session.history(Workload::Program(observed), events))
 }
 
-impl Program<'_> {
-    fn supervise(&self, finished: &Receiver<()>) {
-        let (mut last, mut sampler) = (redlock::Instant::now(), Sampler::start());
+impl<'a> Program<'a> {
+    fn new(session: &'a Session<'a>, copies: &'a Copies) -> Self {
+        Self { session, copies, commands: CommandCounter::default(), refusals: OnceLock::new() }
+    }
+
+    /// Runs a phase, while another thread restarts the copies and measures their waits for a CPU.
+    fn supervised(&self, sampler: &mut Sampler, phase: impl FnOnce(&Self) -> Result<()>) -> Result<()> {
+        thread::scope(|scope| {
+            let (_running, finished) = mpsc::channel();
+            scope.spawn(move || self.supervise(sampler, &finished));
+            phase(self)
+        })
+    }
+
+    fn supervise(&self, sampler: &mut Sampler, finished: &Receiver<()>) {
+        let mut last = redlock::Instant::now();
         while finished.recv_timeout(POLL_INTERVAL) == Err(RecvTimeoutError::Timeout) {
             let now = redlock::Instant::now();
             if now.saturating_since(last) > POLL_INTERVAL + self.session.plan.ttl / 2 {
                 self.copies.record_stall(last.as_nanos(), now.as_nanos());
             }
-            self.copies.record_starvation(&mut sampler);
+            self.copies.record_starvation(sampler);
             last = now;
             self.copies.restart_exited();
         }
@@ -113,7 +133,9 @@ impl Program<'_> {
             }
             if has_reported || options.check.is_some() && connected > 0 {
                 let is_warm = alive_since.get_or_insert_with(Instant::now).elapsed() >= WARM_UP;
-                if is_warm || has_reported && connected == options.clients() {
+                // The line after `enter` may be a validity, which sizes the faults.
+                let is_ttl_known = options.has_fixed_ttl() || self.copies.has_second_line();
+                if is_warm || has_reported && is_ttl_known && connected == options.clients() {
                     return Ok(());
                 }
             } else if started.elapsed() >= options.timeout {
@@ -208,6 +230,9 @@ impl Program<'_> {
             is_check_interrupted: false,
             confirms_faults: true,
             reports_validity: self.copies.reports_validity(),
+            max_validity_millis: millis(self.copies.max_validity()),
+            is_ttl_fitted: plan.ttl != self.session.options.ttl(),
+            until_handovers: self.session.options.until_handovers,
             recovery_timeout_millis: millis(self.recovery_timeout()),
             is_lock_stuck: self
                 .refusals
@@ -220,7 +245,7 @@ impl Program<'_> {
 
 impl Clients for Program<'_> {
     fn control(&self) -> &dyn ClientControl {
-        &self.copies
+        self.copies
     }
 
     fn check_health(&self) -> Result<()> {
@@ -277,13 +302,13 @@ fn launcher(
     addresses: &[String],
     command: Vec<OsString>,
 ) -> Result<Launcher> {
-    let Session { options, fleet, plan, tool, .. } = session;
+    let Session { options, fleet, tool, .. } = session;
     // Scripts find `redlock-chaos hold` even if the tool is not installed.
     let path = env::var_os("PATH").unwrap_or_else(|| "/usr/bin:/bin".into());
     let path = env::join_paths(env::split_paths(&path).chain(tool.parent().map(Into::into)))?;
     let mut variables = vec![
-        ("REDLOCK_MAX_EXPIRATION", format!("{}ms", plan.max_ttl.as_millis()).into()),
-        ("CHAOS_TTL_MS", plan.ttl.as_millis().to_string().into()),
+        ("REDLOCK_MAX_EXPIRATION", format!("{}ms", options.longest_ttl().as_millis()).into()),
+        ("CHAOS_TTL_MS", options.ttl().as_millis().to_string().into()),
         ("PATH", path),
     ];
     let list = OsString::from(addresses.join(","));

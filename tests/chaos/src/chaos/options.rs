@@ -8,12 +8,12 @@ use std::time::Duration;
 
 use clap::builder::EnumValueParser;
 use clap::{Args, ValueEnum as _, value_parser};
-use humantime::format_duration;
 use redlock::backend::redis::RedisConfig;
 
-use crate::fault::{self, FaultKind, Plan, Scope};
+use crate::fault::{self, FaultKind, Plan, Scope, sizing};
 use crate::fleet::{self, Fleet, UrlFleet};
 use crate::program::DockerRun;
+use crate::text::option_value;
 use crate::value::{Lenient, duration, items, normalise, one_of};
 
 /// The default faults for a program. Plain Redlock promises to survive them.
@@ -75,6 +75,8 @@ pub struct Options {
     #[arg(long = "for", default_value = "60s", value_name = "DURATION", value_parser = duration)]
     pub length: Duration,
     /// The TTL of the locks. The length of the faults depends on it [default: 2s; with --fleet sentinel: 5s]
+    ///
+    /// Without this option, the faults grow to fit a longer validity that the PROGRAM reports at its start.
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     ttl: Option<Duration>,
     /// The seed of the fault schedule [default: random]
@@ -270,13 +272,9 @@ impl Options {
     }
 
     /// A program often has only one lock, and each fault of its holder blocks that for a TTL.
-    pub(super) fn fault_interval(&self) -> Duration {
+    pub(super) fn fault_interval(&self, ttl: Duration) -> Duration {
         let shortest = Duration::from_millis(200);
-        if self.has_program() {
-            self.ttl().max(shortest)
-        } else {
-            (self.ttl() / 2).clamp(shortest, Duration::from_secs(2))
-        }
+        if self.has_program() { ttl.max(shortest) } else { (ttl / 2).clamp(shortest, Duration::from_secs(2)) }
     }
 
     pub(super) fn nodes(&self) -> usize {
@@ -291,6 +289,24 @@ impl Options {
         self.ttl.unwrap_or(Duration::from_secs(if self.fleet == "sentinel" { 5 } else { 2 }))
     }
 
+    pub(super) const fn has_fixed_ttl(&self) -> bool {
+        self.ttl.is_some()
+    }
+
+    /// The longer TTL that a reported validity needs, if the other options allow it.
+    pub(super) fn fitted_ttl(&self, validity: Duration) -> Option<Duration> {
+        let max_ttl = self.max_ttl.unwrap_or(Duration::MAX);
+        if self.has_fixed_ttl() || validity > max_ttl {
+            return None;
+        }
+
+        let ttl = sizing::longer_ttl(self.ttl(), validity)?.min(max_ttl);
+        let fits_run = ttl <= self.length / sizing::MIN_RUN_TTLS;
+        let fits_period = self.once_per.is_none_or(|period| ttl <= period / 2);
+
+        (fits_run && fits_period).then_some(ttl)
+    }
+
     pub(super) fn longest_ttl(&self) -> Duration {
         self.max_ttl.unwrap_or(self.ttl())
     }
@@ -301,18 +317,17 @@ impl Options {
 
     /// The shell command that repeats the schedule of this run.
     pub(super) fn command(&self, plan: &Plan) -> String {
-        let time = |duration| format_duration(duration).to_string().replace(' ', "");
         let name = |faults: &Faults| if let Faults::One(kind) = faults { kind.name() } else { "all" };
         let faults: Vec<_> = self.faults.iter().flatten().map(name).collect();
         // URLs may contain passwords.
         let fleet = if self.uses_existing_servers() { "URLS" } else { &self.fleet };
         let options = [
             ("seed", Some(plan.seed.to_string())),
-            ("for", Some(time(self.length))),
-            ("ttl", Some(time(self.ttl()))),
-            ("timeout", self.has_program().then(|| time(self.timeout))),
-            ("once-per", self.once_per.map(time)),
-            ("max-ttl", self.max_ttl.map(time)),
+            ("for", Some(option_value(self.length))),
+            ("ttl", Some(option_value(plan.ttl))),
+            ("timeout", self.has_program().then(|| option_value(self.timeout))),
+            ("once-per", self.once_per.map(option_value)),
+            ("max-ttl", self.max_ttl.map(option_value)),
             ("fleet", (fleet != "process").then(|| fleet.to_owned())),
             ("listen", (self.listen != Ipv4Addr::LOCALHOST).then(|| self.listen.to_string())),
             ("nodes", self.nodes.map(|nodes| nodes.to_string())),
@@ -384,6 +399,25 @@ mod tests {
             }
         }
         assert_eq!(parse(&["--fleet", "Sentinel "]).ttl(), Duration::from_secs(5));
+    }
+
+    #[test]
+    fn ttl_grows_only_within_the_other_options() {
+        for (option, validity, expected) in [
+            ("--json", 9_890, Some(10_000)),
+            ("--json", 10_000, Some(10_000)),
+            ("--json", 300, None),
+            ("--json", 2_001, None),
+            ("--json", u64::MAX, None),
+            ("--ttl=2", 9_890, None),
+            ("--for=39", 9_890, None),
+            ("--once-per=19", 9_890, None),
+            ("--max-ttl=5", 9_890, None),
+            ("--max-ttl=4500ms", 4_400, Some(4_500)),
+        ] {
+            let ttl = parse(&[option, "--", "program"]).fitted_ttl(Duration::from_millis(validity));
+            assert_eq!(ttl, expected.map(Duration::from_millis), "{option}, valid {validity}");
+        }
     }
 
     #[test]

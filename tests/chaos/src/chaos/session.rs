@@ -78,7 +78,7 @@ impl<'a> Session<'a> {
             length: options.length,
             ttl: options.ttl(),
             max_ttl: options.longest_ttl(),
-            interval: options.fault_interval(),
+            interval: options.fault_interval(options.ttl()),
         };
         let recorder = Recorder::default();
         let diagnosis = Diagnosis::new(plan.clients, &direct_urls(&*fleet));
@@ -103,9 +103,19 @@ impl<'a> Session<'a> {
         Ok(session)
     }
 
+    /// Plans the faults as `--ttl` would, so that the command of the run repeats them.
+    ///
+    /// The clients keep the settings of the options, because the nodes have stored that `maxExpiration`.
+    pub(super) fn resize_faults(&mut self, ttl: Duration) {
+        self.plan.ttl = ttl;
+        self.plan.max_ttl = self.plan.max_ttl.max(ttl);
+        self.plan.interval = self.options.fault_interval(ttl);
+    }
+
     /// Writes a configuration of this library. Its timeout is long, because servers on a busy machine are slow.
     pub(super) fn write_config(&self, name: &str, addresses: &[String]) -> Result<PathBuf> {
-        let (ttl, max_ttl) = (millis(self.plan.ttl), millis(self.plan.max_ttl));
+        let ttl = millis(self.options.ttl());
+        let max_ttl = millis(self.options.longest_ttl());
         let settings = format!(
             "\nexpiration = \"{ttl}ms\"\nmaxExpiration = \"{max_ttl}ms\"\nnodeTimeout = \"{}ms\"\n",
             ttl / 4

@@ -1,8 +1,9 @@
 //! Names the things that a run of a program did not test, and the clients that stopped taking part.
 
+use super::expiry;
 use super::indexed::IndexedHistory;
 use crate::fault::FaultKind;
-use crate::history::{ClientEvent, Event, History, Target, Workload, from_millis};
+use crate::history::{ClientEvent, Event, History, ProgramRun, Target, Workload, from_millis};
 use crate::text::between;
 
 /// A client is idle if it holds nothing for `IDLE_TTLS`, while the others have `IDLE_TURNS` holds for each client.
@@ -11,10 +12,22 @@ const IDLE_TURNS: usize = 5;
 
 pub(super) fn untested(history: &History, indexed: &IndexedHistory<'_>) -> Option<String> {
     let Workload::Program(program) = history.run.workload else { return None };
+
+    match (expiry::untested(history, &program, indexed), untested_by_holds(history, &program, indexed)) {
+        (Some(expiry), Some(others)) => Some(format!("{others}. Also not tested: {expiry}")),
+        (expiry, others) => expiry.or(others),
+    }
+}
+
+fn untested_by_holds(
+    history: &History,
+    program: &ProgramRun,
+    indexed: &IndexedHistory<'_>,
+) -> Option<String> {
     let ttl = from_millis(history.run.ttl_millis);
     let longest = indexed.holds.iter().map(|hold| hold.certain_until - hold.acquired_at).max()?;
     let renewal = if program.reports_validity {
-        (longest <= ttl)
+        (longest <= ttl.max(from_millis(program.max_validity_millis)))
             .then_some("lock renewal, because no client held a lock for longer than its TTL")?
             .to_owned()
     } else {

@@ -50,8 +50,7 @@ struct Member {
 impl Copies {
     pub(crate) fn start(launchers: Vec<Launcher>, ttl: Duration, listen: Ipv4Addr) -> io::Result<Self> {
         tree::check_support()?;
-        // A pause in the middle of a line lasts less than three TTLs.
-        let server = Server::start(Duration::from_secs(10) + 3 * ttl)?;
+        let server = Server::start(ttl)?;
         let mut members = Vec::new();
         for (client, mut launcher) in launchers.into_iter().enumerate() {
             launcher.variables.push((REPORT_VARIABLE, server.listen(listen, client)?.to_string().into()));
@@ -69,6 +68,12 @@ impl Copies {
             }));
         }
         Ok(Self { members, server, starvation: Mutex::default(), ttl })
+    }
+
+    /// Sets the TTL by which holds are extended and evaluated. The environment of the copies stays.
+    pub(crate) fn set_ttl(&mut self, ttl: Duration) {
+        self.ttl = ttl;
+        self.server.set_ttl(ttl);
     }
 
     /// Follows the Redis traffic, so that no reply is delayed beyond the TTL of its lock.
@@ -135,6 +140,15 @@ impl Copies {
 
     pub(crate) fn hold_count(&self) -> usize {
         locked(&self.server.reports).holds.len()
+    }
+
+    /// The greatest value of `valid` so far, or zero.
+    pub(crate) fn max_validity(&self) -> Duration {
+        locked(&self.server.reports).max_validity
+    }
+
+    pub(crate) fn has_second_line(&self) -> bool {
+        locked(&self.server.reports).has_second_line
     }
 
     pub(crate) fn overdue(&self, recovery: Recovery) -> Vec<Overdue> {

@@ -22,7 +22,12 @@ pub(super) struct Reports {
     pub(super) watcher: Option<HoldWatcher>,
     pub(super) line_watcher: Option<LineWatcher>,
     pub(super) has_validities: bool,
+    pub(super) max_validity: Duration,
+    /// Whether any line has followed an `enter`.
+    pub(super) has_second_line: bool,
     pub(super) has_tokens: bool,
+    /// The time from the first byte of a line to its end.
+    pub(super) line_timeout: Duration,
     /// The first error, which ends the run.
     pub(super) error: Option<String>,
 }
@@ -54,6 +59,7 @@ impl Reports {
             let Task { client, connected_at, last_ok, .. } = *task;
             watcher(&ReportLine { client, at, connected_at, last_ok });
         }
+        self.has_second_line |= task.hold.is_some();
         match (line, task.hold) {
             (Line::Enter { .. }, Some(_)) => return Err(ProtocolError::AlreadyInside),
             (Line::Valid(_) | Line::Alive | Line::Leave, None) => return Err(ProtocolError::NotInside),
@@ -74,6 +80,7 @@ impl Reports {
             (Line::Valid(remaining), Some(index)) => {
                 self.holds[index].valid(at, task.last_ok, remaining);
                 self.has_validities = true;
+                self.max_validity = self.max_validity.max(remaining);
                 return Ok(self.delay(index, Some(remaining)));
             }
             (Line::Alive, Some(index)) => self.holds[index].alive(at),

@@ -24,27 +24,30 @@ const DELAY_STEP: Duration = Duration::from_millis(10);
 pub(super) struct Server {
     runtime: Runtime,
     pub(super) reports: Arc<Mutex<Reports>>,
-    /// The time from the first byte of a line to its end.
-    line_timeout: Duration,
 }
 
 impl Server {
-    pub(super) fn start(line_timeout: Duration) -> io::Result<Self> {
+    pub(super) fn start(ttl: Duration) -> io::Result<Self> {
         let runtime =
             Builder::new_multi_thread().worker_threads(1).thread_name("reports").enable_all().build()?;
-        Ok(Self { runtime, reports: Arc::default(), line_timeout })
+        let server = Self { runtime, reports: Arc::default() };
+        server.set_ttl(ttl);
+        Ok(server)
+    }
+
+    pub(super) fn set_ttl(&self, ttl: Duration) {
+        // A pause in the middle of a line lasts less than three TTLs.
+        locked(&self.reports).line_timeout = Duration::from_secs(10) + 3 * ttl;
     }
 
     pub(super) fn listen(&self, host: Ipv4Addr, client: usize) -> io::Result<SocketAddr> {
         let listener = self.runtime.block_on(TcpListener::bind((host, 0)))?;
         let address = listener.local_addr()?;
-        let (reports, line_timeout) = (Arc::clone(&self.reports), self.line_timeout);
+        let reports = Arc::clone(&self.reports);
         self.runtime.spawn(async move {
             let error = loop {
                 match listener.accept().await {
-                    Ok((stream, _)) => {
-                        drop(tokio::spawn(serve(stream, client, Arc::clone(&reports), line_timeout)))
-                    }
+                    Ok((stream, _)) => drop(tokio::spawn(serve(stream, client, Arc::clone(&reports)))),
                     Err(error) if error.kind() == io::ErrorKind::ConnectionAborted => {}
                     Err(error) => break error,
                 }
@@ -64,11 +67,11 @@ enum Failure {
     Protocol(#[from] ProtocolError),
 }
 
-async fn serve(stream: TcpStream, client: usize, reports: Arc<Mutex<Reports>>, line_timeout: Duration) {
+async fn serve(stream: TcpStream, client: usize, reports: Arc<Mutex<Reports>>) {
     let mut stream = BufReader::new(stream);
     let (mut task, mut line) = (Task { client, hold: None, connected_at: now(), last_ok: 0 }, Vec::new());
     let result: Result<(), Failure> = async {
-        while read_line(&mut stream, &mut line, line_timeout).await? {
+        while read_line(&mut stream, &mut line, &reports).await? {
             let parsed = protocol::parse(&line)?;
             let at = now();
             if !is_waiting(&stream)? {
@@ -103,10 +106,11 @@ async fn serve(stream: TcpStream, client: usize, reports: Arc<Mutex<Reports>>, l
 async fn read_line(
     stream: &mut BufReader<TcpStream>,
     line: &mut Vec<u8>,
-    limit: Duration,
+    reports: &Mutex<Reports>,
 ) -> Result<bool, Failure> {
     line.clear();
     stream.fill_buf().await?;
+    let limit = locked(reports).line_timeout;
     let mut bounded = stream.take(MAX_LINE as u64);
     timeout(limit, bounded.read_until(b'\n', line)).await.map_err(|_| ProtocolError::Unfinished)??;
     match line.ends_with(b"\n") {

@@ -15,3 +15,4 @@ mod processes;
 mod rules;
 mod run;
 mod sentinel;
+mod sizing;
