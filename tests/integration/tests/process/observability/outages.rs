@@ -14,6 +14,7 @@ use redlock_testkit::asking::name;
 use redlock_testkit::isolated;
 use redlock_testkit::support::{LIMIT, eventually, patient, steady_cluster, steady_sentinels};
 use tracing::Level;
+use tracing_subscriber::filter::Targets;
 
 use super::text_log::{self, lines_with};
 
@@ -46,6 +47,19 @@ fn assert_outage_is_logged_once(builder: LocksBuilder, kill: impl Fn(), restart:
     assert_eq!(lines_with("WARN redlock").len(), 1, "{log}");
     assert_eq!(lines_with("INFO redlock").len(), 1, "{log}");
     assert!(lines_with("ERROR ").is_empty(), "{log}");
+    assert_eq!(warnings_with_advised_filter().len(), 1, "{log}");
+}
+
+/// The warnings that pass the manual's filter for the logs of dependencies.
+fn warnings_with_advised_filter() -> Vec<String> {
+    let page = include_str!("../../../../../docs/monitoring.md");
+    let advised = page.split('`').find(|code| code.starts_with("info,fred=")).unwrap();
+    let filter: Targets = advised.parse().unwrap();
+
+    // Spans may precede the target, so each word is tried as the target.
+    let mut warnings = lines_with("WARN ");
+    warnings.retain(|line| line.split(' ').all(|word| filter.would_enable(word, &Level::WARN)));
+    warnings
 }
 
 #[test]
