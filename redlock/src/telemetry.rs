@@ -23,7 +23,7 @@ mod node_status;
 use no_facade as facade;
 
 pub(crate) use acquisition::{AcquisitionSpan, Outcome, Purpose};
-pub(crate) use elections::{CampaignFailure, ElectionMeters};
+pub(crate) use elections::{CampaignFailure, ElectionMeters, TermEnd};
 pub(crate) use ends::{ReleaseEnd, RenewalEnd};
 #[cfg(any(feature = "redis", feature = "zookeeper", feature = "etcd", feature = "memcached"))]
 pub(crate) use link::Link;

@@ -36,3 +36,8 @@ pub fn throttled_rounds(locks: &crate::Locks) -> u64 {
 pub fn held_of(term: &crate::Term) -> crate::Held {
     term.held.clone()
 }
+
+/// Whether the log and the metrics report a term that was resigned as a loss, because it could not be renewed.
+pub fn was_forced_to_resign(term: &crate::Term) -> bool {
+    !matches!(term.ending.end(None), crate::telemetry::TermEnd::Resigned)
+}

@@ -3,6 +3,7 @@
 mod activity;
 mod candidate;
 mod eligibility;
+mod ending;
 mod error;
 pub(super) mod feeds;
 mod health;
@@ -408,6 +409,7 @@ impl Election {
                 shutdown: self.locks.watch_shutdown(),
                 stop_margin: self.stop_margin.unwrap_or(ttl / 4),
                 shared: Arc::clone(&self.shared),
+                ending: Arc::default(),
                 revision: Arc::default(),
                 heartbeat: None,
                 in_use: None,

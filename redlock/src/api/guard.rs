@@ -78,11 +78,7 @@ impl Held {
 
     /// How much of the validity is left. Zero if the lock is lost or released.
     pub fn remaining(&self) -> Duration {
-        if self.is_valid() {
-            self.valid_until().saturating_since(self.holds[0].lease.now())
-        } else {
-            Duration::ZERO
-        }
+        if self.is_valid() { self.valid_until().saturating_since(self.now()) } else { Duration::ZERO }
     }
 
     /// Whether the holder may act now. The result is exact: it comes from the clock, not from a background
@@ -144,6 +140,15 @@ impl Held {
     /// Cancel safe and level-triggered. A later renewal can still succeed and end the risk.
     pub async fn at_risk(&self, margin: Duration) {
         self.first_of(|hold| hold.at_risk(margin)).await;
+    }
+
+    /// Whether renewals still start. A renewal limit or a stall ends them.
+    pub(crate) fn is_renewed(&self) -> bool {
+        self.holds.iter().all(|hold| hold.lease.inspect(|machine, now| machine.may_renew(now)))
+    }
+
+    pub(crate) fn now(&self) -> Instant {
+        self.holds[0].lease.now()
     }
 
     /// Ends the renewal permanently, because the holder's work has stalled. The validity stays as it is.

@@ -24,12 +24,22 @@ impl CampaignFailure {
     const LABELS: [&str; 4] = ["busy", "unavailable", "late", "invalid"];
 }
 
+/// The end of a leadership, as operators see it.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum TermEnd {
+    Resigned,
+    /// Renewals failed, and the leader stopped within its validity.
+    AtRisk,
+    Lost(LostReason),
+}
+
 #[derive(Debug)]
 pub(crate) struct ElectionMeters {
     leading: Gauge,
     epoch: Gauge,
     wins: Counter,
     ends: Vec<Counter>,
+    ends_at_risk: Counter,
     failures: Vec<Counter>,
     overruns: Counter,
     stalls: Counter,
@@ -47,6 +57,7 @@ impl ElectionMeters {
             epoch: names::ELECTION_EPOCH.gauge([label]),
             wins: names::ELECTION_WINS.counter([label]),
             ends: ends.map(|end| names::ELECTION_ENDS.counter([label, ("end", end)])).collect(),
+            ends_at_risk: names::ELECTION_ENDS.counter([label, ("end", "at_risk")]),
             failures: failures
                 .map(|reason| names::ELECTION_FAILURES.counter([label, ("reason", reason)]))
                 .collect(),
@@ -63,9 +74,14 @@ impl ElectionMeters {
         self.wins.increment(1);
     }
 
-    /// The leadership was resigned (`None`), or lost for this reason.
-    pub(crate) fn ended(&self, lost: Option<LostReason>) {
+    pub(crate) fn ended(&self, end: TermEnd) {
         self.leading.decrement(1);
+
+        let lost = match end {
+            TermEnd::AtRisk => return self.ends_at_risk.increment(1),
+            TermEnd::Resigned => None,
+            TermEnd::Lost(reason) => Some(reason),
+        };
         if let Some(ends) = self.ends.get(super::meters::end_of(lost)) {
             ends.increment(1);
         }

@@ -187,7 +187,11 @@ pub(crate) fn leads_no_more(election: &LockName, epoch: FencingToken) {
     info!(target: ELECTION, election = &*election.to_string(), epoch = epoch.get(), "leader has resigned");
 }
 
-pub(crate) fn leadership_lost(election: &LockName, epoch: FencingToken, reason: LostReason) {
+pub(crate) fn leadership_given_up(election: &LockName, epoch: FencingToken) {
+    leadership_lost(election, epoch, &"renewals failed, so the leader stopped before its validity ended");
+}
+
+pub(crate) fn leadership_lost(election: &LockName, epoch: FencingToken, reason: &dyn Display) {
     warn!(target: ELECTION, election = &*election.to_string(), epoch = epoch.get(), reason = &*reason.to_string(), "leadership is lost");
 }
 

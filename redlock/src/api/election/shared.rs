@@ -7,11 +7,12 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use super::activity::Activity;
+use super::ending::Ending;
 use super::health::Health;
 use super::heartbeat::Heartbeat;
 use super::term::Term;
 use crate::env::{Env, lock};
-use crate::telemetry::{ElectionMeters, events};
+use crate::telemetry::{ElectionMeters, TermEnd, events};
 use crate::{FencingToken, Held, Instant, LockName, LostReason};
 
 /// How long the work may take to be dropped if a leadership is lost before the end of its validity.
@@ -125,11 +126,12 @@ impl ElectionState {
         events::leads(term.name(), term.epoch, &term.candidate);
         let (shared, held, epoch, watch) = (Arc::clone(self), term.held.clone(), term.epoch, Arc::clone(env));
         let heartbeat = term.heartbeat.clone();
+        let ending = Arc::clone(&term.ending);
         env.spawn(Box::pin(async move {
             if let Some(heartbeat) = heartbeat {
                 shared.watch_heartbeats(&heartbeat, &held, epoch).await;
             }
-            shared.watch(held, epoch, watch, on_overrun).await;
+            shared.watch(held, epoch, &ending, watch, on_overrun).await;
         }));
     }
 
@@ -160,14 +162,22 @@ impl ElectionState {
         self: Arc<Self>,
         held: Held,
         epoch: FencingToken,
+        ending: &Ending,
         env: Arc<dyn Env>,
         on_overrun: Option<OnOverrun>,
     ) {
         let lost = held.lost().await;
-        self.meters.ended(lost);
         let name = held.name().clone();
-        let Some(reason) = lost else { return events::leads_no_more(&name, epoch) };
-        events::leadership_lost(&name, epoch, reason);
+        let end = ending.end(lost);
+        self.meters.ended(end);
+        match end {
+            TermEnd::Resigned => events::leads_no_more(&name, epoch),
+            TermEnd::AtRisk => events::leadership_given_up(&name, epoch),
+            TermEnd::Lost(reason) => events::leadership_lost(&name, epoch, &reason),
+        }
+
+        // A leader that has released its lock has stopped in time.
+        let Some(reason) = lost else { return };
         let Some(OnOverrun(hook)) = on_overrun else { return };
         let at = held.valid_until().min(env.now().saturating_add(AFTER_SUDDEN_LOSS));
         env.sleep_until(at).await;

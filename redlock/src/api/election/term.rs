@@ -9,6 +9,7 @@ use tokio::sync::{Mutex, watch};
 
 use super::candidate::Candidate;
 use super::eligibility::{Candidacy, Eligibility};
+use super::ending::Ending;
 use super::error::{MAX_VALUE_BYTES, ProclaimError};
 use super::heartbeat::{Heartbeat, InUse};
 use super::record::{CandidateText, Record};
@@ -27,7 +28,8 @@ pub enum LeadershipState {
     },
     /// The candidate no longer leads, and somebody else may.
     Lost(LostReason),
-    /// The term was resigned, or its [`Leadership`](crate::Leadership) was dropped.
+    /// The term was resigned, or its [`Leadership`](crate::Leadership) was dropped. A leader that has stopped
+    /// in time after [`StopReason::AtRisk`] has this state too, but the log and the metrics report a loss.
     Resigned,
 }
 
@@ -111,6 +113,7 @@ pub struct Term {
     pub(super) shutdown: watch::Receiver<bool>,
     pub(super) stop_margin: Duration,
     pub(super) shared: Arc<super::ElectionState>,
+    pub(crate) ending: Arc<Ending>,
     /// How many values were proclaimed. Locked during each announcement, so that they are stored in order.
     pub(super) revision: Arc<Mutex<u64>>,
     /// `None` without a heartbeat timeout.
@@ -190,6 +193,7 @@ impl Term {
     /// renewal can still succeed and end the risk. Cancel safe and level-triggered.
     pub async fn at_risk(&self, margin: Duration) {
         self.held.at_risk(margin).await;
+        self.record_risk();
     }
 
     /// Reports that the work makes progress; see
@@ -219,6 +223,8 @@ impl Term {
         if let Some(heartbeat) = &self.heartbeat {
             heartbeat.end();
         }
+        self.record_end(is_handover);
+
         let has_failed = !self.is_valid() || self.has_stalled() || std::thread::panicking();
         let is_voluntary = is_handover && self.remaining() > self.stop_margin;
         if !has_failed && (is_voluntary || self.eligibility.get() != Candidacy::Eligible) {
@@ -226,7 +232,7 @@ impl Term {
         }
     }
 
-    fn has_stalled(&self) -> bool {
+    pub(super) fn has_stalled(&self) -> bool {
         self.heartbeat.as_ref().is_some_and(|heartbeat| heartbeat.stalled_at().is_some())
     }
 
@@ -258,7 +264,7 @@ impl Term {
             }
         };
         let at_risk = async {
-            self.held.at_risk(self.stop_margin).await;
+            self.at_risk(self.stop_margin).await;
             match self.held.state() {
                 LockState::Lost(reason) => StopReason::Lost(reason),
                 LockState::Released => StopReason::Resigned,

@@ -58,6 +58,7 @@ scenarios! {
     elections {
         leaders_come_and_go,
         work_of_a_leader_fails,
+        cut_off_leader_counts_as_lost,
         #[ignore = "second tier: needs real time"]
         a_leader_stalls_and_panics,
         #[ignore = "second tier: needs real time"]

@@ -7,10 +7,10 @@ use futures::executor::block_on;
 use redlock::node::Node;
 use redlock::testing::faulty::{Fault, Op};
 use redlock::testing::servers::RedisServer;
-use redlock::{ExtendError, Locks, LostReason};
+use redlock::{ExtendError, Locks, LostReason, StopReason};
 use redlock_testkit::support::{self, eventually};
 
-use super::{MAX_TTL, Stage, await_key, faulty, first, fleet};
+use super::{MAX_TTL, OUTLASTS_STALL, Stage, await_key, faulty, first, fleet};
 
 /// A leadership is won, refused to a rival, resigned, lost and kept too long. Other campaigns fail.
 pub(super) fn leaders_come_and_go(stage: &Stage) {
@@ -112,4 +112,22 @@ pub(super) fn an_election_is_won_too_late(stage: &Stage) {
     });
     let labels = [("election", name.as_str()), ("reason", "late")];
     assert!(stage.recorder.value("redlock_election_failures_total", &labels) >= 1.0);
+}
+
+pub(super) fn cut_off_leader_counts_as_lost(stage: &Stage) {
+    let fleet = fleet(1);
+    let locks = stage.build(support::builder(&fleet).ttl(OUTLASTS_STALL));
+    let election = stage.election(&locks, "chief-cut-off").stop_margin(OUTLASTS_STALL / 2);
+    let mut leadership = block_on(election.campaign()).unwrap();
+
+    fleet.server(0).kill();
+    assert_eq!(block_on(leadership.stop_requested()), StopReason::AtRisk);
+    block_on(leadership.resign()).unwrap_err();
+
+    let name = stage.name("chief-cut-off");
+    let warning = stage.only("leadership is lost", "election", &name);
+    assert!(warning.field("reason").contains("renewals failed"), "{warning:?}");
+    assert_eq!(stage.said("leader has resigned", "election", &name), 0);
+    assert_eq!(stage.recorder.value("redlock_election_ends_total", &[("end", "at_risk")]), 1.0);
+    assert_eq!(stage.recorder.value("redlock_election_ends_total", &[]), 1.0);
 }
