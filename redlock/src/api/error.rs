@@ -177,13 +177,15 @@ pub enum AcquireError {
     /// The TTL is out of range.
     #[error(transparent)]
     InvalidTtl(#[from] InvalidTtl),
-    /// The TTL is longer than this `Locks` allows.
+    /// The TTL and the [takeover delay](crate::Lock::takeover_delay) together are longer than this `Locks` allows.
     #[error(
-        "a TTL of {ttl:?} is above maxExpiration, which is {max:?}; {TTL_ADVICE}. Or stop all clients and raise \
-         maxExpiration (`redlock init --max-ttl`)"
+        "the TTL plus any takeover_delay is {ttl:?}, but maxExpiration is {max:?}; shorten them by {:?}, or stop \
+         all clients and raise their max_ttl (`redlock init --max-ttl {ttl:?}`). A held lock is renewed, so \
+         neither needs to cover the work",
+        ttl.saturating_sub(*max)
     )]
     TtlAboveMax {
-        /// The requested value.
+        /// The requested TTL plus the takeover delay.
         ttl: Duration,
         /// The maximum.
         max: Duration,
