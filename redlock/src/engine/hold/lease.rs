@@ -37,7 +37,7 @@ use subscription::Subscriber;
 /// One owner token on the nodes, from the first request until none of them holds anything of it.
 #[derive(Debug)]
 pub(crate) struct Lease {
-    driver: Arc<Driver>,
+    pub(crate) driver: Arc<Driver>,
     pub(crate) name: LockName,
     pub(crate) owner: OwnerToken,
     pub(crate) mode: LockMode,

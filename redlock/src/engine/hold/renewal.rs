@@ -271,9 +271,7 @@ impl Schedule {
     /// together. Earlier if less than half of the TTL would be left by then: the round may have been slow, or its
     /// caller blocked.
     fn after_success(&self, TimeLeft { now, end, ttl, random }: TimeLeft) -> Instant {
-        let left = end.saturating_since(now);
-        // A short pause remains, so that a validity that is always short causes no busy loop.
-        let pause = left.saturating_sub(ttl / 2).max(left / 8).min(ttl / 3);
+        let pause = renewal_pause(end.saturating_since(now), ttl);
         self.grid.before(now.saturating_add(jittered(pause, random)), ttl)
     }
 
@@ -301,6 +299,12 @@ impl TimeLeft {
     fn until(self, due: Instant) -> Times {
         Times { due, urgent: self.end.saturating_sub(self.ttl / 2), end: self.end }
     }
+}
+
+/// The longest time until the next renewal, if a successful round has left this validity.
+pub(crate) fn renewal_pause(left: Duration, ttl: Duration) -> Duration {
+    // A short pause remains, so that a validity that is always short causes no busy loop.
+    left.saturating_sub(ttl / 2).max(left / 8).min(ttl / 3)
 }
 
 /// The time between a failed renewal and the next one.
