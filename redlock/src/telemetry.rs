@@ -6,6 +6,7 @@
 //! metric, because there can be too many. Names of elections may be labels.
 
 mod acquisition;
+mod conflicts;
 mod elections;
 mod ends;
 pub(crate) mod events;
@@ -23,12 +24,14 @@ mod node_status;
 use no_facade as facade;
 
 pub(crate) use acquisition::{AcquisitionSpan, Outcome, Purpose};
+pub(crate) use conflicts::{Conflict, ConflictLog, LongMargin};
 pub(crate) use elections::{CampaignFailure, ElectionMeters, TermEnd};
 pub(crate) use ends::{ReleaseEnd, RenewalEnd};
 #[cfg(any(feature = "redis", feature = "zookeeper", feature = "etcd", feature = "memcached"))]
 pub(crate) use link::Link;
 pub(crate) use lock_log::{LockEvent, LockLog};
 pub(crate) use meters::Meters;
+pub(crate) use names::describe as describe_metrics;
 pub(crate) use node_status::{NodeFault, NodeStatus};
 
 /// The targets of spans and events. They do not depend on module names, so filters keep working when modules
@@ -40,6 +43,8 @@ mod target {
     pub(super) const LOCK: &str = "redlock::lock";
     /// An election: its campaigns and leaderships.
     pub(super) const ELECTION: &str = "redlock::election";
+    /// Settings that defeat each other. The command prints these events even without a log.
+    pub(super) const SETTINGS: &str = "redlock::settings";
     /// A whole `Locks`, and this machine.
     pub(super) const LOCKS: &str = "redlock::locks";
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tracing::{debug, error, info, warn};
 
-use super::target::{ELECTION, LOCK, LOCKS, NODE};
+use super::target::{ELECTION, LOCK, LOCKS, NODE, SETTINGS};
 use crate::id::{FencingToken, LockName};
 use crate::node::NodeError;
 use crate::protocol::LostReason;
@@ -65,6 +65,10 @@ pub(crate) fn cluster_unguarded(node: &str) {
 
 pub(crate) fn setting_ignored(setting: &str, reason: &str, advice: &str) {
     warn!(target: LOCKS, setting, reason, advice, "setting has no effect");
+}
+
+pub(super) fn settings_conflict(reason: &str, advice: &str) {
+    warn!(target: SETTINGS, reason, advice, "settings conflict");
 }
 
 /// `nodes` lists the nodes that the finding concerns. It is empty if it concerns all of them together.

@@ -7,7 +7,7 @@ macro_rules! metrics {
         $(pub(super) const $id: Metric = metric!($name, $kind, $unit, $help);)+
 
         /// Describes all metrics to the recorder.
-        pub(super) fn describe() {
+        pub(crate) fn describe() {
             [$($id),+].iter().for_each(Metric::describe);
         }
     };

@@ -19,7 +19,7 @@ use crate::env::{Env, Process, Supervisor, wait_for};
 use crate::node::{Node, NodeError, RefusalReason, Reply};
 use crate::protections::Protections;
 use crate::protocol::{DriftFactor, Quorum, Vote};
-use crate::telemetry::{LockLog, Meters};
+use crate::telemetry::{ConflictLog, LockLog, Meters};
 
 #[derive(Debug)]
 pub(crate) struct Driver {
@@ -45,6 +45,7 @@ pub(crate) struct Driver {
     pub(super) duplicates: Duplicates,
     pub(crate) meters: Meters,
     pub(crate) lock_log: LockLog,
+    pub(crate) conflicts: ConflictLog,
     /// Leases that are being released, and may have left something.
     unsettled: AtomicUsize,
     /// Notifies when `unsettled` reaches zero.
@@ -81,6 +82,7 @@ impl Driver {
             outages: Outages::default(),
             meters,
             lock_log: LockLog::default(),
+            conflicts: ConflictLog::default(),
             unsettled: AtomicUsize::new(0),
             all_settled: Notify::new(),
         })

@@ -1,0 +1,106 @@
+//! Warnings about settings that defeat each other. Each names both settings, and a value that works.
+
+use std::mem::{Discriminant, discriminant};
+use std::sync::Mutex;
+use std::time::Duration;
+
+use super::events;
+use crate::env::lock;
+
+/// Two settings that are valid alone.
+#[derive(Debug, Clone, Copy)]
+pub(crate) enum Conflict {
+    /// An election's stop margin leaves too little time for renewals.
+    StopMargin { margin: LongMargin, used: Duration },
+    /// A healthy lock reaches the margin of `at_risk`.
+    RiskMargin(LongMargin),
+    /// The renewal limit of all locks also ends each leadership.
+    LimitedLeadership { limit: Duration },
+    /// Only a part of the TTL is valid, because `maxExpiration` was read from the nodes.
+    UnstatedMaxTtl { ttl: Duration, valid: Duration, max: Duration },
+    /// The minimum hold time outlasts the period.
+    HoldAbovePeriod { at_least: Duration, period: Duration },
+}
+
+/// A margin that is too long for its TTL.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct LongMargin {
+    pub(crate) margin: Duration,
+    pub(crate) ttl: Duration,
+    /// The longest margin that suits the TTL.
+    pub(crate) max_margin: Duration,
+    /// The shortest TTL that suits the margin.
+    pub(crate) min_ttl: Duration,
+    /// Whether the validity falls below the margin even if all renewals succeed at once.
+    pub(crate) precedes_renewal: bool,
+}
+
+impl Conflict {
+    fn reason(self) -> String {
+        match self {
+            Self::StopMargin { margin: LongMargin { margin, ttl, .. }, used } if used < margin => format!(
+                "a stop_margin of {margin:?} with a ttl of {ttl:?} would stop a healthy leader, so the work gets \
+                 only {used:?} to stop"
+            ),
+            Self::StopMargin { margin: LongMargin { margin, ttl, .. }, .. } => {
+                format!(
+                    "a stop_margin of {margin:?} with a ttl of {ttl:?} lets one slow renewal stop the leader"
+                )
+            }
+            Self::RiskMargin(LongMargin { margin, ttl, .. }) => {
+                format!(
+                    "at_risk with a margin of {margin:?} and a ttl of {ttl:?} completes although renewals succeed"
+                )
+            }
+            Self::LimitedLeadership { limit } => {
+                format!(
+                    "renew_at_most (renewLimit) also applies to an election, so no leader is renewed after {limit:?}"
+                )
+            }
+            Self::UnstatedMaxTtl { ttl, valid, .. } => format!(
+                "a TTL of {ttl:?} (--ttl) is valid for only {valid:?} after each renewal, because max_ttl (--max-ttl) \
+                 is read from the nodes, so an outage stops the holder within {valid:?}"
+            ),
+            Self::HoldAbovePeriod { at_least, period } => format!(
+                "hold_at_least (--at-least) keeps the next run out for {at_least:?}, although once_per (--once-per) \
+                 makes it due after {period:?}"
+            ),
+        }
+    }
+
+    fn advice(self) -> String {
+        match self {
+            Self::StopMargin { margin, .. } | Self::RiskMargin(margin) => format!(
+                "use a margin of at most {:?}, or a ttl of {:?} and a max_ttl that allows it",
+                margin.max_margin, margin.min_ttl
+            ),
+            Self::LimitedLeadership { .. } => {
+                "remove it from the builder or file, and limit single locks with Lock::renew_at_most (--max-time)".into()
+            }
+            Self::UnstatedMaxTtl { valid, max, .. } => {
+                format!("give every client --max-ttl {max:?}, or use --ttl {valid:?}")
+            }
+            Self::HoldAbovePeriod { .. } => "remove hold_at_least (--at-least): once_per needs none".into(),
+        }
+    }
+}
+
+/// Logs each kind of conflict once for a client, however many locks have it.
+#[derive(Debug, Default)]
+pub(crate) struct ConflictLog(Mutex<Vec<Discriminant<Conflict>>>);
+
+impl ConflictLog {
+    #[cold]
+    pub(crate) fn warn(&self, conflict: Conflict) {
+        let kind = discriminant(&conflict);
+        let mut logged = lock(&self.0);
+        if logged.contains(&kind) {
+            return;
+        }
+        logged.push(kind);
+
+        // No subscriber may run under a mutex.
+        drop(logged);
+        events::settings_conflict(&conflict.reason(), &conflict.advice());
+    }
+}
