@@ -274,6 +274,7 @@ impl LocksBuilder {
     ///
     /// The nodes forget the value if all of them restart, and the next such client then assumes 30 s. So a lock
     /// with a longer TTL is valid, and is renewed, as if its TTL were 30 s. The nodes keep it for its whole TTL.
+    /// The first such lock logs the warning "settings conflict".
     ///
     /// [`init`](LocksBuilder::init) keeps a stored value above 30 s, and replaces a smaller one by 30 s.
     pub fn max_ttl_from_nodes(mut self) -> Self {
@@ -283,6 +284,9 @@ impl LocksBuilder {
     }
 
     /// As [`Lock::renew_at_most`](crate::Lock::renew_at_most), for all locks. No limit by default.
+    ///
+    /// It also ends each leadership, so a campaign logs the warning "settings conflict". In a program with an
+    /// [election](crate::Election), set the limit on single locks instead.
     pub fn renew_at_most(mut self, limit: Duration) -> Self {
         self.settings.renew_limit = Some(limit);
         self

@@ -121,7 +121,6 @@ pub struct Election {
     /// An invalid name is reported when it is needed.
     name: Result<LockName, InvalidName>,
     lock: Lock,
-    ttl: Option<Duration>,
     stop_margin: Option<Duration>,
     grace: Option<Duration>,
     heartbeat_timeout: Option<Duration>,
@@ -143,7 +142,6 @@ impl Election {
             // No hand-over within this process: the nodes would continue to name the previous candidate as
             // leader.
             lock: locks.lock(name).handoff(0).for_campaigns(),
-            ttl: None,
             stop_margin: None,
             grace: None,
             heartbeat_timeout: None,
@@ -160,7 +158,6 @@ impl Election {
     /// The [TTL](Lock::ttl) of the election's lock. If a leader dies, others wait this long. If a leader is
     /// cut off from the nodes, it must stop before the TTL has passed.
     pub fn ttl(mut self, ttl: Duration) -> Self {
-        self.ttl = Some(ttl);
         self.lock = self.lock.ttl(ttl);
         self
     }
@@ -191,6 +188,10 @@ impl Election {
 
     /// How much validity must be left when a leader with failing renewals is told to stop: a quarter of the
     /// TTL by default. The work has this time to end.
+    ///
+    /// Use at most half of the [TTL](Election::ttl): work that needs 10 s to stop needs a TTL of 20 s. With a longer
+    /// margin, the first campaign logs the warning "settings conflict". From about two thirds of the TTL, the margin
+    /// would stop a healthy leader before its renewal, so half of the TTL is used instead.
     pub fn stop_margin(mut self, margin: Duration) -> Self {
         self.stop_margin = Some(margin);
         self
@@ -279,6 +280,11 @@ impl Election {
         crate::api::blocking::Election::new(self)
     }
 
+    /// The stop margin to use, if one is set. A campaign calls it first, so that a standby warns of a conflict too.
+    fn fit_stop_margin(&self) -> Option<Duration> {
+        Some(self.lock.fit_stop_margin(self.stop_margin?))
+    }
+
     fn is_shut_down(&self) -> bool {
         *self.locks.watch_shutdown().borrow()
     }
@@ -318,6 +324,7 @@ impl Election {
     fn win(&self, announcement: Announcement) -> BoxFuture<'_, Result<Leadership, CampaignError>> {
         Box::pin(async move {
             let _campaigning = self.shared.activity.begin(None);
+            let stop_margin = self.fit_stop_margin();
             // A win that is lost before it is returned does not restart the wait limit.
             let mut waited = Duration::ZERO;
             loop {
@@ -345,7 +352,7 @@ impl Election {
                     guard = self.acquire(waited) => guard,
                 };
                 let guard = guard.map_err(|error| self.failed(error))?;
-                if let Some(leadership) = self.begin_leadership(guard, announcement).await? {
+                if let Some(leadership) = self.begin_leadership(guard, stop_margin, announcement).await? {
                     return Ok(leadership);
                 }
                 waited = waited.saturating_add(self.locks.env().now().saturating_since(began));
@@ -370,6 +377,7 @@ impl Election {
     fn try_to_win(&self) -> BoxFuture<'_, Result<Option<Leadership>, CampaignError>> {
         Box::pin(async move {
             let _campaigning = self.shared.activity.begin(None);
+            let stop_margin = self.fit_stop_margin();
             match self.eligibility.get() {
                 Candidacy::Retired => return Err(CampaignError::Retired),
                 Candidacy::Ineligible => return Ok(None),
@@ -377,7 +385,7 @@ impl Election {
                 Candidacy::Eligible => {}
             }
             match self.lock.try_acquire().await.map_err(|error| self.failed(error))? {
-                Some(guard) => self.begin_leadership(guard, Announcement::First).await,
+                Some(guard) => self.begin_leadership(guard, stop_margin, Announcement::First).await,
                 None => {
                     *self.shared.refusal() = None;
                     Ok(None)
@@ -390,6 +398,7 @@ impl Election {
     fn begin_leadership(
         &self,
         guard: LockGuard,
+        stop_margin: Option<Duration>,
         announcement: Announcement,
     ) -> BoxFuture<'_, Result<Option<Leadership>, CampaignError>> {
         Box::pin(async move {
@@ -407,7 +416,7 @@ impl Election {
                 description: self.description.clone(),
                 eligibility: self.eligibility.clone(),
                 shutdown: self.locks.watch_shutdown(),
-                stop_margin: self.stop_margin.unwrap_or(ttl / 4),
+                stop_margin: stop_margin.unwrap_or(ttl / 4),
                 shared: Arc::clone(&self.shared),
                 ending: Arc::default(),
                 revision: Arc::default(),

@@ -9,6 +9,7 @@ use futures::future::{BoxFuture, select_all};
 use smallvec::{SmallVec, smallvec};
 
 use crate::api::error::AcquireError;
+use crate::api::lock::conflicts::warn_of_risk_margin;
 use crate::compact::{join_all, precompiled, try_join_all};
 use crate::engine::hold::error::{ExtendError, ReleaseError};
 use crate::engine::hold::lease::{Hold, LockState};
@@ -137,8 +138,11 @@ impl Held {
     /// Completes when less than `margin` of the validity is left, because renewals are failing, or when the
     /// lock is lost or released. It is the time to stop working.
     ///
+    /// Use at most half of the TTL. A margin that a healthy lock reaches logs the warning "settings conflict".
+    ///
     /// Cancel safe and level-triggered. A later renewal can still succeed and end the risk.
     pub async fn at_risk(&self, margin: Duration) {
+        warn_of_risk_margin(self, margin);
         self.first_of(|hold| hold.at_risk(margin)).await;
     }
 

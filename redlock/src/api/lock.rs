@@ -1,6 +1,7 @@
 //! A lock by name, and how it is acquired.
 
 mod both;
+pub(super) mod conflicts;
 mod duplicates;
 mod failure;
 mod ordered;

@@ -22,7 +22,7 @@ use crate::id::Ttl;
 use crate::node::{Node, NodeError};
 use crate::protocol::safety::lease::MOST_HANDOFF;
 use crate::protocol::{DriftFactor, Quorum};
-use crate::telemetry::events;
+use crate::telemetry::{describe_metrics, events};
 
 /// Which nodes a start waits for.
 #[derive(Clone, Copy)]
@@ -234,7 +234,13 @@ impl LocksBuilder {
         if lasting.iter().any(|error| !(are_outvoted && start::only_costs_a_vote(error))) {
             return Err(BuildError::Misconfigured { nodes: lasting });
         }
-        if lacks_quorum { Err(BuildError::NoQuorum { quorum, nodes: failed }) } else { Ok(()) }
+        if lacks_quorum {
+            // The command still exports metrics, and node_exporter needs the same help text in all files.
+            describe_metrics();
+            return Err(BuildError::NoQuorum { quorum, nodes: failed });
+        }
+
+        Ok(())
     }
 }
 

@@ -88,6 +88,8 @@ impl Lock {
         max_retries: Option<u32>,
     ) -> Result<Acquisition<'_>, AcquireError> {
         let (core, name, ttl) = self.checked()?;
+        self.warn_of_conflicts(core, ttl);
+
         let permits = match self.kind {
             LockKind::Exclusive | LockKind::Shared => Vec::new(),
             LockKind::Semaphore { permits } => {

@@ -2,6 +2,7 @@
 
 mod acquisitions;
 mod clocks;
+mod conflicts;
 mod elections;
 mod failovers;
 mod holds;
@@ -54,6 +55,11 @@ scenarios! {
     clocks {
         the_clock_of_a_node_jumps,
         our_clock_jumps,
+    }
+    conflicts {
+        long_stop_margin_is_named_once,
+        long_risk_margin_is_named_once,
+        renew_limit_of_a_leader_is_named_once,
     }
     elections {
         leaders_come_and_go,

@@ -1,0 +1,82 @@
+//! Finds durations that defeat each other. None is refused, because a program may work in spite of them.
+
+use std::time::Duration;
+
+use super::Lock;
+use crate::api::guard::Held;
+use crate::engine::core::Core;
+use crate::engine::hold::renewal::renewal_pause;
+use crate::id::Ttl;
+use crate::protocol::DriftFactor;
+use crate::telemetry::{Conflict, LongMargin, Purpose};
+
+impl Lock {
+    pub(super) fn warn_of_conflicts(&self, core: &Core, ttl: Ttl) {
+        let conflicts = &core.driver.conflicts;
+
+        let (valid, surplus) = core.settings.split_ttl(ttl);
+        if !surplus.is_zero() {
+            let max = core.settings.max_ttl.get();
+            conflicts.warn(Conflict::UnstatedMaxTtl { ttl: ttl.get(), valid: valid.get(), max });
+        }
+
+        if let Some(limit) = self.renew_limit
+            && self.purpose == Purpose::Campaign
+        {
+            conflicts.warn(Conflict::LimitedLeadership { limit });
+        }
+
+        if let Some((at_least, period)) = self.at_least.zip(self.once_per)
+            && at_least > period
+        {
+            conflicts.warn(Conflict::HoldAbovePeriod { at_least, period });
+        }
+    }
+
+    /// Warns of a stop margin that is too long for this lock, and returns the margin to use.
+    pub(crate) fn fit_stop_margin(&self, wanted: Duration) -> Duration {
+        // The campaign reports invalid settings.
+        let Ok((core, _, ttl)) = self.checked() else { return wanted };
+        let (valid, _) = core.settings.split_ttl(ttl);
+        let Some(margin) = long_margin(wanted, valid, core.driver.drift) else { return wanted };
+
+        // The work may need all of its margin, so it keeps any margin with which a term can last.
+        let used = if margin.precedes_renewal { margin.max_margin } else { wanted };
+        core.driver.conflicts.warn(Conflict::StopMargin { margin, used });
+        used
+    }
+}
+
+/// Warns if [`Held::at_risk`] completes with this margin although all renewals succeed.
+pub(crate) fn warn_of_risk_margin(held: &Held, margin: Duration) {
+    let driver = &held.holds[0].lease.driver;
+    if let Some(margin) = long_margin(margin, held.ttl(), driver.drift)
+        && margin.precedes_renewal
+        && held.is_valid()
+        && held.is_renewed()
+    {
+        driver.conflicts.warn(Conflict::RiskMargin(margin));
+    }
+}
+
+/// Returns `None` if the margin leaves enough time for a renewal.
+fn long_margin(margin: Duration, ttl: Ttl, drift: DriftFactor) -> Option<LongMargin> {
+    let validity = ttl.get().saturating_sub(drift.allowance(ttl));
+    let ttl = ttl.get();
+    let left_at_renewal = validity.saturating_sub(renewal_pause(validity, ttl));
+
+    // A renewal needs up to a twentieth of the TTL. With a large drift allowance, it ends after half of the TTL is gone.
+    let margins_per_ttl = if left_at_renewal >= ttl / 2 + ttl / 20 { 2 } else { 3 };
+    let max_margin = ttl / margins_per_ttl;
+    if margin <= max_margin {
+        return None;
+    }
+
+    Some(LongMargin {
+        margin,
+        ttl,
+        max_margin,
+        min_ttl: margin.saturating_mul(margins_per_ttl),
+        precedes_renewal: margin >= left_at_renewal,
+    })
+}
