@@ -17,6 +17,7 @@
 //! | nothing left | Each key on a reachable node belongs to a holder or to a call in progress |
 //! | once per period, no false skip | No job starts within the period of another start, unless that holder gave it back. Each skip has a start that was not reset, rolled back or given back |
 //! | heartbeats | A stalled term is never extended, and its candidate does not win while it is stuck |
+//! | true end | A leader that stops for lack of renewals reports a loss. One whose renewals were never late or failed reports none |
 //! | left to expire | After `let_expire`, no release is sent, and nobody gets the lock within its validity |
 //! | failed work, keeps running | A leader whose work has failed pauses. `keep_running` returns only after `retire` or a shutdown |
 //! | periods copied | After `copy_periods`, every node of the new set has the records of all prefixes |
@@ -86,6 +87,7 @@ pub(crate) fn before() -> Vec<(&'static str, Rule)> {
         ("stored tokens", Box::new(nodes::stored_tokens)),
         ("work", leaders::work()),
         ("heartbeats", leaders::heartbeats()),
+        ("true end", leaders::true_end()),
         ("takeover", Box::new(holds::takeover)),
         ("one wins", progress::one_wins()),
         ("no idle waiter", progress::no_idle_waiter()),

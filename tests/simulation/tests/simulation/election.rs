@@ -3,6 +3,8 @@
 //! The scenarios and the simulation show that leaders never overlap, and that epochs rise.
 
 mod campaigns;
+mod durations;
+mod ends;
 mod failing_work;
 mod failover;
 mod fixture;

@@ -5,11 +5,15 @@ use std::time::Duration;
 
 use redlock::LeadershipState;
 use redlock::env::Env;
+use redlock::testing::was_forced_to_resign;
 
 use super::holds::{begun, successor};
 use super::{Rule, forbid};
 use crate::simulation::call::Method;
 use crate::simulation::event::Event;
+
+/// A validity can fall by this much between two events: a tick, on a fast clock.
+const MAX_EVENT_GAP: Duration = Duration::from_millis(50);
 
 /// The work of a leader ends before its leadership does, and before the next holder begins.
 pub(super) fn work() -> Rule {
@@ -84,5 +88,47 @@ pub(super) fn failed_work() -> Rule {
         forbid(pauses.get(&new.call).is_some_and(|&end| new.env.now() < end), || {
             format!("call {} leads again right after its work has failed", new.call)
         })
+    })
+}
+
+/// A resignation is reported as a loss if the validity had nearly ended, and never if all renewals were in time.
+pub(super) fn true_end() -> Rule {
+    // The terms with a late or failed renewal.
+    let mut troubled = BTreeSet::new();
+    // The terms whose work has ended, and whether they must report a loss.
+    let mut expected = BTreeMap::new();
+    Box::new(move |scene, event| {
+        // The stop margins of the workload are an eighth to a half of the TTL.
+        for (number, hold) in scene.open_holds().filter(|(_, hold)| hold.term.is_some()) {
+            let is_late = hold.held.remaining() <= hold.held.ttl().get() / 2 + MAX_EVENT_GAP;
+            if is_late || hold.held.renewal_error().is_some() {
+                troubled.insert(number);
+            }
+        }
+
+        // The release begins in the same poll in which the work ends, so it precedes the next tick.
+        match event {
+            Event::LetGo { hold: number } => {
+                let hold = &scene.holds[*number];
+                if hold.is_stalled() || !troubled.contains(number) {
+                    expected.insert(*number, false);
+                } else if hold.held.remaining() <= hold.held.ttl().get() / 8 {
+                    expected.insert(*number, true);
+                }
+            }
+            Event::Tick => {
+                while let Some((number, is_loss)) = expected.pop_first() {
+                    let hold = &scene.holds[number];
+                    let Some(term) = &hold.term else { continue };
+                    let has_resigned = term.state() == LeadershipState::Resigned;
+                    forbid(has_resigned && was_forced_to_resign(term) != is_loss, || {
+                        let truth = if is_loss { "a loss" } else { "a resignation" };
+                        format!("call {} does not report the end of its term as {truth}", hold.call)
+                    })?;
+                }
+            }
+            _ => {}
+        }
+        Ok(())
     })
 }
