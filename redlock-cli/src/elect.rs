@@ -142,7 +142,10 @@ impl Args {
     async fn elect(&self, name: &LockName, keeper: &mut Keeper) -> Result<ExitCode, CliError> {
         self.warn_of_missing_program(keeper);
         // A candidate waits for a quorum. If it exited, a service manager would only start it again.
-        let builder = self.source.builder()?.start_without_quorum().holder_pid(keeper.front_pid());
+        let mut builder = self.source.builder()?.start_without_quorum().holder_pid(keeper.front_pid());
+        if let Some(delay) = self.takeover_delay {
+            builder = self.source.keeping_out(builder, delay);
+        }
         let locks = keeper.unless_interrupted(|| builder.clone().build()).await??;
         let margins = self.source.margins(&locks, self.grace)?;
         let election = locks.election(name.as_bytes()).description(supervise::program_name(&self.words));
@@ -193,7 +196,9 @@ impl Args {
                 Err(CampaignError::Acquire(AcquireError::TtlAboveMax { ttl, max })) => {
                     return Err(CliError::Misconfigured(format!(
                         "the TTL and the takeover delay add up to {ttl:?}, which exceeds maxExpiration ({max:?}); \
-                         lower --ttl or --takeover-delay, or raise --max-ttl"
+                         lower --ttl or --takeover-delay by {:?}, or stop all clients and raise their --max-ttl \
+                         (`redlock init --max-ttl {ttl:?}`)",
+                        ttl.saturating_sub(max)
                     )));
                 }
                 Err(CampaignError::Acquire(error)) => return Err(error.into()),

@@ -1,5 +1,6 @@
 //! `redlock run`: runs a command while holding a lock.
 
+mod counters;
 mod explain;
 mod retry;
 
@@ -9,7 +10,9 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::process::ExitCode;
 use std::time::Duration;
 
-use redlock::{AcquireError, Instant, Lock, LockGuard, LockName, Locks, Permit, ReleaseError, Semaphore};
+use redlock::{
+    AcquireError, BuildError, Instant, Lock, LockGuard, LockName, Locks, Permit, ReleaseError, Semaphore,
+};
 
 use crate::duration;
 use crate::exit::{self, CliError};
@@ -178,7 +181,12 @@ impl Args {
             builder = self.source.keeping_out(builder, time);
         }
         let (locks, margins, acquired) = loop {
-            let locks = keeper.unless_interrupted(|| builder.clone().build()).await??;
+            let built = keeper.unless_interrupted(|| builder.clone().build()).await?;
+            if matches!(built, Err(BuildError::NoQuorum { .. })) {
+                counters::count_unavailable(Instant::now().saturating_since(started));
+            }
+
+            let locks = built?;
             let margins = self.source.margins(&locks, self.grace)?;
             let waited = Instant::now().saturating_since(started);
             let limit = self.wait_limit().map(|limit| limit.saturating_sub(waited));
@@ -285,6 +293,10 @@ impl Args {
         self.retry.give_back_if_failed(&guard, &outcome, keeper, self.verbose).await;
         let outcome = outcome?;
         let released = guard.release().await;
+        if is_uncounted_loss(&outcome, &released) {
+            counters::count_expiry();
+        }
+
         if self.verbose && released.is_ok() {
             let whom = if self.shared { "writers" } else { "others" };
             let kept =
@@ -324,5 +336,18 @@ impl Args {
         let job =
             Job::new(guard.name(), self.command_line()).leaving_services(self.close).max_time(self.max_time);
         Ok(job.run(&guard.held(), margins, keeper).await?)
+    }
+}
+
+/// Whether an outage has stopped the command while its lock was still valid.
+fn is_uncounted_loss(outcome: &Outcome, released: &Result<(), ReleaseError>) -> bool {
+    if outcome.reason != EndReason::LockLost(None) {
+        return false;
+    }
+
+    match released {
+        // The nodes are back, or the lock has only reached its renewLimit.
+        Ok(()) => outcome.was_cut_off,
+        Err(error) => matches!(error, ReleaseError::Unconfirmed { .. }),
     }
 }

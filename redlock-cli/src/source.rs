@@ -183,11 +183,15 @@ impl LockSource {
         })
     }
 
-    /// Allows this minimum hold time. Local locks have no other clients to agree with on
+    /// Allows this minimum hold time or takeover delay. Local locks have no other clients to agree with on
     /// the longest TTL.
     pub(crate) fn keeping_out(&self, builder: LocksBuilder, time: Duration) -> LocksBuilder {
-        let longest = self.ttl.unwrap_or_default().max(time);
-        if self.local && longest > DEFAULT_MAX_TTL { builder.max_ttl(longest) } else { builder }
+        if !self.local {
+            return builder;
+        }
+
+        let longest = self.ttl.unwrap_or(DEFAULT_MAX_TTL).saturating_add(time);
+        builder.max_ttl(longest.min(redlock::Ttl::MAX))
     }
 
     /// Completes when the longest TTL must be read again: the nodes were down at the start, or were initialised

@@ -1,5 +1,6 @@
 //! Metrics and logs of commands that run under a lock.
 
+mod conflicts;
 pub(crate) mod log;
 #[cfg(feature = "metrics")]
 mod metrics_file;
@@ -55,6 +56,10 @@ impl TelemetryArgs {
         work: impl Future<Output = Result<ExitCode, CliError>>,
     ) -> Result<ExitCode, CliError> {
         self.start_log(verbose);
+        if !log::is_on() {
+            conflicts::start_printing();
+        }
+
         let metrics = self.start_metrics(name).await?;
         let result = work.await;
         if let Some((writer, thread)) = metrics {

@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+/// The shortest time between SIGKILL and the end of the validity.
+const MIN_KILL: Duration = Duration::from_millis(50);
+
 /// When a command gets SIGTERM and SIGKILL, counted back from the end of the validity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Margins {
@@ -24,14 +27,20 @@ impl Margins {
             )),
             Some(grace) if grace > most => Err(format!(
                 "--grace {grace:?} is too long for a TTL of {ttl:?}; it must be at most {most:?}, or --ttl at least {:?}",
-                (grace * 5 / 2).max(Duration::from_millis(200))
+                Self::ttl_for(grace)
             )),
             grace => Ok(Self { grace: grace.unwrap_or(ttl / 4), kill, ttl }),
         }
     }
 
+    /// A TTL that allows this grace.
+    fn ttl_for(grace: Duration) -> Duration {
+        let with_min_kill = grace.saturating_add(MIN_KILL).saturating_mul(2);
+        with_min_kill.max(grace.saturating_mul(5) / 2)
+    }
+
     fn kill(ttl: Duration) -> Duration {
-        (ttl / 10).clamp(Duration::from_millis(50), Duration::from_secs(1))
+        (ttl / 10).clamp(MIN_KILL, Duration::from_secs(1))
     }
 
     pub(crate) fn max_grace(ttl: Duration) -> Duration {
@@ -65,6 +74,13 @@ mod tests {
 
     const fn ms(millis: u64) -> Duration {
         Duration::from_millis(millis)
+    }
+
+    #[test]
+    fn advised_ttl_allows_the_grace() {
+        for grace in [51, 100, 199, 200, 4_000, 60_000].map(ms) {
+            assert!(Margins::new(Margins::ttl_for(grace), Some(grace)).is_ok(), "{grace:?}");
+        }
     }
 
     #[test]

@@ -40,6 +40,8 @@ pub(crate) struct Outcome {
     pub(crate) was_told_to_end: bool,
     /// Whether processes run on, because they could not be killed.
     pub(crate) has_survivors: bool,
+    /// Whether a renewal had failed when the command was stopped for its lock.
+    pub(crate) was_cut_off: bool,
 }
 
 /// Why a command has ended.
@@ -100,6 +102,7 @@ impl Job {
             killer: descendants::Killer::default(),
             unkillable: Vec::new(),
             is_given_up: false,
+            was_cut_off: false,
             was_told_to_end: false,
             fatal_signals: SignalSet::default(),
             service: Vec::new(),
@@ -184,6 +187,7 @@ struct Supervisor<'a, L> {
     unkillable: Vec<String>,
     /// Only such processes are left, and the lock is lost anyway.
     is_given_up: bool,
+    was_cut_off: bool,
     was_told_to_end: bool,
     /// The forwarded signals that count as a request to stop if the command dies of them.
     fatal_signals: SignalSet,
@@ -283,6 +287,7 @@ impl<L: Lease> Supervisor<'_, L> {
 
     fn report_renewal_error(&mut self) {
         if let Some(error) = self.lease.renewal_error() {
+            self.was_cut_off = true;
             self.keeper.warn(error.to_string());
         }
     }
@@ -314,6 +319,7 @@ impl<L: Lease> Supervisor<'_, L> {
             reason: self.reason,
             was_told_to_end: self.was_told_to_end,
             has_survivors: self.is_given_up,
+            was_cut_off: self.was_cut_off,
         }
     }
 }

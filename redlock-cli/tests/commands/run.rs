@@ -3,6 +3,7 @@
 mod checks;
 mod cleanup;
 mod codes;
+mod conflicts;
 mod elect;
 mod hidden;
 mod like_flock;

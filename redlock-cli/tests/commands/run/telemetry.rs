@@ -124,3 +124,17 @@ fn skipped_run_is_logged() {
     finish(&mut daily).exits(0);
     finish(daily).exits(1).reports("the command is skipped: ").reports("due");
 }
+
+#[test]
+fn run_without_nodes_counts_as_unavailable() {
+    let fleet = fleet(1);
+    let sandbox = Sandbox::new();
+    let file = sandbox.path("a.prom");
+    fleet.server(0).kill();
+
+    finish(on(&fleet, &["run", "--metrics-file", file.to_str().unwrap(), "a", "true"])).exits(69);
+
+    let text = fs::read_to_string(file).unwrap();
+    assert!(text.contains("redlock_acquire_seconds_count{lock=\"a\",outcome=\"unavailable\"} 1\n"), "{text}");
+    assert!(!text.contains("# HELP redlock_acquire_seconds \n"), "{text}");
+}
