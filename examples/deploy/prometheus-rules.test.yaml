@@ -304,3 +304,15 @@ tests:
         eval_time: 19m
         exp_samples:
           - {labels: '{alertname="RedlockWaitsLong", job="slow"}', value: 1}
+  - name: a steady backlog of releases counts unless the traffic explains it
+    interval: 1m
+    input_series:
+      - {series: 'redlock_unsettled_releases{job="a", instance="stuck"}', values: '200x30'}
+      - {series: 'redlock_acquire_rounds_sum{job="a", instance="stuck"}', values: '0+1200x30'}
+      - {series: 'redlock_unsettled_releases{job="a", instance="busy"}', values: '200x30'}
+      - {series: 'redlock_acquire_rounds_sum{job="a", instance="busy"}', values: '0+240000x30'}
+    promql_expr_test:
+      - expr: 'group by (alertname, instance) (ALERTS{alertstate="firing"})'
+        eval_time: 30m
+        exp_samples:
+          - {labels: '{alertname="RedlockReleasesPileUp", instance="stuck"}', value: 1}

@@ -56,7 +56,13 @@ groups:
         annotations:
           summary: "{{ $labels.job }} waits {{ $value | humanizeDuration }} for a lock (99th percentile)"
       - alert: RedlockReleasesPileUp
-        expr: min_over_time(redlock_unsettled_releases[10m]) > 100 and deriv(redlock_unsettled_releases[10m]) > 0
+        # A release is given up after its TTL, so a backlog may stop growing. It then counts if it exceeds two seconds of traffic.
+        expr: >-
+          min_over_time(redlock_unsettled_releases[10m]) > 100
+          and (
+            deriv(redlock_unsettled_releases[10m]) > 0
+            or redlock_unsettled_releases > 2 * rate(redlock_acquire_rounds_sum[10m])
+          )
         for: 10m
         labels: {severity: ticket}
         annotations:

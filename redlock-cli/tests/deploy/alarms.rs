@@ -74,7 +74,7 @@ fn assert_in_table(expression: &str) {
 }
 
 /// The name, expression and severity of each alarm.
-fn rules() -> Vec<[String; 3]> {
+pub(crate) fn rules() -> Vec<[String; 3]> {
     let text = read(&deploy("prometheus-rules.yaml"));
     let documents = Yaml::load_from_str(&text).unwrap();
     let groups = documents[0]["groups"].as_sequence().unwrap();

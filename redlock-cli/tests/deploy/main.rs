@@ -8,6 +8,8 @@ mod cluster;
 mod compose;
 mod docker;
 mod image;
+#[cfg(feature = "metrics")]
+mod incidents;
 mod kubernetes;
 mod manifests;
 mod page;
