@@ -10,6 +10,7 @@ mod on_memcached;
 mod on_redis;
 mod paused_time;
 mod readme;
+mod shards;
 mod without_server;
 
 const SOURCES: &str = concat!(
@@ -19,6 +20,7 @@ const SOURCES: &str = concat!(
     include_str!("guide/on_memcached.rs"),
     include_str!("guide/on_redis.rs"),
     include_str!("guide/paused_time.rs"),
+    include_str!("guide/shards.rs"),
     include_str!("guide/without_server.rs"),
     include_str!("guide/readme.rs"),
 );
