@@ -1,6 +1,7 @@
-//! Shows two of the library's warnings without `--log`: a server that is no member, and an unprotected failover.
+//! Shows three of the library's warnings without `--log`: conflicting settings, a server that is no member, and an
+//! unprotected failover.
 //!
-//! Locks work in both cases, so the user would not notice them. Other events stay silent, because cron mails all output.
+//! Locks work in these cases, so the user would not notice them. Other events stay silent, because cron mails all output.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -14,7 +15,8 @@ use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 use super::log;
 use crate::exit;
 
-/// The message of one event, and the start of the other's reason.
+/// The messages of two events, and the start of the third one's reason.
+const SETTINGS_CONFLICT: &str = "settings conflict";
 const UNPROTECTED_FAILOVER: &str = "a planned failover can give a lock a second holder";
 const NOT_A_MEMBER: &str = "it is not a member of node set";
 
@@ -34,7 +36,9 @@ pub(super) fn collect() {
         return;
     }
 
-    let filter = Targets::new().with_target("redlock::node", Level::WARN);
+    let filter = Targets::new()
+        .with_target("redlock::node", Level::WARN)
+        .with_target("redlock::settings", Level::WARN);
     let subscriber = tracing_subscriber::registry().with(WarningLayer).with(filter);
     // Setting it fails only if another subscriber was set, and this program sets no other.
     let _ = tracing::subscriber::set_global_default(subscriber);
@@ -87,6 +91,9 @@ impl Fields {
     /// The text for the user, if this event is shown.
     fn warning(&self) -> Option<String> {
         let Self { message, node, reason, advice } = self;
+        if message == SETTINGS_CONFLICT {
+            return Some(format!("warning: {reason}; {advice}"));
+        }
         if message == UNPROTECTED_FAILOVER {
             return Some(format!("warning: {node}: {message}: {reason}; {advice}"));
         }

@@ -9,6 +9,7 @@ use futures::future::{BoxFuture, select_all};
 use smallvec::{SmallVec, smallvec};
 
 use crate::api::error::AcquireError;
+use crate::api::lock::conflicts::warn_of_risk_margin;
 use crate::compact::{join_all, precompiled, try_join_all};
 use crate::engine::hold::error::{ExtendError, ReleaseError};
 use crate::engine::hold::lease::{Hold, LockState};
@@ -78,11 +79,7 @@ impl Held {
 
     /// How much of the validity is left. Zero if the lock is lost or released.
     pub fn remaining(&self) -> Duration {
-        if self.is_valid() {
-            self.valid_until().saturating_since(self.holds[0].lease.now())
-        } else {
-            Duration::ZERO
-        }
+        if self.is_valid() { self.valid_until().saturating_since(self.now()) } else { Duration::ZERO }
     }
 
     /// Whether the holder may act now. The result is exact: it comes from the clock, not from a background
@@ -141,9 +138,21 @@ impl Held {
     /// Completes when less than `margin` of the validity is left, because renewals are failing, or when the
     /// lock is lost or released. It is the time to stop working.
     ///
+    /// Use at most half of the TTL. A margin that a healthy lock reaches logs the warning "settings conflict".
+    ///
     /// Cancel safe and level-triggered. A later renewal can still succeed and end the risk.
     pub async fn at_risk(&self, margin: Duration) {
+        warn_of_risk_margin(self, margin);
         self.first_of(|hold| hold.at_risk(margin)).await;
+    }
+
+    /// Whether renewals still start. A renewal limit or a stall ends them.
+    pub(crate) fn is_renewed(&self) -> bool {
+        self.holds.iter().all(|hold| hold.lease.inspect(|machine, now| machine.may_renew(now)))
+    }
+
+    pub(crate) fn now(&self) -> Instant {
+        self.holds[0].lease.now()
     }
 
     /// Ends the renewal permanently, because the holder's work has stalled. The validity stays as it is.

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tracing::{debug, error, info, warn};
 
 use super::rounded;
-use super::target::{ELECTION, LOCK, LOCKS, NODE};
+use super::target::{ELECTION, LOCK, LOCKS, NODE, SETTINGS};
 use crate::id::{FencingToken, LockName};
 use crate::node::NodeError;
 use crate::protocol::LostReason;
@@ -66,6 +66,10 @@ pub(crate) fn cluster_unguarded(node: &str) {
 
 pub(crate) fn setting_ignored(setting: &str, reason: &str, advice: &str) {
     warn!(target: LOCKS, setting, reason, advice, "setting has no effect");
+}
+
+pub(super) fn settings_conflict(reason: &str, advice: &str) {
+    warn!(target: SETTINGS, reason, advice, "settings conflict");
 }
 
 /// `nodes` lists the nodes that the finding concerns. It is empty if it concerns all of them together.
@@ -189,7 +193,11 @@ pub(crate) fn leads_no_more(election: &LockName, epoch: FencingToken) {
     info!(target: ELECTION, election = &*election.to_string(), epoch = epoch.get(), "leader has resigned");
 }
 
-pub(crate) fn leadership_lost(election: &LockName, epoch: FencingToken, reason: LostReason) {
+pub(crate) fn leadership_given_up(election: &LockName, epoch: FencingToken) {
+    leadership_lost(election, epoch, &"renewals failed, so the leader stopped before its validity ended");
+}
+
+pub(crate) fn leadership_lost(election: &LockName, epoch: FencingToken, reason: &dyn Display) {
     warn!(target: ELECTION, election = &*election.to_string(), epoch = epoch.get(), reason = &*reason.to_string(), "leadership is lost");
 }
 

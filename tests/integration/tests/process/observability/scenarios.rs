@@ -2,6 +2,7 @@
 
 mod acquisitions;
 mod clocks;
+mod conflicts;
 mod elections;
 mod failovers;
 mod holds;
@@ -55,9 +56,15 @@ scenarios! {
         the_clock_of_a_node_jumps,
         our_clock_jumps,
     }
+    conflicts {
+        long_stop_margin_is_named_once,
+        long_risk_margin_is_named_once,
+        renew_limit_of_a_leader_is_named_once,
+    }
     elections {
         leaders_come_and_go,
         work_of_a_leader_fails,
+        cut_off_leader_counts_as_lost,
         #[ignore = "second tier: needs real time"]
         a_leader_stalls_and_panics,
         #[ignore = "second tier: needs real time"]
