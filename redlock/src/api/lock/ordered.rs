@@ -1,5 +1,7 @@
 //! Passes the locks of one call to the engine's pipeline, each with its limits.
 
+use std::time::Duration;
+
 use futures::future::BoxFuture;
 
 use super::Lock;
@@ -13,14 +15,24 @@ use crate::engine::acquire::pipeline::{OrderedLocks, WaitSignal};
 use crate::id::Instant;
 
 pub(super) struct Ordered<'a> {
-    pub(super) locks: &'a [&'a Lock],
+    locks: &'a [&'a Lock],
     /// The start and the deadline of a wait for all locks. Without it, each has its own limit.
-    pub(super) wait: Option<(Instant, Option<Instant>)>,
+    wait: Option<(Instant, Option<Instant>)>,
     /// The rivals that were met during that wait.
-    pub(super) rivals: Rivals,
+    rivals: Rivals,
+    /// Whether each lock starts only after the grant of the previous one.
+    is_sequential: bool,
 }
 
-impl Ordered<'_> {
+impl<'a> Ordered<'a> {
+    pub(super) fn new(locks: &'a [&'a Lock], wait: Option<(Instant, Option<Instant>)>) -> Self {
+        // An early round may be cancelled, which would add an attempt. And two callers with one attempt each
+        // could split their common locks, so that both fail.
+        let is_sequential = locks.iter().any(|lock| limits_attempts(lock));
+
+        Self { locks, wait, rivals: Rivals::default(), is_sequential }
+    }
+
     /// The start and the deadline for a lock that begins now.
     fn wait_of(&self, lock: &Lock, now: Instant) -> (Instant, Option<Instant>) {
         self.wait.unwrap_or((now, lock.wait_limit.map(|limit| now.saturating_add(limit))))
@@ -29,7 +41,7 @@ impl Ordered<'_> {
     /// Flow control divides the wait limit among the later locks. They count as one while they can overlap.
     fn position(&self, index: usize) -> Position {
         let later = self.locks.len() - index - 1;
-        if later > 1 && has_capacity(self.locks[index]) {
+        if later > 1 && !self.is_sequential && has_capacity(self.locks[index]) {
             return Position { earlier: index, later: 1 };
         }
 
@@ -46,9 +58,12 @@ impl OrderedLocks for Ordered<'_> {
     }
 
     fn may_overlap(&self, index: usize) -> bool {
-        let lock = self.locks[index];
+        if self.is_sequential {
+            return false;
+        }
 
         // An equal name may be the same lock under other addresses. Only the earlier guard can show that.
+        let lock = self.locks[index];
         let is_repeated = self.locks[..index].last().is_some_and(|previous| previous.name == lock.name);
         !is_repeated && has_capacity(lock)
     }
@@ -74,25 +89,15 @@ impl OrderedLocks for Ordered<'_> {
         })
     }
 
-    fn must_repeat(&self, index: usize, error: &AcquireError) -> bool {
-        let lock = self.locks[index];
-        let Ok(now) = lock.now() else { return false };
-        let (started, deadline) = self.wait_of(lock, now);
-
-        let has_zero_limit = deadline == Some(started);
-        if !has_zero_limit && deadline.is_some_and(|deadline| now >= deadline) {
-            return false;
-        }
-
-        // Two callers may have refused each other. The one with the earlier lock gets the later one now.
-        let has_one_attempt = has_zero_limit || lock.max_retries == Some(0);
-        if has_one_attempt && error.is_busy() {
-            return true;
-        }
-
-        // A round takes longer among many others.
-        ran_out_of_time(error)
+    fn must_repeat(&self, error: &AcquireError) -> bool {
+        // A round takes longer among many others. A lock with a limit of its own must not fail for that.
+        self.wait.is_none() && ran_out_of_time(error)
     }
+}
+
+/// Whether the lock has a fixed number of attempts. A wait limit of zero means one.
+fn limits_attempts(lock: &Lock) -> bool {
+    lock.max_retries.is_some() || lock.wait_limit == Some(Duration::ZERO)
 }
 
 /// Whether flow control lets a round start at once. Other callers that wait for capacity go first.

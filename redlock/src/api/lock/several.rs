@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, HashMap};
 use futures::future::BoxFuture;
 
 use super::Lock;
-use super::failure::Rivals;
 use super::ordered::Ordered;
 use crate::api::error::AcquireError;
 use crate::api::guard::LockGuard;
@@ -43,7 +42,7 @@ impl Lock {
     /// [`acquire_each`](Lock::acquire_each).
     ///
     /// Busy locks are waited for in the order of their names, whatever order they are given in, so two callers
-    /// cannot deadlock. Free locks are acquired together.
+    /// cannot deadlock. Free locks are acquired together, unless one has [`retries`](Lock::retries) or a wait limit of zero.
     /// Locks that are held already are renewed while the next one is waited for. Limits
     /// apply to each lock separately. If one is lost meanwhile, all are acquired again.
     ///
@@ -79,7 +78,8 @@ impl Lock {
     /// Busy locks are waited for in the order of their names, compared byte by byte, whatever the order of the
     /// arguments. [`acquire_all`](Lock::acquire_all) uses the same order, so two callers cannot deadlock.
     /// The first lock takes one round, and the others share the next, as far as the nodes have capacity. While one lock
-    /// is waited for, no later one is held. A lock with a single attempt gets another if the shared round refuses it.
+    /// is waited for, no later one is held. If a lock has [`retries`](Lock::retries) or a wait limit of zero, the call
+    /// acquires one lock after the other, so that it makes no additional attempt.
     ///
     /// Equal names on different [`Locks`](crate::Locks) are different locks. They are acquired in the order
     /// of their nodes' addresses, so all clients must write these addresses alike. `Locks` whose nodes have
@@ -173,7 +173,7 @@ pub(super) fn acquire_in_order<'a>(
     Box::pin(async move {
         let Some(first) = locks.first() else { return Ok(Vec::new()) };
         let began = first.now()?;
-        let ordered = Ordered { locks, wait, rivals: Rivals::default() };
+        let ordered = Ordered::new(locks, wait);
 
         let is_limited = locks.iter().any(|lock| lock.wait_limit.is_some() || lock.max_retries.is_some());
         let restart_times = |guards: Vec<LockGuard>, attempts| async move {

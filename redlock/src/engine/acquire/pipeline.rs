@@ -30,7 +30,7 @@ pub(crate) trait OrderedLocks {
     -> BoxFuture<'_, Outcome<Self>>;
 
     /// Whether the overlap may have caused this error, so that the lock must be tried again in its turn.
-    fn must_repeat(&self, index: usize, error: &Self::Error) -> bool;
+    fn must_repeat(&self, error: &Self::Error) -> bool;
 }
 
 type Outcome<L> = Result<<L as OrderedLocks>::Guard, <L as OrderedLocks>::Error>;
@@ -195,7 +195,7 @@ impl<L: OrderedLocks> Pipeline<'_, L> {
             match outcome {
                 Ok(guard) => self.held.push(guard),
                 // The error has cancelled all later locks, so this one is the next to start.
-                Err(error) if first.has_overlapped && self.locks.must_repeat(self.held.len(), &error) => {}
+                Err(error) if first.has_overlapped && self.locks.must_repeat(&error) => {}
                 Err(error) => return Err(error),
             }
             self.started.pop_front();

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use futures::future::{join, join_all, try_join_all};
+use futures::future::{Either, join, join_all, select, try_join_all};
 use redlock::testing::faulty::{Fault, Op};
 use redlock::{AcquireError, Lock, LockGroups, LockGuard};
 
@@ -43,8 +43,7 @@ fn time_for_200(
 
 #[test]
 fn free_names_take_at_most_twice_as_long_as_concurrent_calls() {
-    let options: [fn(Lock) -> Lock; 4] =
-        [|lock| lock, |lock| lock.wait_at_most(SECOND), |lock| lock.retries(0), Lock::shared];
+    let options: [fn(Lock) -> Lock; 3] = [|lock| lock, |lock| lock.wait_at_most(SECOND), Lock::shared];
 
     for option in options {
         let concurrent =
@@ -78,7 +77,7 @@ fn dropped_call_releases_its_overlapping_names() {
     let client = distant(&world);
 
     let call = Box::pin(Lock::acquire_each(numbered(&client, 0..5)));
-    let unfinished = world.sim.block_on(futures::future::select(call, world.sim.sleep(35 * MS)));
+    let unfinished = world.sim.block_on(select(call, world.sim.sleep(35 * MS)));
     assert_eq!(world.holders("004"), 3);
 
     drop(unfinished);
@@ -146,23 +145,90 @@ fn busy_names_cause_linear_work() {
     assert!(rounds <= 4 * 60, "{rounds}");
 }
 
-#[test]
-fn single_attempt_outlasts_the_overlap_of_a_rival() {
-    let world = World::new(3);
+const SINGLE_ATTEMPTS: [fn(Lock) -> Lock; 2] =
+    [|lock| lock.retries(0), |lock| lock.wait_at_most(Duration::ZERO)];
+
+/// Runs a call in which `002` is busy. Returns the attempts in its error, and the requests on the node.
+fn attempts_and_requests(numbers: std::ops::Range<usize>, option: fn(Lock) -> Lock) -> (u32, usize) {
+    let world = World::new(1);
     let client = distant(&world);
-    let rival = distant(&world);
-    let _held = world.acquire(&world.client(), "003", 30 * SECOND);
+    let _held = world.acquire(&world.client(), "002", 30 * SECOND);
 
-    // The rival takes 004 for a moment, and fails at 003.
-    let losing = numbered(&rival, [0, 3, 4]).into_iter().map(|lock| lock.retries(0));
-    let winning = async {
-        world.sim.sleep(MS).await;
-        Lock::acquire_all(numbered(&client, [1, 2, 4]).into_iter().map(|lock| lock.retries(0))).await
-    };
+    let locks: Vec<_> = numbered(&client, numbers).into_iter().map(option).collect();
+    let error = world.within(HOUR, Lock::acquire_each(locks)).unwrap_err();
+    let AcquireError::Busy { attempts, .. } = error else { panic!("{error}") };
+    (attempts, client.arrivals(Op::Acquire).len())
+}
 
-    let (lost, won) = world.within(SECOND, join(Lock::acquire_all(losing), winning));
-    assert!(lost.unwrap_err().is_busy());
-    assert_eq!(won.unwrap().len(), 3);
+#[test]
+fn busy_name_gets_no_additional_attempt() {
+    let earlier_names = 2;
+    for option in SINGLE_ATTEMPTS {
+        assert_eq!(attempts_and_requests(0..5, option), (1, earlier_names + 1));
+    }
+
+    let (_, requests_alone) = attempts_and_requests(2..3, |lock| lock.retries(2));
+    assert_eq!(attempts_and_requests(0..5, |lock| lock.retries(2)), (3, earlier_names + requests_alone));
+}
+
+#[test]
+fn failing_single_attempt_leaves_later_names_to_others() {
+    for option in SINGLE_ATTEMPTS {
+        let world = World::new(3);
+        let far = distant(&world);
+        let near = world.client();
+        let _held = world.acquire(&world.client(), "003", 30 * SECOND);
+
+        let losing = Lock::acquire_all(numbered(&far, [0, 3, 4]).into_iter().map(option));
+        let winning = async {
+            // The second round of the far call has reached the nodes.
+            world.sim.sleep(35 * MS).await;
+            Lock::acquire_all(numbered(&near, [1, 2, 4]).into_iter().map(option)).await
+        };
+
+        let (lost, won) = world.within(SECOND, join(losing, winning));
+        assert!(lost.unwrap_err().is_busy());
+        assert_eq!(won.unwrap().len(), 3);
+    }
+}
+
+#[test]
+fn call_that_is_dropped_at_any_time_leaves_no_key_or_ticket() {
+    for millis in (5..200).step_by(15) {
+        let world = World::new(3);
+        let client = distant(&world);
+        let other = world.client();
+        let guard = world.acquire(&other, "002", 30 * SECOND);
+
+        let locks = numbered(&client, 0..6).into_iter().map(|lock| lock.hold_at_least(10 * SECOND));
+        let call = async {
+            let raced = select(Box::pin(Lock::acquire_all(locks)), world.sim.sleep(millis * MS)).await;
+            assert!(matches!(raced, Either::Right(_)), "the call has ended within {millis} ms");
+        };
+        world.within(SECOND, join(call, release_after(&world, 120 * MS, guard)));
+
+        // A key or a ticket would last far longer.
+        world.within(100 * MS, Lock::acquire_each(numbered(&other, 0..6))).unwrap();
+    }
+}
+
+#[test]
+fn early_names_are_valid_after_a_wait_beyond_their_ttl() {
+    // Without renewals, the early names expire and are acquired again.
+    for renew_limit in [HOUR, Duration::ZERO] {
+        let world = World::new(3);
+        let client = distant(&world);
+        let guard = world.acquire(&world.client(), "003", 30 * SECOND);
+
+        let locks =
+            numbered(&client, 0..6).into_iter().map(|lock| lock.ttl(2 * SECOND).renew_at_most(renew_limit));
+        let (guards, ()) =
+            world.within(HOUR, join(Lock::acquire_all(locks), release_after(&world, 5 * SECOND, guard)));
+
+        let guards = guards.unwrap();
+        assert!(guards.iter().all(|guard| guard.held().is_valid()));
+        assert!((0..6).all(|number| world.holders(&name(number)) == 3));
+    }
 }
 
 /// Releases `000` at many moments shortly before a limit of one second. The call must succeed, or name it as busy.
