@@ -47,6 +47,8 @@ pub enum Event {
     Drop,
     /// The process shuts its locks down.
     Shutdown,
+    /// The acquisition offers its undelivered lease to a waiter in its process.
+    SetAside,
 }
 
 impl Lease {
@@ -109,6 +111,7 @@ impl Lease {
             Event::Begin => lease::Event::Begin(Terms { is_shared: false, ..self.terms }),
             Event::Drop => lease::Event::Drop,
             Event::Shutdown => lease::Event::Shutdown,
+            Event::SetAside => lease::Event::SetAside,
         };
         let actions = self.machine.step(event, now);
         let is_accepted =

@@ -158,6 +158,16 @@ pub const BOUNDS: &[Bound] = &[
         ..BASE
     },
     Bound {
+        name: "aside",
+        about: "a reader sets its lease aside, and a writer of its process waits",
+        clients: 1,
+        readers: 1,
+        span: 2,
+        lifecycle: true,
+        horizon: 0,
+        ..BASE
+    },
+    Bound {
         name: "sharing-large",
         about: "two readers and a writer at one moment, with tokens",
         clients: 3,

@@ -1,5 +1,6 @@
 //! The invariants, and the reachability properties that keep the model from being vacuous.
 
+use redlock::testing::lease::Event;
 use stateright::Property;
 
 use super::Protocol;
@@ -32,6 +33,9 @@ pub(super) fn properties(model: &Protocol) -> Properties {
         all.push(sometimes("a shutdown releases an offered lease", |_, state| {
             state.leases().any(|(_, lease)| lease.caller == Caller::Waits && lease.machine.is_closing())
         }));
+        all.push(sometimes("a new lease is set aside", |_, state| {
+            state.leases().any(|(_, lease)| is_set_aside(lease, state))
+        }));
         all.push(sometimes("a holder outlasts a shutdown", |_, state| {
             state.leases().any(|(client, lease)| client.is_shut_down && lease.caller == Caller::Works)
         }));
@@ -41,6 +45,11 @@ pub(super) fn properties(model: &Protocol) -> Properties {
             state
                 .workers()
                 .any(|(lease, _)| !lease.machine.is_valid(lease.machine.hold(), instant(state.now)))
+        }));
+    }
+    if bound.readers > 0 {
+        all.push(always("no writer gets a reader's lease", |_, state| {
+            state.broken != Some(Broken::WriterOnSharedLease)
         }));
     }
     if bound.readers > 1 {
@@ -91,6 +100,18 @@ fn is_exclusive<'a>(holders: impl Iterator<Item = (&'a Lease, bool)>) -> bool {
             },
         );
     writers == 0 || writers + readers == 1
+}
+
+/// Whether a valid lease awaits its first holder. A stale grant does so too, but not in the tick of its request.
+fn is_set_aside(lease: &Lease, state: &State) -> bool {
+    let is_new = lease.delivered == 0 && lease.started == state.now;
+    if !is_new || lease.caller != Caller::Waits {
+        return false;
+    }
+
+    let now = instant(state.now);
+    let (is_deliverable, _) = lease.machine.clone().step(Event::Deliver, now);
+    lease.machine.is_valid(0, now) && !is_deliverable
 }
 
 fn is_split(state: &State) -> bool {

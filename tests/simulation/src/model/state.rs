@@ -51,6 +51,8 @@ pub(super) enum Broken {
     LateDelivery,
     /// A later holder has begun with less than half of the TTL.
     ShortHold,
+    /// A writer has begun a hold of a reader's lease.
+    WriterOnSharedLease,
 }
 
 /// A node.

@@ -31,6 +31,8 @@ pub(super) enum Step {
     Receive(usize),
     /// A holder offers the lease to a waiter in its process. Without `lifecycle`, the waiter also receives it.
     HandOff(usize),
+    /// An acquisition offers its lease to a waiter in its process, before any caller has received the hold.
+    SetAside(usize),
     /// The waiter takes the offered lease.
     Begin(usize),
     Release(usize),
@@ -91,6 +93,9 @@ impl State {
             Caller::Works if bound.span > 1 && accepts(handoff) => steps.push(Step::HandOff(index)),
             Caller::Waits if accepts(&[Event::Begin]) => steps.push(Step::Begin(index)),
             _ => {}
+        }
+        if lease.caller == Caller::AwaitsDelivery {
+            steps.push(Step::SetAside(index));
         }
         let is_valid = lease.machine.is_valid(lease.machine.hold(), instant(self.now));
         if is_valid && lease.machine.rounds() <= bound.extensions.into() {
@@ -168,6 +173,7 @@ impl State {
             Step::Extend { client, short } => next.extend(client, short),
             Step::Receive(client) => next.receive(client, bound, on),
             Step::HandOff(client) => next.hand_off(client, bound, on),
+            Step::SetAside(client) => next.set_aside(client, bound, on),
             Step::Begin(client) => next.begin_hold(client, bound, on),
             Step::Shutdown(client) => {
                 next.clients[client].is_shut_down = true;
@@ -326,11 +332,20 @@ impl State {
         }
     }
 
+    fn set_aside(&mut self, index: usize, bound: &Bound, on: &Protections) {
+        self.send(index, Event::SetAside, bound, on);
+        self.lease(index).caller = Caller::Waits;
+    }
+
     fn begin_hold(&mut self, index: usize, bound: &Bound, on: &Protections) {
         self.send(index, Event::Begin, bound, on);
         let left = tick(self.lease(index).machine.valid_until()).saturating_sub(self.now);
         if 2 * left <= bound.ttl {
             self.broken = Some(Broken::ShortHold);
+        }
+        // The waiter is always a writer.
+        if self.clients[index].is_reader {
+            self.broken = Some(Broken::WriterOnSharedLease);
         }
         self.await_delivery(index, bound, on);
     }

@@ -21,7 +21,7 @@ macro_rules! small_bounds {
     };
 }
 
-small_bounds! { contention expiry handoff renewal memory counters lifecycle succession revocation readers sharing }
+small_bounds! { contention expiry handoff renewal memory counters lifecycle succession revocation readers sharing aside }
 
 #[test]
 fn every_small_bound_has_its_test() {

@@ -68,14 +68,30 @@ impl LeaseMachine {
         self.renewal = Renewal::Until(now.saturating_add(self.terms.ttl.get()));
     }
 
+    /// Whether the keys on the nodes give a holder with these terms all that it asks for, apart from the TTL.
+    fn can_serve(&self, wanted: Terms) -> bool {
+        if self.former.is_empty() && wanted == self.terms {
+            return true;
+        }
+
+        // A lease that was set aside has not passed the checks of `offer`, so it may be a reader's.
+        if self.terms.is_shared {
+            return false;
+        }
+
+        if wanted.is_fenced && !self.terms.is_fenced {
+            return false;
+        }
+
+        wanted.handovers().is_some() && wanted.takeover_delay == self.terms.takeover_delay
+    }
+
     /// Begins the next hold on its own terms, with at least half of its TTL left.
     pub(super) fn begin(&mut self, terms: Terms, now: Instant) -> Outcome {
-        // A lease that was set aside may have been acquired on the terms of another waiter.
-        let is_as_requested = self.former.is_empty() && terms == self.terms;
-        let fits = terms.handovers().is_some() && terms.takeover_delay == self.terms.takeover_delay;
-        if self.state != State::Offered || !(is_as_requested || fits) {
+        if self.state != State::Offered || !self.can_serve(terms) {
             return Outcome::Refused;
         }
+
         let left = self.session.valid_until().saturating_since(now);
         let is_enough = self.terms.ttl >= terms.ttl && left >= terms.ttl.get() / 2;
         self.terms = terms;

@@ -148,6 +148,8 @@ fn lease_that_was_set_aside_begins_only_on_terms_that_it_meets() {
         (PLAIN, Terms { ttl: Ttl::from_const(20 * SECOND), ..PLAIN }, Outcome::NeedsExtension),
         (PLAIN, Terms { takeover_delay: SECOND, ..PLAIN }, Outcome::Refused),
         (PLAIN, Terms { at_least: Some(SECOND), ..PLAIN }, Outcome::Refused),
+        (Terms { is_shared: true, ..PLAIN }, PLAIN, Outcome::Refused),
+        (Terms { is_fenced: false, ..PLAIN }, PLAIN, Outcome::Refused),
     ] {
         let mut lease = granted(acquired, true, 0);
         let _ = lease.step(Event::SetAside, at(0));
@@ -161,4 +163,13 @@ fn delivered_lease_cannot_be_set_aside() {
     let _ = lease.step(Event::Deliver, at(0));
     let _ = lease.step(Event::SetAside, at(0));
     assert_eq!(lease.state(), State::Held);
+}
+
+#[test]
+fn lease_that_was_set_aside_is_renewed_for_one_ttl() {
+    let mut lease = granted(PLAIN, true, 0);
+    let _ = lease.step(Event::SetAside, at(0));
+
+    assert!(lease.may_renew(at(9_999)));
+    assert!(!lease.may_renew(at(10_000)));
 }
