@@ -4,8 +4,8 @@
 //! found. It needs no runtime, no server of ours, and no wall clock: time passes as the subject's [`Env`](crate::env::Env) has it.
 //!
 //! # How to use it
-//! Say how to reach **one store**: a function that makes a new client of it. The suite calls it several times: twice for one
-//! namespace (a prefix of keys, of random lower-case letters, digits and hyphens), since most clauses are about two clients of
+//! Say how to reach **one store**: a function that makes a new client of it. The suite calls it several times for one
+//! namespace (a prefix of keys, of random lower-case letters, digits and hyphens), since most clauses are about several clients of
 //! one store, and once for another.
 //!
 //! ```
@@ -36,6 +36,14 @@
 //! that keeps TTLs to the second the suite takes a few seconds, elsewhere less than one. A slow machine fails no
 //! check. But if a round trip takes more than 300 ms, entries of the wait queue may expire, and their checks show less.
 //!
+//! # Threads and tokio
+//! On real time, clients race from threads of their own. So a request that reads and then writes without a transaction fails,
+//! also behind a blocking driver. On virtual time, requests overlap only where they await.
+//!
+//! A node may use tokio's timers, sockets and tasks. The suite opens and polls it in the context of the runtime of
+//! [`real_env`](super::real_env()). Virtual time has no runtime. [`run`] blocks its thread, so open connections in the
+//! subject's function, and not on the runtime of a `#[tokio::test]`.
+//!
 //! # What it does to the store
 //! The suite takes and releases names in its namespaces, leaves fencing counters behind, takes some counters to their end, and
 //! changes the marker of a node that has one (as an operator would who says that nobody holds a lock). Use a store that
@@ -44,8 +52,9 @@
 //! # What it does not show
 //! Safety under faults that nobody can cause from here: lost replies, a server that forgets what it has confirmed, clocks that
 //! jump. A store that passes keeps the contract while it works; that its promises about durability are true is for tests of
-//! its own.
+//! its own. A race can also miss a gap of a few microseconds between a read and a write.
 
+mod atomicity;
 mod bench;
 mod check;
 mod client;
@@ -59,6 +68,7 @@ mod memory;
 mod names;
 mod periods;
 mod queueing;
+mod racer;
 mod releasing;
 mod report;
 mod revoking;
@@ -77,6 +87,7 @@ pub use subject::Subject;
 pub fn suite() -> Vec<Check> {
     [
         holding::checks(),
+        atomicity::checks(),
         extending::checks(),
         releasing::checks(),
         revoking::checks(),
@@ -99,7 +110,7 @@ pub fn suite() -> Vec<Check> {
 /// Runs every check on `subject`. Blocks until all have ended; a check that hangs is given up after a minute of the
 /// subject's time.
 ///
-/// On real time the checks run on a thread of their own that knows no async runtime, so this may be called from anywhere.
+/// On real time the checks run on threads of their own, so this may be called from anywhere.
 pub fn run(subject: &Subject) -> Report {
     stage::run(subject, suite())
 }

@@ -109,6 +109,14 @@ impl Client {
         Ok(self.reply("a probe", self.node().probe()).await?.value)
     }
 
+    /// Probes until the node replies.
+    pub(super) async fn connect(&self) -> TestResult {
+        self.eventually("a node that can be probed", async || {
+            Ok(self.probe().await.map(drop).map_err(|stop| stop.found))
+        })
+        .await
+    }
+
     pub(super) fn acquisition(&self, claim: &Claim, ttl: Ttl) -> AcquireRequest {
         AcquireRequest::new(claim.name.clone(), claim.owner, ttl, self.in_time())
     }

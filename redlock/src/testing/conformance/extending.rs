@@ -2,7 +2,8 @@
 
 use super::bench::Bench;
 use super::check::{TestResult, checks, demand};
-use crate::node::RefusalReason;
+use super::client::to;
+use crate::node::{ExtendRequest, RefusalReason};
 
 checks! {
     an_owner_prolongs_what_it_has: "An extension gives the owner at least the TTL from now on, through any client.";
@@ -29,10 +30,19 @@ async fn an_owner_prolongs_what_it_has(bench: Bench) -> TestResult {
 }
 
 async fn an_extension_never_shortens(bench: Bench) -> TestResult {
-    let (claim, sent) = bench.held_by(bench.one(), bench.long()).await?;
-    bench.one().extend(&claim, bench.short()).await?.granted("an owner's extension")?;
-    let until = bench.lasts_until(sent, bench.long());
-    bench.held_for_long(&claim, until, "an extension by less than is left takes nothing").await?;
+    let claim = bench.claim()?;
+    let acquire = bench.fenced(&claim, bench.long());
+    let grant = bench.one().ask_to_acquire(acquire).await?.granted("a name that nobody has")?;
+
+    // A store may have separate code for each kind of extension.
+    let raise = grant.value.counter.map(to);
+    for (fence, restore) in [(None, false), (raise, false), (raise, true)] {
+        let request = ExtendRequest { fence, restore, ..bench.one().extension(&claim, bench.short()) };
+        bench.one().ask_to_extend(request).await?.granted("an owner's extension")?;
+
+        let until = bench.lasts_until(grant.sent, bench.long());
+        bench.held_for_long(&claim, until, "an extension by less than is left takes nothing").await?;
+    }
     bench.one().release(&claim).await.map(drop)
 }
 

@@ -174,6 +174,13 @@ async fn an_extension_raises_the_counter(bench: Bench) -> TestResult {
     let grant = bench.one().ask_to_extend(request).await?.granted("a restoring extension")?;
     demand!(grant.counter()? == above + 5, "a restoring extension raises too"; "{grant:?}");
     stands_at(bench.one(), &claim, above + 5, "behind a restoring extension").await?;
+    bench.one().release(&claim).await?;
+
+    let mut request = bench.one().extension(&claim, bench.long());
+    request.fence = Some(to(counter));
+    request.restore = true;
+    bench.one().ask_to_extend(request).await?.granted("a restoring extension")?;
+    stands_at(bench.one(), &claim, above + 5, "behind a restoring extension with a lower token").await?;
     bench.one().release(&claim).await.map(drop)
 }
 

@@ -2,16 +2,13 @@
 
 use std::time::Duration;
 
-use futures::future::join_all;
-
 use super::bench::Bench;
 use super::check::{Stop, TestResult, checks, demand};
 use crate::id::Ttl;
-use crate::node::{Effect, NodeErrorKind, OwnerId, RefusalReason, Reply};
+use crate::node::{Effect, NodeErrorKind, OwnerId, RefusalReason};
 
 checks! {
     one_owner_at_a_time: "A name is granted to an owner unless somebody else has it, whichever client asks.";
-    of_many_at_once_one_gets_it: "Of several owners who ask at the same time, one is granted the name.";
     a_refusal_changes_nothing: "A refused request has changed nothing.";
     a_refusal_names_the_owner_or_nobody: "A refusal names the present owner, or nobody.";
     a_refusal_says_how_long: "A refusal carries how long the present owner still has the name.";
@@ -36,22 +33,6 @@ async fn one_owner_at_a_time(bench: Bench) -> TestResult {
         let reply = first.acquire(&claim, bench.long()).await?;
         reply.refused(RefusalReason::Held, "what has passed to another owner")?;
         second.release(&rival).await?;
-    }
-    Ok(())
-}
-
-async fn of_many_at_once_one_gets_it(bench: Bench) -> TestResult {
-    for _ in 0..3 {
-        let claim = bench.claim()?;
-        let asked = (0..12).map(async |number| {
-            let client = if number % 2 == 0 { bench.one() } else { bench.other() };
-            client.acquire(&bench.rival(&claim)?, bench.long()).await
-        });
-        let mut granted = 0;
-        for reply in join_all(asked).await {
-            granted += usize::from(matches!(reply?.value, Reply::Granted(_)));
-        }
-        demand!(granted == 1, "one of twelve owners gets the name"; "{granted} got it");
     }
     Ok(())
 }

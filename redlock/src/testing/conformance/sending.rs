@@ -13,7 +13,7 @@ checks! {
     requests_run_in_the_order_of_their_first_polls:
         "A later release does not overtake an earlier acquire or extension on one connection, whether anybody waits for that or not.";
     a_request_takes_effect_once: "A request takes effect at most once; nothing is retried.";
-    any_executor_will_do: "Futures complete under any executor, on a thread without a runtime.";
+    any_executor_will_do: "Futures complete under any executor, and need not be polled by a tokio task.";
 }
 
 /// The first poll.

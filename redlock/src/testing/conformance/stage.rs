@@ -31,6 +31,8 @@ pub(super) struct Stage {
     pub(super) elsewhere: Client,
     pub(super) abilities: Abilities,
     status: MemoryStatus,
+    /// The namespace of `one` and `other`.
+    namespace: String,
 }
 
 /// The node set config that the suite writes into a marker.
@@ -60,18 +62,28 @@ impl Stage {
         let fresh = fresh_owner(&*subject.env).map_err(|why| Stop::new("random numbers", why.to_string()))?;
         let run = &fresh.to_hex()[..10];
         let client = |namespace: &str| Client::new(subject.client(namespace), Arc::clone(&subject.env));
-        let (one, two) = (format!("conformance-{run}"), format!("elsewhere-{run}"));
-        let (one, other, elsewhere) = (client(&one), client(&one), client(&two));
+        let namespace = format!("conformance-{run}");
+        let one = client(&namespace);
+        let other = client(&namespace);
+        let elsewhere = client(&format!("elsewhere-{run}"));
+
         let (abilities, status) = (one.node.abilities(), MemoryStatus::Unguarded);
-        let mut stage = Self { subject: subject.clone(), one, other, elsewhere, abilities, status };
+        let mut stage =
+            Self { subject: subject.clone(), one, other, elsewhere, abilities, status, namespace };
         for client in [&stage.one, &stage.other, &stage.elsewhere] {
-            let probed = async || Ok(client.probe().await.map(drop).map_err(|stop| stop.found));
-            client.eventually("a node that can be probed", probed).await?;
+            client.connect().await?;
         }
         stage.status = stage.one.node.standing();
         let stage = Arc::new(stage);
         Bench::new(&stage, "opening").be_ready().await?;
         Ok(stage)
+    }
+
+    /// Opens a further client in the namespace of `one` and `other`.
+    pub(super) async fn open_client(&self) -> TestResult<Client> {
+        let client = Client::new(self.subject.client(&self.namespace), Arc::clone(&self.subject.env));
+        client.connect().await?;
+        Ok(client)
     }
 
     async fn run(self: &Arc<Self>, checks: &[Check]) -> Vec<(Outcome, Duration)> {

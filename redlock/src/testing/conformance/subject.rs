@@ -5,6 +5,10 @@ use std::panic::resume_unwind;
 use std::sync::Arc;
 use std::thread;
 
+use futures::channel::oneshot;
+use futures::executor::block_on;
+use tokio::runtime::Handle;
+
 use crate::env::Env;
 use crate::node::Node;
 use crate::testing::virtual_env::VirtualEnv;
@@ -98,13 +102,28 @@ impl Subject {
         (self.open)(namespace)
     }
 
-    /// Drives the future that `make` makes to its end, outside any runtime.
+    pub(super) fn is_on_virtual_time(&self) -> bool {
+        self.simulation.is_some()
+    }
+
+    /// The tokio runtime that runs the tasks of the environment, if any. `Locks` polls a node's futures there too.
+    fn runtime(&self) -> Option<Handle> {
+        let (sender, runtime) = oneshot::channel();
+        self.env.spawn(Box::pin(async move { drop(sender.send(Handle::try_current().ok())) }));
+        block_on(runtime).ok().flatten()
+    }
+
+    /// Drives the future that `make` makes to its end.
     pub(super) fn drive<T: Send, F: Future<Output = T>>(&self, make: impl FnOnce() -> F + Send) -> T {
         match &self.simulation {
             Some(simulation) => simulation.block_on(make()),
             // Use a new thread, because the caller's may belong to a runtime, or already drive another future.
             None => thread::scope(|scope| {
-                let driven = scope.spawn(|| futures::executor::block_on(make()));
+                let driven = scope.spawn(|| {
+                    let runtime = self.runtime();
+                    let _context = runtime.as_ref().map(Handle::enter);
+                    block_on(make())
+                });
                 driven.join().unwrap_or_else(|panic| resume_unwind(panic))
             }),
         }

@@ -4,4 +4,6 @@ mod defects;
 mod memory;
 mod report;
 mod stores;
+mod with_tokio;
 mod wrong;
+mod wrong_stores;

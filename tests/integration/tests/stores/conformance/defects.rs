@@ -20,6 +20,7 @@ use redlock::{LockName, OwnerToken, Protections, Ttl};
 
 use crate::conformance::memory::Tables;
 use crate::conformance::wrong::{Ask, Examine, List, Look, Place, Probe, Wait, Wrong, WrongNode};
+use crate::conformance::wrong_stores::{Driver, extension_in_two_steps, release_in_two_steps};
 
 /// A node with a defect, and the checks that are there to find it.
 struct Defect {
@@ -118,6 +119,8 @@ fn holding() -> Vec<Defect> {
                 at.table.evict(&it.name);
                 it.ask(at.node)
             });
+        client "extends in two steps" finds [extension_is_atomic] extension_in_two_steps(Driver::Async);
+        client "releases in two steps" finds [release_is_atomic] release_in_two_steps(Driver::Async);
         store "frees what it refuses" finds [a_refusal_changes_nothing]
             wrong().on(|at, it: AcquireRequest| async move {
                 let name = it.name.clone();
@@ -380,7 +383,7 @@ fn sending() -> Vec<Defect> {
                 drop(later(at, it, 20).now_or_never());
                 reply
             });
-        client "needs a runtime" finds [any_executor_will_do]
+        client "needs a runtime that its environment lacks" finds [any_executor_will_do]
             wrong().on(|at, it: Examine| async move {
                 tokio::time::sleep(Duration::from_millis(1)).await;
                 it.ask(at.node).await

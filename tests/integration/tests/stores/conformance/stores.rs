@@ -5,19 +5,20 @@ use std::thread;
 
 use futures::FutureExt;
 use futures::executor::block_on;
-use redlock::Protections;
+use futures::future::BoxFuture;
 use redlock::backend::etcd::{EtcdConfig, EtcdNode};
 use redlock::backend::file::{FileConfig, FileNode};
 use redlock::backend::memcached::{MemcachedConfig, MemcachedNode};
 use redlock::backend::redis::{RedisClusterNode, RedisConfig, RedisNode};
 use redlock::backend::zookeeper::{ZooKeeperConfig, ZooKeeperNode};
-use redlock::env::Env;
+use redlock::env::{Env, RandomError};
 use redlock::node::Node;
 use redlock::testing::conformance::{self, Subject};
 use redlock::testing::real_env;
 use redlock::testing::servers::{
     EtcdEnsemble, MemcachedServer, RedisCluster, RedisServer, ZooKeeperEnsemble,
 };
+use redlock::{Instant, Protections};
 use redlock_testkit::asking::acquisition;
 use redlock_testkit::on_every_redis;
 use redlock_testkit::redis_kind::RedisKind;
@@ -44,6 +45,32 @@ const OF_DEADLINES: [(&str, &str); 3] = [
 /// The same for stores that can revoke.
 const OF_REVOCATIONS: (&str, &str) = ("revoke_seen", "another_owner_is_not_revoked");
 
+/// Hides the tokio runtime from the suite. Our nodes serve the blocking API, so their callers must need none.
+#[derive(Debug)]
+struct WithoutTokio(Arc<dyn Env>);
+
+impl Env for WithoutTokio {
+    fn now(&self) -> Instant {
+        self.0.now()
+    }
+
+    fn wall_micros(&self) -> u64 {
+        self.0.wall_micros()
+    }
+
+    fn sleep_until(&self, at: Instant) -> BoxFuture<'static, ()> {
+        self.0.sleep_until(at)
+    }
+
+    fn fill_random(&self, bytes: &mut [u8]) -> Result<(), RandomError> {
+        self.0.fill_random(bytes)
+    }
+
+    fn spawn(&self, task: BoxFuture<'static, ()>) {
+        thread::spawn(|| block_on(task));
+    }
+}
+
 /// Checks that the nodes from `open` keep the contract, and break it if any of these safeguards is off.
 fn keeps_the_contract(
     safeguards: &[(&str, &str)],
@@ -54,7 +81,9 @@ fn keeps_the_contract(
     let subject = |protections| {
         let (env, open) = (real_env().unwrap(), Arc::clone(&open));
         let of_nodes = Arc::clone(&env);
-        hooked(Subject::new(env, move |namespace| open(namespace, Arc::clone(&of_nodes), protections)))
+        hooked(Subject::new(Arc::new(WithoutTokio(env)), move |namespace| {
+            open(namespace, Arc::clone(&of_nodes), protections)
+        }))
     };
     let report = conformance::run(&subject(Protections::default()));
     println!("{report}");
