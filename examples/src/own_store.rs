@@ -9,8 +9,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::UNIX_EPOCH;
 
 use redlock::node::{
-    Abilities, AcquireRequest, ClockReading, Durability, ExtendRequest, Fence, Grant, Identity, Inspection,
-    Node, NodeFuture, Raise, RaiseRequest, Refusal, RefusalReason, ReleaseRequest, Released, Reply,
+    Abilities, AcquireRequest, ClockReading, Description, Durability, ExtendRequest, Fence, Grant, Identity,
+    Inspection, Node, NodeFuture, OwnerId, Raise, RaiseRequest, Refusal, RefusalReason, ReleaseRequest,
+    Released, Reply,
 };
 use redlock::{FencingToken, Instant, LockName, OwnerToken, Ttl};
 
@@ -58,7 +59,7 @@ impl TableNode {
     ) -> NodeFuture<Reply> {
         self.transaction(name, move |row, now| {
             let refuse = |reason, remaining| Reply::Refused(Refusal::new(reason, remaining));
-            match row.lease {
+            match &row.lease {
                 _ if now > deadline => refuse(RefusalReason::Stale, None),
                 Some(lease) if lease.owner != owner => {
                     refuse(RefusalReason::Held, Some(lease.expires.saturating_since(now)))
@@ -78,6 +79,8 @@ impl Node for TableNode {
         let mut abilities = Abilities::default();
         abilities.durability = Durability::None;
         abilities.settable_clock = false;
+        // Elections find their leader by the owner and the description in an inspection.
+        abilities.descriptions = true;
         abilities
     }
 
@@ -86,24 +89,24 @@ impl Node for TableNode {
     }
 
     fn acquire(self: Arc<Self>, request: AcquireRequest) -> NodeFuture<Reply> {
-        let AcquireRequest { name, owner, ttl, deadline, fence, .. } = request;
+        let AcquireRequest { name, owner, ttl, deadline, fence, description, .. } = request;
         self.vote(name, owner, deadline, move |row, now| {
             // A repeated request finds its own lease, and keeps its token.
             if let Some(fence) = fence.filter(|_| row.lease.is_none() || row.counter == 0) {
                 row.counter = next_counter(row.counter, fence).ok_or(RefusalReason::Exhausted)?;
             }
-            row.hold(owner, now, ttl);
+            row.hold(owner, now, ttl, description);
             Ok(fence.map(|_| Grant::with_counter(row.counter)).unwrap_or_default())
         })
     }
 
     fn extend(self: Arc<Self>, request: ExtendRequest) -> NodeFuture<Reply> {
-        let ExtendRequest { name, owner, ttl, deadline, fence, restore, .. } = request;
+        let ExtendRequest { name, owner, ttl, deadline, fence, restore, description, .. } = request;
         self.vote(name, owner, deadline, move |row, now| {
             if row.lease.is_none() && !restore {
                 return Err(RefusalReason::Missing);
             }
-            row.hold(owner, now, ttl);
+            row.hold(owner, now, ttl, description);
             Ok(fence.map(|fence| row.raise(fence)).unwrap_or_default())
         })
     }
@@ -111,7 +114,7 @@ impl Node for TableNode {
     fn raise(self: Arc<Self>, request: RaiseRequest) -> NodeFuture<Reply> {
         let RaiseRequest { name, owner, deadline, fence, .. } = request;
         self.vote(name, owner, deadline, move |row, _| {
-            row.lease.ok_or(RefusalReason::Missing)?;
+            row.lease.as_ref().ok_or(RefusalReason::Missing)?;
             Ok(row.raise(fence))
         })
     }
@@ -127,9 +130,12 @@ impl Node for TableNode {
 
     fn inspect(self: Arc<Self>, name: LockName) -> NodeFuture<Inspection> {
         self.transaction(name, |row, now| {
-            let remaining = row.lease.map(|lease| lease.expires.saturating_since(now));
-            Inspection::new(remaining.is_some(), remaining)
-                .with_counter((row.counter > 0).then_some(row.counter))
+            let counter = (row.counter > 0).then_some(row.counter);
+            let Some(lease) = &row.lease else { return Inspection::new(false, None).with_counter(counter) };
+
+            Inspection::new(true, Some(lease.expires.saturating_since(now)))
+                .with_counter(counter)
+                .of_owner(OwnerId::from(&lease.owner), lease.description.clone())
         })
     }
 
@@ -139,10 +145,11 @@ impl Node for TableNode {
     }
 }
 
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug)]
 struct Lease {
     owner: OwnerToken,
     expires: Instant,
+    description: Option<Description>,
 }
 
 #[derive(Debug, Default)]
@@ -154,9 +161,14 @@ struct Row {
 
 impl Row {
     /// Grants or extends the lease, and never shortens it.
-    fn hold(&mut self, owner: OwnerToken, now: Instant, ttl: Ttl) {
-        let lease = self.lease.get_or_insert(Lease { owner, expires: now });
+    fn hold(&mut self, owner: OwnerToken, now: Instant, ttl: Ttl, description: Option<Description>) {
+        let lease = self.lease.get_or_insert(Lease { owner, expires: now, description: None });
         lease.expires = lease.expires.max(now.saturating_add(ttl.get()));
+
+        // A request without a description keeps the stored one.
+        if description.is_some() {
+            lease.description = description;
+        }
     }
 
     fn raise(&mut self, fence: Raise) -> Grant {

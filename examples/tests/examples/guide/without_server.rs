@@ -44,6 +44,26 @@ fn custom_store_conforms() -> Result<()> {
     Ok(())
 }
 
+#[tokio::test]
+async fn custom_store_shows_the_leader_of_an_election() -> Result<()> {
+    let table = Table::default();
+    let first = Locks::builder().node(table.client("orders")).build().await?.election("scheduler");
+    let second = Locks::builder().node(table.client("orders")).build().await?.election("scheduler");
+
+    let mut leadership = first.campaign().await?;
+    leadership.term().proclaim("ready").await?;
+    let leader = second.leader().await?.unwrap();
+    assert_eq!(&leader.candidate, first.candidate());
+    assert_eq!(leader.value, "ready");
+
+    leadership.resign().await?;
+    assert!(second.leader().await?.is_none());
+
+    let _successor = second.campaign().await?;
+    assert!(first.leader().await?.unwrap().epoch > leader.epoch);
+    Ok(())
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_leader_sends_heartbeats_until_the_shutdown() -> Result<()> {
     async fn run_due_jobs(_: redlock::FencingToken) -> Result<()> {
