@@ -71,30 +71,49 @@ pub type Watch = NodeFuture<()>;
 /// optional methods, on which the restart guard depends.
 ///
 /// # Contract
-/// * **Polling.** The first poll sends the request. On one connection, requests are sent in the order of
-///   their first polls, so that a later release cannot overtake an earlier acquire. The futures need no
-///   particular runtime.
+/// The conformance suite (`redlock::testing::conformance`) checks these rules, those of each method, and those of [`Fence`].
+///
+/// * **Atomicity.** A request checks and writes in one atomic step, such as a script, a transaction or a
+///   compare-and-swap. A read with a later, unconditional write can give a lock two holders.
+/// * **Owners.** A name has one owner at a time. The owner token counts, whichever client sends it.
+/// * **Expiry.** A grant lasts for at least its TTL, and no acquire or extension shortens it. Without an
+///   extension it ends soon afterwards.
+/// * **Refusals** change nothing but the wait queue. [`RefusalReason::Held`] comes with the
+///   [remaining time](Refusal::remaining), and names the [current owner](Refusal::owner) or nobody.
+/// * **Names** are any bytes, up to [`LockName::MAX_BYTES`]. Different names or prefixes are different locks, and
+///   no name collides with a key of the backend's own.
+/// * **Polling.** The first poll sends the request, which then needs no further poll to take effect. On one
+///   connection, requests run in the order of their first polls, so that a later release cannot overtake an
+///   earlier acquire. With an async driver, pass the requests through a channel to one task.
+/// * **Runtimes.** Any executor may poll the futures, and the first poll may run in the caller's thread. A future
+///   may use tokio's timers and tasks if the program uses its locks only within a tokio runtime. For the
+///   blocking API, leave them to that one task.
 /// * **Dropping** a returned future abandons the reply, not the request. Its effect is then unknown.
 /// * **No retries.** A request takes effect at most once. The caller decides whether to ask again.
 /// * **Deadlines.** A store refuses a request that it would run after its `deadline`
 ///   ([`RefusalReason::Stale`]). The store's own time counts, because a paused server runs its queued
 ///   requests when it wakes. A store that cannot refuse late requests must ensure that their grants end no
 ///   later than if they had run in time ([`Abilities::late_requests`]).
+/// * **Errors.** A store that does not reply gives no vote. An error has [`Effect::None`] only if the request has
+///   not run, and never will.
+/// * **Durability.** A [durable](Durability::Durable) store keeps its locks and counters over a restart.
 /// * **Bounded memory.** A store that does not reply costs a bounded amount of memory. Further requests are
 ///   refused with [`NodeErrorKind::Overloaded`] and [`Effect::None`].
 ///
 /// The trait is dyn-safe. Requests and replies may get new fields.
 pub trait Node: Send + Sync + fmt::Debug + 'static {
     /// The name of this node for people: its address without credentials. The nodes of a quorum must have
-    /// different addresses.
+    /// different addresses. It never changes, and is the same for all clients of a store. `Debug` shows no secret either.
     fn address(&self) -> &str;
 
-    /// The abilities of this kind of node. The default promises little.
+    /// The abilities of this kind of node. They never change, and are the same for all clients of a store.
+    /// The default promises little.
     fn abilities(&self) -> Abilities {
         Abilities::default()
     }
 
-    /// Connects if necessary, and returns the identity of the node.
+    /// Connects if necessary, and returns the identity of the node. All clients of a store see the same
+    /// [instance](Identity::instance), and no fencing counter exceeds the [ceiling](Identity::ceiling).
     ///
     /// Idempotent. Completes as soon as the node is usable or the first attempt has failed. After a failure,
     /// further attempts are made in the background.
@@ -112,24 +131,35 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
 
     /// Grants `name` to `owner` for at least `ttl`, unless somebody else has it.
     ///
-    /// Idempotent for one owner: if `owner` already has the name, it is granted again with a fresh TTL, and
-    /// its fencing counter does not change. If the request has a fence, the grant must contain the counter,
-    /// because a lock is held only once a quorum stores its token.
+    /// Idempotent for one owner: if `owner` already has the name, it is granted again. The later of the two
+    /// expiries then applies, and the fencing counter does not change.
+    ///
+    /// If the request has a [`Fence`], the grant must contain the counter, because a lock is held only once a
+    /// quorum stores its token. A node without [counters](Abilities::fencing) grants no such request. A TTL above
+    /// [`Abilities::longest_ttl`] fails with [`NodeErrorKind::Unsupported`] and [`Effect::None`].
     fn acquire(self: Arc<Self>, request: AcquireRequest) -> NodeFuture<Reply>;
 
-    /// Extends the hold of `owner` to at least `ttl` from now on, and never shortens it. Refused unless
-    /// `owner` has the name, or nobody has it and the request says to restore it.
+    /// Extends the hold of `owner` to at least `ttl` from now on, and never shortens it.
+    ///
+    /// Refused as [`Held`](RefusalReason::Held) if another owner has the name. A free name is refused as
+    /// [`Missing`](RefusalReason::Missing), unless the request says to [restore](ExtendRequest::restore) it.
+    /// A grant, also a restore, applies the request's [`Raise`] and [description](ExtendRequest::description).
     ///
     /// Idempotent.
     fn extend(self: Arc<Self>, request: ExtendRequest) -> NodeFuture<Reply>;
 
-    /// Raises the fencing counter of the name to at least `to`. Refused unless `owner` has the name.
+    /// Raises the fencing counter of the name to at least `to`, and returns the counter. The description stays.
+    /// Refused as [`Held`](RefusalReason::Held) or [`Missing`](RefusalReason::Missing) unless `owner` has the name.
     ///
     /// Idempotent. A request whose reply was abandoned can still raise the counter, but has no other effect.
     fn raise(self: Arc<Self>, request: RaiseRequest) -> NodeFuture<Reply>;
 
     /// Removes the name from `owner`. Never affects another owner, and is never refused, however late it
-    /// arrives.
+    /// arrives. The description goes with the lock, and the fencing counter stays.
+    ///
+    /// The reply says whether the owner [had the name](Released::was_held). It is [settled](Released::settled) only if
+    /// the owner's [unanswered requests](ReleaseRequest::unsettled) have left nothing, and can no longer take effect.
+    /// That must be so at once if there are none, and otherwise some time after their deadline.
     ///
     /// Idempotent.
     fn release(self: Arc<Self>, request: ReleaseRequest) -> NodeFuture<Released>;
@@ -155,12 +185,14 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
     /// The tombstone stays for `ttl`, and no shorter than the owner would have had the name. Refused if another
     /// owner has it. Optional: by default it is unsupported.
     ///
+    /// The owner's later extensions are refused as held by the tombstone.
+    ///
     /// Idempotent.
     fn revoke(self: Arc<Self>, _request: RevokeRequest) -> NodeFuture<Reply> {
         unsupported(self.address(), "this kind of node cannot revoke locks")
     }
 
-    /// Returns the names that somebody may have. Some of them may be free. Optional: by default it is
+    /// Returns every name that somebody has, and possibly free ones. Optional: by default it is
     /// unsupported. Changes nothing.
     fn list(self: Arc<Self>) -> NodeFuture<Vec<LockName>> {
         unsupported(self.address(), "this kind of node cannot list its locks")
@@ -174,6 +206,10 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
     }
 
     /// Returns who has the name, and for how long. Changes nothing.
+    ///
+    /// The reply has the fencing counter, also if the name is free. A name that was never used has none.
+    /// With [`Abilities::descriptions`], it has the current [owner and its description](Inspection::of_owner), byte by
+    /// byte, and neither for a free name. [`Election::leader`](crate::Election::leader) needs both.
     fn inspect(self: Arc<Self>, name: LockName) -> NodeFuture<Inspection>;
 
     /// Watches `name` for a caller that waits for it. Optional: by default a node does not notify, and is
@@ -184,6 +220,9 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
     /// by the end of its TTL. A watch completes once, and may also complete without a reason. An error from
     /// either future means that the node cannot notify, or no longer can. Callers must always confirm with
     /// [`acquire`](Node::acquire), and also ask now and then without a notification.
+    ///
+    /// A watch of a free name completes soon. Watches of a held name must not keep completing at once. Without
+    /// [`Abilities::notification`], the call fails.
     ///
     /// Changes nothing. Idempotent; watches of the same name are independent. Dropping either future ends the
     /// watch. What the store remembers of it disappears with the next change of the name, or with the
@@ -224,6 +263,8 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
     /// * No request adds an entry while a writer has the name, or beside the reader's own tombstone.
     /// * An acquire is refused behind the ticket of an earlier writer; without a place, of any writer. It is
     ///   also refused at [`ReaderEntry::MAX_PER_NAME`] entries. Neither applies to a restore.
+    /// * The tombstone of a reader bars that reader and all writers, but no other reader.
+    /// * A reader's [watch](Node::watch_blocker) of a writer also completes if other readers have followed that writer.
     fn can_share(&self) -> bool {
         false
     }
@@ -274,12 +315,22 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
     }
 
     /// The store's own clock according to its latest reply. `None` before the first reply, and if the store
-    /// does not tell its time.
+    /// does not tell its time. A store with a [settable clock](Abilities::settable_clock) must tell it.
     fn clock(&self) -> Option<ClockReading>;
 
     /// The known status of the node's memory, without a request. It may be outdated.
     ///
-    /// By default the node keeps no marker.
+    /// By default the node keeps no marker, and [`mark`](Node::mark) fails. These rules apply to a node that keeps one:
+    ///
+    /// * It grants nothing after a loss of its data, until it has a new marker.
+    /// * Its grants and [`incarnation`](Node::incarnation) name the marker's incarnation.
+    /// * A change of the marker shows to other clients after their next probe.
+    /// * In quarantine, it refuses acquires as [`Quarantined`](RefusalReason::Quarantined), with the remaining time.
+    ///   Releases, extensions and restores go on.
+    /// * A quarantine counts from the creation of the marker, by the store's clock. [`Mark::Admit`] cannot end it
+    ///   early. [`Mark::Init`] ends it at once, and keeps the incarnation.
+    /// * [`Mark::Join`] changes only the node set, and only in quarantine.
+    /// * Fencing counters begin above the marker's [floor](Marker::floor), which never falls.
     fn standing(&self) -> MemoryStatus {
         MemoryStatus::Unguarded
     }

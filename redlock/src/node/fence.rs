@@ -23,6 +23,20 @@ pub(crate) use counting::LARGEST_LEAD;
 pub(crate) use counting::{keep_for, next_counter};
 
 /// How an acquire advances the fencing counter of a name.
+///
+/// A grant to a new owner stores and returns this counter, in the same atomic step. `now` is the store's time in
+/// microseconds since 1970, and a missing counter is 0.
+///
+/// ```text
+/// first   = max(counter + 1, clamp(hint, now - 1_000_000, now + 1_000_000))
+/// counter = first + span - 1
+/// ```
+///
+/// * The counter never falls. It outlives the release and the expiry of its lock: see [`retention`](Fence::retention).
+/// * A repeated acquire of the current owner returns the counter unchanged.
+/// * A request without a fence neither changes nor returns the counter.
+/// * A counter never exceeds [`FencingToken::MAX`](crate::FencingToken::MAX). An acquire that would pass it is refused
+///   as [`Exhausted`](super::RefusalReason::Exhausted), and changes nothing. `hint` and `span` can be as large as `u64::MAX`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Fence {
@@ -38,6 +52,8 @@ pub struct Fence {
 }
 
 /// The minimum to which a fencing counter is raised.
+///
+/// A grant stores and returns `max(counter, to)`. Unlike a hint, `to` is not limited by the store's time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Raise {
