@@ -187,7 +187,15 @@ impl LockRequest {
                     }
                     // The owner has the lock already. The next step makes a lease of its own.
                     drop(lease);
-                    return self.acquire_again(fence, counter, said).await;
+                    let reply = self.acquire_again(fence, counter, said.clone()).await?;
+                    if reply != refused(RefusalReason::Missing) {
+                        return Ok(reply);
+                    }
+
+                    // The lock has ended between the two steps, so the next try takes it anew.
+                    if self.is_late() {
+                        return Ok(refused(RefusalReason::Stale));
+                    }
                 }
                 Created::Taken(NameState { lock: Some(lock), .. }) => {
                     drop(lease);

@@ -36,3 +36,26 @@ fn extension_moves_the_key_to_a_new_lease() {
     assert_no_lease_is_left(&ensemble);
     assert_eq!(ensemble.lock_keys().unwrap(), ["redlock:for-ever"]);
 }
+
+/// A repeated acquire takes several steps. The release stands for an expiry between them.
+#[test]
+fn repeated_acquire_is_granted_if_its_lock_ends_meanwhile() {
+    let ensemble = EtcdEnsemble::options().args(["--unsafe-no-fsync"]).start(1).unwrap();
+    let node = start(config(&ensemble));
+    let other = start(config(&ensemble));
+
+    for round in 0..12 {
+        let lock = format!("ending-{round}");
+        let started = std::time::Instant::now();
+        assert!(is_granted(&acquire(&other, &lock, 1, 60_000)));
+        let first_step = started.elapsed();
+
+        let vote = std::thread::scope(|scope| {
+            let repeated = scope.spawn(|| acquire(&node, &lock, 1, 60_000));
+            std::thread::sleep(first_step);
+            release(&other, &lock, 1).unwrap();
+            repeated.join().unwrap()
+        });
+        assert!(is_granted(&vote), "{vote:?}");
+    }
+}
