@@ -52,7 +52,7 @@ enum What {
     /// One of those processes
     #[command(hide = true)]
     ContentionClient(contention::client::Options),
-    /// Locks, semaphores and retries under contention, on virtual time beside an ideal server
+    /// Locks, semaphores and retries under contention, beside an ideal server
     Workloads(workloads::Effort),
     /// Acquire and release of free locks on every store
     Stores(stores::StoresEffort),
@@ -160,7 +160,7 @@ fn run(what: &What) -> Result<Section> {
         What::Throughput(effort) => throughput::run(effort),
         What::Production(effort) => production::run(effort),
         What::Contention(effort) => contention::run(effort),
-        What::Workloads(effort) => Ok(workloads::run(effort)),
+        What::Workloads(effort) => workloads::run(effort),
         What::OneKey(effort) => one_key::run(effort),
         What::Overload(effort) => overload::run(effort),
         What::Renewal(effort) => renewal::run(effort),

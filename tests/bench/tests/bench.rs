@@ -74,6 +74,13 @@ benchmarks! {
 }
 
 #[test]
+#[ignore = "second tier: needs real time"]
+fn workloads_run_on_real_servers() {
+    let table = bench(&["workloads", "--real", "300ms"]).stdout;
+    assert!(table.contains("three real servers") && table.contains("| 40 ms, memcached, lock "), "{table}");
+}
+
+#[test]
 fn every_benchmark_has_a_test() {
     let help = bench(&["--help"]).stdout;
     let commands =

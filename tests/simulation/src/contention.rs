@@ -1,11 +1,14 @@
-//! Measures contended locks on virtual time, beside an ideal FIFO server. No fault is injected.
+//! Measures contended locks beside an ideal FIFO server. No fault is injected.
 
 mod ideal;
 mod measure;
 mod memcached;
+mod simulated;
 pub mod workloads;
 
 use std::time::Duration;
+
+pub use measure::Clock;
 
 /// Groups of callers that compete on three nodes.
 #[derive(Debug, Clone)]
@@ -64,6 +67,8 @@ pub struct Figures {
     pub failed: u32,
     /// Includes the calls that have failed, and those that still wait at the end.
     pub longest_wait: Duration,
+    /// The requests to one node, with watches. Only a run on virtual time counts them.
+    pub requests: u32,
 }
 
 impl Group {

@@ -1,92 +1,88 @@
-//! Runs a workload with the real engine.
+//! Makes the calls of a workload, on virtual or on real time.
 
 use std::cell::RefCell;
+use std::iter::repeat_n;
 use std::pin::pin;
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures::StreamExt;
 use futures::future::{Either, join_all, select};
 use futures::stream::FuturesUnordered;
-use redlock::backend::memory::MemoryNode;
-use redlock::node::Node;
-use redlock::testing::faulty::{Fault, FaultyNode};
 use redlock::testing::virtual_env::VirtualEnv;
-use redlock::{AcquireError, Lock, LockGuard, Locks};
+use redlock::{AcquireError, Lock, LockGuard, Locks, LocksBuilder};
 
-use super::memcached::LikeMemcached;
 use super::{Figures, Group, Kind, Store, Wait, Workload};
 
-const NODES: usize = 3;
 const NAME: &str = "name-0";
 
+pub trait Clock {
+    /// The time since any fixed moment.
+    fn elapsed(&self) -> Duration;
+
+    fn pause(&self, duration: Duration) -> impl Future<Output = ()>;
+}
+
 impl Workload {
-    /// The figures of each group. The same seed gives the same figures.
-    pub fn measure(&self, duration: Duration, seed: u64) -> Vec<Figures> {
-        let sim = VirtualEnv::new(seed);
-        let nodes: Vec<_> =
-            (0..NODES).map(|index| MemoryNode::new(format!("node-{index}"), sim.env())).collect();
-        let figures = vec![RefCell::default(); self.groups.len()];
-
-        let tasks = FuturesUnordered::new();
-        for (group, figures) in self.groups.iter().zip(&figures) {
-            for _ in 0..group.clients {
-                let locks = self.client(&sim, &nodes, group.wait);
-                for _ in 0..group.tasks {
-                    tasks.push(take_turns(&sim, locks.clone(), group, duration, figures));
-                }
-            }
-        }
-
-        sim.block_on(tasks.collect::<()>());
-        figures.iter().map(RefCell::take).collect()
+    /// The group of each client, with its index.
+    pub fn clients(&self) -> impl Iterator<Item = (usize, &Group)> {
+        self.groups
+            .iter()
+            .enumerate()
+            .flat_map(|(index, group)| repeat_n((index, group), group.clients as usize))
     }
 
-    fn client(&self, sim: &VirtualEnv, nodes: &[Arc<MemoryNode>], wait: Wait) -> Locks {
-        let mut builder = Locks::builder().env(sim.env()).wait_queue(self.store == Store::Redis);
-        for node in nodes {
-            builder = builder.node(self.link(sim, Arc::clone(node) as Arc<dyn Node>));
-        }
-
-        let builder = match wait {
+    /// The settings of a client, without its nodes.
+    pub fn builder(&self, group: &Group) -> LocksBuilder {
+        let builder = Locks::builder().wait_queue(self.store == Store::Redis);
+        match group.wait {
             Wait::Unlimited => builder,
             Wait::AtMost(limit) => builder.wait_at_most(limit),
             Wait::Retries(retries) => builder.retries(retries),
-        };
-        sim.block_on(builder.build()).expect("the nodes are healthy")
+        }
     }
 
-    fn link(&self, sim: &VirtualEnv, node: Arc<dyn Node>) -> Arc<dyn Node> {
-        // With equal delays, all nodes would see the same order, and no vote would split.
-        let one_way = self.round_trip * 19 / 40..self.round_trip * 21 / 40;
-        let link = FaultyNode::new(node, sim.env());
-        link.set(Fault::delay(one_way.clone(), one_way));
+    /// Runs the tasks of all [clients](Self::clients), and returns the figures of each group.
+    pub async fn run(
+        &self,
+        clock: &impl Clock,
+        clients: &[Locks],
+        duration: Duration,
+        seed: u64,
+    ) -> Vec<Figures> {
+        let dice = VirtualEnv::new(seed);
+        let figures = vec![RefCell::default(); self.groups.len()];
 
-        match self.store {
-            Store::Redis | Store::NoQueue => link,
-            Store::Memcached => Arc::new(LikeMemcached::new(link)),
+        let tasks = FuturesUnordered::new();
+        for ((index, group), locks) in self.clients().zip(clients) {
+            for _ in 0..group.tasks {
+                tasks.push(take_turns(clock, &dice, locks, group, duration, &figures[index]));
+            }
         }
+
+        tasks.collect::<()>().await;
+        figures.iter().map(RefCell::take).collect()
     }
 }
 
 async fn take_turns(
-    sim: &VirtualEnv,
-    locks: Locks,
+    clock: &impl Clock,
+    dice: &VirtualEnv,
+    locks: &Locks,
     group: &Group,
     duration: Duration,
     figures: &RefCell<Figures>,
 ) {
-    let env = sim.env();
-    let start = sim.now();
+    let start = clock.elapsed();
     let end = start + duration;
 
     for call in 0.. {
-        env.sleep_until(start + group.start_of(call, sim.random())).await;
+        pause_until(clock, end.min(start + group.start_of(call, dice.random()))).await;
 
-        let began = sim.now();
-        let acquiring = pin!(acquire(&locks, group.kind));
-        let outcome = select(env.sleep_until(end), acquiring).await;
-        let longest_wait = figures.borrow().longest_wait.max(sim.now().saturating_since(began));
+        let began = clock.elapsed();
+        let ending = pin!(pause_until(clock, end));
+        let acquiring = pin!(acquire(locks, group.kind));
+        let outcome = select(ending, acquiring).await;
+        let longest_wait = figures.borrow().longest_wait.max(clock.elapsed() - began);
         figures.borrow_mut().longest_wait = longest_wait;
 
         let Either::Right((result, _)) = outcome else { return };
@@ -96,10 +92,18 @@ async fn take_turns(
         };
 
         figures.borrow_mut().turns += 1;
-        sim.sleep(group.hold).await;
+        clock.pause(group.hold).await;
         if group.awaits_release {
             join_all(guards.into_iter().map(LockGuard::finish)).await;
         }
+    }
+}
+
+async fn pause_until(clock: &impl Clock, moment: Duration) {
+    // A real timer would round a pause of zero up.
+    let left = moment.saturating_sub(clock.elapsed());
+    if !left.is_zero() {
+        clock.pause(left).await;
     }
 }
 

@@ -31,9 +31,25 @@ pub fn all() -> Vec<Workload> {
         waiter_beside_retries(Kind::Lock, 1),
         on_memcached(1),
         on_memcached(12),
+        retries_on_memcached(),
         worker_loop(),
         on_redis(FAR, [Group::new(Kind::Names(200), 1, 1, LONG_HOLD)]),
         on_redis(FAR, [Group::new(Kind::Names(8), 4, 1, LONG_HOLD)]),
+    ]
+}
+
+/// The workloads that also run on real servers.
+pub fn main_rows() -> Vec<Workload> {
+    vec![
+        permits_for_tasks(),
+        permits_for_clients(),
+        scarce_permits(),
+        half_used_permits(),
+        retries_beside_busy_client(3),
+        retries_beside_busy_client(10),
+        waiter_beside_retries(Kind::Lock, 1),
+        on_memcached(1),
+        on_memcached(12),
     ]
 }
 
@@ -76,6 +92,12 @@ pub fn waiter_beside_retries(kind: Kind, tasks: u32) -> Workload {
 pub fn on_memcached(clients: u32) -> Workload {
     let groups = vec![Group::new(Kind::Lock, clients, 1, SHORT_HOLD)];
     Workload { store: Store::Memcached, round_trip: FAR, groups }
+}
+
+pub fn retries_on_memcached() -> Workload {
+    let mut workload = on_memcached(12);
+    workload.groups[0].wait = Wait::Retries(100);
+    workload
 }
 
 /// The worker's next acquire follows its release without a gap.
