@@ -23,7 +23,7 @@ pub(crate) use waiting::flow::{
 };
 pub(crate) use waiting::readers::ReaderWindow;
 pub(crate) use waiting::waiter::{FailedRound, NodeTurn, SlotState, Step, Turn, WaitPolicy, Waiter};
-pub(crate) use waiting::{spare, yielding};
+pub(crate) use waiting::{own_slots, spare, yielding};
 
 #[cfg(test)]
 mod properties;

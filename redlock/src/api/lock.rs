@@ -163,10 +163,14 @@ impl Lock {
     /// [`wait_at_most`](Lock::wait_at_most): 31 retries can end within half a second.
     ///
     /// An acquisition with a limit of retries does not wait in the FIFO queue of this process. It makes an attempt
-    /// about every [`LocksBuilder::acquire_interval`](crate::LocksBuilder::acquire_interval). On Redis, it has a place in the
-    /// [wait queue](crate::LocksBuilder::wait_queue) meanwhile, and taking its turn there costs no attempt. The last
-    /// attempt takes a free lock even if others wait. If more than 128 tasks retry one name, each skips some of its
-    /// attempts, but never the last.
+    /// about every [`LocksBuilder::acquire_interval`](crate::LocksBuilder::acquire_interval).
+    ///
+    /// With at least one retry, it has a place in the [wait queue](crate::LocksBuilder::wait_queue) of the nodes.
+    /// Taking its turn there costs no attempt. The last attempt passes earlier waiters if they leave the lock unused,
+    /// for example because they have died. Finding that out takes up to three more round trips and 20 ms.
+    ///
+    /// In a crowd, a call sleeps through some of its attempts, but never the last. They count all the same. A crowd is
+    /// more than 128 tasks of this process, or clients that keep splitting the votes of nodes without a wait queue.
     pub fn retries(self, retries: u32) -> Self {
         self.with(|lock| lock.max_retries = Some(retries))
     }

@@ -3,8 +3,10 @@
 //! This code runs in the caller's task, and may use `core` and all layers below it. It asks for votes only through a
 //! `Lease`, so it decides when to ask, and never whether a lock is held.
 
+mod last_attempt;
 mod local;
 mod overload;
+mod own_slots;
 mod pauses;
 mod permits;
 pub(crate) mod pipeline;
@@ -103,6 +105,12 @@ pub(crate) struct Acquisition<'a> {
     room: Option<Box<Watching>>,
     /// The slots that the next round may ask for out of turn, or for the local waiters behind this one.
     spare_slots: Vec<usize>,
+    /// The slot that this client has had before, and that this caller has asked for first.
+    own_slot: Option<usize>,
+    /// Set if the slots of the next round are spare ones.
+    spare_until: Option<Instant>,
+    /// The inspection that has made the caller give up. The error needs no other one.
+    final_survey: Option<Survey>,
     /// The start of the streak of holds that this call continues.
     streak_began: Option<Instant>,
     outage: Outage,
@@ -142,6 +150,9 @@ impl<'a> Acquisition<'a> {
             watching: Vec::new(),
             room: None,
             spare_slots: Vec::new(),
+            own_slot: None,
+            spare_until: None,
+            final_survey: None,
             streak_began: None,
             outage: Outage::None,
             is_own_hold_reported: false,
@@ -226,6 +237,7 @@ impl<'a> Acquisition<'a> {
             Step::Survey => Box::pin(self.find_slot()),
             Step::Backoff { until } => Box::pin(self.back_off(until)),
             Step::CheckHolder => Box::pin(self.check_holder()),
+            Step::CheckQueue { grace } => Box::pin(self.check_queue(grace)),
             Step::Reconnect => Box::pin(self.reconnect()),
             Step::Sleep { until } => Box::pin(self.sleep(until)),
             Step::AwaitTurn { refresh_at } => Box::pin(self.await_turn(refresh_at)),
@@ -255,7 +267,11 @@ impl<'a> Acquisition<'a> {
             return Err(NotAcquired::NodeSetChanged { ours, theirs });
         }
         let is_held_here = |slot: usize| core.lines.holder(&self.request.names()[slot]).is_some();
-        Ok(StepResult::Next(self.waiter.begin_attempt(is_held_here, self.env().jitter())))
+        let step = self.waiter.begin_attempt(is_held_here, self.env().jitter());
+        if self.request.permits.len() > 1 && self.attempts() == 1 {
+            self.return_to_own_slot();
+        }
+        Ok(StepResult::Next(step))
     }
 
     fn on_failure(&mut self, failure: RoundError) -> Step {
@@ -269,12 +285,19 @@ impl<'a> Acquisition<'a> {
             self.recall_rivals(round.ended);
         }
         let step = self.waiter.on_failure(&round, self.env().jitter());
+        if step == Step::GiveUp && !self.core.has_wait_queue {
+            self.remember_crowd();
+        }
         let step = if step == Step::GiveUp { step } else { self.requeue_reader(&failure).unwrap_or(step) };
         self.has_met_others |= round.votes.iter().any(|vote| match vote {
             AcquireVote::Held { owner, .. } => !self.own_owners().any(|own| Some(own) == *owner),
             vote => matches!(vote, AcquireVote::Queued),
         });
         self.throttled_since = None;
+        self.spare_until = None;
+        if failure.cause == RoundFailure::Queued {
+            self.begin_to_keep_slots();
+        }
         if self.contention() == Contention::Absent {
             self.set_contention(Contention::Possible);
         }
@@ -310,7 +333,13 @@ impl<'a> Acquisition<'a> {
     /// Inspects every slot, to word an error. Returns no view if that takes too long.
     pub(crate) fn diagnose(&self) -> impl Future<Output = Survey> + use<'a> {
         let (env, deadline, survey) = (self.env(), self.diagnosis_deadline(), self.survey());
-        async move { before(env, Some(deadline), survey).await.unwrap_or_default() }
+        let known = self.final_survey.clone();
+        async move {
+            match known {
+                Some(known) => known,
+                None => before(env, Some(deadline), survey).await.unwrap_or_default(),
+            }
+        }
     }
 
     /// The deadline for diagnosing a failure: one node timeout for a running survey, and one for ours. The diagnosis

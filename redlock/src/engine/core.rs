@@ -18,6 +18,7 @@ use crate::engine::hold::renewal::Renewal;
 use crate::engine::query::Queries;
 use crate::engine::settings::Settings;
 use crate::id::Instant;
+use crate::protocol::own_slots::OwnSlots;
 use crate::protocol::spare::PermitUse;
 use crate::protocol::yielding::Streak;
 
@@ -37,6 +38,8 @@ pub(crate) struct Core {
     pub(super) crowded_until: RecentNames<Instant>,
     /// The latest use of each semaphore by this client.
     pub(super) permit_uses: RecentNames<PermitUse>,
+    /// Only for semaphores whose wait queue this client has met.
+    pub(super) own_slots: RecentNames<OwnSlots>,
     /// The holds up to the latest release, if there is no wait queue.
     pub(super) streaks: RecentNames<Streak>,
     /// Whether waiters use the wait queue of the nodes.
@@ -74,6 +77,7 @@ impl Core {
             hot_until: RecentNames::new(),
             crowded_until: RecentNames::new(),
             permit_uses: RecentNames::new(),
+            own_slots: RecentNames::new(),
             streaks: RecentNames::new(),
             open_leases: OpenLeases::new(),
             closed: AtomicBool::new(false),

@@ -4,6 +4,7 @@ mod absences;
 pub(super) mod backoff;
 pub(super) mod failure;
 pub(super) mod flow;
+pub(crate) mod own_slots;
 pub(super) mod readers;
 pub(crate) mod spare;
 pub(super) mod waiter;

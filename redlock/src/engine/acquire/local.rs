@@ -47,8 +47,7 @@ impl Acquisition<'_> {
                     }
                 }
                 HeadView::Held(leases) => self.wait_for_holders(&head, &leases).await,
-                // A process that wants fewer permits than there are need not make way.
-                HeadView::Yield(_) if self.core.has_wait_queue && self.wants_few_permits(&head) => break,
+                HeadView::Yield(_) if self.may_skip_pause(&head) => break,
                 HeadView::Yield(until) => {
                     Box::pin(before(self.env(), Some(until), head.changed())).await;
                 }
@@ -59,8 +58,11 @@ impl Acquisition<'_> {
         None
     }
 
-    fn wants_few_permits(&self, head: &Place<'_>) -> bool {
-        self.slots_held_here() + head.waiting() < self.request.permits.len()
+    /// A process that wants fewer permits than there are need not make way. But brief holders gain from the pause,
+    /// because no round holds up their hand-overs meanwhile.
+    fn may_skip_pause(&self, head: &Place<'_>) -> bool {
+        let wanted = self.slots_held_here() + head.waiting();
+        self.core.has_wait_queue && wanted < self.request.permits.len() && !self.prefers_handovers()
     }
 
     /// Whether a loop of such calls must leave gaps for other processes. A single attempt never waits.

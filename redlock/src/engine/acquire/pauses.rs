@@ -29,7 +29,7 @@ impl Acquisition<'_> {
     pub(super) async fn sleep(&mut self, mut until: Instant) -> Step {
         self.watching.clear();
         if let Some(retrier) = &self.retrier {
-            until = until.saturating_add(self.waiter.skip_attempts(retrier.waiting() - 1));
+            until = until.saturating_add(self.waiter.slow_down_among(retrier.waiting() - 1));
         }
 
         let lacks_nodes =

@@ -54,7 +54,7 @@ impl<'a> Acquisition<'a> {
     }
 
     /// Whether the tasks of this process make more turns on few permits than with one each.
-    fn prefers_handovers(&self) -> bool {
+    pub(super) fn prefers_handovers(&self) -> bool {
         let terms = &self.request.options.terms;
         if terms.handoff.is_none() || terms.at_least.is_some() {
             return false;
@@ -104,7 +104,7 @@ impl<'a> Acquisition<'a> {
     }
 
     /// The number of local waiters for which this one may ask too.
-    fn followers(&self) -> usize {
+    pub(super) fn followers(&self) -> usize {
         // A minimum hold time counts from the request, so such a lease cannot wait for its holder.
         if self.request.options.terms.at_least.is_some() {
             return 0;
@@ -130,7 +130,7 @@ impl<'a> Acquisition<'a> {
         slots.retain(|&slot| {
             slot != self.slot() && self.core.lines.holder(&self.request.permits[slot]).is_none()
         });
-        spare::choose(slots, followers, self.env().jitter())
+        self.choose_slots(slots, followers)
     }
 
     /// Carries out [`Step::TakeSpare`].
@@ -143,10 +143,11 @@ impl<'a> Acquisition<'a> {
                 if self.core.driver.dispatcher.is_open() { None } else { Some(self.pass_gate().await?) };
 
             let spare_slots = std::mem::take(&mut self.spare_slots);
-            let mut slots = spare::choose(spare_slots, 1 + self.followers(), self.env().jitter());
+            let mut slots = self.choose_slots(spare_slots, 1 + self.followers());
             let keep_waiting = StepResult::Next(Step::AwaitTurn { refresh_at });
             let Some(own_slot) = slots.pop() else { return Ok(keep_waiting) };
 
+            self.begin_spare_time();
             let claim = self.claim(own_slot, reservation)?;
             let failure = if slots.is_empty() {
                 match Lease::acquire(self.core, claim, &self.request.options).await {
@@ -160,6 +161,7 @@ impl<'a> Acquisition<'a> {
                     Batch::Failed(failure) => failure,
                 }
             };
+            self.spare_until = None;
 
             // Nodes that cannot grant would show the same free slots again, so the caller must back off.
             if failure.cause == RoundFailure::Unreachable {
@@ -199,6 +201,7 @@ impl<'a> Acquisition<'a> {
         while let Some(Some(result)) = before(env, cancel_at, rounds.next()).await {
             match result {
                 Some((_, RoundOutcome::Granted(lease))) => {
+                    self.record_own_slot(&lease.lease.name);
                     Box::new(LeaseGuard::new(Arc::clone(self.core), lease, &self.request.key, None))
                         .set_aside();
                     batch = Some(Batch::Offered);
@@ -218,6 +221,7 @@ impl<'a> Acquisition<'a> {
             }
         }
 
+        self.spare_until = None;
         batch.ok_or(NotAcquired::ShutDown)
     }
 }

@@ -89,6 +89,7 @@ impl<'a> Acquisition<'a> {
         if !core.has_wait_queue {
             self.remember_rivals();
         }
+        self.record_own_slot(&lease.lease.name);
         if self.request.permits.len() > 1 && self.failure.is_none() {
             self.set_contention(Contention::Absent);
         }
@@ -118,8 +119,14 @@ impl<'a> Acquisition<'a> {
         if self.waiter.has_met_rivals() {
             self.core.hot_until.record(name, self.env().now().saturating_add(HOT_TIME));
         }
+        self.remember_crowd();
+    }
+
+    pub(super) fn remember_crowd(&self) {
         if self.waiter.has_met_crowd() {
-            self.core.crowded_until.record(name, self.env().now().saturating_add(CROWDED_TIME));
+            self.core
+                .crowded_until
+                .record(&self.request.key.name, self.env().now().saturating_add(CROWDED_TIME));
         }
     }
 

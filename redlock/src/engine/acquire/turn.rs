@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use futures::StreamExt;
-use futures::future::select_all;
+use futures::future::{Either, select, select_all};
 use futures::stream::FuturesUnordered;
 
 use super::local::is_full;
@@ -20,6 +20,16 @@ use crate::engine::hold::wait_queue::{Enqueued, QueueEntries};
 use crate::id::Instant;
 use crate::node::{Blocker, OwnerId, QueuePlace, Refusal, RefusalReason, Ticket};
 use crate::protocol::{NodeTurn, RoundFailure, Step, Turn};
+
+/// The reason why a wait in the queue has ended.
+enum Wakeup {
+    /// The entry needs a refresh, or this process has released the lock.
+    Attempt,
+    Turn(Turn, usize),
+    /// These slots may be taken out of turn.
+    Spare(Vec<usize>),
+    SpareAndTurn(Vec<usize>),
+}
 
 impl Acquisition<'_> {
     /// The entries whose ticket the next round carries. Draws the ticket from `hint`, the time of the nodes.
@@ -82,44 +92,71 @@ impl Acquisition<'_> {
             return self.sleep(refresh_at).await;
         }
 
-        let (turn, slot) = 'watch: {
-            let blockers = Blockers {
-                driver: &self.core.driver,
-                request: &self.request,
-                failure,
-                asked_slot: self.slot(),
+        match self.watch_queue(should_watch, should_inspect, refresh_at).await {
+            Wakeup::Attempt => Step::Attempt,
+            Wakeup::Turn(turn, slot) => self.on_turn(turn, slot),
+            Wakeup::Spare(slots) => {
+                self.spare_slots = slots;
+                Step::TakeSpare { refresh_at }
+            }
+            Wakeup::SpareAndTurn(slots) => {
+                // The waiter ahead may have taken a reserved slot since the inspection.
+                let slot = self.choose_slots(slots.clone(), 1).pop().unwrap_or_default();
+                self.spare_slots = slots;
+                self.begin_spare_time();
+                self.waiter.skip_survey();
+                self.on_turn(Turn::Ready, slot)
+            }
+        }
+    }
+
+    async fn watch_queue(&mut self, should_watch: bool, should_inspect: bool, refresh_at: Instant) -> Wakeup {
+        let mut turn = pin!(self.next_turn(should_watch));
+
+        if should_inspect {
+            // The watches run meanwhile. A turn does not cancel the inspection, because a new one would wait for it.
+            let (survey, early_turn) = match select(&mut turn, pin!(self.survey())).await {
+                Either::Left((turn, survey)) => (survey.await, Some(turn)),
+                Either::Right((survey, _)) => (survey, None),
             };
-            let retrier = self.retrier.as_ref();
-            let mut turn = pin!(async {
-                match retrier {
-                    Some(retrier) if should_watch => retrier.turn().await,
-                    Some(_) => std::future::pending().await,
-                    None => {}
-                }
-                blockers.any_turn().await
-            });
-
-            if should_inspect {
-                // The watches run during the inspection, so that it delays no turn.
-                let survey = tokio::select! {
-                    biased;
-                    turn = &mut turn => break 'watch turn,
-                    survey = self.survey() => survey,
-                };
-                self.spare_slots = self.spare_in(&survey);
-                if !self.spare_slots.is_empty() {
-                    return Step::TakeSpare { refresh_at };
-                }
+            let spare = self.spare_in(&survey);
+            match early_turn {
+                Some((Turn::Ready, _)) if !spare.is_empty() => return Wakeup::SpareAndTurn(spare),
+                Some((turn, slot)) => return Wakeup::Turn(turn, slot),
+                None if !spare.is_empty() => return Wakeup::Spare(spare),
+                None => {}
             }
+        }
 
-            tokio::select! {
-                biased;
-                () = released_here(self.head.as_ref()) => return Step::Attempt,
-                turn = turn => turn,
-                () = env.sleep_until(refresh_at) => return Step::Attempt,
+        tokio::select! {
+            biased;
+            () = released_here(self.head.as_ref()) => Wakeup::Attempt,
+            (turn, slot) = turn => Wakeup::Turn(turn, slot),
+            () = self.env().sleep_until(refresh_at) => Wakeup::Attempt,
+        }
+    }
+
+    /// Watches what the latest round has met. Never completes unless `should_watch`.
+    pub(super) fn next_turn(&self, should_watch: bool) -> impl Future<Output = (Turn, usize)> + Send {
+        let retrier = self.retrier.as_ref();
+        let blockers = self.failure.as_ref().map(|failure| Blockers {
+            driver: &self.core.driver,
+            request: &self.request,
+            failure,
+            asked_slot: self.slot(),
+        });
+
+        async move {
+            let (true, Some(blockers)) = (should_watch, blockers) else {
+                return std::future::pending().await;
+            };
+
+            // Thousands of callers can share a ticket, so only the first one watches.
+            if let Some(retrier) = retrier {
+                retrier.turn().await;
             }
-        };
-        self.on_turn(turn, slot)
+            blockers.any_turn().await
+        }
     }
 
     fn on_turn(&mut self, turn: Turn, slot: usize) -> Step {

@@ -12,7 +12,7 @@ const MAX_NAMES: usize = 16;
 #[derive(Debug)]
 pub(crate) struct RecentNames<T>(Mutex<VecDeque<(LockName, T)>>);
 
-impl<T: Copy> RecentNames<T> {
+impl<T> RecentNames<T> {
     pub(crate) fn new() -> Self {
         Self(Mutex::default())
     }
@@ -26,8 +26,20 @@ impl<T: Copy> RecentNames<T> {
         names.push_back((name.clone(), fact));
     }
 
-    pub(crate) fn get(&self, name: &LockName) -> Option<T> {
-        lock(&self.0).iter().find(|(other, _)| other == name).map(|&(_, fact)| fact)
+    /// Changes the record of this name, if there is one.
+    pub(crate) fn update<R>(&self, name: &LockName, change: impl FnOnce(&mut T) -> R) -> Option<R> {
+        lock(&self.0).iter_mut().find(|(other, _)| other == name).map(|(_, fact)| change(fact))
+    }
+
+    pub(crate) fn contains(&self, name: &LockName) -> bool {
+        self.update(name, |_| ()).is_some()
+    }
+
+    pub(crate) fn get(&self, name: &LockName) -> Option<T>
+    where
+        T: Copy,
+    {
+        self.update(name, |fact| *fact)
     }
 }
 

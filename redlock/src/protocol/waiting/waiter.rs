@@ -4,7 +4,7 @@
 //! also repeats split rounds, because a free lock must not be reported as busy. A plain lock has one slot.
 //!
 //! A caller with retries keeps the times of its attempts. If its turn comes in between, it makes another round of the
-//! current attempt.
+//! current attempt. Its last attempt passes only a wait queue that leaves the lock unused.
 //!
 //! The engine carries out each [`Step`], and passes the result to the method that the step names. It also ends
 //! every step at the caller's deadline.
@@ -31,10 +31,12 @@ pub(crate) use turn::{NodeTurn, Turn};
 
 /// The most split rounds that the last attempt repeats.
 const MAX_SPLIT_RETRIES: u32 = 16;
-/// The most turns for which a caller with retries interrupts one pause.
-const MAX_TURNS_PER_PAUSE: u32 = 3;
+/// The most turns that a caller with retries takes in one attempt.
+const MAX_TURNS_PER_ATTEMPT: u32 = 3;
 /// The callers of one process that may poll one name at the full rate. More would use up the CPU that the holder needs.
 const MAX_POLLERS: usize = 128;
+/// The least time in which the first waiter must take a free lock, before a last attempt may pass it.
+const MIN_TIME_FOR_TURN: Duration = Duration::from_millis(20);
 /// A waiter sleeps this much longer while too few nodes are connected, and at most a TTL longer. Their return wakes it,
 /// and rounds would only keep the others busy.
 const PAUSE_WITHOUT_QUORUM: Duration = Duration::from_secs(2);
@@ -81,6 +83,11 @@ pub(crate) enum Step {
     /// Inspect all slots. Call [`Waiter::on_same_holder`] if all are held, and the chosen one by the owner that the latest
     /// round has met. Otherwise begin an attempt.
     CheckHolder,
+    /// Inspect all slots. Call [`Waiter::pass_queue`] for one that is spare, or that stays unused for `grace`. Call
+    /// [`Waiter::on_last_turn`] if the turn comes first. Otherwise give up.
+    CheckQueue {
+        grace: Duration,
+    },
     GiveUp,
 }
 
@@ -112,6 +119,7 @@ enum Queueing {
     /// Rounds carry the ticket.
     On,
     /// The next round carries no ticket. So the entries of a waiter that reaches only a minority expire.
+    /// [`Waiter::pass_queue`] sets this too.
     Suspended,
     /// There is no queue, or no quorum can notify. A waiter that polls would hold up all behind it.
     Off,
@@ -139,7 +147,7 @@ pub(crate) struct Waiter<O> {
     attempts: u32,
     /// The time of the next attempt of a queued caller with retries, once its pause has begun.
     retry_at: Option<Instant>,
-    turns_in_pause: u32,
+    turns_in_attempt: u32,
     split_retries: u32,
     /// The rounds that found the wait queue full.
     overflows: u32,
@@ -163,7 +171,7 @@ impl<O: Copy + Eq> Waiter<O> {
             rivalry: Rivalry::Alone,
             attempts: 0,
             retry_at: None,
-            turns_in_pause: 0,
+            turns_in_attempt: 0,
             split_retries: 0,
             overflows: 0,
             permanent_failures: 0,
@@ -188,10 +196,9 @@ impl<O: Copy + Eq> Waiter<O> {
         self.last_round
     }
 
-    /// Whether the next round takes part in the wait queue. The last attempt does not, because it must get a lock that is
-    /// free.
+    /// Whether the next round takes part in the wait queue. A single attempt does not.
     pub(crate) fn carries_ticket(&self) -> bool {
-        self.queueing == Queueing::On && !self.is_last_attempt()
+        self.queueing == Queueing::On && self.policy.max_retries != Some(0)
     }
 
     /// Makes the waiter poll after its first failure, as if it had lost after a notification.
@@ -218,7 +225,7 @@ impl<O: Copy + Eq> Waiter<O> {
     pub(crate) fn begin_attempt(&mut self, is_held_here: impl Fn(usize) -> bool, random: u64) -> Step {
         self.attempts = self.attempts.saturating_add(1);
         self.retry_at = None;
-        self.turns_in_pause = 0;
+        self.turns_in_attempt = 0;
 
         // A waiter behind others only refreshes its entry, for which any slot will do.
         let is_slot_stale = self.failure.take().is_some_and(|failure| failure != RoundFailure::Queued);
@@ -252,6 +259,9 @@ impl<O: Copy + Eq> Waiter<O> {
             _ if was_suspended && self.waits_in_queue() => Step::Attempt,
             RoundFailure::Held { .. } => self.on_holder(now, random),
             RoundFailure::Split if self.is_last_attempt() => self.resolve_split(round, random),
+            RoundFailure::Queued if self.is_last_attempt() && self.carries_ticket() && !was_suspended => {
+                Step::CheckQueue { grace: self.last_round.max(MIN_TIME_FOR_TURN) }
+            }
             RoundFailure::Unreachable if self.is_last_attempt() && !self.has_reconnected => {
                 self.has_reconnected = true;
                 Step::Reconnect
@@ -260,6 +270,34 @@ impl<O: Copy + Eq> Waiter<O> {
                 self.end_attempt(now, random)
             }
         }
+    }
+
+    /// Makes the next round ask for this slot.
+    pub(crate) fn choose(&mut self, slot: usize) {
+        self.slots.choose(slot);
+    }
+
+    /// Makes the next round ask for this slot without the ticket.
+    pub(crate) fn pass_queue(&mut self, slot: usize) {
+        self.queueing = Queueing::Suspended;
+        self.slots.choose(slot);
+    }
+
+    /// The caller's turn has come during [`Step::CheckQueue`].
+    pub(crate) fn on_last_turn(&mut self, slot: usize) -> Step {
+        self.turns_in_attempt += 1;
+        self.slots.choose(slot);
+        Step::Round
+    }
+
+    /// Whether a caller with retries may take another turn in this attempt.
+    pub(crate) fn has_turns_left(&self) -> bool {
+        self.turns_in_attempt < MAX_TURNS_PER_ATTEMPT
+    }
+
+    /// Whether the current attempt has met a holder on this slot.
+    pub(crate) fn has_met_holder_on(&self, slot: usize) -> bool {
+        self.slots.is_taken(slot)
     }
 
     fn resolve_split(&mut self, round: &FailedRound<'_, O>, random: u64) -> Step {
@@ -323,12 +361,12 @@ impl<O: Copy + Eq> Waiter<O> {
         let mut pause = self.backoff.pause(failure, random);
         // Overloaded nodes may drop all waiters from the queue at once. Their polls must not add to the load.
         // Without a queue, the polls of a crowd would split most votes.
-        let is_crowded = self.policy.entry_lifetime.is_some() || self.polling.is_crowded(now);
-        if is_crowded && self.policy.max_retries.is_none() && failure != RoundFailure::Unreachable {
+        let is_crowded = self.policy.refresh_interval().is_some() || self.polling.is_crowded(now);
+        if is_crowded && failure != RoundFailure::Unreachable {
             // A split vote lasts a whole timeout beside one hung node. That shows no load.
             let has_timed_out = failure == RoundFailure::Split && self.last_round >= self.policy.node_timeout;
             let draw = if has_timed_out { full_jitter } else { pause_for_load };
-            pause = pause.max(draw(self.last_round, random));
+            pause = self.lengthen(pause, draw(self.last_round, random));
         }
         let poll_at = now.saturating_add(pause);
         // A limited number of attempts must last as long as the interval says. Unreachable nodes do not notify.
@@ -343,11 +381,30 @@ impl<O: Copy + Eq> Waiter<O> {
         }
     }
 
+    /// Makes a pause about as long as `wanted`. A caller with retries pays with attempts, so that its call lasts no longer.
+    fn lengthen(&mut self, pause: Duration, wanted: Duration) -> Duration {
+        if self.policy.max_retries.is_none() {
+            return pause.max(wanted);
+        }
+
+        let per_attempt = self.last_round.saturating_add(self.policy.poll_interval / 2);
+        let attempts = wanted.as_nanos() / per_attempt.as_nanos().max(1);
+        let skipped = self.skip_attempts(u32::try_from(attempts).unwrap_or(u32::MAX));
+        pause.saturating_add(per_attempt.saturating_mul(skipped))
+    }
+
+    /// Counts up to `wanted` attempts as made, but never the last one. Returns their number.
+    fn skip_attempts(&mut self, wanted: u32) -> u32 {
+        let skipped = wanted.min(self.policy.max_retries.unwrap_or(0).saturating_sub(self.attempts));
+        self.attempts += skipped;
+        skipped
+    }
+
     /// Begins or continues the pause of a queued caller with retries.
     fn await_retry(&mut self, failure: RoundFailure, now: Instant, random: u64) -> Step {
         let retry_at =
             *self.retry_at.get_or_insert_with(|| now.saturating_add(self.backoff.pause(failure, random)));
-        if self.turns_in_pause >= MAX_TURNS_PER_PAUSE {
+        if !self.has_turns_left() {
             return Step::Sleep { until: retry_at };
         }
         Step::AwaitTurn { refresh_at: retry_at }
@@ -358,18 +415,14 @@ impl<O: Copy + Eq> Waiter<O> {
         callers <= MAX_POLLERS && pause > self.last_round.saturating_mul(callers as u32)
     }
 
-    /// Skips attempts if many `others` in this process poll the same name, but never the last attempt. Returns the time
-    /// that the skipped ones would have taken, by which [`Step::Sleep`] is longer.
-    pub(crate) fn skip_attempts(&mut self, others: usize) -> Duration {
-        let (Some(retries), Some(RoundFailure::Held { .. } | RoundFailure::Queued)) =
-            (self.policy.max_retries, self.failure)
-        else {
+    /// Skips attempts if many `others` in this process poll the same name. Returns the time that they would have taken,
+    /// by which [`Step::Sleep`] is longer.
+    pub(crate) fn slow_down_among(&mut self, others: usize) -> Duration {
+        if !matches!(self.failure, Some(RoundFailure::Held { .. } | RoundFailure::Queued)) {
             return Duration::ZERO;
-        };
-        let skipped = u32::try_from(others / MAX_POLLERS)
-            .unwrap_or(u32::MAX)
-            .min(retries.saturating_sub(self.attempts));
-        self.attempts += skipped;
+        }
+
+        let skipped = self.skip_attempts(u32::try_from(others / MAX_POLLERS).unwrap_or(u32::MAX));
         (self.policy.poll_interval / 2).saturating_mul(skipped)
     }
 
@@ -410,6 +463,11 @@ impl<O: Copy + Eq> Waiter<O> {
         }
     }
 
+    /// Saves the survey after the coming turn, because the caller has just seen a free slot.
+    pub(crate) fn skip_survey(&mut self) {
+        self.failure = None;
+    }
+
     fn on_turn_in_pause(&mut self, turn: Turn, slot: usize, retry_at: Instant) -> Step {
         if turn == Turn::Unwatchable {
             self.queueing = Queueing::Off;
@@ -418,7 +476,7 @@ impl<O: Copy + Eq> Waiter<O> {
             return Step::Sleep { until: retry_at };
         }
 
-        self.turns_in_pause += 1;
+        self.turns_in_attempt += 1;
         self.slots.begin_attempt();
         self.slots.choose(slot);
         let was_queued = self.failure.take() == Some(RoundFailure::Queued);

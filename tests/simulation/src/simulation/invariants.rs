@@ -6,7 +6,7 @@
 //! | members, one list | Each lease has a quorum of distinct members that evict no keys. Commands issue one list for each number |
 //! | mixed list, own fleet | A process that has seen two fleets in its list holds nothing. No lease is renewed in a fleet that `init` has founded without it |
 //! | one wins | Of several callers that ask for a free lock one wins, and k on a semaphore, while a majority is healthy |
-//! | order, local order | Waiting processes are served by priority and then in order, while no fault hits them. A caller passes them for a permit only if it leaves another one. The tasks of one process are always served in order |
+//! | order, local order | Waiting processes are served by priority and then in order, while no fault hits them. A caller passes them for a permit only if it leaves a lower slot free, or has done so for that slot in the last 100 ms. The tasks of one process are always served in order |
 //! | no idle waiter | Nobody waits for a free lock for more than 200 ms, or 700 ms without the queue. A waiter with a fault may add 2 s |
 //! | no loss, available | On healthy nodes no lock is lost, and no call blames the nodes |
 //! | renewals first | Under any load, no lock is lost while a quorum needs at most a quarter of its capacity for all renewals, and can answer the first windows in time |
@@ -43,6 +43,7 @@ mod periods;
 mod progress;
 mod promises;
 mod queries;
+mod spare;
 
 use super::event::Event;
 use super::scene::Scene;
@@ -72,7 +73,7 @@ pub(crate) fn before() -> Vec<(&'static str, Rule)> {
         ("heard", holds::heard()),
         ("standstill", Box::new(holds::standstill)),
         ("local order", Box::new(order::local_order)),
-        ("order", Box::new(order::first_come)),
+        ("order", order::first_come()),
         ("turns of others", Box::new(order::turns)),
         ("worth", Box::new(order::worth)),
         ("revoked", Box::new(holds::revoked)),

@@ -90,10 +90,32 @@ fn retries_starve_no_queued_waiter() {
 }
 
 #[test]
+fn last_attempts_starve_no_queued_waiter() {
+    for kind in [Kind::Lock, Kind::Permits(2)] {
+        let mut workload = workloads::waiter_beside_retries(kind, 1);
+        workload.groups[0].clients = 8;
+        workload.groups[0].wait = Wait::Retries(1);
+        assert_visitor_is_always_served(&workload, 175);
+    }
+}
+
+#[test]
+fn loops_on_enough_permits_seldom_inspect_them() {
+    let retrying = Group { wait: Wait::Retries(20), ..Group::new(Kind::Permits(16), 4, 4, SHORT_HOLD) };
+    for workload in [workloads::permits_for_clients(), on_redis(NEAR, [retrying])] {
+        // One inspection takes 16 requests.
+        let figures = measure(&workload, 200)[0];
+        assert!(figures.requests < 12 * figures.turns, "{figures:?} in {workload:?}");
+    }
+}
+
+#[test]
 fn twelve_polling_clients_keep_the_rate_of_one() {
     let alone = measure(&workloads::on_memcached(1), 600)[0];
-    let together = measure(&workloads::on_memcached(12), 600)[0];
-    assert!(together.turns * 10 >= alone.turns * 9, "{together:?} against {alone:?}");
+    for workload in [workloads::on_memcached(12), workloads::retries_on_memcached()] {
+        let together = measure(&workload, 600)[0];
+        assert!(together.turns * 10 >= alone.turns * 9, "{together:?} against {alone:?}");
+    }
 }
 
 #[test]
@@ -131,4 +153,7 @@ fn gaps_fail_no_call_with_a_short_wait() {
 fn brief_holders_of_permits_keep_their_handovers() {
     let workload = on_redis(FAR, [Group::new(Kind::Permits(16), 1, 4, SHORT_HOLD)]);
     assert_reaches_percent_of_ideal(&workload, 150, 125);
+
+    let workload = on_redis(FAR, [Group::new(Kind::Permits(16), 1, 16, MS)]);
+    assert_reaches_percent_of_ideal(&workload, 150, 85);
 }

@@ -44,12 +44,16 @@ impl Slots {
         self.taken = u64::MAX;
     }
 
+    pub(super) fn is_taken(&self, slot: usize) -> bool {
+        self.taken & (1 << slot) != 0
+    }
+
     pub(super) fn has_untried(&self) -> bool {
         self.untried().next().is_some()
     }
 
     fn untried(&self) -> impl Iterator<Item = usize> {
-        (0..self.count).filter(|slot| self.taken & (1 << slot) == 0)
+        (0..self.count).filter(|&slot| !self.is_taken(slot))
     }
 
     pub(super) fn choose(&mut self, slot: usize) {

@@ -81,13 +81,21 @@ fn a_try_waits_for_connections_once() {
 }
 
 #[test]
-fn all_attempts_but_the_last_carry_a_ticket() {
+fn single_attempt_carries_no_ticket() {
     assert!(!begin(3, 1, Some(0)).carries_ticket());
+}
 
+#[test]
+fn last_attempt_passes_the_queue_once_after_a_check() {
     let mut waiter = begin(3, 1, Some(1));
-    assert!(waiter.carries_ticket());
     waiter.begin_attempt(|_| false, RANDOM);
+    assert!(waiter.carries_ticket());
+    assert!(matches!(fail(&mut waiter, "<<.", 0), Step::CheckQueue { .. }));
+
+    // A reader yields to a queued writer even without a ticket.
+    waiter.pass_queue(0);
     assert!(!waiter.carries_ticket());
+    assert_eq!(fail(&mut waiter, "<<.", 30), Step::GiveUp);
 }
 
 #[test]

@@ -3,8 +3,11 @@
 use std::cmp::Ordering;
 use std::time::Duration;
 
+use redlock::Instant;
+
 use super::holds::begun;
-use super::{Verdict, forbid};
+use super::spare::SparePermits;
+use super::{Rule, Verdict, forbid};
 use crate::simulation::call::{Call, Method, Request, Target};
 use crate::simulation::event::Event;
 use crate::simulation::health::MAX_ROUND_TRIP;
@@ -24,22 +27,29 @@ pub(super) fn local_order(scene: &Scene, event: &Event<'_>) -> Verdict {
 }
 
 /// Processes in the wait queue of the nodes are served by priority, and equals in the order of their calls. Calls
-/// within a few round trips count as simultaneous. Readers may pass each other, and a caller may take a permit out of
-/// turn if it leaves another one.
-pub(super) fn first_come(scene: &Scene, event: &Event<'_>) -> Verdict {
-    let Some((_, hold)) = begun(scene, event) else { return Ok(()) };
+/// within a few round trips count as simultaneous. Readers may pass each other, and a spare permit needs no turn.
+pub(super) fn first_come() -> Rule {
+    let mut permits = SparePermits::default();
+    Box::new(move |scene, event| {
+        permits.record(scene, event);
+        match begun(scene, event) {
+            Some((_, hold)) if !permits.is_spare(hold) => passes_no_waiter(scene, hold),
+            _ => Ok(()),
+        }
+    })
+}
+
+fn passes_no_waiter(scene: &Scene, hold: &Hold) -> Verdict {
     let winner = &scene.calls[hold.call];
     let is_handed_over = hold.handed > 0 || scene.leases[&hold.owner].sent < winner.began;
     let Some(target) = queued_for(scene, winner).filter(|_| !is_handed_over) else {
         return Ok(());
     };
-    if leaves_another_permit(scene, hold, target) {
-        return Ok(());
-    }
+    let queued_since = queued_since(scene, hold, target);
     let was_passed = |(number, call): &(usize, &Call)| {
         let latest = match call.priority().cmp(&winner.priority()) {
             Ordering::Less => return false,
-            Ordering::Equal => winner.began,
+            Ordering::Equal => queued_since,
             Ordering::Greater => scene.leases[&hold.owner].sent,
         };
         // Grants of nodes that a new process has yet to validate do not count, and store no entry.
@@ -62,14 +72,19 @@ pub(super) fn first_come(scene: &Scene, event: &Event<'_>) -> Verdict {
     }
 }
 
-/// Whether another slot has lacked a holder since the inspection that may have led to this hold.
-fn leaves_another_permit(scene: &Scene, hold: &Hold, target: &Target) -> bool {
-    let inspected = scene.leases[&hold.owner].sent.saturating_sub(3 * MAX_ROUND_TRIP);
-    let is_held_throughout = |key| {
-        let mut holds = scene.holds.iter().filter(|other| other.name == key);
-        holds.any(|other| other.acquired < inspected && other.let_go.is_none() && other.held.is_valid())
-    };
-    target.keys.iter().any(|key| *key != hold.name && !is_held_throughout(key.clone()))
+/// The start of the call whose turn has led to this hold. The first waiter of a process asks for the permits of the others.
+fn queued_since(scene: &Scene, hold: &Hold, target: &Target) -> Instant {
+    let winner = &scene.calls[hold.call];
+    if target.keys.len() == 1 {
+        return winner.began;
+    }
+
+    let first = scene.calls[..hold.call].iter().find(|call| {
+        call.process == hold.process
+            && call.request().and_then(Request::queue) == Some(target)
+            && call.lasted_until(scene.leases[&hold.owner].sent + Duration::from_nanos(1))
+    });
+    first.unwrap_or(winner).began
 }
 
 /// The target of a call that the wait queue of the nodes must serve in order.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use futures::future::{join_all, select};
+use futures::future::{Either, join_all, select};
 use redlock::testing::faulty::{Fault, Op};
 use redlock::{AcquireError, InvalidName, LocksBuilder, RunError, Semaphore};
 
@@ -269,4 +269,30 @@ fn caller_backs_off_if_the_nodes_cannot_grant_a_spare_permit() {
     let limited = client.locks.semaphore("a", 2).wait_at_most(500 * MS);
     assert!(world.within(SECOND, limited.acquire()).is_err());
     assert!(client.requests() < 40, "{}", client.requests());
+}
+
+#[test]
+fn near_loops_starve_no_distant_waiter() {
+    for permits in [2, 4] {
+        let world = World::new(3);
+        let semaphore = |millis| {
+            world.start(world.equal_links(millis), LocksBuilder::build).locks.semaphore("a", permits)
+        };
+        let near: Vec<_> = (0..=permits).map(|_| semaphore(1)).collect();
+        let distant = semaphore(20).wait_at_most(600 * MS);
+
+        let mut loops = join_all(near.iter().map(|semaphore| hold_in_a_loop(&world, semaphore)));
+        world.within(SECOND, select(&mut loops, world.sim.sleep(100 * MS)));
+        for _ in 0..3 {
+            let first = world.within(SECOND, select(Box::pin(distant.acquire()), &mut loops));
+            assert!(matches!(first, Either::Left((Ok(_), _))), "{permits} permits");
+        }
+    }
+}
+
+async fn hold_in_a_loop(world: &World, semaphore: &Semaphore) {
+    loop {
+        let _permit = semaphore.acquire().await.unwrap();
+        world.sim.sleep(30 * MS).await;
+    }
 }

@@ -216,7 +216,7 @@ fn shutdown_removes_the_entry_of_a_waiter_that_is_not_polled() {
 fn last_retry_gets_a_free_lock_behind_a_dead_waiter() {
     let world = World::new(3);
     let _dead = stalled_waiters(&world, 1);
-    assert!(world.within(60 * MS, world.client().locks.lock("a").retries(3).acquire()).is_ok());
+    assert!(world.within(80 * MS, world.client().locks.lock("a").retries(3).acquire()).is_ok());
 }
 
 #[test]

@@ -1,0 +1,94 @@
+//! Lets the last attempt of a caller with retries pass a wait queue that does not use the lock.
+//!
+//! A dead waiter must not make the call fail. But a lock is also free on its way to each live waiter, and callers that
+//! took it then would starve the queue.
+
+use std::future::pending;
+use std::pin::pin;
+use std::time::Duration;
+
+use futures::FutureExt;
+use futures::future::{Either, select};
+
+use super::Acquisition;
+use crate::engine::query::{SlotView, Survey};
+use crate::protocol::{Step, Turn, spare};
+
+enum Finding {
+    /// This slot is spare or unused.
+    MayPass(usize),
+    /// The waiter ahead has gone, and this slot had no holder.
+    OwnTurn(usize),
+    InUse(Survey),
+}
+
+impl Acquisition<'_> {
+    /// Carries out [`Step::CheckQueue`].
+    pub(super) async fn check_queue(&mut self, grace: Duration) -> Step {
+        match self.observe_queue(grace).await {
+            Finding::MayPass(slot) => {
+                self.waiter.pass_queue(slot);
+                Step::Round
+            }
+            Finding::OwnTurn(slot) => self.waiter.on_last_turn(slot),
+            Finding::InUse(survey) => {
+                self.final_survey = Some(survey);
+                Step::GiveUp
+            }
+        }
+    }
+
+    async fn observe_queue(&mut self, grace: Duration) -> Finding {
+        // The caller is still queued. If it missed its turn, the lock would stay idle.
+        let mut turn = pin!(until_ready(self.next_turn(self.waiter.has_turns_left())));
+        let (earlier, has_turn) = match select(&mut turn, pin!(self.survey())).await {
+            Either::Left(((), survey)) => (survey.await, true),
+            Either::Right((survey, _)) => (survey, false),
+        };
+
+        if let Some(slot) = self.choose_untried(self.spare_in(&earlier)) {
+            return Finding::MayPass(slot);
+        }
+        let vacant = (0..earlier.len()).filter(|&slot| earlier[slot].holder().is_none());
+        let Some(slot) = self.choose_untried(vacant.collect()) else { return Finding::InUse(earlier) };
+        if has_turn {
+            return Finding::OwnTurn(slot);
+        }
+
+        let pause = self.env().sleep_until(self.env().now().saturating_add(grace));
+        let survey = self.survey();
+        let later = tokio::select! {
+            biased;
+            () = turn => return Finding::OwnTurn(slot),
+            later = pause.then(|()| survey) => later,
+        };
+
+        let unused = (0..later.len()).filter(|&slot| has_stayed_unused(&earlier[slot], &later[slot]));
+        self.choose_untried(unused.collect()).map_or(Finding::InUse(later), Finding::MayPass)
+    }
+
+    /// An attempt loses each slot only once, so it ends.
+    fn choose_untried(&self, mut slots: Vec<usize>) -> Option<usize> {
+        slots.retain(|&slot| !self.waiter.has_met_holder_on(slot));
+        spare::choose(slots, 1, self.env().jitter()).pop()
+    }
+}
+
+async fn until_ready(turn: impl Future<Output = (Turn, usize)>) {
+    if turn.await.0 != Turn::Ready {
+        pending::<()>().await;
+    }
+}
+
+fn has_stayed_unused(earlier: &SlotView, later: &SlotView) -> bool {
+    if earlier.holder().is_some() || later.holder().is_some() {
+        return false;
+    }
+
+    // A hold between the inspections has moved the fencing counters.
+    let mut nodes = earlier.view.nodes.iter().zip(&later.view.nodes);
+    nodes.all(|(before, after)| match (&before.answer, &after.answer) {
+        (Ok(before), Ok(after)) => before.counter == after.counter,
+        _ => true,
+    })
+}

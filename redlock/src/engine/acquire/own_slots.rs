@@ -1,0 +1,68 @@
+//! Returns a caller to the [slots that its client has had](crate::protocol::own_slots).
+
+use super::Acquisition;
+use crate::id::LockName;
+use crate::protocol::own_slots::{OwnSlot, OwnSlots, SPARE_TIME};
+use crate::protocol::spare;
+
+impl Acquisition<'_> {
+    /// Call this when the wait queue has refused a round. Where none protects the waiters, as on a Cluster, a loop that
+    /// kept its slot would starve them.
+    pub(super) fn begin_to_keep_slots(&self) {
+        let name = &self.request.key.name;
+        if self.request.permits.len() > 1 && !self.core.own_slots.contains(name) {
+            self.core.own_slots.record(name, OwnSlots::default());
+        }
+    }
+
+    /// Replaces the guess of the first attempt.
+    pub(super) fn return_to_own_slot(&mut self) {
+        if !self.waiter.carries_ticket() || !self.core.own_slots.contains(&self.request.key.name) {
+            return;
+        }
+
+        let permits = &self.request.permits;
+        let released: Vec<_> =
+            (0..permits.len()).filter(|&slot| self.core.lines.holder(&permits[slot]).is_none()).collect();
+        let Some(own) = self.take_own_slot(&released) else { return };
+        self.own_slot = Some(own.slot);
+
+        // Followers need the ticket. A client without hand-overs wants the strictest order.
+        let is_spare = own.spare_until.is_some_and(|until| self.env().now() < until);
+        if is_spare && self.followers() == 0 && self.request.options.terms.handoff.is_some() {
+            self.spare_until = own.spare_until;
+            self.waiter.pass_queue(own.slot);
+        } else {
+            self.waiter.choose(own.slot);
+        }
+    }
+
+    /// Chooses up to `count` of these slots: first those that this client has had, and then random ones.
+    pub(super) fn choose_slots(&self, mut slots: Vec<usize>, count: usize) -> Vec<usize> {
+        let mut chosen = Vec::new();
+        while chosen.len() < count {
+            let first_choice = self.own_slot.filter(|slot| slots.contains(slot));
+            let Some(own) = first_choice.or_else(|| Some(self.take_own_slot(&slots)?.slot)) else { break };
+            slots.retain(|&slot| slot != own);
+            chosen.push(own);
+        }
+
+        chosen.extend(spare::choose(slots, count - chosen.len(), self.env().jitter()));
+        chosen
+    }
+
+    /// Notes that the next round asks only for slots that an inspection has shown as spare.
+    pub(super) fn begin_spare_time(&mut self) {
+        self.spare_until = Some(self.env().now().saturating_add(SPARE_TIME));
+    }
+
+    pub(super) fn record_own_slot(&self, granted: &LockName) {
+        let Some(slot) = self.request.permits.iter().position(|name| name == granted) else { return };
+        let own = OwnSlot { slot, spare_until: self.spare_until };
+        self.core.own_slots.update(&self.request.key.name, |slots| slots.record(own));
+    }
+
+    fn take_own_slot(&self, usable: &[usize]) -> Option<OwnSlot> {
+        self.core.own_slots.update(&self.request.key.name, |slots| slots.take(usable))?
+    }
+}
