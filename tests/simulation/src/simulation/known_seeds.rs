@@ -42,7 +42,7 @@ const SEEDS: &[(&str, u64)] = &[
     ("period_order", 69),
     ("period_token", 69),
     ("period_rollback", 369),
-    ("node_set_plan", 1654),
+    ("node_set_plan", 229),
     ("copy_all_periods", 979),
     ("period_repair", 1654),
     ("roster", 1144),
