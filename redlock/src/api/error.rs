@@ -181,7 +181,7 @@ pub enum AcquireError {
     #[error(
         "the TTL plus any takeover_delay is {ttl:?}, but maxExpiration is {max:?}; shorten them by {:?}, or stop \
          all clients and raise their max_ttl (`redlock init --max-ttl {ttl:?}`). A held lock is renewed, so \
-         neither needs to cover the work",
+         neither needs to cover the work: limit that with renew_at_most (run --max-time), or its rate with once_per",
         ttl.saturating_sub(*max)
     )]
     TtlAboveMax {

@@ -22,8 +22,8 @@ pub(super) fn closed(why: &str, has_replied: bool) -> Failure {
     let detail = match has_replied {
         true => format!("the server closed the connection ({why})"),
         false => format!(
-            "the server closed the connection before it answered anything ({why}); it may be restarting, or be a \
-             proxy that has no server or, like twemproxy, lacks commands. Otherwise, {HINT}"
+            "the server closed the connection before it answered anything ({why}); is it restarting, or a \
+             proxy that has no server or, like twemproxy, lacks commands? Otherwise, {HINT}"
         ),
     };
     Failure::new(NodeErrorKind::Unreachable, detail)

@@ -73,8 +73,8 @@ pub(super) fn not_redis(why: &str) -> Failure {
 /// shutting down.
 pub(super) fn closed_early(why: &str) -> Failure {
     let detail = format!(
-        "the server closed the connection while it was being set up ({why}); it may be restarting, or be a proxy \
-         that has no server or, like twemproxy, lacks commands. Otherwise, {HINT}"
+        "the server closed the connection while it was being set up ({why}); is it restarting, or a proxy \
+         that has no server or, like twemproxy, lacks commands? Otherwise, {HINT}"
     );
     Failure::new(NodeErrorKind::Unreachable, detail)
 }

@@ -153,8 +153,8 @@ impl fmt::Display for ConfigMismatch {
             ),
             Self::Stranger { ours } => write!(
                 f,
-                "it is not a member of node set {ours}, so it does not vote. If that set was created with a wrong list of \
-                 nodes, stop all clients and run `redlock init` with the right one. Otherwise use the list of \
+                "it is not a member of node set {ours}, so it does not vote. Was that set created with a wrong list of \
+                 nodes? Then stop all clients and run `redlock init` with the right one. Was the list edited later? Use the list of \
                  that set, and `redlock nodes replace OLD NEW` to change an address"
             ),
             Self::Returned => write!(
