@@ -24,6 +24,9 @@ pub(crate) fn sentence(readiness: &Readiness) -> String {
     let advice = match readiness.ready_in() {
         _ if readiness.is_new() => "",
         Some(Duration::ZERO) => " Start a client, or run `redlock wait`.",
+        Some(_) if readiness.obstacles.iter().any(is_foreign) => {
+            " Only the quarantine ends by itself, while a client or `redlock wait` runs."
+        }
         Some(_) => " This ends by itself while a client or `redlock wait` runs.",
         None if readiness.needs_people() => {
             " Waiting does not help: correct the settings of the nodes or of the client."

@@ -26,7 +26,8 @@ impl Margins {
                 "a TTL of {ttl:?} is too short to end a command in time; give --ttl 200ms or more"
             )),
             Some(grace) if grace > most => Err(format!(
-                "--grace {grace:?} is too long for a TTL of {ttl:?}; it must be at most {most:?}, or --ttl at least {:?}",
+                "--grace {grace:?} is too long for a TTL of {ttl:?}; it must be at most {most:?}, or --ttl at least {:?} \
+                 (with a --max-ttl that allows it)",
                 Self::ttl_for(grace)
             )),
             grace => Ok(Self { grace: grace.unwrap_or(ttl / 4), kill, ttl }),

@@ -66,7 +66,8 @@ fn long_margin(margin: Duration, ttl: Ttl, drift: DriftFactor) -> Option<LongMar
     let left_at_renewal = validity.saturating_sub(renewal_pause(validity, ttl));
 
     // A renewal needs up to a twentieth of the TTL. With a large drift allowance, it ends after half of the TTL is gone.
-    let margins_per_ttl = if left_at_renewal >= ttl / 2 + ttl / 20 { 2 } else { 3 };
+    let left_at_reply = left_at_renewal.saturating_sub(ttl / 20);
+    let margins_per_ttl = if left_at_reply >= ttl / 2 { 2 } else { 3 };
     let max_margin = ttl / margins_per_ttl;
     if margin <= max_margin {
         return None;
@@ -77,6 +78,6 @@ fn long_margin(margin: Duration, ttl: Ttl, drift: DriftFactor) -> Option<LongMar
         ttl,
         max_margin,
         min_ttl: margin.saturating_mul(margins_per_ttl),
-        precedes_renewal: margin >= left_at_renewal,
+        precedes_renewal: margin >= left_at_reply,
     })
 }

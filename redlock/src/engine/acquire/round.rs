@@ -97,7 +97,8 @@ impl<'a> Acquisition<'a> {
             lease.lease.keep_slot(core.lines.reader_granted(&key.name, self.reader.take()));
         }
         if let Some(retrier) = &self.retrier {
-            self.enqueued = lease.lease.ticket().and_then(|ticket| retrier.take_ticket(ticket));
+            self.enqueued =
+                lease.lease.ticket().and_then(|ticket| retrier.take_ticket(ticket, self.env().now()));
         }
         // A holder keeps its place, so that the next waiter is woken once, by the release. Behind a permit, the
         // next waiter may get another slot. Nobody waits for one particular reader.

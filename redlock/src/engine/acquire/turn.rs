@@ -42,24 +42,31 @@ impl Acquisition<'_> {
         let can_draw = hint > 0;
         if let Some(retrier) = &self.retrier {
             if can_draw && retrier.shared_entries().is_none() {
-                retrier.share_ticket(self.draw_ticket(0, hint));
+                // After a grant, the process goes to the end of the queue. But one reader does not use another's turn.
+                let is_reader = self.request.key.kind == LockKind::Shared;
+                let served_at = if is_reader { Instant::default() } else { retrier.ticket_used_at() };
+                retrier.share_ticket(self.draw_ticket(0, self.arrival(hint, served_at)));
             }
             return retrier.shared_entries();
         }
 
         if can_draw && self.enqueued.is_none() {
-            // Backdate the ticket by the wait behind local tasks that gave up, or a process with wait limits would
-            // starve. After a release, the process goes to the end of the queue.
+            // After a release, the process goes to the end of the queue.
             let released_at = self.head.as_ref().map(Place::released_at).unwrap_or_default();
-            let waited = self.env().now().saturating_since(self.request.started.max(released_at));
-            let arrival = hint.saturating_sub(u64::try_from(waited.as_micros()).unwrap_or(u64::MAX));
-            let enqueued = self.draw_ticket(self.request.priority, arrival);
+            let enqueued = self.draw_ticket(self.request.priority, self.arrival(hint, released_at));
             if let Some(head) = &self.head {
                 head.set_entries(enqueued.entries());
             }
             self.enqueued = Some(enqueued);
         }
         self.enqueued.as_ref().map(|enqueued| Arc::clone(enqueued.entries()))
+    }
+
+    /// The start of the call in the nodes' time, but no earlier than `served_at`. The wait behind local callers that
+    /// gave up counts, or a process with wait limits would starve.
+    fn arrival(&self, hint: u64, served_at: Instant) -> u64 {
+        let waited = self.env().now().saturating_since(self.request.started.max(served_at));
+        hint.saturating_sub(u64::try_from(waited.as_micros()).unwrap_or(u64::MAX))
     }
 
     fn draw_ticket(&self, priority: u64, arrival: u64) -> Enqueued {
@@ -167,7 +174,7 @@ impl Acquisition<'_> {
             if let Some(retrier) = &self.retrier
                 && let Some(entries) = retrier.shared_entries()
             {
-                drop(retrier.take_ticket(entries.place.ticket));
+                drop(retrier.take_ticket(entries.place.ticket, self.env().now()));
             }
         }
         step

@@ -20,7 +20,6 @@ use slab::Slab;
 use smallvec::SmallVec;
 
 use crate::engine::hold::lease::Lease;
-use crate::engine::hold::wait_queue::Enqueued;
 use crate::env::lock;
 use crate::id::LockName;
 use crate::node::{LockMode, ReaderEntry};
@@ -29,6 +28,7 @@ use handoff::Handoff;
 pub(crate) use handoff::{Contention, HeadView};
 use order::Order;
 pub(crate) use readers::ReaderSlot;
+use retries::SharedTicket;
 use tries::Tries;
 pub(crate) use tries::Try;
 
@@ -63,8 +63,7 @@ enum Rule {
     Handoff(Handoff),
     Readers(ReaderWindow),
     Tries(Tries),
-    /// Has the ticket that the callers share.
-    Retries(Option<Enqueued>),
+    Retries(SharedTicket),
 }
 
 impl Rule {
@@ -77,7 +76,7 @@ impl Rule {
             QueueKind::Tries(mode) => Self::Tries(Tries::new(mode)),
             QueueKind::QueuedTries(LockKind::Shared) => Self::Tries(Tries::new(LockMode::Shared)),
             QueueKind::QueuedTries(_) => Self::Tries(Tries::new(LockMode::Exclusive)),
-            QueueKind::Retries(_) => Self::Retries(None),
+            QueueKind::Retries(_) => Self::Retries(SharedTicket::default()),
         }
     }
 
@@ -229,9 +228,10 @@ impl Place<'_> {
 
 impl Drop for Place<'_> {
     fn drop(&mut self) {
+        // The results are dropped outside of the mutex.
         self.change(|queue| {
             queue.users -= 1;
-            queue.order.leave(self.id)
+            (queue.order.leave(self.id), queue.take_ticket_of(self.id))
         });
     }
 }

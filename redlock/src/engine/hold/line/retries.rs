@@ -5,12 +5,33 @@ use std::sync::Arc;
 
 use super::{LocalQueue, Place, Rule};
 use crate::engine::hold::wait_queue::{Enqueued, QueueEntries};
+use crate::id::Instant;
 use crate::node::Ticket;
+
+/// The ticket that the callers with retries share.
+#[derive(Debug, Default)]
+pub(super) struct SharedTicket {
+    enqueued: Option<Enqueued>,
+    /// The id of the caller whose arrival the ticket records.
+    drawn_by: u64,
+    /// The time at which a caller has last used a ticket up.
+    used_at: Instant,
+}
 
 impl LocalQueue {
     pub(super) fn shared_entries(&self) -> Option<Arc<QueueEntries>> {
-        let Rule::Retries(Some(enqueued)) = &self.rule else { return None };
-        Some(Arc::clone(enqueued.entries()))
+        let Rule::Retries(shared) = &self.rule else { return None };
+        Some(Arc::clone(shared.enqueued.as_ref()?.entries()))
+    }
+
+    /// Takes the ticket of a caller that leaves. Otherwise overlapping calls would keep its rank for ever.
+    pub(super) fn take_ticket_of(&mut self, caller: u64) -> Option<Enqueued> {
+        let Rule::Retries(shared) = &mut self.rule else { return None };
+        if shared.drawn_by != caller {
+            return None;
+        }
+
+        shared.enqueued.take()
     }
 }
 
@@ -24,17 +45,29 @@ impl Place<'_> {
         // An unused ticket is dropped outside of the mutex.
         let mut drawn = Some(drawn);
         self.with_queue(|queue| {
-            if let Rule::Retries(shared @ None) = &mut queue.rule {
-                *shared = drawn.take();
+            if let Rule::Retries(shared) = &mut queue.rule
+                && shared.enqueued.is_none()
+            {
+                shared.enqueued = drawn.take();
+                shared.drawn_by = self.id;
             }
         });
     }
 
-    /// Takes this ticket out, if it is still the shared one. The other callers then go to the end of the wait queue.
-    pub(crate) fn take_ticket(&self, ticket: Ticket) -> Option<Enqueued> {
+    /// Uses this ticket up, and returns it if it is still the shared one.
+    pub(crate) fn take_ticket(&self, ticket: Ticket, now: Instant) -> Option<Enqueued> {
         self.with_queue(|queue| {
             let Rule::Retries(shared) = &mut queue.rule else { return None };
-            shared.take_if(|enqueued| enqueued.entries().place.ticket == ticket)
+            shared.used_at = now;
+            shared.enqueued.take_if(|enqueued| enqueued.entries().place.ticket == ticket)
+        })
+    }
+
+    /// The time of the latest [`take_ticket`](Self::take_ticket) in this queue.
+    pub(crate) fn ticket_used_at(&self) -> Instant {
+        self.with_queue(|queue| match &queue.rule {
+            Rule::Retries(shared) => shared.used_at,
+            _ => Instant::default(),
         })
     }
 }

@@ -251,3 +251,42 @@ fn callers_with_retries_share_one_entry_until_they_end() {
         assert_eq!(waiters(), Some(0));
     }
 }
+
+#[test]
+fn overlapping_writers_with_retries_starve_no_reader() {
+    let world = World::new(3);
+    let [holder, writers, reader] = [(); 3].map(|()| world.client().locks);
+    let _held = world.within(MS, holder.lock("a").shared().acquire()).unwrap();
+
+    let write = async |index: u32| {
+        world.sim.sleep(index * 30 * MS).await;
+        assert!(writers.lock("a").retries(10).acquire().await.is_err());
+    };
+    let read = async {
+        world.sim.sleep(100 * MS).await;
+        reader.lock("a").shared().wait_at_most(SECOND).acquire().await
+    };
+
+    let (_, read) = world.within(HOUR, join(join_all((0..60).map(write)), read));
+    drop(read.unwrap());
+}
+
+#[test]
+fn later_writer_passes_no_reader_with_retries() {
+    let world = World::new(3);
+    let clients = clients(&world, 2);
+    let held = world.acquire(&world.client(), "a", 10 * SECOND);
+
+    let reads = join_all((0..12).map(|_| clients[0].locks.lock("a").shared().retries(20).acquire()));
+    let write = async {
+        world.sim.sleep(20 * MS).await;
+        clients[1].locks.lock("a").wait_at_most(SECOND).acquire().await.map(drop)
+    };
+    let release = async {
+        world.sim.sleep(40 * MS).await;
+        drop(held);
+    };
+
+    let (reads, _) = world.within(HOUR, join(reads, join(write, release)));
+    assert!(reads.iter().all(Result::is_ok), "{reads:?}");
+}
