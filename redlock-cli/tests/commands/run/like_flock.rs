@@ -205,6 +205,12 @@ fn loops_end_and_pagers_work() {
 }
 
 #[test]
+fn first_row_of_each_slow_table_holds() {
+    compare(&[KEYS[0], CALLERS[0], PIPELINES[0], BACKGROUND[0]], Wrapper::Run);
+    compare(&BASIC[..1], Wrapper::Elect);
+}
+
+#[test]
 #[ignore = "second tier: needs much CPU time"]
 fn loops_end_and_pagers_work_with_elect() {
     compare(BASIC, Wrapper::Elect);

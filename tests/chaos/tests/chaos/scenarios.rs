@@ -71,11 +71,9 @@ macro_rules! scenarios {
             in_containers!($scenario $($native)?);
 
             $(mod without {
-                $(#[test]
-                #[ignore = "second tier: tests the scenario, not the library"]
-                fn $switch() {
+                $(in_tier!($tier fn $switch() {
                     super::super::is_missed(stringify!($scenario), stringify!($switch));
-                })+
+                });)+
             })?
         })*
 
@@ -210,14 +208,29 @@ fn every_scenario_and_safeguard_is_tested() {
     assert_eq!(killed, Protections::NAMES.iter().collect());
 }
 
-/// Each of these seeds fails if its safeguard stops working. They stand in for the scenarios that need real time.
+/// The safeguards that have neither a scenario in the first tier nor a seed, each with its scenario.
+const WITHOUT_SEED: [(&str, &str); 3] = [
+    ("settle_everywhere", "moved_slot"),
+    ("moved_name", "name_moves"),
+    ("max_ttl_lowered", "short_quarantine"),
+];
+
+/// These scenarios need a quiet machine to pass, but not to fail.
+#[test]
+fn safeguards_without_a_seed_are_missed() {
+    for (switch, scenario) in WITHOUT_SEED {
+        is_missed(scenario, switch);
+    }
+}
+
+/// These seeds stand in for the scenarios that need real time. `seeds::mutants` shows that each fails without its safeguard.
 #[test]
 fn seeds_cover_the_safeguards_of_the_second_tier() {
     let lacks_scenario = |name: &&&str| !FIRST_TIER.iter().any(|(_, switches)| switches.contains(name));
     let names = Protections::NAMES.iter().filter(lacks_scenario);
     let (simulated, others): (Vec<&str>, _) = names.partition(|name| simulation::known_seed(name).is_some());
     // Their tests are in `stores::topology`, `stores::connecting::moves` and `simulation::guarded_nodes::max_ttl`.
-    assert_eq!(others, ["settle_everywhere", "moved_name", "max_ttl_lowered"]);
+    assert_eq!(others, WITHOUT_SEED.map(|(switch, _)| switch));
     for seed in BTreeSet::from_iter(simulated.into_iter().filter_map(simulation::known_seed)) {
         assert_eq!(simulation::run(seed, Protections::default()).outcome.complaint(), None);
     }

@@ -20,7 +20,6 @@ fn connect(fleet: &RedisFleet) -> Locks {
 }
 
 #[test]
-#[ignore = "second tier: needs much CPU time"]
 fn a_burst_of_readers_is_served_beside_a_leader() {
     let fleet = RedisFleet::start(3).unwrap();
     let clients = [connect(&fleet), connect(&fleet)];

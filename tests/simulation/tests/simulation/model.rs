@@ -34,7 +34,6 @@ macro_rules! counterexamples {
     ($($switch:ident, $bound:literal, $property:literal;)+) => {
         mod without {
             $(#[test]
-            #[ignore = "second tier: tests the model, not the library"]
             fn $switch() { super::is_violated(stringify!($switch), $bound, $property); })+
         }
     };

@@ -131,13 +131,12 @@ async fn error_within(limit: Duration, locks: Locks, index: usize) -> Option<Acq
     named(&locks, index).wait_at_most(limit).acquire().await.err()
 }
 
-/// Defines a module with one test for each list of arguments. At most the first is in the first tier.
+/// Defines a module with one test for each list of arguments. Only the first is in the first tier.
 macro_rules! cases {
-    ($(#[$tier:meta])? $test:ident: $first:ident $first_arguments:tt $(, $case:ident $arguments:tt)+) => {
+    ($test:ident: $first:ident $first_arguments:tt $(, $case:ident $arguments:tt)+) => {
         mod $test {
             use super::*;
             #[test]
-            $(#[$tier])?
             fn $first() {
                 $test $first_arguments;
             }
@@ -174,7 +173,6 @@ fn dropped_guards_cost_no_lock(layout: Layout, clients: usize) {
 }
 
 cases!(
-    #[ignore = "second tier: needs much CPU time"]
     death_under_load_costs_no_lock: one_far(ONE_FAR, 1), one_weak(ONE_WEAK, 1), four_clients(ONE_FAR, 4)
 );
 
@@ -192,7 +190,6 @@ fn death_under_load_costs_no_lock(layout: Layout, clients: usize) {
 }
 
 cases!(
-    #[ignore = "second tier: needs much CPU time"]
     queries_cost_no_lock: far(FAR, 1), one_weak(ONE_WEAK, 1), four_clients(NEAR, 4)
 );
 
@@ -209,7 +206,6 @@ fn queries_cost_no_lock(layout: Layout, clients: usize) {
 }
 
 cases!(
-    #[ignore = "second tier: needs much CPU time"]
     tenfold_load_keeps_the_throughput: pairs_of_four_clients(NEAR, 4, 2), near(NEAR, 1, 1), pairs(FAR, 1, 2),
     five_names(NEAR, 1, 5)
 );
@@ -256,7 +252,6 @@ fn waiters_and_free_locks_take_turns() {
 }
 
 #[test]
-#[ignore = "second tier: needs much CPU time"]
 fn queries_and_acquires_take_turns() {
     let fleet = Fleet::start([(2, 300); 3], 1);
     let views = fleet.offer(0..1_500, Duration::ZERO, |locks, index| async move {
@@ -305,7 +300,6 @@ fn many_queries_take_few_round_trips() {
 }
 
 cases!(
-    #[ignore = "second tier: needs much CPU time"]
     slower_route_costs_no_calls: near_target(55, WAIT), short_limit(100, 150 * MS), third_of_timeout(160, WAIT)
 );
 

@@ -30,12 +30,21 @@ const COMMANDS: [&str; 10] = [
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 #[test]
+fn client_recovers_from_a_bad_identity() {
+    assert_recovers_from_bad_replies(&["INFO SERVER"]);
+}
+
+#[test]
 #[ignore = "second tier: needs much CPU time"]
 fn bad_handshake_is_reported_and_the_client_recovers() {
+    assert_recovers_from_bad_replies(&COMMANDS);
+}
+
+fn assert_recovers_from_bad_replies(commands: &[&'static str]) {
     let (real, env) = (RedisServer::start().unwrap(), environment());
     let url = real.url();
     let password = url.split([':', '@']).nth(2).unwrap();
-    for command in COMMANDS {
+    for &command in commands {
         // The cases run concurrently, because an unrecognised reply costs a whole timeout.
         let starting = |lie| {
             let server = HostileServer::before(&real);
@@ -61,14 +70,23 @@ fn bad_handshake_is_reported_and_the_client_recovers() {
 }
 
 #[test]
+fn closed_or_silent_login_is_abandoned() {
+    assert_abandoned_at(&["AUTH"]);
+}
+
+#[test]
 #[ignore = "second tier: needs much CPU time"]
 fn closed_or_silent_handshake_is_abandoned() {
+    assert_abandoned_at(&COMMANDS);
+}
+
+fn assert_abandoned_at(commands: &[&'static str]) {
     let (real, env) = (RedisServer::start().unwrap(), environment());
     let mut treatments = silences();
     treatments.extend((0..60).step_by(3).map(Treatment::CutAfter).chain([LATE]));
-    let (nodes, servers): (Vec<_>, Vec<_>) = COMMANDS
-        .into_iter()
-        .flat_map(|command| treatments.iter().map(move |treatment| (command, treatment.clone())))
+    let (nodes, servers): (Vec<_>, Vec<_>) = commands
+        .iter()
+        .flat_map(|&command| treatments.iter().map(move |treatment| (command, treatment.clone())))
         .map(|(command, treatment)| {
             let server = HostileServer::before(&real);
             server.on(command, treatment);

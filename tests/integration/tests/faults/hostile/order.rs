@@ -164,22 +164,29 @@ fn sentinel_gives_no_request_the_result_of_another() {
 #[test]
 fn fault_in_a_handshake_costs_one_attempt() {
     let (real, env) = (RedisServer::start().unwrap(), environment());
-    let server = HostileServer::before(&real);
     let start =
-        || RedisNode::start(redis_config(&server.url()), Arc::clone(&env), Protections::default()).unwrap();
-    let truth = ends(&env, "connecting", start().probe()).unwrap().instance;
+        |url: String| RedisNode::start(redis_config(&url), Arc::clone(&env), Protections::default()).unwrap();
+    let truth = ends(&env, "connecting", start(real.url()).probe()).unwrap().instance;
+
     // The replies to the login, and to the first commands with their echoes.
     for (position, fault) in (0..7).flat_map(|position| FAULTS.map(|fault| (position, fault))) {
-        let (asked, what) = (AtomicUsize::new(0), format!("{fault:?} at {position}"));
-        server.behave(
-            move |_| if asked.fetch_add(1, SeqCst) == position { fault.clone() } else { Treatment::Pass },
-        );
-        let node = start();
+        let what = format!("{fault:?} at {position}");
+        let server = HostileServer::before(&real);
+        let requests = AtomicUsize::new(0);
+        let logins = Arc::new(AtomicUsize::new(0));
+        let counted_logins = Arc::clone(&logins);
+        server.behave(move |request| {
+            counted_logins.fetch_add(usize::from(is(request, "AUTH")), SeqCst);
+            if requests.fetch_add(1, SeqCst) == position { fault.clone() } else { Treatment::Pass }
+        });
+
+        let node = start(server.url());
         let error = ends(&env, &what, Arc::clone(&node).probe()).err();
         assert!(error.as_ref().is_none_or(|error| error.kind.is_transient()), "{what}: {error:?}");
         eventually(&what, || {
             ends(&env, &what, Arc::clone(&node).probe()).is_ok_and(|it| it.instance == truth)
         });
+        assert_eq!(logins.load(SeqCst), 2, "{what}: each attempt logs in once");
     }
 }
 

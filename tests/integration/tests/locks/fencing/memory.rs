@@ -6,8 +6,6 @@ use redlock::testing::servers::{ClockStep, RedisFleet, RedisServer};
 use redlock_testkit::clock_shim;
 use redlock_testkit::support::{LIMIT, LONG, builder, eventually};
 
-const NAMES: usize = 6_000;
-
 /// The server's own overhead: buffers, and tables that shrink late.
 const ALLOWANCE: u64 = 512 * 1_024;
 
@@ -22,8 +20,17 @@ fn used_memory(server: &RedisServer) -> u64 {
 }
 
 #[test]
+fn few_unused_counters_expire() {
+    assert_counters_expire(100);
+}
+
+#[test]
 #[ignore = "second tier: needs much CPU time"]
 fn unused_counters_expire() {
+    assert_counters_expire(6_000);
+}
+
+fn assert_counters_expire(names: usize) {
     let fleet = RedisFleet::start_with(1, &RedisServer::options().clock_shim(clock_shim())).unwrap();
     let server = fleet.server(0);
     let locks = block_on(builder(&fleet).fencing_retention(LONG).build()).unwrap();
@@ -31,10 +38,10 @@ fn unused_counters_expire() {
     block_on(lock_once(0)).unwrap();
     let before = used_memory(server);
 
-    for first in (0..NAMES).step_by(100) {
+    for first in (0..names).step_by(100) {
         block_on(try_join_all((first..first + 100).map(lock_once))).unwrap();
     }
-    assert_eq!(keys(server), NAMES as i64);
+    assert_eq!(keys(server), names as i64);
 
     server.step_clock(ClockStep::Forward(2 * LONG + LIMIT)).unwrap();
     eventually("all counters have expired", || keys(server) == 0);

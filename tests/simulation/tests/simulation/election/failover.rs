@@ -74,6 +74,11 @@ fn assert_one_turn_each(candidates: &[(u64, Option<Failure>)]) {
 }
 
 #[test]
+fn failing_candidates_let_a_lower_priority_lead() {
+    assert_one_turn_each(&[(9, Some(Failure::Breaks)), (9, Some(Failure::IsCutOff)), (0, None)]);
+}
+
+#[test]
 #[ignore = "second tier: needs much CPU time"]
 fn each_failing_candidate_gets_one_turn() {
     for (first, second) in FAILURES.into_iter().zip(FAILURES.into_iter().rev()) {

@@ -10,7 +10,6 @@ use redlock_simulation::simulation::{first_violation_in, known_violation, run_wi
 macro_rules! missed {
     ($($plan:ident $switches:tt: $($safeguard:ident $limit:literal)+;)+) => {
         $($(#[test]
-        #[ignore = "second tier: tests the seed, not the library"]
         fn $safeguard() {
             let name = stringify!($safeguard);
             if known_violation(name).is_none() {
