@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use clap::{Parser, Subcommand};
 
 use crate::document::Document;
+use crate::harness::Effort;
 use crate::section::Section;
-use crate::yardstick::Effort;
 use crate::{
     Result, contention, cost, failover, hung, instructions, latency, machine, maintenance, one_key, overload,
     production, renewal, stores, throughput, workloads,

@@ -9,7 +9,7 @@ use futures::{FutureExt as _, future::BoxFuture};
 use redlock::Locks;
 use rslock::LockManager;
 
-use super::{Result, bare_fred, place::Caller, yardstick::Entry};
+use super::{Result, bare_fred, harness::Entry, place::Caller};
 
 /// The TTL of every contender.
 const TTL: Duration = Duration::from_secs(30);

@@ -4,9 +4,9 @@ use std::collections::HashSet;
 
 use hdrhistogram::Histogram;
 
+use super::harness::Block;
 use super::stats::{self, Ratio};
 use super::table::Table;
-use super::yardstick::Block;
 
 /// All contenders, measured in the same blocks with the same number of tasks.
 pub struct Measured {

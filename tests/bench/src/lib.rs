@@ -14,6 +14,7 @@ pub mod cost;
 pub mod document;
 pub mod failover;
 pub mod figures;
+pub mod harness;
 pub mod hung;
 pub mod instructions;
 pub mod latency;
@@ -34,7 +35,6 @@ pub mod table;
 pub mod throughput;
 pub mod usage;
 pub mod workloads;
-pub mod yardstick;
 
 use std::error::Error;
 

@@ -12,7 +12,7 @@ use std::{
 use redlock_testkit::load::Load;
 use tokio::runtime::{Builder, Runtime};
 
-use super::{Result, contender::Contender, usage::process_cpu, yardstick::Block};
+use super::{Result, contender::Contender, harness::Block, usage::process_cpu};
 
 /// Worker threads of the caller's multi-thread runtime.
 pub const WORKERS: usize = 2;

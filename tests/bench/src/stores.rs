@@ -12,9 +12,9 @@ use redlock::testing::servers::{MemcachedServer, RedisFleet, ZooKeeperEnsemble};
 use super::Result;
 use super::contender::{Connecting, Contender};
 use super::figures::{Metric, counted, extent, table};
+use super::harness::{self, Effort, Entry};
 use super::place::Caller;
 use super::section::Section;
-use super::yardstick::{self, Effort, Entry};
 
 /// How much to measure. Some stores are a hundred times slower than others.
 #[derive(Clone, Debug, clap::Args)]
@@ -55,7 +55,7 @@ pub fn run(effort: &StoresEffort) -> Result<Section> {
     let entry = |name| Entry::new(name, Caller::CurrentThread, connect);
     let entries = stores.into_iter().map(|(name, urls)| (entry(name), urls)).collect();
     let blocks = Effort { blocks: effort.blocks, cycles: effort.cycles };
-    let all = yardstick::measure_each("stores", entries, &effort.tasks, &blocks)?;
+    let all = harness::measure_each("stores", entries, &effort.tasks, &blocks)?;
     let section = Section::new("All stores side by side").text(format!(
         "Tasks on a current-thread runtime take free locks. ZooKeeper runs without fsync, so it is slower in production. {}",
         extent(&all)

@@ -5,14 +5,14 @@ use redlock::testing::servers::RedisFleet;
 use super::Result;
 use super::contender::{FRED, OURS, OURS_MULTI, RSLOCK, RSLOCK_MULTI, entry};
 use super::figures::{Measured, Metric, counted, extent, table};
+use super::harness;
 use super::section::Section;
-use super::yardstick;
 
 /// How much to measure.
 #[derive(Clone, Debug, clap::Args)]
 pub struct Effort {
     #[command(flatten)]
-    blocks: yardstick::Effort,
+    blocks: harness::Effort,
     /// Numbers of concurrent tasks
     #[arg(long, value_delimiter = ',', default_value = "4,16,64,256", value_parser = clap::value_parser!(u16).range(1..))]
     tasks: Vec<u16>,
@@ -22,7 +22,7 @@ pub fn run(effort: &Effort) -> Result<Section> {
     let fleet = RedisFleet::start(5)?;
     let urls = fleet.admin_urls();
     let entries = [OURS, OURS_MULTI, FRED, RSLOCK, RSLOCK_MULTI].map(entry).into();
-    let all = yardstick::measure("throughput", entries, &urls, &effort.tasks, &effort.blocks)?;
+    let all = harness::measure("throughput", entries, &urls, &effort.tasks, &effort.blocks)?;
     let mut section = Section::new("Many tasks, each its own lock, five nodes").text(format!(
         "Each task acquires and releases locks that nobody else wants. Where the rate stops rising, client and servers \
          have used up the machine. {}",

@@ -4,13 +4,13 @@
 //! more, and ends. The worker can also campaign in an election, and use an uncontested lock. Its tasks may hand locks
 //! over to each other. The worker exits at once if stdin closes, because its parent has then died.
 
+mod candidate;
 mod control;
 mod hold;
 mod leads;
 mod log;
 mod options;
 mod pool;
-mod stands;
 mod starvation;
 mod turns;
 mod update;
@@ -27,11 +27,11 @@ use redlock::{BuildError, Locks, LocksBuilder, Protections};
 
 use crate::history::{ClientEvent, HistoryFile, Journal};
 use crate::resource::ResourceClient;
+use candidate::Candidate;
 use control::Control;
 pub(crate) use leads::DELAY;
 pub use options::{Habit, Options, name_of};
 pub use pool::WorkerPool;
-use stands::Candidate;
 use turns::Turns;
 
 /// The time limit for building `Locks`. Faults also occur while a client starts.

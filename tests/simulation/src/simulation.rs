@@ -7,7 +7,7 @@
 //! |---|---|
 //! | `plans/` | draw a `Setting`, and play its faults. Three of four seeds have the plan `mixed` |
 //! | `workload/` | calls the public API, and reports each request and result (`call.rs`) |
-//! | `troubles.rs`, `network.rs` | inject faults |
+//! | `faults.rs`, `network.rs` | inject faults |
 //! | `operators/` | change the node set, edit lists, move addresses, restart servers, run `init` and `wait`, and follow the advice in messages |
 //! | `recovery.rs` | ends every run: the service must return by itself |
 //! | `address.rs` | connects a process to the server behind an address |
@@ -37,6 +37,7 @@ mod address;
 mod call;
 mod eager;
 mod event;
+mod faults;
 mod health;
 mod invariants;
 mod journal;
@@ -56,7 +57,6 @@ mod sets;
 mod setting;
 mod situations;
 mod spy;
-mod troubles;
 mod watched;
 mod workload;
 mod world;

@@ -5,11 +5,11 @@
 
 mod clients;
 mod faults;
+mod labels;
 mod legend;
 mod locks;
 mod overlay;
 mod tracks;
-mod words;
 
 use std::collections::BTreeSet;
 
@@ -17,7 +17,7 @@ use maud::{Markup, html};
 
 use super::model::Timeline;
 use crate::oracle::Verdict;
-use words::Tokens;
+use labels::Tokens;
 
 /// With more holds, the ordinary ones of a row share one shape, so that a browser still opens the file quickly.
 const DESCRIBED_HOLDS: usize = 8_000;

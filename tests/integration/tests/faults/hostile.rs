@@ -2,13 +2,13 @@
 //!
 //! `REDLOCK_FUZZ=n` tries n random cases in each property instead of a few; a failure prints its case.
 
-mod answers;
 mod catalogue;
 mod configuration;
 mod floods;
 mod handshake;
 mod order;
 mod quorum;
+mod replies;
 mod urls;
 mod wakeups;
 

@@ -1,6 +1,6 @@
 //! Results for callers when some of five real servers are killed or hang, or when the caller's runtime is blocked.
 
-mod answers;
+mod replies;
 mod starved;
 
 use redlock::testing::servers::{RedisFleet, RedisServer};

@@ -5,11 +5,11 @@
 //! several things on it, under different names.
 
 mod access;
-mod answers;
 mod counters;
 mod faults;
 mod mixed;
 mod relay;
+mod replies;
 mod versions;
 mod votes;
 mod wake;

@@ -6,7 +6,7 @@ mod clocks;
 mod deletions;
 mod erosion;
 mod growth;
-mod heirlooms;
+mod handoff_restore;
 mod identity;
 mod jobs;
 mod mixed;
@@ -49,7 +49,7 @@ const SPECIAL: [&Plan; 15] = [
     &erosion::PLAN,
     &deletions::PLAN,
     &setback::PLAN,
-    &heirlooms::PLAN,
+    &handoff_restore::PLAN,
     &swaps::PLAN,
     &growth::PLAN,
     &absences::PLAN,

@@ -4,8 +4,8 @@ use std::fmt;
 use std::ops::Range;
 use std::time::Duration;
 
+use super::faults::Trouble;
 use super::operators::Procedure;
-use super::troubles::Trouble;
 use super::workload::{Feature, Operation, Traffic};
 
 /// The world of one run, as its plan has drawn it.

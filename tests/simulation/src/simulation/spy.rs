@@ -17,10 +17,10 @@ use redlock::{Instant, LockName, OwnerToken};
 
 use super::address::Address;
 use super::event::{Asked, Event};
+use super::faults::Trouble;
 use super::ledger::Ledger;
 use super::reader::Reader;
 use super::scene::Silence;
-use super::troubles::Trouble;
 use super::workload::is_traffic;
 use super::world::World;
 

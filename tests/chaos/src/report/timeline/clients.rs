@@ -34,7 +34,7 @@ pub(super) fn late_work(view: &View<'_, '_>, one: &Acquisition<'_>, y: usize, he
     html! {
         @if let Some((from, to)) = one.late_work {
             rect.late-work x=(scale.percent(from)) y=(y) width=(scale.percent_width(from, to)) height=(height) {
-                title { (super::words::describe(view.timeline, one)) }
+                title { (super::labels::describe(view.timeline, one)) }
             }
         }
     }
@@ -126,13 +126,13 @@ fn of_name(view: &View<'_, '_>, placed: &[&Placed<'_, '_>], name: Option<usize>)
                     rect.bad[view.bad.contains(&placed.index)] id={ "a" (placed.index) }
                         data-t=[one.token.map(|token| view.tokens.short(token))]
                         x=(scale.x(from)) y=(placed.y) width=(wide(scale, from, to)) height="14" {
-                        title { (super::words::describe(view.timeline, one)) }
+                        title { (super::labels::describe(view.timeline, one)) }
                     }
                 }
                 @if matches!(one.outcome, Outcome::GaveUp(_)) {
                     @if let Some((from, to)) = one.wait() {
                         path.failed-attempt id={ "a" (placed.index) } d={ "M" (scale.x(from)) " " (placed.y + 7) "h" (scale.width(from, to)) } {
-                            title { (super::words::describe(view.timeline, one)) }
+                            title { (super::labels::describe(view.timeline, one)) }
                         }
                     }
                 }
@@ -156,7 +156,7 @@ fn marks(view: &View<'_, '_>, placed: &[Placed<'_, '_>]) -> Markup {
             (late_work(view, one, placed.y, 14))
             @if let Outcome::Lost(at, _) = one.outcome {
                 use.lost href="#mark-lost" x=(scale.percent(at)) y=(placed.y) {
-                    title { (super::words::describe(view.timeline, one)) }
+                    title { (super::labels::describe(view.timeline, one)) }
                 }
             }
         }

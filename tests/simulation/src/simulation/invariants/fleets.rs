@@ -7,8 +7,8 @@ use redlock::node::Mark;
 
 use super::{Rule, Verdict, forbid};
 use crate::simulation::event::Event;
+use crate::simulation::faults::Trouble;
 use crate::simulation::scene::Scene;
-use crate::simulation::troubles::Trouble;
 
 /// A process holds nothing once servers of two fleets have replied to its probes.
 pub(super) fn mixed_list(scene: &Scene, event: &Event<'_>) -> Verdict {

@@ -16,10 +16,10 @@ use redlock::{Locks, LocksBuilder, NodeChange, NodeSetChange, NodeSetError};
 use super::Procedure;
 use crate::simulation::address::Address;
 use crate::simulation::event::Event;
+use crate::simulation::faults::Trouble;
 use crate::simulation::sets::{Change, List, name_of};
 use crate::simulation::setting::Network;
 use crate::simulation::spy::{Group, Spy};
-use crate::simulation::troubles::Trouble;
 use crate::simulation::world::World;
 
 /// Longer than any request of an operator is in flight.

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::{Dice, Plan, quiet, troubles};
+use crate::simulation::faults::Trouble;
 use crate::simulation::setting::{Network, Profile, Setting};
-use crate::simulation::troubles::Trouble;
 
 /// Node clocks are stepped and slewed, and client machines are suspended. Sometimes a node loses its data.
 pub(super) const JUMPS: Plan = Plan { name: "clocks", setting: clocks, course: troubles };

@@ -5,9 +5,9 @@ use std::time::Duration;
 use super::mixed::{complete, forget_minorities_only};
 use super::operators::running_fleet;
 use super::{Dice, Plan, troubles};
+use crate::simulation::faults::Trouble;
 use crate::simulation::operators::Procedure;
 use crate::simulation::setting::Setting;
-use crate::simulation::troubles::Trouble;
 use crate::simulation::workload::{Feature, Operation};
 
 pub(super) const PLAN: Plan = Plan { name: "identity", setting, course: troubles };

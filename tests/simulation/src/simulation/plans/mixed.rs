@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use super::{Dice, Plan, bursts, identity, quiet, troubles};
+use crate::simulation::faults::Trouble;
 use crate::simulation::operators::Procedure;
 use crate::simulation::setting::{Lifetime, Network, Profile, Setting};
-use crate::simulation::troubles::Trouble;
 use crate::simulation::workload::{Feature, Operation};
 
 pub(super) const PLAN: Plan = Plan { name: "mixed", setting, course: troubles };

@@ -6,9 +6,9 @@ use futures::future::BoxFuture;
 
 use super::mixed::{complete, draft};
 use super::{Dice, Plan, troubles};
+use crate::simulation::faults::Trouble;
 use crate::simulation::operators::Procedure;
 use crate::simulation::setting::Setting;
-use crate::simulation::troubles::Trouble;
 use crate::simulation::workload::{Feature, Operation};
 use crate::simulation::world::World;
 

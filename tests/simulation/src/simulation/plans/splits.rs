@@ -8,9 +8,9 @@ use futures::future::BoxFuture;
 use super::mixed::complete;
 use super::operators::running_fleet;
 use super::{Dice, Plan};
+use crate::simulation::faults::Trouble;
 use crate::simulation::network::Cut;
 use crate::simulation::setting::Setting;
-use crate::simulation::troubles::Trouble;
 use crate::simulation::world::World;
 
 pub(super) const PLAN: Plan = Plan { name: "splits", setting, course };

@@ -7,8 +7,8 @@ use std::time::Duration;
 use futures::future::{BoxFuture, join};
 
 use super::{Dice, Plan, quiet};
+use crate::simulation::faults::Trouble;
 use crate::simulation::setting::{Network, Profile, Setting};
-use crate::simulation::troubles::Trouble;
 use crate::simulation::world::World;
 
 pub(super) const PLAN: Plan = Plan { name: "swaps", setting, course };

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use redlock::{Instant, OwnerToken};
 
 use super::{Hold, Scene};
+use crate::simulation::faults::Trouble;
 use crate::simulation::operators::Procedure;
-use crate::simulation::troubles::Trouble;
 
 #[derive(Debug, Default)]
 pub(crate) struct Fleets {

@@ -12,9 +12,9 @@ use super::locking::MAX_PERMITS;
 use super::process::START_TIMEOUT;
 use super::{Feature, Process};
 use crate::simulation::call::{Action, CallResult, Claim, Kind, Target};
+use crate::simulation::faults::Trouble;
 use crate::simulation::scene::Role;
 use crate::simulation::spy::Group;
-use crate::simulation::troubles::Trouble;
 
 impl Process {
     async fn query<T>(
