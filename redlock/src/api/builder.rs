@@ -93,8 +93,11 @@ pub struct LocksBuilder {
 /// A node as the caller gave it.
 #[derive(Clone)]
 enum Source {
+    /// A node that the caller has started.
     Ready(Arc<dyn Node>),
+    /// A URL, which is parsed when the builder connects.
     Url(String),
+    /// The settings of a backend.
     #[allow(dead_code, reason = "a build without backends has no settings of one")]
     Config(NodeConfig),
 }

@@ -101,8 +101,12 @@ impl LocksBuilder {
 
     /// The settings of a node that is given by its URL.
     pub(super) fn config_of_url(&self, url: &str) -> Result<NodeConfig, BuildError> {
-        let config = NodeConfig::from_url_with(url, self.access.login.password.as_ref())?;
-        Ok(self.with_access(self.prefix.iter().fold(config, |config, prefix| config.prefix(prefix))))
+        let mut config = NodeConfig::from_url_with(url, self.access.login.password.as_ref())?;
+        if let Some(prefix) = &self.prefix {
+            config = config.prefix(prefix);
+        }
+
+        Ok(self.with_access(config))
     }
 
     /// Fills in the connection settings that a node lacks.
@@ -111,6 +115,7 @@ impl LocksBuilder {
         let has_default_user = config.has_default_user();
         let is_socket = config.is_socket();
         let Some(access) = config.access_mut() else { return config };
+
         let login = Login {
             username: access.login.username.clone().or_else(|| common.login.username.clone()),
             password: access.login.password.clone().or_else(|| common.login.password.clone()),
@@ -120,11 +125,17 @@ impl LocksBuilder {
         if !has_own_login && (has_default_user || login.is_complete()) {
             access.login = login;
         }
+
+        // The platform's certificates are only the default of a URL with TLS.
         let has_own_files = access.tls.as_ref().is_some_and(|files| *files != TlsFiles::platform());
         if common.tls.is_some() && !has_own_files && !is_socket {
             access.tls.clone_from(&common.tls);
         }
-        access.connect_timeout = common.connect_timeout.unwrap_or(access.connect_timeout);
+
+        if let Some(timeout) = common.connect_timeout {
+            access.connect_timeout = timeout;
+        }
+
         config
     }
 
@@ -140,8 +151,11 @@ impl LocksBuilder {
     /// Logs a warning for each setting that has no effect.
     pub(super) fn warn_of_ignored_settings(&self) {
         if let Some(prefix) = &self.prefix {
-            self.nodes.iter().for_each(|source| warn_of_other_prefix(source, prefix));
+            for source in &self.nodes {
+                warn_of_other_prefix(source, prefix);
+            }
         }
+
         let used: Vec<_> =
             self.node_configs().filter_map(|mut config| config.access_mut().cloned()).collect();
         let CommonAccess { login: Login { username, password }, tls, .. } = &self.access;
@@ -158,21 +172,30 @@ impl LocksBuilder {
     }
 }
 
+/// Logs a warning if a node does not use the builder's prefix.
+///
 /// The prefix is not applied to such nodes, because clients of earlier versions would keep the old keys.
 fn warn_of_other_prefix(source: &Source, prefix: &str) {
-    let key = |prefix: &str| if prefix.is_empty() { "NAME".to_owned() } else { format!("{prefix}:NAME") };
     let reason = match source {
         Source::Url(_) => return,
         Source::Ready(node) => format!("{} keeps the keys that it was started with", node.address()),
-        Source::Config(config) => match config.key_prefix() {
-            Some(own) if own != prefix => {
-                format!("{} uses the keys {}, not {}", config.address(), key(own), key(prefix))
+        Source::Config(config) => {
+            let Some(own) = config.key_prefix() else { return };
+            if own == prefix {
+                return;
             }
-            _ => return,
-        },
+
+            format!("{} uses the keys {}, not {}", config.address(), key_pattern(own), key_pattern(prefix))
+        }
     };
+
     let advice = "LocksBuilder::prefix applies only to nodes(); set the prefix in the node's own configuration \
                   (such as RedisConfig::prefix, or prefix in the file). Clients with different keys do not \
                   exclude each other, so stop all of them for the change";
     events::setting_ignored("prefix", &reason, advice);
+}
+
+/// The form of the keys under a prefix, for messages.
+fn key_pattern(prefix: &str) -> String {
+    if prefix.is_empty() { "NAME".to_owned() } else { format!("{prefix}:NAME") }
 }

@@ -7,19 +7,19 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 
 use super::max_ttl::warn_of_long_quarantine;
-use super::{BuildError, LocksBuilder, NodeConfig, Source};
+use super::{BuildError, LocksBuilder, Source};
 use crate::api::blocking::thread::block_on;
 use crate::api::locks::Locks;
 use crate::backend::common::failure::lack_of_descriptors;
 use crate::engine::fleet::monitor::NodeMonitor;
 use crate::engine::fleet::voting::health::NodeHealth;
-use crate::engine::fleet::voting::preflight::{self, Criteria};
+use crate::engine::fleet::voting::preflight::{self, Criteria, Report};
 use crate::engine::fleet::voting::vetting;
 use crate::engine::fleet::{Driver, Probed, start, status_log};
 use crate::engine::settings::Settings;
 use crate::env::{Env, RealEnv, Supervisor};
 use crate::id::Ttl;
-use crate::node::{Node, NodeError};
+use crate::node::{Identity, Node, NodeError};
 use crate::protocol::safety::lease::MOST_HANDOFF;
 use crate::protocol::{DriftFactor, Quorum};
 use crate::telemetry::{describe_metrics, events};
@@ -27,6 +27,7 @@ use crate::telemetry::{describe_metrics, events};
 /// Which nodes a start waits for.
 #[derive(Clone, Copy)]
 pub(super) enum WaitFor {
+    /// Every node, until it has replied or failed once.
     All,
     /// A quorum, and nodes that reply soon after it.
     Quorum,
@@ -52,29 +53,40 @@ impl LocksBuilder {
     /// [`BuildError`] says which setting or node is wrong, and what was expected.
     pub async fn build(self) -> Result<Locks, BuildError> {
         let (driver, settings) = self.connect(WaitFor::Quorum).await?;
+
         if let Some(monitor) = NodeMonitor::of(&driver) {
-            // That marker leads to the advice `redlock init`, which cannot reach the program's own nodes.
+            // A founding marker leads to the advice `redlock init`, which cannot reach the program's own nodes.
             if self.node_configs().next().is_some() {
                 monitor.health.usage.allow_founding_marker();
             }
+
+            // The markers show whether this client has an outdated list of nodes, or other settings than its fleet.
             monitor.look().await;
             if let Some((ours, theirs)) = monitor.health.replaced() {
                 return Err(BuildError::NodeSetChanged { ours, theirs });
             }
+
             let nodes = monitor.health.foreign(driver.nodes());
             if !nodes.is_empty() {
                 return Err(BuildError::Misconfigured { nodes });
             }
         }
+
         Ok(self.start(driver, settings))
     }
 
+    /// Starts the background checks of the nodes, and then the client.
     pub(super) fn start(&self, driver: Arc<Driver>, settings: Settings) -> Locks {
-        let examines = self.protections.preflight() && !settings.only_looks;
-        vetting::start(&driver, examines.then(|| Criteria::new(driver.quorum, &settings)), self.strict);
-        if examines && self.node_configs().any(|node| node.needs_regular_checks()) {
-            status_log::start(&driver, Criteria::new(driver.quorum, &settings));
+        let runs_preflight = self.protections.preflight() && !settings.only_looks;
+        let criteria = runs_preflight.then(|| Criteria::new(driver.quorum, &settings));
+        vetting::start(&driver, criteria, self.strict);
+
+        if let Some(criteria) = criteria
+            && self.node_configs().any(|node| node.needs_regular_checks())
+        {
+            status_log::start(&driver, criteria);
         }
+
         Locks::start(driver, settings)
     }
 
@@ -86,8 +98,8 @@ impl LocksBuilder {
         settings: &Settings,
         health: Option<NodeHealth>,
     ) -> Arc<Driver> {
-        let (drift, timeout) = (settings.drift_factor, settings.max_node_timeout());
-        Driver::new(env, nodes, quorum, drift, timeout, self.protections, health)
+        let timeout = settings.max_node_timeout();
+        Driver::new(env, nodes, quorum, settings.drift_factor, timeout, self.protections, health)
     }
 
     pub(super) fn quorum_of(&self, nodes: usize) -> Result<Quorum, BuildError> {
@@ -97,13 +109,15 @@ impl LocksBuilder {
         })
     }
 
+    /// Starts the library's threads, unless the builder has an environment already.
     pub(super) fn environment(&self) -> Result<Arc<dyn Env>, BuildError> {
-        match &self.env {
-            Some(env) => Ok(Arc::clone(env)),
-            None => Ok(Arc::new(
-                RealEnv::start(events::timer_failed).map_err(|error| BuildError::Threads(Arc::new(error)))?,
-            )),
+        if let Some(env) = &self.env {
+            return Ok(Arc::clone(env));
         }
+
+        let env =
+            RealEnv::start(events::timer_failed).map_err(|error| BuildError::Threads(Arc::new(error)))?;
+        Ok(Arc::new(env))
     }
 
     /// Checks the settings, and connects.
@@ -114,10 +128,12 @@ impl LocksBuilder {
         Box::pin(async move {
             let settings = self.checked_settings()?;
             let quorum = self.quorum_of(self.nodes.len())?;
+
             let supervisor = Supervisor::new(self.environment()?);
             let env: Arc<dyn Env> = supervisor.clone();
             let nodes = self.start_nodes(&env, &settings)?;
             refuse_duplicates(&nodes)?;
+
             let sent = env.now();
             let (replies, statuses) = match wanted {
                 WaitFor::All => (start::probe_all(&nodes).await, None),
@@ -127,54 +143,80 @@ impl LocksBuilder {
                     (replies, Some(statuses))
                 }
             };
+
+            // One server under two addresses would have two votes.
             if let Some([first, second]) = start::same_server(&nodes, &replies) {
                 return Err(BuildError::SameServer { first, second });
             }
-            self.tolerate(
-                quorum,
-                replies.iter().filter_map(|reply| reply.as_ref().err().cloned()).collect(),
-            )?;
+
+            let failed = replies.iter().filter_map(|reply| reply.as_ref().err().cloned()).collect();
+            self.tolerate(quorum, failed)?;
+
+            // The probes have read the markers, which may supply `maxExpiration`.
             let settings = self.agreed_settings(settings, &nodes)?;
             warn_of_long_quarantine(&settings, &nodes);
-            let late: Vec<usize> = (0..nodes.len()).filter(|&node| replies[node].is_err()).collect();
+
             let health = self.guard(quorum, &settings, &env, &nodes, &replies);
-            let probed = |(node, reply): (&Arc<dyn Node>, &Result<_, _>)| {
-                Some(Probed { identity: reply.clone().ok()?, memory: node.incarnation() })
-            };
-            let servers: Vec<_> = nodes.iter().zip(&replies).map(probed).collect();
+            let servers = probed_servers(&nodes, &replies);
             let driver = self.driver(Arc::clone(&env), nodes.clone(), quorum, &settings, health);
-            if let Some((monitor, statuses)) = NodeMonitor::of(&driver).zip(statuses)
+            if let Some(monitor) = NodeMonitor::of(&driver)
+                && let Some(statuses) = statuses
                 && !settings.only_looks
             {
                 monitor.adopt_probes(&replies, &statuses, sent);
             }
-            let mut examined = None;
-            if self.protections.preflight() {
-                let checks =
-                    preflight::run_on_probed(&env, &nodes, replies, Criteria::new(quorum, &settings));
-                let mut report = Box::pin(checks).await;
-                self.add_look_alike_warnings(&mut report);
-                let mut findings = report.refused(self.strict);
-                // Nodes that failed the probe do not vote before they pass these checks.
-                let is_late = |address: &str| late.iter().any(|&node| nodes[node].address() == address);
-                findings.retain(|found| self.strict || !found.node.as_deref().is_some_and(is_late));
-                if !findings.is_empty() {
-                    return Err(BuildError::Preflight { findings });
-                }
-                if !settings.only_looks {
-                    self.add_plain_text_warnings(&mut report);
-                    report.log_warnings();
-                }
-                examined = Some(report);
-            }
+
+            let report = if self.protections.preflight() {
+                Some(self.pass_preflight(&env, &nodes, replies, quorum, &settings).await?)
+            } else {
+                None
+            };
+
             driver.supervisor.get_or_init(|| supervisor);
-            for (node, server) in
-                servers.into_iter().enumerate().filter_map(|(node, server)| Some((node, server?)))
-            {
-                vetting::conclude(&driver, node, server, examined.as_ref(), self.strict);
+
+            // A server votes only after its checks. Those that have not replied are checked in the background.
+            for (node, server) in servers.into_iter().enumerate() {
+                if let Some(server) = server {
+                    vetting::conclude(&driver, node, server, report.as_ref(), self.strict);
+                }
             }
+
             Ok((driver, settings))
         })
+    }
+
+    /// Runs the preflight checks. Fails if a finding forbids the start, and otherwise logs the warnings.
+    async fn pass_preflight(
+        &self,
+        env: &Arc<dyn Env>,
+        nodes: &[Arc<dyn Node>],
+        replies: Vec<Result<Identity, NodeError>>,
+        quorum: Quorum,
+        settings: &Settings,
+    ) -> Result<Report, BuildError> {
+        let failed: Vec<usize> = (0..nodes.len()).filter(|&node| replies[node].is_err()).collect();
+
+        let checks = preflight::run_on_probed(env, nodes, replies, Criteria::new(quorum, settings));
+        let mut report = Box::pin(checks).await;
+        self.add_look_alike_warnings(&mut report);
+
+        let mut findings = report.refused(self.strict);
+        if !self.strict {
+            // Nodes that failed the probe do not vote before they pass these checks.
+            for node in failed {
+                findings.retain(|finding| finding.node.as_deref() != Some(nodes[node].address()));
+            }
+        }
+        if !findings.is_empty() {
+            return Err(BuildError::Preflight { findings });
+        }
+
+        if !settings.only_looks {
+            self.add_plain_text_warnings(&mut report);
+            report.log_warnings();
+        }
+
+        Ok(report)
     }
 
     /// As [`build`](LocksBuilder::build), for code without an async runtime. It blocks its thread, so do not
@@ -186,8 +228,11 @@ impl LocksBuilder {
         Ok(block_on(self.build())?.blocking())
     }
 
+    /// Combines the settings of this builder, and fails if one is out of range.
     pub(super) fn checked_settings(&self) -> Result<Settings, BuildError> {
         let ttl = self.ttl.map_or(Ok(self.settings.ttl), Ttl::new)?;
+
+        // The default of `maxExpiration` depends on the TTL.
         let mut settings = Settings { ttl, max_ttl: Settings::new(ttl).max_ttl, ..self.settings.clone() };
         if let Some(max) = self.max_ttl {
             settings.max_ttl = Ttl::new(max)?;
@@ -195,37 +240,42 @@ impl LocksBuilder {
         if ttl > settings.max_ttl {
             return Err(BuildError::TtlAboveMax { ttl: ttl.get(), max: settings.max_ttl.get() });
         }
+
         settings.drift_factor = DriftFactor::new(self.drift_factor)?;
         if settings.handoff > MOST_HANDOFF {
             return Err(BuildError::HandoffTooLarge { handoff: settings.handoff, most: MOST_HANDOFF });
         }
         at_least_a_millisecond("acquireInterval", Some(settings.acquire_interval))?;
         at_least_a_millisecond("nodeTimeout", settings.node_timeout)?;
+
         Ok(settings)
     }
 
+    /// Creates the nodes, which begin to connect. It does not wait for them.
     pub(super) fn start_nodes(
         &self,
         env: &Arc<dyn Env>,
         settings: &Settings,
     ) -> Result<Vec<Arc<dyn Node>>, BuildError> {
-        let mut nodes: Vec<Arc<dyn Node>> = Vec::with_capacity(self.nodes.len());
         let scheme = self.likely_scheme();
         #[cfg(feature = "redis")]
         self.refuse_omitted_database()?;
+
+        let mut nodes: Vec<Arc<dyn Node>> = Vec::with_capacity(self.nodes.len());
         for (index, source) in self.nodes.iter().enumerate() {
-            let start = |config: NodeConfig| {
-                config
-                    .with_likely_scheme(scheme)
-                    .start(index, env, settings, self.protections)
-                    .map_err(unless_shortage)
+            let config = match source {
+                Source::Ready(node) => {
+                    nodes.push(Arc::clone(node));
+                    continue;
+                }
+                Source::Url(url) => self.config_of_url(url).map_err(|error| error.at_node(index))?,
+                Source::Config(config) => self.with_access(config.clone()),
             };
-            nodes.push(match source {
-                Source::Ready(node) => Arc::clone(node),
-                Source::Url(url) => start(self.config_of_url(url).map_err(|error| error.at_node(index))?)?,
-                Source::Config(config) => start(self.with_access(config.clone()))?,
-            });
+
+            let node = config.with_likely_scheme(scheme).start(index, env, settings, self.protections);
+            nodes.push(node.map_err(unless_shortage)?);
         }
+
         self.warn_of_ignored_settings();
         Ok(nodes)
     }
@@ -233,11 +283,15 @@ impl LocksBuilder {
     /// Decides whether a start can continue without the nodes whose probes have failed.
     fn tolerate(&self, quorum: Quorum, failed: Vec<NodeError>) -> Result<(), BuildError> {
         let lacks_quorum = quorum.blocked_by(failed.len()) && !self.start_without_quorum;
+
+        // Waiting does not end a lasting error. It is tolerated only if it costs a vote that the quorum can spare.
         let lasting: Vec<_> = failed.iter().filter(|error| !error.kind.is_transient()).cloned().collect();
         let are_outvoted = !self.strict && !lacks_quorum && !quorum.blocked_by(lasting.len());
-        if lasting.iter().any(|error| !(are_outvoted && start::only_costs_a_vote(error))) {
+        let are_tolerated = are_outvoted && lasting.iter().all(start::only_costs_a_vote);
+        if !lasting.is_empty() && !are_tolerated {
             return Err(BuildError::Misconfigured { nodes: lasting });
         }
+
         if lacks_quorum {
             // The command still exports metrics, and node_exporter needs the same help text in all files.
             describe_metrics();
@@ -248,9 +302,24 @@ impl LocksBuilder {
     }
 }
 
+/// The identity and incarnation of each server, or `None` if its probe has failed.
+fn probed_servers(nodes: &[Arc<dyn Node>], replies: &[Result<Identity, NodeError>]) -> Vec<Option<Probed>> {
+    nodes
+        .iter()
+        .zip(replies)
+        .map(|(node, reply)| {
+            let identity = reply.as_ref().ok()?.clone();
+            Some(Probed { identity, memory: node.incarnation() })
+        })
+        .collect()
+}
+
 /// A TLS file that cannot be opened for lack of descriptors is no wrong setting.
 fn unless_shortage(error: BuildError) -> BuildError {
-    lack_of_descriptors(&error.to_string()).map_or(error, |lack| BuildError::Threads(Arc::new(lack)))
+    match lack_of_descriptors(&error.to_string()) {
+        Some(shortage) => BuildError::Threads(Arc::new(shortage)),
+        None => error,
+    }
 }
 
 fn at_least_a_millisecond(key: &'static str, value: Option<Duration>) -> Result<(), BuildError> {
@@ -260,10 +329,15 @@ fn at_least_a_millisecond(key: &'static str, value: Option<Duration>) -> Result<
     }
 }
 
+/// Fails if an address is given twice, because its server would have two votes.
 pub(super) fn refuse_duplicates(nodes: &[Arc<dyn Node>]) -> Result<(), BuildError> {
     let mut known = HashSet::new();
-    match nodes.iter().find(|node| !known.insert(node.address())) {
-        Some(again) => Err(BuildError::DuplicateNode { address: again.address().to_owned() }),
-        None => Ok(()),
+    for node in nodes {
+        let is_new = known.insert(node.address());
+        if !is_new {
+            return Err(BuildError::DuplicateNode { address: node.address().to_owned() });
+        }
     }
+
+    Ok(())
 }

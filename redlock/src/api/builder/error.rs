@@ -180,12 +180,15 @@ impl BuildError {
 
 /// Lists the nodes with their errors. Nodes with the same error are grouped.
 fn list(nodes: &[NodeError]) -> String {
-    let mut said: Vec<(String, &str)> = Vec::new();
+    let mut groups: Vec<(String, &str)> = Vec::new();
     for NodeError { node, detail, .. } in nodes {
-        match said.iter_mut().find(|(_, known)| known == detail) {
-            Some((nodes, _)) => nodes.extend([", ", node]),
-            None => said.push((node.to_string(), detail)),
+        match groups.iter_mut().find(|(_, known)| known == detail) {
+            Some((addresses, _)) => addresses.extend([", ", node]),
+            None => groups.push((node.to_string(), detail)),
         }
     }
-    said.iter().map(|(nodes, detail)| format!("{nodes}: {detail}")).collect::<Vec<_>>().join("; ")
+
+    let messages: Vec<_> =
+        groups.iter().map(|(addresses, detail)| format!("{addresses}: {detail}")).collect();
+    messages.join("; ")
 }

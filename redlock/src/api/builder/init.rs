@@ -32,19 +32,17 @@ impl LocksBuilder {
         if self.settings.max_ttl_source == MaxTtlSource::Nodes {
             self.settings.max_ttl_source = MaxTtlSource::NodesIfLonger;
         }
+
         let (driver, settings) = self.connect(WaitFor::All).await?;
         if let Some(monitor) = NodeMonitor::of(&driver) {
             if monitor.needs_init() {
                 start::warn_of_held_locks(&driver).await;
             }
-            monitor.init().await.map_err(|nodes| {
-                match nodes.iter().all(|node| node.kind.is_transient()) {
-                    true => BuildError::InitIncomplete { nodes },
-                    false => BuildError::Misconfigured { nodes },
-                }
-            })?;
+
+            monitor.init().await.map_err(init_error)?;
             monitor.look().await;
         }
+
         Ok(self.start(driver, settings))
     }
 
@@ -70,4 +68,13 @@ impl LocksBuilder {
     ) -> Result<Vec<Result<Vec<LockName>, NodeError>>, BuildError> {
         Ok(start::held_locks(&*self.environment()?, nodes, self.settings.max_node_timeout()).await)
     }
+}
+
+/// The error for nodes that were not initialised. It advises another attempt only if that can help all of them.
+fn init_error(nodes: Vec<NodeError>) -> BuildError {
+    if nodes.iter().all(|node| node.kind.is_transient()) {
+        return BuildError::InitIncomplete { nodes };
+    }
+
+    BuildError::Misconfigured { nodes }
 }

@@ -1,5 +1,6 @@
 //! Examines nodes without changing them, for operators and before a fleet is created.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,8 +11,8 @@ use crate::api::inspector::Inspector;
 use crate::engine::fleet::voting::health::NodeHealth;
 use crate::engine::fleet::voting::preflight::{self, Criteria, Depth, Report};
 use crate::engine::fleet::{Driver, start};
-use crate::engine::period;
-use crate::engine::query::look::{self, FleetView, NodeState};
+use crate::engine::period::{self, Period, PeriodError};
+use crate::engine::query::look::{self, FleetView, LockView, NodeState};
 use crate::engine::settings::Settings;
 use crate::env::{Env, random_number};
 use crate::id::LockName;
@@ -20,7 +21,7 @@ use crate::protocol::Quorum;
 
 /// How long a node may take to reply to [`LocksBuilder::view`], unless the node timeout is longer.
 const VIEW_TIMEOUT: Duration = Duration::from_secs(2);
-/// How many names it inspects side by side.
+/// The number of names that [`LocksBuilder::view`] inspects at a time.
 const MAX_LOOKS: usize = 256;
 
 /// # Inspecting nodes
@@ -33,10 +34,13 @@ impl LocksBuilder {
     /// # Errors
     /// [`BuildError`] says which setting or node is wrong.
     pub async fn inspector(&self) -> Result<Inspector, BuildError> {
-        let (quorum, env) = (self.quorum_of(self.nodes.len())?, self.environment()?);
+        let quorum = self.quorum_of(self.nodes.len())?;
+        let env = self.environment()?;
         let nodes = self.start_nodes(&env, &self.read_only_settings()?)?;
+
         // Slow nodes get as much time to connect as in a start that needs a quorum.
         start::probe_quorum(&*env, &nodes, quorum, false).await;
+
         let (driver, settings) = self.check_start(&env, &nodes).await?;
         Ok(Inspector(self.start(driver, settings)))
     }
@@ -55,11 +59,18 @@ impl LocksBuilder {
         let mut client =
             Self { nodes: started, env: Some(Arc::clone(env)), ..self.clone() }.start_without_quorum();
         client.settings.only_looks = true;
+
         let (driver, settings) = client.connect(WaitFor::Quorum).await?;
-        match driver.health.as_ref().map(|health| health.foreign(nodes)) {
-            Some(nodes) if !nodes.is_empty() => Err(BuildError::Misconfigured { nodes }),
-            _ => Ok((driver, settings)),
+
+        // A running client would refuse nodes whose settings differ from its own.
+        if let Some(health) = &driver.health {
+            let foreign = health.foreign(nodes);
+            if !foreign.is_empty() {
+                return Err(BuildError::Misconfigured { nodes: foreign });
+            }
         }
+
+        Ok((driver, settings))
     }
 
     /// Adds why a client would not start, unless the report already shows that waiting does not bring a lock.
@@ -68,12 +79,14 @@ impl LocksBuilder {
         if readiness.ready_in().is_none() && !readiness.is_new() {
             return report;
         }
-        report.with_start_error(self.check_start(env, nodes).await.err().map(|error| error.to_string()))
+
+        let error = self.check_start(env, nodes).await.err();
+        report.with_start_error(error.map(|error| error.to_string()))
     }
 
     /// Connects to the nodes and returns them unchanged, to examine them before [`init`](LocksBuilder::init).
     /// Only the settings of this builder are checked. [`Node::standing`] says what is known of a node's
-    /// memory, and [`Node::probe`] why a node cannot be reached.
+    /// incarnation, and [`Node::probe`] why a node cannot be reached.
     ///
     /// Cancel safe: a dropped future leaves no connection and no thread.
     ///
@@ -81,9 +94,12 @@ impl LocksBuilder {
     /// [`BuildError`] says which setting is wrong.
     pub async fn look(&self) -> Result<Vec<Arc<dyn Node>>, BuildError> {
         let settings = self.read_only_settings()?;
+        // This fails if there are no nodes, or too many.
         Quorum::majority(self.nodes.len())?;
+
         let nodes = self.start_nodes(&self.environment()?, &settings)?;
         refuse_duplicates(&nodes)?;
+
         // The replies do not matter. Afterwards each node was tried once, and knows its state.
         start::probe_all(&nodes).await;
         Ok(nodes)
@@ -103,18 +119,24 @@ impl LocksBuilder {
         let quorum = self.quorum_of(nodes.len())?;
         let env = self.environment()?;
         let criteria = Criteria::new(quorum, &settings);
+
         let identities = preflight::probe(&env, nodes, criteria).await;
         let health = self.guard(quorum, &settings, &env, nodes, &identities);
         let mut report = preflight::run_for_client(&env, nodes, identities, criteria, Depth::Diagnosis).await;
         self.add_look_alike_warnings(&mut report);
         self.add_plain_text_warnings(&mut report);
+
+        // The restart guard knows further reasons why a node cannot vote.
         if let Some(health) = health {
             for error in health.excluded(nodes) {
                 report.add(Finding::new(Some(Arc::clone(&error.node)), FindingKind::Unusable { error }));
             }
-            health.roster_findings(nodes).into_iter().for_each(|kind| report.add(Finding::new(None, kind)));
+            for kind in health.roster_findings(nodes) {
+                report.add(Finding::new(None, kind));
+            }
             report = report.hindered_by(health.assess(&*env, nodes).await);
         }
+
         Ok(self.with_start_error(report, &env, nodes).await)
     }
 
@@ -133,31 +155,18 @@ impl LocksBuilder {
         let env = self.environment()?;
         let nodes = self.start_nodes(&env, &settings)?;
         refuse_duplicates(&nodes)?;
+
         let identities = start::probe_all(&nodes).await;
         let settings = self.agreed_settings(settings, &nodes)?;
         let health = self.guard(quorum, &settings, &env, &nodes, &identities);
         let driver = self.driver(env, nodes, quorum, &settings, health);
+
         let timeout = settings.node_timeout(settings.ttl).max(VIEW_TIMEOUT);
-        let locks =
-            futures::stream::iter(names.to_vec()).map(|name| look::look_at_all(&driver, name, timeout));
-        let locks: Vec<_> = locks.buffered(MAX_LOOKS).collect().await;
-        if let Some(health) = &driver.health
-            && locks.iter().any(look::LockView::shows_use)
-        {
-            health.usage.note_use();
-        }
-        let has_periods = driver.nodes().iter().all(|node| node.has_periods());
-        let jobs = names.iter().filter(|name| has_periods && name.permit().is_none()).cloned().collect();
-        let reached: Vec<usize> = (0..identities.len()).filter(|&node| identities[node].is_ok()).collect();
-        let periods = if reached.len() < quorum.size() {
-            Err(period::PeriodError::Unavailable {
-                nodes: identities.iter().filter_map(|probe| probe.clone().err()).collect(),
-            })
-        } else {
-            period::look_at_each(&driver, jobs, &reached, timeout).await
-        };
+        let locks = read_locks(&driver, names, timeout).await;
+        let periods = read_periods(&driver, names, &identities, timeout).await;
+
         let criteria = Criteria::new(quorum, &settings);
-        let report = preflight::run_for_client(
+        let mut report = preflight::run_for_client(
             &driver.env,
             driver.nodes(),
             identities.clone(),
@@ -165,11 +174,11 @@ impl LocksBuilder {
             Depth::Readiness,
         )
         .await;
-        let report = match &driver.health {
-            Some(health) => report.hindered_by(health.assess(&*driver.env, driver.nodes()).await),
-            None => report,
-        };
+        if let Some(health) = &driver.health {
+            report = report.hindered_by(health.assess(&*driver.env, driver.nodes()).await);
+        }
         let readiness = self.with_start_error(report, &driver.env, driver.nodes()).await.readiness();
+
         let nodes = driver.nodes().iter().zip(identities);
         let nodes = nodes.map(|(node, identity)| NodeState::of(&**node, identity, &*driver.env)).collect();
         Ok(FleetView { quorum, node_set: settings.node_set, nodes, locks, periods, readiness })
@@ -184,10 +193,49 @@ impl LocksBuilder {
         nodes: &[Arc<dyn Node>],
         identities: &[Result<Identity, NodeError>],
     ) -> Option<NodeHealth> {
-        let health = || NodeHealth::new(quorum, settings, self.protections, nodes, random_number(&**env));
-        settings
-            .restart_guard
-            .then(health)
-            .inspect(|health| health.note_first_probes(nodes, identities, env.now()))
+        if !settings.restart_guard {
+            return None;
+        }
+
+        let health = NodeHealth::new(quorum, settings, self.protections, nodes, random_number(&**env));
+        health.note_first_probes(nodes, identities, env.now());
+        Some(health)
     }
+}
+
+/// Inspects each name on all nodes.
+async fn read_locks(driver: &Arc<Driver>, names: &[LockName], timeout: Duration) -> Vec<LockView> {
+    let queries = futures::stream::iter(names.to_vec()).map(|name| look::look_at_all(driver, name, timeout));
+    let locks: Vec<_> = queries.buffered(MAX_LOOKS).collect().await;
+
+    // Nodes with traces of a lock are not new, so the report must not advise `init` for them.
+    if let Some(health) = &driver.health
+        && locks.iter().any(LockView::shows_use)
+    {
+        health.usage.note_use();
+    }
+
+    locks
+}
+
+/// Reads the running periods of these names. Fails at once if no quorum has replied to its probe.
+async fn read_periods(
+    driver: &Arc<Driver>,
+    names: &[LockName],
+    identities: &[Result<Identity, NodeError>],
+    timeout: Duration,
+) -> Result<Vec<Period>, PeriodError> {
+    // A period needs the support of all nodes, and the permit of a semaphore has none.
+    let mut jobs = BTreeSet::new();
+    if driver.nodes().iter().all(|node| node.has_periods()) {
+        jobs.extend(names.iter().filter(|name| name.permit().is_none()).cloned());
+    }
+
+    let reached: Vec<usize> = (0..identities.len()).filter(|&node| identities[node].is_ok()).collect();
+    if reached.len() < driver.quorum.size() {
+        let nodes = identities.iter().filter_map(|probe| probe.clone().err()).collect();
+        return Err(PeriodError::Unavailable { nodes });
+    }
+
+    period::look_at_each(driver, jobs, &reached, timeout).await
 }

@@ -34,10 +34,12 @@ fn problems(config: &NodeConfig) -> Vec<String> {
 }
 
 fn problem(setting: &str, text: &str) -> Option<String> {
-    match spelling::look_alike(text) {
-        Some(character) => Some(format!("in the {setting} {text:?}, {character}")),
-        None => {
-            (text != text.trim()).then(|| format!("the {setting} {text:?} begins or ends with white space"))
-        }
+    if let Some(character) = spelling::look_alike(text) {
+        return Some(format!("in the {setting} {text:?}, {character}"));
     }
+    if text != text.trim() {
+        return Some(format!("the {setting} {text:?} begins or ends with white space"));
+    }
+
+    None
 }

@@ -16,27 +16,38 @@ impl LocksBuilder {
         settings: Settings,
         nodes: &[Arc<dyn Node>],
     ) -> Result<Settings, BuildError> {
+        // The default node timeout must suit the store with the most steps for a request.
         let steps = nodes.iter().map(|node| node.abilities().steps).max().unwrap_or(1).max(1);
         let settings = Settings { steps, ..settings };
+
         let statuses: Vec<_> = nodes.iter().map(|node| node.standing()).collect();
         let Some(max_ttl) = settings.max_ttl_source.read(&statuses) else { return Ok(settings) };
-        match self.ttl {
-            Some(ttl) if ttl > max_ttl.get() => Err(BuildError::TtlAboveMax { ttl, max: max_ttl.get() }),
-            _ => Ok(settings.with_max_ttl(max_ttl)),
+
+        // Only the default TTL is lowered to fit. A TTL that the caller has set is refused.
+        if let Some(ttl) = self.ttl
+            && ttl > max_ttl.get()
+        {
+            return Err(BuildError::TtlAboveMax { ttl, max: max_ttl.get() });
         }
+
+        Ok(settings.with_max_ttl(max_ttl))
     }
 }
 
+/// Logs a warning if this client is about to store a `maxExpiration` that a long TTL has raised.
+///
 /// Must precede the first marker, which stores `maxExpiration`. This is no finding, because `strict` must accept the TTL.
 pub(super) fn warn_of_long_quarantine(settings: &Settings, nodes: &[Arc<dyn Node>]) {
-    let marks = settings.restart_guard
+    let will_write_marker = settings.restart_guard
         && !settings.only_looks
         && nodes.iter().any(|node| matches!(node.standing(), MemoryStatus::Unmarked(_)));
-    if marks && settings.ttl > DEFAULT_MAX_TTL {
-        let (ttl, max) = (settings.ttl.get(), settings.max_ttl.get());
-        let finding = format!(
-            "with a TTL of {ttl:?}, a new or restarted node grants no lock for {max:?} (maxExpiration)"
-        );
-        events::preflight_warning("", &finding, TTL_ADVICE);
+    if !will_write_marker || settings.ttl <= DEFAULT_MAX_TTL {
+        return;
     }
+
+    let ttl = settings.ttl.get();
+    let max = settings.max_ttl.get();
+    let finding =
+        format!("with a TTL of {ttl:?}, a new or restarted node grants no lock for {max:?} (maxExpiration)");
+    events::preflight_warning("", &finding, TTL_ADVICE);
 }

@@ -9,33 +9,47 @@ use crate::api::preflight::{Finding, FindingKind, Report, Severity};
 impl LocksBuilder {
     /// The scheme that plain nodes may lack: one with TLS, or else that of another store at the start of the list.
     pub(super) fn likely_scheme(&self) -> Option<&'static str> {
-        let expected = || self.node_configs().find_map(|mut node| node.access_mut()?.likely_scheme);
-        let first = || self.node_configs().next()?.scheme().filter(|&scheme| scheme != "redis");
-        self.tls_scheme().or_else(expected).or_else(first)
+        if let Some(scheme) = self.tls_scheme() {
+            return Some(scheme);
+        }
+
+        // A setting can ask for TLS although it applies to no node.
+        if let Some(scheme) = self.node_configs().find_map(|mut node| node.access_mut()?.likely_scheme) {
+            return Some(scheme);
+        }
+
+        match self.node_configs().next()?.scheme()? {
+            "redis" => None,
+            other_store => Some(other_store),
+        }
     }
 
+    /// The scheme of the first server with TLS.
     fn tls_scheme(&self) -> Option<&'static str> {
-        self.node_configs().find_map(|mut node| node.scheme().filter(|_| node.has_tls()))
+        self.node_configs().find_map(|mut node| if node.has_tls() { node.scheme() } else { None })
     }
 
+    /// Applies [`NodeConfig::refuse_omitted_database`] to each URL of the list.
     #[cfg(feature = "redis")]
     pub(super) fn refuse_omitted_database(&self) -> Result<(), super::BuildError> {
         use crate::backend::redis::RedisConfigError::Malformed;
 
         let mut earlier = Vec::new();
         for (index, source) in self.nodes.iter().enumerate() {
+            let super::Source::Url(url) = source else { continue };
             // An invalid URL is reported when its node starts.
-            if let super::Source::Url(url) = source
-                && let Ok(node) = self.config_of_url(url)
-            {
-                let refused = |reason| super::BuildError::from(Malformed { reason }).at_node(index);
-                node.refuse_omitted_database(url, &earlier).map_err(refused)?;
-                earlier.push(node);
+            let Ok(node) = self.config_of_url(url) else { continue };
+
+            if let Err(reason) = node.refuse_omitted_database(url, &earlier) {
+                return Err(super::BuildError::from(Malformed { reason }).at_node(index));
             }
+            earlier.push(node);
         }
+
         Ok(())
     }
 
+    /// Adds a warning for each Redis without TLS, if another node of the list has TLS.
     pub(super) fn add_plain_text_warnings(&self, report: &mut Report) {
         let Some(scheme) = self.tls_scheme() else { return };
         for mut node in self.node_configs() {
@@ -54,38 +68,46 @@ impl NodeConfig {
     /// Records that a setting asks for TLS, although it does not apply to this node.
     #[cfg(feature = "config")]
     pub(crate) fn expect_tls(&mut self) {
-        let scheme = self.schemes().filter(|_| !self.has_tls()).map(|(_, tls)| tls);
+        let scheme = if self.has_tls() { None } else { self.schemes().map(|(_, tls)| tls) };
         if let Some(access) = self.access_mut() {
             access.likely_scheme = scheme;
         }
     }
 
+    /// Records the scheme that this node may lack, so that it sends no password to a server that expects TLS.
     pub(super) fn with_likely_scheme(mut self, scheme: Option<&'static str>) -> Self {
-        let (own, own_tls) = (self.scheme(), self.schemes().map(|(_, tls)| tls));
-        let greeting = own.and_then(greeting);
+        let own = self.scheme();
+        let own_tls = self.schemes().map(|(_, tls)| tls);
         let Some(access) = self.access_mut() else { return self };
         let scheme = scheme.or(access.likely_scheme);
+
+        // An address without a scheme means Redis, so it may lack the scheme of any store.
         if own == Some("redis") {
             access.likely_scheme = scheme;
-        } else {
-            let expects_tls = scheme.is_some_and(|scheme| scheme.ends_with('s'));
-            access.greeting = greeting.filter(|_| expects_tls && access.login.password.is_some());
-            access.likely_scheme = access.greeting.and(own_tls);
+            return self;
         }
+
+        // Other stores can only lack TLS. They must reply to a greeting before they get a password.
+        let expects_tls = scheme.is_some_and(|scheme| scheme.ends_with('s'));
+        let must_greet = expects_tls && access.login.password.is_some();
+        access.greeting = if must_greet { own.and_then(greeting) } else { None };
+        access.likely_scheme = if access.greeting.is_some() { own_tls } else { None };
         self
     }
 
     /// Refuses `redis://A/2,B,C`, which would have other locks on B and C than the URLs with `/2` for each node.
     #[cfg(feature = "redis")]
     pub(crate) fn refuse_omitted_database(&self, text: &str, earlier: &[Self]) -> Result<(), String> {
-        let named = earlier.first().and_then(Self::named_database).filter(|&db| db != 0);
-        match named.filter(|_| !text.contains("://") && self.named_database().is_none()) {
-            Some(db) => Err(format!(
-                "it would use database 0, but the first node has database {db}; write a URL for each node: \
-                 redis://A/{db},redis://B/{db}, or redis://B/0 if that is meant"
-            )),
-            None => Ok(()),
+        let Some(db) = earlier.first().and_then(Self::named_database) else { return Ok(()) };
+        let is_explicit = text.contains("://") || self.named_database().is_some();
+        if db == 0 || is_explicit {
+            return Ok(());
         }
+
+        Err(format!(
+            "it would use database 0, but the first node has database {db}; write a URL for each node: \
+             redis://A/{db},redis://B/{db}, or redis://B/0 if that is meant"
+        ))
     }
 
     #[cfg(feature = "redis")]

@@ -29,16 +29,22 @@ use crate::backend::zookeeper::{ZooKeeperConfig, ZooKeeperNode};
 /// The settings of one node. `Debug` shows no password.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) enum NodeConfig {
+    /// A Redis master, a master behind sentinels, or a Cluster.
     #[cfg(feature = "redis")]
     Redis(Box<RedisConfig>),
+    /// One memcached, or several among which the keys are distributed.
     #[cfg(feature = "memcached")]
     Memcached(Box<MemcachedConfig>),
+    /// An etcd ensemble.
     #[cfg(feature = "etcd")]
     Etcd(Box<EtcdConfig>),
+    /// A ZooKeeper ensemble.
     #[cfg(feature = "zookeeper")]
     ZooKeeper(Box<ZooKeeperConfig>),
+    /// A directory on this machine.
     #[cfg(feature = "file")]
     File(Box<FileConfig>),
+    /// A store in this process.
     #[cfg(feature = "memory")]
     Memory,
     /// The backend was not compiled in. Names the cargo feature that it needs.
@@ -71,6 +77,16 @@ pub(crate) fn backend_of(url: &str) -> Option<&'static str> {
     }
 }
 
+/// The user of a URL that has no password, still percent-encoded.
+fn user_without_password(url: &str) -> Option<&str> {
+    let (user, password) = ServerUrl::parse(url).ok()?.login?;
+    if user.is_empty() || password.is_some() {
+        return None;
+    }
+
+    Some(user)
+}
+
 impl NodeConfig {
     /// Reads a URL; its scheme selects the backend. For an unknown scheme the Redis backend returns the
     /// error.
@@ -94,11 +110,11 @@ impl NodeConfig {
 
     /// As [`from_url`](Self::from_url). `password` completes a URL that has a user but no password.
     pub(crate) fn from_url_with(url: &str, password: Option<&Password>) -> Result<Self, BuildError> {
-        let login = ServerUrl::parse(url).ok().and_then(|url| url.login);
-        let user = login.and_then(|(user, own)| (own.is_none() && !user.is_empty()).then_some(user));
-        let (Some(user), Some(username), Some(password)) = (user, user.and_then(decode), password) else {
-            return Self::from_url(url);
-        };
+        let Some(password) = password else { return Self::from_url(url) };
+        let Some(user) = user_without_password(url) else { return Self::from_url(url) };
+        let Some(username) = decode(user) else { return Self::from_url(url) };
+
+        // A backend may refuse a user without a password, so it gets the URL without the login.
         let mut config = Self::from_url(&url.replacen(&format!("//{user}@"), "//", 1))?;
         let Some(access) = config.access_mut() else { return Self::from_url(url) };
         access.login = Login { username: Some(username), password: Some(password.clone()) };
@@ -215,7 +231,10 @@ impl NodeConfig {
         match (self, other) {
             #[cfg(feature = "redis")]
             (Self::Redis(config), Self::Redis(other)) => Self::Redis(Box::new(config.completed_by(other))),
-            (config, _) => other.key_prefix().into_iter().fold(config, Self::prefix),
+            (config, _) => match other.key_prefix() {
+                Some(prefix) => config.prefix(prefix),
+                None => config,
+            },
         }
     }
 
@@ -258,6 +277,7 @@ impl NodeConfig {
             access.node_timeout = Some(node_timeout);
             access.resolve_within(settings.max_ttl.get(), &protections);
         }
+
         Ok(match &node {
             #[cfg(feature = "redis")]
             Self::Redis(config) => redis::start(guarded((**config).clone(), settings), env, protections)?,
@@ -306,9 +326,10 @@ fn guarded(config: RedisConfig, settings: &Settings) -> RedisConfig {
         }
         return config;
     }
+
     // With `trust_aof` a client that only reads would renew the markers of trusted nodes.
-    let mut config =
-        config.restart_guard(settings.restart_guard).trust_aof(settings.trust_aof && !settings.only_looks);
+    let trusts_aof = settings.trust_aof && !settings.only_looks;
+    let mut config = config.restart_guard(settings.restart_guard).trust_aof(trusts_aof);
     config.expects_config_get = settings.restart_guard && settings.trust_aof;
     config
 }

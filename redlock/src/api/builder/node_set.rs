@@ -29,17 +29,23 @@ impl LocksBuilder {
         let env = self.environment()?;
         let mut nodes = self.start_nodes(&env, &settings)?;
         refuse_duplicates(&nodes)?;
+
+        // The old and the new set are both planned with majorities.
         if self.quorum.is_some_and(|quorum| quorum != nodes.len() / 2 + 1) {
             return Err(NodeSetError::NotMajority);
         }
+
         start::probe_all(&nodes).await;
         let settings = self.agreed_settings(settings, &nodes)?;
+
         let (text, adds) = match &change {
             NodeChange::Add(text) => (text, true),
             NodeChange::Remove(text) => (text, false),
         };
         let mut sources = self.nodes.clone();
         let mut place = nodes.iter().position(|node| node.address() == text.trim_ascii());
+
+        // The text may be the URL of a listed node. Only the started node has the address to compare.
         if place.is_none() {
             let config = self.complete(self.config_of_url(text)?);
             let node = config.start(nodes.len(), &env, &settings, self.protections)?;
@@ -51,45 +57,68 @@ impl LocksBuilder {
                 sources.push(Source::Config(config));
             }
         }
+
+        // From here on, `nodes` has the members of both sets.
+        let changing = place.unwrap_or(nodes.len() - 1);
+
         // Before the change, a node to be added is missing from the list, and a node to be removed is in it.
         let has_old_list = place.is_some() != adds;
-        let changing = place.unwrap_or(nodes.len() - 1);
-        let ours = settings.node_set;
-        let number = if has_old_list { ours.checked_add(1) } else { Some(ours).filter(|&ours| ours > 0) };
-        let Some(number) = number else {
+        let Some(number) = new_set_number(settings.node_set, has_old_list) else {
             let node = nodes.get(changing).map_or(text.as_str(), |node| node.address()).to_owned();
             return Err(if adds { NodeSetError::AlreadyIn { node } } else { NodeSetError::NotIn { node } });
         };
+
         if let [only] = nodes.as_slice()
             && !adds
         {
             return Err(NodeSetError::OnlyNode { node: only.address().to_owned() });
         }
+
         let all = Quorum::majority(nodes.len()).map_err(BuildError::from)?;
         let others = Quorum::majority(nodes.len() - 1).map_err(BuildError::from)?;
+        let role = if adds { Role::Joins } else { Role::Leaves };
+        let before = if adds { others } else { all };
+        let quorum = if adds { all } else { others };
+        let new =
+            RestartGuard::new(0, number, quorum, settings.max_ttl, settings.drift_factor, self.protections);
+        let plan = Plan { changed: (changing, role), before, new };
+
         if !adds {
             sources.remove(changing);
         }
         let after = Self { nodes: sources, ..self.clone() }.node_set(number);
-        let (role, before, quorum) =
-            if adds { (Role::Joins, others, all) } else { (Role::Leaves, all, others) };
-        let new =
-            RestartGuard::new(0, number, quorum, settings.max_ttl, settings.drift_factor, self.protections);
-        let plan = Plan { changed: (changing, role), before, new };
+
         let driver = self.driver(env, nodes, all, &settings, None);
         Ok(NodeSetChange { change: Change { driver, plan, has_old_list, gone: Vec::new() }, after })
     }
 
     /// Takes credentials and TLS settings from the first node, where the URL has none. A node of any store also
     /// gets the longest connect timeout of the list.
-    fn complete(&self, config: NodeConfig) -> NodeConfig {
-        let first = self.node_configs().next();
-        let mut config = first.iter().fold(config, NodeConfig::completed_by);
+    fn complete(&self, mut config: NodeConfig) -> NodeConfig {
+        if let Some(first) = self.node_configs().next() {
+            config = config.completed_by(&first);
+        }
+
         if let Some(access) = config.access_mut() {
             let timeouts =
                 self.node_configs().filter_map(|mut node| Some(node.access_mut()?.connect_timeout));
             access.connect_timeout = timeouts.max().unwrap_or(access.connect_timeout);
         }
+
         config.with_likely_scheme(self.likely_scheme())
     }
+}
+
+/// The number of the set after the change. `None` if no such change can exist.
+fn new_set_number(configured: u64, has_old_list: bool) -> Option<u64> {
+    if has_old_list {
+        return configured.checked_add(1);
+    }
+
+    // The configuration is that from after the change, and no change leads to set 0.
+    if configured == 0 {
+        return None;
+    }
+
+    Some(configured)
 }
