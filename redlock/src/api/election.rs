@@ -25,7 +25,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 
 use crate::telemetry::{CampaignFailure, ElectionMeters, events};
-use crate::{AcquireError, InvalidName, Lock, LockGuard, LockName, Locks};
+use crate::{AcquireError, FencingToken, InvalidName, Lock, LockGuard, LockName, Locks};
 
 pub use candidate::Candidate;
 pub use error::{CampaignError, ProclaimError};
@@ -293,6 +293,7 @@ impl Election {
     async fn acquire(&self, waited: Duration) -> Result<LockGuard, AcquireError> {
         let lock = self.ranked_lock().having_waited(waited);
         let mut acquiring = std::pin::pin!(lock.acquire());
+
         if self.shared.refusal().is_some() {
             let env = self.locks.env();
             tokio::select! {
@@ -301,6 +302,7 @@ impl Election {
                 () = env.sleep_until(env.now().saturating_add(REFUSED_WITHIN)) => *self.shared.refusal() = None,
             }
         }
+
         acquiring.await
     }
 
@@ -325,6 +327,7 @@ impl Election {
         Box::pin(async move {
             let _campaigning = self.shared.activity.begin(None);
             let stop_margin = self.fit_stop_margin();
+
             // A win that is lost before it is returned does not restart the wait limit.
             let mut waited = Duration::ZERO;
             loop {
@@ -337,6 +340,8 @@ impl Election {
                     }
                     () = self.locks.closed() => return Err(self.failed(AcquireError::ShutDown)),
                 }
+
+                // The work of an earlier term must end or resume before this candidate leads again.
                 if let Some(heartbeat) = self.shared.stuck() {
                     tokio::select! {
                         biased;
@@ -345,6 +350,7 @@ impl Election {
                         () = heartbeat.not_stuck() => {}
                     }
                 }
+
                 let began = self.locks.env().now();
                 let guard = tokio::select! {
                     biased;
@@ -352,9 +358,11 @@ impl Election {
                     guard = self.acquire(waited) => guard,
                 };
                 let guard = guard.map_err(|error| self.failed(error))?;
+
                 if let Some(leadership) = self.begin_leadership(guard, stop_margin, announcement).await? {
                     return Ok(leadership);
                 }
+
                 waited = waited.saturating_add(self.locks.env().now().saturating_since(began));
             }
         })
@@ -378,19 +386,22 @@ impl Election {
         Box::pin(async move {
             let _campaigning = self.shared.activity.begin(None);
             let stop_margin = self.fit_stop_margin();
+
             match self.eligibility.get() {
                 Candidacy::Retired => return Err(CampaignError::Retired),
                 Candidacy::Ineligible => return Ok(None),
                 Candidacy::Eligible if self.shared.stuck().is_some() => return Ok(None),
                 Candidacy::Eligible => {}
             }
-            match self.lock.try_acquire().await.map_err(|error| self.failed(error))? {
-                Some(guard) => self.begin_leadership(guard, stop_margin, Announcement::First).await,
-                None => {
-                    *self.shared.refusal() = None;
-                    Ok(None)
-                }
-            }
+
+            let guard = self.lock.try_acquire().await.map_err(|error| self.failed(error))?;
+            let Some(guard) = guard else {
+                // The lock is only busy, so an earlier refusal is over.
+                *self.shared.refusal() = None;
+                return Ok(None);
+            };
+
+            self.begin_leadership(guard, stop_margin, Announcement::First).await
         })
     }
 
@@ -402,39 +413,32 @@ impl Election {
         announcement: Announcement,
     ) -> BoxFuture<'_, Result<Option<Leadership>, CampaignError>> {
         Box::pin(async move {
-            let held = guard.held();
             let Some(epoch) = guard.fencing_token() else {
                 self.shared.meters.failed(CampaignFailure::Invalid);
                 return Err(self.note_refusal(CampaignError::NoFencing));
             };
             *self.shared.refusal() = None;
+
             let ttl = guard.ttl().get();
-            let mut term = Term {
-                held,
-                epoch,
-                candidate: self.candidate.clone(),
-                description: self.description.clone(),
-                eligibility: self.eligibility.clone(),
-                shutdown: self.locks.watch_shutdown(),
-                stop_margin: stop_margin.unwrap_or(ttl / 4),
-                shared: Arc::clone(&self.shared),
-                ending: Arc::default(),
-                revision: Arc::default(),
-                heartbeat: None,
-                in_use: None,
-            };
+            let mut term = self.new_term(&guard, epoch, stop_margin.unwrap_or(ttl / 4));
+
             let mut has_stalled = false;
             if announcement == Announcement::First {
                 // A short heartbeat timeout must leave time for the round to the nodes.
                 let limit = self.heartbeat_timeout.map(|timeout| timeout.max(ttl));
                 has_stalled =
                     heartbeat::stalls_during(term.announce_win(), limit, &term.held, self.locks.env()).await;
+
                 // After a shutdown nobody would renew the leadership.
                 if *term.shutdown.borrow() {
                     return Err(self.failed(AcquireError::ShutDown));
                 }
             }
-            if has_stalled || (self.locks.protections().campaign_recheck() && !guard.is_valid()) {
+
+            // Time has passed since the grant. Each early return drops the guard, which releases the lock.
+            let is_too_late =
+                has_stalled || (self.locks.protections().campaign_recheck() && !guard.is_valid());
+            if is_too_late {
                 self.shared.meters.failed(CampaignFailure::Late);
                 events::won_too_late(guard.name(), epoch);
                 return Ok(None);
@@ -442,18 +446,41 @@ impl Election {
             if !self.is_eligible() || self.shared.stuck().is_some() {
                 return Ok(None);
             }
+
             term.heartbeat =
                 self.heartbeat_timeout.map(|timeout| self.shared.next_heartbeat(timeout, self.locks.env()));
             self.shared.began(&term, self.locks.supervised_env(), self.on_overrun.clone());
+
             if announcement == Announcement::Meanwhile {
                 let winner = term.clone();
                 self.locks.env().spawn(Box::pin(async move { winner.announce_win().await }));
             }
+
+            // This comes last, so that the clone for the announcement does not count as running work.
             term.in_use = term.heartbeat.as_ref().map(|heartbeat| heartbeat.in_use());
             Ok(Some(Leadership::new(term, guard)))
         })
     }
 
+    /// A term that has not begun yet, and expects no heartbeats.
+    fn new_term(&self, guard: &LockGuard, epoch: FencingToken, stop_margin: Duration) -> Term {
+        Term {
+            held: guard.held(),
+            epoch,
+            candidate: self.candidate.clone(),
+            description: self.description.clone(),
+            eligibility: self.eligibility.clone(),
+            shutdown: self.locks.watch_shutdown(),
+            stop_margin,
+            shared: Arc::clone(&self.shared),
+            ending: Arc::default(),
+            revision: Arc::default(),
+            heartbeat: None,
+            in_use: None,
+        }
+    }
+
+    /// Records a failed campaign for the metrics and for [`health`](Election::health).
     fn failed(&self, error: AcquireError) -> CampaignError {
         self.shared.meters.failed(match error {
             AcquireError::Busy { .. } => CampaignFailure::Busy,
@@ -468,7 +495,9 @@ impl Election {
         // Locks also close without a request, when a default is replaced.
         let is_requested =
             matches!(error, CampaignError::Acquire(AcquireError::ShutDown)) && self.is_shut_down();
-        *self.shared.refusal() = (error.needs_people() && !is_requested).then(|| format!("{error:#}"));
+        let is_lasting = error.needs_people() && !is_requested;
+
+        *self.shared.refusal() = is_lasting.then(|| format!("{error:#}"));
         error
     }
 }

@@ -11,6 +11,7 @@ use crate::env::lock;
 pub(super) enum Interruption {
     /// A panic, with its message if that is known.
     Panicked(Option<String>),
+    /// The future of the loop was dropped.
     Cancelled,
     /// The work has returned `Break`.
     Finished,
@@ -18,8 +19,13 @@ pub(super) enum Interruption {
 
 impl Interruption {
     pub(super) fn of_panic(payload: &(dyn Any + Send)) -> Self {
-        let text = payload.downcast_ref::<&str>().copied();
-        Self::Panicked(text.or_else(|| payload.downcast_ref().map(String::as_str)).map(str::to_owned))
+        // A panic with a literal carries a `&str`, and one with arguments a `String`.
+        let message = match payload.downcast_ref::<&str>() {
+            Some(&text) => Some(text.to_owned()),
+            None => payload.downcast_ref::<String>().cloned(),
+        };
+
+        Self::Panicked(message)
     }
 }
 
@@ -42,6 +48,7 @@ impl fmt::Display for Interruption {
 
 #[derive(Debug)]
 enum State {
+    /// No campaign runs. Has the interruption that ended the last one, if any.
     Idle(Option<Interruption>),
     /// The number of running campaigns; at least one.
     Campaigning(usize),

@@ -41,8 +41,11 @@ impl Candidate {
 
 /// The name of this machine, without characters that separate fields.
 fn host() -> String {
-    let plain = |c: char| if c.is_whitespace() || c.is_control() || c == ':' { '-' } else { c };
-    host_name().chars().map(plain).take(64).collect()
+    host_name().replace(is_separator, "-").chars().take(64).collect()
+}
+
+fn is_separator(c: char) -> bool {
+    c.is_whitespace() || c.is_control() || c == ':'
 }
 
 impl fmt::Display for Candidate {

@@ -7,7 +7,9 @@ use tokio::sync::watch;
 /// Whether a candidate may lead.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Candidacy {
+    /// The candidate may campaign and lead.
     Eligible,
+    /// The candidate must step down, and its campaigns wait.
     Ineligible,
     /// Final: it cannot become eligible again.
     Retired,
@@ -26,13 +28,15 @@ impl Eligibility {
         *self.0.borrow()
     }
 
-    pub(super) fn set(&self, to: Candidacy) {
-        self.0.send_if_modified(|now| {
-            let changes = *now != to && *now != Candidacy::Retired;
-            if changes {
-                *now = to;
+    /// Changes the candidacy and wakes its waiters, unless the candidate has retired.
+    pub(super) fn set(&self, new: Candidacy) {
+        self.0.send_if_modified(|current| {
+            if *current == new || *current == Candidacy::Retired {
+                return false;
             }
-            changes
+
+            *current = new;
+            true
         });
     }
 

@@ -57,6 +57,7 @@ impl Term {
         self.ending.cause.get_or_init(|| cause);
     }
 
+    /// Whether the term ends because its validity is at risk, and not by the leader's choice.
     fn is_forced_to_end(&self, is_handover: bool) -> bool {
         if self.remaining() <= self.stop_margin {
             return true;

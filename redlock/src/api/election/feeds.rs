@@ -27,13 +27,17 @@ impl Feeds {
     /// Counts an observer. Also returns whether it must follow the feed.
     pub(super) fn join(&self, name: &LockName, interval: Duration) -> (Arc<Feed>, bool) {
         let mut feeds = lock(&self.0);
+
         // A clean-up at each call would be slow with many names.
         if feeds.len().is_power_of_two() {
             feeds.retain(|_, feed| feed.strong_count() > 0);
         }
+
         let known = feeds.entry((name.clone(), interval)).or_default();
         let feed = known.upgrade().unwrap_or_default();
         *known = Arc::downgrade(&feed);
+
+        // Each observer holds one strong reference.
         let is_surplus = known.strong_count() > MAX_INDEPENDENT;
         (feed, is_surplus)
     }
@@ -42,11 +46,12 @@ impl Feeds {
 impl Feed {
     /// The first call passes the sender to `start`, which must send results until the channel closes.
     pub(super) fn subscribe(&self, start: impl FnOnce(watch::Sender<Latest>)) -> watch::Receiver<Latest> {
-        let open = || {
+        let receiver = self.0.get_or_init(|| {
             let (sender, receiver) = watch::channel(None);
             start(sender);
             receiver
-        };
-        self.0.get_or_init(open).clone()
+        });
+
+        receiver.clone()
     }
 }

@@ -86,20 +86,42 @@ impl Election {
     /// back. See [`Health`].
     pub fn health(&self) -> Health {
         let now = self.locks.env().now();
-        let health = match self.shared.health(now) {
-            Health::Standby => self.obstacle().map_or(Health::Standby, |(health, _)| health),
-            health => health,
-        };
-        match self.repeated_stall() {
-            _ if health.is_ok() && self.locks.lost_task().is_some() => Health::Panicked,
-            Some(at) if health.is_ok() => Health::Stalled { since: now.saturating_since(at) },
-            _ => health,
+        let mut health = self.shared.health(now);
+        if health == Health::Standby
+            && let Some((fault, _)) = self.obstacle()
+        {
+            health = fault;
         }
+
+        let repeated_stall = self.repeated_stall();
+        if !health.is_ok() {
+            return health;
+        }
+
+        // These faults count even while the candidate leads.
+        if self.locks.lost_task().is_some() {
+            return Health::Panicked;
+        }
+        if let Some(at) = repeated_stall {
+            return Health::Stalled { since: now.saturating_since(at) };
+        }
+
+        health
+    }
+
+    /// Whether the program has taken this candidate out of the election, so that it need not campaign.
+    fn has_withdrawn(&self) -> bool {
+        !self.is_eligible() || self.is_shut_down()
     }
 
     /// The latest stall of work that stalls in every term, unless the candidate has left the election.
     fn repeated_stall(&self) -> Option<Instant> {
-        self.shared.repeated_stall().filter(|_| self.is_eligible() && !self.is_shut_down())
+        let at = self.shared.repeated_stall()?;
+        if self.has_withdrawn() {
+            return None;
+        }
+
+        Some(at)
     }
 
     /// Why this candidate cannot win until somebody acts. Contacts no node.
@@ -113,41 +135,50 @@ impl Election {
     /// * Its work is [stuck](Election::heartbeat_timeout), or stalls in every term that it wins.
     /// * A background task of the client has panicked.
     pub fn why_cannot_win(&self) -> Option<String> {
-        match self.shared.stuck() {
-            Some(heartbeat) => {
-                Some(format!("the work of the leader has sent no heartbeat within {:?}", heartbeat.timeout))
-            }
-            None => self.obstacle().map(|(_, why)| why).or_else(|| {
-                self.repeated_stall()
-                    .map(|_| "the work of the leader has stalled in two terms in a row".to_owned())
-                    .or_else(|| self.finished())
-            }),
+        if let Some(heartbeat) = self.shared.stuck() {
+            let timeout = heartbeat.timeout;
+            return Some(format!("the work of the leader has sent no heartbeat within {timeout:?}"));
         }
+        if let Some((_, why)) = self.obstacle() {
+            return Some(why);
+        }
+        if self.repeated_stall().is_some() {
+            return Some("the work of the leader has stalled in two terms in a row".to_owned());
+        }
+
+        self.finished()
     }
 
     /// The description of a `run` that its work has ended, unless the candidate has retired.
     fn finished(&self) -> Option<String> {
         let end = self.shared.activity.interruption()?;
-        (end == Interruption::Finished && self.eligibility.get() != Candidacy::Retired)
-            .then(|| end.to_string())
+        if end != Interruption::Finished || self.eligibility.get() == Candidacy::Retired {
+            return None;
+        }
+
+        Some(end.to_string())
     }
 
     /// The fault of a candidate that does not lead, and its description.
     fn obstacle(&self) -> Option<(Health, String)> {
         match self.shared.activity.interruption() {
-            Some(panic @ Interruption::Panicked(_)) => Some((Health::Panicked, panic.to_string())),
-            Some(cancelled @ Interruption::Cancelled) if self.is_eligible() && !self.is_shut_down() => {
-                Some((Health::Cancelled, cancelled.to_string()))
+            Some(panic @ Interruption::Panicked(_)) => return Some((Health::Panicked, panic.to_string())),
+            Some(cancelled @ Interruption::Cancelled) if !self.has_withdrawn() => {
+                return Some((Health::Cancelled, cancelled.to_string()));
             }
-            _ => {
-                if let Some(why) = self.locks.lost_task() {
-                    return Some((Health::Panicked, why.to_owned()));
-                }
-                let refusal = self.shared.refusal().clone();
-                let why =
-                    refusal.or_else(|| self.locks.settings_conflict().map(|conflict| conflict.to_string()));
-                why.map(|why| (Health::CannotWin, why))
-            }
+            _ => {}
         }
+
+        if let Some(why) = self.locks.lost_task() {
+            return Some((Health::Panicked, why.to_owned()));
+        }
+
+        let refusal = self.shared.refusal().clone();
+        if let Some(why) = refusal {
+            return Some((Health::CannotWin, why));
+        }
+
+        let conflict = self.locks.settings_conflict()?;
+        Some((Health::CannotWin, conflict.to_string()))
     }
 }

@@ -25,6 +25,7 @@ enum WorkState {
 }
 
 impl WorkState {
+    /// The state at this time: an overdue heartbeat is a stall.
     fn at(self, now: Instant) -> Self {
         match self {
             Self::Due(due) if now >= due => Self::Stalled(due),
@@ -56,6 +57,7 @@ pub(super) struct Heartbeat {
     env: Arc<dyn Env>,
     /// The clock is read under this lock, so no heartbeat undoes a stall that somebody has seen.
     progress: watch::Sender<WorkState>,
+    /// Closed when no [`InUse`] token is left.
     users: watch::Sender<()>,
     started: Instant,
     /// The stalls of the two terms before this one, latest first.
@@ -111,9 +113,12 @@ impl Heartbeat {
     /// The time of the latest stall, if two terms in a row have stalled and the work has not recovered.
     pub(super) fn repeated_stall(&self) -> Option<Instant> {
         let is_young = self.env.now().saturating_since(self.started) < self.timeout.saturating_mul(RECOVERY);
-        match (self.progress(), self.earlier) {
-            (WorkState::Stalled(at) | WorkState::Resumed(at), [Some(_), _]) => Some(at),
-            (WorkState::Due(_), [Some(at), Some(_)]) if is_young => Some(at),
+        let [previous, before_previous] = self.earlier;
+
+        match self.progress() {
+            WorkState::Stalled(at) | WorkState::Resumed(at) if previous.is_some() => Some(at),
+            // This term is too short yet to show a recovery from the two before it.
+            WorkState::Due(_) if is_young && before_previous.is_some() => previous,
             _ => None,
         }
     }
@@ -159,9 +164,13 @@ pub(super) async fn stalls_during(
         step.await;
         return false;
     };
+
     let heartbeat = Heartbeat::start(limit, env, None);
-    let (watched, held) = (Arc::clone(&heartbeat), held.clone());
     let in_use = heartbeat.in_use();
+
+    // The watchdog has its own task, because the caller may stop polling. It ends when `in_use` is dropped.
+    let watched = Arc::clone(&heartbeat);
+    let held = held.clone();
     env.spawn(Box::pin(async move {
         tokio::select! {
             biased;
@@ -169,9 +178,11 @@ pub(super) async fn stalls_during(
             () = watched.stalled() => held.stall(),
         }
     }));
+
     step.await;
     heartbeat.end();
     drop(in_use);
+
     heartbeat.stalled_at().is_some()
 }
 

@@ -24,6 +24,8 @@ const FIRST_PAUSE: Duration = Duration::from_millis(4);
 /// An observer reports a disconnection after this many unclear looks in a row. A single one may have met a
 /// change of leader.
 const MAX_UNCLEAR_LOOKS: u32 = 2;
+/// [`Election::leader`] accepts an unclear result, or a holder that is no candidate, after this many looks.
+const MAX_LOOKS_FOR_LEADER: u32 = 3;
 /// A winner's announcement takes a round trip. After this many looks without it, the leader is unknown.
 const MAX_LOOKS_AT_WINNER: u32 = 8;
 
@@ -124,22 +126,27 @@ impl Election {
 
     fn find_leader(&self) -> BoxFuture<'_, Result<Option<Leader>, LeaderError>> {
         Box::pin(async move {
-            const LOOKS: u32 = 3;
             let env = self.locks.env();
-            for look in 1.. {
+
+            for attempt in 1.. {
                 let view = self.locks.look(self.name.clone()?.as_bytes()).await?;
                 match LeaderStatus::of(&view) {
                     LeaderStatus::Leader { leader, .. } => return Ok(Some(*leader)),
                     LeaderStatus::Nobody => return Ok(None),
-                    LeaderStatus::NoCandidate(_) if look >= LOOKS => return Ok(None),
-                    LeaderStatus::Winner(_) if look >= MAX_LOOKS_AT_WINNER => {
+                    LeaderStatus::NoCandidate(_) if attempt >= MAX_LOOKS_FOR_LEADER => return Ok(None),
+                    LeaderStatus::Winner(_) if attempt >= MAX_LOOKS_AT_WINNER => {
                         return Err(Disconnected { view }.into());
                     }
-                    LeaderStatus::Unclear if look >= LOOKS => return Err(Disconnected { view }.into()),
+                    LeaderStatus::Unclear if attempt >= MAX_LOOKS_FOR_LEADER => {
+                        return Err(Disconnected { view }.into());
+                    }
+                    // The query may have met a change of leader.
                     LeaderStatus::Winner(_) | LeaderStatus::NoCandidate(_) | LeaderStatus::Unclear => {}
                 }
-                env.sleep_until(env.now().saturating_add(FIRST_PAUSE * look)).await;
+
+                env.sleep_until(env.now().saturating_add(FIRST_PAUSE * attempt)).await;
             }
+
             Ok(None)
         })
     }
@@ -159,15 +166,24 @@ impl Election {
     pub fn observe(&self) -> Result<Observer, InvalidName> {
         let name = self.name.clone()?;
         let (feed, is_surplus) = self.locks.feeds.join(&name, self.poll_interval);
-        let new = || ObserverState::new(self.locks.clone(), name.clone(), self.poll_interval);
-        let start = |sender| self.locks.supervised_env().spawn(Box::pin(new().publish(sender)));
-        let followed = is_surplus.then(|| feed.subscribe(start));
-        let state = ObserverState { followed, _feed: Some(feed), ..new() };
+
+        let mut state = ObserverState::new(self.locks.clone(), name.clone(), self.poll_interval);
+        if is_surplus {
+            state.followed = Some(feed.subscribe(|sender| self.start_feed(name, sender)));
+        }
+        state._feed = Some(feed);
+
         let stream = futures::stream::unfold(state, |mut state| async move {
             let observation = state.next().await;
             Some((observation, state))
         });
         Ok(Observer(stream.boxed()))
+    }
+
+    /// Spawns the task that queries the nodes for all observers above the limit.
+    fn start_feed(&self, name: LockName, sender: watch::Sender<feeds::Latest>) {
+        let publisher = ObserverState::new(self.locks.clone(), name, self.poll_interval);
+        self.locks.supervised_env().spawn(Box::pin(publisher.publish(sender)));
     }
 }
 
@@ -198,6 +214,7 @@ struct ObserverState {
     idle_notifications: u32,
     /// The shared results of a background task. An observer above the limit uses them after its first query.
     followed: Option<watch::Receiver<feeds::Latest>>,
+    /// Counts this observer among those of its name.
     _feed: Option<Arc<Feed>>,
 }
 
@@ -241,23 +258,35 @@ impl ObserverState {
         }
     }
 
+    /// The next state of the lock: from the feed if this observer follows one, and otherwise from the nodes.
     async fn next_view(&mut self) -> Arc<LockView> {
-        if let (Some(looked_at), Some(followed)) = (self.looked_at, &mut self.followed) {
-            let is_later = |latest: &feeds::Latest| latest.as_ref().is_some_and(|(at, _)| *at > looked_at);
-            if let Some((at, view)) = followed.wait_for(is_later).await.ok().and_then(|latest| latest.clone())
-            {
-                self.looked_at = Some(at);
-                return view;
-            }
+        if let Some(view) = self.next_view_from_feed().await {
+            return view;
         }
+
+        // The first query starts at once.
         if self.looked_at.is_some() {
             self.wait().await;
         }
+
         let started = self.locks.env().now();
         let view = self.locks.look_at(self.name.clone()).await;
+
         // A look that overlaps this one may show an earlier state, so a follower skips it.
         self.looked_at = Some(if self.followed.is_some() { self.locks.env().now() } else { started });
         Arc::new(view)
+    }
+
+    /// Waits for a shared result that is later than this observer's last one. `None` if it must query the nodes.
+    async fn next_view_from_feed(&mut self) -> Option<Arc<LockView>> {
+        let looked_at = self.looked_at?;
+        let feed = self.followed.as_mut()?;
+
+        let later = feed.wait_for(|latest| latest.as_ref().is_some_and(|(at, _)| *at > looked_at));
+        let (at, view) = later.await.ok()?.clone()?;
+
+        self.looked_at = Some(at);
+        Some(view)
     }
 
     /// Returns the state that a look shows, if it is a new one.
@@ -266,6 +295,7 @@ impl ObserverState {
         if self.reported.as_ref().is_some_and(|reported| reported.is_same(&found)) {
             return None;
         }
+
         // More changes may follow soon.
         self.idle_notifications = 0;
         self.pause = FIRST_PAUSE;
@@ -273,61 +303,78 @@ impl ObserverState {
         Some(found)
     }
 
-    /// `None` if there is nothing to report yet.
+    /// Turns a view into an observation that never goes back in time. `None` if there is nothing to report yet.
     fn interpret(&mut self, view: &LockView) -> Option<Observation> {
         let latest = self.latest.as_ref();
-        let seen = match LeaderStatus::of(view) {
+
+        match LeaderStatus::of(view) {
             // These nodes are outdated: a later leader was seen already.
             LeaderStatus::Leader { leader, .. }
                 if latest.is_some_and(|latest| leader.epoch < latest.leader.epoch) =>
             {
-                LeaderStatus::Unclear
+                self.on_unclear_view(view, MAX_UNCLEAR_LOOKS)
+            }
+            LeaderStatus::Leader { owner, revision, leader } => {
+                self.unclear_looks = 0;
+                Some(self.on_leader(Latest { owner, revision, leader: *leader }))
             }
             // The same leader as before. The nodes that know its announcement do not reply now.
             LeaderStatus::Winner(owner) | LeaderStatus::NoCandidate(owner)
                 if latest.is_some_and(|latest| latest.owner == owner) =>
             {
-                return None;
+                None
             }
-            seen => seen,
-        };
-        let max_looks = match seen {
-            LeaderStatus::Unclear => Some(MAX_UNCLEAR_LOOKS),
-            LeaderStatus::Winner(_) => Some(MAX_LOOKS_AT_WINNER),
-            _ => None,
-        };
-        if let Some(max_looks) = max_looks {
-            self.unclear_looks = self.unclear_looks.saturating_add(1);
-            return (self.unclear_looks >= max_looks)
-                .then(|| Observation::Disconnected(Disconnected { view: view.clone() }));
+            LeaderStatus::Winner(_) => self.on_unclear_view(view, MAX_LOOKS_AT_WINNER),
+            LeaderStatus::Unclear => self.on_unclear_view(view, MAX_UNCLEAR_LOOKS),
+            LeaderStatus::NoCandidate(_) | LeaderStatus::Nobody => {
+                self.unclear_looks = 0;
+                Some(Observation::NoLeader)
+            }
         }
-        self.unclear_looks = 0;
-        let LeaderStatus::Leader { owner, revision, leader } = seen else {
-            return Some(Observation::NoLeader);
-        };
-        let latest = match self.latest.take() {
-            // Still the same leader, but these nodes have an earlier value.
-            Some(latest) if latest.owner == owner && revision < latest.revision => latest,
-            _ => Latest { owner, revision, leader: *leader },
-        };
-        Some(Observation::Leader(self.latest.insert(latest).leader.clone()))
+    }
+
+    /// Reports a disconnection once `limit` views in a row have left the leader unknown.
+    fn on_unclear_view(&mut self, view: &LockView, limit: u32) -> Option<Observation> {
+        self.unclear_looks = self.unclear_looks.saturating_add(1);
+        if self.unclear_looks < limit {
+            return None;
+        }
+
+        Some(Observation::Disconnected(Disconnected { view: view.clone() }))
+    }
+
+    /// Records a leader, and reports it with its latest known value.
+    fn on_leader(&mut self, seen: Latest) -> Observation {
+        // Still the same leader, but these nodes have an earlier value.
+        if let Some(latest) = &self.latest
+            && latest.owner == seen.owner
+            && seen.revision < latest.revision
+        {
+            return Observation::Leader(latest.leader.clone());
+        }
+
+        let leader = seen.leader.clone();
+        self.latest = Some(seen);
+        Observation::Leader(leader)
     }
 
     /// Waits until another look is worthwhile.
     async fn wait(&mut self) {
         let env = self.locks.env();
+
         // Between half and all of the pause.
         let half = self.pause / 2;
         let spread = u64::try_from(half.as_nanos()).unwrap_or(u64::MAX).max(1);
         let pause = half.saturating_add(Duration::from_nanos(env.jitter() % spread));
-        let time = env.sleep_until(env.now().saturating_add(pause));
+        let timer = env.sleep_until(env.now().saturating_add(pause));
         self.pause = (self.pause * 2).min(self.poll);
+
         // A watch on a free name completes at once, so only poll.
-        if self.idle_notifications >= MAX_IDLE_NOTIFICATIONS
-            || !matches!(self.reported, Some(Observation::Leader(_)))
-        {
-            return time.await;
+        let has_leader = matches!(self.reported, Some(Observation::Leader(_)));
+        if !has_leader || self.idle_notifications >= MAX_IDLE_NOTIFICATIONS {
+            return timer.await;
         }
+
         let mut watches: FuturesUnordered<_> = self
             .locks
             .nodes()
@@ -337,18 +384,23 @@ impl ObserverState {
                 async move { armed.await?.await }
             })
             .collect();
-        let told = std::pin::pin!(async {
-            while let Some(told) = watches.next().await {
-                if told.is_ok() {
-                    return;
-                }
-            }
-            // No node can notify.
-            std::future::pending().await
-        });
-        if let Either::Left(_) = select(told, time).await {
+
+        let notification = std::pin::pin!(first_notification(&mut watches));
+        if let Either::Left(_) = select(notification, timer).await {
             self.idle_notifications += 1;
             self.pause = FIRST_PAUSE;
         }
     }
+}
+
+/// Completes when one of the watches succeeds.
+async fn first_notification<T, E>(watches: &mut (impl Stream<Item = Result<T, E>> + Unpin)) {
+    while let Some(result) = watches.next().await {
+        if result.is_ok() {
+            return;
+        }
+    }
+
+    // No node can notify.
+    std::future::pending().await
 }

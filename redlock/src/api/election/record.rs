@@ -34,9 +34,17 @@ impl CandidateText {
 
     /// Cuts the text to its maximum length, and replaces the separator `": "` in it.
     pub(super) fn new(text: &str) -> Self {
-        let fits = |&(at, c): &(usize, char)| at + c.len_utf8() <= Self::MAX_BYTES;
-        let text: String = text.char_indices().take_while(fits).map(|(_, c)| c).collect();
-        Self(text.replace(": ", "; ").into())
+        let mut end = text.len().min(Self::MAX_BYTES);
+        while !text.is_char_boundary(end) {
+            end -= 1;
+        }
+
+        Self(text[..end].replace(": ", "; ").into())
+    }
+
+    /// The description, if there is one, and then the role.
+    fn with_role(&self, role: &str) -> String {
+        if self.0.is_empty() { role.to_owned() } else { format!("{}, {role}", self.0) }
     }
 }
 
@@ -53,21 +61,20 @@ pub(super) fn of_winner(candidate: &Candidate, description: &CandidateText) -> S
 
 /// The stored text of a leader or winner in words. `None` for any other text.
 pub(crate) fn describe_candidate(text: &str) -> Option<String> {
-    let (description, role) = match Record::parse(text) {
-        Some(Record { epoch, description, value, .. }) => {
-            let value = if value.is_empty() { value } else { format!(", value {value}") };
-            (description, format!("leader with epoch {}{value}", epoch.get()))
-        }
-        None => {
-            let rest = text.strip_prefix("wins ")?;
-            let (candidate, description) = rest.split_once(" for ").unwrap_or((rest, ""));
-            if candidate.contains(' ') || !candidate.contains(':') {
-                return None;
-            }
-            (CandidateText::new(description), "just elected".to_owned())
-        }
-    };
-    Some(if description.0.is_empty() { role } else { format!("{}, {role}", description.0) })
+    if let Some(Record { epoch, description, value, .. }) = Record::parse(text) {
+        let value = if value.is_empty() { value } else { format!(", value {value}") };
+        return Some(description.with_role(&format!("leader with epoch {}{value}", epoch.get())));
+    }
+
+    let rest = text.strip_prefix("wins ")?;
+    let (candidate, description) = rest.split_once(" for ").unwrap_or((rest, ""));
+
+    // The text of an ordinary holder can begin with "wins" too. A candidate is one word with colons.
+    if candidate.contains(' ') || !candidate.contains(':') {
+        return None;
+    }
+
+    Some(CandidateText::new(description).with_role("just elected"))
 }
 
 impl fmt::Display for Record {

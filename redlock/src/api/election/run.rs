@@ -53,13 +53,7 @@ impl Election {
         W: Future<Output = Result<(), E>>,
     {
         let election = self.clone().grace(self.grace.unwrap_or(DEFAULT_GRACE));
-        let classify = |result: Result<(), E>| {
-            ControlFlow::<Infallible, _>::Continue(match result {
-                Ok(()) => WorkEnd::Done,
-                Err(error) => WorkEnd::Failed(format!("{error:#}")),
-            })
-        };
-        election.lead_each_term(work, classify).map(|result| result.map(drop))
+        election.lead_each_term(work, always_continue::<E>).map(|result| result.map(drop))
     }
 
     /// Campaigns again and again, and calls `work` for every leadership, until the work ends the loop.
@@ -143,17 +137,20 @@ impl Election {
         W: Future,
     {
         let campaigning = self.shared.activity.begin(Some(Interruption::Cancelled));
+
         let terms = async {
             let mut runner = Runner::new(&self);
             loop {
                 let Some(mut leadership) = runner.next_leadership().await? else { return Ok(None) };
                 let work = Box::pin(work(leadership.term()));
+
                 // The deadline is polled first, so work that must stop is not polled again. This statement drops the
                 // work, before the leadership ends.
                 let flow = match select(runner.deadline(&mut leadership), work).await {
                     Either::Left(_) => ControlFlow::Continue(WorkEnd::Stopped),
                     Either::Right((output, _)) => classify(output),
                 };
+
                 match flow {
                     ControlFlow::Continue(end) => runner.resign(leadership, end).await,
                     ControlFlow::Break(value) => {
@@ -163,13 +160,26 @@ impl Election {
                 }
             }
         };
+
         // Nothing uses the work after its panic.
         let result = AssertUnwindSafe(terms).catch_unwind().await;
-        campaigning.end(match &result {
+
+        // `health` reports why nobody campaigns any more.
+        let interruption = match &result {
             Ok(Ok(Some(_))) => Some(Interruption::Finished),
             Ok(_) => None,
             Err(panic) => Some(Interruption::of_panic(&**panic)),
-        });
+        };
+        campaigning.end(interruption);
+
         result.unwrap_or_else(|panic| resume_unwind(panic))
     }
+}
+
+/// The rule of `keep_running`: no result of the work ends the loop.
+fn always_continue<E: Display>(result: Result<(), E>) -> ControlFlow<Infallible, WorkEnd> {
+    ControlFlow::Continue(match result {
+        Ok(()) => WorkEnd::Done,
+        Err(error) => WorkEnd::Failed(format!("{error:#}")),
+    })
 }

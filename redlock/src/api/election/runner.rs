@@ -9,6 +9,7 @@ use super::eligibility::Candidacy;
 use super::term::StopReason;
 use super::{Announcement, CampaignError, Election, Leadership};
 use crate::AcquireError;
+use crate::env::Env;
 use crate::telemetry::events;
 
 /// The pause between campaigns. Others get their turn, and a temporary problem may pass.
@@ -22,6 +23,7 @@ const STABLE_TERM: Duration = Duration::from_secs(60);
 
 /// The end of the work of one term.
 pub(super) enum WorkEnd {
+    /// The work has returned `Ok` or `Continue`.
     Done,
     /// The work has returned an error with this text.
     Failed(String),
@@ -31,11 +33,15 @@ pub(super) enum WorkEnd {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
+    /// The first campaign is next. It needs no pause.
     Starting,
+    /// The candidate leads, and its work runs.
     Working,
-    /// The work was told to stop.
+    /// The work has a request to stop.
     Stopping,
+    /// A short pause precedes the next campaign.
     StandingBack,
+    /// The work has failed, so the backoff precedes the next campaign.
     BackingOff,
 }
 
@@ -73,21 +79,18 @@ impl<'a> Runner<'a> {
         })
     }
 
-    /// Waits before a campaign. Jitter makes each pause up to twice as long.
+    /// Waits before a campaign. A backoff can be long, so `retire` and a shutdown end it.
     async fn pause(&self) {
         let Election { locks, eligibility, .. } = self.election;
-        let sleep = |least: Duration| {
-            let (env, spread) = (locks.env(), u64::try_from(least.as_nanos()).unwrap_or(u64::MAX));
-            env.sleep_until(env.now().saturating_add(least + Duration::from_nanos(env.jitter() % spread)))
-        };
+
         match self.phase {
             Phase::Starting | Phase::Working | Phase::Stopping => {}
-            Phase::StandingBack => sleep(STAND_BACK).await,
+            Phase::StandingBack => sleep_with_jitter(&**locks.env(), STAND_BACK).await,
             Phase::BackingOff => tokio::select! {
                 biased;
                 _ = eligibility.until(|candidacy| candidacy == Candidacy::Retired) => {}
                 () = locks.closed() => {}
-                () = sleep(self.backoff) => {}
+                () = sleep_with_jitter(&**locks.env(), self.backoff) => {}
             },
         }
     }
@@ -96,15 +99,22 @@ impl<'a> Runner<'a> {
     pub(super) fn deadline<'b>(&'b mut self, leadership: &'b mut Leadership) -> BoxFuture<'b, ()> {
         Box::pin(async move {
             let Election { locks, grace, .. } = self.election;
-            let (env, protections) = (locks.env(), locks.protections());
+            let env = locks.env();
+            let protections = locks.protections();
+
             let reason = leadership.stop_requested().await;
             self.phase = Phase::Stopping;
+
+            // Only tests switch this safeguard off. The next leader can then begin while the work still runs.
             if !protections.await_work() {
                 let _ = leadership.resign().await;
             }
+
+            // Another leader may have begun, so the work gets no more time.
             if matches!(reason, StopReason::Lost(_)) && protections.stop_in_time() {
                 return;
             }
+
             let too_late = async {
                 // If the leadership was resigned already, there is no deadline to meet.
                 if protections.stop_in_time() && protections.await_work() {
@@ -113,6 +123,7 @@ impl<'a> Runner<'a> {
                     pending().await
                 }
             };
+
             let too_long = async {
                 let Some(grace) = *grace else { return pending().await };
                 // Renewals may recover while the work goes on. The grace then counts from a later request.
@@ -121,6 +132,7 @@ impl<'a> Runner<'a> {
                 }
                 env.sleep_until(env.now().saturating_add(grace)).await;
             };
+
             tokio::select! {
                 biased;
                 () = too_late => {}
@@ -133,19 +145,33 @@ impl<'a> Runner<'a> {
     pub(super) fn resign(&mut self, mut leadership: Leadership, end: WorkEnd) -> BoxFuture<'static, ()> {
         let is_done = matches!(end, WorkEnd::Done);
         let is_handover = is_done && self.phase == Phase::Working;
-        if is_done || self.election.locks.env().now().saturating_since(leadership.since()) >= STABLE_TERM {
+
+        let has_recovered =
+            is_done || self.election.locks.env().now().saturating_since(leadership.since()) >= STABLE_TERM;
+        if has_recovered {
             self.backoff = Duration::ZERO;
         }
-        self.phase = match end {
-            WorkEnd::Done | WorkEnd::Stopped => Phase::StandingBack,
+
+        match end {
+            WorkEnd::Done | WorkEnd::Stopped => self.phase = Phase::StandingBack,
             WorkEnd::Failed(error) => {
                 self.election.shared.meters.work_failed();
                 events::work_failed(leadership.name(), leadership.epoch(), &error);
                 self.backoff = (2 * self.backoff).clamp(FIRST_BACKOFF, MAX_BACKOFF);
-                Phase::BackingOff
+                self.phase = Phase::BackingOff;
             }
-        };
+        }
+
         // An unconfirmed resignation goes on in the background.
         Box::pin(async move { drop(leadership.end(is_handover).await) })
     }
+}
+
+/// Sleeps for `min` to twice as long. `min` must not be zero.
+fn sleep_with_jitter(env: &dyn Env, min: Duration) -> impl Future<Output = ()> {
+    let now = env.now();
+    let spread = u64::try_from(min.as_nanos()).unwrap_or(u64::MAX);
+    let jitter = Duration::from_nanos(env.jitter() % spread);
+
+    env.sleep_until(now.saturating_add(min + jitter))
 }

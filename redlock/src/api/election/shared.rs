@@ -108,12 +108,15 @@ impl ElectionState {
     pub(super) fn health(&self, now: Instant) -> Health {
         let held = self.current().clone();
         let heartbeat = self.heartbeat().clone();
+
+        // A stall counts while the work is stuck, or while its term lasts.
         if let Some(heartbeat) = heartbeat
             && let Some(due) = heartbeat.stalled_at()
             && (heartbeat.is_stuck() || held.as_ref().is_some_and(Held::is_valid))
         {
             return Health::Stalled { since: now.saturating_since(due) };
         }
+
         held.map_or(Health::Standby, |held| Health::of(&held, now))
     }
 
@@ -121,17 +124,24 @@ impl ElectionState {
     pub(super) fn began(self: &Arc<Self>, term: &Term, env: &Arc<dyn Env>, on_overrun: Option<OnOverrun>) {
         *self.current() = Some(term.held.clone());
         self.heartbeat().clone_from(&term.heartbeat);
+
+        // Only an end in good order restores the priority.
         self.is_demoted.store(true, Ordering::Relaxed);
+
         self.meters.won(term.epoch);
         events::leads(term.name(), term.epoch, &term.candidate);
-        let (shared, held, epoch, watch) = (Arc::clone(self), term.held.clone(), term.epoch, Arc::clone(env));
+
+        let shared = Arc::clone(self);
+        let held = term.held.clone();
+        let epoch = term.epoch;
+        let task_env = Arc::clone(env);
         let heartbeat = term.heartbeat.clone();
         let ending = Arc::clone(&term.ending);
         env.spawn(Box::pin(async move {
             if let Some(heartbeat) = heartbeat {
                 shared.watch_heartbeats(&heartbeat, &held, epoch).await;
             }
-            shared.watch(held, epoch, &ending, watch, on_overrun).await;
+            shared.watch(held, epoch, &ending, task_env, on_overrun).await;
         }));
     }
 
@@ -140,6 +150,7 @@ impl ElectionState {
         self.current().take_if(|held| held.fencing_token() == Some(term.epoch));
     }
 
+    /// Whether the [`Leadership`](crate::Leadership) of this epoch still exists.
     fn is_in_hand(&self, epoch: FencingToken) -> bool {
         self.current().as_ref().is_some_and(|held| held.fencing_token() == Some(epoch))
     }
@@ -158,6 +169,7 @@ impl ElectionState {
         }
     }
 
+    /// Reports the end of a term, and calls the hook if its work outlives a loss.
     async fn watch(
         self: Arc<Self>,
         held: Held,
@@ -179,8 +191,10 @@ impl ElectionState {
         // A leader that has released its lock has stopped in time.
         let Some(reason) = lost else { return };
         let Some(OnOverrun(hook)) = on_overrun else { return };
-        let at = held.valid_until().min(env.now().saturating_add(AFTER_SUDDEN_LOSS));
-        env.sleep_until(at).await;
+
+        let deadline = held.valid_until().min(env.now().saturating_add(AFTER_SUDDEN_LOSS));
+        env.sleep_until(deadline).await;
+
         if self.is_in_hand(epoch) {
             self.meters.overran();
             events::work_overruns(&name, epoch);

@@ -118,6 +118,7 @@ pub struct Term {
     pub(super) revision: Arc<Mutex<u64>>,
     /// `None` without a heartbeat timeout.
     pub(super) heartbeat: Option<Arc<Heartbeat>>,
+    /// Marks the owner of this value as work that may be stuck.
     pub(super) in_use: Option<InUse>,
 }
 
@@ -239,10 +240,10 @@ impl Term {
     /// Refuses a round to the nodes after a stall, because it would extend the term.
     fn refuse_if_stalled(&self) -> Result<(), ExtendError> {
         if self.has_stalled() && self.is_valid() {
-            Err(ExtendError::Lost(LostReason::Stalled))
-        } else {
-            Ok(())
+            return Err(ExtendError::Lost(LostReason::Stalled));
         }
+
+        Ok(())
     }
 
     /// Completes with the reason when the leader must stop working:
@@ -263,14 +264,18 @@ impl Term {
                 None => StopReason::Resigned,
             }
         };
+
         let at_risk = async {
             self.at_risk(self.stop_margin).await;
+
+            // The wait also ends with the leadership.
             match self.held.state() {
                 LockState::Lost(reason) => StopReason::Lost(reason),
                 LockState::Released => StopReason::Resigned,
                 _ => StopReason::AtRisk,
             }
         };
+
         tokio::select! {
             biased;
             reason = lost => reason,
@@ -283,11 +288,13 @@ impl Term {
     pub(super) async fn step_down_requested(&self) -> StopReason {
         let mut shutdown = self.shutdown.clone();
         let shut_down = async {
-            let have_gone = shutdown.wait_for(|is_on| *is_on).await.is_err();
-            if have_gone {
+            // Locks that were dropped can no longer be shut down.
+            let are_locks_dropped = shutdown.wait_for(|is_on| *is_on).await.is_err();
+            if are_locks_dropped {
                 std::future::pending().await
             }
         };
+
         tokio::select! {
             biased;
             () = self.stalled() => StopReason::Stalled,
@@ -336,9 +343,14 @@ impl Term {
     ) -> BoxFuture<'a, Result<(), ExtendError>> {
         Box::pin(async move {
             self.refuse_if_stalled()?;
-            let (candidate, epoch, description) =
-                (self.candidate.clone(), self.epoch, self.description.clone());
-            let record = Record { candidate, epoch, revision, description, value: value.to_owned() };
+
+            let record = Record {
+                candidate: self.candidate.clone(),
+                epoch: self.epoch,
+                revision,
+                description: self.description.clone(),
+                value: value.to_owned(),
+            };
             self.held.describe(record.to_string()).await
         })
     }

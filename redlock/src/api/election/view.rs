@@ -48,6 +48,7 @@ pub struct Disconnected {
 
 debug_as_message!(Disconnected);
 
+/// Formats the reasons why the leader is unknown.
 struct Failures<'a>(&'a LockView);
 
 impl fmt::Display for Failures<'_> {
@@ -93,31 +94,42 @@ pub(super) enum LeaderStatus {
 
 impl LeaderStatus {
     pub(super) fn of(view: &LockView) -> Self {
-        let replies = || view.replies();
-        let of = |owner: OwnerId| replies().filter(move |reply| reply.owner == Some(owner));
-        let mut owners = replies().filter_map(|reply| reply.owner);
-        match owners.find(|&owner| of(owner).count() >= view.quorum.size()) {
-            // A revoked leader may not have noticed it yet.
-            Some(owner) if owner.is_tombstone() => Self::Unclear,
-            Some(owner) => match Self::led_by(owner, of(owner)) {
-                // These keys may be grants that do not count, so they rule out no leader.
-                Self::NoCandidate(_) if view.may_hide_holder() => Self::Unclear,
-                status => status,
-            },
-            None if view.is_held_by_nobody() => Self::Nobody,
-            None => Self::Unclear,
+        let Some(owner) = owner_with_quorum(view) else {
+            return if view.is_held_by_nobody() { Self::Nobody } else { Self::Unclear };
+        };
+
+        // A revoked leader may not have noticed it yet.
+        if owner.is_tombstone() {
+            return Self::Unclear;
+        }
+
+        match Self::led_by(owner, replies_naming(view, owner)) {
+            // These keys may be grants that do not count, so they rule out no leader.
+            Self::NoCandidate(_) if view.may_hide_holder() => Self::Unclear,
+            status => status,
         }
     }
 
     /// Uses the latest text of this owner. A node on which the lock was restored may have an earlier one.
     fn led_by<'a>(owner: OwnerId, nodes: impl Iterator<Item = &'a Inspection>) -> Self {
-        let said: Vec<_> = nodes.filter_map(|node| node.description.as_ref()).map(Holder::from).collect();
-        let is_candidate = said.iter().any(|holder| describe_candidate(&holder.text).is_some());
-        let records = said.into_iter().filter_map(|holder| Some((Record::parse(&holder.text)?, holder)));
+        let holders: Vec<_> = nodes.filter_map(|node| node.description.as_ref()).map(Holder::from).collect();
+        let is_candidate = holders.iter().any(|holder| describe_candidate(&holder.text).is_some());
+
+        let records = holders.into_iter().filter_map(|holder| Some((Record::parse(&holder.text)?, holder)));
         let Some((record, holder)) = records.max_by_key(|(record, _)| (record.epoch, record.revision)) else {
             return if is_candidate { Self::Winner(owner) } else { Self::NoCandidate(owner) };
         };
+
         let Record { candidate, epoch, value, revision, .. } = record;
         Self::Leader { owner, revision, leader: Box::new(Leader { candidate, epoch, value, holder }) }
     }
+}
+
+fn owner_with_quorum(view: &LockView) -> Option<OwnerId> {
+    let mut owners = view.replies().filter_map(|reply| reply.owner);
+    owners.find(|&owner| replies_naming(view, owner).count() >= view.quorum.size())
+}
+
+fn replies_naming(view: &LockView, owner: OwnerId) -> impl Iterator<Item = &Inspection> {
+    view.replies().filter(move |reply| reply.owner == Some(owner))
 }
