@@ -46,20 +46,33 @@ struct Why<'a>(&'a [NodeReport]);
 
 impl fmt::Display for Why<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match readiness_of(self.0) {
-            Some(readiness) => write!(f, "{readiness}{}", QuarantineAdvice(&readiness)),
-            None if self.0.is_empty() => f.write_str(
+        let Self(nodes) = *self;
+        if let Some(readiness) = readiness_of(nodes) {
+            return write!(f, "{readiness}{}", QuarantineAdvice(&readiness));
+        }
+
+        // No node is at fault. Without any vote, the call has waited for capacity until its limit.
+        let Some(first) = nodes.first() else {
+            return f.write_str(
                 "this client is overloaded: its tasks ask for more locks than it can acquire in time; ask for fewer at \
                  once, or wait longer",
-            ),
-            None if self.0.iter().any(NodeReport::is_silent) => {
-write!(f, "the nodes had too little time to reply; wait longer ({})", Nodes(self.0))
-}
-            None if self.0.iter().filter(|node| node.vote == NodeVote::Granted).count() >= self.0[0].quorum.size() => {
-                write!(f, "the grants had too little time left when this task read them ({})", Nodes(self.0))
-            }
-            None => write!(f, "no quorum of nodes agrees ({})", Nodes(self.0)),
+            );
+        };
+
+        if nodes.iter().any(NodeReport::is_silent) {
+            return write!(f, "the nodes had too little time to reply; wait longer ({})", Nodes(nodes));
         }
+
+        let grants = nodes.iter().filter(|node| node.vote == NodeVote::Granted).count();
+        if grants >= first.quorum.size() {
+            return write!(
+                f,
+                "the grants had too little time left when this task read them ({})",
+                Nodes(nodes)
+            );
+        }
+
+        write!(f, "no quorum of nodes agrees ({})", Nodes(nodes))
     }
 }
 
@@ -99,21 +112,30 @@ struct By<'a>(Option<&'a Holding>, &'a [NodeReport]);
 
 impl fmt::Display for By<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let is_queued = |node: &NodeReport| matches!(&node.vote, NodeVote::Refused(refusal) if refusal.reason == RefusalReason::Queued);
-        let has_refused = |node: &NodeReport| matches!(node.vote, NodeVote::Refused(_)) && !node.is_silent();
-        match self {
-            Self(Some(holding), nodes) if holding.readers > 0 && nodes.iter().any(is_queued) => {
+        let Self(holding, nodes) = *self;
+        let has_earlier_waiter = nodes.iter().any(refuses_for_queue);
+
+        match holding {
+            // Readers alone would not keep another reader out.
+            Some(holding) if holding.readers > 0 && has_earlier_waiter => {
                 write!(f, "{holding}, and an earlier waiter is first in the queue")
             }
-            Self(Some(holding), _) => holding.fmt(f),
-            Self(None, nodes) if nodes.iter().any(is_queued) => {
-                f.write_str("earlier waiters were first in the queue")
-            }
-            Self(None, []) => f.write_str("no holder was seen"),
-            Self(None, nodes) if nodes.iter().any(has_refused) => f.write_str("it is held by somebody else"),
-            Self(None, _) => f.write_str("the nodes had too little time to answer"),
+            Some(holding) => holding.fmt(f),
+            None if has_earlier_waiter => f.write_str("earlier waiters were first in the queue"),
+            None if nodes.is_empty() => f.write_str("no holder was seen"),
+            None if nodes.iter().any(has_refused) => f.write_str("it is held by somebody else"),
+            None => f.write_str("the nodes had too little time to answer"),
         }
     }
+}
+
+/// Whether the node has refused because another waiter is first in its queue.
+fn refuses_for_queue(node: &NodeReport) -> bool {
+    matches!(&node.vote, NodeVote::Refused(refusal) if refusal.reason == RefusalReason::Queued)
+}
+
+fn has_refused(node: &NodeReport) -> bool {
+    matches!(node.vote, NodeVote::Refused(_)) && !node.is_silent()
 }
 
 /// Formats the details of a busy lock: the nodes' replies, or that this process held it itself.
@@ -156,10 +178,14 @@ struct Holders<'a>(&'a [Holding]);
 
 impl fmt::Display for Holders<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        /// Further holders are only counted.
         const SHOWN: usize = 3;
-        for (at, holding) in self.0.iter().take(SHOWN).enumerate() {
-            write!(f, "{}{holding}", if at == 0 { ": " } else { "; " })?;
+
+        for (index, holding) in self.0.iter().take(SHOWN).enumerate() {
+            let separator = if index == 0 { ": " } else { "; " };
+            write!(f, "{separator}{holding}")?;
         }
+
         match self.0.len().saturating_sub(SHOWN) {
             0 => Ok(()),
             more => write!(f, "; and {more} more"),

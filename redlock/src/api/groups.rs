@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use crate::api::lock::Lock;
 use crate::api::locks::{Locks, ShutdownReport};
-use crate::compact::{SortFew as _, join_all};
+use crate::compact::join_all;
 
 pub use error::GroupsError;
 use rendezvous::GroupHash;
@@ -29,7 +29,8 @@ pub use source::LockSource;
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// use redlock::{LockGroups, Locks};
 ///
-/// let (east, west) = (Locks::builder().memory().build().await?, Locks::builder().memory().build().await?);
+/// let east = Locks::builder().memory().build().await?;
+/// let west = Locks::builder().memory().build().await?;
 /// let groups = LockGroups::new([("east", east), ("west", west)])?;
 ///
 /// let guard = groups.lock("invoice:42").acquire().await?;
@@ -124,6 +125,12 @@ struct Group {
     locks: Locks,
 }
 
+impl Group {
+    fn new(name: String, locks: Locks) -> Self {
+        Self { hash: GroupHash::of(&name), name: name.into_boxed_str(), locks }
+    }
+}
+
 impl LockGroups {
     /// Creates locks over these groups, given by name in any order.
     ///
@@ -131,12 +138,10 @@ impl LockGroups {
     /// [`GroupsError`] if there are no groups, a name is empty or given twice, two groups are clones of the
     /// same [`Locks`], or only some groups use fencing.
     pub fn new(groups: impl IntoIterator<Item = (impl Into<String>, Locks)>) -> Result<Self, GroupsError> {
-        let group = |(name, locks): (_, Locks)| {
-            let name: String = Into::into(name);
-            Group { hash: GroupHash::of(&name), name: name.into_boxed_str(), locks }
-        };
-        let mut groups: Vec<Group> = groups.into_iter().map(group).collect();
+        let mut groups: Vec<Group> =
+            groups.into_iter().map(|(name, locks)| Group::new(name.into(), locks)).collect();
         groups.sort_by(|one, other| one.name.cmp(&other.name));
+
         check(&groups.iter().collect::<Vec<_>>())?;
         Ok(Self { current: groups.into(), old: None })
     }
@@ -152,12 +157,15 @@ impl LockGroups {
         if old.old.is_some() || new.old.is_some() {
             return Err(GroupsError::AlreadyChanging);
         }
-        let both = Self { current: Arc::clone(&new.current), old: Some(Arc::clone(&old.current)) };
+
+        // A name that stays in its group is locked only once, so that group must keep its nodes.
         for group in old.current.iter() {
             if new.current.iter().any(|same| same.name == group.name && !same.locks.is_same(&group.locks)) {
                 return Err(GroupsError::DifferentLocks { name: group.name.to_string() });
             }
         }
+
+        let both = Self { current: Arc::clone(&new.current), old: Some(Arc::clone(&old.current)) };
         check(&both.all().collect::<Vec<_>>())?;
         Ok(both)
     }
@@ -195,11 +203,11 @@ impl LockGroups {
     /// As [`Locks::shutdown`], for all groups at once. The report contains the totals.
     pub async fn shutdown(&self, patience: Duration) -> ShutdownReport {
         let reports = join_all(self.all().map(|group| group.locks.shutdown(patience))).await;
-        let nothing = ShutdownReport { open_guards: 0, unsettled: 0 };
-        reports.iter().fold(nothing, |sum, report| ShutdownReport {
-            open_guards: sum.open_guards + report.open_guards,
-            unsettled: sum.unsettled + report.unsettled,
-        })
+
+        ShutdownReport {
+            open_guards: reports.iter().map(|report| report.open_guards).sum(),
+            unsettled: reports.iter().map(|report| report.unsettled).sum(),
+        }
     }
 
     /// The same groups with a blocking API, for code without an async runtime.
@@ -209,12 +217,15 @@ impl LockGroups {
 
     /// The group that a name belongs to, and the one that it leaves.
     fn owners(&self, name: &[u8]) -> (&Group, Option<&Group>) {
-        let owner = |groups| -> &Group {
-            let groups: &[Group] = groups;
-            &groups[rendezvous::owner(groups.iter().map(|group| group.hash), name)]
-        };
-        let new = owner(&self.current);
-        (new, self.old.as_deref().map(owner).filter(|old| old.name != new.name))
+        let new = owner_among(&self.current, name);
+        let Some(old_groups) = &self.old else { return (new, None) };
+
+        let old = owner_among(old_groups, name);
+        if old.name == new.name {
+            return (new, None);
+        }
+
+        (new, Some(old))
     }
 
     /// Every group once, sorted by name.
@@ -222,7 +233,7 @@ impl LockGroups {
         let old = self.old.as_deref().unwrap_or_default();
         let gone = old.iter().filter(|old| self.current.iter().all(|new| new.name != old.name));
         let mut all: Vec<&Group> = self.current.iter().chain(gone).collect();
-        all.sort_few_by_key(|&group| &group.name);
+        all.sort_by_key(|&group| &group.name);
         all.into_iter()
     }
 }
@@ -239,27 +250,39 @@ impl fmt::Debug for LockGroups {
     }
 }
 
+/// The group that a name belongs to. `groups` must be sorted by name, and not empty.
+fn owner_among<'a>(groups: &'a [Group], name: &[u8]) -> &'a Group {
+    let hashes = groups.iter().map(|group| group.hash);
+    &groups[rendezvous::owner(hashes, name)]
+}
+
 /// Checks whether these groups, sorted by name, can be used together.
 fn check(groups: &[&Group]) -> Result<(), GroupsError> {
     let Some(first) = groups.first() else { return Err(GroupsError::NoGroups) };
+
+    // An empty name sorts first, and equal names are neighbours.
     if first.name.is_empty() {
         return Err(GroupsError::EmptyName);
     }
     if let Some(pair) = groups.windows(2).find(|pair| pair[0].name == pair[1].name) {
         return Err(GroupsError::DuplicateName { name: pair[0].name.to_string() });
     }
+
     for (index, group) in groups.iter().enumerate() {
         if let Some(same) = groups[..index].iter().find(|earlier| earlier.locks.is_same(&group.locks)) {
-            let (first, second) = (same.name.to_string(), group.name.to_string());
-            return Err(GroupsError::SameLocks { first, second });
+            return Err(GroupsError::SameLocks {
+                first: same.name.to_string(),
+                second: group.name.to_string(),
+            });
         }
     }
-    let has_tokens = |group: &&&Group| group.locks.has_fencing();
-    let (on, off) = (groups.iter().find(has_tokens), groups.iter().find(|group| !has_tokens(group)));
-    match on.zip(off) {
-        Some((on, off)) => {
-            Err(GroupsError::MixedFencing { on: on.name.to_string(), off: off.name.to_string() })
-        }
-        None => Ok(()),
+
+    // A name that moves must keep its rising tokens.
+    if let Some(on) = groups.iter().find(|group| group.locks.has_fencing())
+        && let Some(off) = groups.iter().find(|group| !group.locks.has_fencing())
+    {
+        return Err(GroupsError::MixedFencing { on: on.name.to_string(), off: off.name.to_string() });
     }
+
+    Ok(())
 }

@@ -33,8 +33,10 @@ pub struct Held {
 }
 
 impl Held {
-    fn min_of<T: Ord>(&self, of: impl Fn(&Hold) -> T) -> T {
-        self.holds[1..].iter().map(&of).fold(of(&self.holds[0]), T::min)
+    /// The smallest value among the holds. There is always at least one.
+    fn min_of<T: Ord>(&self, value_of: impl Fn(&Hold) -> T) -> T {
+        let first = value_of(&self.holds[0]);
+        self.holds[1..].iter().map(value_of).fold(first, T::min)
     }
 
     /// Completes with the first of these futures, one for each hold.
@@ -103,10 +105,12 @@ impl Held {
     pub async fn state_changed_from(&self, state: LockState) -> LockState {
         loop {
             let states: SmallVec<[LockState; 2]> = self.holds.iter().map(Hold::state).collect();
-            let now = states.iter().copied().fold(LockState::Held, LockState::and);
-            if now != state {
-                return now;
+            let combined = states.iter().copied().fold(LockState::Held, LockState::and);
+            if combined != state {
+                return combined;
             }
+
+            // A change of one hold may leave the combined state as it is.
             let changes = self.holds.iter().zip(states).map(|(hold, state)| hold.changed_from(state));
             select_all(changes).await;
         }
@@ -173,7 +177,14 @@ impl Held {
     /// never brings it back.
     pub async fn extend(&self) -> Result<Instant, ExtendError> {
         let ends = join_all(self.holds.iter().map(|hold| hold.extend(Length::FullTtl))).await;
-        ends.into_iter().try_fold(Instant::from_nanos(u64::MAX), |least, end| Ok(least.min(end?)))
+
+        // The lock is valid only while all of its holds are.
+        let mut earliest = Instant::from_nanos(u64::MAX);
+        for end in ends {
+            earliest = earliest.min(end?);
+        }
+
+        Ok(earliest)
     }
 
     /// Changes the text of [`Lock::description`](crate::Lock::description) while the lock is held, by one
@@ -187,7 +198,8 @@ impl Held {
     /// As [`extend`](Held::extend). After [`ExtendError::Failed`] the next renewal tries again.
     pub async fn describe(&self, text: impl Into<Arc<str>>) -> Result<(), ExtendError> {
         let text = text.into();
-        join_all(self.holds.iter().map(|hold| hold.describe(Arc::clone(&text)))).await.into_iter().collect()
+        let results = join_all(self.holds.iter().map(|hold| hold.describe(Arc::clone(&text)))).await;
+        results.into_iter().collect()
     }
 
     /// Ends the period that this holder has started with [`once_per`](crate::Lock::once_per), so that a failed job is
@@ -247,6 +259,7 @@ pub struct LockGuard {
 
 /// The guard's relation to the lease of one hold.
 enum Ownership {
+    /// The guard has yet to release the lease, or the release is not confirmed.
     Owned(Box<LeaseGuard>),
     /// The lease was released or handed over.
     Released,
@@ -257,14 +270,21 @@ enum Ownership {
 impl Ownership {
     /// Hands the lease over to the next waiter if possible.
     fn hand_over(&mut self, hold: &Hold) {
-        *self = match std::mem::replace(self, Self::Released) {
-            Self::Owned(lease) => lease.hand_over(hold).map_or_else(Self::Owned, |()| Self::Released),
+        let previous = std::mem::replace(self, Self::Released);
+
+        *self = match previous {
+            Self::Owned(lease) => match lease.hand_over(hold) {
+                Ok(()) => Self::Released,
+                Err(kept) => Self::Owned(kept),
+            },
             ended => ended,
         };
     }
 
+    /// Hands the lease over, or else releases it on the nodes. A repeated call returns the same final result.
     async fn release(&mut self, hold: &Hold) -> Result<(), ReleaseError> {
         self.hand_over(hold);
+
         let result = match self {
             Self::Owned(lease) => lease.release().await,
             Self::Released => Ok(()),
@@ -273,11 +293,14 @@ impl Ownership {
                 Err(ReleaseError::NotHeld { name: hold.lease.name.clone(), reason })
             }
         };
+
         match result {
             Ok(()) => *self = Self::Released,
             Err(ReleaseError::NotHeld { .. }) => *self = Self::NotHeld,
+            // The lease stays, so that the caller can try again.
             Err(ReleaseError::Unconfirmed { .. }) => {}
         }
+
         result
     }
 }
@@ -293,14 +316,23 @@ impl LockGuard {
     /// The last step of every acquisition. Before it, a drop or a shutdown releases the lock whatever its minimum
     /// hold time.
     pub(crate) fn deliver(guards: &[Self]) -> Result<(), AcquireError> {
-        let leases = || guards.iter().flat_map(Self::holds).map(|hold| &hold.lease);
-        if leases().all(|lease| lease.step(Event::Deliver) == Outcome::Done) {
-            return Ok(());
+        for hold in guards.iter().flat_map(Self::holds) {
+            let outcome = hold.lease.step(Event::Deliver);
+            if outcome != Outcome::Done {
+                // The caller gets all of the locks, or none.
+                Self::abandon(guards);
+                return Err(AcquireError::ShutDown);
+            }
         }
-        for lease in leases() {
-            lease.step(Event::Abandon);
+
+        Ok(())
+    }
+
+    /// Gives up locks that the caller will never get, including those that were marked as delivered.
+    fn abandon(guards: &[Self]) {
+        for hold in guards.iter().flat_map(Self::holds) {
+            hold.lease.step(Event::Abandon);
         }
-        Err(AcquireError::ShutDown)
     }
 
     /// Counts the renewal limits and minimum hold times from now, whatever the guards have waited for since their
@@ -309,6 +341,8 @@ impl LockGuard {
         Box::pin(async move {
             let holds: Vec<&Hold> = guards.iter().flat_map(Self::holds).collect();
             try_join_all(holds.iter().copied().map(Hold::restart_times)).await?;
+
+            // One lock may have been lost during the round for another.
             holds.iter().try_for_each(|hold| hold.state().held())
         })
     }
@@ -352,8 +386,10 @@ impl LockGuard {
     #[doc(alias = "unlock")]
     pub async fn finish(self) {
         let lease = Arc::clone(&self.held().holds[0].lease);
+        let result = self.release().await;
+
         // The release itself has already logged an unconfirmed release, and a loss that only it has noticed.
-        if let Err(ReleaseError::NotHeld { reason: Some(reason), .. }) = self.release().await
+        if let Err(ReleaseError::NotHeld { reason: Some(reason), .. }) = result
             && lease.may_log(LockEvent::NotHeld)
         {
             events::lock_not_held(&lease.name, reason);
@@ -407,15 +443,16 @@ impl LockGuard {
     #[inline(never)]
     fn release_leases(&mut self) -> impl Future<Output = Result<(), ReleaseError>> {
         precompiled(async move {
+            // The usual lock has one lease, and needs no allocation for a join.
             if let [lease] = &mut self.leases[..] {
                 return lease.release(&self.held.holds[0]).await;
             }
+
             let releases =
                 self.leases.iter_mut().zip(&self.held.holds).map(|(lease, hold)| lease.release(hold));
             // Unlike our own `join_all`, this keeps the future `Sync`.
-            let errors = futures::future::join_all(releases).await.into_iter().filter_map(Result::err);
-            // "Not held" is more important than "not confirmed".
-            errors.min_by_key(|error| matches!(error, ReleaseError::Unconfirmed { .. })).map_or(Ok(()), Err)
+            let results = futures::future::join_all(releases).await;
+            combine_releases(results)
         })
     }
 
@@ -441,6 +478,19 @@ impl LockGuard {
             }
         }
     }
+}
+
+/// The result of releasing a lock in several groups. "Not held" is more important than "not confirmed".
+fn combine_releases(results: Vec<Result<(), ReleaseError>>) -> Result<(), ReleaseError> {
+    let mut combined = Ok(());
+    for result in results {
+        if let Err(ReleaseError::NotHeld { .. }) = result {
+            return result;
+        }
+        combined = combined.and(result);
+    }
+
+    combined
 }
 
 impl Deref for LockGuard {

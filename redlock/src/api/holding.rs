@@ -15,17 +15,23 @@ impl fmt::Display for Holder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let candidate = describe_candidate(&self.text);
         let text = Readable(candidate.as_ref().unwrap_or(&self.text));
-        match (self.host.as_str(), self.pid) {
-            ("", _) if self.text.is_empty() => f.write_str("an unidentified client"),
-            ("", _) => write!(f, "\"{text}\""),
-            (host, pid) => {
-                Readable(host).fmt(f)?;
-                if let Some(pid) = pid {
-                    write!(f, " pid {pid}")?;
-                }
-                if self.text.is_empty() { Ok(()) } else { write!(f, " ({text})") }
-            }
+
+        if self.host.is_empty() && self.text.is_empty() {
+            return f.write_str("an unidentified client");
         }
+        if self.host.is_empty() {
+            return write!(f, "\"{text}\"");
+        }
+
+        Readable(self.host.as_str()).fmt(f)?;
+        if let Some(pid) = self.pid {
+            write!(f, " pid {pid}")?;
+        }
+        if !self.text.is_empty() {
+            write!(f, " ({text})")?;
+        }
+
+        Ok(())
     }
 }
 
@@ -35,34 +41,57 @@ impl Holding {
     pub fn who(&self) -> Option<String> {
         self.holder.as_ref().map(Holder::to_string)
     }
+
+    fn write_revocation(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("revoked")?;
+        if let Some(holder) = &self.holder {
+            write!(f, " by {holder}")?;
+        }
+        if let Some(ago) = self.held_for {
+            write!(f, " {} ago", Seconds(ago))?;
+        }
+
+        write!(f, ", free in {}", Seconds(self.remaining.unwrap_or_default()))
+    }
+
+    fn write_exclusive_holder(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.who() {
+            Some(holder) => write!(f, "held by {holder}"),
+            None if self.is_own => f.write_str("held by this process"),
+            None => f.write_str("held by an unidentified client"),
+        }
+    }
+
+    fn write_readers(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let count = self.readers;
+        let limit = if count >= ReaderEntry::MAX_PER_NAME { " (the limit)" } else { "" };
+
+        match self.who() {
+            Some(reader) if count == 1 => write!(f, "shared by 1 reader, {reader}"),
+            None if count == 1 => f.write_str("shared by 1 reader"),
+            Some(oldest) => write!(f, "shared by {count} readers{limit}, the oldest {oldest}"),
+            None => write!(f, "shared by {count} readers{limit}"),
+        }
+    }
 }
 
 impl fmt::Display for Holding {
     /// For example `held by web-3 pid 812 for 4.2 s, 2.1 s left`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.is_revoked {
-            f.write_str("revoked")?;
-            if let Some(holder) = &self.holder {
-                write!(f, " by {holder}")?;
-            }
-            if let Some(ago) = self.held_for {
-                write!(f, " {} ago", Seconds(ago))?;
-            }
-            return write!(f, ", free in {}", Seconds(self.remaining.unwrap_or_default()));
+            return self.write_revocation(f);
         }
-        let limit = if self.readers >= ReaderEntry::MAX_PER_NAME { " (the limit)" } else { "" };
-        match (self.readers, self.who()) {
-            (1, Some(reader)) => write!(f, "shared by 1 reader, {reader}")?,
-            (1, None) => f.write_str("shared by 1 reader")?,
-            (count @ 2.., Some(first)) => write!(f, "shared by {count} readers{limit}, the oldest {first}")?,
-            (count @ 2.., None) => write!(f, "shared by {count} readers{limit}")?,
-            (0, Some(holder)) => write!(f, "held by {holder}")?,
-            (0, None) if self.is_own => f.write_str("held by this process")?,
-            (0, None) => f.write_str("held by an unidentified client")?,
+
+        if self.readers == 0 {
+            self.write_exclusive_holder(f)?;
+        } else {
+            self.write_readers(f)?;
         }
+
         if let Some(held_for) = self.held_for {
             write!(f, " for {}", Seconds(held_for))?;
         }
+
         match self.remaining {
             Some(remaining) => write!(f, ", {} left", Seconds(remaining)),
             None => f.write_str(", without expiry"),

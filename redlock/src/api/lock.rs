@@ -82,8 +82,12 @@ pub struct Lock {
 
 impl Lock {
     pub(crate) fn new(core: Arc<Core>, name: Result<LockName, InvalidName>) -> Self {
-        let name = name
-            .and_then(|name| if slot::is_reserved(&name) { Err(InvalidName::Reserved) } else { Ok(name) });
+        // The names of semaphores' permits are reserved.
+        let name = match name {
+            Ok(name) if slot::is_reserved(&name) => Err(InvalidName::Reserved),
+            other => other,
+        };
+
         let settings = &core.settings;
         Self {
             ttl: settings.ttl.get(),
@@ -140,9 +144,7 @@ impl Lock {
 
     /// Subtracts the time of an earlier wait from the wait limit.
     pub(crate) fn having_waited(self, waited: Duration) -> Self {
-        // A limit that is used up must not become zero, which grants a whole attempt.
-        let left = |limit: Duration| limit.saturating_sub(waited).max(limit.min(Duration::from_nanos(1)));
-        self.with(|lock| lock.wait_limit = lock.wait_limit.map(left))
+        self.with(|lock| lock.wait_limit = lock.wait_limit.map(|limit| remaining_wait(limit, waited)))
     }
 
     /// The longest time that [`acquire`](Lock::acquire) and [`run`](Lock::run) wait for the lock, including
@@ -238,7 +240,8 @@ impl Lock {
     /// keeps others out for that long. ZooKeeper ends a lock together with its holder, and refuses this.
     /// For hours or days, or for less than a TTL, use [`once_per`](Lock::once_per).
     pub fn hold_at_least(self, time: Duration) -> Self {
-        self.with(|lock| lock.at_least = Some(time).filter(|time| !time.is_zero()))
+        let at_least = if time.is_zero() { None } else { Some(time) };
+        self.with(|lock| lock.at_least = at_least)
     }
 
     /// Turns the lock into a semaphore. Each holder gets a slot of its own.
@@ -321,15 +324,19 @@ impl Lock {
         let lock = self.clone();
         precompiled(async move {
             let started = lock.now()?;
-            let deadline = lock.wait_limit.map(|limit| started.saturating_add(limit));
+            let deadline = lock.wait_deadline(started);
+
+            // The code for several locks restarts these times, and acquires again if the lock is lost meanwhile.
             if lock.has_times_to_restart() {
                 let guards = acquire_in_order(&[&lock], Some((started, deadline))).await;
                 return Ok(guards?.swap_remove(0));
             }
+
             let guard = lock.acquire_until(started, deadline, Siblings::default()).await?;
             if lock.once_per.is_some() {
                 return lock.start_period(guard).await;
             }
+
             LockGuard::deliver(std::slice::from_ref(&guard))?;
             Ok(guard)
         })
@@ -357,33 +364,34 @@ impl Lock {
         let lock = self.clone();
         precompiled(async move {
             let started = lock.now()?;
-            let mut guard = match &lock.second {
+            let guard = match &lock.second {
                 None => lock.try_here(started, Position::default()).await?,
                 Some(second) => lock.try_both(second, started).await?,
             };
+            let Some(guard) = guard else { return Ok(None) };
+
             if lock.has_times_to_restart() {
-                match LockGuard::restart_times(guard.as_slice()).await {
+                match LockGuard::restart_times(std::slice::from_ref(&guard)).await {
                     Ok(()) => {}
                     Err(ExtendError::Lost(_)) => return Ok(None),
                     Err(ExtendError::Released) => return Err(AcquireError::ShutDown),
                     Err(ExtendError::Failed { name, nodes }) => {
-                        return Err(AcquireError::Unavailable {
-                            name,
-                            waited: lock.since(started),
-                            attempts: 1,
-                            nodes,
-                        });
+                        let waited = lock.since(started);
+                        return Err(AcquireError::Unavailable { name, waited, attempts: 1, nodes });
                     }
                 }
             }
-            if let Some(guard) = guard.take_if(|_| lock.once_per.is_some()) {
+
+            if lock.once_per.is_some() {
                 return match lock.start_period(guard).await {
+                    Ok(guard) => Ok(Some(guard)),
                     Err(AcquireError::NotDue(_)) => Ok(None),
-                    started => started.map(Some),
+                    Err(error) => Err(error),
                 };
             }
-            LockGuard::deliver(guard.as_slice())?;
-            Ok(guard)
+
+            LockGuard::deliver(std::slice::from_ref(&guard))?;
+            Ok(Some(guard))
         })
     }
 
@@ -420,10 +428,16 @@ impl Lock {
         self.at_least.is_some() || (self.second.is_some() && self.renew_limit.is_some())
     }
 
+    /// The end of a wait that began at `started`, if it has a limit.
+    fn wait_deadline(&self, started: Instant) -> Option<Instant> {
+        self.wait_limit.map(|limit| started.saturating_add(limit))
+    }
+
     fn since(&self, started: Instant) -> Duration {
         self.now().unwrap_or(started).saturating_since(started)
     }
 
+    /// Sets an option, in both groups if the lock belongs to two.
     fn with(mut self, set: impl Fn(&mut Self)) -> Self {
         set(&mut self);
         if let Some(second) = &mut self.second {
@@ -431,6 +445,16 @@ impl Lock {
         }
         self
     }
+}
+
+/// The part of a wait limit that is left after an earlier wait.
+fn remaining_wait(limit: Duration, waited: Duration) -> Duration {
+    if limit.is_zero() {
+        return Duration::ZERO;
+    }
+
+    // A limit that is used up must not become zero, which grants a whole attempt.
+    limit.saturating_sub(waited).max(Duration::from_nanos(1))
 }
 
 /// Runs work under a lock, and drops it if the lock is lost first.

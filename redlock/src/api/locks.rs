@@ -77,7 +77,10 @@ impl Locks {
     /// then runs on virtual time in tests.
     pub fn env(&self) -> &Arc<dyn Env> {
         // The client does not depend on a caller's tasks.
-        self.core.driver.supervisor.get().map_or(self.supervised_env(), |supervisor| &supervisor.inner)
+        match self.core.driver.supervisor.get() {
+            Some(supervisor) => &supervisor.inner,
+            None => self.supervised_env(),
+        }
     }
 
     /// The environment for tasks that this client needs.
@@ -87,8 +90,12 @@ impl Locks {
 
     /// Describes the fault if a background task of this client has ended early.
     pub(crate) fn lost_task(&self) -> Option<&'static str> {
-        let why = "a background task of this client has panicked or was dropped; restart the process";
-        self.core.driver.supervisor.get()?.has_lost_task().then_some(why)
+        let supervisor = self.core.driver.supervisor.get()?;
+        if !supervisor.has_lost_task() {
+            return None;
+        }
+
+        Some("a background task of this client has panicked or was dropped; restart the process")
     }
 
     pub(crate) fn holder_pid(&self) -> u32 {
@@ -107,7 +114,8 @@ impl Locks {
     /// The default TTL: how long nodes keep a lock without renewal ([`LocksBuilder::ttl`]). With
     /// [`LocksBuilder::max_ttl_from_nodes`] it is the part of it that a holder may rely on: 30 s at most.
     pub fn ttl(&self) -> Duration {
-        self.core.settings.split_ttl(self.core.settings.ttl).0.get()
+        let (valid, _) = self.core.settings.split_ttl(self.core.settings.ttl);
+        valid.get()
     }
 
     /// The longest TTL that a lock may have ([`LocksBuilder::max_ttl`]), as given or as read from the nodes.
@@ -139,12 +147,11 @@ impl Locks {
         let locks = self.clone();
         async move {
             let Some(why) = locks.lost_task() else { return locks.preflight().await.readiness() };
+
+            // An obstacle belongs to a node, so the client's own fault is reported for each of them.
             let obstacles = locks.nodes().iter().map(|node| {
-                Obstacle::failed(&NodeError::without_effect(
-                    &node.address().into(),
-                    NodeErrorKind::Unsupported,
-                    why,
-                ))
+                let address = node.address().into();
+                Obstacle::failed(&NodeError::without_effect(&address, NodeErrorKind::Unsupported, why))
             });
             Readiness::new(locks.quorum(), obstacles)
         }
@@ -154,12 +161,19 @@ impl Locks {
     pub(crate) fn settings_conflict(&self) -> Option<Readiness> {
         let driver = &self.core.driver;
         let health = driver.health.as_ref()?;
+
+        // A list that mixes two fleets is a conflict, whatever their sizes.
         if health.is_mixed(driver.nodes()) {
             return Some(Readiness::new(driver.quorum, health.obstacles(driver.nodes(), driver.env.now())));
         }
+
         let foreign = health.foreign(driver.nodes());
-        Some(Readiness::new(driver.quorum, foreign.iter().map(Obstacle::failed)))
-            .filter(|found| !found.is_ready())
+        let readiness = Readiness::new(driver.quorum, foreign.iter().map(Obstacle::failed));
+        if readiness.is_ready() {
+            return None;
+        }
+
+        Some(readiness)
     }
 
     /// Shows who holds a lock. Asks every node once, and changes nothing.
@@ -176,7 +190,8 @@ impl Locks {
         &self,
         name: N,
     ) -> impl Future<Output = Result<LockView, InvalidName>> + Send + use<N> {
-        let (locks, name) = (self.clone(), LockName::new(name));
+        let locks = self.clone();
+        let name = LockName::new(name);
         async move { Ok(locks.look_at(name?).await) }
     }
 
@@ -209,7 +224,8 @@ impl Locks {
         &self,
         name: N,
     ) -> impl Future<Output = Result<Option<Period>, PeriodError>> + Send + use<N> {
-        let (core, name) = (Arc::clone(&self.core), LockName::new(name));
+        let core = Arc::clone(&self.core);
+        let name = LockName::new(name);
         async move { core.queries.period(name?).await }
     }
 
@@ -242,7 +258,9 @@ impl Locks {
         &self,
         name: N,
     ) -> impl Future<Output = Result<Option<Holding>, RevokeError>> + Send + use<N> {
-        let (core, name) = (Arc::clone(&self.core), LockName::new(name));
+        let core = Arc::clone(&self.core);
+        let name = LockName::new(name);
+
         async move {
             let name = name?;
             revoke(&core, name.clone()).await.map_err(|failure| RevokeError::new(name, failure))
@@ -270,13 +288,17 @@ impl Locks {
             // Everything that is open belongs to the parent.
             return ShutdownReport { open_guards: 0, unsettled: 0 };
         }
+
         let core = &self.core;
         core.drain(patience).await;
         let report = ShutdownReport { open_guards: core.renewal.len(), unsettled: core.driver.unsettled() };
+
+        // Open guards expire. A release would let others in while their holders may still act.
         core.renewal.freeze();
         if report.open_guards > 0 || report.unsettled > 0 {
             events::shutdown_incomplete(report.open_guards, report.unsettled);
         }
+
         report
     }
 

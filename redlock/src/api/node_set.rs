@@ -56,8 +56,11 @@ impl NodeSetChange {
     /// # Errors
     /// [`NodeSetError::NotIn`] if no node has this address.
     pub fn without(mut self, address: &str) -> Result<Self, NodeSetError> {
-        let place = self.nodes().iter().position(|node| node.address() == address.trim_ascii());
-        self.change.gone.push(place.ok_or_else(|| NodeSetError::NotIn { node: address.to_owned() })?);
+        let Some(index) = self.nodes().iter().position(|node| node.address() == address.trim_ascii()) else {
+            return Err(NodeSetError::NotIn { node: address.to_owned() });
+        };
+
+        self.change.gone.push(index);
         Ok(self)
     }
 
@@ -78,8 +81,8 @@ impl NodeSetChange {
 
     /// The nodes of the new set.
     pub fn new_nodes(&self) -> impl Iterator<Item = &Arc<dyn Node>> {
-        let stays = |(node, _): &(usize, _)| self.change.plan.role(*node) != Role::Leaves;
-        self.nodes().iter().enumerate().filter(stays).map(|(_, node)| node)
+        let nodes = self.nodes().iter().enumerate();
+        nodes.filter(|&(index, _)| self.change.plan.role(index) != Role::Leaves).map(|(_, node)| node)
     }
 
     /// The configuration for clients after the change. Use it to begin the next change.

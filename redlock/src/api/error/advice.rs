@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use super::{AcquireError, RunError};
-use crate::compact::SortFew as _;
 use crate::engine::fleet::report::{NodeReport, NodeVote};
 use crate::id::LockName;
 use crate::node::RefusalReason;
@@ -44,7 +43,12 @@ impl AcquireError {
             Self::Busy { nodes, .. } => free_in(nodes),
             Self::NoPermit { holders, .. } => holders.iter().filter_map(|holder| holder.remaining).min(),
             Self::Unavailable { .. } => {
-                self.readiness().filter(|readiness| !readiness.needs_people())?.ready_in()
+                let readiness = self.readiness()?;
+                if readiness.needs_people() {
+                    return None;
+                }
+
+                readiness.ready_in()
             }
             _ => None,
         }
@@ -136,7 +140,9 @@ fn free_in(nodes: &[NodeReport]) -> Option<Duration> {
         NodeVote::Refused(refusal) if refusal.reason == RefusalReason::Held => refusal.remaining,
         _ => None,
     });
+
+    // The expiry that completes the quorum frees the lock.
     let mut left: Vec<Duration> = held.collect();
-    left.sort_few();
+    left.sort_unstable();
     left.get(size - 1).copied()
 }

@@ -16,7 +16,7 @@ use crate::engine::acquire::sequence::acquire_sequence;
 use crate::engine::hold::error::ExtendError;
 use crate::engine::hold::lease::LockState;
 use crate::env::Env;
-use crate::id::Instant;
+use crate::id::{Instant, LockName};
 
 impl Lock {
     /// Requires the lock in a second group too. This one is acquired first.
@@ -47,32 +47,46 @@ impl Lock {
             let own_rivals = Rivals::default();
             let rivals = siblings.rivals.unwrap_or(&own_rivals);
 
-            let Position { earlier, later } = siblings.position;
-            let acquire = |held: &[LockGuard]| {
-                let position = Position { earlier: earlier + held.len(), later: later + 1 - held.len() };
-                let siblings = Siblings { position, rivals: Some(rivals), ..siblings };
-                [self, second][held.len()].acquire_here(started, give_up_at, siblings)
-            };
-            let combine = |guards: Vec<LockGuard>, attempts| async move {
-                let Ok([here, there]) = <[_; 2]>::try_from(guards) else { return Ok(None) };
-                match join(here, there).await {
-                    Err(ExtendError::Failed { nodes, .. }) if is_limited => {
-                        let waited = core.driver.env.now().saturating_since(started);
-                        Err(AcquireError::Unavailable { name: name.clone(), waited, attempts, nodes })
-                    }
-                    // After a loss, or without a limit, both are acquired again.
-                    joined => Ok(joined.ok()),
-                }
-            };
-            acquire_sequence(
+            let result = acquire_sequence(
                 2,
-                acquire,
+                |held: &[LockGuard]| {
+                    let lock = if held.is_empty() { self } else { second };
+                    let position = position_of_group(siblings.position, held.len());
+                    lock.acquire_here(
+                        started,
+                        give_up_at,
+                        Siblings { position, rivals: Some(rivals), ..siblings },
+                    )
+                },
                 |held| loss_of_first(held, give_up_at, Arc::clone(&core.driver.env)),
-                combine,
+                |guards, attempts| self.join_or_repeat(guards, name, started, attempts, is_limited),
             )
-            .await
-            .map_err(|error| rivals.explain(error))
+            .await;
+
+            result.map_err(|error| rivals.explain(error))
         })
+    }
+
+    /// Combines the guards of both groups. `None` if both must be acquired again.
+    async fn join_or_repeat(
+        &self,
+        guards: Vec<LockGuard>,
+        name: &LockName,
+        started: Instant,
+        attempts: u32,
+        is_limited: bool,
+    ) -> Result<Option<LockGuard>, AcquireError> {
+        let Ok([here, there]) = <[_; 2]>::try_from(guards) else { return Ok(None) };
+
+        match join(here, there).await {
+            Ok(guard) => Ok(Some(guard)),
+            Err(ExtendError::Failed { nodes, .. }) if is_limited => {
+                let waited = self.since(started);
+                Err(AcquireError::Unavailable { name: name.clone(), waited, attempts, nodes })
+            }
+            // After a loss, or without a limit, both are acquired again.
+            Err(_) => Ok(None),
+        }
     }
 
     /// Tries both once. `None` if either is not available now.
@@ -82,24 +96,32 @@ impl Lock {
         started: Instant,
     ) -> BoxFuture<'a, Result<Option<LockGuard>, AcquireError>> {
         Box::pin(async move {
-            let (core, name, _) = self.checked()?;
+            let (_, name, _) = self.checked()?;
             second.checked()?;
+
             let Some(here) = self.try_here(started, Position { earlier: 0, later: 1 }).await? else {
                 return Ok(None);
             };
             let Some(there) = second.try_here(second.now()?, Position { earlier: 1, later: 0 }).await? else {
                 return Ok(None);
             };
+
             match join(here, there).await {
                 Ok(guard) => Ok(Some(guard)),
                 Err(ExtendError::Failed { nodes, .. }) => {
-                    let waited = core.driver.env.now().saturating_since(started);
+                    let waited = self.since(started);
                     Err(AcquireError::Unavailable { name, waited, attempts: 1, nodes })
                 }
+                // One of the two has ended meanwhile.
                 Err(_) => Ok(None),
             }
         })
     }
+}
+
+/// The position of group 0 or 1 of a lock among the acquisitions of its call.
+fn position_of_group(lock: Position, group: usize) -> Position {
+    Position { earlier: lock.earlier + group, later: lock.later + 1 - group }
 }
 
 /// Completes if the first guard is lost before the deadline. A later start would only delay the error.

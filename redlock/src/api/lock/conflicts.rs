@@ -26,7 +26,8 @@ impl Lock {
             conflicts.warn(Conflict::LimitedLeadership { limit });
         }
 
-        if let Some((at_least, period)) = self.at_least.zip(self.once_per)
+        if let Some(at_least) = self.at_least
+            && let Some(period) = self.once_per
             && at_least > period
         {
             conflicts.warn(Conflict::HoldAbovePeriod { at_least, period });

@@ -7,7 +7,6 @@ use futures::future::BoxFuture;
 use super::Lock;
 use crate::api::error::AcquireError;
 use crate::api::guard::LockGuard;
-use crate::compact::SortFew as _;
 use crate::engine::core::Core;
 use crate::engine::hold::line::LockKind;
 use crate::engine::query::look::look;
@@ -35,14 +34,18 @@ impl Lock {
             if other.kind != LockKind::Shared {
                 lock.kind = other.kind;
             }
+
+            // The longer time protects more.
             lock.ttl = lock.ttl.max(other.ttl);
             lock.takeover_delay = lock.takeover_delay.max(other.takeover_delay);
             lock.at_least = lock.at_least.max(other.at_least);
             lock.once_per = lock.once_per.max(other.once_per);
+
             lock.wait_limit = tighter(lock.wait_limit, other.wait_limit);
             lock.max_retries = tighter(lock.max_retries, other.max_retries);
             lock.renew_limit = tighter(lock.renew_limit, other.renew_limit);
             lock.handoff = tighter(lock.handoff, other.handoff);
+
             lock.description = lock.description.take().or_else(|| other.description.clone());
         })
     }
@@ -67,10 +70,11 @@ impl Lock {
 
 fn sorted_addresses(core: &Core) -> Vec<&str> {
     let mut addresses: Vec<&str> = core.driver.nodes().iter().map(|node| node.address()).collect();
-    addresses.sort_few();
+    addresses.sort();
     addresses
 }
 
+/// The lower of two limits. `None` means no limit.
 fn tighter<T: Ord>(one: Option<T>, other: Option<T>) -> Option<T> {
     one.into_iter().chain(other).min()
 }

@@ -60,6 +60,7 @@ pub(super) fn ran_out_of_time(error: &AcquireError) -> bool {
     matches!(error, AcquireError::Unavailable { .. }) && error.readiness().is_none()
 }
 
+/// Builds the error of a failed acquisition, and ends its span. It may query the nodes for that.
 pub(super) fn explain<'a>(
     acquisition: &'a mut Acquisition<'_>,
     reason: NotAcquired,
@@ -72,16 +73,22 @@ pub(super) fn explain<'a>(
             NotAcquired::NodeSetChanged { ours, theirs } => AcquireError::NodeSetChanged { ours, theirs },
             NotAcquired::Random(error) => error.into(),
         };
-        acquisition.span.end(match error {
-            AcquireError::Busy { .. } | AcquireError::NoPermit { .. } => Outcome::Busy,
-            _ if error.is_overloaded() => Outcome::Overloaded,
-            // A wait limit that is too short for a reply must not raise the alert of an outage.
-            AcquireError::Unavailable { .. } if error.readiness().is_none() => Outcome::Busy,
-            AcquireError::Unavailable { .. } => Outcome::Unavailable,
-            _ => Outcome::Failed,
-        });
+
+        acquisition.span.end(outcome_of(&error));
         error
     })
+}
+
+/// The class of an error in metrics and spans.
+fn outcome_of(error: &AcquireError) -> Outcome {
+    match error {
+        AcquireError::Busy { .. } | AcquireError::NoPermit { .. } => Outcome::Busy,
+        _ if error.is_overloaded() => Outcome::Overloaded,
+        // A wait limit that is too short for a reply must not raise the alert of an outage.
+        _ if ran_out_of_time(error) => Outcome::Busy,
+        AcquireError::Unavailable { .. } => Outcome::Unavailable,
+        _ => Outcome::Failed,
+    }
 }
 
 /// Whether too few nodes could grant in the last round.
@@ -91,44 +98,52 @@ pub(super) fn is_outage(acquisition: &Acquisition<'_>) -> bool {
 
 /// The error of an overloaded client. It names nodes only if their outage has caused the backlog.
 async fn explain_overload(acquisition: &mut Acquisition<'_>) -> AcquireError {
-    let (waited, attempts) = (acquisition.waited(), acquisition.attempts());
-    let (driver, started) = (&acquisition.core.driver, acquisition.request.started);
+    let waited = acquisition.waited();
+    let attempts = acquisition.attempts();
+    let driver = &acquisition.core.driver;
+    let started = acquisition.request.started;
+
     // The nodes may have stalled just after the start of the call.
-    driver
-        .dispatcher
-        .await_replies(started.saturating_add(waited / 2), acquisition.diagnosis_deadline())
-        .await;
-    let nodes = Some(completed(driver, &[], None, started)).filter(|nodes| readiness_of(nodes).is_some());
+    let halfway = started.saturating_add(waited / 2);
+    driver.dispatcher.await_replies(halfway, acquisition.diagnosis_deadline()).await;
+
+    // An empty list marks the error as an overload.
+    let mut nodes = completed(driver, &[], None, started);
+    if readiness_of(&nodes).is_none() {
+        nodes.clear();
+    }
+
     let name = acquisition.request.key.name.clone();
-    AcquireError::Unavailable { name, waited, attempts, nodes: nodes.unwrap_or_default() }
+    AcquireError::Unavailable { name, waited, attempts, nodes }
 }
 
+/// The error of a call that has given up: "busy" if rivals have kept it out, and otherwise "unavailable".
 async fn explain_limit(acquisition: &mut Acquisition<'_>) -> AcquireError {
     let name = acquisition.request.key.name.clone();
     let waited = acquisition.waited();
     let attempts = acquisition.attempts();
     let is_outage = is_outage(acquisition);
+
     let nodes = match acquisition.failure.take() {
-        Some(RoundError { nodes, cut_short, .. }) if is_outage && !(cut_short && had_no_time(&nodes)) => {
-            let nodes = with_earlier_use(acquisition, nodes).await;
+        Some(failure) if is_outage && !ended_too_early(&failure) => {
+            let nodes = with_earlier_use(acquisition, failure.nodes).await;
             return AcquireError::Unavailable { name, waited, attempts, nodes };
         }
         Some(failure) => failure.nodes,
         None => Vec::new(),
     };
 
+    // A lease of this process explains the failure only if it was held throughout the wait.
     let started = acquisition.request.started;
     let own = acquisition.core.lines.holder(&name).filter(|lease| lease.hold().acquired_at <= started);
+
     let views = acquisition.diagnose().await;
     let view = views.get(acquisition.slot());
-    let other_holder = |slot: &SlotView| {
-        slot.holder().filter(|_| !acquisition.own_owners().any(|ours| slot.view.is_held_by(ours)))
-    };
 
     // A wait limit that left the nodes no time is no outage. The inspection has given them their full timeout.
     let is_unproven = is_outage || (nodes.is_empty() && own.is_none());
     let is_alone = !acquisition.has_met_others && own.is_none();
-    if (is_unproven || is_alone) && view.and_then(other_holder).is_none() {
+    if (is_unproven || is_alone) && view.and_then(|slot| other_holder(acquisition, slot)).is_none() {
         let nodes = completed(&acquisition.core.driver, &nodes, view, started.saturating_add(waited));
         if is_alone || readiness_of(&nodes).is_some() {
             return AcquireError::Unavailable { name, waited, attempts, nodes };
@@ -136,28 +151,47 @@ async fn explain_limit(acquisition: &mut Acquisition<'_>) -> AcquireError {
     }
 
     if let LockKind::Semaphore { permits } = acquisition.request.key.kind {
-        let holders = views.iter().filter_map(other_holder).collect();
+        let holders = views.iter().filter_map(|slot| other_holder(acquisition, slot)).collect();
         return AcquireError::NoPermit { name, permits, waited, attempts, holders };
     }
+
     let holder = match own {
         Some(lease) => Some(Holding::of_this_process(&lease.hold(), view.and_then(SlotView::holder))),
-        None => view.and_then(other_holder),
+        None => view.and_then(|slot| other_holder(acquisition, slot)),
     };
     AcquireError::Busy { name, waited, attempts, holder: holder.map(Box::new), nodes }
+}
+
+/// Whether the wait limit ended a round before the nodes had time to reply.
+fn ended_too_early(failure: &RoundError) -> bool {
+    failure.cut_short && had_no_time(&failure.nodes)
+}
+
+/// The holder of a slot, unless the nodes only show the keys that this acquisition has left.
+fn other_holder(acquisition: &Acquisition<'_>, slot: &SlotView) -> Option<Holding> {
+    let holder = slot.holder()?;
+    if acquisition.own_owners().any(|ours| slot.view.is_held_by(ours)) {
+        return None;
+    }
+
+    Some(holder)
 }
 
 /// Inspects the lock on nodes that look new, so that the error does not advise `init` if it was used there.
 async fn with_earlier_use(acquisition: &mut Acquisition<'_>, nodes: Vec<NodeReport>) -> Vec<NodeReport> {
     let driver = &acquisition.core.driver;
+    let Some(health) = &driver.health else { return nodes };
     let has_quarantine = nodes.iter().any(|node| node.vote.is_quarantined());
-    let Some(health) =
-        driver.health.as_ref().filter(|health| has_quarantine && health.usage.get() == Usage::New)
-    else {
+    if !has_quarantine || health.usage.get() != Usage::New {
         return nodes;
-    };
-    if acquisition.diagnose().await.iter().any(|slot| slot.view.shows_use()) {
+    }
+
+    let views = acquisition.diagnose().await;
+    if views.iter().any(|slot| slot.view.shows_use()) {
         health.usage.note_use();
     }
+
+    // The new report has the same votes, and the updated usage.
     driver.report(nodes.into_iter().map(|node| node.vote))
 }
 
@@ -168,13 +202,16 @@ fn completed(
     slot: Option<&SlotView>,
     since: Instant,
 ) -> Vec<NodeReport> {
-    let not_asked = driver.report(driver.nodes().iter().map(|_| NodeVote::Pending));
-    let round = if round.is_empty() { &not_asked } else { round };
-    driver.report(round.iter().enumerate().map(|(node, report)| match slot {
+    let all_pending = driver.report(driver.nodes().iter().map(|_| NodeVote::Pending));
+    let round = if round.is_empty() { &all_pending } else { round };
+
+    let votes = round.iter().enumerate().map(|(node, report)| match slot {
         Some(slot) => slot.view.nodes[node].vote_after(report),
         None if report.is_silent() => {
             driver.dispatcher.presumed_error(node, since).map_or(NodeVote::Pending, NodeVote::Failed)
         }
         None => report.vote.clone(),
-    }))
+    });
+
+    driver.report(votes)
 }

@@ -35,7 +35,7 @@ impl<'a> Ordered<'a> {
 
     /// The start and the deadline for a lock that begins now.
     fn wait_of(&self, lock: &Lock, now: Instant) -> (Instant, Option<Instant>) {
-        self.wait.unwrap_or((now, lock.wait_limit.map(|limit| now.saturating_add(limit))))
+        self.wait.unwrap_or((now, lock.wait_deadline(now)))
     }
 
     /// Flow control divides the wait limit among the later locks. They count as one while they can overlap.

@@ -15,7 +15,8 @@ use crate::engine::hold::holder::HolderInfo;
 use crate::engine::hold::lease::Hold;
 use crate::engine::hold::line::LockKind;
 use crate::engine::period::{self, LockedRegister, NoQuorum, Period, PeriodFailure, Register};
-use crate::id::{Instant, Ttl};
+use crate::id::{Instant, LockName, Ttl};
+use crate::protections::Protections;
 
 impl Lock {
     /// Lets a job start at most once per `period`, which may be hours or days: 10 ms to 365 days, whatever
@@ -73,24 +74,32 @@ impl Lock {
         let lock = self.clone().once_per(Ttl::MIN).hold_at_least(Duration::ZERO);
         async move {
             let started = lock.now()?;
-            let deadline = lock.wait_limit.map(|limit| started.saturating_add(limit));
+            let deadline = lock.wait_deadline(started);
             let guard = lock.acquire_until(started, deadline, Siblings::default()).await?;
+
             let ended = period::reset(lock.registers(&guard)).await;
+
             // The release cannot undo the reset.
             let _ = guard.release().await;
             ended.map_err(|failure| lock.period_error(failure, started))
         }
     }
 
+    /// Fails unless the period is in range, the lock is exclusive, and every node can keep the record.
     pub(super) fn validate_period(&self, core: &Core, period: Duration) -> Result<(), AcquireError> {
         Ttl::new(period).map_err(|_| AcquireError::InvalidPeriod { period })?;
         if self.kind != LockKind::Exclusive {
             return Err(AcquireError::PeriodNotExclusive);
         }
-        match core.driver.nodes().iter().find(|node| !node.has_periods() || !node.abilities().fencing) {
-            Some(node) => Err(AcquireError::PeriodUnsupported { node: node.address().into() }),
-            None => Ok(()),
+
+        // A record has a fencing token as its version.
+        for node in core.driver.nodes() {
+            if !node.has_periods() || !node.abilities().fencing {
+                return Err(AcquireError::PeriodUnsupported { node: node.address().into() });
+            }
         }
+
+        Ok(())
     }
 
     /// Starts the period of this lock, and delivers its guard.
@@ -106,7 +115,10 @@ impl Lock {
         Box::pin(async move {
             let driver = &locks[0].core.as_ref().ok_or(AcquireError::NoDefault)?.driver;
             let started = driver.env.now();
-            let (mut periods, mut ranges) = (Vec::new(), Vec::new());
+
+            // A lock has one period in each of its groups, or none. `ranges` has each guard's part of `periods`.
+            let mut periods = Vec::new();
+            let mut ranges = Vec::new();
             for (lock, guard) in locks.iter().zip(&guards) {
                 let first = periods.len();
                 if let Some(length) = lock.once_per {
@@ -114,38 +126,38 @@ impl Lock {
                 }
                 ranges.push(first..periods.len());
             }
-            let deliver = |guards: &mut Vec<LockGuard>| {
-                for hold in guards.iter().flat_map(LockGuard::holds) {
-                    period::ensure_held(hold, &driver.protections)?;
-                }
-                LockGuard::deliver(guards).map_err(|_| PeriodFailure::ShutDown)
-            };
-            let (mut guards, starts) = period::start(periods, guards, deliver)
-                .await
-                .map_err(|failure| locks[0].period_error(failure, started))?;
+
+            // The delivery is part of the start, so that its failure takes the periods back.
+            let (mut guards, starts) = period::start(periods, guards, |guards: &mut Vec<LockGuard>| {
+                deliver_if_held(guards, &driver.protections)
+            })
+            .await
+            .map_err(|failure| locks[0].period_error(failure, started))?;
+
             for (guard, range) in guards.iter_mut().zip(ranges) {
                 guard.set_starts(starts[range].into());
             }
+
             Ok(guards)
         })
     }
 
     /// The register of each group in which `guard` holds this lock.
     fn registers(&self, guard: &LockGuard) -> Vec<LockedRegister> {
-        let register = |(lock, hold): (&Self, &Hold)| {
-            let core = lock.core.as_ref()?;
-            let info = HolderInfo::new(core.by.clone(), lock.description.clone()).now(&*core.driver.env);
-            Some(LockedRegister {
-                register: Register::new(
-                    &core.driver,
-                    guard.name().clone(),
-                    core.settings.node_timeout(hold.ttl),
-                ),
-                hold: hold.clone(),
-                holder: info.description().map(|text| text.as_str().to_owned()).unwrap_or_default(),
-            })
-        };
-        std::iter::once(self).chain(self.second.as_deref()).zip(guard.holds()).filter_map(register).collect()
+        let groups = std::iter::once(self).chain(self.second.as_deref());
+        groups.zip(guard.holds()).filter_map(|(lock, hold)| lock.register(guard.name(), hold)).collect()
+    }
+
+    /// The register on the nodes of this `Locks`, with the hold that allows writing it.
+    fn register(&self, name: &LockName, hold: &Hold) -> Option<LockedRegister> {
+        let core = self.core.as_ref()?;
+        let info = HolderInfo::new(core.by.clone(), self.description.clone()).now(&*core.driver.env);
+
+        Some(LockedRegister {
+            register: Register::new(&core.driver, name.clone(), core.settings.node_timeout(hold.ttl)),
+            hold: hold.clone(),
+            holder: info.description().map(|text| text.as_str().to_owned()).unwrap_or_default(),
+        })
     }
 
     fn period_error(&self, failure: PeriodFailure, started: Instant) -> AcquireError {
@@ -158,6 +170,15 @@ impl Lock {
             PeriodFailure::ShutDown => AcquireError::ShutDown,
         }
     }
+}
+
+/// Delivers the guards, unless a lock has ended while the periods were stored.
+fn deliver_if_held(guards: &[LockGuard], protections: &Protections) -> Result<(), PeriodFailure> {
+    for hold in guards.iter().flat_map(LockGuard::holds) {
+        period::ensure_held(hold, protections)?;
+    }
+
+    LockGuard::deliver(guards).map_err(|_| PeriodFailure::ShutDown)
 }
 
 impl fmt::Display for Period {

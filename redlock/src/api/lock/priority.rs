@@ -15,21 +15,32 @@ impl Lock {
 
     /// `Some` if the lock has a priority, and no ticket of its own in the queue of the nodes.
     pub(crate) fn ignored_priority(&self) -> Option<IgnoredPriority> {
-        let core = self.core.as_ref().filter(|_| self.priority > 0)?;
-        let (reason, advice) = match core.driver.nodes().iter().find(|node| !node.has_queue()) {
-            Some(node) => (
-                format!("{} has no wait queue", node.address()),
-                "use only Redis or Valkey nodes, or set no priority",
-            ),
-            None if !core.has_wait_queue => {
-                ("the wait queue is switched off".into(), "remove waitQueue = false, or set no priority")
-            }
-            None if self.max_retries.is_some() => (
-                "a candidate with a limit of retries has no place of its own in the queue".into(),
-                "remove acquireMaxRetries, or set no priority",
-            ),
-            None => return None,
-        };
-        Some(IgnoredPriority { reason, advice })
+        let core = self.core.as_ref()?;
+        if self.priority == 0 {
+            return None;
+        }
+
+        if let Some(node) = core.driver.nodes().iter().find(|node| !node.has_queue()) {
+            return Some(IgnoredPriority {
+                reason: format!("{} has no wait queue", node.address()),
+                advice: "use only Redis or Valkey nodes, or set no priority",
+            });
+        }
+
+        if !core.has_wait_queue {
+            return Some(IgnoredPriority {
+                reason: "the wait queue is switched off".into(),
+                advice: "remove waitQueue = false, or set no priority",
+            });
+        }
+
+        if self.max_retries.is_some() {
+            return Some(IgnoredPriority {
+                reason: "a candidate with a limit of retries has no place of its own in the queue".into(),
+                advice: "remove acquireMaxRetries, or set no priority",
+            });
+        }
+
+        None
     }
 }

@@ -1,6 +1,7 @@
 //! Validates the options of a lock, and passes them to the engine.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::Lock;
 use super::failure::{Rivals, explain, is_outage};
@@ -49,8 +50,10 @@ impl Lock {
         siblings: Siblings<'_>,
     ) -> Result<LockGuard, AcquireError> {
         // No reply can meet a limit of zero, so it means one attempt.
-        let (deadline, max_retries) =
-            if deadline == Some(started) { (None, Some(0)) } else { (deadline, self.max_retries) };
+        let is_single_attempt = deadline == Some(started);
+        let deadline = if is_single_attempt { None } else { deadline };
+        let max_retries = if is_single_attempt { Some(0) } else { self.max_retries };
+
         let mut acquisition = self.acquisition(started, deadline, siblings.position, max_retries)?;
         match acquisition.run(siblings.signal).await {
             Ok(acquired) => {
@@ -72,6 +75,7 @@ impl Lock {
         let mut acquisition = self.acquisition(started, None, position, Some(0))?;
         match acquisition.run(None).await {
             Ok(acquired) => Ok(Some(guard(&mut acquisition, acquired))),
+            // `None` claims that the lock is taken, so it needs a rival and enough replies.
             Err(NotAcquired::GaveUp) if acquisition.has_met_others && !is_outage(&acquisition) => {
                 acquisition.span.end(Outcome::Busy);
                 Ok(None)
@@ -80,6 +84,7 @@ impl Lock {
         }
     }
 
+    /// Validates the options, and prepares an acquisition with them.
     fn acquisition(
         &self,
         started: Instant,
@@ -96,27 +101,38 @@ impl Lock {
                 (0..permits).map(|slot| slot::name(&name, slot)).collect::<Result<_, _>>()?
             }
         };
-        let key = LineKey { name, kind: self.kind };
-        let options = self.hold_options(core, ttl);
-        let priority = if core.has_wait_queue { self.priority } else { 0 };
-        Ok(Acquisition::new(
-            core,
-            Request {
-                key,
-                permits,
-                options,
-                started,
-                deadline,
-                position,
-                max_retries,
-                priority,
-                purpose: self.purpose,
-            },
-        ))
+
+        let request = Request {
+            key: LineKey { name, kind: self.kind },
+            permits,
+            options: self.hold_options(core, ttl),
+            started,
+            deadline,
+            position,
+            max_retries,
+            priority: if core.has_wait_queue { self.priority } else { 0 },
+            purpose: self.purpose,
+        };
+        Ok(Acquisition::new(core, request))
+    }
+
+    /// The number of hand-overs in a row that this lock allows. `None` if it allows none.
+    fn handoff_limit(&self, core: &Core) -> Option<u32> {
+        // A period record has a token as its version, and the next token must come from the nodes.
+        if self.once_per.is_some() {
+            return None;
+        }
+
+        match self.handoff.unwrap_or(core.settings.handoff) {
+            0 => None,
+            limit => Some(limit),
+        }
     }
 
     fn hold_options(&self, core: &Core, ttl: Ttl) -> HoldOptions {
         let settings = &core.settings;
+
+        // The nodes keep the lock for the whole TTL. The part that the holder must not rely on becomes a delay.
         let (ttl, surplus) = settings.split_ttl(ttl);
         let terms = Terms {
             ttl,
@@ -124,12 +140,11 @@ impl Lock {
             takeover_delay: self.takeover_delay.saturating_add(surplus),
             at_least: self.at_least,
             renew_limit: self.renew_limit,
-            // A period record has a token as its version, and the next token must come from the nodes.
-            handoff: Some(self.handoff.unwrap_or(settings.handoff))
-                .filter(|&most| most > 0 && self.once_per.is_none()),
+            handoff: self.handoff_limit(core),
             is_fenced: settings.fencing.is_some() || self.once_per.is_some(),
             is_shared: self.kind == LockKind::Shared,
         };
+
         HoldOptions {
             terms,
             retention: settings.fencing.unwrap_or(DEFAULT_FENCING_RETENTION),
@@ -141,29 +156,30 @@ impl Lock {
         Ok(self.core.as_ref().ok_or(AcquireError::NoDefault)?.driver.env.now())
     }
 
+    /// Fails if the lock cannot be acquired with its options. Contacts no node.
     pub(super) fn checked(&self) -> Result<(&Arc<Core>, LockName, Ttl), AcquireError> {
         let core = self.core.as_ref().ok_or(AcquireError::NoDefault)?;
         if core.driver.was_left_by_fork() {
             return Err(AcquireError::Forked);
         }
+
         let name = self.name.clone()?;
         let ttl = Ttl::new(self.ttl)?;
+
+        // A restarted node is in quarantine for `maxExpiration`. No lock that it has forgotten may last longer.
         let max = core.settings.max_ttl.get();
         let on_nodes = self.ttl.saturating_add(self.takeover_delay);
         if on_nodes > max {
             return Err(AcquireError::TtlAboveMax { ttl: on_nodes, max });
         }
+
         if let Some(period) = self.once_per {
             self.validate_period(core, period)?;
         }
         if let Some(time) = self.at_least {
-            if time > max {
-                return Err(AcquireError::LeastTimeAboveMax { time, max });
-            }
-            if let Some(node) = core.driver.nodes().iter().find(|node| !node.abilities().outlives_holder) {
-                return Err(AcquireError::EndsWithHolder { node: node.address().into() });
-            }
+            validate_min_hold_time(core, time)?;
         }
+
         if self.kind == LockKind::Shared
             && let Some(node) = core.driver.nodes().iter().find(|node| !node.can_share())
         {
@@ -174,10 +190,26 @@ impl Lock {
         {
             return Err(AcquireError::InvalidPermits { permits });
         }
+
         Ok((core, name, ttl))
     }
 }
 
+/// Fails unless every node keeps others out for this time, also after its restart or the holder's exit.
+fn validate_min_hold_time(core: &Core, time: Duration) -> Result<(), AcquireError> {
+    let max = core.settings.max_ttl.get();
+    if time > max {
+        return Err(AcquireError::LeastTimeAboveMax { time, max });
+    }
+
+    if let Some(node) = core.driver.nodes().iter().find(|node| !node.abilities().outlives_holder) {
+        return Err(AcquireError::EndsWithHolder { node: node.address().into() });
+    }
+
+    Ok(())
+}
+
+/// Records the success in the span, and wraps the lease for the caller.
 fn guard(acquisition: &mut Acquisition<'_>, Acquired { guard, hold }: Acquired) -> LockGuard {
     acquisition.span.acquired(hold.token);
     LockGuard::new(guard, hold)

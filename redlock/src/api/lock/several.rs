@@ -34,7 +34,13 @@ impl<L> Several for Vec<L> {
 }
 
 impl Lock {
-    /// Acquires several locks, all or nothing.
+    /// Prefer [`acquire_each`](Lock::acquire_each). Both acquire several locks, all or nothing, but they differ:
+    ///
+    /// | | `acquire_all` | `acquire_each` |
+    /// |---|---|---|
+    /// | order of the guards | sorted by name | that of the arguments |
+    /// | a lock that is given twice | is merged, and has one guard | is an error |
+    /// | [`wait_at_most`](Lock::wait_at_most) | limits each lock separately | the shortest limits the whole call |
     ///
     /// A name that is given twice for one [`Locks`](crate::Locks) is acquired once: exclusively, unless both are
     /// [shared](Lock::shared). It gets the longer TTL, takeover delay, minimum hold time and period of the two, and
@@ -45,8 +51,6 @@ impl Lock {
     /// cannot deadlock. Free locks are acquired together, unless one has [`retries`](Lock::retries) or a wait limit of zero.
     /// Locks that are held already are renewed while the next one is waited for. Limits
     /// apply to each lock separately. If one is lost meanwhile, all are acquired again.
-    ///
-    /// To get one guard for each argument, in their order, use [`acquire_each`](Lock::acquire_each).
     ///
     /// Cancel safe, as [`acquire`](Lock::acquire): a dropped future holds none of the locks.
     ///
@@ -116,13 +120,16 @@ pub(crate) fn in_places<S: Several, T>(each: Vec<T>) -> S::Of<T> {
 fn merge_duplicates(locks: Vec<Lock>) -> Result<Vec<Lock>, AcquireError> {
     let mut by_name: BTreeMap<LockName, Vec<Lock>> = BTreeMap::new();
     for lock in locks {
-        let known = by_name.entry(lock.checked()?.1).or_default();
+        let (_, name, _) = lock.checked()?;
+        let known = by_name.entry(name).or_default();
+
         let merged = match known.iter().position(|earlier| earlier.has_source_of(&lock)) {
             Some(index) => known.swap_remove(index).merged_with(&lock),
             None => lock,
         };
         known.push(merged);
     }
+
     Ok(by_name.into_values().flatten().collect())
 }
 
@@ -130,15 +137,22 @@ fn merge_duplicates(locks: Vec<Lock>) -> Result<Vec<Lock>, AcquireError> {
 fn in_order(locks: &[Lock]) -> Result<Vec<(usize, &Lock)>, AcquireError> {
     let mut order = BTreeMap::new();
     let mut taken = HashMap::new();
+
     for (place, lock) in locks.iter().enumerate() {
-        let (name, groups) = (lock.checked()?.1, lock.addresses());
+        let (_, name, _) = lock.checked()?;
+        let groups = lock.addresses();
+
         for nodes in &groups {
-            if taken.insert((name.clone(), nodes.clone()), place).is_some_and(|earlier| earlier != place) {
+            // The two groups of one lock may have the same addresses. That is no duplicate.
+            let earlier = taken.insert((name.clone(), nodes.clone()), place);
+            if earlier.is_some_and(|earlier| earlier != place) {
                 return Err(AcquireError::DuplicateName { name });
             }
         }
+
         order.insert((name, groups), (place, lock));
     }
+
     Ok(order.into_values().collect())
 }
 
@@ -154,12 +168,18 @@ fn acquire_each(locks: &[Lock]) -> BoxFuture<'_, Result<Vec<LockGuard>, AcquireE
     Box::pin(async move {
         let (places, ordered): (Vec<usize>, Vec<&Lock>) = in_order(locks)?.into_iter().unzip();
         let Some(first) = locks.first() else { return Ok(Vec::new()) };
+
         let started = first.now()?;
         let limit = locks.iter().filter_map(|lock| lock.wait_limit).min();
         let deadline = limit.map(|limit| started.saturating_add(limit));
         let guards = acquire_in_order(&ordered, Some((started, deadline))).await?;
+
+        // Return to the order of the arguments.
         let mut each: Vec<Option<LockGuard>> = locks.iter().map(|_| None).collect();
-        places.into_iter().zip(guards).for_each(|(place, guard)| each[place] = Some(guard));
+        for (place, guard) in places.into_iter().zip(guards) {
+            each[place] = Some(guard);
+        }
+
         Ok(each.into_iter().flatten().collect())
     })
 }
@@ -175,22 +195,34 @@ pub(super) fn acquire_in_order<'a>(
         let began = first.now()?;
         let ordered = Ordered::new(locks, wait);
 
-        let is_limited = locks.iter().any(|lock| lock.wait_limit.is_some() || lock.max_retries.is_some());
-        let restart_times = |guards: Vec<LockGuard>, attempts| async move {
-            match LockGuard::restart_times(&guards).await {
-                Err(ExtendError::Failed { name, nodes }) if is_limited => {
-                    Err(AcquireError::Unavailable { name, waited: first.since(began), attempts, nodes })
-                }
-                // After a loss, or without a limit, all are acquired again.
-                restarted => Ok(restarted.is_ok().then_some(guards)),
-            }
-        };
         // A loss does not abort a wait, so that its limit is reached.
-        let guards = acquire_pipelined(&ordered, restart_times).await?;
+        let guards =
+            acquire_pipelined(&ordered, |guards, attempts| restart_or_repeat(locks, guards, began, attempts))
+                .await?;
         if locks.iter().any(|lock| lock.once_per.is_some()) {
             return Lock::start_periods(locks, guards).await;
         }
+
         LockGuard::deliver(&guards)?;
         Ok(guards)
     })
+}
+
+/// Restarts the times of the guards once all are held. `None` if all must be acquired again. `locks` must not be empty.
+async fn restart_or_repeat(
+    locks: &[&Lock],
+    guards: Vec<LockGuard>,
+    began: Instant,
+    attempts: u32,
+) -> Result<Option<Vec<LockGuard>>, AcquireError> {
+    let is_limited = locks.iter().any(|lock| lock.wait_limit.is_some() || lock.max_retries.is_some());
+
+    match LockGuard::restart_times(&guards).await {
+        Ok(()) => Ok(Some(guards)),
+        Err(ExtendError::Failed { name, nodes }) if is_limited => {
+            Err(AcquireError::Unavailable { name, waited: locks[0].since(began), attempts, nodes })
+        }
+        // After a loss, or without a limit, all are acquired again.
+        Err(_) => Ok(None),
+    }
 }

@@ -175,10 +175,14 @@ impl NodeSetChange {
     /// The error for a refusal. `nodes` are the failures that have preceded it.
     pub(super) fn error(&self, refusal: Refusal, nodes: Vec<NodeError>) -> NodeSetError {
         use NodeSetError as Error;
+
         let address = |node: usize| self.nodes()[node].address().to_owned();
-        let addresses = |set: Option<Members>| set.map(|set| set.addresses()).unwrap_or_default();
         let plan = &self.change.plan;
-        let (node, number, from) = (address(plan.changed.0), plan.number(), plan.number().saturating_sub(1));
+        let (changed, role) = plan.changed;
+        let node = address(changed);
+        let number = plan.number();
+        let from = number.saturating_sub(1);
+
         match refusal {
             Refusal::Unguarded(node) => Error::Unguarded { node: address(node) },
             Refusal::MaxTtl(theirs) => Error::MaxTtl { theirs, ours: plan.new.wanted.max_ttl },
@@ -199,10 +203,15 @@ impl NodeSetChange {
             Refusal::OtherChange(set) => Error::OtherChange { number, nodes: addresses(set) },
             Refusal::OtherList(set) => Error::OtherList { number: from, nodes: addresses(set) },
             Refusal::Unfinished => Error::Unfinished { number: from },
-            Refusal::Mistyped if plan.changed.1 == Role::Joins => Error::AlreadyIn { node },
+            Refusal::Mistyped if role == Role::Joins => Error::AlreadyIn { node },
             Refusal::Mistyped => Error::NotIn { node },
         }
     }
+}
+
+/// The addresses of a set's members. Empty if the nodes have not stored them.
+fn addresses(set: Option<Members>) -> Vec<String> {
+    set.map(|set| set.addresses()).unwrap_or_default()
 }
 
 fn with(addresses: &[String]) -> String {
