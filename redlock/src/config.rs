@@ -158,28 +158,42 @@ fn choose<'t>(
     mut tables: Vec<(Backend, Table<'t>)>,
 ) -> Result<(Backend, Table<'t>), ConfigError> {
     let names: Vec<_> = tables.iter().map(|(backend, _)| format!("[lock.{}]", backend.name())).collect();
+
     if let Some(entry) = lock.get("default") {
         let name = entry.text()?;
-        let chosen = tables.into_iter().find(|(backend, _)| backend.name() == name);
-        return chosen.ok_or_else(|| match (Backend::from_name(name), names.as_slice()) {
-            (None, _) => entry.invalid(format!("there is no such table; known are {}", unknown::tables())),
-            (Some(_), []) => entry.invalid(format!("there is no table [lock.{name}]")),
-            (Some(_), _) => {
-                entry.invalid(format!("there is no table [lock.{name}], only {}", names.join(", ")))
-            }
-        });
+        if let Some(chosen) = tables.into_iter().find(|(backend, _)| backend.name() == name) {
+            return Ok(chosen);
+        }
+
+        return Err(entry.invalid(describe_missing_table(name, &names)));
     }
-    match (tables.pop(), tables.is_empty()) {
-        (Some(only), true) => Ok(only),
-        (None, _) => Err(lock.error(
+
+    let Some((backend, table)) = tables.pop() else {
+        return Err(lock.error(
             ConfigErrorKind::NoBackend,
             format!("there is no table of a backend; expected one of {}", unknown::tables()),
-        )),
-        (Some((backend, _)), false) => Err(lock.error(
+        ));
+    };
+    if !tables.is_empty() {
+        return Err(lock.error(
             ConfigErrorKind::SeveralBackends,
             format!("there are {}; pick one with default = \"{}\"", names.join(" and "), backend.name()),
-        )),
+        ));
     }
+
+    Ok((backend, table))
+}
+
+/// The message for a `default` that names none of the `present` tables.
+fn describe_missing_table(name: &str, present: &[String]) -> String {
+    if Backend::from_name(name).is_none() {
+        return format!("there is no such table; known are {}", unknown::tables());
+    }
+    if present.is_empty() {
+        return format!("there is no table [lock.{name}]");
+    }
+
+    format!("there is no table [lock.{name}], only {}", present.join(", "))
 }
 
 #[cfg(test)]

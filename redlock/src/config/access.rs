@@ -15,10 +15,14 @@ pub(super) fn password<'t>(
     is_wanted: bool,
     folder: &Path,
 ) -> Result<Option<(Option<Entry<'t>>, Password)>, ConfigError> {
-    Ok(match text_or_file(table, "password", folder)? {
-        Some((entry, password)) => Some((Some(entry), password)),
-        None => table.other_password().filter(|_| is_wanted).map(|password| (None, password.clone())),
-    })
+    if let Some((entry, password)) = text_or_file(table, "password", folder)? {
+        return Ok(Some((Some(entry), password)));
+    }
+    if !is_wanted {
+        return Ok(None);
+    }
+
+    Ok(table.other_password().map(|password| (None, password.clone())))
 }
 
 /// Reads the password under `key`, or the file under `keyFile`. Relative paths start in `folder`.
@@ -27,20 +31,22 @@ pub(super) fn text_or_file<'t>(
     key: &str,
     folder: &Path,
 ) -> Result<Option<(Entry<'t>, Password)>, ConfigError> {
-    match (table.filled(key)?, table.filled(&format!("{key}File"))?) {
-        (None, None) => Ok(None),
-        (Some((entry, text)), None) => Ok(Some((entry, Password::Text(text.to_owned())))),
-        (None, Some((entry, name))) => {
-            let file = PasswordFile::new(folder.join(name));
-            // The error omits the path, which may be a password under the wrong key.
-            let problem =
-                |reason| entry.error(ConfigErrorKind::File, format!("cannot use the file: {reason}"));
-            file.read().map_err(|unusable| problem(unusable.reason))?;
-            Ok(Some((entry, Password::File(file))))
-        }
-        (Some(_), Some((entry, _))) => Err(entry
-            .error(ConfigErrorKind::InvalidValue, format!("{key} is set too; expected only one of them"))),
+    let text = table.filled(key)?;
+    let Some((entry, name)) = table.filled(&format!("{key}File"))? else {
+        return Ok(text.map(|(entry, text)| (entry, Password::Text(text.to_owned()))));
+    };
+    if text.is_some() {
+        let problem = format!("{key} is set too; expected only one of them");
+        return Err(entry.error(ConfigErrorKind::InvalidValue, problem));
     }
+
+    let file = PasswordFile::new(folder.join(name));
+    if let Err(unusable) = file.read() {
+        // The error omits the path, which may be a password under the wrong key.
+        return Err(entry.error(ConfigErrorKind::File, format!("cannot use the file: {}", unusable.reason)));
+    }
+
+    Ok(Some((entry, Password::File(file))))
 }
 
 /// Applies `connectTimeout` to all servers.
@@ -50,6 +56,10 @@ pub(super) fn apply_connect_timeout(table: &Table<'_>, nodes: &mut [NodeConfig])
     if !(Duration::from_millis(10)..=Duration::from_secs(3_600)).contains(&timeout) {
         return Err(entry.invalid("expected 10 ms to 1 h, such as \"5s\""));
     }
-    nodes.iter_mut().filter_map(NodeConfig::access_mut).for_each(|access| access.connect_timeout = timeout);
+
+    for access in nodes.iter_mut().filter_map(NodeConfig::access_mut) {
+        access.connect_timeout = timeout;
+    }
+
     Ok(())
 }

@@ -31,13 +31,10 @@ impl Document<'_> {
         let entries = DeTable::parse(text).map_err(|error| {
             let line = error.span().map(|span| lines.at(span.start));
             let source = line.and_then(|line| text.lines().nth(line - 1)).unwrap_or_default();
-            let cause = spelling::look_alike(&without_strings_and_comment(source)).unwrap_or_else(|| {
-                let has_path = source.contains('"') && source.contains(":\\");
-                let hint = if has_path { "; write a Windows path in single quotes" } else { "" };
-                format!("{}{hint}", error.message())
-            });
+            let cause = describe_syntax_error(source, error.message());
             self.error(ConfigErrorKind::Syntax, format!("not valid TOML: {cause}")).on_line(line)
         })?;
+
         Ok(entries.get_ref().get_key_value("lock").map(|(key, value)| Item {
             value: Value::from_toml(value.get_ref(), &lines),
             line: Some(lines.at(key.span().start)),
@@ -47,6 +44,20 @@ impl Document<'_> {
     pub(super) fn error(&self, kind: ConfigErrorKind, problem: impl Into<String>) -> ConfigError {
         ConfigError::new(kind, self.origin, problem)
     }
+}
+
+/// The likely cause of a syntax error in this line. `message` is that of the parser.
+fn describe_syntax_error(line: &str, message: &str) -> String {
+    if let Some(cause) = spelling::look_alike(&without_strings_and_comment(line)) {
+        return cause;
+    }
+
+    // In double quotes, a backslash begins an escape.
+    if line.contains('"') && line.contains(":\\") {
+        return format!("{message}; write a Windows path in single quotes");
+    }
+
+    message.to_owned()
 }
 
 /// Removes the parts of a TOML line in which any character is allowed.
@@ -64,8 +75,12 @@ fn without_strings_and_comment(line: &str) -> String {
             (Some(_), _) => {}
         }
     }
+
     // A string that is not closed may end with a typographic quotation mark.
-    syntax.extend(quote.and(line.trim_end_matches([' ', ',', ']']).chars().last()));
+    if quote.is_some() {
+        syntax.extend(line.trim_end_matches([' ', ',', ']']).chars().last());
+    }
+
     syntax
 }
 
@@ -161,14 +176,17 @@ impl<'a> Entry<'a> {
     #[cfg(any(feature = "redis", feature = "zookeeper", feature = "memcached", feature = "etcd"))]
     pub(super) fn texts(&self) -> Result<Vec<(&'a str, Option<usize>)>, ConfigError> {
         let Value::Array(array) = self.value else { return Err(self.wrong_type("an array of strings")) };
-        let text = |item: &'a Item| match &item.value {
-            Value::Text(text) => Ok((text.as_str(), item.line)),
-            other => {
-                let problem = format!("found {} in the array, expected strings only", other.type_name());
-                Err(self.error(ConfigErrorKind::WrongType, problem).on_line(item.line))
-            }
-        };
-        array.iter().map(text).collect()
+
+        let mut texts = Vec::new();
+        for item in array {
+            let Value::Text(text) = &item.value else {
+                let problem = format!("found {} in the array, expected strings only", item.value.type_name());
+                return Err(self.error(ConfigErrorKind::WrongType, problem).on_line(item.line));
+            };
+            texts.push((text.as_str(), item.line));
+        }
+
+        Ok(texts)
     }
 
     pub(super) fn integer(&self) -> Result<i64, ConfigError> {
@@ -220,7 +238,7 @@ impl<'a> Entry<'a> {
     pub(super) fn invalid(&self, problem: impl Into<String>) -> ConfigError {
         let error = self.error(ConfigErrorKind::InvalidValue, problem);
         match self.value {
-            Value::Text(text) if text.contains(['@', '=']) => error,
+            Value::Text(text) if may_contain_secret(text) => error,
             Value::Text(text) => error.with_found(quoted(text)),
             Value::Float(written) | Value::Integer(Integer { written, .. }) => {
                 error.with_found(written.clone())
@@ -241,30 +259,46 @@ impl<'a> Entry<'a> {
 
     /// Names a character that looks right but may have caused an error of this kind. Skips secrets.
     fn look_alike(&self, kind: ConfigErrorKind) -> Option<String> {
-        let in_text = |value: &Value| match value {
-            Value::Text(text) if !text.contains(['@', '=']) => spelling::look_alike(text),
-            _ => None,
-        };
+        if matches!(kind, ConfigErrorKind::UnknownKey | ConfigErrorKind::UnknownBackend) {
+            return spelling::look_alike(self.key);
+        }
+        if self.key.to_lowercase().ends_with("password") {
+            return None;
+        }
+
         match (kind, self.value) {
-            (ConfigErrorKind::UnknownKey | ConfigErrorKind::UnknownBackend, _) => {
-                spelling::look_alike(self.key)
-            }
-            _ if self.key.to_lowercase().ends_with("password") => None,
             (ConfigErrorKind::InvalidValue, Value::Array(items)) => {
-                items.iter().find_map(|item| in_text(&item.value))
+                items.iter().find_map(|item| look_alike_in(&item.value))
             }
-            (ConfigErrorKind::InvalidValue | ConfigErrorKind::File, value) => in_text(value),
+            (ConfigErrorKind::InvalidValue | ConfigErrorKind::File, value) => look_alike_in(value),
             _ => None,
         }
     }
 }
 
+fn look_alike_in(value: &Value) -> Option<String> {
+    match value {
+        Value::Text(text) if !may_contain_secret(text) => spelling::look_alike(text),
+        _ => None,
+    }
+}
+
+/// Whether the text may be a URL with a login, or a connection string.
+fn may_contain_secret(text: &str) -> bool {
+    text.contains(['@', '='])
+}
+
 /// Formats a key as in TOML: without quotes if possible.
 pub(super) fn shown_key(key: &str) -> String {
     // In YAML, `password:secret` without a space is one key, and so is `password secret`.
-    if let Some(separator) = key.find([':', '=']).or(key.find(' ').filter(|_| key.contains("assword"))) {
+    let mut separator = key.find([':', '=']);
+    if separator.is_none() && key.contains("assword") {
+        separator = key.find(' ');
+    }
+    if let Some(separator) = separator {
         return format!("{}...", quoted(&key[..=separator]));
     }
+
     let bare = (1..=LONGEST).contains(&key.len())
         && key.chars().all(|c| c.is_ascii_alphanumeric() || c == '_' || c == '-');
     if bare { key.to_owned() } else { quoted(key) }

@@ -55,6 +55,7 @@ fn mistake(text: &str) -> Option<String> {
 
 fn parse(text: &str) -> Option<Duration> {
     const SECOND: u128 = 1_000_000_000;
+
     let mut nanos: u128 = 0;
     let mut rest = spelling::trim(text);
     loop {
@@ -62,19 +63,28 @@ fn parse(text: &str) -> Option<Duration> {
         let (decimals, after) = after.strip_prefix('.').map_or(("", after), split_digits);
         let (unit, after) = split_unit(spelling::trim(after))?;
         nanos = nanos.checked_add(times(whole, decimals, unit)?)?;
+
         if after.is_empty() {
-            return Some(Duration::new((nanos / SECOND).try_into().ok()?, (nanos % SECOND).try_into().ok()?));
+            break;
         }
         rest = after;
     }
+
+    let seconds = u64::try_from(nanos / SECOND).ok()?;
+    let fraction = u32::try_from(nanos % SECOND).ok()?;
+    Some(Duration::new(seconds, fraction))
 }
 
 /// Returns the nanoseconds of the unit at the start of a text, and the rest.
 fn split_unit(text: &str) -> Option<(u128, &str)> {
     let (word, rest) = text.split_at(text.find(|c: char| !c.is_alphabetic()).unwrap_or(text.len()));
+    if word == AMBIGUOUS_UNIT {
+        return None;
+    }
+
     let (_, unit) =
         UNITS.iter().find(|(names, _)| names.iter().any(|name| name.eq_ignore_ascii_case(word)))?;
-    (word != AMBIGUOUS_UNIT).then_some((*unit, spelling::trim(rest)))
+    Some((*unit, spelling::trim(rest)))
 }
 
 fn split_digits(text: &str) -> (&str, &str) {
@@ -88,9 +98,16 @@ fn times(whole: &str, decimals: &str, unit: u128) -> Option<u128> {
     if whole.is_empty() && decimals.is_empty() {
         return None;
     }
-    let value = |digits: &str| if digits.is_empty() { Some(0) } else { digits.parse::<u128>().ok() };
+
     let scale = 10_u128.pow(u32::try_from(decimals.len()).ok()?);
-    value(whole)?.checked_mul(unit)?.checked_add(value(decimals)?.checked_mul(unit)? / scale)
+    let whole_nanos = parse_digits(whole)?.checked_mul(unit)?;
+    let decimal_nanos = parse_digits(decimals)?.checked_mul(unit)? / scale;
+    whole_nanos.checked_add(decimal_nanos)
+}
+
+/// An omitted part of a number, as in `.5s`, counts as zero.
+fn parse_digits(digits: &str) -> Option<u128> {
+    if digits.is_empty() { Some(0) } else { digits.parse().ok() }
 }
 
 #[cfg(test)]

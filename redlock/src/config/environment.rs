@@ -38,20 +38,38 @@ pub(super) fn load(
 ) -> Result<Option<Config>, ConfigError> {
     let (reader, file) = access::with_password(&lookup, reader)?;
     let Some(mut config) = load_nodes(&lookup, &reader)? else { return Ok(None) };
-    file.map_or(Ok(()), |file| access::validate_if_used(&file, &mut config))?;
-    let config = match lookup(TRUST_AOF).map(|text| trimmed(&text).to_ascii_lowercase()).as_deref() {
-        None => config,
-        Some("true" | "yes" | "on" | "1") => config.with_trust_aof(true, TRUST_AOF)?,
-        Some("false" | "no" | "off" | "0") => config.with_trust_aof(false, TRUST_AOF)?,
-        Some(_) => return Err(error(TRUST_AOF, "expected true, false, 1 or 0")),
-    };
-    let Some(text) = lookup(MAX_EXPIRATION) else { return Ok(Some(config)) };
-    let text = trimmed(&text);
+    if let Some(file) = file {
+        access::validate_if_used(&file, &mut config)?;
+    }
+
+    // These two variables also override a file.
+    if let Some(value) = lookup(TRUST_AOF) {
+        config = with_trust_aof(config, &value)?;
+    }
+    if let Some(value) = lookup(MAX_EXPIRATION) {
+        config = with_max_ttl(config, &value)?;
+    }
+
+    Ok(Some(config))
+}
+
+fn with_trust_aof(config: Config, value: &OsStr) -> Result<Config, ConfigError> {
+    match trimmed(value).to_ascii_lowercase().as_str() {
+        "true" | "yes" | "on" | "1" => config.with_trust_aof(true, TRUST_AOF),
+        "false" | "no" | "off" | "0" => config.with_trust_aof(false, TRUST_AOF),
+        _ => Err(error(TRUST_AOF, "expected true, false, 1 or 0")),
+    }
+}
+
+fn with_max_ttl(config: Config, value: &OsStr) -> Result<Config, ConfigError> {
+    let text = trimmed(value);
+
     // A plain number is seconds, as on the command line.
     let unit = if text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.') { "s" } else { "" };
     let max = duration::parse_duration(&format!("{text}{unit}"))
         .map_err(|problem| error(MAX_EXPIRATION, problem.to_string()))?;
-    config.with_max_ttl(max).map(Some).map_err(|problem| error(MAX_EXPIRATION, problem.to_string()))
+
+    config.with_max_ttl(max).map_err(|problem| error(MAX_EXPIRATION, problem.to_string()))
 }
 
 /// Warns of variables that spell a setting, but are not read. Reading them would move upgraded clients to other keys.
@@ -74,9 +92,15 @@ pub(super) fn warn_of_ignored(lookup: impl Fn(&str) -> Option<OsString>) {
 
 /// Turns `caFile` into `REDLOCK_CA_FILE`.
 fn variable_of(key: &str) -> String {
-    let letters =
-        key.chars().flat_map(|letter| letter.is_uppercase().then_some('_').into_iter().chain([letter]));
-    format!("REDLOCK_{}", letters.collect::<String>().to_uppercase())
+    let mut name = String::from("REDLOCK_");
+    for letter in key.chars() {
+        if letter.is_uppercase() {
+            name.push('_');
+        }
+        name.push(letter);
+    }
+
+    name.to_uppercase()
 }
 
 fn load_nodes(
@@ -91,20 +115,28 @@ fn load_nodes(
             Err(error(CONFIG, "it is set but empty; expected the path of a file"))
         }
         (Some(path), None) => reader.file(Path::new(&path)).map(Some),
-        (None, Some(urls)) => {
-            // Do not repeat the text, because it may contain passwords.
-            let text = urls.to_str().ok_or_else(|| error(NODES, "it is not UTF-8"))?;
-            let mut config = reader.nodes(text, NODES)?;
-            if let Some(number) = lookup(NODE_SET) {
-                let number = trimmed(&number).parse().ok();
-                config.settings.node_set =
-                    number.ok_or_else(|| error(NODE_SET, "expected a number from 0 up"))?;
-            }
-            access::set_username(&lookup, &mut config, text, reader);
-            access::set_ca_file(&lookup, &mut config, text)?;
-            Ok(Some(config))
-        }
+        (None, Some(urls)) => load_node_list(lookup, &urls, reader).map(Some),
     }
+}
+
+/// Reads `REDLOCK_NODES`, and the variables that apply only together with it.
+fn load_node_list(
+    lookup: impl Fn(&str) -> Option<OsString>,
+    urls: &OsStr,
+    reader: &Reader,
+) -> Result<Config, ConfigError> {
+    // Do not repeat the text, because it may contain passwords.
+    let text = urls.to_str().ok_or_else(|| error(NODES, "it is not UTF-8"))?;
+    let mut config = reader.nodes(text, NODES)?;
+
+    if let Some(number) = lookup(NODE_SET) {
+        let number = trimmed(&number).parse().ok();
+        config.settings.node_set = number.ok_or_else(|| error(NODE_SET, "expected a number from 0 up"))?;
+    }
+
+    access::set_username(&lookup, &mut config, text, reader);
+    access::set_ca_file(&lookup, &mut config, text)?;
+    Ok(config)
 }
 
 /// Reads a list of nodes. `origin` names its source in error messages.
@@ -143,20 +175,22 @@ fn nodes(text: &str, origin: &str, password: Option<&Password>) -> Result<Vec<No
 fn urls(text: &str) -> Vec<String> {
     let mut urls: Vec<String> = Vec::new();
     for list in text.split_whitespace() {
-        let mut ensemble = false;
+        let mut is_in_ensemble = false;
         for piece in list.split(',').filter(|piece| !piece.is_empty()) {
-            match urls.last_mut().filter(|_| ensemble && !piece.contains("://")) {
-                Some(url) => {
-                    url.push(',');
-                    url.push_str(piece);
-                }
-                None => {
-                    ensemble = matches!(backend_of(piece), Some("etcd" | "zookeeper"));
-                    urls.push(piece.to_owned());
-                }
+            if is_in_ensemble
+                && !piece.contains("://")
+                && let Some(url) = urls.last_mut()
+            {
+                url.push(',');
+                url.push_str(piece);
+                continue;
             }
+
+            is_in_ensemble = matches!(backend_of(piece), Some("etcd" | "zookeeper"));
+            urls.push(piece.to_owned());
         }
     }
+
     urls
 }
 

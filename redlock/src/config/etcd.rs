@@ -8,18 +8,23 @@ use crate::backend::etcd::{EtcdConfig, EtcdConfigError};
 
 /// Relative paths start in `folder`.
 pub(super) fn read(table: &Table<'_>, folder: &Path) -> Result<EtcdConfig, ConfigError> {
-    let position = |problem: &EtcdConfigError| match *problem {
-        EtcdConfigError::Endpoint { number } | EtcdConfigError::Duplicate { number } => Some(number),
-        _ => None,
-    };
     let mut config = servers::addresses(table, |texts| EtcdConfig::new(texts), position)?.prefix(DUE_PREFIX);
     if let Some(entry) = table.get("prefix") {
         config = config.prefix(entry.text()?);
         config.validate().map_err(|problem| entry.invalid(problem.to_string()))?;
     }
+
     config.access.login = servers::login(table, folder, |given, missing| {
         format!("{given} is set but {missing} is not; a log-in needs both")
     })?;
     config.access.tls = tls::read(table, folder)?;
     Ok(config)
+}
+
+/// The address that an error is about, counted from 1.
+fn position(problem: &EtcdConfigError) -> Option<usize> {
+    match *problem {
+        EtcdConfigError::Endpoint { number } | EtcdConfigError::Duplicate { number } => Some(number),
+        _ => None,
+    }
 }

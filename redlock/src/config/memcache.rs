@@ -9,27 +9,34 @@ use crate::backend::memcached::{MemcachedConfig, MemcachedConfigError};
 /// Reads one server, or several among which the keys are distributed as in due. Relative paths start in
 /// `folder`.
 pub(super) fn read(table: &Table<'_>, folder: &Path) -> Result<MemcachedConfig, ConfigError> {
-    let position = |problem: &MemcachedConfigError| match *problem {
-        MemcachedConfigError::Address { number } => Some(number),
-        _ => None,
-    };
     let mut config = servers::addresses(table, |texts| MemcachedConfig::sharded(texts), position)?;
     if config.is_sharded() {
         refuse_guard(table)?;
     }
+
     config = config.prefix(DUE_PREFIX);
     if let Some(entry) = table.get("prefix") {
         config = config.prefix(entry.text()?);
         config.validate().map_err(|problem| entry.invalid(problem.to_string()))?;
     }
+
     config.access.login = servers::login(table, folder, |given, missing| {
         format!("{given} is set but {missing} is not; memcached needs both")
     })?;
     if let Some(entry) = servers::first_filled(table, &["password", "passwordFile", "username"]) {
         config.validate().map_err(|why| entry.error(ConfigErrorKind::InvalidValue, why.to_string()))?;
     }
+
     config.access.tls = tls::read(table, folder)?;
     Ok(config)
+}
+
+/// The address that an error is about, counted from 1.
+fn position(problem: &MemcachedConfigError) -> Option<usize> {
+    match *problem {
+        MemcachedConfigError::Address { number } => Some(number),
+        _ => None,
+    }
 }
 
 /// Fails if the restart guard is requested but not available.

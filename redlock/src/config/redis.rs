@@ -25,10 +25,12 @@ pub(super) fn read_node(table: &Table<'_>, folder: &Path) -> Result<RedisConfig,
     // The key is accepted for compatibility with due, but has no effect. Commands are never repeated, because
     // a repeated acquire may find the lock taken by its own first copy.
     table.get("maxRetries").map(|entry| entry.integer()).transpose()?;
+
     let common = read_common(table, DUE_PREFIX, folder)?;
     validate_cluster(table)?;
     let master_name = table.filled("masterName")?;
     let login = sentinel_login(table, master_name.is_some(), folder)?;
+
     let Some(entry) = table.get("addrs") else {
         return match master_name {
             None => Ok(common),
@@ -40,45 +42,54 @@ pub(super) fn read_node(table: &Table<'_>, folder: &Path) -> Result<RedisConfig,
     };
     let texts = entry.texts()?;
     let addresses = addresses(&entry, &texts)?;
-    let several = || texts.iter().map(|&(text, _)| text);
-    let refused = |problem: RedisConfigError| entry.error(ConfigErrorKind::InvalidValue, problem.to_string());
-    match (master_name, addresses.as_slice()) {
-        (Some((name_entry, name)), _) => {
-            let mut node = RedisConfig::sentinel(name, several()).map_err(|problem| match problem {
-                RedisConfigError::MasterName => name_entry.invalid(problem.to_string()),
-                problem => refused(problem),
-            })?;
-            node.sentinel_login = login;
-            Ok(node.completed_by(&common))
-        }
-        (None, [one]) => Ok(one.clone().completed_by(&common)),
-        // A Cluster only has database 0, so `db` is ignored, as in due.
-        (None, _) => {
-            if let Some(cluster) = table.get("cluster")
-                && !cluster.boolean()?
-            {
-                let problem =
-                    "several addrs are a Redis Cluster; independent masters belong in [lock.redlock]";
-                return Err(cluster.error(ConfigErrorKind::InvalidValue, problem));
-            }
-            refuse_guard(table)?;
-            Ok(RedisConfig::cluster(several()).map_err(refused)?.completed_by(&common.db(0)))
-        }
+    let seeds = texts.iter().map(|&(text, _)| text);
+
+    // With a master's name, the addresses are its sentinels.
+    if let Some((name_entry, name)) = master_name {
+        let mut node = RedisConfig::sentinel(name, seeds).map_err(|problem| match problem {
+            RedisConfigError::MasterName => name_entry.invalid(problem.to_string()),
+            problem => entry.error(ConfigErrorKind::InvalidValue, problem.to_string()),
+        })?;
+        node.sentinel_login = login;
+        return Ok(node.completed_by(&common));
     }
+
+    if let [only] = addresses.as_slice() {
+        return Ok(only.clone().completed_by(&common));
+    }
+
+    if let Some(cluster) = table.get("cluster")
+        && !cluster.boolean()?
+    {
+        let problem = "several addrs are a Redis Cluster; independent masters belong in [lock.redlock]";
+        return Err(cluster.error(ConfigErrorKind::InvalidValue, problem));
+    }
+    refuse_guard(table)?;
+
+    // A Cluster only has database 0, so `db` is ignored, as in due.
+    let cluster = RedisConfig::cluster(seeds)
+        .map_err(|problem| entry.error(ConfigErrorKind::InvalidValue, problem.to_string()))?;
+    Ok(cluster.completed_by(&common.db(0)))
 }
 
 /// Fails if another key contradicts `cluster = true`.
 fn validate_cluster(table: &Table<'_>) -> Result<(), ConfigError> {
     let Some(cluster) = table.get("cluster") else { return Ok(()) };
     let has_guard = table.boolean("restartGuard")? == Some(true);
-    let problem = match cluster.boolean()? {
-        true if has_guard => "a Redis Cluster has no restart guard; remove restartGuard = true",
-        true if table.filled("masterName")?.is_some() => {
-            "a Redis Cluster has no sentinels; remove masterName"
-        }
-        _ => return Ok(()),
-    };
-    Err(cluster.error(ConfigErrorKind::InvalidValue, problem))
+    if !cluster.boolean()? {
+        return Ok(());
+    }
+
+    if has_guard {
+        let problem = "a Redis Cluster has no restart guard; remove restartGuard = true";
+        return Err(cluster.error(ConfigErrorKind::InvalidValue, problem));
+    }
+    if table.filled("masterName")?.is_some() {
+        let problem = "a Redis Cluster has no sentinels; remove masterName";
+        return Err(cluster.error(ConfigErrorKind::InvalidValue, problem));
+    }
+
+    Ok(())
 }
 
 /// Fails if the restart guard is requested but not available.
@@ -97,11 +108,13 @@ fn refuse_guard(table: &Table<'_>) -> Result<(), ConfigError> {
 fn sentinel_login(table: &Table<'_>, has_master: bool, folder: &Path) -> Result<Login, ConfigError> {
     let (user_entry, username) = table.filled("sentinelUsername")?.unzip();
     let (password_entry, password) = access::text_or_file(table, "sentinelPassword", folder)?.unzip();
-    if let Some(entry) = user_entry.or(password_entry).filter(|_| !has_master) {
+
+    if !has_master && let Some(entry) = user_entry.or(password_entry) {
         let problem =
             format!("{} is set but masterName is not; set masterName if addrs are sentinels", entry.key);
         return Err(entry.error(ConfigErrorKind::Incomplete, problem));
     }
+
     Ok(Login { username: username.map(str::to_owned), password })
 }
 
@@ -113,18 +126,27 @@ fn addresses(entry: &Entry<'_>, texts: &[(&str, Option<usize>)]) -> Result<Vec<R
             "there are no addresses; expected one, such as [\"127.0.0.1:6379\"]",
         ));
     }
-    let address = |&(text, line): &(&str, Option<usize>)| {
-        let refused = |problem: &str| entry.error(ConfigErrorKind::InvalidValue, problem).on_line(line);
-        RedisConfig::refuse_sentinel_format(text).map_err(|error| refused(&error.to_string()))?;
-        RedisConfig::refuse_foreign_format(text)
-            .map_err(|error| refused(&format!("{error} in nodes of [lock.redlock]")))?;
-        if text.contains("://") {
-            let problem = "expected host:port; a URL belongs in [lock.redlock]: nodes = [\"redis://...\"]";
-            return Err(refused(problem));
-        }
-        RedisConfig::from_address(text).ok_or_else(|| refused(nodes::ADDRESS_EXPECTED))
-    };
-    texts.iter().map(address).collect()
+
+    texts
+        .iter()
+        .map(|&(text, line)| {
+            parse_address(text)
+                .map_err(|problem| entry.error(ConfigErrorKind::InvalidValue, problem).on_line(line))
+        })
+        .collect()
+}
+
+/// Reads `host:port`. For other known formats, the error says where they belong.
+fn parse_address(text: &str) -> Result<RedisConfig, String> {
+    RedisConfig::refuse_sentinel_format(text).map_err(|error| error.to_string())?;
+    RedisConfig::refuse_foreign_format(text)
+        .map_err(|error| format!("{error} in nodes of [lock.redlock]"))?;
+    if text.contains("://") {
+        let problem = "expected host:port; a URL belongs in [lock.redlock]: nodes = [\"redis://...\"]";
+        return Err(problem.to_owned());
+    }
+
+    RedisConfig::from_address(text).ok_or_else(|| nodes::ADDRESS_EXPECTED.to_owned())
 }
 
 /// Reads the settings that apply to every Redis in a table. The address is the default of due.
@@ -134,18 +156,26 @@ fn read_common(table: &Table<'_>, prefix: &str, folder: &Path) -> Result<RedisCo
         common = common.prefix(entry.text()?);
         common.validate().map_err(|problem| entry.invalid(problem.to_string()))?;
     }
+
     if let Some(entry) = table.get("db") {
-        let expected = || entry.invalid(format!("expected the number of a database, 0 to {}", u32::MAX));
-        common = common.db(u32::try_from(entry.integer()?).map_err(|_| expected())?);
+        let Ok(db) = u32::try_from(entry.integer()?) else {
+            return Err(entry.invalid(format!("expected the number of a database, 0 to {}", u32::MAX)));
+        };
+        common = common.db(db);
     }
-    let (username, password) = (table.filled("username")?, access::password(table, true, folder)?);
-    if let (Some((entry, _)), None) = (&username, &password) {
+
+    let username = table.filled("username")?;
+    let password = access::password(table, true, folder)?;
+    if let Some((entry, _)) = &username
+        && password.is_none()
+    {
         return Err(entry.error(
             ConfigErrorKind::Incomplete,
             "there is a username but no password, so that nobody would be logged in; give both \
              (a user without a password, nopass, accepts any)",
         ));
     }
+
     let username = username.map(|(_, username)| username.to_owned());
     common.access.login = Login { username, password: password.map(|(_, password)| password) };
     common.access.tls = tls::read(table, folder)?;

@@ -15,9 +15,10 @@ pub(super) fn addresses<T, E: Display>(
     position: impl FnOnce(&E) -> Option<usize>,
 ) -> Result<T, ConfigError> {
     let Some(entry) = table.get("addrs") else {
-        let refused = |problem: E| table.error(ConfigErrorKind::InvalidValue, problem.to_string());
-        return parse(vec!["127.0.0.1"]).map_err(refused);
+        return parse(vec!["127.0.0.1"])
+            .map_err(|problem| table.error(ConfigErrorKind::InvalidValue, problem.to_string()));
     };
+
     let (texts, lines): (Vec<_>, Vec<_>) = entry.texts()?.into_iter().unzip();
     parse(texts).map_err(|problem| {
         let error = entry.error(ConfigErrorKind::InvalidValue, problem.to_string());
@@ -36,15 +37,18 @@ pub(super) fn login(
 ) -> Result<Login, ConfigError> {
     let username = table.filled("username")?;
     let password = access::password(table, username.is_some(), folder)?;
-    let (given, missing) = match (username, password) {
-        (None, None | Some((None, _))) => return Ok(Login::default()),
-        (Some((_, user)), Some((_, password))) => {
-            return Ok(Login { username: Some(user.to_owned()), password: Some(password) });
+
+    let Some((user_entry, user)) = username else {
+        if let Some((Some(entry), _)) = password {
+            return Err(entry.error(ConfigErrorKind::Incomplete, incomplete(entry.key, "username")));
         }
-        (Some((entry, _)), None) => (entry, "password"),
-        (None, Some((Some(entry), _))) => (entry, "username"),
+        return Ok(Login::default());
     };
-    Err(given.error(ConfigErrorKind::Incomplete, incomplete(given.key, missing)))
+    let Some((_, password)) = password else {
+        return Err(user_entry.error(ConfigErrorKind::Incomplete, incomplete(user_entry.key, "password")));
+    };
+
+    Ok(Login { username: Some(user.to_owned()), password: Some(password) })
 }
 
 /// The first of these keys that has a text. An error about several keys points there.

@@ -19,12 +19,19 @@ use crate::api::builder::NodeConfig;
 /// The sub-tables that `[lock]` may have.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Backend {
+    /// A quorum of independent nodes, of any store.
     Redlock,
+    /// One Redis, a master behind sentinels, or a Cluster.
     Redis,
+    /// One memcached, or several among which the keys are distributed.
     Memcache,
+    /// An etcd ensemble.
     Etcd,
+    /// A ZooKeeper ensemble.
     ZooKeeper,
+    /// A directory on this machine.
     File,
+    /// A store in this process.
     Memory,
 }
 

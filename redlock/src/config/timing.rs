@@ -42,20 +42,10 @@ pub(super) fn defaults(backend: Backend) -> Settings {
     Settings { restart_guard: backend == Backend::Redlock, ..Settings::new(ttl) }
 }
 
+/// Reads the settings of a table, and reports the first invalid key.
 pub(super) fn read(table: &Table<'_>, backend: Backend) -> Result<Settings, ConfigError> {
-    let mut settings = match table.get("expiration") {
-        Some(entry) => {
-            Settings { restart_guard: defaults(backend).restart_guard, ..Settings::new(ttl(&entry)?) }
-        }
-        None => defaults(backend),
-    };
-    if let Some(entry) = table.get("maxExpiration") {
-        settings.max_ttl = ttl(&entry)?;
-        if settings.max_ttl < settings.ttl {
-            let ttl = settings.ttl.get();
-            return Err(entry.invalid(format!("it is shorter than expiration, which is {ttl:?}")));
-        }
-    }
+    let mut settings = read_ttls(table, backend)?;
+
     if let Some(entry) = table.get("nodeTimeout") {
         settings.node_timeout = Some(at_least_1ms(&entry, "")?);
     }
@@ -63,39 +53,70 @@ pub(super) fn read(table: &Table<'_>, backend: Backend) -> Result<Settings, Conf
         settings.drift_factor =
             DriftFactor::new(entry.number()?).map_err(|problem| entry.invalid(problem.to_string()))?;
     }
+
+    read_waiting_and_holding(table, &mut settings)?;
+    read_safeguards(table, &mut settings)?;
+    Ok(settings)
+}
+
+/// The default settings, with `expiration` and `maxExpiration` from the table.
+fn read_ttls(table: &Table<'_>, backend: Backend) -> Result<Settings, ConfigError> {
+    let mut settings = match table.get("expiration") {
+        Some(entry) => {
+            Settings { restart_guard: defaults(backend).restart_guard, ..Settings::new(ttl(&entry)?) }
+        }
+        None => defaults(backend),
+    };
+
+    if let Some(entry) = table.get("maxExpiration") {
+        settings.max_ttl = ttl(&entry)?;
+        if settings.max_ttl < settings.ttl {
+            let ttl = settings.ttl.get();
+            return Err(entry.invalid(format!("it is shorter than expiration, which is {ttl:?}")));
+        }
+    }
+
+    Ok(settings)
+}
+
+/// Reads how long a caller waits for a lock, and how long it keeps others out.
+fn read_waiting_and_holding(table: &Table<'_>, settings: &mut Settings) -> Result<(), ConfigError> {
     if let Some(entry) = table.get("acquireInterval") {
         settings.acquire_interval = at_least_1ms(&entry, "")?;
     }
     if let Some(entry) = table.get("acquireMaxRetries") {
-        settings.max_retries =
-            match entry.integer()? {
-                ..=0 => None,
-                retries => Some(u32::try_from(retries).map_err(|_| {
-                    entry.invalid(format!("expected at most {}, or 0 for no limit", u32::MAX))
-                })?),
-            };
+        settings.max_retries = retry_limit(&entry)?;
     }
     if let Some(entry) = table.get("acquireTimeout") {
         settings.wait_limit = Some(at_least_1ms(&entry, "; without the key there is no limit")?);
     }
+
     if let Some(entry) = table.get("renewLimit") {
         settings.renew_limit = Some(at_least_1ms(&entry, "; without the key there is no limit")?);
     }
     if let Some(entry) = table.get("takeoverDelay") {
         settings.takeover_delay = at_least_1ms(&entry, "; without the key there is no delay")?;
     }
+
     if let Some(entry) = table.get("handoff") {
         let handoff = u32::try_from(entry.integer()?).ok().filter(|handoff| *handoff <= MOST_HANDOFF);
         settings.handoff =
             handoff.ok_or_else(|| entry.invalid(format!("expected 0 to {MOST_HANDOFF}, 0 for none")))?;
     }
     settings.wait_queue = table.boolean("waitQueue")?.unwrap_or(settings.wait_queue);
+
+    Ok(())
+}
+
+/// Reads the keys for fencing, for restarts, and for the servers that may vote.
+fn read_safeguards(table: &Table<'_>, settings: &mut Settings) -> Result<(), ConfigError> {
     if let Some(entry) = table.get("fencingRetention") {
         settings.fencing = Some(at_least_1ms(&entry, "")?);
     }
     if table.boolean("fencing")? == Some(false) {
         settings.fencing = None;
     }
+
     settings.restart_guard = table.boolean("restartGuard")?.unwrap_or(settings.restart_guard);
     if let Some(entry) = table.get("trustAof") {
         settings.trust_aof = entry.boolean()?;
@@ -103,13 +124,27 @@ pub(super) fn read(table: &Table<'_>, backend: Backend) -> Result<Settings, Conf
             return Err(entry.invalid("it needs restartGuard = true".to_owned()));
         }
     }
+
     settings.allow_eviction = table.boolean("allowEviction")?.unwrap_or(settings.allow_eviction);
     settings.cluster = table.boolean("cluster")?.unwrap_or(settings.cluster);
     if let Some(entry) = table.get("nodeSet") {
         let number = u64::try_from(entry.integer()?);
         settings.node_set = number.map_err(|_| entry.invalid("expected 0 or more".to_owned()))?;
     }
-    Ok(settings)
+
+    Ok(())
+}
+
+/// Zero and negative numbers mean no limit.
+fn retry_limit(entry: &Entry<'_>) -> Result<Option<u32>, ConfigError> {
+    let retries = entry.integer()?;
+    if retries <= 0 {
+        return Ok(None);
+    }
+
+    u32::try_from(retries)
+        .map(Some)
+        .map_err(|_| entry.invalid(format!("expected at most {}, or 0 for no limit", u32::MAX)))
 }
 
 fn ttl(entry: &Entry<'_>) -> Result<Ttl, ConfigError> {
@@ -117,9 +152,10 @@ fn ttl(entry: &Entry<'_>) -> Result<Ttl, ConfigError> {
 }
 
 fn at_least_1ms(entry: &Entry<'_>, hint: &str) -> Result<Duration, ConfigError> {
-    const SHORTEST: Duration = Duration::from_millis(1);
-    match entry.duration()? {
-        duration if duration < SHORTEST => Err(entry.invalid(format!("it must be at least 1ms{hint}"))),
-        duration => Ok(duration),
+    let duration = entry.duration()?;
+    if duration < Duration::from_millis(1) {
+        return Err(entry.invalid(format!("it must be at least 1ms{hint}")));
     }
+
+    Ok(duration)
 }

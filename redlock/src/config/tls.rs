@@ -10,15 +10,26 @@ use crate::backend::common::tls_files::TlsFiles;
 
 /// `None` if no file is named. A named file must be readable, so that TLS is never silently omitted.
 pub(super) fn read(table: &Table<'_>, folder: &Path) -> Result<Option<TlsFiles>, ConfigError> {
-    let (ca, cert, key) = (table.filled("caFile")?, table.filled("certFile")?, table.filled("keyFile")?);
+    let ca = table.filled("caFile")?;
+    let cert = table.filled("certFile")?;
+    let key = table.filled("keyFile")?;
+
     match (&cert, &key) {
         (Some((cert, _)), None) => return Err(lonely(cert, "keyFile")),
         (None, Some((key, _))) => return Err(lonely(key, "certFile")),
         _ => {}
     }
-    let path = |file: Option<_>| file.map(|file| readable(file, folder)).transpose();
-    let files = TlsFiles { ca: path(ca)?, cert: path(cert)?, key: path(key)? };
-    Ok(Some(files).filter(|files| *files != TlsFiles::platform()))
+
+    let files = TlsFiles {
+        ca: ca.map(|file| readable(file, folder)).transpose()?,
+        cert: cert.map(|file| readable(file, folder)).transpose()?,
+        key: key.map(|file| readable(file, folder)).transpose()?,
+    };
+    if files == TlsFiles::platform() {
+        return Ok(None);
+    }
+
+    Ok(Some(files))
 }
 
 fn lonely(entry: &Entry<'_>, missing: &str) -> ConfigError {

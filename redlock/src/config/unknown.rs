@@ -38,13 +38,21 @@ pub(super) fn tables() -> String {
 /// The most similar known name, if the difference looks like a typing error: case, separators, or up to two
 /// letters.
 fn closest<'k>(name: &str, known: &[&'k str]) -> Option<&'k str> {
-    const SLIP: usize = 2;
-    let plain = |name: &str| name.replace(['_', '-'], "").to_lowercase();
-    let name = plain(name);
-    known
-        .iter()
-        .map(|&known| (strsim::damerau_levenshtein(&plain(known), &name), known))
-        .min()
-        .filter(|&(distance, known)| distance <= SLIP.min(known.len() / 2))
-        .map(|(_, known)| known)
+    const MAX_EDIT_DISTANCE: usize = 2;
+
+    let name = normalized(name);
+    let (distance, closest) =
+        known.iter().map(|&known| (strsim::damerau_levenshtein(&normalized(known), &name), known)).min()?;
+
+    // Two edits would turn any short word into a name such as `db`.
+    if distance > MAX_EDIT_DISTANCE.min(closest.len() / 2) {
+        return None;
+    }
+
+    Some(closest)
+}
+
+/// The name in lower case, and without separators.
+fn normalized(name: &str) -> String {
+    name.replace(['_', '-'], "").to_lowercase()
 }

@@ -8,39 +8,52 @@ use crate::backend::zookeeper::{ZooKeeperConfig, ZooKeeperConfigError};
 
 /// Relative paths start in `folder`.
 pub(super) fn read(table: &Table<'_>, folder: &Path) -> Result<ZooKeeperConfig, ConfigError> {
-    let position = |problem: &ZooKeeperConfigError| match *problem {
-        ZooKeeperConfigError::Member { position, .. } => Some(position),
-        _ => None,
-    };
     let mut config =
         servers::addresses(table, |texts| ZooKeeperConfig::new(texts), position)?.prefix(DUE_PREFIX);
-    let at = |entry: &Entry<'_>, config: ZooKeeperConfig| match config.validate() {
-        Ok(()) => Ok(config),
-        Err(problem @ ZooKeeperConfigError::TlsWithoutCa) => {
-            Err(entry.error(ConfigErrorKind::Incomplete, problem.to_string()))
-        }
-        Err(problem) => Err(entry.error(ConfigErrorKind::InvalidValue, problem.to_string())),
-    };
+
     if let Some(entry) = table.get("prefix") {
-        config = at(&entry, config.prefix(entry.text()?))?;
+        config = config.prefix(entry.text()?);
+        validate_after(&entry, &config)?;
     }
-    for (key, set) in [
-        ("touchDelay", ZooKeeperConfig::touch_delay as fn(_, _) -> _),
-        ("sessionTimeout", ZooKeeperConfig::session_timeout),
-    ] {
-        if let Some(entry) = table.get(key) {
-            config = at(&entry, set(config, entry.duration()?))?;
-        }
+    if let Some(entry) = table.get("touchDelay") {
+        config = config.touch_delay(entry.duration()?);
+        validate_after(&entry, &config)?;
     }
+    if let Some(entry) = table.get("sessionTimeout") {
+        config = config.session_timeout(entry.duration()?);
+        validate_after(&entry, &config)?;
+    }
+
     config.access.login = servers::login(table, folder, |_, _| {
         "username and password are needed together (digest authentication)".to_owned()
     })?;
     if let Some(entry) = table.get("username") {
-        config = at(&entry, config)?;
+        validate_after(&entry, &config)?;
     }
+
     config.access.tls = tls::read(table, folder)?;
-    match servers::first_filled(table, &["caFile", "certFile"]) {
-        Some(entry) => at(&entry, config),
-        None => Ok(config),
+    if let Some(entry) = servers::first_filled(table, &["caFile", "certFile"]) {
+        validate_after(&entry, &config)?;
+    }
+
+    Ok(config)
+}
+
+/// Validates the settings so far. An error points to the entry that was applied last.
+fn validate_after(entry: &Entry<'_>, config: &ZooKeeperConfig) -> Result<(), ConfigError> {
+    let Err(problem) = config.validate() else { return Ok(()) };
+
+    let kind = match problem {
+        ZooKeeperConfigError::TlsWithoutCa => ConfigErrorKind::Incomplete,
+        _ => ConfigErrorKind::InvalidValue,
+    };
+    Err(entry.error(kind, problem.to_string()))
+}
+
+/// The address that an error is about, counted from 1.
+fn position(problem: &ZooKeeperConfigError) -> Option<usize> {
+    match *problem {
+        ZooKeeperConfigError::Member { position, .. } => Some(position),
+        _ => None,
     }
 }

@@ -32,6 +32,7 @@ pub(super) fn with_password(
     Ok((reader, None))
 }
 
+/// Fails if a server uses this password file, and the file cannot be read.
 pub(super) fn validate_if_used(file: &PasswordFile, config: &mut Config) -> Result<(), ConfigError> {
     let mut servers = config.nodes.iter_mut().filter_map(NodeConfig::access_mut);
     if servers.any(|server| matches!(&server.login.password, Some(Password::File(own)) if own == file)) {
@@ -70,7 +71,7 @@ pub(super) fn set_ca_file(
     list: &str,
 ) -> Result<(), ConfigError> {
     let Some(path) = filled(lookup(CA_FILE)) else { return Ok(()) };
-    let mut servers: Vec<_> = config.nodes.iter_mut().filter_map(NodeConfig::access_mut).collect();
+    let servers: Vec<_> = config.nodes.iter_mut().filter_map(NodeConfig::access_mut).collect();
     let with_tls = servers.iter().filter(|server| server.tls.is_some()).count();
     if with_tls == 0 || with_tls != list.matches("://").count() {
         events::setting_ignored(
@@ -80,9 +81,14 @@ pub(super) fn set_ca_file(
         );
         return Ok(());
     }
+
     let path = small_file::absolute(Path::new(&path));
     path.metadata().map_err(|error| file_error(CA_FILE, &error.to_string()))?;
-    servers.iter_mut().for_each(|server| server.tls = Some(TlsFiles::platform().ca(&path)));
+
+    for server in servers {
+        server.tls = Some(TlsFiles::platform().ca(&path));
+    }
+
     Ok(())
 }
 

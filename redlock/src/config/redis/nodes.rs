@@ -20,8 +20,14 @@ pub(super) fn read(table: &Table<'_>, common: &RedisConfig) -> Result<Vec<NodeCo
         return Err(table.error(ConfigErrorKind::Incomplete, problem).at_key("nodes"));
     };
     let texts = entry.texts()?;
-    let file = common.access.login.password.as_ref().filter(|password| matches!(password, Password::File(_)));
-    parse(texts.iter().map(|&(text, _)| text), common, file.or(table.other_password())).map_err(|refused| {
+
+    // A URL with a user of its own gets the table's password only if that comes from a file.
+    let password = match &common.access.login.password {
+        Some(file @ Password::File(_)) => Some(file),
+        _ => table.other_password(),
+    };
+
+    parse(texts.iter().map(|&(text, _)| text), common, password).map_err(|refused| {
         let error = entry.error(refused.kind, refused.problem);
         match texts.get(refused.index) {
             Some(&(_, line)) => error.on_line(line),
@@ -37,30 +43,35 @@ pub(in crate::config) fn parse<'a>(
     common: &RedisConfig,
     password: Option<&Password>,
 ) -> Result<Vec<NodeConfig>, InvalidNodes> {
-    let mut nodes: Vec<NodeConfig> = Vec::new();
     // Check the number first, because every node is compared with all before it.
     let texts: Vec<_> = texts.collect();
     if let Err(error) = Quorum::majority(texts.len()) {
-        let (kind, index) = (ConfigErrorKind::InvalidValue, texts.len());
-        return Err(InvalidNodes { kind, index, problem: error.to_string() });
-    }
-    for (index, &text) in texts.iter().enumerate() {
-        let node = parse_node(text, common, password)
-            .map_err(|problem| spelling::torn_ensemble(&texts[..index], text).unwrap_or(problem))
-            .and_then(|node| node.refuse_omitted_database(text, &nodes).map(|()| node));
-        let node = node.map_err(|problem| InvalidNodes {
+        return Err(InvalidNodes {
             kind: ConfigErrorKind::InvalidValue,
-            index,
-            problem: format!("node {}: {problem}", index + 1),
+            index: texts.len(),
+            problem: error.to_string(),
+        });
+    }
+
+    let mut nodes: Vec<NodeConfig> = Vec::new();
+    for (index, &text) in texts.iter().enumerate() {
+        let node = parse_node(text, common, password).map_err(|problem| {
+            let problem = spelling::torn_ensemble(&texts[..index], text).unwrap_or(problem);
+            InvalidNodes::at(index, &problem)
         })?;
+        node.refuse_omitted_database(text, &nodes).map_err(|problem| InvalidNodes::at(index, &problem))?;
+
         let address = node.address();
         if let Some(earlier) = nodes.iter().position(|earlier| earlier.address() == address) {
-            let (first, second) = (earlier + 1, index + 1);
+            let first = earlier + 1;
+            let second = index + 1;
             let problem = format!("nodes {first} and {second} are both {address}; one server has one vote");
             return Err(InvalidNodes { kind: ConfigErrorKind::DuplicateNodes, index, problem });
         }
+
         nodes.push(node);
     }
+
     Ok(nodes)
 }
 
@@ -70,6 +81,13 @@ pub(in crate::config) struct InvalidNodes {
     /// The index of the node, or the number of nodes if the error concerns all of them.
     index: usize,
     pub(in crate::config) problem: String,
+}
+
+impl InvalidNodes {
+    /// An error in the text of one node.
+    fn at(index: usize, problem: &str) -> Self {
+        Self { kind: ConfigErrorKind::InvalidValue, index, problem: format!("node {}: {problem}", index + 1) }
+    }
 }
 
 /// Reads a URL of any backend, or `host:port` of a Redis. Of the common settings, only the prefix applies to
@@ -94,23 +112,25 @@ fn read_node(text: &str, common: &RedisConfig, password: Option<&Password>) -> R
 
 /// Reads a URL or `host:port`, and adds the common settings.
 fn parse_redis(text: &str, common: &RedisConfig, password: Option<&Password>) -> Result<RedisConfig, String> {
-    let node = if text.contains("://") {
-        let mut node = RedisConfig::from_url(text).map_err(|error| error.to_string())?;
-        let login = &mut node.access.login;
-        if login.username.is_some() && login.password.is_none() {
-            login.password = password.cloned();
-        }
-        if common.has_tls() && !node.has_tls() && node.socket.is_none() {
-            let address = node.address();
-            return Err(format!(
-                "redis://{address} asks for plain text, but caFile or certFile is set; write rediss:// or host:port"
-            ));
-        }
-        node
-    } else {
-        RedisConfig::from_address(text).ok_or_else(|| {
+    if !text.contains("://") {
+        let node = RedisConfig::from_address(text).ok_or_else(|| {
             format!("{ADDRESS_EXPECTED}, or a URL: redis://user:password@host:port/db, rediss:// for TLS")
-        })?
-    };
+        })?;
+        return Ok(node.completed_by(common));
+    }
+
+    let mut node = RedisConfig::from_url(text).map_err(|error| error.to_string())?;
+    let login = &mut node.access.login;
+    if login.username.is_some() && login.password.is_none() {
+        login.password = password.cloned();
+    }
+
+    if common.has_tls() && !node.has_tls() && node.socket.is_none() {
+        let address = node.address();
+        return Err(format!(
+            "redis://{address} asks for plain text, but caFile or certFile is set; write rediss:// or host:port"
+        ));
+    }
+
     Ok(node.completed_by(common))
 }
