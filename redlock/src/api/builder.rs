@@ -4,7 +4,7 @@ mod access;
 mod connect;
 mod error;
 mod init;
-mod look;
+mod inspect;
 mod look_alikes;
 mod max_ttl;
 mod mixed_schemes;

@@ -14,7 +14,7 @@ mod priority;
 mod record;
 mod run;
 mod runner;
-mod shared;
+mod state;
 mod term;
 mod view;
 
@@ -32,7 +32,7 @@ pub use error::{CampaignError, ProclaimError};
 pub use health::Health;
 pub use leadership::Leadership;
 pub use observe::{LeaderError, Observation, Observer};
-pub use shared::Overrun;
+pub use state::Overrun;
 pub use term::{LeadershipState, StopReason, Term};
 pub use view::{Disconnected, Leader};
 
@@ -40,7 +40,7 @@ pub(crate) use record::describe_candidate;
 
 use eligibility::{Candidacy, Eligibility};
 use record::CandidateText;
-use shared::{ElectionState, OnOverrun};
+use state::{ElectionState, OnOverrun};
 
 /// About how often an observer looks at the nodes.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);

@@ -1,6 +1,20 @@
 //! A lock by name, and how it is acquired.
+//!
+//! This file has all public options of [`Lock`], and `acquire`, `try_acquire` and `run`. Three more public methods stand
+//! beside their code:
+//!
+//! | module | public methods | job |
+//! |---|---|---|
+//! | `several` | `acquire_each`, `acquire_all` | Sorts the locks of one call, and acquires all or none |
+//! | `period` | `reset_period` | Starts and resets the period of `once_per` |
+//! | `request` | | Validates the options, and passes them to the engine |
+//! | `failure` | | Builds the error of a failed acquisition |
+//! | `ordered` | | Gives each of several locks its limits |
+//! | `duplicates` | | Finds and merges locks that one call names twice |
+//! | `two_groups` | | Holds one name in two groups of nodes while groups change |
+//! | `conflicts` | | Warns of durations that defeat each other |
+//! | `priority` | | Ranks the candidate of an election in the wait queue |
 
-mod both;
 pub(super) mod conflicts;
 mod duplicates;
 mod failure;
@@ -9,9 +23,9 @@ mod period;
 mod priority;
 mod request;
 mod several;
-mod shared;
 #[cfg(test)]
 mod tests;
+mod two_groups;
 
 use std::future::Future;
 use std::sync::Arc;
@@ -242,6 +256,81 @@ impl Lock {
     pub fn hold_at_least(self, time: Duration) -> Self {
         let at_least = if time.is_zero() { None } else { Some(time) };
         self.with(|lock| lock.at_least = at_least)
+    }
+
+    /// Lets a job start at most once per `period`, which may be hours or days: 10 ms to 365 days, whatever
+    /// [`max_ttl`](crate::LocksBuilder::max_ttl) is.
+    ///
+    /// ```
+    /// # #[cfg(feature = "memory")]
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # use std::time::Duration;
+    /// # let locks = redlock::Locks::builder().memory().build().await?;
+    /// # async fn send_report() {}
+    /// let nightly = locks.lock("nightly").once_per(Duration::from_secs(20 * 3600));
+    /// if let Some(guard) = nightly.try_acquire().await? {
+    ///     send_report().await;
+    ///     guard.finish().await;
+    /// }
+    /// assert!(nightly.try_acquire().await?.is_none());
+    /// # Ok(())
+    /// # }
+    /// # #[cfg(not(feature = "memory"))]
+    /// # fn main() {}
+    /// ```
+    ///
+    /// The caller takes the lock as usual, and stores the start on a quorum of nodes before it gets the guard.
+    /// Until the period ends, [`try_acquire`](Lock::try_acquire) returns `None`. The other methods wait for the
+    /// lock but not for the period: they fail with [`AcquireError::NotDue`]. Callers without `once_per` ignore
+    /// the period. The wait limit ends only the wait for the lock: a start that was cut short could use up the period.
+    ///
+    /// The period counts from the start, so choose it shorter than the schedule: 20 hours for a daily job. A job
+    /// that fails or is killed has used its period, unless it [gives it back](crate::Held::give_back_period) or somebody
+    /// calls [`reset_period`](Lock::reset_period). An acquisition that fails or is cancelled takes its start back, if
+    /// it can still reach the nodes.
+    ///
+    /// The promise is weaker than that of the lock: the job can start again if every node that replies has lost
+    /// its data, or if most of their clocks are set forward. Two runs still do not overlap.
+    ///
+    /// The lock must be exclusive. It is not [handed over](Lock::handoff), and always has a fencing token.
+    #[doc(alias = "throttle")]
+    pub fn once_per(self, period: Duration) -> Self {
+        self.with(|lock| lock.once_per = Some(period))
+    }
+
+    /// Takes the lock as a reader: together with other readers, but never with a writer. A writer is any client
+    /// that takes the same name in the ordinary way.
+    ///
+    /// ```
+    /// # #[cfg(feature = "memory")]
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let locks = redlock::Locks::builder().memory().build().await?;
+    /// let _one = locks.lock("catalog").shared().acquire().await?;
+    /// let _other = locks.lock("catalog").shared().acquire().await?;
+    /// assert!(locks.lock("catalog").try_acquire().await?.is_none());
+    /// # Ok(())
+    /// # }
+    /// # #[cfg(not(feature = "memory"))]
+    /// # fn main() {}
+    /// ```
+    ///
+    /// * Each reader has its own lease, which is renewed and lost alone. It is never [handed over](Lock::handoff).
+    /// * Its [fencing token](crate::Held::fencing_token) is above those of all earlier writers, and below those of
+    ///   all later ones. Among readers, tokens have no order.
+    /// * A new reader yields to a writer in the [wait queue](crate::LocksBuilder::wait_queue), also with
+    ///   [`try_acquire`](Lock::try_acquire). Readers can starve a writer that does not use that queue.
+    /// * There is no upgrade, downgrade or re-entry. A task that reads and acquires the name again waits for
+    ///   itself: always as a writer, and as a reader if a writer is waiting.
+    /// * [128](crate::node::ReaderEntry::MAX_PER_NAME) readers fit on a node. Further ones wait in their
+    ///   process, in order. Processes have no order among them.
+    /// * [`hold_at_least`](Lock::hold_at_least) and [`takeover_delay`](Lock::takeover_delay) keep only writers out.
+    ///
+    /// All nodes must be Redis or memory nodes. Otherwise acquiring fails at once with
+    /// [`AcquireError::SharingUnsupported`](crate::AcquireError::SharingUnsupported).
+    pub fn shared(self) -> Self {
+        self.with(|lock| lock.kind = LockKind::Shared)
     }
 
     /// Turns the lock into a semaphore. Each holder gets a slot of its own.

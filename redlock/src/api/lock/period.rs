@@ -19,47 +19,6 @@ use crate::id::{Instant, LockName, Ttl};
 use crate::protections::Protections;
 
 impl Lock {
-    /// Lets a job start at most once per `period`, which may be hours or days: 10 ms to 365 days, whatever
-    /// [`max_ttl`](crate::LocksBuilder::max_ttl) is.
-    ///
-    /// ```
-    /// # #[cfg(feature = "memory")]
-    /// # #[tokio::main(flavor = "current_thread")]
-    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    /// # use std::time::Duration;
-    /// # let locks = redlock::Locks::builder().memory().build().await?;
-    /// # async fn send_report() {}
-    /// let nightly = locks.lock("nightly").once_per(Duration::from_secs(20 * 3600));
-    /// if let Some(guard) = nightly.try_acquire().await? {
-    ///     send_report().await;
-    ///     guard.finish().await;
-    /// }
-    /// assert!(nightly.try_acquire().await?.is_none());
-    /// # Ok(())
-    /// # }
-    /// # #[cfg(not(feature = "memory"))]
-    /// # fn main() {}
-    /// ```
-    ///
-    /// The caller takes the lock as usual, and stores the start on a quorum of nodes before it gets the guard.
-    /// Until the period ends, [`try_acquire`](Lock::try_acquire) returns `None`. The other methods wait for the
-    /// lock but not for the period: they fail with [`AcquireError::NotDue`]. Callers without `once_per` ignore
-    /// the period. The wait limit ends only the wait for the lock: a start that was cut short could use up the period.
-    ///
-    /// The period counts from the start, so choose it shorter than the schedule: 20 hours for a daily job. A job
-    /// that fails or is killed has used its period, unless it [gives it back](crate::Held::give_back_period) or somebody
-    /// calls [`reset_period`](Lock::reset_period). An acquisition that fails or is cancelled takes its start back, if
-    /// it can still reach the nodes.
-    ///
-    /// The promise is weaker than that of the lock: the job can start again if every node that replies has lost
-    /// its data, or if most of their clocks are set forward. Two runs still do not overlap.
-    ///
-    /// The lock must be exclusive. It is not [handed over](Lock::handoff), and always has a fencing token.
-    #[doc(alias = "throttle")]
-    pub fn once_per(self, period: Duration) -> Self {
-        self.with(|lock| lock.once_per = Some(period))
-    }
-
     /// Ends the period of [`once_per`](Lock::once_per), so that a failed job can run again. Returns the period,
     /// or `None` if the job was due anyway. A quorum of nodes is enough.
     ///
