@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use crate::api::error::AcquireError;
 use crate::api::guard::Held;
-use crate::api::lock::{Several, in_places};
+use crate::api::lock::{Several, into_collection};
 use crate::api::locks::ShutdownReport;
 use crate::api::preflight::Report;
 use crate::api::revoke::RevokeError;
@@ -108,9 +108,9 @@ impl Locks {
         &self.inner
     }
 
-    /// As [`Locks::shutdown`](crate::Locks::shutdown); blocks for at most `patience`.
-    pub fn shutdown(&self, patience: Duration) -> ShutdownReport {
-        block_on(self.inner.shutdown(patience))
+    /// As [`Locks::shutdown`](crate::Locks::shutdown); blocks for at most `timeout`.
+    pub fn shutdown(&self, timeout: Duration) -> ShutdownReport {
+        block_on(self.inner.shutdown(timeout))
     }
 }
 
@@ -119,9 +119,9 @@ pub fn lock(name: impl AsRef<[u8]>) -> Lock {
     Lock { inner: crate::lock(name) }
 }
 
-/// As [`redlock::close_default`](crate::close_default); blocks for at most `patience`.
-pub fn close_default(patience: Duration) -> Option<ShutdownReport> {
-    block_on(crate::close_default(patience))
+/// As [`redlock::close_default`](crate::close_default); blocks for at most `timeout`.
+pub fn close_default(timeout: Duration) -> Option<ShutdownReport> {
+    block_on(crate::close_default(timeout))
 }
 
 /// Locks over several groups of nodes. From [`LockGroups::blocking`](crate::LockGroups::blocking).
@@ -145,9 +145,9 @@ impl LockGroups {
         &self.inner
     }
 
-    /// As [`LockGroups::shutdown`](crate::LockGroups::shutdown); blocks for at most `patience`.
-    pub fn shutdown(&self, patience: Duration) -> ShutdownReport {
-        block_on(self.inner.shutdown(patience))
+    /// As [`LockGroups::shutdown`](crate::LockGroups::shutdown); blocks for at most `timeout`.
+    pub fn shutdown(&self, timeout: Duration) -> ShutdownReport {
+        block_on(self.inner.shutdown(timeout))
     }
 }
 
@@ -233,7 +233,7 @@ impl Lock {
     pub fn acquire_each<S: Several<Item = Self>>(locks: S) -> Result<S::Of<LockGuard>, AcquireError> {
         let locks: Vec<_> = locks.into_iter().map(|lock| lock.inner).collect();
         let guards = block_on(crate::Lock::acquire_each(locks))?;
-        Ok(in_places::<S, _>(guards.into_iter().map(|inner| LockGuard { inner }).collect()))
+        Ok(into_collection::<S, _>(guards.into_iter().map(|inner| LockGuard { inner }).collect()))
     }
 
     /// As [`Lock::acquire_all`](crate::Lock::acquire_all); blocks until all are held or a limit is reached.

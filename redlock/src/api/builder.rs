@@ -310,8 +310,8 @@ impl LocksBuilder {
         self
     }
 
-    /// About how often a waiting client asks again if too few nodes notify it when the lock becomes free: 20
-    /// ms by default, at least 1 ms. If enough nodes do ([`Node::watch`]), it asks when it is notified. A
+    /// About how often a waiting client retries if too few nodes notify it when the lock becomes free: 20
+    /// ms by default, at least 1 ms. If enough nodes do ([`Node::watch`]), it retries when it is notified. A
     /// release in this process wakes the next waiter at once.
     pub fn acquire_interval(mut self, interval: Duration) -> Self {
         self.settings.acquire_interval = interval;
@@ -340,8 +340,8 @@ impl LocksBuilder {
     /// Within this process the order is always FIFO. Every holder has its own token, validity, loss and
     /// release. Only waiters in the queue are handed a lock: [`try_acquire`](crate::Lock::try_acquire) and
     /// acquisitions with a [limit of retries](crate::Lock::retries) are not.
-    pub fn handoff(mut self, most: u32) -> Self {
-        self.settings.handoff = most;
+    pub fn handoff(mut self, limit: u32) -> Self {
+        self.settings.handoff = limit;
         self
     }
 
@@ -444,7 +444,7 @@ impl LocksBuilder {
     /// A guard that is dropped in the last line of `main` may not be released, because the library's threads
     /// end with the process. Others then wait for the TTL. With this setting, dropping the last part of a
     /// [`Locks`] (clones, [`Lock`](crate::Lock)s and guards) blocks its thread until all releases are
-    /// confirmed, for at most `longest`. A node that hangs uses up all of this time.
+    /// confirmed, for at most `timeout`. A node that hangs uses up all of this time.
     ///
     /// ```
     /// # #[cfg(feature = "memory")]
@@ -465,8 +465,8 @@ impl LocksBuilder {
     /// thread meanwhile. It has no effect if nothing is dropped: after [`std::process::exit`], or for a
     /// [default](crate::set_default). In these cases call [`Locks::shutdown`], which also waits for guards
     /// that are still open.
-    pub fn linger(mut self, longest: Duration) -> Self {
-        self.settings.linger = longest;
+    pub fn linger(mut self, timeout: Duration) -> Self {
+        self.settings.linger = timeout;
         self
     }
 }
@@ -498,7 +498,7 @@ impl LocksBuilder {
         self
     }
 
-    /// Limits the number of acquisitions and queries that ask the nodes at a time, so that a few tasks cause an
+    /// Limits the number of acquisitions and queries that query the nodes at a time, so that a few tasks cause an
     /// [overload](crate::AcquireError::is_overloaded). It is kept within 1 to 2,048.
     pub fn max_rounds(mut self, rounds: usize) -> Self {
         self.settings.max_rounds = Some(rounds.clamp(1, 2_048));

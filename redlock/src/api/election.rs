@@ -42,11 +42,11 @@ use eligibility::{Candidacy, Eligibility};
 use record::CandidateText;
 use state::{ElectionState, OnOverrun};
 
-/// About how often an observer looks at the nodes.
+/// About how often an observer queries the nodes.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Nodes that refuse a candidate do so within this time, a new connection included.
-const REFUSED_WITHIN: Duration = Duration::from_secs(5);
+const REFUSAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// When a winner publishes on the nodes that it leads, with its epoch. This takes a round trip and does not
 /// make the leadership safer.
@@ -169,7 +169,7 @@ impl Election {
         self
     }
 
-    /// A text that tells people what this candidate does, or for whom. It is shown when they look at who
+    /// A text that tells people what this candidate does, or for whom. It is shown when they check who
     /// holds the election's lock. It is stored unencrypted, and cut to 64 bytes. To publish a value for
     /// programs, use [`proclaim`](Term::proclaim).
     pub fn description(mut self, text: impl AsRef<str>) -> Self {
@@ -226,7 +226,7 @@ impl Election {
         self
     }
 
-    /// How often [`observe`](Election::observe) looks at the nodes without a notification: about every half
+    /// How often [`observe`](Election::observe) queries the nodes without a notification: about every half
     /// second by default, with jitter. A dead leader and a new value are only noticed this way.
     pub fn poll_interval(mut self, interval: Duration) -> Self {
         self.poll_interval = interval.max(Duration::from_millis(1));
@@ -299,7 +299,7 @@ impl Election {
             tokio::select! {
                 biased;
                 result = &mut acquiring => return result,
-                () = env.sleep_until(env.now().saturating_add(REFUSED_WITHIN)) => *self.shared.refusal() = None,
+                () = env.sleep_until(env.now().saturating_add(REFUSAL_TIMEOUT)) => *self.shared.refusal() = None,
             }
         }
 

@@ -24,13 +24,13 @@ use crate::protocol::safety::restart::DEFAULT_MAX_TTL;
 pub(crate) const TTL_ADVICE: &str = "a held lock is renewed, so its TTL need not cover the work: keep the default \
     TTL, and limit the work with renew_at_most (run --max-time), or its rate with once_per (run --once-per)";
 
-/// Says that a client has the list of nodes from before a change, and what to do about it.
-pub(crate) struct NodeSets {
+/// Explains that a client has the list of nodes from before a change, and what to do about it.
+pub(crate) struct OutdatedNodeSet {
     pub(crate) ours: u64,
     pub(crate) theirs: u64,
 }
 
-impl fmt::Display for NodeSets {
+impl fmt::Display for OutdatedNodeSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { ours, theirs } = self;
         write!(
@@ -42,9 +42,9 @@ impl fmt::Display for NodeSets {
 }
 
 /// Why the nodes did not grant, derived from their votes.
-struct Why<'a>(&'a [NodeReport]);
+struct UnavailableCause<'a>(&'a [NodeReport]);
 
-impl fmt::Display for Why<'_> {
+impl fmt::Display for UnavailableCause<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self(nodes) = *self;
         if let Some(readiness) = readiness_of(nodes) {
@@ -108,9 +108,9 @@ impl fmt::Display for Attempts {
 }
 
 /// Formats the holder, if it is known.
-struct By<'a>(Option<&'a Holding>, &'a [NodeReport]);
+struct BusyCause<'a>(Option<&'a Holding>, &'a [NodeReport]);
 
-impl fmt::Display for By<'_> {
+impl fmt::Display for BusyCause<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self(holding, nodes) = *self;
         let has_earlier_waiter = nodes.iter().any(refuses_for_queue);
@@ -139,9 +139,9 @@ fn has_refused(node: &NodeReport) -> bool {
 }
 
 /// Formats the details of a busy lock: the nodes' replies, or that this process held it itself.
-struct Meanwhile<'a>(&'a [NodeReport], Option<&'a Holding>);
+struct BusyDetails<'a>(&'a [NodeReport], Option<&'a Holding>);
 
-impl fmt::Display for Meanwhile<'_> {
+impl fmt::Display for BusyDetails<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self([], Some(holding)) if holding.is_own => {
@@ -152,13 +152,13 @@ impl fmt::Display for Meanwhile<'_> {
     }
 }
 
-/// Says how many permits of a semaphore were seen with a holder.
-struct Taken {
+/// Formats how many permits of a semaphore were seen with a holder.
+struct TakenPermits {
     permits: u32,
     holders: usize,
 }
 
-impl fmt::Display for Taken {
+impl fmt::Display for TakenPermits {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { permits, holders } = *self;
         if holders == 0 {
@@ -179,14 +179,14 @@ struct Holders<'a>(&'a [Holding]);
 impl fmt::Display for Holders<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         /// Further holders are only counted.
-        const SHOWN: usize = 3;
+        const MAX_SHOWN_HOLDERS: usize = 3;
 
-        for (index, holding) in self.0.iter().take(SHOWN).enumerate() {
+        for (index, holding) in self.0.iter().take(MAX_SHOWN_HOLDERS).enumerate() {
             let separator = if index == 0 { ": " } else { "; " };
             write!(f, "{separator}{holding}")?;
         }
 
-        match self.0.len().saturating_sub(SHOWN) {
+        match self.0.len().saturating_sub(MAX_SHOWN_HOLDERS) {
             0 => Ok(()),
             more => write!(f, "; and {more} more"),
         }
@@ -255,8 +255,8 @@ pub enum AcquireError {
     #[error(
         "{name} was not acquired in {waited:.1?} and {}: {} ({})",
         Attempts(*attempts),
-        By(holder.as_deref(), nodes),
-        Meanwhile(nodes, holder.as_deref())
+        BusyCause(holder.as_deref(), nodes),
+        BusyDetails(nodes, holder.as_deref())
     )]
     Busy {
         /// The lock.
@@ -265,7 +265,7 @@ pub enum AcquireError {
         waited: Duration,
         /// How many rounds it made.
         attempts: u32,
-        /// The holder, according to a look after the last attempt; `None` if no quorum of nodes named one
+        /// The holder, according to a query after the last attempt; `None` if no quorum of nodes named one
         /// holder.
         holder: Option<Box<Holding>>,
         /// The nodes' replies in the last round, or in the one before it if the wait limit left them no
@@ -277,7 +277,7 @@ pub enum AcquireError {
     #[error(
         "{name} was not acquired in {waited:.1?} and {}: {}{}",
         Attempts(*attempts),
-        Taken { permits: *permits, holders: holders.len() },
+        TakenPermits { permits: *permits, holders: holders.len() },
         Holders(holders)
     )]
     NoPermit {
@@ -289,7 +289,7 @@ pub enum AcquireError {
         waited: Duration,
         /// How many attempts it made.
         attempts: u32,
-        /// The holders of the permits, as far as a look after the last attempt has shown.
+        /// The holders of the permits, as far as a query after the last attempt has shown.
         holders: Vec<Holding>,
     },
     /// Too few nodes replied or may grant, so it is not known whether the lock is free.
@@ -297,7 +297,7 @@ pub enum AcquireError {
     ///
     /// This is also returned if the client is [overloaded](AcquireError::is_overloaded), or if the wait limit left
     /// the nodes too little time to grant a free lock.
-    #[error("{name} was not acquired in {waited:.1?} and {}: {}", Attempts(*attempts), Why(nodes))]
+    #[error("{name} was not acquired in {waited:.1?} and {}: {}", Attempts(*attempts), UnavailableCause(nodes))]
     Unavailable {
         /// The lock.
         name: LockName,
@@ -311,7 +311,7 @@ pub enum AcquireError {
     },
     /// The node set was changed, and these locks still have the earlier list. They can acquire nothing any
     /// more, and the locks that they hold end with their validity.
-    #[error("{}", NodeSets { ours: *ours, theirs: *theirs })]
+    #[error("{}", OutdatedNodeSet { ours: *ours, theirs: *theirs })]
     NodeSetChanged {
         /// The number of this client's node set.
         ours: u64,

@@ -142,7 +142,7 @@ impl LockGroups {
             groups.into_iter().map(|(name, locks)| Group::new(name.into(), locks)).collect();
         groups.sort_by(|one, other| one.name.cmp(&other.name));
 
-        check(&groups.iter().collect::<Vec<_>>())?;
+        validate(&groups.iter().collect::<Vec<_>>())?;
         Ok(Self { current: groups.into(), old: None })
     }
 
@@ -166,7 +166,7 @@ impl LockGroups {
         }
 
         let both = Self { current: Arc::clone(&new.current), old: Some(Arc::clone(&old.current)) };
-        check(&both.all().collect::<Vec<_>>())?;
+        validate(&both.all().collect::<Vec<_>>())?;
         Ok(both)
     }
 
@@ -201,8 +201,8 @@ impl LockGroups {
     }
 
     /// As [`Locks::shutdown`], for all groups at once. The report contains the totals.
-    pub async fn shutdown(&self, patience: Duration) -> ShutdownReport {
-        let reports = join_all(self.all().map(|group| group.locks.shutdown(patience))).await;
+    pub async fn shutdown(&self, timeout: Duration) -> ShutdownReport {
+        let reports = join_all(self.all().map(|group| group.locks.shutdown(timeout))).await;
 
         ShutdownReport {
             open_guards: reports.iter().map(|report| report.open_guards).sum(),
@@ -257,7 +257,7 @@ fn owner_among<'a>(groups: &'a [Group], name: &[u8]) -> &'a Group {
 }
 
 /// Checks whether these groups, sorted by name, can be used together.
-fn check(groups: &[&Group]) -> Result<(), GroupsError> {
+fn validate(groups: &[&Group]) -> Result<(), GroupsError> {
     let Some(first) = groups.first() else { return Err(GroupsError::NoGroups) };
 
     // An empty name sorts first, and equal names are neighbours.

@@ -45,7 +45,7 @@ use crate::telemetry::Purpose;
 use request::Siblings;
 pub use several::Several;
 use several::acquire_in_order;
-pub(crate) use several::in_places;
+pub(crate) use several::into_collection;
 
 /// A lock that is not acquired yet: call [`acquire`](Lock::acquire), [`try_acquire`](Lock::try_acquire) or
 /// [`run`](Lock::run).
@@ -110,12 +110,12 @@ impl Lock {
             renew_limit: settings.renew_limit,
             takeover_delay: settings.takeover_delay,
             core: Some(core),
-            ..Self::nowhere(name)
+            ..Self::without_locks(name)
         }
     }
 
     /// A lock without `Locks`: acquiring it fails.
-    pub(crate) fn nowhere(name: Result<LockName, InvalidName>) -> Self {
+    pub(crate) fn without_locks(name: Result<LockName, InvalidName>) -> Self {
         let ttl = DEFAULT_TTL.get();
         Self {
             core: None,
@@ -168,7 +168,7 @@ impl Lock {
     /// below a round trip to the nodes cannot succeed, and a free lock is
     /// [unavailable](AcquireError::is_unavailable) then.
     ///
-    /// After the limit the nodes are asked once more, so that the error can say who holds the lock, or that
+    /// After the limit the nodes are queried once more, so that the error can say who holds the lock, or that
     /// the nodes are down. This takes one round trip, at most one
     /// [`LocksBuilder::node_timeout`](crate::LocksBuilder::node_timeout).
     pub fn wait_at_most(self, limit: Duration) -> Self {
@@ -205,8 +205,8 @@ impl Lock {
     /// How many times the lock may be handed to the next waiter in this process before it is released on the
     /// nodes: at most 256. Overrides [`LocksBuilder::handoff`](crate::LocksBuilder::handoff). With 0 the lock
     /// is always acquired and released on the nodes.
-    pub fn handoff(self, most: u32) -> Self {
-        self.with(|lock| lock.handoff = Some(most.min(MOST_HANDOFF)))
+    pub fn handoff(self, limit: u32) -> Self {
+        self.with(|lock| lock.handoff = Some(limit.min(MOST_HANDOFF)))
     }
 
     /// How much longer others are kept out after this holder's validity has ended without a release, because
@@ -433,7 +433,7 @@ impl Lock {
 
     /// Takes the lock if it is free, without waiting for a holder. Returns `None` if somebody else holds it.
     ///
-    /// It usually takes one round trip. Clients that ask at the same moment can split the votes. They ask again
+    /// It usually takes one round trip. Clients that ask at the same moment can split the votes. They retry
     /// after short random pauses, up to 16 times, so that one of them wins. If a node of the holder is down, it can
     /// take a few [node timeouts](crate::LocksBuilder::node_timeout) to tell the holder from such clients.
     /// When it first finds too few nodes connected, it waits up to 2 s for them, because they may be restarting.

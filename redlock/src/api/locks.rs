@@ -42,7 +42,7 @@ use crate::telemetry::events;
 #[derive(Clone)]
 pub struct Locks {
     pub(crate) core: Arc<Core>,
-    /// The looks that the observers of elections share.
+    /// The queries that the observers of elections share.
     pub(super) feeds: Arc<Feeds>,
 }
 
@@ -176,7 +176,7 @@ impl Locks {
         Some(readiness)
     }
 
-    /// Shows who holds a lock. Asks every node once, and changes nothing.
+    /// Shows who holds a lock. Queries every node once, and changes nothing.
     ///
     /// Returns as soon as no further reply could change [`LockView::holder`] or [`LockView::is_free`], at
     /// the latest after [`LocksBuilder::node_timeout`]. To wait for all nodes, use [`LocksBuilder::view`].
@@ -192,15 +192,15 @@ impl Locks {
     ) -> impl Future<Output = Result<LockView, InvalidName>> + Send + use<N> {
         let locks = self.clone();
         let name = LockName::new(name);
-        async move { Ok(locks.look_at(name?).await) }
+        async move { Ok(locks.inspect(name?).await) }
     }
 
     /// [`look`](Self::look) for a validated name.
-    pub(super) async fn look_at(&self, name: LockName) -> LockView {
+    pub(super) async fn inspect(&self, name: LockName) -> LockView {
         self.core.queries.look(name).await
     }
 
-    /// All locks that somebody holds now, sorted by name. Asks every node for its names, looks at each of them, and
+    /// All locks that somebody holds now, sorted by name. Lists the names on every node, inspects each of them, and
     /// changes nothing. Locks that are taken or released meanwhile may be missing, or shown.
     ///
     /// memcached cannot list its items. On Redis the user needs the right `+scan`, which nothing else needs. With an
@@ -268,7 +268,7 @@ impl Locks {
     }
 
     /// Stops acquiring, and waits until all guards are dropped and all releases are done, but at most for
-    /// `patience`. It gives a node half a second and a few round trips to reconnect, from its first failed request or
+    /// `timeout`. It gives a node half a second and a few round trips to reconnect, from its first failed request or
     /// probe. After that it does not wait for a minority of nodes.
     ///
     /// From this call on, acquiring fails with [`AcquireError::ShutDown`](crate::AcquireError::ShutDown).
@@ -283,14 +283,14 @@ impl Locks {
     ///
     /// This applies to all clones and cannot be undone. Cancel safe: after a dropped future acquiring stays
     /// off, and open guards are still renewed.
-    pub async fn shutdown(&self, patience: Duration) -> ShutdownReport {
+    pub async fn shutdown(&self, timeout: Duration) -> ShutdownReport {
         if self.core.driver.was_left_by_fork() {
             // Everything that is open belongs to the parent.
             return ShutdownReport { open_guards: 0, unsettled: 0 };
         }
 
         let core = &self.core;
-        core.drain(patience).await;
+        core.drain(timeout).await;
         let report = ShutdownReport { open_guards: core.renewal.len(), unsettled: core.driver.unsettled() };
 
         // Open guards expire. A release would let others in while their holders may still act.

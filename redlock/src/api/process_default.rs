@@ -69,7 +69,7 @@ pub fn default_locks() -> Option<Locks> {
 pub fn lock(name: impl AsRef<[u8]>) -> Lock {
     match &*current() {
         Some(locks) => locks.lock(name),
-        None => Lock::nowhere(LockName::new(name)),
+        None => Lock::without_locks(LockName::new(name)),
     }
 }
 
@@ -78,7 +78,7 @@ pub fn lock(name: impl AsRef<[u8]>) -> Lock {
 ///
 /// Cancel safe: the default is removed with the first poll. After a dropped future open guards are still
 /// renewed.
-pub async fn close_default(patience: Duration) -> Option<ShutdownReport> {
+pub async fn close_default(timeout: Duration) -> Option<ShutdownReport> {
     let locks = current().take()?;
-    Some(locks.shutdown(patience).await)
+    Some(locks.shutdown(timeout).await)
 }

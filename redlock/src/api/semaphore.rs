@@ -40,7 +40,7 @@ pub struct Semaphore {
 }
 
 impl Semaphore {
-    /// The most permits.
+    /// The maximum number of permits.
     pub const MAX_PERMITS: u32 = slot::MOST;
     /// The longest name, in bytes.
     pub const MAX_NAME_BYTES: usize = slot::LONGEST;

@@ -22,7 +22,7 @@ pub(super) fn password<'t>(
         return Ok(None);
     }
 
-    Ok(table.other_password().map(|password| (None, password.clone())))
+    Ok(table.reader_password().map(|password| (None, password.clone())))
 }
 
 /// Reads the password under `key`, or the file under `keyFile`. Relative paths start in `folder`.
@@ -31,8 +31,8 @@ pub(super) fn text_or_file<'t>(
     key: &str,
     folder: &Path,
 ) -> Result<Option<(Entry<'t>, Password)>, ConfigError> {
-    let text = table.filled(key)?;
-    let Some((entry, name)) = table.filled(&format!("{key}File"))? else {
+    let text = table.non_empty(key)?;
+    let Some((entry, name)) = table.non_empty(&format!("{key}File"))? else {
         return Ok(text.map(|(entry, text)| (entry, Password::Text(text.to_owned()))));
     };
     if text.is_some() {

@@ -108,7 +108,7 @@ impl<'a> Table<'a> {
 
     /// The password from [`Reader::password`](super::Reader::password).
     #[cfg(any(feature = "redis", feature = "zookeeper", feature = "memcached", feature = "etcd"))]
-    pub(super) fn other_password(&self) -> Option<&Password> {
+    pub(super) fn reader_password(&self) -> Option<&Password> {
         self.document.password
     }
 
@@ -120,7 +120,7 @@ impl<'a> Table<'a> {
         feature = "etcd",
         feature = "file"
     ))]
-    pub(super) fn filled(&self, key: &str) -> Result<Option<(Entry<'_>, &str)>, ConfigError> {
+    pub(super) fn non_empty(&self, key: &str) -> Result<Option<(Entry<'_>, &str)>, ConfigError> {
         let Some(entry) = self.get(key) else { return Ok(None) };
         let text = entry.text()?;
         Ok((!text.is_empty()).then_some((entry, text)))
@@ -299,17 +299,17 @@ pub(super) fn shown_key(key: &str) -> String {
         return format!("{}...", quoted(&key[..=separator]));
     }
 
-    let bare = (1..=LONGEST).contains(&key.len())
+    let bare = (1..=MAX_SHOWN_CHARS).contains(&key.len())
         && key.chars().all(|c| c.is_ascii_alphanumeric() || c == '_' || c == '-');
     if bare { key.to_owned() } else { quoted(key) }
 }
 
-/// The most characters of a text that are printed.
-const LONGEST: usize = 60;
+/// The maximum number of characters of a text that are printed.
+const MAX_SHOWN_CHARS: usize = 60;
 
 /// Formats a text for an error message: quoted, escaped and cut if it is long.
 pub(super) fn quoted(text: &str) -> String {
-    match text.char_indices().nth(LONGEST) {
+    match text.char_indices().nth(MAX_SHOWN_CHARS) {
         None => format!("{text:?}"),
         Some((cut, _)) => format!("{:?}...", &text[..cut]),
     }

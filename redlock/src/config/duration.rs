@@ -24,7 +24,7 @@ const AMBIGUOUS_UNIT: &str = "M";
 
 /// A day has fewer nanoseconds than this many digits, so further decimals have no effect. They would only
 /// cause an overflow.
-const MOST_DECIMALS: usize = 14;
+const MAX_DECIMALS: usize = 14;
 
 /// A text is not a duration.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
@@ -62,7 +62,7 @@ fn parse(text: &str) -> Option<Duration> {
         let (whole, after) = split_digits(rest);
         let (decimals, after) = after.strip_prefix('.').map_or(("", after), split_digits);
         let (unit, after) = split_unit(spelling::trim(after))?;
-        nanos = nanos.checked_add(times(whole, decimals, unit)?)?;
+        nanos = nanos.checked_add(to_nanos(whole, decimals, unit)?)?;
 
         if after.is_empty() {
             break;
@@ -93,8 +93,8 @@ fn split_digits(text: &str) -> (&str, &str) {
 
 /// Multiplies `whole.decimals` by `unit`. One of the two parts may be empty. The result is exact, unlike with
 /// floating point: 0.1s is 100000000 ns.
-fn times(whole: &str, decimals: &str, unit: u128) -> Option<u128> {
-    let decimals = &decimals[..decimals.len().min(MOST_DECIMALS)];
+fn to_nanos(whole: &str, decimals: &str, unit: u128) -> Option<u128> {
+    let decimals = &decimals[..decimals.len().min(MAX_DECIMALS)];
     if whole.is_empty() && decimals.is_empty() {
         return None;
     }

@@ -23,7 +23,7 @@ pub(super) fn read(table: &Table<'_>, folder: &Path) -> Result<MemcachedConfig, 
     config.access.login = servers::login(table, folder, |given, missing| {
         format!("{given} is set but {missing} is not; memcached needs both")
     })?;
-    if let Some(entry) = servers::first_filled(table, &["password", "passwordFile", "username"]) {
+    if let Some(entry) = servers::first_non_empty(table, &["password", "passwordFile", "username"]) {
         config.validate().map_err(|why| entry.error(ConfigErrorKind::InvalidValue, why.to_string()))?;
     }
 

@@ -28,7 +28,7 @@ pub(super) fn read_node(table: &Table<'_>, folder: &Path) -> Result<RedisConfig,
 
     let common = read_common(table, DUE_PREFIX, folder)?;
     validate_cluster(table)?;
-    let master_name = table.filled("masterName")?;
+    let master_name = table.non_empty("masterName")?;
     let login = sentinel_login(table, master_name.is_some(), folder)?;
 
     let Some(entry) = table.get("addrs") else {
@@ -84,7 +84,7 @@ fn validate_cluster(table: &Table<'_>) -> Result<(), ConfigError> {
         let problem = "a Redis Cluster has no restart guard; remove restartGuard = true";
         return Err(cluster.error(ConfigErrorKind::InvalidValue, problem));
     }
-    if table.filled("masterName")?.is_some() {
+    if table.non_empty("masterName")?.is_some() {
         let problem = "a Redis Cluster has no sentinels; remove masterName";
         return Err(cluster.error(ConfigErrorKind::InvalidValue, problem));
     }
@@ -106,7 +106,7 @@ fn refuse_guard(table: &Table<'_>) -> Result<(), ConfigError> {
 
 /// The credentials for the sentinels.
 fn sentinel_login(table: &Table<'_>, has_master: bool, folder: &Path) -> Result<Login, ConfigError> {
-    let (user_entry, username) = table.filled("sentinelUsername")?.unzip();
+    let (user_entry, username) = table.non_empty("sentinelUsername")?.unzip();
     let (password_entry, password) = access::text_or_file(table, "sentinelPassword", folder)?.unzip();
 
     if !has_master && let Some(entry) = user_entry.or(password_entry) {
@@ -164,7 +164,7 @@ fn read_common(table: &Table<'_>, prefix: &str, folder: &Path) -> Result<RedisCo
         common = common.db(db);
     }
 
-    let username = table.filled("username")?;
+    let username = table.non_empty("username")?;
     let password = access::password(table, true, folder)?;
     if let Some((entry, _)) = &username
         && password.is_none()

@@ -35,7 +35,7 @@ pub(super) fn login(
     folder: &Path,
     incomplete: fn(&str, &str) -> String,
 ) -> Result<Login, ConfigError> {
-    let username = table.filled("username")?;
+    let username = table.non_empty("username")?;
     let password = access::password(table, username.is_some(), folder)?;
 
     let Some((user_entry, user)) = username else {
@@ -53,6 +53,6 @@ pub(super) fn login(
 
 /// The first of these keys that has a text. An error about several keys points there.
 #[cfg(any(feature = "zookeeper", feature = "memcached"))]
-pub(super) fn first_filled<'t>(table: &'t Table<'_>, keys: &[&str]) -> Option<super::document::Entry<'t>> {
-    keys.iter().find_map(|key| Some(table.filled(key).ok()??.0))
+pub(super) fn first_non_empty<'t>(table: &'t Table<'_>, keys: &[&str]) -> Option<super::document::Entry<'t>> {
+    keys.iter().find_map(|key| Some(table.non_empty(key).ok()??.0))
 }

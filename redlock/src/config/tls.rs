@@ -10,13 +10,13 @@ use crate::backend::common::tls_files::TlsFiles;
 
 /// `None` if no file is named. A named file must be readable, so that TLS is never silently omitted.
 pub(super) fn read(table: &Table<'_>, folder: &Path) -> Result<Option<TlsFiles>, ConfigError> {
-    let ca = table.filled("caFile")?;
-    let cert = table.filled("certFile")?;
-    let key = table.filled("keyFile")?;
+    let ca = table.non_empty("caFile")?;
+    let cert = table.non_empty("certFile")?;
+    let key = table.non_empty("keyFile")?;
 
     match (&cert, &key) {
-        (Some((cert, _)), None) => return Err(lonely(cert, "keyFile")),
-        (None, Some((key, _))) => return Err(lonely(key, "certFile")),
+        (Some((cert, _)), None) => return Err(incomplete_pair(cert, "keyFile")),
+        (None, Some((key, _))) => return Err(incomplete_pair(key, "certFile")),
         _ => {}
     }
 
@@ -32,7 +32,7 @@ pub(super) fn read(table: &Table<'_>, folder: &Path) -> Result<Option<TlsFiles>,
     Ok(Some(files))
 }
 
-fn lonely(entry: &Entry<'_>, missing: &str) -> ConfigError {
+fn incomplete_pair(entry: &Entry<'_>, missing: &str) -> ConfigError {
     let problem = format!("{} is set but {missing} is not; a client certificate needs both", entry.key);
     entry.error(ConfigErrorKind::Incomplete, problem)
 }
@@ -44,14 +44,14 @@ fn readable((entry, name): (Entry<'_>, &str), folder: &Path) -> Result<PathBuf, 
         );
     }
     let path = folder.join(name);
-    check(&path).map_err(|error| {
+    ensure_readable(&path).map_err(|error| {
         let shown = quoted(&path.display().to_string());
         entry.error(ConfigErrorKind::File, format!("cannot read the file {shown}: {error}"))
     })?;
     Ok(path)
 }
 
-fn check(path: &Path) -> io::Result<()> {
+fn ensure_readable(path: &Path) -> io::Result<()> {
     // Check this first, because opening a pipe would wait for its writer.
     if !path.metadata()?.is_file() {
         return Err(io::Error::other("it is not a regular file"));

@@ -32,7 +32,7 @@ pub(super) fn read(table: &Table<'_>, folder: &Path) -> Result<ZooKeeperConfig, 
     }
 
     config.access.tls = tls::read(table, folder)?;
-    if let Some(entry) = servers::first_filled(table, &["caFile", "certFile"]) {
+    if let Some(entry) = servers::first_non_empty(table, &["caFile", "certFile"]) {
         validate_after(&entry, &config)?;
     }
 

@@ -42,7 +42,7 @@ impl Election {
         Ok(block_on(self.inner.try_campaign())?.map(|inner| Leadership { inner }))
     }
 
-    /// As [`Election::leader`](crate::Election::leader); blocks while it looks at the nodes.
+    /// As [`Election::leader`](crate::Election::leader); blocks while it queries the nodes.
     ///
     /// # Errors
     /// As [`Election::leader`](crate::Election::leader).

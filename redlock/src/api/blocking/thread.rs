@@ -7,9 +7,9 @@ use crate::telemetry::events;
 
 /// Blocks until `future` is ready. Logs once if it is called in an async task, where it stalls other tasks.
 pub(crate) fn block_on<F: Future>(future: F) -> F::Output {
-    static IS_TOLD: Once = Once::new();
-    if !IS_TOLD.is_completed() && is_in_async_task() {
-        IS_TOLD.call_once(events::blocks_a_runtime);
+    static WARNING: Once = Once::new();
+    if !WARNING.is_completed() && is_in_async_task() {
+        WARNING.call_once(events::blocks_a_runtime);
     }
     env::block_on(future)
 }

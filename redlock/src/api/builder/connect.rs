@@ -126,7 +126,7 @@ impl LocksBuilder {
         wanted: WaitFor,
     ) -> BoxFuture<'_, Result<(Arc<Driver>, Settings), BuildError>> {
         Box::pin(async move {
-            let settings = self.checked_settings()?;
+            let settings = self.validated_settings()?;
             let quorum = self.quorum_of(self.nodes.len())?;
 
             let supervisor = Supervisor::new(self.environment()?);
@@ -150,13 +150,13 @@ impl LocksBuilder {
             }
 
             let failed = replies.iter().filter_map(|reply| reply.as_ref().err().cloned()).collect();
-            self.tolerate(quorum, failed)?;
+            self.validate_probes(quorum, failed)?;
 
             // The probes have read the markers, which may supply `maxExpiration`.
             let settings = self.agreed_settings(settings, &nodes)?;
             warn_of_long_quarantine(&settings, &nodes);
 
-            let health = self.guard(quorum, &settings, &env, &nodes, &replies);
+            let health = self.node_health(quorum, &settings, &env, &nodes, &replies);
             let servers = probed_servers(&nodes, &replies);
             let driver = self.driver(Arc::clone(&env), nodes.clone(), quorum, &settings, health);
             if let Some(monitor) = NodeMonitor::of(&driver)
@@ -229,7 +229,7 @@ impl LocksBuilder {
     }
 
     /// Combines the settings of this builder, and fails if one is out of range.
-    pub(super) fn checked_settings(&self) -> Result<Settings, BuildError> {
+    pub(super) fn validated_settings(&self) -> Result<Settings, BuildError> {
         let ttl = self.ttl.map_or(Ok(self.settings.ttl), Ttl::new)?;
 
         // The default of `maxExpiration` depends on the TTL.
@@ -273,7 +273,7 @@ impl LocksBuilder {
             };
 
             let node = config.with_likely_scheme(scheme).start(index, env, settings, self.protections);
-            nodes.push(node.map_err(unless_shortage)?);
+            nodes.push(node.map_err(reclassify_shortage)?);
         }
 
         self.warn_of_ignored_settings();
@@ -281,7 +281,7 @@ impl LocksBuilder {
     }
 
     /// Decides whether a start can continue without the nodes whose probes have failed.
-    fn tolerate(&self, quorum: Quorum, failed: Vec<NodeError>) -> Result<(), BuildError> {
+    fn validate_probes(&self, quorum: Quorum, failed: Vec<NodeError>) -> Result<(), BuildError> {
         let lacks_quorum = quorum.blocked_by(failed.len()) && !self.start_without_quorum;
 
         // Waiting does not end a lasting error. It is tolerated only if it costs a vote that the quorum can spare.
@@ -315,7 +315,7 @@ fn probed_servers(nodes: &[Arc<dyn Node>], replies: &[Result<Identity, NodeError
 }
 
 /// A TLS file that cannot be opened for lack of descriptors is no wrong setting.
-fn unless_shortage(error: BuildError) -> BuildError {
+fn reclassify_shortage(error: BuildError) -> BuildError {
     match lack_of_descriptors(&error.to_string()) {
         Some(shortage) => BuildError::Threads(Arc::new(shortage)),
         None => error,

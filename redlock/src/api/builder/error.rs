@@ -4,7 +4,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::api::error::{NodeSets, TTL_ADVICE};
+use crate::api::error::{OutdatedNodeSet, TTL_ADVICE};
 #[cfg(feature = "etcd")]
 use crate::backend::etcd::EtcdConfigError;
 #[cfg(feature = "file")]
@@ -115,7 +115,7 @@ pub enum BuildError {
         nodes: Vec<NodeError>,
     },
     /// The node set was changed, and this client still has the earlier list.
-    #[error("{}", NodeSets { ours: *ours, theirs: *theirs })]
+    #[error("{}", OutdatedNodeSet { ours: *ours, theirs: *theirs })]
     NodeSetChanged {
         /// The number of this client's node set.
         ours: u64,

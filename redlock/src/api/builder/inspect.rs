@@ -22,7 +22,7 @@ use crate::protocol::Quorum;
 /// How long a node may take to reply to [`LocksBuilder::view`], unless the node timeout is longer.
 const VIEW_TIMEOUT: Duration = Duration::from_secs(2);
 /// The number of names that [`LocksBuilder::view`] inspects at a time.
-const MAX_LOOKS: usize = 256;
+const MAX_CONCURRENT_QUERIES: usize = 256;
 
 /// # Inspecting nodes
 impl LocksBuilder {
@@ -46,7 +46,7 @@ impl LocksBuilder {
     }
 
     fn read_only_settings(&self) -> Result<Settings, BuildError> {
-        Ok(Settings { only_looks: true, ..self.checked_settings()? })
+        Ok(Settings { only_looks: true, ..self.validated_settings()? })
     }
 
     /// Runs the checks of [`build`](LocksBuilder::build) on nodes that are started, and writes nothing.
@@ -115,13 +115,13 @@ impl LocksBuilder {
     /// # Errors
     /// [`BuildError`] says which setting is wrong.
     pub async fn preflight(&self, nodes: &[Arc<dyn Node>]) -> Result<Report, BuildError> {
-        let settings = self.agreed_settings(self.checked_settings()?, nodes)?;
+        let settings = self.agreed_settings(self.validated_settings()?, nodes)?;
         let quorum = self.quorum_of(nodes.len())?;
         let env = self.environment()?;
         let criteria = Criteria::new(quorum, &settings);
 
         let identities = preflight::probe(&env, nodes, criteria).await;
-        let health = self.guard(quorum, &settings, &env, nodes, &identities);
+        let health = self.node_health(quorum, &settings, &env, nodes, &identities);
         let mut report = preflight::run_for_client(&env, nodes, identities, criteria, Depth::Diagnosis).await;
         self.add_look_alike_warnings(&mut report);
         self.add_plain_text_warnings(&mut report);
@@ -158,7 +158,7 @@ impl LocksBuilder {
 
         let identities = start::probe_all(&nodes).await;
         let settings = self.agreed_settings(settings, &nodes)?;
-        let health = self.guard(quorum, &settings, &env, &nodes, &identities);
+        let health = self.node_health(quorum, &settings, &env, &nodes, &identities);
         let driver = self.driver(env, nodes, quorum, &settings, health);
 
         let timeout = settings.node_timeout(settings.ttl).max(VIEW_TIMEOUT);
@@ -185,7 +185,7 @@ impl LocksBuilder {
     }
 
     /// The record of the nodes' settings, markers and clocks, if the restart guard is on.
-    pub(super) fn guard(
+    pub(super) fn node_health(
         &self,
         quorum: Quorum,
         settings: &Settings,
@@ -206,7 +206,7 @@ impl LocksBuilder {
 /// Inspects each name on all nodes.
 async fn read_locks(driver: &Arc<Driver>, names: &[LockName], timeout: Duration) -> Vec<LockView> {
     let queries = futures::stream::iter(names.to_vec()).map(|name| look::look_at_all(driver, name, timeout));
-    let locks: Vec<_> = queries.buffered(MAX_LOOKS).collect().await;
+    let locks: Vec<_> = queries.buffered(MAX_CONCURRENT_QUERIES).collect().await;
 
     // Nodes with traces of a lock are not new, so the report must not advise `init` for them.
     if let Some(health) = &driver.health

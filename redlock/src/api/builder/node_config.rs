@@ -280,7 +280,9 @@ impl NodeConfig {
 
         Ok(match &node {
             #[cfg(feature = "redis")]
-            Self::Redis(config) => redis::start(guarded((**config).clone(), settings), env, protections)?,
+            Self::Redis(config) => {
+                redis::start(with_client_settings((**config).clone(), settings), env, protections)?
+            }
             #[cfg(feature = "memcached")]
             Self::Memcached(config) => {
                 if config.is_sharded() && settings.restart_guard {
@@ -318,7 +320,7 @@ impl NodeConfig {
 
 /// Applies the topology and restart guard settings of this `Locks`. A Cluster has no restart guard.
 #[cfg(feature = "redis")]
-fn guarded(config: RedisConfig, settings: &Settings) -> RedisConfig {
+fn with_client_settings(config: RedisConfig, settings: &Settings) -> RedisConfig {
     let config = if settings.cluster { config.into_cluster() } else { config };
     if config.is_cluster() {
         if settings.restart_guard {

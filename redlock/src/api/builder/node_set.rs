@@ -25,7 +25,7 @@ impl LocksBuilder {
     /// # Errors
     /// [`NodeSetError`] if the configuration is wrong, or does not fit the change.
     pub async fn change_nodes(self, change: NodeChange) -> Result<NodeSetChange, NodeSetError> {
-        let settings = self.checked_settings()?;
+        let settings = self.validated_settings()?;
         let env = self.environment()?;
         let mut nodes = self.start_nodes(&env, &settings)?;
         refuse_duplicates(&nodes)?;
@@ -43,14 +43,14 @@ impl LocksBuilder {
             NodeChange::Remove(text) => (text, false),
         };
         let mut sources = self.nodes.clone();
-        let mut place = nodes.iter().position(|node| node.address() == text.trim_ascii());
+        let mut listed_at = nodes.iter().position(|node| node.address() == text.trim_ascii());
 
         // The text may be the URL of a listed node. Only the started node has the address to compare.
-        if place.is_none() {
+        if listed_at.is_none() {
             let config = self.complete(self.config_of_url(text)?);
             let node = config.start(nodes.len(), &env, &settings, self.protections)?;
-            place = nodes.iter().position(|known| known.address() == node.address());
-            if place.is_none() {
+            listed_at = nodes.iter().position(|known| known.address() == node.address());
+            if listed_at.is_none() {
                 // The reply does not matter. Afterwards the node was tried once, and knows its state.
                 let _ = Arc::clone(&node).probe().await;
                 nodes.push(node);
@@ -59,10 +59,10 @@ impl LocksBuilder {
         }
 
         // From here on, `nodes` has the members of both sets.
-        let changing = place.unwrap_or(nodes.len() - 1);
+        let changing = listed_at.unwrap_or(nodes.len() - 1);
 
         // Before the change, a node to be added is missing from the list, and a node to be removed is in it.
-        let has_old_list = place.is_some() != adds;
+        let has_old_list = listed_at.is_some() != adds;
         let Some(number) = new_set_number(settings.node_set, has_old_list) else {
             let node = nodes.get(changing).map_or(text.as_str(), |node| node.address()).to_owned();
             return Err(if adds { NodeSetError::AlreadyIn { node } } else { NodeSetError::NotIn { node } });

@@ -1,4 +1,4 @@
-//! Tells a free resignation from one that failing renewals have forced. Both release a valid lock.
+//! Distinguishes a free resignation from one that failing renewals have forced. Both release a valid lock.
 
 use std::sync::{Mutex, OnceLock};
 

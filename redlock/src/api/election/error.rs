@@ -88,7 +88,7 @@ impl CampaignError {
     pub(super) fn needs_people(&self) -> bool {
         match self {
             Self::Retired => false,
-            Self::Acquire(error) if self.is_passing() => {
+            Self::Acquire(error) if self.is_transient() => {
                 error.readiness().is_some_and(|readiness| readiness.needs_people())
             }
             Self::Acquire(_) | Self::NoFencing => true,
@@ -96,7 +96,7 @@ impl CampaignError {
     }
 
     /// Whether another campaign can succeed without a change in this program.
-    pub(super) fn is_passing(&self) -> bool {
+    pub(super) fn is_transient(&self) -> bool {
         matches!(
             self,
             Self::Acquire(

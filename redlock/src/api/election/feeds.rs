@@ -9,7 +9,7 @@ use tokio::sync::watch;
 use crate::env::lock;
 use crate::{Instant, LockName, LockView};
 
-/// The observers of one name that ask the nodes themselves.
+/// The observers of one name that query the nodes themselves.
 const MAX_INDEPENDENT: usize = 8;
 
 /// The result of the latest query, with its start time.

@@ -9,7 +9,7 @@ use crate::env::Env;
 use crate::{Held, Instant};
 
 /// A term that lasts for this many timeouts shows that the work has recovered from earlier stalls.
-const RECOVERY: u32 = 3;
+const RECOVERY_TIMEOUTS: u32 = 3;
 
 /// The progress of a term's work. Pure: the time is an argument.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -112,7 +112,8 @@ impl Heartbeat {
 
     /// The time of the latest stall, if two terms in a row have stalled and the work has not recovered.
     pub(super) fn repeated_stall(&self) -> Option<Instant> {
-        let is_young = self.env.now().saturating_since(self.started) < self.timeout.saturating_mul(RECOVERY);
+        let is_young =
+            self.env.now().saturating_since(self.started) < self.timeout.saturating_mul(RECOVERY_TIMEOUTS);
         let [previous, before_previous] = self.earlier;
 
         match self.progress() {

@@ -18,16 +18,16 @@ use crate::id::debug_as_message;
 use crate::node::OwnerId;
 use crate::{Instant, InvalidName, LockName, LockView, Locks};
 
-/// The pause before the first look after a change. It doubles with every further look.
+/// The pause before the first query after a change. It doubles with every further query.
 const FIRST_PAUSE: Duration = Duration::from_millis(4);
 
-/// An observer reports a disconnection after this many unclear looks in a row. A single one may have met a
+/// An observer reports a disconnection after this many unclear queries in a row. A single one may have met a
 /// change of leader.
-const MAX_UNCLEAR_LOOKS: u32 = 2;
-/// [`Election::leader`] accepts an unclear result, or a holder that is no candidate, after this many looks.
-const MAX_LOOKS_FOR_LEADER: u32 = 3;
-/// A winner's announcement takes a round trip. After this many looks without it, the leader is unknown.
-const MAX_LOOKS_AT_WINNER: u32 = 8;
+const MAX_UNCLEAR_QUERIES: u32 = 2;
+/// [`Election::leader`] accepts an unclear result, or a holder that is no candidate, after this many queries.
+const MAX_LEADER_QUERIES: u32 = 3;
+/// A winner's announcement takes a round trip. After this many queries without it, the leader is unknown.
+const MAX_WINNER_QUERIES: u32 = 8;
 
 /// After this many notifications without a change, the observer only polls. A node that has lost the key
 /// notifies at once every time.
@@ -110,7 +110,7 @@ debug_as_message!(LeaderError);
 impl Election {
     /// The current leader, on which a majority of nodes agrees. `None` if nobody leads.
     ///
-    /// Asks every node, as [`Locks::look`] does, and asks again if the replies meet a change of leader. A
+    /// Queries every node, as [`Locks::look`] does, and asks again if the replies meet a change of leader. A
     /// node that hangs is waited for only if its reply matters. The result may be outdated when it is
     /// returned. A leader that has just died is still named until its lock has expired on the nodes.
     ///
@@ -133,11 +133,11 @@ impl Election {
                 match LeaderStatus::of(&view) {
                     LeaderStatus::Leader { leader, .. } => return Ok(Some(*leader)),
                     LeaderStatus::Nobody => return Ok(None),
-                    LeaderStatus::NoCandidate(_) if attempt >= MAX_LOOKS_FOR_LEADER => return Ok(None),
-                    LeaderStatus::Winner(_) if attempt >= MAX_LOOKS_AT_WINNER => {
+                    LeaderStatus::NoCandidate(_) if attempt >= MAX_LEADER_QUERIES => return Ok(None),
+                    LeaderStatus::Winner(_) if attempt >= MAX_WINNER_QUERIES => {
                         return Err(Disconnected { view }.into());
                     }
-                    LeaderStatus::Unclear if attempt >= MAX_LOOKS_FOR_LEADER => {
+                    LeaderStatus::Unclear if attempt >= MAX_LEADER_QUERIES => {
                         return Err(Disconnected { view }.into());
                     }
                     // The query may have met a change of leader.
@@ -155,11 +155,11 @@ impl Election {
     /// After that it reports every change of the leader or of its [value](crate::Term::proclaim).
     ///
     /// Within one stream, neither epochs nor the values of one leader go backwards. A leadership that is
-    /// shorter than a look at the nodes may be missed.
+    /// shorter than a query of the nodes may be missed.
     ///
-    /// The observer looks when a node reports that the leader's lock is free, and every
+    /// The observer queries the nodes when a node reports that the leader's lock is free, and every
     /// [`poll_interval`](Election::poll_interval) in any case. If a `Locks` has more than 8 observers of one
-    /// election, the later ones share their looks.
+    /// election, the later ones share their queries.
     ///
     /// # Errors
     /// [`InvalidName`] for a name that no lock can have.
@@ -204,12 +204,12 @@ struct ObserverState {
     /// The latest leader that was seen.
     latest: Option<Latest>,
     reported: Option<Observation>,
-    /// How many looks in a row were unclear.
-    unclear_looks: u32,
-    /// The pause before the next look, unless a node notifies earlier.
+    /// How many queries in a row were unclear.
+    unclear_queries: u32,
+    /// The pause before the next query, unless a node notifies earlier.
     pause: Duration,
-    /// The time of the latest look.
-    looked_at: Option<Instant>,
+    /// The time of the latest query.
+    queried_at: Option<Instant>,
     /// How many notifications came since the last change.
     idle_notifications: u32,
     /// The shared results of a background task. An observer above the limit uses them after its first query.
@@ -226,9 +226,9 @@ impl ObserverState {
             poll,
             latest: None,
             reported: None,
-            unclear_looks: 0,
+            unclear_queries: 0,
             pause: FIRST_PAUSE,
-            looked_at: None,
+            queried_at: None,
             idle_notifications: 0,
             followed: None,
             _feed: None,
@@ -244,7 +244,7 @@ impl ObserverState {
         }
     }
 
-    /// Sends every look to the followers, until none is left.
+    /// Sends every query to the followers, until none is left.
     async fn publish(mut self, sender: watch::Sender<feeds::Latest>) {
         loop {
             let view = tokio::select! {
@@ -252,9 +252,9 @@ impl ObserverState {
                 () = sender.closed() => return,
                 view = self.next_view() => view,
             };
-            // The result sets the pace of the looks.
+            // The result sets the pace of the queries.
             self.on_view(&view);
-            sender.send_replace(self.looked_at.map(|at| (at, view)));
+            sender.send_replace(self.queried_at.map(|at| (at, view)));
         }
     }
 
@@ -265,31 +265,31 @@ impl ObserverState {
         }
 
         // The first query starts at once.
-        if self.looked_at.is_some() {
+        if self.queried_at.is_some() {
             self.wait().await;
         }
 
         let started = self.locks.env().now();
-        let view = self.locks.look_at(self.name.clone()).await;
+        let view = self.locks.inspect(self.name.clone()).await;
 
-        // A look that overlaps this one may show an earlier state, so a follower skips it.
-        self.looked_at = Some(if self.followed.is_some() { self.locks.env().now() } else { started });
+        // A query that overlaps this one may show an earlier state, so a follower skips it.
+        self.queried_at = Some(if self.followed.is_some() { self.locks.env().now() } else { started });
         Arc::new(view)
     }
 
     /// Waits for a shared result that is later than this observer's last one. `None` if it must query the nodes.
     async fn next_view_from_feed(&mut self) -> Option<Arc<LockView>> {
-        let looked_at = self.looked_at?;
+        let queried_at = self.queried_at?;
         let feed = self.followed.as_mut()?;
 
-        let later = feed.wait_for(|latest| latest.as_ref().is_some_and(|(at, _)| *at > looked_at));
+        let later = feed.wait_for(|latest| latest.as_ref().is_some_and(|(at, _)| *at > queried_at));
         let (at, view) = later.await.ok()?.clone()?;
 
-        self.looked_at = Some(at);
+        self.queried_at = Some(at);
         Some(view)
     }
 
-    /// Returns the state that a look shows, if it is a new one.
+    /// Returns the state that a query shows, if it is a new one.
     fn on_view(&mut self, view: &LockView) -> Option<Observation> {
         let found = self.interpret(view)?;
         if self.reported.as_ref().is_some_and(|reported| reported.is_same(&found)) {
@@ -312,10 +312,10 @@ impl ObserverState {
             LeaderStatus::Leader { leader, .. }
                 if latest.is_some_and(|latest| leader.epoch < latest.leader.epoch) =>
             {
-                self.on_unclear_view(view, MAX_UNCLEAR_LOOKS)
+                self.on_unclear_view(view, MAX_UNCLEAR_QUERIES)
             }
             LeaderStatus::Leader { owner, revision, leader } => {
-                self.unclear_looks = 0;
+                self.unclear_queries = 0;
                 Some(self.on_leader(Latest { owner, revision, leader: *leader }))
             }
             // The same leader as before. The nodes that know its announcement do not reply now.
@@ -324,10 +324,10 @@ impl ObserverState {
             {
                 None
             }
-            LeaderStatus::Winner(_) => self.on_unclear_view(view, MAX_LOOKS_AT_WINNER),
-            LeaderStatus::Unclear => self.on_unclear_view(view, MAX_UNCLEAR_LOOKS),
+            LeaderStatus::Winner(_) => self.on_unclear_view(view, MAX_WINNER_QUERIES),
+            LeaderStatus::Unclear => self.on_unclear_view(view, MAX_UNCLEAR_QUERIES),
             LeaderStatus::NoCandidate(_) | LeaderStatus::Nobody => {
-                self.unclear_looks = 0;
+                self.unclear_queries = 0;
                 Some(Observation::NoLeader)
             }
         }
@@ -335,8 +335,8 @@ impl ObserverState {
 
     /// Reports a disconnection once `limit` views in a row have left the leader unknown.
     fn on_unclear_view(&mut self, view: &LockView, limit: u32) -> Option<Observation> {
-        self.unclear_looks = self.unclear_looks.saturating_add(1);
-        if self.unclear_looks < limit {
+        self.unclear_queries = self.unclear_queries.saturating_add(1);
+        if self.unclear_queries < limit {
             return None;
         }
 
@@ -358,7 +358,7 @@ impl ObserverState {
         Observation::Leader(leader)
     }
 
-    /// Waits until another look is worthwhile.
+    /// Waits until another query is worthwhile.
     async fn wait(&mut self) {
         let env = self.locks.env();
 

@@ -113,11 +113,11 @@ mod tests {
         #[test]
         fn record_survives_a_round_trip(
             value in "\\PC{0,300}",
-            said in "([:; ]| for |\\PC){0,40}",
+            description in "([:; ]| for |\\PC){0,40}",
             epoch in 1_u64..1 << 53,
             revision: u64,
         ) {
-            let (epoch, description) = (FencingToken::new(epoch).unwrap(), CandidateText::new(&said));
+            let (epoch, description) = (FencingToken::new(epoch).unwrap(), CandidateText::new(&description));
             let record = Record { candidate: Candidate::named("h:1:2:3"), epoch, revision, description, value };
             prop_assert_eq!(Record::parse(&record.to_string()), Some(record));
         }

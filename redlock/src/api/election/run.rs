@@ -14,7 +14,7 @@ use super::runner::{Runner, WorkEnd};
 use super::term::Term;
 use super::{CampaignError, Election};
 
-/// The grace of `keep_running`. It allows a last write, and is well within the usual patience of a shutdown.
+/// The grace of `keep_running`. It allows a last write, and is well within the usual timeout of a shutdown.
 const DEFAULT_GRACE: Duration = Duration::from_secs(1);
 
 impl Election {

@@ -13,13 +13,13 @@ use crate::env::Env;
 use crate::telemetry::events;
 
 /// The pause between campaigns. Others get their turn, and a temporary problem may pass.
-const STAND_BACK: Duration = Duration::from_millis(50);
+const CAMPAIGN_PAUSE: Duration = Duration::from_millis(50);
 /// The pause after a first error. Candidates that only poll get their turn too.
 const FIRST_BACKOFF: Duration = Duration::from_millis(500);
 /// The pause after many errors. With its jitter it equals the default TTL, which a dead leader costs too.
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
 /// A term of this length shows that the work has recovered. It outlasts the usual connect timeouts.
-const STABLE_TERM: Duration = Duration::from_secs(60);
+const MIN_STABLE_TERM: Duration = Duration::from_secs(60);
 
 /// The end of the work of one term.
 pub(super) enum WorkEnd {
@@ -40,7 +40,7 @@ enum Phase {
     /// The work has a request to stop.
     Stopping,
     /// A short pause precedes the next campaign.
-    StandingBack,
+    Pausing,
     /// The work has failed, so the backoff precedes the next campaign.
     BackingOff,
 }
@@ -72,7 +72,7 @@ impl<'a> Runner<'a> {
                     Err(CampaignError::Acquire(AcquireError::ShutDown)) if self.election.is_shut_down() => {
                         return Ok(None);
                     }
-                    Err(error) if error.is_passing() => self.phase = Phase::StandingBack,
+                    Err(error) if error.is_transient() => self.phase = Phase::Pausing,
                     Err(error) => return Err(error),
                 }
             }
@@ -85,7 +85,7 @@ impl<'a> Runner<'a> {
 
         match self.phase {
             Phase::Starting | Phase::Working | Phase::Stopping => {}
-            Phase::StandingBack => sleep_with_jitter(&**locks.env(), STAND_BACK).await,
+            Phase::Pausing => sleep_with_jitter(&**locks.env(), CAMPAIGN_PAUSE).await,
             Phase::BackingOff => tokio::select! {
                 biased;
                 _ = eligibility.until(|candidacy| candidacy == Candidacy::Retired) => {}
@@ -146,14 +146,14 @@ impl<'a> Runner<'a> {
         let is_done = matches!(end, WorkEnd::Done);
         let is_handover = is_done && self.phase == Phase::Working;
 
-        let has_recovered =
-            is_done || self.election.locks.env().now().saturating_since(leadership.since()) >= STABLE_TERM;
+        let has_recovered = is_done
+            || self.election.locks.env().now().saturating_since(leadership.since()) >= MIN_STABLE_TERM;
         if has_recovered {
             self.backoff = Duration::ZERO;
         }
 
         match end {
-            WorkEnd::Done | WorkEnd::Stopped => self.phase = Phase::StandingBack,
+            WorkEnd::Done | WorkEnd::Stopped => self.phase = Phase::Pausing,
             WorkEnd::Failed(error) => {
                 self.election.shared.meters.work_failed();
                 events::work_failed(leadership.name(), leadership.epoch(), &error);

@@ -16,7 +16,7 @@ use crate::telemetry::{ElectionMeters, TermEnd, events};
 use crate::{FencingToken, Held, Instant, LockName, LostReason};
 
 /// How long the work may take to be dropped if a leadership is lost before the end of its validity.
-const AFTER_SUDDEN_LOSS: Duration = Duration::from_millis(100);
+const SUDDEN_LOSS_GRACE: Duration = Duration::from_millis(100);
 
 /// A leadership was lost and its validity has ended, but its work has not: see
 /// [`Election::on_overrun`](crate::Election::on_overrun).
@@ -151,7 +151,7 @@ impl ElectionState {
     }
 
     /// Whether the [`Leadership`](crate::Leadership) of this epoch still exists.
-    fn is_in_hand(&self, epoch: FencingToken) -> bool {
+    fn has_leadership(&self, epoch: FencingToken) -> bool {
         self.current().as_ref().is_some_and(|held| held.fencing_token() == Some(epoch))
     }
 
@@ -192,10 +192,10 @@ impl ElectionState {
         let Some(reason) = lost else { return };
         let Some(OnOverrun(hook)) = on_overrun else { return };
 
-        let deadline = held.valid_until().min(env.now().saturating_add(AFTER_SUDDEN_LOSS));
+        let deadline = held.valid_until().min(env.now().saturating_add(SUDDEN_LOSS_GRACE));
         env.sleep_until(deadline).await;
 
-        if self.is_in_hand(epoch) {
+        if self.has_leadership(epoch) {
             self.meters.overran();
             events::work_overruns(&name, epoch);
             hook(&Overrun { name, epoch, reason });

@@ -37,7 +37,7 @@ impl Lock {
     /// Warns of a stop margin that is too long for this lock, and returns the margin to use.
     pub(crate) fn fit_stop_margin(&self, wanted: Duration) -> Duration {
         // The campaign reports invalid settings.
-        let Ok((core, _, ttl)) = self.checked() else { return wanted };
+        let Ok((core, _, ttl)) = self.validate() else { return wanted };
         let (valid, _) = core.settings.split_ttl(ttl);
         let Some(margin) = long_margin(wanted, valid, core.driver.drift) else { return wanted };
 

@@ -24,7 +24,7 @@ impl Lock {
     }
 
     /// Whether both locks come from the same `Locks`, so that equal names are certainly one lock.
-    pub(super) fn has_source_of(&self, other: &Self) -> bool {
+    pub(super) fn has_same_source(&self, other: &Self) -> bool {
         self.cores().map(Arc::as_ptr).eq(other.cores().map(Arc::as_ptr))
     }
 
@@ -56,7 +56,7 @@ impl Lock {
         owners: &'a [OwnerToken],
     ) -> BoxFuture<'a, Result<(), AcquireError>> {
         Box::pin(async move {
-            let (_, name, ttl) = self.checked()?;
+            let (_, name, ttl) = self.validate()?;
             for core in self.cores() {
                 let view = look(&core.driver, name.clone(), core.settings.node_timeout(ttl)).await;
                 if owners.iter().any(|owner| view.is_held_by(owner.into())) {

@@ -108,7 +108,7 @@ async fn explain_overload(acquisition: &mut Acquisition<'_>) -> AcquireError {
     driver.dispatcher.await_replies(halfway, acquisition.diagnosis_deadline()).await;
 
     // An empty list marks the error as an overload.
-    let mut nodes = completed(driver, &[], None, started);
+    let mut nodes = complete_votes(driver, &[], None, started);
     if readiness_of(&nodes).is_none() {
         nodes.clear();
     }
@@ -144,7 +144,7 @@ async fn explain_limit(acquisition: &mut Acquisition<'_>) -> AcquireError {
     let is_unproven = is_outage || (nodes.is_empty() && own.is_none());
     let is_alone = !acquisition.has_met_others && own.is_none();
     if (is_unproven || is_alone) && view.and_then(|slot| other_holder(acquisition, slot)).is_none() {
-        let nodes = completed(&acquisition.core.driver, &nodes, view, started.saturating_add(waited));
+        let nodes = complete_votes(&acquisition.core.driver, &nodes, view, started.saturating_add(waited));
         if is_alone || readiness_of(&nodes).is_some() {
             return AcquireError::Unavailable { name, waited, attempts, nodes };
         }
@@ -196,7 +196,7 @@ async fn with_earlier_use(acquisition: &mut Acquisition<'_>, nodes: Vec<NodeRepo
 }
 
 /// Completes the votes of the last round, if any: from a later view, or else from the nodes' replies since then.
-fn completed(
+fn complete_votes(
     driver: &Driver,
     round: &[NodeReport],
     slot: Option<&SlotView>,

@@ -60,7 +60,7 @@ impl Lock {
                 if let Some(rivals) = siblings.rivals {
                     rivals.record(&mut acquisition);
                 }
-                Ok(guard(&mut acquisition, acquired))
+                Ok(into_guard(&mut acquisition, acquired))
             }
             Err(reason) => Err(explain(&mut acquisition, reason).await),
         }
@@ -74,7 +74,7 @@ impl Lock {
     ) -> Result<Option<LockGuard>, AcquireError> {
         let mut acquisition = self.acquisition(started, None, position, Some(0))?;
         match acquisition.run(None).await {
-            Ok(acquired) => Ok(Some(guard(&mut acquisition, acquired))),
+            Ok(acquired) => Ok(Some(into_guard(&mut acquisition, acquired))),
             // `None` claims that the lock is taken, so it needs a rival and enough replies.
             Err(NotAcquired::GaveUp) if acquisition.has_met_others && !is_outage(&acquisition) => {
                 acquisition.span.end(Outcome::Busy);
@@ -92,7 +92,7 @@ impl Lock {
         position: Position,
         max_retries: Option<u32>,
     ) -> Result<Acquisition<'_>, AcquireError> {
-        let (core, name, ttl) = self.checked()?;
+        let (core, name, ttl) = self.validate()?;
         self.warn_of_conflicts(core, ttl);
 
         let permits = match self.kind {
@@ -157,7 +157,7 @@ impl Lock {
     }
 
     /// Fails if the lock cannot be acquired with its options. Contacts no node.
-    pub(super) fn checked(&self) -> Result<(&Arc<Core>, LockName, Ttl), AcquireError> {
+    pub(super) fn validate(&self) -> Result<(&Arc<Core>, LockName, Ttl), AcquireError> {
         let core = self.core.as_ref().ok_or(AcquireError::NoDefault)?;
         if core.driver.was_left_by_fork() {
             return Err(AcquireError::Forked);
@@ -210,7 +210,7 @@ fn validate_min_hold_time(core: &Core, time: Duration) -> Result<(), AcquireErro
 }
 
 /// Records the success in the span, and wraps the lease for the caller.
-fn guard(acquisition: &mut Acquisition<'_>, Acquired { guard, hold }: Acquired) -> LockGuard {
+fn into_guard(acquisition: &mut Acquisition<'_>, Acquired { guard, hold }: Acquired) -> LockGuard {
     acquisition.span.acquired(hold.token);
     LockGuard::new(guard, hold)
 }

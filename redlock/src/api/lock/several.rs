@@ -104,12 +104,12 @@ impl Lock {
     /// background. If rivals for one lock have used up the wait limit, [`AcquireError::Busy`] names that lock.
     pub async fn acquire_each<S: Several<Item = Self>>(locks: S) -> Result<S::Of<LockGuard>, AcquireError> {
         let locks: Vec<Self> = locks.into_iter().collect();
-        Ok(in_places::<S, _>(acquire_each(&locks).await?))
+        Ok(into_collection::<S, _>(acquire_each(&locks).await?))
     }
 }
 
 /// Turns the list into the collection type of the arguments. It must have one element for each lock.
-pub(crate) fn in_places<S: Several, T>(each: Vec<T>) -> S::Of<T> {
+pub(crate) fn into_collection<S: Several, T>(each: Vec<T>) -> S::Of<T> {
     match S::Of::try_from(each) {
         Ok(each) => each,
         Err(_) => unreachable!("there is one for each lock"),
@@ -120,10 +120,10 @@ pub(crate) fn in_places<S: Several, T>(each: Vec<T>) -> S::Of<T> {
 fn merge_duplicates(locks: Vec<Lock>) -> Result<Vec<Lock>, AcquireError> {
     let mut by_name: BTreeMap<LockName, Vec<Lock>> = BTreeMap::new();
     for lock in locks {
-        let (_, name, _) = lock.checked()?;
+        let (_, name, _) = lock.validate()?;
         let known = by_name.entry(name).or_default();
 
-        let merged = match known.iter().position(|earlier| earlier.has_source_of(&lock)) {
+        let merged = match known.iter().position(|earlier| earlier.has_same_source(&lock)) {
             Some(index) => known.swap_remove(index).merged_with(&lock),
             None => lock,
         };
@@ -138,19 +138,19 @@ fn in_order(locks: &[Lock]) -> Result<Vec<(usize, &Lock)>, AcquireError> {
     let mut order = BTreeMap::new();
     let mut taken = HashMap::new();
 
-    for (place, lock) in locks.iter().enumerate() {
-        let (_, name, _) = lock.checked()?;
+    for (index, lock) in locks.iter().enumerate() {
+        let (_, name, _) = lock.validate()?;
         let groups = lock.addresses();
 
         for nodes in &groups {
             // The two groups of one lock may have the same addresses. That is no duplicate.
-            let earlier = taken.insert((name.clone(), nodes.clone()), place);
-            if earlier.is_some_and(|earlier| earlier != place) {
+            let earlier = taken.insert((name.clone(), nodes.clone()), index);
+            if earlier.is_some_and(|earlier| earlier != index) {
                 return Err(AcquireError::DuplicateName { name });
             }
         }
 
-        order.insert((name, groups), (place, lock));
+        order.insert((name, groups), (index, lock));
     }
 
     Ok(order.into_values().collect())
@@ -166,7 +166,7 @@ fn acquire_all(locks: Vec<Lock>) -> BoxFuture<'static, Result<Vec<LockGuard>, Ac
 
 fn acquire_each(locks: &[Lock]) -> BoxFuture<'_, Result<Vec<LockGuard>, AcquireError>> {
     Box::pin(async move {
-        let (places, ordered): (Vec<usize>, Vec<&Lock>) = in_order(locks)?.into_iter().unzip();
+        let (indices, ordered): (Vec<usize>, Vec<&Lock>) = in_order(locks)?.into_iter().unzip();
         let Some(first) = locks.first() else { return Ok(Vec::new()) };
 
         let started = first.now()?;
@@ -176,8 +176,8 @@ fn acquire_each(locks: &[Lock]) -> BoxFuture<'_, Result<Vec<LockGuard>, AcquireE
 
         // Return to the order of the arguments.
         let mut each: Vec<Option<LockGuard>> = locks.iter().map(|_| None).collect();
-        for (place, guard) in places.into_iter().zip(guards) {
-            each[place] = Some(guard);
+        for (index, guard) in indices.into_iter().zip(guards) {
+            each[index] = Some(guard);
         }
 
         Ok(each.into_iter().flatten().collect())

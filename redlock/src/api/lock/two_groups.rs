@@ -33,14 +33,14 @@ impl Lock {
         &'a self,
         second: &'a Self,
         started: Instant,
-        give_up_at: Option<Instant>,
+        deadline: Option<Instant>,
         siblings: Siblings<'a>,
     ) -> BoxFuture<'a, Result<LockGuard, AcquireError>> {
         Box::pin(async move {
             // Report an invalid request before anything is held, so that it keeps nobody out.
-            let (core, name, _) = self.checked()?;
-            second.checked()?;
-            let is_limited = give_up_at.is_some() || self.max_retries.is_some();
+            let (core, name, _) = self.validate()?;
+            second.validate()?;
+            let is_limited = deadline.is_some() || self.max_retries.is_some();
             let name = &name;
 
             // Both groups share one wait limit, even if the locks of the call do not.
@@ -54,11 +54,11 @@ impl Lock {
                     let position = position_of_group(siblings.position, held.len());
                     lock.acquire_here(
                         started,
-                        give_up_at,
+                        deadline,
                         Siblings { position, rivals: Some(rivals), ..siblings },
                     )
                 },
-                |held| loss_of_first(held, give_up_at, Arc::clone(&core.driver.env)),
+                |held| loss_of_first(held, deadline, Arc::clone(&core.driver.env)),
                 |guards, attempts| self.join_or_repeat(guards, name, started, attempts, is_limited),
             )
             .await;
@@ -96,8 +96,8 @@ impl Lock {
         started: Instant,
     ) -> BoxFuture<'a, Result<Option<LockGuard>, AcquireError>> {
         Box::pin(async move {
-            let (_, name, _) = self.checked()?;
-            second.checked()?;
+            let (_, name, _) = self.validate()?;
+            second.validate()?;
 
             let Some(here) = self.try_here(started, Position { earlier: 0, later: 1 }).await? else {
                 return Ok(None);

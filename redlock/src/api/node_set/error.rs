@@ -118,7 +118,7 @@ pub enum NodeSetError {
     /// Another change was begun, and no node is open for it yet.
     #[error(
         "another change plans node set {number}{}; repeat that change, or delete its plan with --abandon",
-        with(nodes)
+        in_parentheses(nodes)
     )]
     OtherPlan {
         /// The number of the planned set.
@@ -129,7 +129,7 @@ pub enum NodeSetError {
     /// Another change has opened a set with this number.
     #[error(
         "another change has opened node set {number}{}; finish that change if it is still open, and begin this one with its list",
-        with(nodes)
+        in_parentheses(nodes)
     )]
     OtherChange {
         /// The number of that set.
@@ -141,7 +141,7 @@ pub enum NodeSetError {
     #[error(
         "this change does not start from node set {number}{}; check the addresses, and give the list of nodes that \
          the clients had before the change",
-        with(nodes)
+        in_parentheses(nodes)
     )]
     OtherList {
         /// The number of the set before this change.
@@ -214,7 +214,7 @@ fn addresses(set: Option<Members>) -> Vec<String> {
     set.map(|set| set.addresses()).unwrap_or_default()
 }
 
-fn with(addresses: &[String]) -> String {
+fn in_parentheses(addresses: &[String]) -> String {
     if addresses.is_empty() { String::new() } else { format!(" ({})", addresses.join(", ")) }
 }
 

@@ -18,7 +18,7 @@ pub(super) fn with_password(
     lookup: impl Fn(&str) -> Option<OsString>,
     reader: &Reader,
 ) -> Result<(Reader, Option<PasswordFile>), ConfigError> {
-    let file = filled(lookup(PASSWORD_FILE)).map(PasswordFile::new);
+    let file = non_empty(lookup(PASSWORD_FILE)).map(PasswordFile::new);
     let reader = match lookup(PASSWORD).map(OsString::into_string) {
         _ if reader.password.is_some() => reader.clone(),
         None => return Ok((Reader { password: file.clone().map(Password::File) }, file)),
@@ -47,7 +47,7 @@ pub(super) fn set_username(
     list: &str,
     reader: &Reader,
 ) {
-    let Some(username) = filled(lookup(USERNAME)) else { return };
+    let Some(username) = non_empty(lookup(USERNAME)) else { return };
     if list.contains('@') || reader.password.is_none() {
         return events::setting_ignored(
             USERNAME,
@@ -62,7 +62,7 @@ pub(super) fn set_username(
 
 /// Whether the variable shows that the user expects TLS, even if it has no effect on the given nodes.
 pub(in crate::config) fn expects_tls() -> bool {
-    filled(std::env::var_os(CA_FILE)).is_some()
+    non_empty(std::env::var_os(CA_FILE)).is_some()
 }
 
 pub(super) fn set_ca_file(
@@ -70,7 +70,7 @@ pub(super) fn set_ca_file(
     config: &mut Config,
     list: &str,
 ) -> Result<(), ConfigError> {
-    let Some(path) = filled(lookup(CA_FILE)) else { return Ok(()) };
+    let Some(path) = non_empty(lookup(CA_FILE)) else { return Ok(()) };
     let servers: Vec<_> = config.nodes.iter_mut().filter_map(NodeConfig::access_mut).collect();
     let with_tls = servers.iter().filter(|server| server.tls.is_some()).count();
     if with_tls == 0 || with_tls != list.matches("://").count() {
@@ -93,7 +93,7 @@ pub(super) fn set_ca_file(
 }
 
 /// An empty value means "not set", as for these keys in a file.
-fn filled(value: Option<OsString>) -> Option<OsString> {
+fn non_empty(value: Option<OsString>) -> Option<OsString> {
     value.filter(|value| !trimmed(value).is_empty())
 }
 

@@ -24,7 +24,7 @@ pub(super) fn read(table: &Table<'_>, common: &RedisConfig) -> Result<Vec<NodeCo
     // A URL with a user of its own gets the table's password only if that comes from a file.
     let password = match &common.access.login.password {
         Some(file @ Password::File(_)) => Some(file),
-        _ => table.other_password(),
+        _ => table.reader_password(),
     };
 
     parse(texts.iter().map(|&(text, _)| text), common, password).map_err(|refused| {
