@@ -24,13 +24,13 @@ use crate::protocol::safety::restart::DEFAULT_MAX_TTL;
 pub(crate) const TTL_ADVICE: &str = "a held lock is renewed, so its TTL need not cover the work: keep the default \
     TTL, and limit the work with renew_at_most (run --max-time), or its rate with once_per (run --once-per)";
 
-/// Says that a client has the list of nodes from before a change, and what to do about it.
-pub(crate) struct NodeSets {
+/// Explains that a client has the list of nodes from before a change, and what to do about it.
+pub(crate) struct OutdatedNodeSet {
     pub(crate) ours: u64,
     pub(crate) theirs: u64,
 }
 
-impl fmt::Display for NodeSets {
+impl fmt::Display for OutdatedNodeSet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { ours, theirs } = self;
         write!(
@@ -42,24 +42,37 @@ impl fmt::Display for NodeSets {
 }
 
 /// Why the nodes did not grant, derived from their votes.
-struct Why<'a>(&'a [NodeReport]);
+struct UnavailableCause<'a>(&'a [NodeReport]);
 
-impl fmt::Display for Why<'_> {
+impl fmt::Display for UnavailableCause<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match readiness_of(self.0) {
-            Some(readiness) => write!(f, "{readiness}{}", QuarantineAdvice(&readiness)),
-            None if self.0.is_empty() => f.write_str(
+        let Self(nodes) = *self;
+        if let Some(readiness) = readiness_of(nodes) {
+            return write!(f, "{readiness}{}", QuarantineAdvice(&readiness));
+        }
+
+        // No node is at fault. Without any vote, the call has waited for capacity until its limit.
+        let Some(first) = nodes.first() else {
+            return f.write_str(
                 "this client is overloaded: its tasks ask for more locks than it can acquire in time; ask for fewer at \
                  once, or wait longer",
-            ),
-            None if self.0.iter().any(NodeReport::is_silent) => {
-write!(f, "the nodes had too little time to reply; wait longer ({})", Nodes(self.0))
-}
-            None if self.0.iter().filter(|node| node.vote == NodeVote::Granted).count() >= self.0[0].quorum.size() => {
-                write!(f, "the grants had too little time left when this task read them ({})", Nodes(self.0))
-            }
-            None => write!(f, "no quorum of nodes agrees ({})", Nodes(self.0)),
+            );
+        };
+
+        if nodes.iter().any(NodeReport::is_silent) {
+            return write!(f, "the nodes had too little time to reply; wait longer ({})", Nodes(nodes));
         }
+
+        let grants = nodes.iter().filter(|node| node.vote == NodeVote::Granted).count();
+        if grants >= first.quorum.size() {
+            return write!(
+                f,
+                "the grants had too little time left when this task read them ({})",
+                Nodes(nodes)
+            );
+        }
+
+        write!(f, "no quorum of nodes agrees ({})", Nodes(nodes))
     }
 }
 
@@ -95,31 +108,40 @@ impl fmt::Display for Attempts {
 }
 
 /// Formats the holder, if it is known.
-struct By<'a>(Option<&'a Holding>, &'a [NodeReport]);
+struct BusyCause<'a>(Option<&'a Holding>, &'a [NodeReport]);
 
-impl fmt::Display for By<'_> {
+impl fmt::Display for BusyCause<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let is_queued = |node: &NodeReport| matches!(&node.vote, NodeVote::Refused(refusal) if refusal.reason == RefusalReason::Queued);
-        let has_refused = |node: &NodeReport| matches!(node.vote, NodeVote::Refused(_)) && !node.is_silent();
-        match self {
-            Self(Some(holding), nodes) if holding.readers > 0 && nodes.iter().any(is_queued) => {
+        let Self(holding, nodes) = *self;
+        let has_earlier_waiter = nodes.iter().any(refuses_for_queue);
+
+        match holding {
+            // Readers alone would not keep another reader out.
+            Some(holding) if holding.readers > 0 && has_earlier_waiter => {
                 write!(f, "{holding}, and an earlier waiter is first in the queue")
             }
-            Self(Some(holding), _) => holding.fmt(f),
-            Self(None, nodes) if nodes.iter().any(is_queued) => {
-                f.write_str("earlier waiters were first in the queue")
-            }
-            Self(None, []) => f.write_str("no holder was seen"),
-            Self(None, nodes) if nodes.iter().any(has_refused) => f.write_str("it is held by somebody else"),
-            Self(None, _) => f.write_str("the nodes had too little time to answer"),
+            Some(holding) => holding.fmt(f),
+            None if has_earlier_waiter => f.write_str("earlier waiters were first in the queue"),
+            None if nodes.is_empty() => f.write_str("no holder was seen"),
+            None if nodes.iter().any(has_refused) => f.write_str("it is held by somebody else"),
+            None => f.write_str("the nodes had too little time to answer"),
         }
     }
 }
 
-/// Formats the details of a busy lock: the nodes' replies, or that this process held it itself.
-struct Meanwhile<'a>(&'a [NodeReport], Option<&'a Holding>);
+/// Whether the node has refused because another waiter is first in its queue.
+fn refuses_for_queue(node: &NodeReport) -> bool {
+    matches!(&node.vote, NodeVote::Refused(refusal) if refusal.reason == RefusalReason::Queued)
+}
 
-impl fmt::Display for Meanwhile<'_> {
+fn has_refused(node: &NodeReport) -> bool {
+    matches!(node.vote, NodeVote::Refused(_)) && !node.is_silent()
+}
+
+/// Formats the details of a busy lock: the nodes' replies, or that this process held it itself.
+struct BusyDetails<'a>(&'a [NodeReport], Option<&'a Holding>);
+
+impl fmt::Display for BusyDetails<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self([], Some(holding)) if holding.is_own => {
@@ -130,13 +152,13 @@ impl fmt::Display for Meanwhile<'_> {
     }
 }
 
-/// Says how many permits of a semaphore were seen with a holder.
-struct Taken {
+/// Formats how many permits of a semaphore were seen with a holder.
+struct TakenPermits {
     permits: u32,
     holders: usize,
 }
 
-impl fmt::Display for Taken {
+impl fmt::Display for TakenPermits {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { permits, holders } = *self;
         if holders == 0 {
@@ -156,11 +178,15 @@ struct Holders<'a>(&'a [Holding]);
 
 impl fmt::Display for Holders<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const SHOWN: usize = 3;
-        for (at, holding) in self.0.iter().take(SHOWN).enumerate() {
-            write!(f, "{}{holding}", if at == 0 { ": " } else { "; " })?;
+        /// Further holders are only counted.
+        const MAX_SHOWN_HOLDERS: usize = 3;
+
+        for (index, holding) in self.0.iter().take(MAX_SHOWN_HOLDERS).enumerate() {
+            let separator = if index == 0 { ": " } else { "; " };
+            write!(f, "{separator}{holding}")?;
         }
-        match self.0.len().saturating_sub(SHOWN) {
+
+        match self.0.len().saturating_sub(MAX_SHOWN_HOLDERS) {
             0 => Ok(()),
             more => write!(f, "; and {more} more"),
         }
@@ -229,8 +255,8 @@ pub enum AcquireError {
     #[error(
         "{name} was not acquired in {waited:.1?} and {}: {} ({})",
         Attempts(*attempts),
-        By(holder.as_deref(), nodes),
-        Meanwhile(nodes, holder.as_deref())
+        BusyCause(holder.as_deref(), nodes),
+        BusyDetails(nodes, holder.as_deref())
     )]
     Busy {
         /// The lock.
@@ -239,7 +265,7 @@ pub enum AcquireError {
         waited: Duration,
         /// How many rounds it made.
         attempts: u32,
-        /// The holder, according to a look after the last attempt; `None` if no quorum of nodes named one
+        /// The holder, according to a query after the last attempt; `None` if no quorum of nodes named one
         /// holder.
         holder: Option<Box<Holding>>,
         /// The nodes' replies in the last round, or in the one before it if the wait limit left them no
@@ -251,7 +277,7 @@ pub enum AcquireError {
     #[error(
         "{name} was not acquired in {waited:.1?} and {}: {}{}",
         Attempts(*attempts),
-        Taken { permits: *permits, holders: holders.len() },
+        TakenPermits { permits: *permits, holders: holders.len() },
         Holders(holders)
     )]
     NoPermit {
@@ -263,7 +289,7 @@ pub enum AcquireError {
         waited: Duration,
         /// How many attempts it made.
         attempts: u32,
-        /// The holders of the permits, as far as a look after the last attempt has shown.
+        /// The holders of the permits, as far as a query after the last attempt has shown.
         holders: Vec<Holding>,
     },
     /// Too few nodes replied or may grant, so it is not known whether the lock is free.
@@ -271,7 +297,7 @@ pub enum AcquireError {
     ///
     /// This is also returned if the client is [overloaded](AcquireError::is_overloaded), or if the wait limit left
     /// the nodes too little time to grant a free lock.
-    #[error("{name} was not acquired in {waited:.1?} and {}: {}", Attempts(*attempts), Why(nodes))]
+    #[error("{name} was not acquired in {waited:.1?} and {}: {}", Attempts(*attempts), UnavailableCause(nodes))]
     Unavailable {
         /// The lock.
         name: LockName,
@@ -285,7 +311,7 @@ pub enum AcquireError {
     },
     /// The node set was changed, and these locks still have the earlier list. They can acquire nothing any
     /// more, and the locks that they hold end with their validity.
-    #[error("{}", NodeSets { ours: *ours, theirs: *theirs })]
+    #[error("{}", OutdatedNodeSet { ours: *ours, theirs: *theirs })]
     NodeSetChanged {
         /// The number of this client's node set.
         ours: u64,

@@ -1,6 +1,20 @@
 //! A lock by name, and how it is acquired.
+//!
+//! This file has all public options of [`Lock`], and `acquire`, `try_acquire` and `run`. Three more public methods stand
+//! beside their code:
+//!
+//! | module | public methods | job |
+//! |---|---|---|
+//! | `several` | `acquire_each`, `acquire_all` | Sorts the locks of one call, and acquires all or none |
+//! | `period` | `reset_period` | Starts and resets the period of `once_per` |
+//! | `request` | | Validates the options, and passes them to the engine |
+//! | `failure` | | Builds the error of a failed acquisition |
+//! | `ordered` | | Gives each of several locks its limits |
+//! | `duplicates` | | Finds and merges locks that one call names twice |
+//! | `two_groups` | | Holds one name in two groups of nodes while groups change |
+//! | `conflicts` | | Warns of durations that defeat each other |
+//! | `priority` | | Ranks the candidate of an election in the wait queue |
 
-mod both;
 pub(super) mod conflicts;
 mod duplicates;
 mod failure;
@@ -9,9 +23,9 @@ mod period;
 mod priority;
 mod request;
 mod several;
-mod shared;
 #[cfg(test)]
 mod tests;
+mod two_groups;
 
 use std::future::Future;
 use std::sync::Arc;
@@ -31,7 +45,7 @@ use crate::telemetry::Purpose;
 use request::Siblings;
 pub use several::Several;
 use several::acquire_in_order;
-pub(crate) use several::in_places;
+pub(crate) use several::into_collection;
 
 /// A lock that is not acquired yet: call [`acquire`](Lock::acquire), [`try_acquire`](Lock::try_acquire) or
 /// [`run`](Lock::run).
@@ -82,8 +96,12 @@ pub struct Lock {
 
 impl Lock {
     pub(crate) fn new(core: Arc<Core>, name: Result<LockName, InvalidName>) -> Self {
-        let name = name
-            .and_then(|name| if slot::is_reserved(&name) { Err(InvalidName::Reserved) } else { Ok(name) });
+        // The names of semaphores' permits are reserved.
+        let name = match name {
+            Ok(name) if slot::is_reserved(&name) => Err(InvalidName::Reserved),
+            other => other,
+        };
+
         let settings = &core.settings;
         Self {
             ttl: settings.ttl.get(),
@@ -92,12 +110,12 @@ impl Lock {
             renew_limit: settings.renew_limit,
             takeover_delay: settings.takeover_delay,
             core: Some(core),
-            ..Self::nowhere(name)
+            ..Self::without_locks(name)
         }
     }
 
     /// A lock without `Locks`: acquiring it fails.
-    pub(crate) fn nowhere(name: Result<LockName, InvalidName>) -> Self {
+    pub(crate) fn without_locks(name: Result<LockName, InvalidName>) -> Self {
         let ttl = DEFAULT_TTL.get();
         Self {
             core: None,
@@ -140,9 +158,7 @@ impl Lock {
 
     /// Subtracts the time of an earlier wait from the wait limit.
     pub(crate) fn having_waited(self, waited: Duration) -> Self {
-        // A limit that is used up must not become zero, which grants a whole attempt.
-        let left = |limit: Duration| limit.saturating_sub(waited).max(limit.min(Duration::from_nanos(1)));
-        self.with(|lock| lock.wait_limit = lock.wait_limit.map(left))
+        self.with(|lock| lock.wait_limit = lock.wait_limit.map(|limit| remaining_wait(limit, waited)))
     }
 
     /// The longest time that [`acquire`](Lock::acquire) and [`run`](Lock::run) wait for the lock, including
@@ -152,7 +168,7 @@ impl Lock {
     /// below a round trip to the nodes cannot succeed, and a free lock is
     /// [unavailable](AcquireError::is_unavailable) then.
     ///
-    /// After the limit the nodes are asked once more, so that the error can say who holds the lock, or that
+    /// After the limit the nodes are queried once more, so that the error can say who holds the lock, or that
     /// the nodes are down. This takes one round trip, at most one
     /// [`LocksBuilder::node_timeout`](crate::LocksBuilder::node_timeout).
     pub fn wait_at_most(self, limit: Duration) -> Self {
@@ -189,8 +205,8 @@ impl Lock {
     /// How many times the lock may be handed to the next waiter in this process before it is released on the
     /// nodes: at most 256. Overrides [`LocksBuilder::handoff`](crate::LocksBuilder::handoff). With 0 the lock
     /// is always acquired and released on the nodes.
-    pub fn handoff(self, most: u32) -> Self {
-        self.with(|lock| lock.handoff = Some(most.min(MOST_HANDOFF)))
+    pub fn handoff(self, limit: u32) -> Self {
+        self.with(|lock| lock.handoff = Some(limit.min(MOST_HANDOFF)))
     }
 
     /// How much longer others are kept out after this holder's validity has ended without a release, because
@@ -238,7 +254,83 @@ impl Lock {
     /// keeps others out for that long. ZooKeeper ends a lock together with its holder, and refuses this.
     /// For hours or days, or for less than a TTL, use [`once_per`](Lock::once_per).
     pub fn hold_at_least(self, time: Duration) -> Self {
-        self.with(|lock| lock.at_least = Some(time).filter(|time| !time.is_zero()))
+        let at_least = if time.is_zero() { None } else { Some(time) };
+        self.with(|lock| lock.at_least = at_least)
+    }
+
+    /// Lets a job start at most once per `period`, which may be hours or days: 10 ms to 365 days, whatever
+    /// [`max_ttl`](crate::LocksBuilder::max_ttl) is.
+    ///
+    /// ```
+    /// # #[cfg(feature = "memory")]
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # use std::time::Duration;
+    /// # let locks = redlock::Locks::builder().memory().build().await?;
+    /// # async fn send_report() {}
+    /// let nightly = locks.lock("nightly").once_per(Duration::from_secs(20 * 3600));
+    /// if let Some(guard) = nightly.try_acquire().await? {
+    ///     send_report().await;
+    ///     guard.finish().await;
+    /// }
+    /// assert!(nightly.try_acquire().await?.is_none());
+    /// # Ok(())
+    /// # }
+    /// # #[cfg(not(feature = "memory"))]
+    /// # fn main() {}
+    /// ```
+    ///
+    /// The caller takes the lock as usual, and stores the start on a quorum of nodes before it gets the guard.
+    /// Until the period ends, [`try_acquire`](Lock::try_acquire) returns `None`. The other methods wait for the
+    /// lock but not for the period: they fail with [`AcquireError::NotDue`]. Callers without `once_per` ignore
+    /// the period. The wait limit ends only the wait for the lock: a start that was cut short could use up the period.
+    ///
+    /// The period counts from the start, so choose it shorter than the schedule: 20 hours for a daily job. A job
+    /// that fails or is killed has used its period, unless it [gives it back](crate::Held::give_back_period) or somebody
+    /// calls [`reset_period`](Lock::reset_period). An acquisition that fails or is cancelled takes its start back, if
+    /// it can still reach the nodes.
+    ///
+    /// The promise is weaker than that of the lock: the job can start again if every node that replies has lost
+    /// its data, or if most of their clocks are set forward. Two runs still do not overlap.
+    ///
+    /// The lock must be exclusive. It is not [handed over](Lock::handoff), and always has a fencing token.
+    #[doc(alias = "throttle")]
+    pub fn once_per(self, period: Duration) -> Self {
+        self.with(|lock| lock.once_per = Some(period))
+    }
+
+    /// Takes the lock as a reader: together with other readers, but never with a writer. A writer is any client
+    /// that takes the same name in the ordinary way.
+    ///
+    /// ```
+    /// # #[cfg(feature = "memory")]
+    /// # #[tokio::main(flavor = "current_thread")]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// # let locks = redlock::Locks::builder().memory().build().await?;
+    /// let _one = locks.lock("catalog").shared().acquire().await?;
+    /// let _other = locks.lock("catalog").shared().acquire().await?;
+    /// assert!(locks.lock("catalog").try_acquire().await?.is_none());
+    /// # Ok(())
+    /// # }
+    /// # #[cfg(not(feature = "memory"))]
+    /// # fn main() {}
+    /// ```
+    ///
+    /// * Each reader has its own lease, which is renewed and lost alone. It is never [handed over](Lock::handoff).
+    /// * Its [fencing token](crate::Held::fencing_token) is above those of all earlier writers, and below those of
+    ///   all later ones. Among readers, tokens have no order.
+    /// * A new reader yields to a writer in the [wait queue](crate::LocksBuilder::wait_queue), also with
+    ///   [`try_acquire`](Lock::try_acquire). Readers can starve a writer that does not use that queue.
+    /// * There is no upgrade, downgrade or re-entry. A task that reads and acquires the name again waits for
+    ///   itself: always as a writer, and as a reader if a writer is waiting.
+    /// * [128](crate::node::ReaderEntry::MAX_PER_NAME) readers fit on a node. Further ones wait in their
+    ///   process, in order. Processes have no order among them.
+    /// * [`hold_at_least`](Lock::hold_at_least) and [`takeover_delay`](Lock::takeover_delay) keep only writers out.
+    ///
+    /// All nodes must be Redis or memory nodes. Otherwise acquiring fails at once with
+    /// [`AcquireError::SharingUnsupported`](crate::AcquireError::SharingUnsupported).
+    pub fn shared(self) -> Self {
+        self.with(|lock| lock.kind = LockKind::Shared)
     }
 
     /// Turns the lock into a semaphore. Each holder gets a slot of its own.
@@ -321,15 +413,19 @@ impl Lock {
         let lock = self.clone();
         precompiled(async move {
             let started = lock.now()?;
-            let deadline = lock.wait_limit.map(|limit| started.saturating_add(limit));
+            let deadline = lock.wait_deadline(started);
+
+            // The code for several locks restarts these times, and acquires again if the lock is lost meanwhile.
             if lock.has_times_to_restart() {
                 let guards = acquire_in_order(&[&lock], Some((started, deadline))).await;
                 return Ok(guards?.swap_remove(0));
             }
+
             let guard = lock.acquire_until(started, deadline, Siblings::default()).await?;
             if lock.once_per.is_some() {
                 return lock.start_period(guard).await;
             }
+
             LockGuard::deliver(std::slice::from_ref(&guard))?;
             Ok(guard)
         })
@@ -337,7 +433,7 @@ impl Lock {
 
     /// Takes the lock if it is free, without waiting for a holder. Returns `None` if somebody else holds it.
     ///
-    /// It usually takes one round trip. Clients that ask at the same moment can split the votes. They ask again
+    /// It usually takes one round trip. Clients that ask at the same moment can split the votes. They retry
     /// after short random pauses, up to 16 times, so that one of them wins. If a node of the holder is down, it can
     /// take a few [node timeouts](crate::LocksBuilder::node_timeout) to tell the holder from such clients.
     /// When it first finds too few nodes connected, it waits up to 2 s for them, because they may be restarting.
@@ -357,33 +453,34 @@ impl Lock {
         let lock = self.clone();
         precompiled(async move {
             let started = lock.now()?;
-            let mut guard = match &lock.second {
+            let guard = match &lock.second {
                 None => lock.try_here(started, Position::default()).await?,
                 Some(second) => lock.try_both(second, started).await?,
             };
+            let Some(guard) = guard else { return Ok(None) };
+
             if lock.has_times_to_restart() {
-                match LockGuard::restart_times(guard.as_slice()).await {
+                match LockGuard::restart_times(std::slice::from_ref(&guard)).await {
                     Ok(()) => {}
                     Err(ExtendError::Lost(_)) => return Ok(None),
                     Err(ExtendError::Released) => return Err(AcquireError::ShutDown),
                     Err(ExtendError::Failed { name, nodes }) => {
-                        return Err(AcquireError::Unavailable {
-                            name,
-                            waited: lock.since(started),
-                            attempts: 1,
-                            nodes,
-                        });
+                        let waited = lock.since(started);
+                        return Err(AcquireError::Unavailable { name, waited, attempts: 1, nodes });
                     }
                 }
             }
-            if let Some(guard) = guard.take_if(|_| lock.once_per.is_some()) {
+
+            if lock.once_per.is_some() {
                 return match lock.start_period(guard).await {
+                    Ok(guard) => Ok(Some(guard)),
                     Err(AcquireError::NotDue(_)) => Ok(None),
-                    started => started.map(Some),
+                    Err(error) => Err(error),
                 };
             }
-            LockGuard::deliver(guard.as_slice())?;
-            Ok(guard)
+
+            LockGuard::deliver(std::slice::from_ref(&guard))?;
+            Ok(Some(guard))
         })
     }
 
@@ -420,10 +517,16 @@ impl Lock {
         self.at_least.is_some() || (self.second.is_some() && self.renew_limit.is_some())
     }
 
+    /// The end of a wait that began at `started`, if it has a limit.
+    fn wait_deadline(&self, started: Instant) -> Option<Instant> {
+        self.wait_limit.map(|limit| started.saturating_add(limit))
+    }
+
     fn since(&self, started: Instant) -> Duration {
         self.now().unwrap_or(started).saturating_since(started)
     }
 
+    /// Sets an option, in both groups if the lock belongs to two.
     fn with(mut self, set: impl Fn(&mut Self)) -> Self {
         set(&mut self);
         if let Some(second) = &mut self.second {
@@ -431,6 +534,16 @@ impl Lock {
         }
         self
     }
+}
+
+/// The part of a wait limit that is left after an earlier wait.
+fn remaining_wait(limit: Duration, waited: Duration) -> Duration {
+    if limit.is_zero() {
+        return Duration::ZERO;
+    }
+
+    // A limit that is used up must not become zero, which grants a whole attempt.
+    limit.saturating_sub(waited).max(Duration::from_nanos(1))
 }
 
 /// Runs work under a lock, and drops it if the lock is lost first.

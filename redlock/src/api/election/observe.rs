@@ -18,14 +18,16 @@ use crate::id::debug_as_message;
 use crate::node::OwnerId;
 use crate::{Instant, InvalidName, LockName, LockView, Locks};
 
-/// The pause before the first look after a change. It doubles with every further look.
+/// The pause before the first query after a change. It doubles with every further query.
 const FIRST_PAUSE: Duration = Duration::from_millis(4);
 
-/// An observer reports a disconnection after this many unclear looks in a row. A single one may have met a
+/// An observer reports a disconnection after this many unclear queries in a row. A single one may have met a
 /// change of leader.
-const MAX_UNCLEAR_LOOKS: u32 = 2;
-/// A winner's announcement takes a round trip. After this many looks without it, the leader is unknown.
-const MAX_LOOKS_AT_WINNER: u32 = 8;
+const MAX_UNCLEAR_QUERIES: u32 = 2;
+/// [`Election::leader`] accepts an unclear result, or a holder that is no candidate, after this many queries.
+const MAX_LEADER_QUERIES: u32 = 3;
+/// A winner's announcement takes a round trip. After this many queries without it, the leader is unknown.
+const MAX_WINNER_QUERIES: u32 = 8;
 
 /// After this many notifications without a change, the observer only polls. A node that has lost the key
 /// notifies at once every time.
@@ -108,7 +110,7 @@ debug_as_message!(LeaderError);
 impl Election {
     /// The current leader, on which a majority of nodes agrees. `None` if nobody leads.
     ///
-    /// Asks every node, as [`Locks::look`] does, and asks again if the replies meet a change of leader. A
+    /// Queries every node, as [`Locks::look`] does, and asks again if the replies meet a change of leader. A
     /// node that hangs is waited for only if its reply matters. The result may be outdated when it is
     /// returned. A leader that has just died is still named until its lock has expired on the nodes.
     ///
@@ -124,22 +126,27 @@ impl Election {
 
     fn find_leader(&self) -> BoxFuture<'_, Result<Option<Leader>, LeaderError>> {
         Box::pin(async move {
-            const LOOKS: u32 = 3;
             let env = self.locks.env();
-            for look in 1.. {
+
+            for attempt in 1.. {
                 let view = self.locks.look(self.name.clone()?.as_bytes()).await?;
                 match LeaderStatus::of(&view) {
                     LeaderStatus::Leader { leader, .. } => return Ok(Some(*leader)),
                     LeaderStatus::Nobody => return Ok(None),
-                    LeaderStatus::NoCandidate(_) if look >= LOOKS => return Ok(None),
-                    LeaderStatus::Winner(_) if look >= MAX_LOOKS_AT_WINNER => {
+                    LeaderStatus::NoCandidate(_) if attempt >= MAX_LEADER_QUERIES => return Ok(None),
+                    LeaderStatus::Winner(_) if attempt >= MAX_WINNER_QUERIES => {
                         return Err(Disconnected { view }.into());
                     }
-                    LeaderStatus::Unclear if look >= LOOKS => return Err(Disconnected { view }.into()),
+                    LeaderStatus::Unclear if attempt >= MAX_LEADER_QUERIES => {
+                        return Err(Disconnected { view }.into());
+                    }
+                    // The query may have met a change of leader.
                     LeaderStatus::Winner(_) | LeaderStatus::NoCandidate(_) | LeaderStatus::Unclear => {}
                 }
-                env.sleep_until(env.now().saturating_add(FIRST_PAUSE * look)).await;
+
+                env.sleep_until(env.now().saturating_add(FIRST_PAUSE * attempt)).await;
             }
+
             Ok(None)
         })
     }
@@ -148,26 +155,35 @@ impl Election {
     /// After that it reports every change of the leader or of its [value](crate::Term::proclaim).
     ///
     /// Within one stream, neither epochs nor the values of one leader go backwards. A leadership that is
-    /// shorter than a look at the nodes may be missed.
+    /// shorter than a query of the nodes may be missed.
     ///
-    /// The observer looks when a node reports that the leader's lock is free, and every
+    /// The observer queries the nodes when a node reports that the leader's lock is free, and every
     /// [`poll_interval`](Election::poll_interval) in any case. If a `Locks` has more than 8 observers of one
-    /// election, the later ones share their looks.
+    /// election, the later ones share their queries.
     ///
     /// # Errors
     /// [`InvalidName`] for a name that no lock can have.
     pub fn observe(&self) -> Result<Observer, InvalidName> {
         let name = self.name.clone()?;
         let (feed, is_surplus) = self.locks.feeds.join(&name, self.poll_interval);
-        let new = || ObserverState::new(self.locks.clone(), name.clone(), self.poll_interval);
-        let start = |sender| self.locks.supervised_env().spawn(Box::pin(new().publish(sender)));
-        let followed = is_surplus.then(|| feed.subscribe(start));
-        let state = ObserverState { followed, _feed: Some(feed), ..new() };
+
+        let mut state = ObserverState::new(self.locks.clone(), name.clone(), self.poll_interval);
+        if is_surplus {
+            state.followed = Some(feed.subscribe(|sender| self.start_feed(name, sender)));
+        }
+        state._feed = Some(feed);
+
         let stream = futures::stream::unfold(state, |mut state| async move {
             let observation = state.next().await;
             Some((observation, state))
         });
         Ok(Observer(stream.boxed()))
+    }
+
+    /// Spawns the task that queries the nodes for all observers above the limit.
+    fn start_feed(&self, name: LockName, sender: watch::Sender<feeds::Latest>) {
+        let publisher = ObserverState::new(self.locks.clone(), name, self.poll_interval);
+        self.locks.supervised_env().spawn(Box::pin(publisher.publish(sender)));
     }
 }
 
@@ -188,16 +204,17 @@ struct ObserverState {
     /// The latest leader that was seen.
     latest: Option<Latest>,
     reported: Option<Observation>,
-    /// How many looks in a row were unclear.
-    unclear_looks: u32,
-    /// The pause before the next look, unless a node notifies earlier.
+    /// How many queries in a row were unclear.
+    unclear_queries: u32,
+    /// The pause before the next query, unless a node notifies earlier.
     pause: Duration,
-    /// The time of the latest look.
-    looked_at: Option<Instant>,
+    /// The time of the latest query.
+    queried_at: Option<Instant>,
     /// How many notifications came since the last change.
     idle_notifications: u32,
     /// The shared results of a background task. An observer above the limit uses them after its first query.
     followed: Option<watch::Receiver<feeds::Latest>>,
+    /// Counts this observer among those of its name.
     _feed: Option<Arc<Feed>>,
 }
 
@@ -209,9 +226,9 @@ impl ObserverState {
             poll,
             latest: None,
             reported: None,
-            unclear_looks: 0,
+            unclear_queries: 0,
             pause: FIRST_PAUSE,
-            looked_at: None,
+            queried_at: None,
             idle_notifications: 0,
             followed: None,
             _feed: None,
@@ -227,7 +244,7 @@ impl ObserverState {
         }
     }
 
-    /// Sends every look to the followers, until none is left.
+    /// Sends every query to the followers, until none is left.
     async fn publish(mut self, sender: watch::Sender<feeds::Latest>) {
         loop {
             let view = tokio::select! {
@@ -235,37 +252,50 @@ impl ObserverState {
                 () = sender.closed() => return,
                 view = self.next_view() => view,
             };
-            // The result sets the pace of the looks.
+            // The result sets the pace of the queries.
             self.on_view(&view);
-            sender.send_replace(self.looked_at.map(|at| (at, view)));
+            sender.send_replace(self.queried_at.map(|at| (at, view)));
         }
     }
 
+    /// The next state of the lock: from the feed if this observer follows one, and otherwise from the nodes.
     async fn next_view(&mut self) -> Arc<LockView> {
-        if let (Some(looked_at), Some(followed)) = (self.looked_at, &mut self.followed) {
-            let is_later = |latest: &feeds::Latest| latest.as_ref().is_some_and(|(at, _)| *at > looked_at);
-            if let Some((at, view)) = followed.wait_for(is_later).await.ok().and_then(|latest| latest.clone())
-            {
-                self.looked_at = Some(at);
-                return view;
-            }
+        if let Some(view) = self.next_view_from_feed().await {
+            return view;
         }
-        if self.looked_at.is_some() {
+
+        // The first query starts at once.
+        if self.queried_at.is_some() {
             self.wait().await;
         }
+
         let started = self.locks.env().now();
-        let view = self.locks.look_at(self.name.clone()).await;
-        // A look that overlaps this one may show an earlier state, so a follower skips it.
-        self.looked_at = Some(if self.followed.is_some() { self.locks.env().now() } else { started });
+        let view = self.locks.inspect(self.name.clone()).await;
+
+        // A query that overlaps this one may show an earlier state, so a follower skips it.
+        self.queried_at = Some(if self.followed.is_some() { self.locks.env().now() } else { started });
         Arc::new(view)
     }
 
-    /// Returns the state that a look shows, if it is a new one.
+    /// Waits for a shared result that is later than this observer's last one. `None` if it must query the nodes.
+    async fn next_view_from_feed(&mut self) -> Option<Arc<LockView>> {
+        let queried_at = self.queried_at?;
+        let feed = self.followed.as_mut()?;
+
+        let later = feed.wait_for(|latest| latest.as_ref().is_some_and(|(at, _)| *at > queried_at));
+        let (at, view) = later.await.ok()?.clone()?;
+
+        self.queried_at = Some(at);
+        Some(view)
+    }
+
+    /// Returns the state that a query shows, if it is a new one.
     fn on_view(&mut self, view: &LockView) -> Option<Observation> {
         let found = self.interpret(view)?;
         if self.reported.as_ref().is_some_and(|reported| reported.is_same(&found)) {
             return None;
         }
+
         // More changes may follow soon.
         self.idle_notifications = 0;
         self.pause = FIRST_PAUSE;
@@ -273,61 +303,78 @@ impl ObserverState {
         Some(found)
     }
 
-    /// `None` if there is nothing to report yet.
+    /// Turns a view into an observation that never goes back in time. `None` if there is nothing to report yet.
     fn interpret(&mut self, view: &LockView) -> Option<Observation> {
         let latest = self.latest.as_ref();
-        let seen = match LeaderStatus::of(view) {
+
+        match LeaderStatus::of(view) {
             // These nodes are outdated: a later leader was seen already.
             LeaderStatus::Leader { leader, .. }
                 if latest.is_some_and(|latest| leader.epoch < latest.leader.epoch) =>
             {
-                LeaderStatus::Unclear
+                self.on_unclear_view(view, MAX_UNCLEAR_QUERIES)
+            }
+            LeaderStatus::Leader { owner, revision, leader } => {
+                self.unclear_queries = 0;
+                Some(self.on_leader(Latest { owner, revision, leader: *leader }))
             }
             // The same leader as before. The nodes that know its announcement do not reply now.
             LeaderStatus::Winner(owner) | LeaderStatus::NoCandidate(owner)
                 if latest.is_some_and(|latest| latest.owner == owner) =>
             {
-                return None;
+                None
             }
-            seen => seen,
-        };
-        let max_looks = match seen {
-            LeaderStatus::Unclear => Some(MAX_UNCLEAR_LOOKS),
-            LeaderStatus::Winner(_) => Some(MAX_LOOKS_AT_WINNER),
-            _ => None,
-        };
-        if let Some(max_looks) = max_looks {
-            self.unclear_looks = self.unclear_looks.saturating_add(1);
-            return (self.unclear_looks >= max_looks)
-                .then(|| Observation::Disconnected(Disconnected { view: view.clone() }));
+            LeaderStatus::Winner(_) => self.on_unclear_view(view, MAX_WINNER_QUERIES),
+            LeaderStatus::Unclear => self.on_unclear_view(view, MAX_UNCLEAR_QUERIES),
+            LeaderStatus::NoCandidate(_) | LeaderStatus::Nobody => {
+                self.unclear_queries = 0;
+                Some(Observation::NoLeader)
+            }
         }
-        self.unclear_looks = 0;
-        let LeaderStatus::Leader { owner, revision, leader } = seen else {
-            return Some(Observation::NoLeader);
-        };
-        let latest = match self.latest.take() {
-            // Still the same leader, but these nodes have an earlier value.
-            Some(latest) if latest.owner == owner && revision < latest.revision => latest,
-            _ => Latest { owner, revision, leader: *leader },
-        };
-        Some(Observation::Leader(self.latest.insert(latest).leader.clone()))
     }
 
-    /// Waits until another look is worthwhile.
+    /// Reports a disconnection once `limit` views in a row have left the leader unknown.
+    fn on_unclear_view(&mut self, view: &LockView, limit: u32) -> Option<Observation> {
+        self.unclear_queries = self.unclear_queries.saturating_add(1);
+        if self.unclear_queries < limit {
+            return None;
+        }
+
+        Some(Observation::Disconnected(Disconnected { view: view.clone() }))
+    }
+
+    /// Records a leader, and reports it with its latest known value.
+    fn on_leader(&mut self, seen: Latest) -> Observation {
+        // Still the same leader, but these nodes have an earlier value.
+        if let Some(latest) = &self.latest
+            && latest.owner == seen.owner
+            && seen.revision < latest.revision
+        {
+            return Observation::Leader(latest.leader.clone());
+        }
+
+        let leader = seen.leader.clone();
+        self.latest = Some(seen);
+        Observation::Leader(leader)
+    }
+
+    /// Waits until another query is worthwhile.
     async fn wait(&mut self) {
         let env = self.locks.env();
+
         // Between half and all of the pause.
         let half = self.pause / 2;
         let spread = u64::try_from(half.as_nanos()).unwrap_or(u64::MAX).max(1);
         let pause = half.saturating_add(Duration::from_nanos(env.jitter() % spread));
-        let time = env.sleep_until(env.now().saturating_add(pause));
+        let timer = env.sleep_until(env.now().saturating_add(pause));
         self.pause = (self.pause * 2).min(self.poll);
+
         // A watch on a free name completes at once, so only poll.
-        if self.idle_notifications >= MAX_IDLE_NOTIFICATIONS
-            || !matches!(self.reported, Some(Observation::Leader(_)))
-        {
-            return time.await;
+        let has_leader = matches!(self.reported, Some(Observation::Leader(_)));
+        if !has_leader || self.idle_notifications >= MAX_IDLE_NOTIFICATIONS {
+            return timer.await;
         }
+
         let mut watches: FuturesUnordered<_> = self
             .locks
             .nodes()
@@ -337,18 +384,23 @@ impl ObserverState {
                 async move { armed.await?.await }
             })
             .collect();
-        let told = std::pin::pin!(async {
-            while let Some(told) = watches.next().await {
-                if told.is_ok() {
-                    return;
-                }
-            }
-            // No node can notify.
-            std::future::pending().await
-        });
-        if let Either::Left(_) = select(told, time).await {
+
+        let notification = std::pin::pin!(first_notification(&mut watches));
+        if let Either::Left(_) = select(notification, timer).await {
             self.idle_notifications += 1;
             self.pause = FIRST_PAUSE;
         }
     }
+}
+
+/// Completes when one of the watches succeeds.
+async fn first_notification<T, E>(watches: &mut (impl Stream<Item = Result<T, E>> + Unpin)) {
+    while let Some(result) = watches.next().await {
+        if result.is_ok() {
+            return;
+        }
+    }
+
+    // No node can notify.
+    std::future::pending().await
 }

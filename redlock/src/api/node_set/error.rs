@@ -118,7 +118,7 @@ pub enum NodeSetError {
     /// Another change was begun, and no node is open for it yet.
     #[error(
         "another change plans node set {number}{}; repeat that change, or delete its plan with --abandon",
-        with(nodes)
+        in_parentheses(nodes)
     )]
     OtherPlan {
         /// The number of the planned set.
@@ -129,7 +129,7 @@ pub enum NodeSetError {
     /// Another change has opened a set with this number.
     #[error(
         "another change has opened node set {number}{}; finish that change if it is still open, and begin this one with its list",
-        with(nodes)
+        in_parentheses(nodes)
     )]
     OtherChange {
         /// The number of that set.
@@ -141,7 +141,7 @@ pub enum NodeSetError {
     #[error(
         "this change does not start from node set {number}{}; check the addresses, and give the list of nodes that \
          the clients had before the change",
-        with(nodes)
+        in_parentheses(nodes)
     )]
     OtherList {
         /// The number of the set before this change.
@@ -175,10 +175,14 @@ impl NodeSetChange {
     /// The error for a refusal. `nodes` are the failures that have preceded it.
     pub(super) fn error(&self, refusal: Refusal, nodes: Vec<NodeError>) -> NodeSetError {
         use NodeSetError as Error;
+
         let address = |node: usize| self.nodes()[node].address().to_owned();
-        let addresses = |set: Option<Members>| set.map(|set| set.addresses()).unwrap_or_default();
         let plan = &self.change.plan;
-        let (node, number, from) = (address(plan.changed.0), plan.number(), plan.number().saturating_sub(1));
+        let (changed, role) = plan.changed;
+        let node = address(changed);
+        let number = plan.number();
+        let from = number.saturating_sub(1);
+
         match refusal {
             Refusal::Unguarded(node) => Error::Unguarded { node: address(node) },
             Refusal::MaxTtl(theirs) => Error::MaxTtl { theirs, ours: plan.new.wanted.max_ttl },
@@ -199,13 +203,18 @@ impl NodeSetChange {
             Refusal::OtherChange(set) => Error::OtherChange { number, nodes: addresses(set) },
             Refusal::OtherList(set) => Error::OtherList { number: from, nodes: addresses(set) },
             Refusal::Unfinished => Error::Unfinished { number: from },
-            Refusal::Mistyped if plan.changed.1 == Role::Joins => Error::AlreadyIn { node },
+            Refusal::Mistyped if role == Role::Joins => Error::AlreadyIn { node },
             Refusal::Mistyped => Error::NotIn { node },
         }
     }
 }
 
-fn with(addresses: &[String]) -> String {
+/// The addresses of a set's members. Empty if the nodes have not stored them.
+fn addresses(set: Option<Members>) -> Vec<String> {
+    set.map(|set| set.addresses()).unwrap_or_default()
+}
+
+fn in_parentheses(addresses: &[String]) -> String {
     if addresses.is_empty() { String::new() } else { format!(" ({})", addresses.join(", ")) }
 }
 

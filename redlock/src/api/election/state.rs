@@ -16,7 +16,7 @@ use crate::telemetry::{ElectionMeters, TermEnd, events};
 use crate::{FencingToken, Held, Instant, LockName, LostReason};
 
 /// How long the work may take to be dropped if a leadership is lost before the end of its validity.
-const AFTER_SUDDEN_LOSS: Duration = Duration::from_millis(100);
+const SUDDEN_LOSS_GRACE: Duration = Duration::from_millis(100);
 
 /// A leadership was lost and its validity has ended, but its work has not: see
 /// [`Election::on_overrun`](crate::Election::on_overrun).
@@ -108,12 +108,15 @@ impl ElectionState {
     pub(super) fn health(&self, now: Instant) -> Health {
         let held = self.current().clone();
         let heartbeat = self.heartbeat().clone();
+
+        // A stall counts while the work is stuck, or while its term lasts.
         if let Some(heartbeat) = heartbeat
             && let Some(due) = heartbeat.stalled_at()
             && (heartbeat.is_stuck() || held.as_ref().is_some_and(Held::is_valid))
         {
             return Health::Stalled { since: now.saturating_since(due) };
         }
+
         held.map_or(Health::Standby, |held| Health::of(&held, now))
     }
 
@@ -121,17 +124,24 @@ impl ElectionState {
     pub(super) fn began(self: &Arc<Self>, term: &Term, env: &Arc<dyn Env>, on_overrun: Option<OnOverrun>) {
         *self.current() = Some(term.held.clone());
         self.heartbeat().clone_from(&term.heartbeat);
+
+        // Only an end in good order restores the priority.
         self.is_demoted.store(true, Ordering::Relaxed);
+
         self.meters.won(term.epoch);
         events::leads(term.name(), term.epoch, &term.candidate);
-        let (shared, held, epoch, watch) = (Arc::clone(self), term.held.clone(), term.epoch, Arc::clone(env));
+
+        let shared = Arc::clone(self);
+        let held = term.held.clone();
+        let epoch = term.epoch;
+        let task_env = Arc::clone(env);
         let heartbeat = term.heartbeat.clone();
         let ending = Arc::clone(&term.ending);
         env.spawn(Box::pin(async move {
             if let Some(heartbeat) = heartbeat {
                 shared.watch_heartbeats(&heartbeat, &held, epoch).await;
             }
-            shared.watch(held, epoch, &ending, watch, on_overrun).await;
+            shared.watch(held, epoch, &ending, task_env, on_overrun).await;
         }));
     }
 
@@ -140,7 +150,8 @@ impl ElectionState {
         self.current().take_if(|held| held.fencing_token() == Some(term.epoch));
     }
 
-    fn is_in_hand(&self, epoch: FencingToken) -> bool {
+    /// Whether the [`Leadership`](crate::Leadership) of this epoch still exists.
+    fn has_leadership(&self, epoch: FencingToken) -> bool {
         self.current().as_ref().is_some_and(|held| held.fencing_token() == Some(epoch))
     }
 
@@ -158,6 +169,7 @@ impl ElectionState {
         }
     }
 
+    /// Reports the end of a term, and calls the hook if its work outlives a loss.
     async fn watch(
         self: Arc<Self>,
         held: Held,
@@ -179,9 +191,11 @@ impl ElectionState {
         // A leader that has released its lock has stopped in time.
         let Some(reason) = lost else { return };
         let Some(OnOverrun(hook)) = on_overrun else { return };
-        let at = held.valid_until().min(env.now().saturating_add(AFTER_SUDDEN_LOSS));
-        env.sleep_until(at).await;
-        if self.is_in_hand(epoch) {
+
+        let deadline = held.valid_until().min(env.now().saturating_add(SUDDEN_LOSS_GRACE));
+        env.sleep_until(deadline).await;
+
+        if self.has_leadership(epoch) {
             self.meters.overran();
             events::work_overruns(&name, epoch);
             hook(&Overrun { name, epoch, reason });
