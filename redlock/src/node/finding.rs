@@ -1,6 +1,6 @@
 //! The findings of checks on one node or on all nodes, with severity and advice.
 
-mod words;
+mod display;
 
 use std::fmt;
 use std::sync::Arc;
