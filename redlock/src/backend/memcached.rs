@@ -205,7 +205,7 @@ impl MemcachedNode {
 /// Waits until the first attempt to connect has ended, and says who the server is.
 async fn probe(shard: &Shard) -> Result<Identity, NodeError> {
     let session = shard.state.first().await.map_err(|failure| failure.to_error(&shard.node))?;
-    shard.look(&session).await
+    shard.read_identity(&session).await
 }
 
 async fn examine(shard: &Shard) -> Result<Examination, NodeError> {
@@ -223,7 +223,7 @@ impl Node for MemcachedNode {
         Abilities {
             fencing: true,
             ttl_granularity: Duration::from_secs(1),
-            longest_ttl: Some(shard::LONGEST_TTL),
+            longest_ttl: Some(shard::MAX_TTL),
             notification: false,
             durability: Durability::None,
             late_requests: LateRequests::EndsInTime,

@@ -46,7 +46,7 @@ pub struct MemoryNode {
 
 #[derive(Debug)]
 struct Table {
-    memory: guard::Memory,
+    server: guard::ServerState,
     /// Fencing counters outlive their locks.
     records: HashMap<LockName, Record>,
     /// At this number of records, those that are not needed any more are removed.
@@ -58,7 +58,7 @@ struct Table {
 }
 
 /// Below this number of records nothing is swept.
-const SMALLEST_SWEEP: usize = 1_024;
+const MIN_SWEEP_RECORDS: usize = 1_024;
 
 impl MemoryNode {
     /// An empty table. `address` is what people call it; nodes of one quorum need different ones.
@@ -87,7 +87,7 @@ impl MemoryNode {
     }
 
     fn create(address: String, env: Arc<dyn Env>, protections: Protections, guarded: bool) -> Arc<Self> {
-        let table = Mutex::new(Table::new(guard::Memory::new(env.now())));
+        let table = Mutex::new(Table::new(guard::ServerState::new(env.now())));
         Arc::new(Self {
             address,
             env,
@@ -103,7 +103,7 @@ impl MemoryNode {
     #[cfg(feature = "testing")]
     pub fn crash_losing_memory(&self) {
         let mut table = lock(&self.table);
-        *table = Table::new(table.memory.after_restart(self.env.now()));
+        *table = Table::new(table.server.after_restart(self.env.now()));
         drop(table);
         self.watchers.tell_all(());
         self.followers.tell_all(());
@@ -113,7 +113,7 @@ impl MemoryNode {
     #[cfg(feature = "testing")]
     pub fn flush(&self) {
         let mut table = lock(&self.table);
-        *table = Table::new(table.memory.after_flush());
+        *table = Table::new(table.server.after_flush());
         drop(table);
         self.watchers.tell_all(());
         self.followers.tell_all(());
@@ -122,7 +122,7 @@ impl MemoryNode {
     /// Moves the node's clock by this many microseconds. Locks expire by it.
     #[cfg(feature = "testing")]
     pub fn step_clock(&self, micros: i64) {
-        lock(&self.table).memory.step_clock(micros);
+        lock(&self.table).server.step_clock(micros);
     }
 
     /// Forgets where a name's fencing counter stands, and nothing else.
@@ -172,7 +172,7 @@ impl MemoryNode {
         let record = table.record(name, now);
         let (reply, new) = decide(&mut table, &rules, &record);
         if let Some(new) = new {
-            table.make_room(now);
+            table.sweep_if_due(now);
             table.records.insert(name.clone(), new);
         }
         reply
@@ -183,13 +183,13 @@ impl MemoryNode {
             match self.quarantine(table, rules.now).filter(|_| !rules.is_stale(request.deadline)) {
                 Some(left) => (Reply::Refused(Refusal::new(RefusalReason::Quarantined, left)), None),
                 None => {
-                    let rules = Rules { floor: table.memory.floor(), ..*rules };
+                    let rules = Rules { floor: table.server.floor(), ..*rules };
                     let decision = match table.refusal_if_full(request, rules.now) {
                         Some(full) if !rules.is_stale(request.deadline) => (Reply::Refused(full), None),
                         _ => rules.acquire(record, request),
                     };
                     let decision = table.queues.apply(request, record, decision, rules.now);
-                    table.memory.sign(decision)
+                    table.server.sign(decision)
                 }
             }
         })
@@ -200,7 +200,7 @@ impl MemoryNode {
             if self.is_unmarked(table) && !rules.is_stale(request.deadline) {
                 return (refused(RefusalReason::Quarantined), None);
             }
-            table.memory.sign(rules.extend(record, request))
+            table.server.sign(rules.extend(record, request))
         })
     }
 
@@ -251,9 +251,9 @@ impl MemoryNode {
                         return Ok(());
                     }
                     let expires = self.env.sleep_until(self.env.now().saturating_add(left));
-                    let told = std::pin::pin!(watcher.changed());
+                    let notified = std::pin::pin!(watcher.changed());
                     // The lock may have been extended or acquired again, so the loop checks it again.
-                    drop(select(told, expires).await);
+                    drop(select(notified, expires).await);
                 }
             });
             Ok(watch)
@@ -261,7 +261,7 @@ impl MemoryNode {
     }
 
     /// Watches for [`Blocker::FullQueue`].
-    async fn watch_room(self: Arc<Self>, place: QueuePlace) -> Result<Watch, NodeError> {
+    async fn watch_full_queue(self: Arc<Self>, place: QueuePlace) -> Result<Watch, NodeError> {
         match self.change(&place.queue, |table, rules, _| (table.queues.overflow(&place, rules.now), None)) {
             Some(ahead) => self.watch_blocker(Blocker::Waiter(QueuePlace::new(place.queue, ahead))).await,
             None => Ok(Box::pin(std::future::ready(Ok(())))),
@@ -285,11 +285,11 @@ fn micros(now: Instant) -> u64 {
 }
 
 impl Table {
-    fn new(memory: guard::Memory) -> Self {
+    fn new(server: guard::ServerState) -> Self {
         Self {
-            memory,
+            server,
             records: HashMap::new(),
-            sweep_at: SMALLEST_SWEEP,
+            sweep_at: MIN_SWEEP_RECORDS,
             periods: period::Periods::default(),
             roster: Vec::new(),
             queues: queue::Queues::default(),
@@ -306,13 +306,13 @@ impl Table {
 
     /// Removes records that are not needed any more whenever the table has doubled, which is constant work
     /// per record.
-    fn make_room(&mut self, now: Instant) {
+    fn sweep_if_due(&mut self, now: Instant) {
         if self.records.len() < self.sweep_at {
             return;
         }
         self.records.retain(|_, record| record.holder(now).is_some() || now < record.kept);
         self.readers.retain(|_, readers| readers.iter().any(|reader| now < reader.ends));
-        self.sweep_at = self.records.len().saturating_mul(2).max(SMALLEST_SWEEP);
+        self.sweep_at = self.records.len().saturating_mul(2).max(MIN_SWEEP_RECORDS);
         self.records.shrink_to(self.sweep_at);
     }
 }
@@ -334,7 +334,7 @@ impl Node for MemoryNode {
     fn probe(self: Arc<Self>) -> NodeFuture<Identity> {
         Box::pin(async move {
             let roster = self.guarded.then(|| lock(&self.table).roster.clone());
-            let processes = Vec::from_iter(self.guarded.then(|| lock(&self.table).memory.process()));
+            let processes = Vec::from_iter(self.guarded.then(|| lock(&self.table).server.process()));
             Ok(Identity { ceiling: Some(self.counter_bound()), roster, processes, ..Identity::default() })
         })
     }
@@ -416,7 +416,7 @@ impl Node for MemoryNode {
             Blocker::Holder(name) => return self.watch(name),
             Blocker::Writer(name) => return self.watch_for(name, LockMode::Shared),
             Blocker::Waiter(place) => place,
-            Blocker::FullQueue(place) => return Box::pin(self.watch_room(place)),
+            Blocker::FullQueue(place) => return Box::pin(self.watch_full_queue(place)),
         };
         Box::pin(async move {
             let mut watcher = self.followers.watch(place.clone());
@@ -438,16 +438,16 @@ impl Node for MemoryNode {
 
     fn clock(&self) -> Option<ClockReading> {
         let now = self.env.now();
-        let node = lock(&self.table).memory.time(now);
+        let node = lock(&self.table).server.time(now);
         Some(ClockReading::new(micros(node), now, now))
     }
 
     fn standing(&self) -> MemoryStatus {
-        if self.guarded { lock(&self.table).memory.status() } else { MemoryStatus::Unguarded }
+        if self.guarded { lock(&self.table).server.status() } else { MemoryStatus::Unguarded }
     }
 
     fn incarnation(&self) -> Option<Incarnation> {
-        lock(&self.table).memory.incarnation()
+        lock(&self.table).server.incarnation()
     }
 
     fn mark(self: Arc<Self>, request: MarkRequest) -> NodeFuture<MemoryStatus> {

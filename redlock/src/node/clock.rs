@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::id::Instant;
 
 /// Clocks drift apart, so a sample becomes less precise with age: by its age divided by this.
-const AGEING: u32 = 100;
+const AGE_DIVISOR: u32 = 100;
 
 /// A reading of a node's clock from one reply. The node read its clock at some moment between the request
 /// and the reply.
@@ -26,7 +26,7 @@ pub struct ClockReading {
 impl ClockReading {
     /// A reading of `node_micros`, taken between `sent` and `received`.
     pub fn new(node_micros: u64, sent: Instant, received: Instant) -> Self {
-        let offset = |at: Instant| micros(node_micros).saturating_sub(micros(at.as_nanos() / 1_000));
+        let offset = |at: Instant| signed(node_micros).saturating_sub(signed(at.as_nanos() / 1_000));
         Self { least: offset(received), most: offset(sent), taken: received }
     }
 
@@ -76,12 +76,13 @@ impl NodeClock {
             // The node read its clock before we received the reply, so deadlines may be early by up to the
             // round trip. A request that is refused too early costs an attempt. One that runs too late could
             // cost a lock.
-            offset: micros(node_micros).saturating_sub(micros(received.as_nanos() / 1_000)),
+            offset: signed(node_micros).saturating_sub(signed(received.as_nanos() / 1_000)),
             round_trip: received.saturating_since(sent),
             taken: received,
         };
         let keep = self.sample.is_some_and(|old| {
-            let uncertainty = old.round_trip.saturating_add(received.saturating_since(old.taken) / AGEING);
+            let uncertainty =
+                old.round_trip.saturating_add(received.saturating_since(old.taken) / AGE_DIVISOR);
             // If the round trips do not explain the difference, the node's clock was set.
             let spread = uncertainty.max(new.round_trip).as_micros();
             let agrees = u128::from(old.offset.abs_diff(new.offset)) <= spread + 1_000;
@@ -125,10 +126,10 @@ impl NodeClock {
 }
 
 fn shift(at: Instant, offset: i64) -> u64 {
-    u64::try_from(micros(at.as_nanos() / 1_000).saturating_add(offset)).unwrap_or(0)
+    u64::try_from(signed(at.as_nanos() / 1_000).saturating_add(offset)).unwrap_or(0)
 }
 
-fn micros(value: u64) -> i64 {
+fn signed(value: u64) -> i64 {
     i64::try_from(value).unwrap_or(i64::MAX)
 }
 
@@ -136,8 +137,8 @@ fn micros(value: u64) -> i64 {
 mod tests {
     use super::*;
 
-    fn at(micros: u64) -> Instant {
-        Instant::from_nanos(micros * 1_000)
+    fn at(signed: u64) -> Instant {
+        Instant::from_nanos(signed * 1_000)
     }
 
     #[test]

@@ -78,19 +78,20 @@ impl NodeErrorKind {
 
 impl NodeError {
     /// The detail, shortened and escaped, because messages of servers can be long and contain anything.
+    // RENAME: message
     pub(crate) fn said(&self) -> String {
-        const MOST: usize = 1_000;
-        let short = shortened(&self.detail, MOST);
+        const MAX_DETAIL_BYTES: usize = 1_000;
+        let short = shortened(&self.detail, MAX_DETAIL_BYTES);
         let more = if short.len() < self.detail.len() { "\u{2026}" } else { "" };
         format!("{}{more}", Readable(short))
     }
 
     /// Whether nothing listens at the address of the node.
     pub(crate) fn is_connection_refused(&self) -> bool {
-        Self::tells_of_refusal(&self.detail)
+        Self::mentions_refusal(&self.detail)
     }
 
-    pub(crate) fn tells_of_refusal(detail: &str) -> bool {
+    pub(crate) fn mentions_refusal(detail: &str) -> bool {
         detail.to_ascii_lowercase().contains("connection refused")
     }
 

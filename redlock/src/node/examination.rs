@@ -105,6 +105,7 @@ impl Examination {
 
     /// Records the failed members of a node of several servers. Fails if none was examined, or if an error is lasting.
     #[cfg_attr(not(any(feature = "redis", feature = "memcached")), allow(dead_code))]
+    // RENAME: with_failed_members
     pub(crate) fn without(self, failed: Vec<NodeError>) -> Result<Self, NodeError> {
         match failed.iter().find(|error| self.processes.is_empty() || !error.kind.is_transient()) {
             Some(error) => Err(error.clone()),

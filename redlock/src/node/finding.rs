@@ -403,7 +403,7 @@ impl FindingKind {
                 "raise maxclients, or find the clients that open so many connections"
             }
             Self::NotPermitted { user, missing } => {
-                return Some(format!("ACL SETUSER {} {}", Readable(user), rights(missing)));
+                return Some(format!("ACL SETUSER {} {}", Readable(user), acl_rules(missing)));
             }
             Self::PlainText => "use TLS (rediss://), or a network that nobody else can read",
             Self::NoPassword => "set requirepass or ACL users there, and log in",
@@ -442,18 +442,18 @@ impl FindingKind {
 }
 
 /// Turns missing permissions into ACL rules: `SET` into `+set`, `SET on keys redlock:*` into `~redlock:*`.
-fn rights(missing: &[String]) -> String {
-    let mut rights: Vec<String> = Vec::new();
+fn acl_rules(missing: &[String]) -> String {
+    let mut acl_rules: Vec<String> = Vec::new();
     for what in missing {
         let right = match what.split_once(" on keys ") {
             Some((_, keys)) => format!("~{keys}"),
             None => format!("+{}", what.to_lowercase().replace(' ', "|")),
         };
-        if !rights.contains(&right) {
-            rights.push(right);
+        if !acl_rules.contains(&right) {
+            acl_rules.push(right);
         }
     }
-    rights.join(" ")
+    acl_rules.join(" ")
 }
 
 #[cfg(test)]

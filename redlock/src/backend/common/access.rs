@@ -75,8 +75,8 @@ impl Access {
     }
 
     /// Makes sure that a moved name is noticed long before the quarantine of its new server ends.
-    pub(crate) fn resolve_within(&mut self, max_ttl: Duration, on: &Protections) {
+    pub(crate) fn resolve_within(&mut self, max_ttl: Duration, protections: &Protections) {
         let interval = (max_ttl / 10).clamp(MIN_RESOLVE_INTERVAL, MAX_RESOLVE_INTERVAL);
-        self.resolve_interval = if on.moved_name() { interval } else { Duration::MAX };
+        self.resolve_interval = if protections.moved_name() { interval } else { Duration::MAX };
     }
 }

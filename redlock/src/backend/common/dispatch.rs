@@ -18,7 +18,7 @@ use crate::id::{Instant, LockName};
 use crate::node::{NodeError, NodeErrorKind, NodeFuture};
 
 /// How many requests may wait for their replies on one node.
-const MOST_WAITING: usize = 8_192;
+const MAX_WAITING_REQUESTS: usize = 8_192;
 
 /// The requests to one node that have not ended yet.
 pub(crate) struct Dispatch {
@@ -83,7 +83,7 @@ impl Dispatch {
         self.env.spawn(Box::pin(async move {
             let in_turn = Box::pin(async move {
                 if let Some(turn) = &mut turn {
-                    turn.come().await;
+                    turn.wait().await;
                 }
                 work().await
             });
@@ -107,8 +107,9 @@ impl Dispatch {
     /// Takes a place behind all earlier requests about this name.
     fn enter(self: &Arc<Self>, name: LockName) -> Result<Turn, NodeError> {
         let mut queues = lock(&self.queues);
-        if queues.waiting >= MOST_WAITING {
-            let detail = format!("{MOST_WAITING} requests are waiting for this node's replies already");
+        if queues.waiting >= MAX_WAITING_REQUESTS {
+            let detail =
+                format!("{MAX_WAITING_REQUESTS} requests are waiting for this node's replies already");
             return Err(NodeError::without_effect(&self.node, NodeErrorKind::Overloaded, detail));
         }
         queues.waiting += 1;
@@ -131,7 +132,7 @@ struct Turn {
 }
 
 impl Turn {
-    async fn come(&mut self) {
+    async fn wait(&mut self) {
         if let Some(before) = self.before.take() {
             // The sender is never used: it is dropped.
             let _ = before.await;
@@ -229,7 +230,7 @@ mod tests {
     #[test]
     fn pending_requests_are_bounded() {
         let dispatch = dispatch();
-        let mut waiting: Vec<_> = (0..MOST_WAITING)
+        let mut waiting: Vec<_> = (0..MAX_WAITING_REQUESTS)
             .map(|_| dispatch.run::<()>(Some(name("a")), soon(), std::future::pending()))
             .collect();
         waiting.iter_mut().for_each(|request| assert!(request.now_or_never().is_none()));

@@ -82,7 +82,7 @@ impl Failure {
     }
 
     pub(crate) fn is_connection_refused(&self) -> bool {
-        NodeError::tells_of_refusal(&self.detail)
+        NodeError::mentions_refusal(&self.detail)
     }
 
     pub(crate) fn to_error(&self, node: &Arc<str>) -> NodeError {

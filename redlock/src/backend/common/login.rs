@@ -10,7 +10,7 @@ use super::small_file;
 use crate::env::lock;
 
 /// The longest password in a file, in bytes. Tokens have a few thousand.
-const MAX_PASSWORD: usize = 64 << 10;
+const MAX_PASSWORD_BYTES: usize = 64 << 10;
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Login {
@@ -107,7 +107,7 @@ impl Eq for PasswordFile {}
 /// The first line, if only blank lines follow. Its spaces stay, since a password may have them.
 fn only_line(text: &str) -> Option<&str> {
     let mut lines = text.lines();
-    let first = lines.next().filter(|line| (1..=MAX_PASSWORD).contains(&line.len()))?;
+    let first = lines.next().filter(|line| (1..=MAX_PASSWORD_BYTES).contains(&line.len()))?;
     lines.all(|line| line.trim().is_empty()).then_some(first)
 }
 

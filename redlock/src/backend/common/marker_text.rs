@@ -90,7 +90,7 @@ impl<S> MarkerState<S> {
 pub(crate) const PROVISIONAL: u64 = 0;
 
 /// The longest marker. No field is longer than a number or a server's identity.
-const LONGEST: usize = 400;
+const MAX_MARKER_BYTES: usize = 400;
 
 /// The fields before birth.
 pub(crate) fn head(incarnation: Incarnation, config: &NodeSetConfig) -> String {
@@ -117,7 +117,7 @@ pub(crate) fn tail(durable: bool, process: &str, history: &str) -> String {
 /// Whether a text may become part of a script.
 pub(crate) fn is_plain(text: &str) -> bool {
     let plain = |byte: u8| byte.is_ascii_digit() || byte.is_ascii_lowercase() || b" -".contains(&byte);
-    text.len() <= LONGEST && text.bytes().all(plain)
+    text.len() <= MAX_MARKER_BYTES && text.bytes().all(plain)
 }
 
 /// Whether only a later version of this library can read this marker. Such a marker must not be replaced,

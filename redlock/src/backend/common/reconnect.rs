@@ -17,10 +17,10 @@ use crate::telemetry::Link;
 
 /// The longest pause before the first new attempt. It doubles with each failure.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
-const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+const MAX_PAUSE: Duration = Duration::from_secs(2);
 /// The pause before an early attempt grows by this much with each of them.
 const EARLY_PAUSE_STEP: Duration = Duration::from_millis(20);
-const LONGEST_EARLY_PAUSE: Duration = Duration::from_millis(400);
+const MAX_EARLY_PAUSE: Duration = Duration::from_millis(400);
 
 /// Whether a server can be used.
 #[derive(Debug)]
@@ -163,6 +163,7 @@ pub(crate) struct Control {
 }
 
 impl Control {
+    // RENAME: send
     pub(crate) fn ask(&self, request: ControlRequest) {
         match request {
             ControlRequest::SetUp => self.set_up.notify_one(),
@@ -204,7 +205,7 @@ pub(crate) async fn keep_connected<S: Send + Sync, F: Future<Output = Failure>>(
         let allows_early_attempt = may_be_restarting(&failure);
         state.set(ConnectionState::Disconnected(failure));
         // A slow attempt that failed must not reset the backoff, because the server may be overloaded.
-        if was_connected && lasted > LONGEST_PAUSE + connect_timeout {
+        if was_connected && lasted > MAX_PAUSE + connect_timeout {
             (failures, early_attempts) = (0, 0);
         }
         let random = env.jitter();
@@ -237,13 +238,14 @@ fn may_be_restarting(failure: &Failure) -> bool {
 /// The pause before an early attempt, after so many of them. It is no shorter than the last `attempt`, so clients
 /// slow down with an overloaded server.
 fn early_pause(early_attempts: u32, attempt: Duration, random: u64) -> Duration {
-    let half = EARLY_PAUSE_STEP.saturating_mul(early_attempts.saturating_add(1)).min(LONGEST_EARLY_PAUSE) / 2;
+    let half = EARLY_PAUSE_STEP.saturating_mul(early_attempts.saturating_add(1)).min(MAX_EARLY_PAUSE) / 2;
     (half + below(half, random)).max(attempt)
 }
 
 /// The longest pause after this number of consecutive failures.
+// RENAME: max_pause
 pub(crate) fn longest_pause(failures: u32) -> Duration {
-    FIRST_PAUSE.saturating_mul(1 << failures.min(16)).min(LONGEST_PAUSE)
+    FIRST_PAUSE.saturating_mul(1 << failures.min(16)).min(MAX_PAUSE)
 }
 
 /// A pause after this many failures in a row. It is drawn from zero up, so that not all clients come back

@@ -42,10 +42,10 @@ impl Record {
     pub(crate) fn inspection(&self, now: Instant) -> Inspection {
         let left = self.left(now);
         let counter = Some(self.counter).filter(|&counter| counter > 0);
-        let look = Inspection::new(left.is_some(), left).with_counter(counter);
+        let inspection = Inspection::new(left.is_some(), left).with_counter(counter);
         match self.holder(now) {
-            Some((owner, _)) => look.of_owner((&owner).into(), self.description.clone()),
-            None => look,
+            Some((owner, _)) => inspection.of_owner((&owner).into(), self.description.clone()),
+            None => inspection,
         }
     }
 }
@@ -71,7 +71,7 @@ impl Rules {
         }
         let holder = record.holder(self.now);
         if let Some((owner, _)) = holder.filter(|(owner, _)| *owner != request.owner) {
-            return self.held(record, owner);
+            return self.refuse_as_held(record, owner);
         }
         // A repeated acquire must not take back what an extension has given meanwhile.
         let ends = self.end_of(request.ttl).max(holder.map_or(self.now, |(_, ends)| ends));
@@ -87,7 +87,7 @@ impl Rules {
                 next_counter(counter, fence, self.wall, &self.protections)
             };
             let Some(next) = next else { return (refused(RefusalReason::Exhausted), None) };
-            grant = self.count(&mut new, Raise::new(next, fence.retention), request.ttl);
+            grant = self.raise_counter(&mut new, Raise::new(next, fence.retention), request.ttl);
         }
         (Reply::Granted(grant), Some(new))
     }
@@ -96,21 +96,22 @@ impl Rules {
         if self.is_stale(request.deadline) {
             return (refused(RefusalReason::Stale), None);
         }
-        let asked = self.end_of(request.ttl);
+        let requested_end = self.end_of(request.ttl);
         let (owner, ends) = match record.holder(self.now) {
-            None if request.restore => (request.owner, asked),
+            None if request.restore => (request.owner, requested_end),
             None => return (refused(RefusalReason::Missing), None),
             Some((owner, _)) if owner != request.owner && self.protections.extend_owner_check() => {
-                return self.held(record, owner);
+                return self.refuse_as_held(record, owner);
             }
-            Some((owner, ends)) if self.protections.never_shorten() => (owner, asked.max(ends)),
-            Some((owner, _)) => (owner, asked),
+            Some((owner, ends)) if self.protections.never_shorten() => (owner, requested_end.max(ends)),
+            Some((owner, _)) => (owner, requested_end),
         };
         let mut new = self.owned(record, owner, ends);
         if record.holder(self.now).is_none() || request.description.is_some() {
             new.description.clone_from(&request.description);
         }
-        let grant = request.fence.map(|raise| self.count(&mut new, raise, request.ttl)).unwrap_or_default();
+        let grant =
+            request.fence.map(|raise| self.raise_counter(&mut new, raise, request.ttl)).unwrap_or_default();
         (Reply::Granted(grant), Some(new))
     }
 
@@ -120,10 +121,10 @@ impl Rules {
         }
         match record.holder(self.now) {
             None => (refused(RefusalReason::Missing), None),
-            Some((owner, _)) if owner != request.owner => self.held(record, owner),
+            Some((owner, _)) if owner != request.owner => self.refuse_as_held(record, owner),
             Some((owner, ends)) => {
                 let mut new = self.owned(record, owner, ends);
-                let grant = self.count(&mut new, request.fence, request.ttl);
+                let grant = self.raise_counter(&mut new, request.fence, request.ttl);
                 (Reply::Granted(grant), Some(new))
             }
         }
@@ -139,7 +140,7 @@ impl Rules {
             && ![request.owner, tombstone].contains(&owner)
             && self.protections.revoke_seen()
         {
-            return self.held(record, owner);
+            return self.refuse_as_held(record, owner);
         }
         let ends = self.end_of(request.ttl).max(holder.map_or(self.now, |(_, ends)| ends));
         let mut new = self.owned(record, tombstone, ends);
@@ -162,7 +163,7 @@ impl Rules {
         self.protections.stale_deadline() && self.now > deadline
     }
 
-    fn held(&self, record: &Record, owner: OwnerToken) -> Decision<Reply> {
+    fn refuse_as_held(&self, record: &Record, owner: OwnerToken) -> Decision<Reply> {
         let refusal = Refusal::new(RefusalReason::Held, record.left(self.now));
         (Reply::Refused(refusal.of_owner((&owner).into())), None)
     }
@@ -181,7 +182,7 @@ impl Rules {
     }
 
     /// Raises the counter to at least the requested value.
-    fn count(&self, record: &mut Record, raise: Raise, ttl: Ttl) -> Grant {
+    fn raise_counter(&self, record: &mut Record, raise: Raise, ttl: Ttl) -> Grant {
         // A value above the greatest token is not stored. The caller sees that in the reply.
         let value = self.counter(record).max(raise.to.min(FencingToken::MAX));
         let keep = keep_for(value, self.wall, ttl.get(), raise.retention);

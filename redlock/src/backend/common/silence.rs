@@ -24,8 +24,8 @@ const MIN_SILENCE: Duration = Duration::from_secs(1);
 /// A long TTL raises the limit up to here.
 const MAX_SILENCE: Duration = Duration::from_secs(10);
 /// The limit is this part of the TTL. That covers the wait of a repeated renewal, and leaves time to connect again.
-const PART_OF_TTL: u32 = 8;
-const CHECK_EVERY: Duration = Duration::from_millis(250);
+const TTL_DIVISOR: u32 = 8;
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// While a new connection hangs, the next one is tried after this time.
 const NEW_CONNECTION_INTERVAL: Duration = Duration::from_secs(1);
 /// An idle connection is tested after this many checks.
@@ -63,7 +63,7 @@ impl Ttls {
         // A reply ends the silence at once, although the next check comes later.
         let has_ended = replies() != self.replies_before.load(Ordering::Relaxed);
         let silence = Duration::from_millis(millis);
-        if has_ended || silence < ttl.get() / PART_OF_TTL {
+        if has_ended || silence < ttl.get() / TTL_DIVISOR {
             return Ok(());
         }
 
@@ -82,7 +82,7 @@ impl Ttls {
         if new >= *ttl || now > *ends {
             (*ttl, *ends) = (new, now.saturating_add(new));
         }
-        (*ttl / PART_OF_TTL).min(MAX_SILENCE)
+        (*ttl / TTL_DIVISOR).min(MAX_SILENCE)
     }
 }
 
@@ -103,7 +103,7 @@ pub(crate) async fn until_silent<
     let mut idle = 0;
     loop {
         // All connections are checked at the same moments, so that the threads wake up once.
-        env.sleep_until(env.now().next_tick(CHECK_EVERY)).await;
+        env.sleep_until(env.now().next_tick(CHECK_INTERVAL)).await;
         idle += 1;
         // This dates the TTLs since the last check.
         ttls.tolerated_silence(env.now());
@@ -115,11 +115,11 @@ pub(crate) async fn until_silent<
         let mut ping = std::pin::pin!(ping());
         let mut silence = Silence::after(ttls, replies());
         loop {
-            match within(env, CHECK_EVERY, silence.poll_beside(&mut ping)).await {
+            match within(env, CHECK_INTERVAL, silence.poll_beside(&mut ping)).await {
                 Some(Ok(())) => break,
                 Some(Err(failure)) => return failure,
                 // Checks are counted and not time: after a pause of this process the replies may be here, unread.
-                None if replies() == silence.replies => silence.length += CHECK_EVERY,
+                None if replies() == silence.replies => silence.length += CHECK_INTERVAL,
                 None => silence = Silence::after(ttls, replies()),
             }
 
@@ -132,7 +132,7 @@ pub(crate) async fn until_silent<
             }
 
             // The first attempt begins one check early, so that its result is known at the limit.
-            if tolerated > limit && silence.length + CHECK_EVERY >= limit {
+            if tolerated > limit && silence.length + CHECK_INTERVAL >= limit {
                 silence.connect_if_due(&ping_anew);
             }
         }
@@ -214,7 +214,7 @@ mod tests {
     /// A new connection gets its reply after `anew` milliseconds, or fails at once.
     fn closed_after(ttls: &Ttls, sim: &VirtualEnv, seconds: &[u64], anew: Option<u64>) -> f64 {
         seconds.iter().for_each(|&ttl| ttls.note(Ttl::new(Duration::from_secs(ttl)).unwrap()));
-        let (env, access) = (sim.env(), Access { node_timeout: Some(CHECK_EVERY), ..Access::default() });
+        let (env, access) = (sim.env(), Access { node_timeout: Some(CHECK_INTERVAL), ..Access::default() });
         let start = env.now();
         let ping_anew = || sleep(&*env, Duration::from_millis(anew.unwrap_or(0))).map(|()| anew.is_some());
         sim.block_on(until_silent(&*env, &access, ttls, || true, || 0, (std::future::pending, ping_anew)));
@@ -238,10 +238,10 @@ mod tests {
     #[test]
     fn new_connections_are_tried_until_an_outage_ends() {
         const OUTAGE: Duration = Duration::from_millis(3_400);
-        for (do_attempts_hang, max_delay) in [(false, 2 * CHECK_EVERY), (true, 5 * CHECK_EVERY)] {
+        for (do_attempts_hang, max_delay) in [(false, 2 * CHECK_INTERVAL), (true, 5 * CHECK_INTERVAL)] {
             let sim = VirtualEnv::new(1);
             let env = sim.env();
-            let access = Access { node_timeout: Some(CHECK_EVERY), ..Access::default() };
+            let access = Access { node_timeout: Some(CHECK_INTERVAL), ..Access::default() };
             let ttls = Ttls::default();
             ttls.note(Ttl::new(Duration::from_secs(120)).unwrap());
 
@@ -270,7 +270,7 @@ mod tests {
     fn short_ttl_fails_while_a_long_one_excuses_the_silence() {
         let sim = VirtualEnv::new(1);
         let env = sim.env();
-        let access = Access { node_timeout: Some(CHECK_EVERY), ..Access::default() };
+        let access = Access { node_timeout: Some(CHECK_INTERVAL), ..Access::default() };
         let [short, long] = [8, 120].map(|seconds| Ttl::new(Duration::from_secs(seconds)).unwrap());
         let ttls = Ttls::default();
         ttls.note(long);

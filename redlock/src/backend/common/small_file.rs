@@ -6,17 +6,17 @@ use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
 /// The longest file, in bytes. Bundles of certificates have some 200 KB.
-pub(crate) const LONGEST: u64 = 4 << 20;
+pub(crate) const MAX_FILE_BYTES: u64 = 4 << 20;
 
 /// Reads a file, a pipe or a device to its end.
 pub(crate) fn read(path: &Path) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
     // One byte more than allowed shows that the file is too long.
-    let read = File::open(trimmed(path))?.take(LONGEST + 1).read_to_end(&mut bytes)?;
-    if u64::try_from(read).is_ok_and(|read| read <= LONGEST) {
+    let read = File::open(trimmed(path))?.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes)?;
+    if u64::try_from(read).is_ok_and(|read| read <= MAX_FILE_BYTES) {
         return Ok(bytes);
     }
-    let problem = format!("it has more than {} MiB; check the path", LONGEST >> 20);
+    let problem = format!("it has more than {} MiB; check the path", MAX_FILE_BYTES >> 20);
     Err(io::Error::new(io::ErrorKind::FileTooLarge, problem))
 }
 
@@ -96,7 +96,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("file");
         let file = File::create(&path).unwrap();
-        for (length, is_good) in [(0, true), (LONGEST, true), (LONGEST + 1, false)] {
+        for (length, is_good) in [(0, true), (MAX_FILE_BYTES, true), (MAX_FILE_BYTES + 1, false)] {
             file.set_len(length).unwrap();
             let read = read(&path).map(|bytes| bytes.len() as u64);
             assert_eq!(read.ok(), is_good.then_some(length), "{length} bytes");

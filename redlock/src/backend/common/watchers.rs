@@ -17,7 +17,7 @@ pub(crate) struct Watchers<K, T> {
 
 #[derive(Debug)]
 struct Watched<T> {
-    by: usize,
+    watcher_count: usize,
     changes: Arc<Changes<T>>,
 }
 
@@ -30,9 +30,9 @@ struct Changes<T> {
 }
 
 impl<T> Changes<T> {
-    fn tell(&self, what: T) {
+    fn publish(&self, change: T) {
         let mut latest = lock(&self.latest);
-        *latest = (latest.0 + 1, Some(what));
+        *latest = (latest.0 + 1, Some(change));
         drop(latest);
         self.notify.notify_waiters();
     }
@@ -50,8 +50,9 @@ impl<K: Clone + Ord, T: Copy> Watchers<K, T> {
         let changes = {
             let mut table = lock(&self.table);
             let new = || Arc::new(Changes { latest: Mutex::new((0, None)), notify: Notify::new() });
-            let watched = table.entry(key.clone()).or_insert_with(|| Watched { by: 0, changes: new() });
-            watched.by += 1;
+            let watched =
+                table.entry(key.clone()).or_insert_with(|| Watched { watcher_count: 0, changes: new() });
+            watched.watcher_count += 1;
             Arc::clone(&watched.changes)
         };
         let seen = lock(&changes.latest).0;
@@ -59,18 +60,20 @@ impl<K: Clone + Ord, T: Copy> Watchers<K, T> {
     }
 
     /// Tells the watchers of `key` what has happened.
-    pub(crate) fn tell<Q: ?Sized + Ord>(&self, key: &Q, what: T)
+    // RENAME: notify
+    pub(crate) fn tell<Q: ?Sized + Ord>(&self, key: &Q, change: T)
     where
         K: Borrow<Q>,
     {
         if let Some(watched) = lock(&self.table).get(key) {
-            watched.changes.tell(what);
+            watched.changes.publish(change);
         }
     }
 
     /// Tells all watchers.
-    pub(crate) fn tell_all(&self, what: T) {
-        lock(&self.table).values().for_each(|watched| watched.changes.tell(what));
+    // RENAME: notify_all
+    pub(crate) fn tell_all(&self, change: T) {
+        lock(&self.table).values().for_each(|watched| watched.changes.publish(change));
     }
 }
 
@@ -109,8 +112,8 @@ impl<K: Clone + Ord, T: Copy> Drop for Watcher<K, T> {
     fn drop(&mut self) {
         let mut table = lock(&self.watchers.table);
         let Some(watched) = table.get_mut(&self.key) else { return };
-        watched.by -= 1;
-        if watched.by == 0 {
+        watched.watcher_count -= 1;
+        if watched.watcher_count == 0 {
             table.remove(&self.key);
         }
     }

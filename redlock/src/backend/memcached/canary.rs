@@ -12,7 +12,7 @@
 
 use std::sync::Arc;
 
-use super::clock::LATEST_END;
+use super::clock::MAX_END;
 use super::codec::{Pipeline, Response};
 use super::connection::Connection;
 use super::failure::protocol_error;
@@ -32,7 +32,11 @@ impl Session {
 
 /// Whether nothing was flushed since this marker was made. A canary that is missing for another reason is
 /// replaced.
-pub(super) async fn lives(shard: &Shard, connection: &Arc<Connection>, text: &Text) -> Result<bool, Failure> {
+pub(super) async fn is_unflushed(
+    shard: &Shard,
+    connection: &Arc<Connection>,
+    text: &Text,
+) -> Result<bool, Failure> {
     let unexpected = || protocol_error("its replies do not match the requests");
     let key = keys::canary(text.marker.incarnation);
     let exchange = call(shard, connection, Pipeline::default().peek(&key).stats()).await?;
@@ -45,7 +49,7 @@ pub(super) async fn lives(shard: &Shard, connection: &Arc<Connection>, text: &Te
     if flushes(stats) != Some(known) {
         return Ok(false);
     }
-    let exchange = call(shard, connection, Pipeline::default().add(&key, "", LATEST_END).stats()).await?;
+    let exchange = call(shard, connection, Pipeline::default().add(&key, "", MAX_END).stats()).await?;
     match exchange.replies.as_slice() {
         // Flushes are counted again, since one may have come just before the canary was stored.
         [Response::Stored | Response::NotStored, Response::Stats(stats)] => Ok(flushes(stats) == Some(known)),

@@ -10,7 +10,7 @@
 //! * The first reading must not be stale, since nothing corrects it yet. So it is taken on a second
 //!   connection, which is opened after the first one got its reply. The main thread accepts one connection in
 //!   a turn of its event loop, and runs due timers at the end of that turn. By the time of the second
-//!   connection the timer has therefore run. The round trip of this reading is limited ([`LONGEST_FIRST`]),
+//!   connection the timer has therefore run. The round trip of this reading is limited ([`MAX_FIRST_ROUND_TRIP`]),
 //!   so the reading is at most a second and a half behind.
 //! * An item must live until `now + ttl` by the true clock. Its end is rounded up and two seconds are added,
 //!   which covers the error of the reading. Further readings, one every few seconds, only move it later.
@@ -25,18 +25,18 @@ use std::time::Duration;
 use crate::id::Instant;
 use crate::node::ClockReading;
 
-const SECOND: i64 = 1_000_000;
+const MICROS_PER_SECOND: i64 = 1_000_000;
 /// This margin is added to every end, in seconds.
-const MARGIN: u64 = 2;
+const MARGIN_SECONDS: u64 = 2;
 /// A reading that is more seconds than this behind the estimate outdates it.
 const MAX_LAG: u64 = 4;
 /// The longest round trip of the first reading of a process.
-pub(super) const LONGEST_FIRST: Duration = Duration::from_millis(500);
+pub(super) const MAX_FIRST_ROUND_TRIP: Duration = Duration::from_millis(500);
 /// The latest end that memcached can read, since it has 32 bits for it. Items that are to stay for ever have
 /// this end.
-pub(super) const LATEST_END: u64 = i32::MAX as u64;
+pub(super) const MAX_END: u64 = i32::MAX as u64;
 /// memcached takes an end up to this value for a number of seconds from now.
-pub(super) const LONGEST_RELATIVE: u64 = 30 * 86_400;
+pub(super) const MAX_RELATIVE_END: u64 = 30 * 86_400;
 
 /// A server process, as its `stats` describe it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -85,10 +85,11 @@ impl ServerClock {
 
     /// Takes another reading of the process that is known.
     pub(super) fn read(&mut self, shown: u64, sent: Instant, received: Instant) {
-        let offset = micros_of(shown).saturating_sub(micros(received));
+        let offset = seconds_to_micros(shown).saturating_sub(instant_micros(received));
         if offset > self.offset {
             self.offset = offset;
-            self.width = SECOND.saturating_add(micros(received).saturating_sub(micros(sent)));
+            self.width = MICROS_PER_SECOND
+                .saturating_add(instant_micros(received).saturating_sub(instant_micros(sent)));
         }
         self.shown = self.shown.max(shown);
         self.taken = self.taken.max(received);
@@ -96,23 +97,23 @@ impl ServerClock {
 
     /// The server's time at `now`, in microseconds, or a little less.
     pub(super) fn at(&self, now: Instant) -> u64 {
-        u64::try_from(micros(now).saturating_add(self.offset)).unwrap_or(0)
+        u64::try_from(instant_micros(now).saturating_add(self.offset)).unwrap_or(0)
     }
 
     /// The server's clock shows at least this, in seconds.
-    pub(super) fn least(&self) -> u64 {
+    pub(super) fn min_seconds(&self) -> u64 {
         self.shown
     }
 
     /// The server's clock shows at most this, in seconds.
-    pub(super) fn most(&self, now: Instant) -> u64 {
-        (self.at(now) / 1_000_000).saturating_add(MARGIN)
+    pub(super) fn max_seconds(&self, now: Instant) -> u64 {
+        (self.at(now) / 1_000_000).saturating_add(MARGIN_SECONDS)
     }
 
     /// The end of an item that is to live for `lasts` at least, in the server's seconds.
     pub(super) fn end(&self, now: Instant, lasts: Duration) -> u64 {
         let lasts = u64::try_from(lasts.as_micros()).unwrap_or(u64::MAX);
-        self.at(now).saturating_add(lasts).div_ceil(1_000_000).saturating_add(MARGIN)
+        self.at(now).saturating_add(lasts).div_ceil(1_000_000).saturating_add(MARGIN_SECONDS)
     }
 
     /// The current estimate; `None` before the first reading.
@@ -133,15 +134,15 @@ pub(super) fn prolonged(left: Option<u64>, wanted: u64, least: u64, most: u64) -
     if least.saturating_add(left) >= wanted {
         return None;
     }
-    Some(wanted.max(most.saturating_add(left).min(LATEST_END)))
+    Some(wanted.max(most.saturating_add(left).min(MAX_END)))
 }
 
-fn micros(at: Instant) -> i64 {
+fn instant_micros(at: Instant) -> i64 {
     i64::try_from(at.as_nanos() / 1_000).unwrap_or(i64::MAX)
 }
 
-fn micros_of(seconds: u64) -> i64 {
-    i64::try_from(seconds).unwrap_or(i64::MAX).saturating_mul(SECOND)
+fn seconds_to_micros(seconds: u64) -> i64 {
+    i64::try_from(seconds).unwrap_or(i64::MAX).saturating_mul(MICROS_PER_SECOND)
 }
 
 #[cfg(test)]
@@ -207,7 +208,7 @@ mod tests {
             prop_assert!(end * 1_000 >= now + difference + lasts);
             prop_assert!(end * 1_000 <= now + difference + lasts + 3_000);
             prop_assert!(clock.at(at(now)) / 1_000 <= now + difference);
-            prop_assert!((now + difference) / 1_000 <= clock.most(at(now)));
+            prop_assert!((now + difference) / 1_000 <= clock.max_seconds(at(now)));
         }
     }
 }

@@ -19,11 +19,11 @@ use smallvec::SmallVec;
 use super::keys;
 
 /// The longest line of a reply; memcached's own are far shorter.
-const LONGEST_LINE: usize = 2_048;
+const MAX_LINE_BYTES: usize = 2_048;
 /// The longest value that is kept; a longer one is skipped, whatever its length.
-const LONGEST_VALUE: usize = crate::id::Roster::MAX_BYTES;
+const MAX_VALUE_BYTES: usize = crate::id::Roster::MAX_BYTES;
 /// `stats` may have this many lines. memcached 1.6 has about a hundred.
-const MOST_STATS: usize = 1_000;
+const MAX_STATS_LINES: usize = 1_000;
 
 /// Asks how the server is set up.
 pub(super) const SETTINGS: &str = "stats settings";
@@ -228,8 +228,8 @@ impl Decoder {
                 return self.body(item, rest);
             }
             let unread = &self.bytes[self.used..];
-            let Some(end) = unread.iter().take(LONGEST_LINE).position(|&byte| byte == b'\n') else {
-                return if unread.len() < LONGEST_LINE {
+            let Some(end) = unread.iter().take(MAX_LINE_BYTES).position(|&byte| byte == b'\n') else {
+                return if unread.len() < MAX_LINE_BYTES {
                     Ok(None)
                 } else {
                     Err(ProtocolError("a line is too long"))
@@ -290,7 +290,7 @@ impl Decoder {
                 return Ok(None);
             }
             "STAT" => {
-                if self.stats.len() >= MOST_STATS {
+                if self.stats.len() >= MAX_STATS_LINES {
                     return Err(ProtocolError("its statistics have no end"));
                 }
                 let (name, value) = rest.split_once(' ').unwrap_or((rest, ""));
@@ -319,7 +319,7 @@ fn item(line: &str) -> Option<(Item, usize)> {
             _ => {}
         }
     }
-    let value = (size <= LONGEST_VALUE).then(Vec::new);
+    let value = (size <= MAX_VALUE_BYTES).then(Vec::new);
     Some((Item { value, cas: cas?, left: left? }, size))
 }
 
@@ -404,8 +404,8 @@ mod tests {
         ] {
             assert!(all(bad.as_bytes(), 1).is_err(), "{bad:?}");
         }
-        assert!(all(&[b'a'; LONGEST_LINE + 1], 100).is_err());
-        assert!(all("STAT a b\r\n".repeat(MOST_STATS + 1).as_bytes(), 100).is_err());
+        assert!(all(&[b'a'; MAX_LINE_BYTES + 1], 100).is_err());
+        assert!(all("STAT a b\r\n".repeat(MAX_STATS_LINES + 1).as_bytes(), 100).is_err());
         assert!(all(b"\xff\r\n", 1).is_err());
     }
 

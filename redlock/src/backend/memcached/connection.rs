@@ -22,8 +22,8 @@ use crate::id::Instant;
 use crate::node::NodeErrorKind;
 
 /// New requests are accepted only while fewer bytes than this wait to be written.
-const MOST_UNSENT: usize = 256 * 1_024;
-const READ_AT_ONCE: usize = 16 * 1_024;
+const MAX_UNSENT_BYTES: usize = 256 * 1_024;
+const READ_BUFFER_BYTES: usize = 16 * 1_024;
 
 /// The side of the callers.
 #[derive(Debug)]
@@ -63,7 +63,7 @@ struct Expected {
     /// Those replies, without the echoes.
     replies: Vec<Response>,
     sent: Instant,
-    tell: oneshot::Sender<Outcome>,
+    sender: oneshot::Sender<Outcome>,
 }
 
 /// How a request ended.
@@ -108,9 +108,9 @@ impl Connection {
     /// Sends at once, behind all earlier requests. Dropping the returned future only abandons the replies.
     pub(super) fn call(&self, pipeline: Pipeline, env: &dyn Env) -> impl Future<Output = Outcome> + use<> {
         let (bytes, commands) = pipeline.into_parts(self.misses_have_ids.load(Ordering::Relaxed));
-        let (tell, told) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         let replies = Vec::with_capacity(commands.len());
-        let expected = Expected { commands, received: 0, replies, sent: env.now(), tell };
+        let expected = Expected { commands, received: 0, replies, sent: env.now(), sender };
         self.waiting.fetch_add(1, Ordering::AcqRel);
         let sent = self.requests.send(Request { bytes, expected }).is_ok();
         if !sent {
@@ -120,7 +120,7 @@ impl Connection {
             if !sent {
                 return Outcome::NotSent(ended());
             }
-            told.await.unwrap_or_else(|_| Outcome::Lost(ended()))
+            receiver.await.unwrap_or_else(|_| Outcome::Lost(ended()))
         }
     }
 
@@ -139,16 +139,16 @@ impl Inbox {
     pub(super) async fn serve(&mut self, stream: Stream, env: &dyn Env) -> Failure {
         let (mut reader, mut writer) = stream.split();
         let mut decoder = Decoder::default();
-        let mut input = vec![0; READ_AT_ONCE];
+        let mut input = vec![0; READ_BUFFER_BYTES];
         let (mut output, mut written, mut flushed) = (Vec::new(), 0, true);
         loop {
             tokio::select! {
-                request = self.requests.recv(), if output.len() - written < MOST_UNSENT => {
+                request = self.requests.recv(), if output.len() - written < MAX_UNSENT_BYTES => {
                     // The sender lives as long as this task, so this does not happen.
                     let Some(request) = request else { return ended() };
                     flushed = false;
                     self.expect(request, &mut output);
-                    while output.len() - written < MOST_UNSENT && let Ok(request) = self.requests.try_recv() {
+                    while output.len() - written < MAX_UNSENT_BYTES && let Ok(request) = self.requests.try_recv() {
                         self.expect(request, &mut output);
                     }
                 }
@@ -200,7 +200,7 @@ impl Inbox {
                 _ => {}
             }
             self.has_seen_id |= decoder.id.is_some();
-            let asked = asked.filter(|asked| self.answers(&reply, decoder.id, asked));
+            let asked = asked.filter(|asked| self.match_reply(&reply, decoder.id, asked));
             let (Some(asked), Some(expected)) = (asked, self.expected.front_mut()) else {
                 return Err(match self.has_seen_id {
                     true => Failure::reply_mismatch(),
@@ -213,18 +213,18 @@ impl Inbox {
                 expected.replies.push(reply);
             }
             if expected.received >= expected.commands.len()
-                && let Some(Expected { replies, sent, tell, .. }) = self.expected.pop_front()
+                && let Some(Expected { replies, sent, sender, .. }) = self.expected.pop_front()
             {
                 self.waiting.fetch_sub(1, Ordering::AcqRel);
                 // The send fails if the caller has gone.
-                let _ = tell.send(Outcome::Replied(Exchange { replies, sent, received: env.now() }));
+                let _ = sender.send(Outcome::Replied(Exchange { replies, sent, received: env.now() }));
             }
         }
         Ok(())
     }
 
     /// Whether a reply with this id can belong to the command.
-    fn answers(&self, reply: &Response, id: Option<u32>, asked: &Command) -> bool {
+    fn match_reply(&self, reply: &Response, id: Option<u32>, asked: &Command) -> bool {
         match (reply, asked.name, id) {
             (Response::Missing, "mg", None) => !self.misses_have_ids.load(Ordering::Relaxed),
             (Response::Missing, "mg", Some(_)) => {
@@ -240,10 +240,10 @@ impl Inbox {
     pub(super) fn end(&mut self, why: &Failure) {
         self.requests.close();
         for expected in self.expected.drain(..) {
-            let _ = expected.tell.send(Outcome::Lost(why.clone()));
+            let _ = expected.sender.send(Outcome::Lost(why.clone()));
         }
         while let Ok(request) = self.requests.try_recv() {
-            let _ = request.expected.tell.send(Outcome::NotSent(why.clone()));
+            let _ = request.expected.sender.send(Outcome::NotSent(why.clone()));
         }
         self.waiting.store(0, Ordering::Release);
     }

@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use super::clock::LATEST_END;
+use super::clock::MAX_END;
 use super::codec::{Item, Pipeline, Response};
 use super::keys;
 use super::shard::{Session, Shard};
@@ -19,7 +19,7 @@ use crate::protections::Protections;
 /// A counter may be this far ahead of the last time that the server has shown, in microseconds, without being
 /// noted under [`keys::TOP`]. It covers a second of lead, and what the shown time may be behind.
 const UNNOTED_LEAD: u64 = 10_000_000;
-const TRIES: usize = 16;
+const MAX_ATTEMPTS: usize = 16;
 
 /// A counter as it was read.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub(super) struct Counter {
     /// 0: there is none.
     pub(super) value: u64,
     pub(super) owner: String,
-    pub(super) said: Option<Description>,
+    pub(super) description: Option<Description>,
 }
 
 impl Counter {
@@ -37,29 +37,29 @@ impl Counter {
         let mut parts = item.value.as_deref().ok_or(())?.splitn(3, |&byte| byte == b' ');
         let mut next = || std::str::from_utf8(parts.next().ok_or(())?).map_err(|_| ());
         let (number, owner) = (next()?, next()?);
-        let said = parts.next().and_then(Description::from_stored);
+        let description = parts.next().and_then(Description::from_stored);
         let is_plain = !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit());
         let value = number.parse().ok().filter(|&value| is_plain && value <= FencingToken::MAX).ok_or(())?;
-        Ok(Self { value, owner: owner.to_owned(), said })
+        Ok(Self { value, owner: owner.to_owned(), description })
     }
 
     /// The description of `owner`, if the counter was raised for it.
-    pub(super) fn said_by(&self, owner: &[u8]) -> Option<&Description> {
-        self.said.as_ref().filter(|_| self.owner.as_bytes() == owner)
+    pub(super) fn description_of(&self, owner: &[u8]) -> Option<&Description> {
+        self.description.as_ref().filter(|_| self.owner.as_bytes() == owner)
     }
 }
 
 /// A counter as it is stored.
-pub(super) fn text(value: u64, owner: &str, said: Option<&Description>) -> String {
-    match said {
-        Some(said) => format!("{value} {owner} {}", said.as_str()),
+pub(super) fn text(value: u64, owner: &str, description: Option<&Description>) -> String {
+    match description {
+        Some(description) => format!("{value} {owner} {}", description.as_str()),
         None => format!("{value} {owner}"),
     }
 }
 
 /// The requested change of a counter, and the TTL of the lock.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Count {
+pub(super) enum CounterChange {
     Up(Fence, Duration),
     To(Raise, Duration),
 }
@@ -69,10 +69,10 @@ pub(super) enum Count {
 pub(super) struct Next {
     pub(super) value: u64,
     /// The counter stands there already, and was raised for this owner.
-    pub(super) is_there: bool,
+    pub(super) is_stored: bool,
 }
 
-impl Count {
+impl CounterChange {
     /// The next value of the counter for this owner. `now` is the server's time in microseconds, and `left`
     /// is how long the counter will still be kept. `None`: there is no higher value.
     pub(super) fn next(
@@ -86,16 +86,16 @@ impl Count {
     ) -> Option<Next> {
         match self {
             Self::Up(..) if counter.owner == owner && counter.value > 0 && protections.fence_once() => {
-                Some(Next { value: counter.value, is_there: true })
+                Some(Next { value: counter.value, is_stored: true })
             }
             Self::Up(fence, _) => {
                 let value = next_counter(counter.value.max(floor), fence, now, protections)?;
-                Some(Next { value, is_there: false })
+                Some(Next { value, is_stored: false })
             }
             Self::To(raise, _) => {
                 let value = counter.value.max(raise.to.min(FencingToken::MAX));
-                let is_there = counter.value == value && left >= self.keep_for(value, now);
-                Some(Next { value, is_there })
+                let is_stored = counter.value == value && left >= self.keep_for(value, now);
+                Some(Next { value, is_stored })
             }
         }
     }
@@ -122,18 +122,18 @@ pub(super) fn counter_bound(shown: u64, noted: u64, floor: u64) -> u64 {
 
 /// Notes a counter that runs unusually far ahead of the server's time, before it is stored.
 pub(super) async fn note_top(shard: &Shard, session: &Session, value: u64) -> Result<(), NodeError> {
-    let shown = shard.clock().least().saturating_mul(1_000_000);
+    let shown = shard.clock().min_seconds().saturating_mul(1_000_000);
     if session.marker.stored().is_none() || value <= shown.saturating_add(UNNOTED_LEAD) {
         return Ok(());
     }
     let unknown = |error: NodeError| NodeError { effect: Effect::Unknown, ..error };
-    for _ in 0..TRIES {
+    for _ in 0..MAX_ATTEMPTS {
         let exchange = shard.run(session, Pipeline::default().get(keys::TOP)).await.map_err(unknown)?;
         let [top] = exchange.replies.as_slice() else { return Err(shard.unexpected(session)) };
         if noted(top) >= value {
             return Ok(());
         }
-        let pipeline = Pipeline::default().replace(top.item(), keys::TOP, &value.to_string(), LATEST_END);
+        let pipeline = Pipeline::default().replace(top.item(), keys::TOP, &value.to_string(), MAX_END);
         match shard.run(session, pipeline).await.map_err(unknown)?.replies.as_slice() {
             [Response::Stored] => return Ok(()),
             [Response::NotStored | Response::Changed | Response::Missing] => {}
@@ -163,15 +163,18 @@ mod tests {
     #[test]
     fn only_well_formed_counters_parse() {
         let read = |text: &str| Counter::read(Some(&item(text)));
-        let counter = |said: Option<&str>| Counter {
+        let counter = |description: Option<&str>| Counter {
             value: 7,
             owner: "me".to_owned(),
-            said: said.map(Description::new),
+            description: description.map(Description::new),
         };
         assert_eq!(read(&text(7, "me", None)), Ok(counter(None)));
-        let said = counter(Some("web-3 1 2 a\nb"));
-        assert_eq!(read(&text(7, "me", said.said.as_ref())), Ok(counter(Some("web-3 1 2 a\nb"))));
-        assert!(said.said_by(b"me").is_some() && said.said_by(b"you").is_none());
+        let description = counter(Some("web-3 1 2 a\nb"));
+        assert_eq!(
+            read(&text(7, "me", description.description.as_ref())),
+            Ok(counter(Some("web-3 1 2 a\nb")))
+        );
+        assert!(description.description_of(b"me").is_some() && description.description_of(b"you").is_none());
         assert_eq!(Counter::read(None), Ok(Counter::default()));
         for bad in ["", "7", "x me", "-1 me", "+1 me", "1e3 me", " me", "9007199254740992 me"] {
             assert_eq!(read(bad), Err(()), "{bad}");
@@ -181,30 +184,30 @@ mod tests {
 
     #[test]
     fn token_is_reused_only_for_the_same_owner() {
-        let count = Count::Up(Fence::new(NOW, 1, Duration::ZERO), Duration::from_secs(1));
-        let of = |owner: &str| Counter { value: NOW + 5, owner: owner.to_owned(), said: None };
+        let count = CounterChange::Up(Fence::new(NOW, 1, Duration::ZERO), Duration::from_secs(1));
+        let of = |owner: &str| Counter { value: NOW + 5, owner: owner.to_owned(), description: None };
         let next = |owner| count.next(&of(owner), Duration::ZERO, "me", NOW, 0, &Default::default());
-        assert_eq!(next("me"), Some(Next { value: NOW + 5, is_there: true }));
-        assert_eq!(next("other"), Some(Next { value: NOW + 6, is_there: false }));
+        assert_eq!(next("me"), Some(Next { value: NOW + 5, is_stored: true }));
+        assert_eq!(next("other"), Some(Next { value: NOW + 6, is_stored: false }));
     }
 
     #[test]
     fn raise_rewrites_only_a_low_or_expiring_counter() {
         let (ttl, retention) = (Duration::from_secs(10), Duration::from_secs(600));
-        let count = Count::To(Raise::new(NOW, retention), ttl);
+        let count = CounterChange::To(Raise::new(NOW, retention), ttl);
         let next = |value, left| {
-            let counter = Counter { value, owner: "other".to_owned(), said: None };
+            let counter = Counter { value, owner: "other".to_owned(), description: None };
             count.next(&counter, Duration::from_secs(left), "me", NOW, 0, &Default::default()).unwrap()
         };
-        assert_eq!(next(NOW - 1, 10_000), Next { value: NOW, is_there: false });
-        assert_eq!(next(NOW + 1, 600), Next { value: NOW + 1, is_there: false });
-        assert_eq!(next(NOW + 1, 612), Next { value: NOW + 1, is_there: true });
+        assert_eq!(next(NOW - 1, 10_000), Next { value: NOW, is_stored: false });
+        assert_eq!(next(NOW + 1, 600), Next { value: NOW + 1, is_stored: false });
+        assert_eq!(next(NOW + 1, 612), Next { value: NOW + 1, is_stored: true });
         assert_eq!(count.stored_for(NOW, NOW), Duration::from_secs(761));
     }
 
     #[test]
     fn counters_start_above_the_floor_and_are_bounded() {
-        let count = Count::Up(Fence::new(NOW, 1, Duration::ZERO), Duration::from_secs(1));
+        let count = CounterChange::Up(Fence::new(NOW, 1, Duration::ZERO), Duration::from_secs(1));
         let next =
             |floor| count.next(&Counter::default(), Duration::ZERO, "me", NOW, floor, &Default::default());
         assert_eq!(next(NOW + 9).unwrap().value, NOW + 10);

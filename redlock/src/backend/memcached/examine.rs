@@ -28,7 +28,7 @@ impl Shard {
         };
         let host = &self.server.host;
         let has_tls = self.config.access.tls.is_some();
-        let mut examination = Examination::new(judge(stats, settings, host, has_tls, &session.version));
+        let mut examination = Examination::new(findings(stats, settings, host, has_tls, &session.version));
         examination.host = Some(host.clone());
         examination.clock = self.clock().reading();
         examination.round_trips = round_trips;
@@ -59,7 +59,7 @@ fn note(what: &str, advice: &str) -> FindingKind {
 }
 
 /// Reports the settings that matter for locks.
-fn judge(stats: &Stats, settings: &Stats, host: &str, has_tls: bool, version: &str) -> Vec<FindingKind> {
+fn findings(stats: &Stats, settings: &Stats, host: &str, has_tls: bool, version: &str) -> Vec<FindingKind> {
     let is = |name, value| field(settings, name) == Some(value);
     let mut findings = vec![
         FindingKind::Version { version: version.to_owned() },

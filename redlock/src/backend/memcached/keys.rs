@@ -27,7 +27,7 @@ pub(super) const UNUSED: &[u8] = b"#redlock:unused";
 /// The prefix of a canary's key.
 const CANARY: &[u8] = b"#redlock:canary:";
 
-const LONGEST: usize = 250;
+const MAX_KEY_BYTES: usize = 250;
 /// memcached takes no blanks and control characters. The percent sign would make escaped names ambiguous.
 /// Bytes above ASCII are encoded too.
 const ENCODED: &AsciiSet = &CONTROLS.add(b' ').add(b'%');
@@ -36,29 +36,29 @@ const ENCODED: &AsciiSet = &CONTROLS.add(b' ').add(b'%');
 pub(super) fn main(prefix: &str, name: &LockName) -> Vec<u8> {
     let plain = plain(prefix, name.as_bytes());
     let fits = plain.iter().all(|&byte| byte > b' ' && byte != 0x7f);
-    if fits && plain.len() <= LONGEST && !plain.starts_with(LEAD) {
+    if fits && plain.len() <= MAX_KEY_BYTES && !plain.starts_with(LEAD) {
         return plain;
     }
     let encoded = percent_encode(&plain, ENCODED).to_string();
     let escaped = [ESCAPED, encoded.as_bytes()].concat();
-    if escaped.len() <= LONGEST { escaped } else { hashed(HASHED, &plain) }
+    if escaped.len() <= MAX_KEY_BYTES { escaped } else { hashed(HASHED, &plain) }
 }
 
 /// The key for the fencing counter.
 pub(super) fn auxiliary(main: &[u8]) -> Vec<u8> {
     let key = [AUXILIARY, main].concat();
-    if key.len() <= LONGEST { key } else { hashed(AUXILIARY_OF_LONG, main) }
+    if key.len() <= MAX_KEY_BYTES { key } else { hashed(AUXILIARY_OF_LONG, main) }
 }
 
 /// The key of the period record.
 pub(super) fn period(main: &[u8]) -> Vec<u8> {
     let key = [b"#redlock:period:", main].concat();
-    if key.len() <= LONGEST { key } else { hashed(b"#redlock:period#", main) }
+    if key.len() <= MAX_KEY_BYTES { key } else { hashed(b"#redlock:period#", main) }
 }
 
 /// The key of the canary of an incarnation.
-pub(super) fn canary(memory: Incarnation) -> Vec<u8> {
-    [CANARY, memory.to_string().as_bytes()].concat()
+pub(super) fn canary(incarnation: Incarnation) -> Vec<u8> {
+    [CANARY, incarnation.to_string().as_bytes()].concat()
 }
 
 fn hashed(lead: &[u8], text: &[u8]) -> Vec<u8> {

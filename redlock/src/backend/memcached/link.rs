@@ -7,7 +7,7 @@ use std::sync::Arc;
 use futures::FutureExt;
 use futures::future::{Either, select};
 
-use super::clock::{LATEST_END, LONGEST_FIRST, LONGEST_RELATIVE, Process};
+use super::clock::{MAX_END, MAX_FIRST_ROUND_TRIP, MAX_RELATIVE_END, Process};
 use super::codec::{Pipeline, Response};
 use super::connection::{self, Connection, Exchange, Outcome};
 use super::failure::{of_dial, protocol_error};
@@ -143,7 +143,7 @@ async fn is_same_server(
             return Ok(false);
         };
         let has_id = id.is_none_or(|id| stored.stored().as_deref() == Some(id.as_bytes()));
-        Ok(has_id && judge(stats, settings)?.0 == process)
+        Ok(has_id && validate_server(stats, settings)?.0 == process)
     });
     select(std::pin::pin!(inbox.serve(stream, &*shard.env).map(Err)), compare).await.factor_first().0
 }
@@ -172,7 +172,7 @@ async fn set_up(shard: &Shard, connection: &Arc<Connection>, attempt: Attempt<'_
     let [Response::Stats(stats), Response::Stats(settings)] = exchange.replies.as_slice() else {
         return Err(protocol_error("its reply to stats is malformed").into());
     };
-    let (process, version, quirks, shown) = judge(stats, settings)?;
+    let (process, version, quirks, shown) = validate_server(stats, settings)?;
     let failed = |kind, detail: String| Err(End::Failed(Failure::new(kind, detail)));
     if shard.config.is_guarded() && field(settings, "proxy_enabled") == Some("yes") {
         let detail = "this is memcached's built-in proxy, which hides restarts of the servers behind it; \
@@ -188,7 +188,7 @@ async fn set_up(shard: &Shard, connection: &Arc<Connection>, attempt: Attempt<'_
             return Err(End::NewProcess(process));
         }
         let round_trip = exchange.received.saturating_since(exchange.sent);
-        if round_trip > LONGEST_FIRST {
+        if round_trip > MAX_FIRST_ROUND_TRIP {
             if attempt.earlier < MAX_FIRST_READINGS {
                 return Err(End::NewProcess(process));
             }
@@ -217,7 +217,7 @@ pub(super) fn number(stats: &[(String, String)], name: &str) -> Option<u64> {
 
 /// Checks that the server can be a node. Returns its process, its version, how that differs from others, and
 /// its time.
-fn judge(
+fn validate_server(
     stats: &[(String, String)],
     settings: &[(String, String)],
 ) -> Result<(Process, String, Quirks, u64), Failure> {
@@ -238,7 +238,7 @@ fn judge(
         );
     }
     // memcached would take ends before this time for relative ones.
-    if shown <= LONGEST_RELATIVE || shown >= LATEST_END {
+    if shown <= MAX_RELATIVE_END || shown >= MAX_END {
         return unsupported(
             "the server's clock shows a time before February 1970 or after January 2038; set its machine's clock and restart it",
         );
@@ -260,7 +260,7 @@ async fn read_marker(
     let new_id = format!("{:016x}", random_number(&*shard.env));
     let pipeline = match shard.config.for_reader {
         true => Pipeline::default(),
-        false => Pipeline::default().add(keys::ID, &new_id, LATEST_END),
+        false => Pipeline::default().add(keys::ID, &new_id, MAX_END),
     };
     let exchange = call(shard, connection, pipeline.get(keys::ID).get(keys::MARKER)).await?;
     let [.., id, marker @ (Response::Item(_) | Response::Missing)] = exchange.replies.as_slice() else {
@@ -277,7 +277,9 @@ async fn read_marker(
     }
     let text = text.and_then(marker_text::parse);
     let is_whole = match text.as_ref().filter(|text| text.process == process.to_string()) {
-        Some(text) if quirks.flush_spares_what_is_read => canary::lives(shard, connection, text).await?,
+        Some(text) if quirks.flush_spares_what_is_read => {
+            canary::is_unflushed(shard, connection, text).await?
+        }
         text => text.is_some(),
     };
     let marker = match text {

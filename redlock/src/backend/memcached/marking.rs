@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::clock::LATEST_END;
+use super::clock::MAX_END;
 use super::codec::{Pipeline, Response};
 use super::link::number;
 use super::shard::{Marker, Session, Shard};
@@ -14,7 +14,7 @@ use crate::node::{Effect, Identity, MarkRequest, MemoryStatus, NodeError};
 
 impl Shard {
     /// Reads the server's current identity.
-    pub(super) async fn look(&self, session: &Session) -> Result<Identity, NodeError> {
+    pub(super) async fn read_identity(&self, session: &Session) -> Result<Identity, NodeError> {
         let mut pipeline = Pipeline::default().stats();
         if session.marker.stored().is_some() {
             pipeline = pipeline.get(keys::ROSTER).get(keys::MARKER).get(keys::TOP);
@@ -63,12 +63,8 @@ impl Shard {
         if stored != expected || stored == new {
             return Ok(stored);
         }
-        let write = Pipeline::default().replace(
-            found.item(),
-            keys::ROSTER,
-            &String::from_utf8_lossy(new),
-            LATEST_END,
-        );
+        let write =
+            Pipeline::default().replace(found.item(), keys::ROSTER, &String::from_utf8_lossy(new), MAX_END);
         match self.run(&session, write.get(keys::ROSTER)).await?.replies.as_slice() {
             [Response::Refused(_), _] => Err(self.full(Effect::None)),
             [_, now @ (Response::Item(_) | Response::Missing)] => Ok(now.stored().unwrap_or_default()),
@@ -87,7 +83,7 @@ impl Shard {
         let past = if self.protections.quarantine_from_marker() {
             Duration::ZERO
         } else {
-            Duration::from_secs(self.clock().least().saturating_sub(session.process.started))
+            Duration::from_secs(self.clock().min_seconds().saturating_sub(session.process.started))
         };
         let Some(new) = changed(request, text, past) else { return Ok(session.marker.status()) };
         let mut pipeline = Pipeline::default().stats().get(keys::MARKER);
@@ -108,7 +104,7 @@ impl Shard {
                 let (clock, now) = (self.clock(), self.env.now());
                 let (born, lasts) = (clock.at(now), u64::try_from(lasts.as_micros()).unwrap_or(u64::MAX));
                 // The end counts from a time that the server's clock has not reached yet.
-                let latest = clock.most(now).saturating_mul(1_000_000);
+                let latest = clock.max_seconds(now).saturating_mul(1_000_000);
                 (born, if lasts == 0 { born } else { latest.saturating_add(lasts) })
             });
             let flushes = canary::flushes(stats).unwrap_or(0).to_string();
@@ -121,9 +117,9 @@ impl Shard {
             let is_new = text.is_none_or(|text| text.marker.incarnation != new.incarnation);
             let mut pipeline = Pipeline::default();
             if is_new && session.quirks.flush_spares_what_is_read {
-                pipeline = pipeline.add(&keys::canary(new.incarnation), "", LATEST_END);
+                pipeline = pipeline.add(&keys::canary(new.incarnation), "", MAX_END);
             }
-            pipeline = pipeline.replace(marker.item(), keys::MARKER, &text_now, LATEST_END);
+            pipeline = pipeline.replace(marker.item(), keys::MARKER, &text_now, MAX_END);
             let replies = self.run(&session, pipeline).await?.replies;
             if replies.iter().any(|reply| matches!(reply, Response::Refused(_))) {
                 return Err(self.full(Effect::None));

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use super::clock::LATEST_END;
+use super::clock::MAX_END;
 use super::codec::{Pipeline, Response};
-use super::counter::{Count, Counter};
+use super::counter::{Counter, CounterChange};
 use super::keys;
 use super::shard::{Marker, Session, Shard};
-use super::vote::{Holder, Look, TRIES, Vote, remaining};
+use super::vote::{Holder, MAX_ATTEMPTS, Snapshot, Vote, remaining};
 use crate::backend::common::reconnect::ControlRequest;
 use crate::backend::common::refused;
 use crate::id::{LockName, OwnerToken};
@@ -19,25 +19,25 @@ use crate::node::{
 impl Shard {
     pub(super) async fn acquire(self: Arc<Self>, request: AcquireRequest) -> Result<Reply, NodeError> {
         let AcquireRequest { name, owner, ttl, deadline, fence, description, .. } = request;
-        let count = fence.map(|fence| Count::Up(fence, ttl.get()));
+        let counter_change = fence.map(|fence| CounterChange::Up(fence, ttl.get()));
         let vote = Vote::new(self, &name, owner)?;
-        let mut vote = Vote { ttl: ttl.get(), deadline, count, description, ..vote };
+        let mut vote = Vote { ttl: ttl.get(), deadline, counter_change, description, ..vote };
 
         let silence = vote.shard.ttls.validate_silence(ttl, || vote.session.connection.reply_count());
         silence.map_err(|failure| failure.to_error(&vote.shard.node))?;
 
-        if let Some(reply) = vote.shard.may_not_grant(&vote.session).await? {
+        if let Some(reply) = vote.shard.quarantine_refusal(&vote.session).await? {
             return Ok(reply);
         }
         let end = vote.shard.end(ttl)?;
         if vote.is_late() {
             return Ok(refused(RefusalReason::Stale));
         }
-        let (added, mut look) = vote.add(end).await?;
-        if !look.is_marked {
-            return vote.take_back(look.main).await;
+        let (added, mut snapshot) = vote.add(end).await?;
+        if !snapshot.is_marked {
+            return vote.roll_back(snapshot.main).await;
         }
-        match vote.holder(&look) {
+        match vote.holder(&snapshot) {
             Holder::Owner => {}
             // The item was gone at once, so the request ran after its end.
             Holder::Nobody if added => return Ok(refused(RefusalReason::Stale)),
@@ -46,54 +46,54 @@ impl Shard {
         }
         if !added {
             // The owner asks again. This must not take back what an extension has given meanwhile.
-            look = match vote.prolong(look, end).await? {
-                Ok(look) => look,
+            snapshot = match vote.prolong(snapshot, end).await? {
+                Ok(snapshot) => snapshot,
                 Err(refusal) => return Ok(refusal),
             };
         }
-        vote.finish(look).await
+        vote.finish(snapshot).await
     }
 
     pub(super) async fn extend(self: Arc<Self>, request: ExtendRequest) -> Result<Reply, NodeError> {
         let ExtendRequest { name, owner, ttl, deadline, fence, restore, description, .. } = request;
-        let count = fence.map(|raise| Count::To(raise, ttl.get()));
+        let counter_change = fence.map(|raise| CounterChange::To(raise, ttl.get()));
         let vote = Vote::new(self, &name, owner)?;
-        let mut vote = Vote { ttl: ttl.get(), deadline, count, description, ..vote };
-        vote.shard.may_not_prolong(&vote.session)?;
+        let mut vote = Vote { ttl: ttl.get(), deadline, counter_change, description, ..vote };
+        vote.shard.require_marker(&vote.session)?;
         let end = vote.shard.end(ttl)?;
         if vote.is_late() {
             return Ok(refused(RefusalReason::Stale));
         }
-        let mut look = vote.look(Pipeline::default()).await?.1;
-        if restore && look.is_marked && look.main.is_none() {
+        let mut snapshot = vote.run_and_read(Pipeline::default()).await?.1;
+        if restore && snapshot.is_marked && snapshot.main.is_none() {
             let (added, seen) = vote.add(end).await?;
             if !seen.is_marked {
-                return vote.take_back(seen.main).await;
+                return vote.roll_back(seen.main).await;
             }
             match vote.holder(&seen) {
                 Holder::Owner if added => return vote.finish(seen).await,
                 Holder::Nobody if added => return Ok(refused(RefusalReason::Stale)),
-                _ => look = seen,
+                _ => snapshot = seen,
             }
         }
-        match vote.prolong(look, end).await? {
-            Ok(look) => vote.finish(look).await,
+        match vote.prolong(snapshot, end).await? {
+            Ok(snapshot) => vote.finish(snapshot).await,
             Err(refusal) => Ok(refusal),
         }
     }
 
     pub(super) async fn raise(self: Arc<Self>, request: RaiseRequest) -> Result<Reply, NodeError> {
         let RaiseRequest { name, owner, ttl, deadline, fence, .. } = request;
-        let count = Some(Count::To(fence, ttl.get()));
-        let mut vote = Vote { ttl: ttl.get(), deadline, count, ..Vote::new(self, &name, owner)? };
-        vote.shard.may_not_prolong(&vote.session)?;
+        let counter_change = Some(CounterChange::To(fence, ttl.get()));
+        let mut vote = Vote { ttl: ttl.get(), deadline, counter_change, ..Vote::new(self, &name, owner)? };
+        vote.shard.require_marker(&vote.session)?;
         if vote.is_late() {
             return Ok(refused(RefusalReason::Stale));
         }
-        let look = vote.look(Pipeline::default()).await?.1;
-        match vote.refusal(&look)? {
+        let snapshot = vote.run_and_read(Pipeline::default()).await?.1;
+        match vote.refusal(&snapshot)? {
             Some(refusal) => Ok(refusal),
-            None => vote.finish(look).await,
+            None => vote.finish(snapshot).await,
         }
     }
 
@@ -118,38 +118,38 @@ impl Shard {
     /// Puts the owner's tombstone in its place, or where nobody has the lock.
     pub(super) async fn revoke(self: Arc<Self>, request: RevokeRequest) -> Result<Reply, NodeError> {
         let RevokeRequest { name, owner, ttl, deadline, retention, description, .. } = request;
-        let count = Some(Count::To(Raise::new(0, retention), ttl.get()));
+        let counter_change = Some(CounterChange::To(Raise::new(0, retention), ttl.get()));
         let vote = Vote::new(self, &name, owner.tombstone())?;
-        let mut vote = Vote { ttl: ttl.get(), deadline, count, description, ..vote };
-        vote.shard.may_not_prolong(&vote.session)?;
+        let mut vote = Vote { ttl: ttl.get(), deadline, counter_change, description, ..vote };
+        vote.shard.require_marker(&vote.session)?;
         let end = vote.shard.end(ttl)?;
-        let (_, mut look) = vote.add(end).await?;
-        for _ in 0..TRIES {
+        let (_, mut snapshot) = vote.add(end).await?;
+        for _ in 0..MAX_ATTEMPTS {
             if vote.is_late() {
                 return Ok(refused(RefusalReason::Stale));
             }
-            let item = match (vote.refusal(&look)?, look.main) {
+            let item = match (vote.refusal(&snapshot)?, snapshot.main) {
                 (None, _) => {
-                    let look = vote.look(Pipeline::default()).await?.1;
-                    return vote.finish(look).await;
+                    let snapshot = vote.run_and_read(Pipeline::default()).await?.1;
+                    return vote.finish(snapshot).await;
                 }
                 (Some(_), Some(item)) if item.value.as_deref() == Some(owner.to_hex().as_bytes()) => item,
                 (Some(_), Some(item)) if !vote.shard.protections.revoke_seen() => item,
                 (Some(refusal), _) => return Ok(refusal),
             };
             // The tombstone ends no sooner than the lock would have.
-            let most = vote.shard.clock().most(vote.shard.env.now());
-            let end = end.max(most.saturating_add(item.left.unwrap_or(0))).min(LATEST_END);
+            let most = vote.shard.clock().max_seconds(vote.shard.env.now());
+            let end = end.max(most.saturating_add(item.left.unwrap_or(0))).min(MAX_END);
             let token = vote.token.clone();
             let pipeline = Pipeline::default().swap(&vote.main, &token, vote.sent_end(end), item.cas);
-            let (reply, seen) = vote.look(pipeline).await?;
+            let (reply, seen) = vote.run_and_read(pipeline).await?;
             match reply {
-                Some(Response::Stored) => vote.touched = true,
+                Some(Response::Stored) => vote.has_written = true,
                 Some(Response::Changed | Response::Missing) => {}
                 Some(Response::Refused(_)) => return Err(vote.shard.full(Effect::None)),
                 _ => return Err(vote.unexpected()),
             }
-            look = seen;
+            snapshot = seen;
         }
         Err(vote.contended())
     }
@@ -169,8 +169,8 @@ impl Shard {
     async fn inspect_once(self: Arc<Self>, name: LockName) -> Result<Inspection, NodeError> {
         let nobody = OwnerToken::from_bytes([0; OwnerToken::BYTES]);
         let mut vote = Vote::new(self, &name, nobody)?;
-        let (counter, Look { main, is_marked, .. }) =
-            vote.look(Pipeline::default().get(&vote.auxiliary)).await?;
+        let (counter, Snapshot { main, is_marked, .. }) =
+            vote.run_and_read(Pipeline::default().get(&vote.auxiliary)).await?;
         if !is_marked {
             // This also has the marker read again. A missing item proves nothing after a flush.
             let changed = vote.shard.unmarked(&vote.session, Effect::None);
@@ -179,21 +179,21 @@ impl Shard {
             }
         }
         let counter = vote.item(counter.ok_or_else(|| vote.unexpected())?)?;
-        let counter = Counter::read(counter.as_ref()).map_err(|()| vote.no_counter())?;
-        let look = Inspection::new(main.is_some(), main.as_ref().and_then(remaining))
+        let counter = Counter::read(counter.as_ref()).map_err(|()| vote.invalid_counter())?;
+        let snapshot = Inspection::new(main.is_some(), main.as_ref().and_then(remaining))
             .with_counter(Some(counter.value).filter(|&value| value > 0));
         Ok(match main {
             Some(item) => {
                 let owner = item.value.as_deref().unwrap_or_default();
-                look.of_owner(OwnerId::of_stored(owner), counter.said_by(owner).cloned())
+                snapshot.of_owner(OwnerId::of_stored(owner), counter.description_of(owner).cloned())
             }
-            None => look,
+            None => snapshot,
         })
     }
 
     /// Why the server gives nothing new now.
-    async fn may_not_grant(&self, session: &Session) -> Result<Option<Reply>, NodeError> {
-        self.may_not_prolong(session)?;
+    async fn quarantine_refusal(&self, session: &Session) -> Result<Option<Reply>, NodeError> {
+        self.require_marker(session)?;
         let Marker::Marked { stored, text } = &session.marker else { return Ok(None) };
         if text.marker.floor.is_some() {
             return Ok(None);
@@ -214,7 +214,7 @@ impl Shard {
     }
 
     /// A server without a marker gives nothing at all.
-    fn may_not_prolong(&self, session: &Session) -> Result<(), NodeError> {
+    fn require_marker(&self, session: &Session) -> Result<(), NodeError> {
         match &session.marker {
             Marker::Unmarked { .. } if self.protections.marker_check() => {
                 Err(self.unmarked(session, Effect::None))

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::clock::LATEST_END;
+use super::clock::MAX_END;
 use super::codec::{Pipeline, Response};
 use super::keys;
 use super::shard::Shard;
@@ -30,7 +30,7 @@ impl Shard {
             let Some(write) = request.write.as_ref().filter(|write| write.replaces(stored.as_ref())) else {
                 return Ok(stored);
             };
-            let end = self.clock().end(self.env.now(), write.retention()).min(LATEST_END);
+            let end = self.clock().end(self.env.now(), write.retention()).min(MAX_END);
             let pipeline = Pipeline::default().replace(found.item(), &key, &write.record.to_text(), end);
             match self.run(&session, pipeline).await?.replies.pop() {
                 Some(Response::Stored) => return Ok(Some(write.record.clone())),

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use super::clock::{LATEST_END, Process, ServerClock};
+use super::clock::{MAX_END, Process, ServerClock};
 use super::codec::Pipeline;
 use super::config::MemcachedConfig;
 use super::connection::{Connection, Exchange, Outcome};
@@ -23,9 +23,9 @@ use crate::telemetry;
 
 /// The longest TTL. memcached takes a longer relative one for a date in 1970, so clients that send relative
 /// ends could not use it.
-pub(super) const LONGEST_TTL: Duration = Duration::from_secs(super::clock::LONGEST_RELATIVE);
+pub(super) const MAX_TTL: Duration = Duration::from_secs(super::clock::MAX_RELATIVE_END);
 /// This many pending requests are remembered one by one.
-const MOST_PENDING: usize = 65_536;
+const MAX_PENDING: usize = 65_536;
 
 /// One server.
 pub(super) struct Shard {
@@ -175,14 +175,14 @@ impl Shard {
     pub(super) fn end(&self, ttl: Ttl) -> Result<u64, NodeError> {
         let unsupported =
             |detail: String| NodeError::without_effect(&self.node, NodeErrorKind::Unsupported, detail);
-        if ttl.get() > LONGEST_TTL {
+        if ttl.get() > MAX_TTL {
             let detail =
                 format!("a TTL of {:?} is longer than the 30 days that memcached can keep", ttl.get());
             return Err(unsupported(detail));
         }
         self.ttls.note(ttl);
         let end = self.clock().end(self.env.now(), ttl.get());
-        if end > LATEST_END {
+        if end > MAX_END {
             return Err(unsupported("memcached cannot store an expiry after January 2038".to_owned()));
         }
         Ok(end)
@@ -194,14 +194,14 @@ impl Shard {
     }
 
     /// A request that can create a lock is about to be sent.
-    pub(super) fn asked(&self, owner: &OwnerToken, session: &Session, end: u64) {
+    pub(super) fn record_pending(&self, owner: &OwnerToken, session: &Session, end: u64) {
         let sent = Sent { session: session.number, process: session.process, end };
         let mut pending = lock(&self.pending);
-        if pending.by_owner.len() >= MOST_PENDING && !pending.by_owner.contains_key(owner) {
-            let least = self.clock().least();
+        if pending.by_owner.len() >= MAX_PENDING && !pending.by_owner.contains_key(owner) {
+            let least = self.clock().min_seconds();
             pending.by_owner.retain(|_, sent| !sent.is_over(session, least));
         }
-        if pending.by_owner.len() >= MOST_PENDING {
+        if pending.by_owner.len() >= MAX_PENDING {
             let end = pending.others.map_or(end, |others| others.end.max(end));
             // No connection has the number 0, so only its end settles such a request.
             pending.others = Some(Sent { end, session: 0, ..sent });

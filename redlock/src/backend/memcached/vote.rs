@@ -1,5 +1,5 @@
 //! The steps of one request. Each is a pipeline on the same connection, and ends by reading the result (a
-//! [`Look`]).
+//! [`Snapshot`]).
 //!
 //! A look reads the lock, its fencing counter and the server's marker, *behind* whatever the same pipeline
 //! has stored. A grant is returned only after a look has shown the owner's token and the expected marker. A
@@ -13,10 +13,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::clock::{LATEST_END, prolonged};
+use super::clock::{MAX_END, prolonged};
 use super::codec::{Item, Pipeline, Response};
 use super::connection::Exchange;
-use super::counter::{self, Count, Counter};
+use super::counter::{self, Counter, CounterChange};
 use super::keys;
 use super::link;
 use super::shard::{Marker, Sent, Session, Shard};
@@ -27,10 +27,10 @@ use crate::node::{
 };
 
 /// How often a change is tried when others change the item in between.
-pub(super) const TRIES: usize = 16;
+pub(super) const MAX_ATTEMPTS: usize = 16;
 
 /// The items of a lock as they were read.
-pub(super) struct Look {
+pub(super) struct Snapshot {
     pub(super) main: Option<Item>,
     /// `None`: there is none, or it was not asked for.
     pub(super) counter: Option<Item>,
@@ -49,11 +49,11 @@ pub(super) struct Vote {
     pub(super) ttl: Duration,
     pub(super) deadline: Instant,
     /// `None`: the counter stays as it is.
-    pub(super) count: Option<Count>,
+    pub(super) counter_change: Option<CounterChange>,
     /// The owner's description of itself, kept with the counter. `None`: the stored one stays.
     pub(super) description: Option<Description>,
     /// Whether anything was stored that may have taken effect.
-    pub(super) touched: bool,
+    pub(super) has_written: bool,
 }
 
 /// The holder of a lock.
@@ -77,9 +77,9 @@ impl Vote {
             token: owner.to_hex(),
             ttl: Duration::ZERO,
             deadline: Instant::default(),
-            count: None,
+            counter_change: None,
             description: None,
-            touched: false,
+            has_written: false,
             shard,
         })
     }
@@ -95,13 +95,13 @@ impl Vote {
 
     /// The effect of the request if it fails now.
     fn effect(&self) -> Effect {
-        if self.touched { Effect::Unknown } else { Effect::None }
+        if self.has_written { Effect::Unknown } else { Effect::None }
     }
 
     pub(super) async fn run(&mut self, pipeline: Pipeline) -> Result<Exchange, NodeError> {
         let result = self.shard.run(&self.session, pipeline).await;
         // An earlier pipeline may have stored something, which stays whatever becomes of this one.
-        result.map_err(|error| match self.touched {
+        result.map_err(|error| match self.has_written {
             true => NodeError { effect: Effect::Unknown, ..error },
             false => error,
         })
@@ -109,11 +109,11 @@ impl Vote {
 
     /// Sends a pipeline of at most one request, followed by a look. Returns the reply to that request, and
     /// what the look has shown.
-    pub(super) async fn look(
+    pub(super) async fn run_and_read(
         &mut self,
         mut pipeline: Pipeline,
-    ) -> Result<(Option<Response>, Look), NodeError> {
-        let (has_counter, canary) = (self.count.is_some(), self.session.canary());
+    ) -> Result<(Option<Response>, Snapshot), NodeError> {
+        let (has_counter, canary) = (self.counter_change.is_some(), self.session.canary());
         let is_guarded = self.session.marker.stored().is_some();
         pipeline = pipeline.get(&self.main);
         if has_counter {
@@ -138,19 +138,19 @@ impl Vote {
             (Marker::Marked { stored, .. }, Some(marker)) if is_whole && marker.value == *stored => {
                 // The marker's end is known, so its remaining time shows the server's clock.
                 if let Some(left) = marker.left {
-                    self.shard.note_time(LATEST_END.saturating_sub(left), &exchange);
+                    self.shard.note_time(MAX_END.saturating_sub(left), &exchange);
                 }
                 true
             }
             _ => !self.shard.protections.marker_check(),
         };
-        Ok((exchange.replies.pop(), Look { main, counter, is_marked }))
+        Ok((exchange.replies.pop(), Snapshot { main, counter, is_marked }))
     }
 
     /// A time that the server's clock has reached. The server is asked only where the result matters, for a
     /// request that was sent on an earlier connection.
     pub(super) async fn shown_time(&mut self, sent: Sent) -> Result<u64, NodeError> {
-        let known = self.shard.clock().least();
+        let known = self.shard.clock().min_seconds();
         if sent.is_over(&self.session, known) {
             return Ok(known);
         }
@@ -170,29 +170,29 @@ impl Vote {
     }
 
     /// Stores the lock unless somebody has it. Says whether it was stored.
-    pub(super) async fn add(&mut self, end: u64) -> Result<(bool, Look), NodeError> {
+    pub(super) async fn add(&mut self, end: u64) -> Result<(bool, Snapshot), NodeError> {
         let pipeline = Pipeline::default().add(&self.main, &self.token, self.sent_end(end));
         // The request is noted before it is sent, in case this future is dropped on the way.
-        self.shard.asked(&self.owner, &self.session, end);
-        let result = self.look(pipeline).await;
+        self.shard.record_pending(&self.owner, &self.session, end);
+        let result = self.run_and_read(pipeline).await;
         if !result.as_ref().is_err_and(|error| error.effect == Effect::Unknown) {
             self.shard.settle(&self.owner);
         }
-        let (reply, look) = result?;
+        let (reply, snapshot) = result?;
         match reply {
             Some(Response::Stored) => {
-                self.touched = true;
-                Ok((true, look))
+                self.has_written = true;
+                Ok((true, snapshot))
             }
-            Some(Response::Refused(_)) if look.main.is_none() => Err(self.shard.full(Effect::None)),
-            Some(Response::NotStored | Response::Refused(_)) => Ok((false, look)),
+            Some(Response::Refused(_)) if snapshot.main.is_none() => Err(self.shard.full(Effect::None)),
+            Some(Response::NotStored | Response::Refused(_)) => Ok((false, snapshot)),
             _ => Err(self.unexpected()),
         }
     }
 
     /// Deletes the lock if the owner has it, and says whether it had it.
     pub(super) async fn free(&mut self) -> Result<bool, NodeError> {
-        for _ in 0..TRIES {
+        for _ in 0..MAX_ATTEMPTS {
             // A release needs no marker.
             let reply = self.run(Pipeline::default().get(&self.main)).await?.replies.pop();
             let item = match self.item(reply.ok_or_else(|| self.unexpected())?)? {
@@ -213,8 +213,8 @@ impl Vote {
         item.value.as_deref() == Some(self.token.as_bytes())
     }
 
-    pub(super) fn holder(&self, look: &Look) -> Holder {
-        match &look.main {
+    pub(super) fn holder(&self, snapshot: &Snapshot) -> Holder {
+        match &snapshot.main {
             None => Holder::Nobody,
             Some(item) if self.is_ours(item) => Holder::Owner,
             Some(item) => {
@@ -226,11 +226,11 @@ impl Vote {
     }
 
     /// Why the owner does not have the lock. `None`: it has the lock, in the expected memory.
-    pub(super) fn refusal(&self, look: &Look) -> Result<Option<Reply>, NodeError> {
-        if !look.is_marked {
+    pub(super) fn refusal(&self, snapshot: &Snapshot) -> Result<Option<Reply>, NodeError> {
+        if !snapshot.is_marked {
             return Err(self.shard.unmarked(&self.session, self.effect()));
         }
-        Ok(match self.holder(look) {
+        Ok(match self.holder(snapshot) {
             Holder::Owner => None,
             Holder::Nobody => Some(refused(RefusalReason::Missing)),
             Holder::Other(refusal) => Some(refusal),
@@ -240,42 +240,42 @@ impl Vote {
     /// Makes the lock last at least until `end`. `Err`: the owner does not have it.
     pub(super) async fn prolong(
         &mut self,
-        mut look: Look,
+        mut snapshot: Snapshot,
         end: u64,
-    ) -> Result<Result<Look, Reply>, NodeError> {
-        for _ in 0..TRIES {
+    ) -> Result<Result<Snapshot, Reply>, NodeError> {
+        for _ in 0..MAX_ATTEMPTS {
             let is_taken_over = !self.shard.protections.extend_owner_check()
-                && matches!(self.holder(&look), Holder::Other(_));
-            match self.refusal(&look)? {
+                && matches!(self.holder(&snapshot), Holder::Other(_));
+            match self.refusal(&snapshot)? {
                 Some(refusal) if !is_taken_over => return Ok(Err(refusal)),
                 _ => {}
             }
-            let Some(item) = &look.main else { return Ok(Err(refused(RefusalReason::Missing))) };
+            let Some(item) = &snapshot.main else { return Ok(Err(refused(RefusalReason::Missing))) };
             let (least, most) = {
                 let clock = self.shard.clock();
-                (clock.least(), clock.most(self.shard.env.now()))
+                (clock.min_seconds(), clock.max_seconds(self.shard.env.now()))
             };
             let end = match self.shard.protections.never_shorten() {
                 true => prolonged(item.left, end, least, most),
                 false => Some(end),
             };
-            let Some(end) = end else { return Ok(Ok(look)) };
+            let Some(end) = end else { return Ok(Ok(snapshot)) };
             if self.is_late() {
                 return Ok(Err(refused(RefusalReason::Stale)));
             }
             let value = item.value.as_deref().and_then(|value| std::str::from_utf8(value).ok());
             let (value, end) = (value.unwrap_or_default(), self.sent_end(end));
             let pipeline = Pipeline::default().swap(&self.main, value, end, item.cas);
-            let (reply, seen) = self.look(pipeline).await?;
+            let (reply, seen) = self.run_and_read(pipeline).await?;
             match reply {
                 Some(Response::Stored) => {
-                    self.touched = true;
+                    self.has_written = true;
                     return Ok(match self.refusal(&seen)? {
                         Some(refusal) if !is_taken_over => Err(refusal),
                         _ => Ok(seen),
                     });
                 }
-                Some(Response::Changed | Response::Missing) => look = seen,
+                Some(Response::Changed | Response::Missing) => snapshot = seen,
                 Some(Response::Refused(_)) => return Err(self.shard.full(Effect::None)),
                 _ => return Err(self.unexpected()),
             }
@@ -294,19 +294,19 @@ impl Vote {
     /// after the next owner has counted fails by its CAS value, and is not repeated, since the look then
     /// shows another owner. A `cas` that arrives between the end of the lock and the next owner's look only
     /// raises the counter; its own reply comes too late to count.
-    pub(super) async fn finish(&mut self, mut look: Look) -> Result<Reply, NodeError> {
-        let Some(count) = self.count else { return Ok(self.granted(None)) };
-        for _ in 0..TRIES {
-            let counter = Counter::read(look.counter.as_ref()).map_err(|()| self.no_counter())?;
+    pub(super) async fn finish(&mut self, mut snapshot: Snapshot) -> Result<Reply, NodeError> {
+        let Some(counter_change) = self.counter_change else { return Ok(self.granted(None)) };
+        for _ in 0..MAX_ATTEMPTS {
+            let counter = Counter::read(snapshot.counter.as_ref()).map_err(|()| self.invalid_counter())?;
             let now = self.shard.clock().at(self.shard.env.now());
-            let left = look.counter.as_ref().and_then(remaining).unwrap_or_default();
+            let left = snapshot.counter.as_ref().and_then(remaining).unwrap_or_default();
             let (floor, protections) = (self.session.floor(), &self.shard.protections);
-            let Some(next) = count.next(&counter, left, &self.token, now, floor, protections) else {
-                return self.give_up_exhausted(look).await;
+            let Some(next) = counter_change.next(&counter, left, &self.token, now, floor, protections) else {
+                return self.give_up_exhausted(snapshot).await;
             };
-            let known = counter.said_by(self.token.as_bytes());
+            let known = counter.description_of(self.token.as_bytes());
             let description = self.description.as_ref().or(known);
-            if next.is_there && description == known {
+            if next.is_stored && description == known {
                 return Ok(self.granted(Some(next.value)));
             }
             if self.is_late() {
@@ -315,11 +315,12 @@ impl Vote {
             }
             counter::note_top(&self.shard, &self.session, next.value).await?;
             // A counter that is stored only for its description keeps the end that it has.
-            let lasts = count.stored_for(next.value, now).max(left);
-            let end = self.shard.clock().end(self.shard.env.now(), lasts).min(LATEST_END);
+            let lasts = counter_change.stored_for(next.value, now).max(left);
+            let end = self.shard.clock().end(self.shard.env.now(), lasts).min(MAX_END);
             let text = counter::text(next.value, &self.token, description);
-            let pipeline = Pipeline::default().replace(look.counter.as_ref(), &self.auxiliary, &text, end);
-            let (reply, seen) = self.look(pipeline).await?;
+            let pipeline =
+                Pipeline::default().replace(snapshot.counter.as_ref(), &self.auxiliary, &text, end);
+            let (reply, seen) = self.run_and_read(pipeline).await?;
             match reply {
                 Some(Response::Stored) => {
                     return Ok(self.refusal(&seen)?.unwrap_or_else(|| self.granted(Some(next.value))));
@@ -328,7 +329,7 @@ impl Vote {
                     if let Some(refusal) = self.refusal(&seen)? {
                         return Ok(refusal);
                     }
-                    look = seen;
+                    snapshot = seen;
                 }
                 Some(Response::Refused(_)) => return Err(self.shard.full(self.effect())),
                 _ => return Err(self.unexpected()),
@@ -341,14 +342,14 @@ impl Vote {
         let grant = counter.map_or_else(Grant::default, Grant::with_counter);
         let grant = Grant { process: Some(self.session.process_at_address), ..grant };
         // Several servers have several memories, so no single incarnation stands for them.
-        let memory = self.session.incarnation().filter(|_| !self.shard.config.is_sharded());
-        Reply::Granted(self.session.marker.sign(grant, memory))
+        let incarnation = self.session.incarnation().filter(|_| !self.shard.config.is_sharded());
+        Reply::Granted(self.session.marker.sign(grant, incarnation))
     }
 
     /// There is no token left. What this request has stored is removed again.
-    async fn give_up_exhausted(&mut self, look: Look) -> Result<Reply, NodeError> {
-        if self.touched
-            && let Some(item) = look.main
+    async fn give_up_exhausted(&mut self, snapshot: Snapshot) -> Result<Reply, NodeError> {
+        if self.has_written
+            && let Some(item) = snapshot.main
         {
             self.delete(item.cas).await?;
         }
@@ -356,7 +357,7 @@ impl Vote {
     }
 
     /// Removes a lock that was stored while the server lacked the validated marker.
-    pub(super) async fn take_back(&mut self, main: Option<Item>) -> Result<Reply, NodeError> {
+    pub(super) async fn roll_back(&mut self, main: Option<Item>) -> Result<Reply, NodeError> {
         let ours = main.filter(|item| self.is_ours(item));
         let effect = match ours {
             None => Effect::None,
@@ -373,7 +374,7 @@ impl Vote {
             true => Pipeline::default().expire(&self.main, cas),
             false => Pipeline::default().delete(&self.main, cas),
         };
-        self.touched = true;
+        self.has_written = true;
         match self.run(pipeline).await?.replies.pop() {
             Some(Response::Stored) => Ok(Response::Deleted),
             Some(Response::Refused(_)) => Err(self.shard.full(Effect::Unknown)),
@@ -391,7 +392,7 @@ impl Vote {
         NodeError::with_unknown_effect(&self.shard.node, NodeErrorKind::NotReady, detail)
     }
 
-    pub(super) fn no_counter(&self) -> NodeError {
+    pub(super) fn invalid_counter(&self) -> NodeError {
         let key = String::from_utf8_lossy(&self.auxiliary);
         let detail = format!("the fencing counter is not an integer below 2^53; delete {key}");
         NodeError::with_unknown_effect(&self.shard.node, NodeErrorKind::WrongType, detail)

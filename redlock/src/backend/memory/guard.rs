@@ -13,7 +13,7 @@ use crate::node::{Grant, Incarnation, Mark, MarkRequest, Marker, MemoryStatus, R
 
 /// The state of the table's memory.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Memory {
+pub(super) struct ServerState {
     /// When the process started, by its own clock.
     started: Instant,
     marker: Option<Marker>,
@@ -25,7 +25,7 @@ pub(super) struct Memory {
     process: u64,
 }
 
-impl Memory {
+impl ServerState {
     pub(super) fn new(started: Instant) -> Self {
         static PROCESSES: AtomicU64 = AtomicU64::new(0);
         let process = PROCESSES.fetch_add(1, Ordering::Relaxed);
@@ -94,7 +94,7 @@ impl MemoryNode {
         use crate::protocol::safety::aof::{AofEvidence, AofMode, AofSignature, AofVerdict, judge_aof};
 
         let mut table = lock(&self.table);
-        let (old, now) = (table.memory, self.env.now());
+        let (old, now) = (table.server, self.env.now());
         let is_trusted = |marker: &Marker| {
             let evidence = AofEvidence {
                 earlier_process: &self.address,
@@ -111,21 +111,21 @@ impl MemoryNode {
             judge_aof(&evidence, &self.protections) == AofVerdict::Trusted
         };
         let (marker, earlier) = (old.marker.filter(is_trusted), old.status().stored());
-        table.memory = Memory { marker, earlier, ..old.after_restart(now) };
+        table.server = ServerState { marker, earlier, ..old.after_restart(now) };
     }
 
     /// The node's own time.
     pub(super) fn node_time(&self, table: &Table) -> Instant {
-        table.memory.time(self.env.now())
+        table.server.time(self.env.now())
     }
 
     pub(super) fn is_unmarked(&self, table: &Table) -> bool {
-        self.guarded && self.protections.marker_check() && table.memory.marker.is_none()
+        self.guarded && self.protections.marker_check() && table.server.marker.is_none()
     }
 
     /// How long the node grants nothing new, if that is known. `None`: it grants.
     pub(super) fn quarantine(&self, table: &Table, now: Instant) -> Option<Option<Duration>> {
-        match table.memory.marker {
+        match table.server.marker {
             None => self.is_unmarked(table).then_some(None),
             Some(marker) if marker.floor.is_none() => Some(marker.grants_nothing_for(micros(now))),
             Some(_) => None,
@@ -138,18 +138,18 @@ impl MemoryNode {
         let counters = table.records.values().map(|record| record.counter);
         // Forgotten counters were not further ahead of the node's time than this.
         let lead = micros(self.node_time(&table)).saturating_add(LARGEST_LEAD);
-        counters.max().unwrap_or(0).max(table.memory.floor()).max(lead)
+        counters.max().unwrap_or(0).max(table.server.floor()).max(lead)
     }
 
     pub(super) fn mark_now(&self, request: &MarkRequest) -> MemoryStatus {
         let mut table = lock(&self.table);
         let now = self.node_time(&table);
         let config = request.charter;
-        let marker = table.memory.marker;
+        let marker = table.server.marker;
         let in_quarantine = marker.filter(|marker| marker.floor.is_none());
         let changed = match request.mark {
             Mark::Quarantine { incarnation, lasts } => {
-                let from = if self.protections.quarantine_from_marker() { now } else { table.memory.started };
+                let from = if self.protections.quarantine_from_marker() { now } else { table.server.started };
                 Some(Marker::new(incarnation, config, micros(from.saturating_add(lasts)), None))
             }
             Mark::Join => in_quarantine.map(|marker| Marker { charter: config, ..marker }),
@@ -170,7 +170,7 @@ impl MemoryNode {
             Mark::Init { .. } if marker.is_some_and(|marker| request.has_lost_to(&marker)) => None,
             Mark::Init { incarnation, floor } => {
                 let incarnation = marker.map_or(incarnation, |marker| marker.incarnation);
-                let floor = floor.max(table.memory.floor());
+                let floor = floor.max(table.server.floor());
                 Some(Marker::new(incarnation, config, micros(now), Some(floor)))
             }
             Mark::Raise { floor } => {
@@ -179,8 +179,8 @@ impl MemoryNode {
             }
         };
         if changed.is_some() {
-            table.memory.marker = changed;
+            table.server.marker = changed;
         }
-        table.memory.status()
+        table.server.status()
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::SMALLEST_SWEEP;
+use super::MIN_SWEEP_RECORDS;
 use crate::id::LockName;
 use crate::node::{NamePage, PeriodRecord, PeriodRequest};
 use crate::protections::Protections;
@@ -15,12 +15,16 @@ pub(super) struct Periods {
 }
 
 impl Periods {
-    pub(super) fn apply(&mut self, request: PeriodRequest, on: &Protections) -> Option<PeriodRecord> {
+    pub(super) fn apply(
+        &mut self,
+        request: PeriodRequest,
+        protections: &Protections,
+    ) -> Option<PeriodRecord> {
         let PeriodRequest { name, write } = request;
         if let Some(write) =
-            write.filter(|write| write.replaces(self.records.get(&name)) || !on.period_order())
+            write.filter(|write| write.replaces(self.records.get(&name)) || !protections.period_order())
         {
-            if self.records.len() >= self.sweep_at.max(SMALLEST_SWEEP) {
+            if self.records.len() >= self.sweep_at.max(MIN_SWEEP_RECORDS) {
                 self.records.retain(|_, record| !write.may_delete(record));
                 self.sweep_at = self.records.len().saturating_mul(2);
             }

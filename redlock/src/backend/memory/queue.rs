@@ -61,11 +61,11 @@ impl Queues {
             (None, LockMode::Exclusive) => return None,
         };
         let mut earlier = earlier.filter(|(_, entry)| is_live(entry.ends, now));
-        let has_room = earlier.clone().count() < QueuePlace::MAX_ENTRIES;
+        let has_capacity = earlier.clone().count() < QueuePlace::MAX_ENTRIES;
         let conflicts = |ticket: &Ticket| [request.mode, ticket.mode()].contains(&LockMode::Exclusive);
         let (&ahead, entry) = earlier.rfind(|(ticket, _)| conflicts(ticket))?;
         Some(Refusal {
-            ahead: has_room.then_some(ahead),
+            ahead: has_capacity.then_some(ahead),
             ..Refusal::behind(ahead, entry.ends.saturating_since(now))
         })
     }

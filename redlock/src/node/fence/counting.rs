@@ -11,6 +11,7 @@ use crate::protections::Protections;
 
 /// How far a hint may differ from the node's own time, in microseconds. This prevents a client with a wrong
 /// clock from pushing the counter far ahead, or letting it fall behind.
+// RENAME: MAX_LEAD_MICROS
 pub(crate) const LARGEST_LEAD: u64 = 1_000_000;
 
 /// The next value of the counter for `fence`. `now` is the node's time in microseconds. `None` if the counter

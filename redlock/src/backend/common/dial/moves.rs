@@ -13,7 +13,7 @@ use crate::backend::common::task::{sleep, within};
 use crate::node::NodeErrorKind;
 
 /// The most addresses of one server that are remembered.
-const MAX_KNOWN: usize = 32;
+const MAX_KNOWN_ADDRESSES: usize = 32;
 
 impl Dialer {
     /// Completes when the name of `server` no longer means the server at the `known` addresses. Failed
@@ -43,7 +43,7 @@ impl Dialer {
                 return Failure::new(NodeErrorKind::Unreachable, detail);
             }
             known.splice(..0, addresses);
-            known.truncate(MAX_KNOWN);
+            known.truncate(MAX_KNOWN_ADDRESSES);
         }
     }
 }

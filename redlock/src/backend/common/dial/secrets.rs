@@ -22,7 +22,7 @@ use crate::node::NodeErrorKind;
 
 /// Servers and files never change at the same instant. A refusal counts as transient for this long, so that
 /// waiters outlast the gap.
-const GRACE: Duration = Duration::from_secs(10);
+const ROTATION_GRACE: Duration = Duration::from_secs(10);
 
 /// The state of secrets that can change.
 #[derive(Default)]
@@ -146,7 +146,7 @@ impl Dialer {
             Acceptance::RefusedSince(since) => since,
         };
         rotation.acceptance = Acceptance::RefusedSince(since);
-        if now.saturating_since(since) < GRACE {
+        if now.saturating_since(since) < ROTATION_GRACE {
             failure.kind = NodeErrorKind::NotReady;
         }
         failure

@@ -90,7 +90,7 @@ fn waiting_caller_keeps_pauses_short() {
         assert_eq!(outage.sim.block_on(within(&*env, 30 * SECOND, &mut connected)), None);
         outage.server.lock().unwrap().is_up = true;
         assert_eq!(
-            outage.sim.block_on(within(&*env, LONGEST_EARLY_PAUSE, connected)),
+            outage.sim.block_on(within(&*env, MAX_EARLY_PAUSE, connected)),
             Some(Ok(())),
             "seed {seed}"
         );

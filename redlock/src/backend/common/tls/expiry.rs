@@ -41,7 +41,7 @@ impl Validity {
     }
 
     /// The remaining time, if it is short. Short-lived certificates are renewed late, so the limit follows the lifetime.
-    fn short_rest(self, now: u64) -> Option<String> {
+    fn remaining_if_short(self, now: u64) -> Option<String> {
         let limit = (self.end.saturating_sub(self.start) / 5).clamp(10 * MINUTE, 14 * DAY);
         match self.end.saturating_sub(now) {
             left if left > limit => None,
@@ -74,7 +74,7 @@ impl Expiry {
         let warning = |(whose, validity): (&str, Option<Validity>)| {
             Some(FindingKind::Other {
                 severity: Severity::Warning,
-                what: format!("{whose} certificate expires in {}", validity?.short_rest(now)?),
+                what: format!("{whose} certificate expires in {}", validity?.remaining_if_short(now)?),
                 advice: Some("renew it; no new connection succeeds after that".to_owned()),
             })
         };
@@ -85,7 +85,7 @@ impl Expiry {
 
 #[test]
 fn warning_time_follows_the_lifetime() {
-    let rest = |lifetime, left| Validity { start: 0, end: lifetime }.short_rest(lifetime - left);
+    let rest = |lifetime, left| Validity { start: 0, end: lifetime }.remaining_if_short(lifetime - left);
     assert_eq!([rest(365 * DAY, 15 * DAY), rest(DAY, 8 * HOUR)], [None, None]);
     let rests = [rest(365 * DAY, 13 * DAY), rest(DAY, 3 * HOUR), rest(MINUTE, 20)];
     assert_eq!(rests.map(Option::unwrap), ["13 days", "3 h", "1 min"]);
