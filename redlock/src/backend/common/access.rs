@@ -10,7 +10,9 @@ use crate::protections::Protections;
 
 /// The default timeout of one step of connecting. It allows for one lost SYN, which TCP repeats after a second.
 pub(crate) const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Limits the rate of DNS lookups if `maxExpiration` is short.
 const MIN_RESOLVE_INTERVAL: Duration = Duration::from_millis(100);
+/// Limits the time until a moved name is noticed if `maxExpiration` is long.
 const MAX_RESOLVE_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Login, TLS and timeouts of a node. `Debug` shows no password.
@@ -49,22 +51,18 @@ impl Default for Access {
 impl Access {
     /// Adds the likely scheme to the failure of a server that has not replied.
     pub(crate) fn advise_scheme(&self, mut failure: Failure) -> Failure {
-        let advice = match self.likely_scheme {
-            None => return failure,
-            Some(scheme) if self.greeting.is_some() => {
-                format!("if this port has TLS, write {scheme}:// or set caFile")
-            }
-            Some(scheme) if is_ensemble(scheme) => {
-                format!(
-                    "if this is a member of the ensemble, name all in one URL, without spaces: {scheme}://A,B,C"
-                )
-            }
-            Some(scheme) => {
-                format!(
-                    "if this is no plain Redis, repeat the scheme for each node: {scheme}://A,{scheme}://B"
-                )
-            }
+        let Some(scheme) = self.likely_scheme else { return failure };
+
+        let advice = if self.greeting.is_some() {
+            format!("if this port has TLS, write {scheme}:// or set caFile")
+        } else if is_ensemble(scheme) {
+            format!(
+                "if this is a member of the ensemble, name all in one URL, without spaces: {scheme}://A,B,C"
+            )
+        } else {
+            format!("if this is no plain Redis, repeat the scheme for each node: {scheme}://A,{scheme}://B")
         };
+
         failure.detail += &format!(" (no password was sent; {advice})");
         failure
     }

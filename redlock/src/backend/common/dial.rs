@@ -113,6 +113,7 @@ impl Dialer {
             if let Ok(ip) = host.parse::<IpAddr>() {
                 return Ok(vec![SocketAddr::new(ip, *port)]);
             }
+
             let lookup = async {
                 let reason = match self.env.resolve(host, *port).await {
                     Ok(addresses) if !addresses.is_empty() => return Ok(addresses),
@@ -139,6 +140,7 @@ impl Dialer {
     ) -> BoxFuture<'a, Result<(Stream, SocketAddr), Failure>> {
         Box::pin(async move {
             let (stream, peer) = self.open_tcp(addresses).await?;
+
             #[cfg(feature = "_tls")]
             if let Some(tls) = self.current_tls().await {
                 let handshake = super::tls::handshake(Arc::clone(&tls.config), &server.host, stream);
@@ -146,12 +148,18 @@ impl Dialer {
                 let stream = self.step("the TLS handshake; does the server speak TLS?", handshake).await?;
                 return Ok((Stream::Tls(Box::new(stream)), peer));
             }
+
+            // The port may expect TLS. No password is sent before it has replied in plain text.
             if let Some(greeting) = self.access.greeting {
                 let greeted =
                     self.step("the check for plain text", greet(Stream::Tcp(stream), greeting)).await;
                 greeted.map_err(|failure| self.access.advise_scheme(failure))?;
-                return Ok((Stream::Tcp(self.open_tcp(vec![peer]).await?.0), peer));
+
+                // The check has used up its connection.
+                let (stream, _) = self.open_tcp(vec![peer]).await?;
+                return Ok((Stream::Tcp(stream), peer));
             }
+
             Ok((Stream::Tcp(stream), peer))
         })
     }
@@ -164,26 +172,39 @@ impl Dialer {
         Box::pin(async move {
             let count = addresses.len().max(1);
             addresses.rotate_left(self.timeouts.load(Ordering::Relaxed) % count);
-            let delay =
-                ATTEMPT_DELAY.min(self.access.connect_timeout / u32::try_from(count).unwrap_or(u32::MAX));
-            let race = async {
-                let mut untried = addresses.into_iter();
-                let mut attempts = FuturesUnordered::new();
-                let mut reasons = Vec::new();
-                loop {
-                    attempts.extend(untried.next().map(connect));
-                    match within(&*self.env, delay, attempts.next()).await {
-                        None => {}
-                        Some(Some(Ok(connected))) => return Ok(connected),
-                        Some(Some(Err(error))) => reasons.push(io_message(&error)),
-                        Some(None) => break,
-                    }
-                }
-                reasons.dedup();
-                Err(Failure::new(NodeErrorKind::Unreachable, reasons.join(", ")))
-            };
-            self.step("the TCP connect", race).await
+
+            // Every address must get its turn within the timeout.
+            let share = self.access.connect_timeout / u32::try_from(count).unwrap_or(u32::MAX);
+            self.step("the TCP connect", self.race(addresses, ATTEMPT_DELAY.min(share))).await
         })
+    }
+
+    /// Starts the next attempt after `delay`, or as soon as one fails. Returns the first connection.
+    async fn race(
+        &self,
+        addresses: Vec<SocketAddr>,
+        delay: Duration,
+    ) -> Result<(TcpStream, SocketAddr), Failure> {
+        let mut untried = addresses.into_iter();
+        let mut attempts = FuturesUnordered::new();
+        let mut reasons = Vec::new();
+
+        loop {
+            if let Some(address) = untried.next() {
+                attempts.push(connect(address));
+            }
+
+            let Some(finished) = within(&*self.env, delay, attempts.next()).await else { continue };
+            match finished {
+                Some(Ok(connected)) => return Ok(connected),
+                Some(Err(error)) => reasons.push(io_message(&error)),
+                // All addresses have failed.
+                None => break,
+            }
+        }
+
+        reasons.dedup();
+        Err(Failure::new(NodeErrorKind::Unreachable, reasons.join(", ")))
     }
 
     #[cfg(unix)]
@@ -216,9 +237,15 @@ pub(crate) async fn gets_reaction(opened: Result<Stream, Failure>, request: &[u8
 
 /// Succeeds if the server replies. A port with TLS that gets plain text closes the connection, or sends an alert.
 async fn greet(stream: Stream, greeting: &[u8]) -> Result<(), Failure> {
+    /// The first byte of a TLS record with an alert.
     const TLS_ALERT: u8 = 0x15;
+
     let mut stream = stream.boxed();
-    match stream.write_all(greeting).await.and(stream.flush().await).and(stream.read_u8().await) {
+    let written = stream.write_all(greeting).await;
+    let flushed = stream.flush().await;
+    let first_byte = stream.read_u8().await;
+
+    match written.and(flushed).and(first_byte) {
         Ok(first) if first != TLS_ALERT => Ok(()),
         _ => Err(Failure::new(NodeErrorKind::Unreachable, "the server does not reply in plain text")),
     }

@@ -79,7 +79,11 @@ impl Dispatch {
             Ok(turn) => turn,
             Err(error) => return callback(Err(error)),
         };
-        let (dispatch, started, give_up_at) = (Arc::clone(self), self.env.now(), give_up_at.min(deadline));
+
+        let dispatch = Arc::clone(self);
+        let started = self.env.now();
+        let give_up_at = give_up_at.min(deadline);
+
         self.env.spawn(Box::pin(async move {
             let in_turn = Box::pin(async move {
                 if let Some(turn) = &mut turn {
@@ -87,16 +91,22 @@ impl Dispatch {
                 }
                 work().await
             });
-            let rest = match select(in_turn, dispatch.env.sleep_until(give_up_at)).await {
+
+            let unfinished = match select(in_turn, dispatch.env.sleep_until(give_up_at)).await {
                 Either::Left((reply, _)) => return callback(reply),
-                Either::Right(((), rest)) => (give_up_at < deadline).then_some(rest),
+                Either::Right(((), unfinished)) => unfinished,
             };
-            callback(Err(
-                dispatch.timeout(format!("no reply within {:.1?}", give_up_at.saturating_since(started)))
-            ));
-            if let Some(rest) = rest {
-                until(&*dispatch.env, deadline, rest).await;
+
+            let waited = give_up_at.saturating_since(started);
+            let timeout = dispatch.timeout(format!("no reply within {waited:.1?}"));
+            if give_up_at >= deadline {
+                drop(unfinished);
+                return callback(Err(timeout));
             }
+
+            // The work keeps its turn, so that a release which follows the timeout cannot overtake it.
+            callback(Err(timeout));
+            until(&*dispatch.env, deadline, unfinished).await;
         }));
     }
 
@@ -112,13 +122,16 @@ impl Dispatch {
                 format!("{MAX_WAITING_REQUESTS} requests are waiting for this node's replies already");
             return Err(NodeError::without_effect(&self.node, NodeErrorKind::Overloaded, detail));
         }
+
         queues.waiting += 1;
         queues.tickets += 1;
         let ticket = queues.tickets;
-        let (ended, end) = oneshot::channel();
-        let before = queues.last.insert(name.clone(), Last { ticket, ended: end }).map(|last| last.ended);
+        let (sender, ended) = oneshot::channel();
+        let previous = queues.last.insert(name.clone(), Last { ticket, ended });
         drop(queues);
-        Ok(Turn { dispatch: Arc::clone(self), name, ticket, before, _ended: ended })
+
+        let before = previous.map(|previous| previous.ended);
+        Ok(Turn { dispatch: Arc::clone(self), name, ticket, before, _ended: sender })
     }
 }
 
@@ -144,6 +157,8 @@ impl Drop for Turn {
     fn drop(&mut self) {
         let mut queues = lock(&self.dispatch.queues);
         queues.waiting -= 1;
+
+        // The entry stays if a later request has replaced it.
         if queues.last.get(&self.name).is_some_and(|last| last.ticket == self.ticket) {
             queues.last.remove(&self.name);
         }

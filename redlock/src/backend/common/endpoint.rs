@@ -17,8 +17,11 @@ pub(crate) struct Endpoint {
 /// An error in a list of endpoints. Their numbers count from 1.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum ListError {
+    /// The list has no endpoint.
     Empty,
+    /// An item is no endpoint.
     Invalid { number: usize, reason: &'static str },
+    /// An item repeats an earlier one.
     Duplicate { number: usize, endpoint: Endpoint },
 }
 
@@ -34,34 +37,13 @@ impl Endpoint {
         if text.contains([',', ';', ' ', '\n']) {
             return Err(spelling::SEVERAL);
         }
+
         let (host, port) = match text.strip_prefix('[') {
-            Some(rest) => {
-                let (host, behind) = rest.split_once(']').ok_or("a bracket is not closed")?;
-                let host: Ipv6Addr = host.parse().map_err(|_| "no IPv6 address in the brackets")?;
-                if !behind.is_empty() && !behind.starts_with(':') {
-                    return Err("something follows the bracket");
-                }
-                (host.to_string(), behind.get(1..))
-            }
-            None => {
-                let (host, port) =
-                    text.split_once(':').map_or((text, None), |(host, port)| (host, Some(port)));
-                if host.is_empty() {
-                    return Err(MISSING_HOST);
-                }
-                if !is_host(host) {
-                    return Err("the host has an invalid character");
-                }
-                (host.to_ascii_lowercase(), port)
-            }
+            Some(rest) => split_ipv6_host(rest)?,
+            None => split_plain_host(text)?,
         };
-        let port = match port {
-            None | Some("") => default_port,
-            Some(digits) if digits.bytes().all(|byte| byte.is_ascii_digit()) => {
-                digits.parse().ok().filter(|&port| port != 0).ok_or("the port is out of range")?
-            }
-            Some(_) => return Err("the port is not a number"),
-        };
+        let port = if port.is_empty() { default_port } else { parse_port(port)? };
+
         Ok(Self { host, port })
     }
 
@@ -70,10 +52,14 @@ impl Endpoint {
         self.host.parse::<IpAddr>().is_err()
     }
 
-    /// Where a server says that another one listens. `None`: nothing could listen there.
+    /// The address that one server reports for another. `None`: nothing could listen there.
     pub(crate) fn from_server(host: &str, port: u64) -> Option<Self> {
-        let port = u16::try_from(port).ok().filter(|&port| port != 0)?;
-        is_host(host).then(|| Self { host: host.to_ascii_lowercase(), port })
+        let port = u16::try_from(port).ok()?;
+        if port == 0 || !is_host(host) {
+            return None;
+        }
+
+        Some(Self { host: host.to_ascii_lowercase(), port })
     }
 
     /// Reads at least one endpoint, and none of them twice.
@@ -81,7 +67,9 @@ impl Endpoint {
         texts: impl IntoIterator<Item: AsRef<str>>,
         default_port: u16,
     ) -> Result<Vec<Self>, ListError> {
-        let (mut endpoints, mut known) = (Vec::new(), HashSet::new());
+        let mut endpoints = Vec::new();
+        let mut known = HashSet::new();
+
         for (number, text) in (1..).zip(texts) {
             let endpoint = Self::parse(text.as_ref(), default_port)
                 .map_err(|reason| ListError::Invalid { number, reason })?;
@@ -90,7 +78,47 @@ impl Endpoint {
             }
             endpoints.push(endpoint);
         }
-        if endpoints.is_empty() { Err(ListError::Empty) } else { Ok(endpoints) }
+
+        if endpoints.is_empty() {
+            return Err(ListError::Empty);
+        }
+        Ok(endpoints)
+    }
+}
+
+/// Splits the text after an opening bracket into the host and the port, which may be empty.
+fn split_ipv6_host(text: &str) -> Result<(String, &str), &'static str> {
+    let (host, rest) = text.split_once(']').ok_or("a bracket is not closed")?;
+    let host: Ipv6Addr = host.parse().map_err(|_| "no IPv6 address in the brackets")?;
+    if rest.is_empty() {
+        return Ok((host.to_string(), ""));
+    }
+
+    let port = rest.strip_prefix(':').ok_or("something follows the bracket")?;
+    Ok((host.to_string(), port))
+}
+
+/// Splits `host` or `host:port` into the host and the port, which may be empty.
+fn split_plain_host(text: &str) -> Result<(String, &str), &'static str> {
+    let (host, port) = text.split_once(':').unwrap_or((text, ""));
+    if host.is_empty() {
+        return Err(MISSING_HOST);
+    }
+    if !is_host(host) {
+        return Err("the host has an invalid character");
+    }
+
+    Ok((host.to_ascii_lowercase(), port))
+}
+
+fn parse_port(text: &str) -> Result<u16, &'static str> {
+    if !text.bytes().all(|byte| byte.is_ascii_digit()) {
+        return Err("the port is not a number");
+    }
+
+    match text.parse() {
+        Ok(0) | Err(_) => Err("the port is out of range"),
+        Ok(port) => Ok(port),
     }
 }
 

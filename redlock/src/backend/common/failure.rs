@@ -12,6 +12,7 @@ pub(crate) enum Cause {
     /// The server's first replies have no ids in the right places. One misplaced reply looks the same, so a second
     /// connection must confirm it.
     Unmatched,
+    /// Any cause that needs no confirmation.
     Other,
 }
 
@@ -63,7 +64,9 @@ impl Failure {
 
     /// Adds a likely reason if the server has refused these credentials.
     pub(crate) fn of_login(mut self, credentials: Option<&Credentials>) -> Self {
-        if let (NodeErrorKind::Denied, Some(credentials)) = (self.kind, credentials) {
+        if self.kind == NodeErrorKind::Denied
+            && let Some(credentials) = credentials
+        {
             self.detail = format!("{}{}", self.detail.trim_end_matches('.'), credentials.hint());
         }
         self
@@ -104,7 +107,11 @@ pub(crate) fn lack_of_descriptors(message: &str) -> Option<io::Error> {
 /// The permanent kind of failure of a group in which any member could serve. `None` if most members may recover.
 pub(crate) fn permanent_kind(members: impl IntoIterator<Item = NodeErrorKind>) -> Option<NodeErrorKind> {
     let (transient, permanent): (Vec<_>, Vec<_>) = members.into_iter().partition(|kind| kind.is_transient());
-    permanent.first().copied().filter(|_| permanent.len() >= transient.len())
+    if transient.len() > permanent.len() {
+        return None;
+    }
+
+    permanent.first().copied()
 }
 
 /// The text of an I/O error as part of a sentence, without its number.
@@ -113,6 +120,7 @@ pub(crate) fn io_message(error: &io::Error) -> String {
     if error.kind() == io::ErrorKind::ConnectionRefused {
         return "connection refused".to_owned();
     }
+
     let mut text = error.to_string();
     if let Some((message, _)) = text.split_once(" (os error") {
         text.truncate(message.trim_end_matches('.').len());

@@ -39,7 +39,7 @@ const MEANINGS: &[(&[&str], &str)] = &[
     (&["InvalidContentType", "corrupt message"], NOT_TLS),
 ];
 
-/// Says why a handshake failed, and what to do.
+/// Explains why a handshake failed, and what to do.
 pub(crate) fn failed(error: &str) -> String {
     let meaning = MEANINGS.iter().find(|(parts, _)| parts.iter().any(|part| error.contains(part)));
     match meaning {

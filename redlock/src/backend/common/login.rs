@@ -29,7 +29,11 @@ impl Login {
 
     /// Whether there are both a user and a password. A provider can supply both.
     pub(crate) fn is_complete(&self) -> bool {
-        matches!((&self.username, &self.password), (Some(_), Some(_)) | (_, Some(Password::Provider(_))))
+        match &self.password {
+            Some(Password::Provider(_)) => true,
+            Some(Password::Text(_) | Password::File(_)) => self.username.is_some(),
+            None => false,
+        }
     }
 
     /// The password, if it never changes.
@@ -44,8 +48,11 @@ impl Login {
 /// The source of a password. `Debug` does not show the password.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) enum Password {
+    /// A password that never changes.
     Text(String),
+    /// A file that is read for each connection.
     File(PasswordFile),
+    /// A callback of the application.
     Provider(Provider),
 }
 
@@ -82,11 +89,17 @@ impl PasswordFile {
     /// Reads the password. Blocks the thread meanwhile.
     pub(crate) fn read(&self) -> Result<String, UnusableFile> {
         let mut last = lock(&self.last);
-        if let Some(password) = last.as_ref().filter(|_| small_file::is_stream(&self.path)) {
+        if let Some(password) = last.as_ref()
+            && small_file::is_stream(&self.path)
+        {
             return Ok(password.clone());
         }
+
         let reason = match small_file::read_text(&self.path).as_deref().map(only_line) {
-            Ok(Some(password)) => return Ok(last.insert(password.to_owned()).clone()),
+            Ok(Some(password)) => {
+                *last = Some(password.to_owned());
+                return Ok(password.to_owned());
+            }
             Ok(None) => "expected one line with the password".to_owned(),
             // The error would show a byte of the password.
             Err(error) if error.kind() == io::ErrorKind::InvalidData => "expected text in UTF-8".to_owned(),
@@ -107,8 +120,15 @@ impl Eq for PasswordFile {}
 /// The first line, if only blank lines follow. Its spaces stay, since a password may have them.
 fn only_line(text: &str) -> Option<&str> {
     let mut lines = text.lines();
-    let first = lines.next().filter(|line| (1..=MAX_PASSWORD_BYTES).contains(&line.len()))?;
-    lines.all(|line| line.trim().is_empty()).then_some(first)
+    let first = lines.next()?;
+    if first.is_empty() || first.len() > MAX_PASSWORD_BYTES {
+        return None;
+    }
+    if lines.any(|line| !line.trim().is_empty()) {
+        return None;
+    }
+
+    Some(first)
 }
 
 #[cfg(test)]

@@ -25,46 +25,110 @@ pub(crate) fn changed<'a>(
     past: Duration,
 ) -> Option<NewMarker<'a>> {
     let config = &request.charter;
-    let quarantined = text.filter(|text| text.marker.floor.is_none());
-    let same = |text: &Text, floor| NewMarker {
-        incarnation: text.marker.incarnation,
-        config,
-        times: Ok((text.born, text.marker.until)),
-        floor,
-        not_before: None,
-    };
+
     match request.mark {
         Mark::Quarantine { incarnation, lasts } => {
             let times = Err(lasts.saturating_sub(past));
             Some(NewMarker { incarnation, config, times, floor: None, not_before: None })
         }
-        Mark::Join => quarantined.map(|text| same(text, None)),
-        Mark::Admit { floor } => match text {
-            // A provisional floor has replaced the end of the quarantine, which is long past.
-            Some(text) if text.marker.provisional => {
-                let times = Ok((text.born, text.born));
-                Some(NewMarker { times, ..same(text, text.marker.floor.max(Some(floor))) })
-            }
-            _ => quarantined
-                .map(|text| NewMarker { not_before: Some(text.marker.until), ..same(text, Some(floor)) }),
-        },
-        Mark::AdmitProvisionally { floor, after } => quarantined.map(|text| {
-            let after = u64::try_from(after.as_micros()).unwrap_or(u64::MAX);
-            let not_before = Some(text.marker.until.saturating_add(after));
-            let times = Ok((text.born, marker_text::PROVISIONAL));
-            NewMarker { times, not_before, ..same(text, Some(floor)) }
-        }),
-        Mark::Init { .. } if text.is_some_and(|text| request.has_lost_to(&text.marker)) => None,
-        Mark::Init { incarnation, floor } => {
-            let incarnation = text.map_or(incarnation, |text| text.marker.incarnation);
-            let floor = floor.max(text.and_then(|text| text.marker.floor).unwrap_or(0));
-            let times = Err(Duration::ZERO);
-            Some(NewMarker { incarnation, config, times, floor: Some(floor), not_before: None })
+        Mark::Join => join(text?, config),
+        Mark::Admit { floor } => admit(text?, config, floor),
+        Mark::AdmitProvisionally { floor, after } => admit_provisionally(text?, config, floor, after),
+        Mark::Init { incarnation, floor } => init(request, text, incarnation, floor),
+        Mark::Raise { floor } => Some(raise(text?, config, floor)),
+    }
+}
+
+/// Changes the node set, which is allowed only in quarantine.
+fn join<'a>(text: &Text, config: &'a NodeSetConfig) -> Option<NewMarker<'a>> {
+    if !is_quarantined(text) {
+        return None;
+    }
+
+    Some(with_config(text, config))
+}
+
+/// Ends a quarantine once its time is over, or makes a provisional floor final.
+fn admit<'a>(text: &Text, config: &'a NodeSetConfig, floor: u64) -> Option<NewMarker<'a>> {
+    if text.marker.provisional {
+        // A provisional floor has replaced the end of the quarantine, which is long past.
+        let times = Ok((text.born, text.born));
+        let floor = text.marker.floor.max(Some(floor));
+        return Some(NewMarker { times, floor, ..with_config(text, config) });
+    }
+
+    if !is_quarantined(text) {
+        return None;
+    }
+
+    Some(NewMarker { floor: Some(floor), not_before: Some(text.marker.until), ..with_config(text, config) })
+}
+
+/// Ends a quarantine with a provisional floor, once its time has been over for `after`.
+fn admit_provisionally<'a>(
+    text: &Text,
+    config: &'a NodeSetConfig,
+    floor: u64,
+    after: Duration,
+) -> Option<NewMarker<'a>> {
+    if !is_quarantined(text) {
+        return None;
+    }
+
+    let after = u64::try_from(after.as_micros()).unwrap_or(u64::MAX);
+    Some(NewMarker {
+        times: Ok((text.born, marker_text::PROVISIONAL)),
+        floor: Some(floor),
+        not_before: Some(text.marker.until.saturating_add(after)),
+        ..with_config(text, config)
+    })
+}
+
+/// Admits a node at once, unless another client has initialised it first.
+fn init<'a>(
+    request: &'a MarkRequest,
+    text: Option<&Text>,
+    mut incarnation: Incarnation,
+    mut floor: u64,
+) -> Option<NewMarker<'a>> {
+    if let Some(Text { marker, .. }) = text {
+        if request.has_lost_to(marker) {
+            return None;
         }
-        Mark::Raise { floor } => {
-            let text = text?;
-            Some(same(text, text.marker.floor.map(|old| old.max(floor))))
-        }
+
+        // The node has kept its data, so its incarnation stays and its floor must not fall.
+        incarnation = marker.incarnation;
+        floor = floor.max(marker.floor.unwrap_or(0));
+    }
+
+    Some(NewMarker {
+        incarnation,
+        config: &request.charter,
+        times: Err(Duration::ZERO),
+        floor: Some(floor),
+        not_before: None,
+    })
+}
+
+/// Raises the floor. A node in quarantine gets none, because that would admit it.
+fn raise<'a>(text: &Text, config: &'a NodeSetConfig, floor: u64) -> NewMarker<'a> {
+    let floor = text.marker.floor.map(|old| old.max(floor));
+    NewMarker { floor, ..with_config(text, config) }
+}
+
+/// A quarantine lasts until a floor is stored, even if its time is over.
+fn is_quarantined(text: &Text) -> bool {
+    text.marker.floor.is_none()
+}
+
+/// The stored marker with this configuration, and no other change.
+fn with_config<'a>(text: &Text, config: &'a NodeSetConfig) -> NewMarker<'a> {
+    NewMarker {
+        incarnation: text.marker.incarnation,
+        config,
+        times: Ok((text.born, text.marker.until)),
+        floor: text.marker.floor,
+        not_before: None,
     }
 }
 

@@ -1,4 +1,4 @@
-//! The marker that a server keeps about its own memory, as text.
+//! The marker that a server keeps about its own data, as text.
 //!
 //! A marker is one line of fields with single blanks between them:
 //! * `1`, the version of this format
@@ -21,7 +21,7 @@ use std::time::Duration;
 use crate::id::{Incarnation, Marker, MemoryStatus, NodeSetConfig, Stage};
 use crate::node::Grant;
 
-/// A marker, and what the server says of itself.
+/// A marker, and the state of the server when it was written.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Text {
     pub(crate) marker: Marker,
@@ -41,7 +41,7 @@ pub(crate) enum MarkerState<S> {
     Unguarded,
     /// The present incarnation has no marker. `earlier` belongs to an earlier one.
     Unmarked { stored: S, earlier: Option<Text> },
-    /// The marker belongs to the present memory.
+    /// The marker belongs to the present incarnation.
     Marked { stored: S, text: Text },
 }
 
@@ -64,7 +64,7 @@ impl<S> MarkerState<S> {
         }
     }
 
-    /// The marker of the present memory.
+    /// The marker of the present incarnation.
     pub(crate) fn marker(&self) -> Option<&Marker> {
         match self {
             Self::Marked { text, .. } => Some(&text.marker),
@@ -72,7 +72,7 @@ impl<S> MarkerState<S> {
         }
     }
 
-    /// Identifies the memory. Without the restart guard the server's process stands for it.
+    /// The present incarnation. Without the restart guard the server's process stands for it.
     pub(crate) fn incarnation(&self, process: impl FnOnce() -> Option<Incarnation>) -> Option<Incarnation> {
         match self {
             Self::Unguarded => process(),
@@ -116,8 +116,11 @@ pub(crate) fn tail(durable: bool, process: &str, history: &str) -> String {
 
 /// Whether a text may become part of a script.
 pub(crate) fn is_plain(text: &str) -> bool {
-    let plain = |byte: u8| byte.is_ascii_digit() || byte.is_ascii_lowercase() || b" -".contains(&byte);
-    text.len() <= MAX_MARKER_BYTES && text.bytes().all(plain)
+    if text.len() > MAX_MARKER_BYTES {
+        return false;
+    }
+
+    text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'a'..=b'z' | b' ' | b'-'))
 }
 
 /// Whether only a later version of this library can read this marker. Such a marker must not be replaced,
@@ -132,6 +135,7 @@ pub(crate) fn parse(text: &str) -> Option<Text> {
     if !is_plain(text) {
         return None;
     }
+
     let fields: Vec<&str> = text.split(' ').collect();
     let [
         version,
@@ -151,27 +155,40 @@ pub(crate) fn parse(text: &str) -> Option<Text> {
     else {
         return None;
     };
-    let hex = |text: &str| u64::from_str_radix(text, 16).ok().filter(|_| text.len() == 16);
-    let (number, stage) = parse_node_set(node_set)?;
-    let config = NodeSetConfig::new(
-        hex(fleet)?,
-        number,
-        nodes.parse().ok()?,
-        quorum.parse().ok()?,
-        Duration::from_millis(max.parse().ok()?),
-    )
-    .at(stage);
+    if *version != "1" {
+        return None;
+    }
+
+    let fleet = parse_id(fleet)?;
+    let (epoch, stage) = parse_node_set(node_set)?;
+    let nodes = nodes.parse().ok()?;
+    let quorum = quorum.parse().ok()?;
+    let max_ttl = Duration::from_millis(max.parse().ok()?);
+    let config = NodeSetConfig::new(fleet, epoch, nodes, quorum, max_ttl).at(stage);
+
+    let incarnation = Incarnation::new(parse_id(incarnation)?);
     let floor = if *floor == "-" { None } else { Some(floor.parse().ok()?) };
     let until = until.parse().ok()?;
-    let mut marker = Marker::new(Incarnation::new(hex(incarnation)?), config, until, floor);
+    let mut marker = Marker::new(incarnation, config, until, floor);
     marker.provisional = floor.is_some() && until == PROVISIONAL;
+
+    let born = born.parse().ok()?;
     let durable = match *durable {
         "a" => true,
         "-" => false,
         _ => return None,
     };
-    let (process, history) = ((*process).to_owned(), (*history).to_owned());
-    (*version == "1").then_some(Text { marker, born: born.parse().ok()?, durable, process, history })
+
+    Some(Text { marker, born, durable, process: (*process).to_owned(), history: (*history).to_owned() })
+}
+
+/// Reads exactly 16 hexadecimal digits.
+fn parse_id(text: &str) -> Option<u64> {
+    if text.len() != 16 {
+        return None;
+    }
+
+    u64::from_str_radix(text, 16).ok()
 }
 
 /// The number of the node set, and the stage of the change to it.

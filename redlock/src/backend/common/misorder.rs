@@ -20,7 +20,9 @@ pub(crate) fn faults() -> impl Strategy<Value = Vec<Fault>> {
 }
 
 pub(crate) fn misorder<T: Clone>(replies: Vec<T>, faults: &[Fault]) -> Vec<T> {
-    let (mut stream, mut swapped) = (Vec::new(), None);
+    let mut stream = Vec::new();
+    let mut swapped = None;
+
     for (reply, fault) in replies.into_iter().zip(faults.iter().chain(std::iter::repeat(&Fault::None))) {
         let overtaken = swapped.take();
         match fault {

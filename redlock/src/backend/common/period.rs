@@ -15,6 +15,14 @@ pub(crate) fn parse(key: impl AsRef<[u8]>, stored: &[u8]) -> Result<PeriodRecord
 /// Picks the records that a store without expiry checks whenever it adds one. At most about a quarter of all
 /// records is then obsolete.
 pub(crate) fn sweep_sample<T>(env: &dyn Env, mut all: Vec<T>) -> Vec<T> {
-    const SAMPLE: usize = 4;
-    (0..SAMPLE.min(all.len())).map(|_| all.swap_remove((env.jitter() % all.len() as u64) as usize)).collect()
+    const SAMPLE_SIZE: usize = 4;
+
+    let size = SAMPLE_SIZE.min(all.len());
+    let mut sample = Vec::with_capacity(size);
+    for _ in 0..size {
+        let index = env.jitter() % all.len() as u64;
+        sample.push(all.swap_remove(index as usize));
+    }
+
+    sample
 }

@@ -1,4 +1,4 @@
-//! Keeps a connection to a server: opens it, tells its state, and opens it again after growing pauses.
+//! Keeps a connection to a server: opens it, publishes its state, and opens it again after growing pauses.
 //!
 //! A caller that needs the server shortens the pause. Otherwise a rolling restart would stop the next server before
 //! clients have noticed that the previous one is back.
@@ -12,14 +12,16 @@ use tokio::sync::{Notify, watch};
 use super::failure::{Cause, Failure};
 use super::task::within;
 use crate::env::Env;
-use crate::node::{NodeErrorKind, NodeFuture};
+use crate::node::{NodeError, NodeErrorKind, NodeFuture};
 use crate::telemetry::Link;
 
 /// The longest pause before the first new attempt. It doubles with each failure.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
+/// The doubling of the pause ends here.
 const MAX_PAUSE: Duration = Duration::from_secs(2);
 /// The pause before an early attempt grows by this much with each of them.
 const EARLY_PAUSE_STEP: Duration = Duration::from_millis(20);
+/// The growth of the pause before an early attempt ends here.
 const MAX_EARLY_PAUSE: Duration = Duration::from_millis(400);
 
 /// Whether a server can be used.
@@ -27,6 +29,7 @@ const MAX_EARLY_PAUSE: Duration = Duration::from_millis(400);
 pub(crate) enum ConnectionState<S> {
     /// The first attempt is under way.
     Connecting,
+    /// The connection is set up, with this session.
     Connected(Arc<S>),
     /// The last attempt failed, or the connection ended. Further attempts follow.
     Disconnected(Failure),
@@ -103,19 +106,13 @@ impl<S> Connectivity<S> {
     where
         S: Send + Sync + 'static,
     {
-        let (demand, node) = (Arc::clone(&self.demand), Arc::clone(node));
-        let step = move |state: &ConnectionState<S>| match state {
-            ConnectionState::Connected(_) => Some(Ok(())),
-            ConnectionState::Disconnected(failure) if !may_be_restarting(failure) => {
-                Some(Err(failure.to_error(&node)))
-            }
-            ConnectionState::Disconnected(_) | ConnectionState::Connecting => {
-                demand.notify_one();
-                None
-            }
-        };
+        let demand = Arc::clone(&self.demand);
+        let node = Arc::clone(node);
         let mut states = self.state.subscribe();
-        let mut outcome = step(&states.borrow_and_update());
+
+        // The call itself requests one attempt, even if the future is never polled.
+        let mut outcome = request_early_attempt(&states.borrow_and_update(), &demand, &node);
+
         Box::pin(async move {
             loop {
                 if let Some(outcome) = outcome {
@@ -125,12 +122,12 @@ impl<S> Connectivity<S> {
                     // The node was dropped.
                     return std::future::pending().await;
                 }
-                outcome = step(&states.borrow_and_update());
+                outcome = request_early_attempt(&states.borrow_and_update(), &demand, &node);
             }
         })
     }
 
-    /// Waits until `is_changed` holds for a later session than `old`. `refresh` asks for the next one.
+    /// Waits until `is_changed` holds for a later session than `old`. `refresh` requests the next one.
     pub(crate) async fn refresh(&self, old: &Arc<S>, refresh: impl Fn(), is_changed: impl Fn(&S) -> bool) {
         let mut seen = Arc::clone(old);
         // A refresh that was under way may have read the server before it was changed.
@@ -138,10 +135,31 @@ impl<S> Connectivity<S> {
             refresh();
             let is_new =
                 |state: &ConnectionState<S>| !state.session().is_some_and(|now| Arc::ptr_eq(now, &seen));
-            match self.wait_for(is_new).await {
-                Ok(now) if !is_changed(&now) => seen = now,
-                _ => return,
+            let Ok(session) = self.wait_for(is_new).await else { return };
+            if is_changed(&session) {
+                return;
             }
+
+            seen = session;
+        }
+    }
+}
+
+/// Requests an early attempt to connect, and returns `None`. If none is needed or none can help, returns the
+/// result of the reconnect instead.
+fn request_early_attempt<S>(
+    state: &ConnectionState<S>,
+    demand: &Notify,
+    node: &Arc<str>,
+) -> Option<Result<(), NodeError>> {
+    match state {
+        ConnectionState::Connected(_) => Some(Ok(())),
+        ConnectionState::Disconnected(failure) if !may_be_restarting(failure) => {
+            Some(Err(failure.to_error(node)))
+        }
+        ConnectionState::Disconnected(_) | ConnectionState::Connecting => {
+            demand.notify_one();
+            None
         }
     }
 }
@@ -173,7 +191,9 @@ impl Control {
 
     /// Waits for the next request.
     pub(crate) async fn next(&self) -> ControlRequest {
-        let (close, set_up) = (std::pin::pin!(self.close.notified()), std::pin::pin!(self.set_up.notified()));
+        let close = std::pin::pin!(self.close.notified());
+        let set_up = std::pin::pin!(self.set_up.notified());
+
         match select(close, set_up).await {
             Either::Left(_) => ControlRequest::Close,
             Either::Right(_) => ControlRequest::SetUp,
@@ -194,20 +214,27 @@ pub(crate) async fn keep_connected<S: Send + Sync, F: Future<Output = Failure>>(
     state: &Connectivity<S>,
     mut connection: impl FnMut() -> F,
 ) {
-    let (mut failures, mut early_attempts) = (0_u32, 0_u32);
+    let mut failures = 0_u32;
+    let mut early_attempts = 0_u32;
+
     loop {
         let started = env.now();
         let failure = connection().await;
         let ended = env.now();
         let lasted = ended.saturating_since(started);
+
         telemetry.failed(&failure.detail);
         let was_connected = state.now().session().is_some();
         let allows_early_attempt = may_be_restarting(&failure);
         state.set(ConnectionState::Disconnected(failure));
+
         // A slow attempt that failed must not reset the backoff, because the server may be overloaded.
         if was_connected && lasted > MAX_PAUSE + connect_timeout {
-            (failures, early_attempts) = (0, 0);
+            failures = 0;
+            early_attempts = 0;
         }
+
+        // The next attempt follows the regular pause, or a shorter one if a caller needs the server.
         let random = env.jitter();
         let early = async {
             if !allows_early_attempt {
@@ -238,8 +265,12 @@ fn may_be_restarting(failure: &Failure) -> bool {
 /// The pause before an early attempt, after so many of them. It is no shorter than the last `attempt`, so clients
 /// slow down with an overloaded server.
 fn early_pause(early_attempts: u32, attempt: Duration, random: u64) -> Duration {
-    let half = EARLY_PAUSE_STEP.saturating_mul(early_attempts.saturating_add(1)).min(MAX_EARLY_PAUSE) / 2;
-    (half + below(half, random)).max(attempt)
+    let limit = EARLY_PAUSE_STEP.saturating_mul(early_attempts.saturating_add(1)).min(MAX_EARLY_PAUSE);
+
+    // The fixed half limits the rate of attempts, and the random half spreads the clients.
+    let half = limit / 2;
+    let pause = half + below(half, random);
+    pause.max(attempt)
 }
 
 /// The longest pause after this number of consecutive failures.
@@ -254,6 +285,7 @@ pub(crate) fn pause(failures: u32, random: u64) -> Duration {
     below(longest_pause(failures), random)
 }
 
+/// A random duration from zero up to, but excluding, `limit`.
 fn below(limit: Duration, random: u64) -> Duration {
     let nanos = u64::try_from(limit.as_nanos()).unwrap_or(u64::MAX);
     Duration::from_nanos(random % nanos.max(1))

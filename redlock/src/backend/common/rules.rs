@@ -31,7 +31,12 @@ pub(crate) struct Record {
 impl Record {
     /// The current holder, and when its lock expires.
     pub(crate) fn holder(&self, now: Instant) -> Option<(OwnerToken, Instant)> {
-        self.owner.filter(|_| now < self.ends).map(|owner| (owner, self.ends))
+        let owner = self.owner?;
+        if now >= self.ends {
+            return None;
+        }
+
+        Some((owner, self.ends))
     }
 
     /// How long the holder still has the lock.
@@ -41,7 +46,7 @@ impl Record {
 
     pub(crate) fn inspection(&self, now: Instant) -> Inspection {
         let left = self.left(now);
-        let counter = Some(self.counter).filter(|&counter| counter > 0);
+        let counter = (self.counter > 0).then_some(self.counter);
         let inspection = Inspection::new(left.is_some(), left).with_counter(counter);
         match self.holder(now) {
             Some((owner, _)) => inspection.of_owner((&owner).into(), self.description.clone()),
@@ -65,98 +70,126 @@ pub(crate) struct Rules {
 pub(crate) type Decision<T> = (T, Option<Record>);
 
 impl Rules {
+    /// Grants the lock unless another owner has it, and advances the fencing counter.
     pub(crate) fn acquire(&self, record: &Record, request: &AcquireRequest) -> Decision<Reply> {
         if self.is_stale(request.deadline) {
             return (refused(RefusalReason::Stale), None);
         }
+
         let holder = record.holder(self.now);
-        if let Some((owner, _)) = holder.filter(|(owner, _)| *owner != request.owner) {
+        if let Some((owner, _)) = holder
+            && owner != request.owner
+        {
             return self.refuse_as_held(record, owner);
         }
+
         // A repeated acquire must not take back what an extension has given meanwhile.
-        let ends = self.end_of(request.ttl).max(holder.map_or(self.now, |(_, ends)| ends));
+        let ends = self.end_without_shortening(record, request.ttl);
         let mut new = self.owned(record, request.owner, ends);
         new.description.clone_from(&request.description);
-        let mut grant = Grant::default();
-        if let Some(fence) = &request.fence {
-            let counter = self.counter(record);
-            let is_again = holder.is_some() && self.protections.fence_once();
-            let next = if is_again && record.counter > 0 {
-                Some(counter)
-            } else {
-                next_counter(counter, fence, self.wall, &self.protections)
-            };
-            let Some(next) = next else { return (refused(RefusalReason::Exhausted), None) };
-            grant = self.raise_counter(&mut new, Raise::new(next, fence.retention), request.ttl);
-        }
+
+        let Some(fence) = &request.fence else { return (Reply::Granted(Grant::default()), Some(new)) };
+
+        // A repeated acquire gets the same token, unless the counter was lost.
+        let counter = self.counter(record);
+        let keeps_token = holder.is_some() && self.protections.fence_once() && record.counter > 0;
+        let next = if keeps_token {
+            Some(counter)
+        } else {
+            next_counter(counter, fence, self.wall, &self.protections)
+        };
+        let Some(next) = next else { return (refused(RefusalReason::Exhausted), None) };
+
+        let grant = self.raise_counter(&mut new, Raise::new(next, fence.retention), request.ttl);
         (Reply::Granted(grant), Some(new))
     }
 
+    /// Extends the owner's lock. A free lock is granted only to a restore.
     pub(crate) fn extend(&self, record: &Record, request: &ExtendRequest) -> Decision<Reply> {
         if self.is_stale(request.deadline) {
             return (refused(RefusalReason::Stale), None);
         }
-        let requested_end = self.end_of(request.ttl);
-        let (owner, ends) = match record.holder(self.now) {
-            None if request.restore => (request.owner, requested_end),
+
+        let holder = record.holder(self.now);
+        let owner = match holder {
+            Some((owner, _)) => owner,
+            None if request.restore => request.owner,
             None => return (refused(RefusalReason::Missing), None),
-            Some((owner, _)) if owner != request.owner && self.protections.extend_owner_check() => {
-                return self.refuse_as_held(record, owner);
-            }
-            Some((owner, ends)) if self.protections.never_shorten() => (owner, requested_end.max(ends)),
-            Some((owner, _)) => (owner, requested_end),
+        };
+        if owner != request.owner && self.protections.extend_owner_check() {
+            return self.refuse_as_held(record, owner);
+        }
+
+        // The owner may rely on the end that an earlier grant has given.
+        let ends = if self.protections.never_shorten() {
+            self.end_without_shortening(record, request.ttl)
+        } else {
+            self.end_of(request.ttl)
         };
         let mut new = self.owned(record, owner, ends);
-        if record.holder(self.now).is_none() || request.description.is_some() {
+
+        // A restored lock must not inherit the description of an earlier owner.
+        if holder.is_none() || request.description.is_some() {
             new.description.clone_from(&request.description);
         }
-        let grant =
-            request.fence.map(|raise| self.raise_counter(&mut new, raise, request.ttl)).unwrap_or_default();
+
+        let grant = match request.fence {
+            Some(raise) => self.raise_counter(&mut new, raise, request.ttl),
+            None => Grant::default(),
+        };
         (Reply::Granted(grant), Some(new))
     }
 
+    /// Raises the fencing counter, if the owner has the lock.
     pub(crate) fn raise(&self, record: &Record, request: &RaiseRequest) -> Decision<Reply> {
         if self.is_stale(request.deadline) {
             return (refused(RefusalReason::Stale), None);
         }
-        match record.holder(self.now) {
-            None => (refused(RefusalReason::Missing), None),
-            Some((owner, _)) if owner != request.owner => self.refuse_as_held(record, owner),
-            Some((owner, ends)) => {
-                let mut new = self.owned(record, owner, ends);
-                let grant = self.raise_counter(&mut new, request.fence, request.ttl);
-                (Reply::Granted(grant), Some(new))
-            }
+
+        let Some((owner, ends)) = record.holder(self.now) else {
+            return (refused(RefusalReason::Missing), None);
+        };
+        if owner != request.owner {
+            return self.refuse_as_held(record, owner);
         }
+
+        let mut new = self.owned(record, owner, ends);
+        let grant = self.raise_counter(&mut new, request.fence, request.ttl);
+        (Reply::Granted(grant), Some(new))
     }
 
+    /// Puts the owner's tombstone in its place, or where nobody has the lock. Another holder is never replaced.
     pub(crate) fn revoke(&self, record: &Record, request: &RevokeRequest) -> Decision<Reply> {
         if self.is_stale(request.deadline) {
             return (refused(RefusalReason::Stale), None);
         }
+
         let tombstone = request.owner.tombstone();
-        let holder = record.holder(self.now);
-        if let Some((owner, _)) = holder
+        if let Some((owner, _)) = record.holder(self.now)
             && ![request.owner, tombstone].contains(&owner)
             && self.protections.revoke_seen()
         {
             return self.refuse_as_held(record, owner);
         }
-        let ends = self.end_of(request.ttl).max(holder.map_or(self.now, |(_, ends)| ends));
+
+        // The revoked owner may keep working until its lock would have ended.
+        let ends = self.end_without_shortening(record, request.ttl);
         let mut new = self.owned(record, tombstone, ends);
         new.description.clone_from(&request.description);
         new.kept = record.kept.max(ends.saturating_add(request.retention));
         (Reply::Granted(Grant::default()), Some(new))
     }
 
-    /// Releases the lock. The reply says whether the owner held it.
+    /// Releases the lock. The reply is whether the owner held it.
     pub(crate) fn release(&self, record: &Record, request: &ReleaseRequest) -> Decision<bool> {
-        match record.holder(self.now) {
-            Some((owner, _)) if owner == request.owner || !self.protections.release_owner_check() => {
-                (true, Some(Record { owner: None, description: None, written: self.now, ..record.clone() }))
-            }
-            _ => (false, None),
+        let Some((owner, _)) = record.holder(self.now) else { return (false, None) };
+        if owner != request.owner && self.protections.release_owner_check() {
+            return (false, None);
         }
+
+        // The fencing counter outlives the lock.
+        let new = Record { owner: None, description: None, written: self.now, ..record.clone() };
+        (true, Some(new))
     }
 
     pub(crate) fn is_stale(&self, deadline: Instant) -> bool {
@@ -170,6 +203,14 @@ impl Rules {
 
     fn end_of(&self, ttl: Ttl) -> Instant {
         self.now.saturating_add(ttl.get())
+    }
+
+    /// The end of `ttl`, or the current holder's end if that is later.
+    fn end_without_shortening(&self, record: &Record, ttl: Ttl) -> Instant {
+        match record.holder(self.now) {
+            Some((_, ends)) => self.end_of(ttl).max(ends),
+            None => self.end_of(ttl),
+        }
     }
 
     fn owned(&self, record: &Record, owner: OwnerToken, ends: Instant) -> Record {

@@ -23,8 +23,9 @@ use crate::node::NodeErrorKind;
 const MIN_SILENCE: Duration = Duration::from_secs(1);
 /// A long TTL raises the limit up to here.
 const MAX_SILENCE: Duration = Duration::from_secs(10);
-/// The limit is this part of the TTL. That covers the wait of a repeated renewal, and leaves time to connect again.
+/// The limit is the TTL divided by this. That covers the wait of a repeated renewal, and leaves time to connect again.
 const TTL_DIVISOR: u32 = 8;
+/// The time between two checks of a connection, and the unit in which a silence is measured.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// While a new connection hangs, the next one is tried after this time.
 const NEW_CONNECTION_INTERVAL: Duration = Duration::from_secs(1);
@@ -76,12 +77,17 @@ impl Ttls {
         self.excused.notified().await;
     }
 
+    /// Takes in the TTLs since the last call, and returns the silence that the longest one in use excuses.
     fn tolerated_silence(&self, now: Instant) -> Duration {
         let (ttl, ends) = &mut *lock(&self.known);
         let new = Duration::from_millis(self.new.swap(0, Ordering::Relaxed));
+
+        // A shorter TTL replaces a longer one only after that one's lock has ended.
         if new >= *ttl || now > *ends {
-            (*ttl, *ends) = (new, now.saturating_add(new));
+            *ttl = new;
+            *ends = now.saturating_add(new);
         }
+
         (*ttl / TTL_DIVISOR).min(MAX_SILENCE)
     }
 }
@@ -101,16 +107,19 @@ pub(crate) async fn until_silent<
 ) -> Failure {
     let limit = access.reply_timeout(MIN_SILENCE);
     let mut idle = 0;
+
     loop {
         // All connections are checked at the same moments, so that the threads wake up once.
         env.sleep_until(env.now().next_tick(CHECK_INTERVAL)).await;
         idle += 1;
+
         // This dates the TTLs since the last check.
         ttls.tolerated_silence(env.now());
         if !has_waiting() && idle < IDLE_CHECKS {
             continue;
         }
         idle = 0;
+
         // Replies may have arrived but be unread. A ping shows whether the server still replies.
         let mut ping = std::pin::pin!(ping());
         let mut silence = Silence::after(ttls, replies());
@@ -190,7 +199,11 @@ impl<'a, N: Future<Output = bool>> Silence<'a, N> {
             tokio::select! {
                 biased;
                 result = &mut ping => return result,
-                Some(has_reacted) = self.attempts.next() => self.is_overtaken |= has_reacted,
+                Some(has_reacted) = self.attempts.next() => {
+                    if has_reacted {
+                        self.is_overtaken = true;
+                    }
+                }
             }
         }
     }

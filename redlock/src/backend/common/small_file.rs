@@ -22,8 +22,13 @@ pub(crate) fn read(path: &Path) -> io::Result<Vec<u8>> {
 
 /// Removes white space around a path, if the file exists only without it.
 pub(crate) fn trimmed(path: &Path) -> &Path {
-    let short = path.to_str().map_or(path, |text| Path::new(super::spelling::trim(text)));
-    if short != path && !path.exists() && short.exists() { short } else { path }
+    let Some(text) = path.to_str() else { return path };
+    let short = Path::new(super::spelling::trim(text));
+    if short == path || path.exists() || !short.exists() {
+        return path;
+    }
+
+    short
 }
 
 /// Whether the path is a pipe or a device, which cannot be read a second time.
@@ -43,21 +48,28 @@ pub(crate) fn read_text(path: &Path) -> io::Result<String> {
 
 /// Decodes the content of a file, as [`read_text`] does.
 pub(super) fn text(bytes: &[u8]) -> Result<String, String> {
-    let wide = |rest: &[u8], number: fn([u8; 2]) -> u16| {
-        let (pairs, odd) = rest.as_chunks();
-        let units: Vec<u16> = pairs.iter().copied().map(number).collect();
-        let whole = String::from_utf16(&units).ok().filter(|_| odd.is_empty());
-        whole.ok_or_else(|| "it is not valid UTF-16; save it as UTF-8".to_owned())
-    };
     match bytes {
-        [0xFF, 0xFE, rest @ ..] => return wide(rest, u16::from_le_bytes),
-        [0xFE, 0xFF, rest @ ..] => return wide(rest, u16::from_be_bytes),
-        [0, _, ..] | [_, 0, ..] => {
-            return Err("it is UTF-16 without a byte order mark; save it as UTF-8".to_owned());
-        }
-        _ => {}
+        [0xFF, 0xFE, rest @ ..] => decode_utf16(rest, u16::from_le_bytes),
+        [0xFE, 0xFF, rest @ ..] => decode_utf16(rest, u16::from_be_bytes),
+        [0xEF, 0xBB, 0xBF, rest @ ..] => decode_utf8(rest),
+        // In UTF-16, one byte of an ASCII character is zero.
+        [0, _, ..] | [_, 0, ..] => Err("it is UTF-16 without a byte order mark; save it as UTF-8".to_owned()),
+        _ => decode_utf8(bytes),
     }
-    let bytes = bytes.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(bytes);
+}
+
+fn decode_utf16(bytes: &[u8], to_unit: fn([u8; 2]) -> u16) -> Result<String, String> {
+    let (pairs, odd_byte) = bytes.as_chunks();
+    let units: Vec<u16> = pairs.iter().copied().map(to_unit).collect();
+
+    match String::from_utf16(&units) {
+        Ok(text) if odd_byte.is_empty() => Ok(text),
+        _ => Err("it is not valid UTF-16; save it as UTF-8".to_owned()),
+    }
+}
+
+/// The error names the first invalid byte and its line.
+fn decode_utf8(bytes: &[u8]) -> Result<String, String> {
     std::str::from_utf8(bytes).map(str::to_owned).map_err(|error| {
         let (good, rest) = bytes.split_at(error.valid_up_to());
         let line = 1 + good.iter().filter(|&&byte| byte == b'\n').count();

@@ -38,17 +38,20 @@ fn looks_like(c: char) -> Option<&'static str> {
     })
 }
 
-/// The first such character of a text.
+/// Describes the first character of a text that only resembles an ASCII one, or is invisible.
 pub(crate) fn look_alike(text: &str) -> Option<String> {
-    let found = text.chars().find_map(|c| Some((c, looks_like(c)?)));
-    found.map(|(c, meant)| format!("U+{:04X} only looks like {meant}", u32::from(c)))
+    let (character, meant) = text.chars().find_map(|c| Some((c, looks_like(c)?)))?;
+    Some(format!("U+{:04X} only looks like {meant}", u32::from(character)))
 }
 
 /// Names quotation marks around a value, as an environment file of Docker keeps them.
 pub(crate) fn quotation_marks(text: &str) -> Option<String> {
     const QUOTES: [char; 3] = ['"', '\'', '`'];
-    (text.starts_with(QUOTES) || text.ends_with(QUOTES))
-        .then(|| "it has a quotation mark around it, which only a shell takes away: leave it out".to_owned())
+    if !text.starts_with(QUOTES) && !text.ends_with(QUOTES) {
+        return None;
+    }
+
+    Some("it has a quotation mark around it, which only a shell takes away: leave it out".to_owned())
 }
 
 /// Whether a URL with this scheme names all members of an ensemble.
@@ -66,8 +69,11 @@ fn ensemble(scheme: &str) -> String {
 /// Names the spelling if an invalid item without a scheme follows the URL of an ensemble.
 pub(crate) fn torn_ensemble(earlier: &[&str], item: &str) -> Option<String> {
     let (scheme, _) = earlier.iter().rev().find_map(|url| trim(url).split_once("://"))?;
-    (is_ensemble(scheme) && !item.contains("://"))
-        .then(|| format!("it is no host:port; {}", ensemble(scheme)))
+    if !is_ensemble(scheme) || item.contains("://") {
+        return None;
+    }
+
+    Some(format!("it is no host:port; {}", ensemble(scheme)))
 }
 
 /// Names our spelling for a scheme of other libraries.
@@ -94,17 +100,24 @@ pub(crate) fn mistake_in_url(url: &str) -> Option<String> {
     if let Some(character) = look_alike(url) {
         return Some(format!("one of its characters is wrong: {character}"));
     }
+
     let scheme = url.split_once("://").map_or("", |(scheme, _)| scheme);
     if let Some(spelling) = foreign_scheme(scheme) {
         return Some(spelling);
     }
-    if url.matches("://").count() > 1 || url.rsplit('@').next()?.contains(';') {
+
+    // A semicolon before the last `@` may belong to a password.
+    let after_login = url.rsplit('@').next()?;
+    let has_several_addresses = url.matches("://").count() > 1 || after_login.contains(';');
+    if has_several_addresses {
         return Some(if is_ensemble(scheme) { ensemble(scheme) } else { SEVERAL.to_owned() });
     }
+
     let Some((_, rest)) = url.split_once("://") else {
         let has_scheme = [":/", "//", ":\\"].iter().any(|separator| url.contains(separator));
         return has_scheme.then(|| "its scheme must be followed by ://".to_owned());
     };
+
     let (login, _) = rest.rsplit_once('@')?;
     let mark = login.chars().find(|c| matches!(c, '#' | '?' | '/' | '@'))?;
     Some(format!(

@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use rustls::client::{Resumption, WebPkiServerVerifier};
+use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use rustls::{ClientConfig, RootCertStore};
@@ -24,9 +25,11 @@ use crate::node::NodeErrorKind;
 use expiry::{Expiry, Validity};
 use verifier::{Aliases, Verifier};
 
-/// The expected content of the files, for errors.
+/// The expected content of the CA file, for errors.
 pub(crate) const CA: &str = "certificates of the authorities to trust";
+/// The expected content of the certificate file, for errors.
 pub(crate) const CERT: &str = "the client's certificate";
+/// The expected content of the key file, for errors.
 pub(crate) const KEY: &str = "the private key of the client's certificate";
 
 /// The first byte of a binary certificate or key.
@@ -61,6 +64,7 @@ impl Tls {
         if self.files.paths().into_iter().flatten().any(small_file::is_stream) {
             return Ok(());
         }
+
         let pems = TlsPems::read(&self.files)?;
         if pems != self.current().pems {
             let loaded = pems.load(&self.profile, &self.aliases)?;
@@ -109,30 +113,30 @@ impl TlsPems {
         if let Some((given, missing)) = files.incomplete() {
             return Err(TlsProblem::Incomplete { given, missing });
         }
+
         let read = |path: &Option<PathBuf>, expected| {
             path.as_deref().map(|path| PemFile::read(path, expected)).transpose()
         };
         let ca = read(&files.ca, CA)?;
         let cert = read(&files.cert, CERT)?;
         let key = read(&files.key, KEY)?;
-        ca.iter().chain(&cert).try_for_each(|file| file.certificates().map(drop))?;
-        key.iter().try_for_each(|file| file.private_key().map(drop))?;
+
+        // Parsing validates the content.
+        for file in ca.iter().chain(&cert) {
+            file.certificates()?;
+        }
+        if let Some(key) = &key {
+            key.private_key()?;
+        }
+
         Ok(Self { ca, identity: cert.zip(key) })
     }
 
     fn load(self, profile: &TlsProfile, aliases: &Arc<Aliases>) -> Result<Arc<LoadedTls>, TlsProblem> {
         let provider = provider().map_err(unusable)?;
-        let webpki =
-            WebPkiServerVerifier::builder_with_provider(Arc::new(self.roots()?), Arc::clone(&provider));
-        let inner = webpki.build().map_err(unusable)?;
-        let own = self.identity.as_ref().map(|(cert, _)| cert.certificates()).transpose()?;
-        let expiry = Arc::new(Expiry::new(own.and_then(|chain| Validity::of(chain.first()?, &inner))));
-        let verifier = Verifier {
-            inner,
-            expiry: Arc::clone(&expiry),
-            pinned: self.ca.as_ref().map(PemFile::certificates).transpose()?.unwrap_or_default(),
-            aliases: Arc::clone(aliases),
-        };
+        let verifier = self.verifier(&provider, aliases)?;
+        let expiry = Arc::clone(&verifier.expiry);
+
         let builder = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(unusable)?
@@ -144,13 +148,44 @@ impl TlsPems {
                 .with_client_auth_cert(cert.certificates()?, key.private_key()?)
                 .map_err(|error| refused_identity(&error, cert, key))?,
         };
+
         config.alpn_protocols.extend(profile.alpn.map(Vec::from));
         if profile.no_resumption {
             config.resumption = Resumption::disabled();
         }
+
         Ok(Arc::new(LoadedTls { pems: self, config: Arc::new(config), expiry }))
     }
 
+    /// Builds the verifier of servers. It also keeps the dates of certificates, for warnings.
+    fn verifier(
+        &self,
+        provider: &Arc<CryptoProvider>,
+        aliases: &Arc<Aliases>,
+    ) -> Result<Verifier, TlsProblem> {
+        let roots = Arc::new(self.roots()?);
+        let inner = WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(provider))
+            .build()
+            .map_err(unusable)?;
+
+        let client_validity = match &self.identity {
+            Some((cert, _)) => cert.certificates()?.first().and_then(|leaf| Validity::of(leaf, &inner)),
+            None => None,
+        };
+        let pinned = match &self.ca {
+            Some(ca) => ca.certificates()?,
+            None => Vec::new(),
+        };
+
+        Ok(Verifier {
+            inner,
+            pinned,
+            aliases: Arc::clone(aliases),
+            expiry: Arc::new(Expiry::new(client_validity)),
+        })
+    }
+
+    /// The authorities to trust: those of the CA file, or else those of the platform.
     fn roots(&self) -> Result<RootCertStore, TlsProblem> {
         let mut roots = RootCertStore::empty();
         if let Some(ca) = &self.ca {
@@ -159,11 +194,13 @@ impl TlsPems {
             }
             return Ok(roots);
         }
+
         let found = load_native_certs();
         // The roots are kept, so a shortage must not leave some of them out.
         if let Some(lack) = found.errors.iter().find_map(|error| lack_of_descriptors(&error.to_string())) {
             return Err(unusable(lack));
         }
+
         // Unparsable roots are common, and are skipped. Without any root, no server could be trusted.
         roots.add_parsable_certificates(found.certs);
         if roots.is_empty() {
@@ -178,11 +215,13 @@ impl PemFile {
     fn read(path: &Path, expected: &'static str) -> Result<Self, TlsProblem> {
         let mut file = Self { path: path.to_owned(), expected, text: String::new() };
         let bytes = small_file::read(path).map_err(|error| file.problem(error))?;
+
         // Comments between the sections may have any encoding.
         let text = small_file::text(&bytes).unwrap_or_else(|_| String::from_utf8_lossy(&bytes).into_owned());
         if bytes.starts_with(&[DER_SEQUENCE]) && !text.contains("-----BEGIN") {
             return Err(file.problem("it looks like DER or PKCS #12, so convert it"));
         }
+
         // Joined files have byte order marks in the middle, and text from YAML is indented.
         let lines = text.split(['\r', '\n']).map(spelling::trim).filter(|line| !line.is_empty());
         file.text = lines.flat_map(|line| [line, "\n"]).collect();
@@ -191,19 +230,23 @@ impl PemFile {
 
     fn certificates(&self) -> Result<Vec<CertificateDer<'static>>, TlsProblem> {
         let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(self.text.as_bytes()).collect();
-        match found {
-            Ok(certificates) if certificates.is_empty() => Err(self.problem("no certificate in it")),
-            found => found.map_err(|_| self.problem("not valid PEM")),
+        let certificates = found.map_err(|_| self.problem("not valid PEM"))?;
+        if certificates.is_empty() {
+            return Err(self.problem("no certificate in it"));
         }
+
+        Ok(certificates)
     }
 
     fn private_key(&self) -> Result<PrivateKeyDer<'static>, TlsProblem> {
-        PrivateKeyDer::from_pem_slice(self.text.as_bytes()).map_err(|_| {
-            match self.text.contains("ENCRYPTED") {
-                true => self.problem("the key is encrypted, so save it without a passphrase"),
-                false => self.problem("no valid private key in it"),
-            }
-        })
+        if let Ok(key) = PrivateKeyDer::from_pem_slice(self.text.as_bytes()) {
+            return Ok(key);
+        }
+
+        if self.text.contains("ENCRYPTED") {
+            return Err(self.problem("the key is encrypted, so save it without a passphrase"));
+        }
+        Err(self.problem("no valid private key in it"))
     }
 
     /// The reason never repeats a byte of the file, which may be a key.
@@ -214,7 +257,9 @@ impl PemFile {
 
 /// Names the file at fault. rustls calls even the client's own certificate that of a peer.
 fn refused_identity(error: &rustls::Error, cert: &PemFile, key: &PemFile) -> TlsProblem {
-    let (cert, key) = (cert.path.display(), key.path.display());
+    let cert = cert.path.display();
+    let key = key.path.display();
+
     unusable(match error {
         _ if error.to_string().contains("UnsupportedCertVersion") => {
             format!("the client certificate {cert} has X.509 version 1; issue it again as version 3")

@@ -78,6 +78,7 @@ pub(crate) enum TlsProblem {
     /// Certificates, key and the platform do not go together.
     #[error("{reason}")]
     Unusable { reason: String },
+    /// TLS is configured, but no cargo feature for it is on.
     #[error("TLS is not built in")]
     NotBuilt,
 }

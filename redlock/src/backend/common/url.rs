@@ -18,8 +18,10 @@ pub(crate) struct ServerUrl<'a> {
 /// Why a text is no URL at all.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum UrlError {
+    /// The text has a control character within it, such as a line break.
     #[error("it has a control character")]
     ControlCharacter,
+    /// The text does not begin with a valid scheme and a colon.
     #[error("the scheme is missing")]
     NoScheme,
 }
@@ -30,20 +32,27 @@ impl<'a> ServerUrl<'a> {
         if text.contains(char::is_control) {
             return Err(UrlError::ControlCharacter);
         }
+
         let (scheme, rest) = text.split_once(':').ok_or(UrlError::NoScheme)?;
-        let is_scheme = |c: char| c.is_ascii_alphanumeric() || "+-.".contains(c);
-        if !scheme.starts_with(|c: char| c.is_ascii_alphabetic()) || !scheme.chars().all(is_scheme) {
+        if !is_scheme(scheme) {
             return Err(UrlError::NoScheme);
         }
+
+        // Without the slashes, all further parts count as empty.
         let rest = rest.strip_prefix("//").unwrap_or_default();
-        let (authority, rest) = rest.split_at(rest.find(['/', '?', '#']).unwrap_or(rest.len()));
-        let (path, rest) = rest.split_at(rest.find(['?', '#']).unwrap_or(rest.len()));
-        let trailing = rest.chars().next().map(|c| if c == '?' { "query (?)" } else { "fragment (#)" });
-        let (login, endpoints) =
-            authority.rsplit_once('@').map_or((None, authority), |(login, rest)| (Some(login), rest));
-        let login = login.map(|login| {
-            login.split_once(':').map_or((login, None), |(user, password)| (user, Some(password)))
-        });
+        let (authority, rest) = split_before(rest, &['/', '?', '#']);
+        let (path, rest) = split_before(rest, &['?', '#']);
+        let trailing = match rest.chars().next() {
+            Some('?') => Some("query (?)"),
+            Some(_) => Some("fragment (#)"),
+            None => None,
+        };
+
+        let (login, endpoints) = match authority.rsplit_once('@') {
+            Some((login, endpoints)) => (Some(split_login(login)), endpoints),
+            None => (None, authority),
+        };
+
         Ok(Self { scheme: scheme.to_ascii_lowercase(), login, endpoints, path, trailing })
     }
 
@@ -53,11 +62,35 @@ impl<'a> ServerUrl<'a> {
     }
 }
 
+fn is_scheme(text: &str) -> bool {
+    text.starts_with(|c: char| c.is_ascii_alphabetic())
+        && text.chars().all(|c| c.is_ascii_alphanumeric() || "+-.".contains(c))
+}
+
+/// Splits before the first delimiter. Without one, the second part is empty.
+fn split_before<'a>(text: &'a str, delimiters: &[char]) -> (&'a str, &'a str) {
+    text.split_at(text.find(delimiters).unwrap_or(text.len()))
+}
+
+/// Splits `user[:password]`.
+fn split_login(login: &str) -> (&str, Option<&str>) {
+    match login.split_once(':') {
+        Some((user, password)) => (user, Some(password)),
+        None => (login, None),
+    }
+}
+
 /// Decodes `%XX`. Returns `None` if a `%` lacks its two hexadecimal digits.
 pub(crate) fn decode_strictly(text: &str) -> Option<Vec<u8>> {
     let bytes: Vec<u8> = percent_decode_str(text).collect();
+
     // Each valid escape shortens the text by two bytes.
-    (text.len() - bytes.len() == 2 * text.matches('%').count()).then_some(bytes)
+    let valid_escapes = (text.len() - bytes.len()) / 2;
+    if valid_escapes != text.matches('%').count() {
+        return None;
+    }
+
+    Some(bytes)
 }
 
 /// Decodes a user or a password. A stray `%` stays as it is. Returns `None` if the result is not UTF-8.

@@ -1,4 +1,4 @@
-//! Tells waiters in this process when something on a node changes.
+//! Notifies waiters in this process when something on a node changes.
 
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
@@ -19,6 +19,13 @@ pub(crate) struct Watchers<K, T> {
 struct Watched<T> {
     watcher_count: usize,
     changes: Arc<Changes<T>>,
+}
+
+impl<T> Watched<T> {
+    fn new() -> Self {
+        let changes = Changes { latest: Mutex::new((0, None)), notify: Notify::new() };
+        Self { watcher_count: 0, changes: Arc::new(changes) }
+    }
 }
 
 /// The change notifications of a key.
@@ -49,17 +56,16 @@ impl<K: Clone + Ord, T: Copy> Watchers<K, T> {
     pub(crate) fn watch(self: &Arc<Self>, key: K) -> Watcher<K, T> {
         let changes = {
             let mut table = lock(&self.table);
-            let new = || Arc::new(Changes { latest: Mutex::new((0, None)), notify: Notify::new() });
-            let watched =
-                table.entry(key.clone()).or_insert_with(|| Watched { watcher_count: 0, changes: new() });
+            let watched = table.entry(key.clone()).or_insert_with(Watched::new);
             watched.watcher_count += 1;
             Arc::clone(&watched.changes)
         };
-        let seen = lock(&changes.latest).0;
+
+        let (seen, _) = *lock(&changes.latest);
         Watcher { watchers: Arc::clone(self), key, changes, seen }
     }
 
-    /// Tells the watchers of `key` what has happened.
+    /// Notifies the watchers of `key` of a change.
     // RENAME: notify
     pub(crate) fn tell<Q: ?Sized + Ord>(&self, key: &Q, change: T)
     where
@@ -70,10 +76,12 @@ impl<K: Clone + Ord, T: Copy> Watchers<K, T> {
         }
     }
 
-    /// Tells all watchers.
+    /// Notifies all watchers.
     // RENAME: notify_all
     pub(crate) fn tell_all(&self, change: T) {
-        lock(&self.table).values().for_each(|watched| watched.changes.publish(change));
+        for watched in lock(&self.table).values() {
+            watched.changes.publish(change);
+        }
     }
 }
 
@@ -99,7 +107,9 @@ impl<K: Clone + Ord, T: Copy> Watcher<K, T> {
             // This comes before the count is read, so that no change in between is missed.
             let notified = self.changes.notify.notified();
             let (count, latest) = *lock(&self.changes.latest);
-            if let Some(latest) = latest.filter(|_| count != self.seen) {
+            if let Some(latest) = latest
+                && count != self.seen
+            {
                 self.seen = count;
                 return latest;
             }

@@ -30,18 +30,24 @@ impl Dialer {
         if !server.is_name() {
             return pending().await;
         }
+
         loop {
             sleep(&*self.env, self.access.resolve_interval).await;
             let Ok(addresses) = self.resolve(server).await else { continue };
             if addresses.iter().any(|address| known.contains(address)) {
                 continue;
             }
+
             let timeout = self.access.connect_timeout.saturating_mul(2);
-            if within(&*self.env, timeout, is_same(addresses.clone())).await != Some(Ok(true)) {
+            let check = within(&*self.env, timeout, is_same(addresses.clone())).await;
+            let is_confirmed = check == Some(Ok(true));
+            if !is_confirmed {
                 let ips: Vec<_> = addresses.iter().map(|address| address.ip().to_string()).collect();
                 let detail = format!("the host {} has moved to {}", server.host, ips.join(", "));
                 return Failure::new(NodeErrorKind::Unreachable, detail);
             }
+
+            // The newest addresses go first, so that the limit drops the oldest.
             known.splice(..0, addresses);
             known.truncate(MAX_KNOWN_ADDRESSES);
         }

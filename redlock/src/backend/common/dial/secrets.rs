@@ -33,11 +33,15 @@ pub(super) struct Rotation {
     tls_problem: Option<String>,
 }
 
+/// Whether servers accept the secrets.
 #[derive(Default, Clone, Copy)]
 enum Acceptance {
+    /// No server has accepted them yet, so a refusal is a mistake in the settings.
     #[default]
     Never,
+    /// A server has accepted them, and none has refused them since.
     Accepted,
+    /// They have worked before, and are refused since this time.
     RefusedSince(Instant),
 }
 
@@ -62,27 +66,31 @@ impl Dialer {
                 self.long_step(LOOKUP_FACTOR, "the call of the credentials provider", fetching).await?
             }
         };
+
         credentials.username = credentials.username.or_else(|| login.username.clone());
         Ok(Some(credentials))
     }
 
+    /// Reads the file, and falls back on its last valid content.
     async fn read_password(&self, file: PasswordFile) -> Result<String, Failure> {
         let path = file.path.display().to_string();
-        let (password, problem) =
-            match self.read("the read of the password file", move || file.read()).await? {
-                Ok(password) => (password, None),
-                Err(UnusableFile { reason, last_password: Some(password) }) => {
-                    (password, Some(format!("{path}: {reason}")))
-                }
-                Err(UnusableFile { reason, last_password: None }) => {
-                    let detail = format!("cannot use the password file {path}: {reason}");
-                    let kind = lack_of_descriptors(&reason)
-                        .map_or(NodeErrorKind::Denied, |_| NodeErrorKind::NotReady);
-                    return Err(Failure::new(kind, detail));
-                }
-            };
-        lock(&self.rotation).password_problem = problem;
-        Ok(password)
+        let read = self.read("the read of the password file", move || file.read()).await?;
+
+        match read {
+            Ok(password) => {
+                lock(&self.rotation).password_problem = None;
+                Ok(password)
+            }
+            Err(UnusableFile { reason, last_password: Some(password) }) => {
+                lock(&self.rotation).password_problem = Some(format!("{path}: {reason}"));
+                Ok(password)
+            }
+            Err(UnusableFile { reason, last_password: None }) => {
+                let is_transient = lack_of_descriptors(&reason).is_some();
+                let kind = if is_transient { NodeErrorKind::NotReady } else { NodeErrorKind::Denied };
+                Err(Failure::new(kind, format!("cannot use the password file {path}: {reason}")))
+            }
+        }
     }
 
     /// The current certificates. `None`: TLS is not configured.
@@ -140,6 +148,8 @@ impl Dialer {
         if let Some(problem) = problem {
             failure.detail += &format!("; an earlier version of the file was used ({problem})");
         }
+
+        // The grace period counts from the first refusal after a success.
         let since = match rotation.acceptance {
             Acceptance::Never => return failure,
             Acceptance::Accepted => now,

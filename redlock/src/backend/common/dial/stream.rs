@@ -12,9 +12,12 @@ pub(crate) type ReadHalf = Box<dyn AsyncRead + Send + Unpin>;
 pub(crate) type WriteHalf = Box<dyn AsyncWrite + Send + Unpin>;
 
 pub(crate) enum Stream {
+    /// TCP in plain text.
     Tcp(TcpStream),
+    /// A Unix socket.
     #[cfg(unix)]
     Unix(tokio::net::UnixStream),
+    /// TLS over TCP.
     #[cfg(feature = "_tls")]
     Tls(BoxedStream),
 }

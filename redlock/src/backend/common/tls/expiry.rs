@@ -26,18 +26,10 @@ pub(super) struct Validity {
 impl Validity {
     /// Verifies no signature, because the dates are checked first.
     pub(super) fn of(certificate: &CertificateDer<'_>, verifier: &WebPkiServerVerifier) -> Option<Self> {
-        let violated_at = |seconds| {
-            let name = ServerName::IpAddress(Ipv4Addr::UNSPECIFIED.into());
-            let time = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
-            match verifier.verify_server_cert(certificate, &[], &name, &[], time) {
-                Err(Error::InvalidCertificate(
-                    CertificateError::ExpiredContext { not_after: date, .. }
-                    | CertificateError::NotValidYetContext { not_before: date, .. },
-                )) => Some(date.as_secs()),
-                _ => None,
-            }
-        };
-        Some(Self { end: violated_at(u64::MAX)?, start: violated_at(0).unwrap_or(0) })
+        // Every certificate has expired at the end of time, and nearly none was valid in 1970.
+        let end = violated_date(certificate, verifier, u64::MAX)?;
+        let start = violated_date(certificate, verifier, 0).unwrap_or(0);
+        Some(Self { end, start })
     }
 
     /// The remaining time, if it is short. Short-lived certificates are renewed late, so the limit follows the lifetime.
@@ -49,6 +41,24 @@ impl Validity {
             left if left >= 2 * HOUR => Some(format!("{} h", left / HOUR)),
             left => Some(format!("{} min", left.div_ceil(MINUTE))),
         }
+    }
+}
+
+/// The start or end date that makes a certificate invalid at this time, in seconds since 1970.
+fn violated_date(
+    certificate: &CertificateDer<'_>,
+    verifier: &WebPkiServerVerifier,
+    seconds: u64,
+) -> Option<u64> {
+    let name = ServerName::IpAddress(Ipv4Addr::UNSPECIFIED.into());
+    let time = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
+    let verified = verifier.verify_server_cert(certificate, &[], &name, &[], time);
+    let Err(Error::InvalidCertificate(error)) = verified else { return None };
+
+    match error {
+        CertificateError::ExpiredContext { not_after, .. } => Some(not_after.as_secs()),
+        CertificateError::NotValidYetContext { not_before, .. } => Some(not_before.as_secs()),
+        _ => None,
     }
 }
 
@@ -66,20 +76,29 @@ impl Expiry {
     }
 
     pub(super) fn record_server(&self, shown: Option<Validity>) {
+        let Some(shown) = shown else { return };
+
         let mut first = lock(&self.server);
-        *first = first.iter().copied().chain(shown).min();
+        if first.is_none_or(|first| shown < first) {
+            *first = Some(shown);
+        }
     }
 
     pub(crate) fn warnings(&self, now: u64) -> Vec<FindingKind> {
-        let warning = |(whose, validity): (&str, Option<Validity>)| {
-            Some(FindingKind::Other {
-                severity: Severity::Warning,
-                what: format!("{whose} certificate expires in {}", validity?.remaining_if_short(now)?),
-                advice: Some("renew it; no new connection succeeds after that".to_owned()),
-            })
-        };
         let server = *lock(&self.server);
-        [("the server's", server), ("this client's", self.client)].into_iter().filter_map(warning).collect()
+        let mut warnings = Vec::new();
+
+        for (whose, validity) in [("the server's", server), ("this client's", self.client)] {
+            let Some(validity) = validity else { continue };
+            let Some(remaining) = validity.remaining_if_short(now) else { continue };
+            warnings.push(FindingKind::Other {
+                severity: Severity::Warning,
+                what: format!("{whose} certificate expires in {remaining}"),
+                advice: Some("renew it; no new connection succeeds after that".to_owned()),
+            });
+        }
+
+        warnings
     }
 }
 

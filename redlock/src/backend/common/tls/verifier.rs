@@ -56,26 +56,35 @@ impl ServerCertVerifier for Verifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         self.expiry.record_server(Validity::of(end_entity, &self.inner));
+
         let verify = |name: &ServerName<'_>| {
             self.inner.verify_server_cert(end_entity, intermediates, name, ocsp_response, now)
         };
         let verified = verify(server_name);
         let Err(Error::InvalidCertificate(error)) = &verified else { return verified };
-        use CertificateError as E;
-        match (error, server_name) {
-            // webpki checks the dates first, so they also hold for a pinned certificate.
-            (E::Expired | E::ExpiredContext { .. } | E::NotValidYet | E::NotValidYetContext { .. }, _) => {
-                verified
-            }
-            _ if self.pinned.iter().any(|pinned| pinned[..] == end_entity[..]) => {
-                Ok(ServerCertVerified::assertion())
-            }
-            (E::NotValidForName | E::NotValidForNameContext { .. }, ServerName::IpAddress(ip)) => {
-                let names = self.aliases.of_server((*ip).into());
-                names.iter().find_map(|name| verify(name).ok()).map_or(verified, Ok)
-            }
-            _ => verified,
+
+        // webpki checks the dates first, so they also hold for a pinned certificate.
+        if is_date_error(error) {
+            return verified;
         }
+
+        let is_pinned = self.pinned.iter().any(|pinned| pinned[..] == end_entity[..]);
+        if is_pinned {
+            return Ok(ServerCertVerified::assertion());
+        }
+
+        // A server that is reached by its IP address may pass the whole verification under an alias.
+        if is_name_error(error)
+            && let ServerName::IpAddress(ip) = server_name
+        {
+            for alias in self.aliases.of_server((*ip).into()) {
+                if let Ok(accepted) = verify(&alias) {
+                    return Ok(accepted);
+                }
+            }
+        }
+
+        verified
     }
 
     fn verify_tls12_signature(
@@ -99,4 +108,13 @@ impl ServerCertVerifier for Verifier {
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.inner.supported_verify_schemes()
     }
+}
+
+fn is_date_error(error: &CertificateError) -> bool {
+    use CertificateError::{Expired, ExpiredContext, NotValidYet, NotValidYetContext};
+    matches!(error, Expired | ExpiredContext { .. } | NotValidYet | NotValidYetContext { .. })
+}
+
+fn is_name_error(error: &CertificateError) -> bool {
+    matches!(error, CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. })
 }
