@@ -92,7 +92,7 @@ const MIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// # Several servers
 /// With [`MemcachedConfig::sharded`] each lock lies on one of several servers, which is chosen as due chooses
 /// it. They are one node with one vote, and as reliable as the worst of them: [`probe`](Node::probe) succeeds
-/// only if all reply. Such a node has no restart guard, since one marker cannot speak for several memories,
+/// only if all reply. Such a node has no restart guard, since one marker cannot speak for several servers,
 /// and never gives a lock back to a server that has lost it. For safety, use independent servers as nodes of
 /// a quorum instead.
 pub struct MemcachedNode {
@@ -119,20 +119,27 @@ impl MemcachedNode {
         let dialer = config.dialer(&env)?;
         let address: Arc<str> = config.address().into();
         let config = Arc::new(config);
+
         let servers = config.servers.iter().cloned();
         let shards: Vec<_> = servers
             .map(|server| Shard::new(&address, server, &config, Arc::clone(&dialer), &env, protections))
             .collect();
         let tasks = shards.iter().map(|shard| Task::start(&*env, link::keep(Arc::clone(shard)))).collect();
+
         let dispatch = Dispatch::new(&address, &env);
         Ok(Arc::new(Self { address, env, config, shards, dispatch, _tasks: tasks }))
     }
 
     /// The server that keeps a lock. Without a connection a request fails at once, and takes no place in the queue.
     fn connected_shard(&self, name: &LockName) -> Result<Arc<Shard>, NodeError> {
-        let shard =
-            self.only().cloned().or_else(|| self.shard_of_key(&keys::main(&self.config.prefix, name)));
-        let shard = shard.ok_or_else(|| self.no_server())?;
+        let shard = match self.only() {
+            Some(only) => Arc::clone(only),
+            None => {
+                let main = keys::main(&self.config.prefix, name);
+                self.shard_of_key(&main).ok_or_else(|| self.no_server())?
+            }
+        };
+
         shard.session()?;
         Ok(shard)
     }
@@ -202,7 +209,7 @@ impl MemcachedNode {
     }
 }
 
-/// Waits until the first attempt to connect has ended, and says who the server is.
+/// Waits until the first attempt to connect has ended, and reads the server's identity.
 async fn probe(shard: &Shard) -> Result<Identity, NodeError> {
     let session = shard.state.first().await.map_err(|failure| failure.to_error(&shard.node))?;
     shard.read_identity(&session).await
@@ -212,6 +219,16 @@ async fn examine(shard: &Shard) -> Result<Examination, NodeError> {
     let session = shard.session()?;
     let examination = shard.examine(&session).await.map_err(|failure| failure.to_error(&shard.node))?;
     Ok(Examination { processes: vec![session.process_at_address], ..examination })
+}
+
+/// Adds the examination of a further server to that of the node.
+fn merge_examinations(mut merged: Examination, other: Examination) -> Examination {
+    merged.findings.extend(other.findings);
+    merged.round_trips.extend(other.round_trips);
+    merged.processes.extend(other.processes);
+    // The servers may be on several machines.
+    merged.host = None;
+    merged
 }
 
 impl Node for MemcachedNode {
@@ -239,12 +256,12 @@ impl Node for MemcachedNode {
             let identities = try_join_all(self.shards.iter().map(|shard| probe(shard)))
                 .await
                 .map_err(|error| NodeError { is_of_member: self.shards.len() > 1, ..error })?;
+
             // The oldest version decides what the node can do. No single server's id stands for all of them.
             let version = identities.iter().filter_map(|identity| identity.version.clone()).min();
             let processes = identities.iter().flat_map(|identity| identity.processes.clone()).collect();
-            let mut first = identities.into_iter().next().ok_or_else(|| self.no_server())?;
-            (first.version, first.processes) = (version, processes);
-            Ok(first)
+            let first = identities.into_iter().next().ok_or_else(|| self.no_server())?;
+            Ok(Identity { version, processes, ..first })
         })
     }
 
@@ -313,35 +330,33 @@ impl Node for MemcachedNode {
 
     fn examine(self: Arc<Self>) -> NodeFuture<Examination> {
         Box::pin(async move {
-            let (mut whole, mut absent) = (None::<Examination>, Vec::new());
+            let mut examinations = Vec::new();
+            let mut absent = Vec::new();
             for shard in &self.shards {
-                match (examine(shard).await, &mut whole) {
-                    (Err(error), _) => absent.push(error),
-                    (Ok(one), None) => whole = Some(one),
-                    (Ok(one), Some(whole)) => {
-                        whole.findings.extend(one.findings);
-                        whole.round_trips.extend(one.round_trips);
-                        whole.processes.extend(one.processes);
-                        // The servers may be on several machines.
-                        whole.host = None;
-                    }
+                match examine(shard).await {
+                    Ok(examination) => examinations.push(examination),
+                    Err(error) => absent.push(error),
                 }
             }
-            whole.unwrap_or_default().without(absent)
+
+            let merged = examinations.into_iter().reduce(merge_examinations).unwrap_or_default();
+            merged.without(absent)
         })
     }
 
     /// With several servers the reading covers all their clocks.
     fn clock(&self) -> Option<ClockReading> {
-        let mut readings = self.shards.iter().map(|shard| shard.clock().reading());
-        let first = readings.next()??;
-        readings.try_fold(first, |mut all, reading| {
-            let reading = reading?;
+        let (first, others) = self.shards.split_first()?;
+        let mut all = first.clock().reading()?;
+
+        for shard in others {
+            let reading = shard.clock().reading()?;
             all.least = all.least.min(reading.least);
             all.most = all.most.max(reading.most);
             all.taken = all.taken.min(reading.taken);
-            Some(all)
-        })
+        }
+
+        Some(all)
     }
 
     fn standing(&self) -> MemoryStatus {
@@ -366,7 +381,8 @@ impl Node for MemcachedNode {
 
     fn swap_roster(self: Arc<Self>, expected: Vec<u8>, new: Vec<u8>) -> NodeFuture<Vec<u8>> {
         Box::pin(async move {
-            self.shards.first().ok_or_else(|| self.no_server())?.swap_roster(&expected, &new).await
+            let first = self.shards.first().ok_or_else(|| self.no_server())?;
+            first.swap_roster(&expected, &new).await
         })
     }
 }

@@ -23,9 +23,13 @@ use crate::backend::common::failure::Failure;
 use crate::backend::common::marker_text::Text;
 
 impl Session {
-    /// The key of the canary that vouches for the judged memory. `None`: the marker alone is enough.
+    /// The key of the canary of the session's incarnation. `None`: there is no marker, or it is enough alone.
     pub(super) fn canary(&self) -> Option<Vec<u8>> {
-        let marker = self.marker.marker().filter(|_| self.quirks.flush_spares_what_is_read)?;
+        if !self.quirks.flush_spares_what_is_read {
+            return None;
+        }
+
+        let marker = self.marker.marker()?;
         Some(keys::canary(marker.incarnation))
     }
 }
@@ -44,11 +48,13 @@ pub(super) async fn is_unflushed(
     if matches!(canary, Response::Item(_)) {
         return Ok(true);
     }
-    // Clients that know of no canary write none.
+
+    // The canary may have been evicted, or never written by an older client. So the count of flushes decides.
     let known = text.history.parse().unwrap_or(0);
     if flushes(stats) != Some(known) {
         return Ok(false);
     }
+
     let exchange = call(shard, connection, Pipeline::default().add(&key, "", MAX_END).stats()).await?;
     match exchange.replies.as_slice() {
         // Flushes are counted again, since one may have come just before the canary was stored.

@@ -85,12 +85,14 @@ impl ServerClock {
 
     /// Takes another reading of the process that is known.
     pub(super) fn read(&mut self, shown: u64, sent: Instant, received: Instant) {
+        // A stale reading gives too small an offset, so the largest one is the best.
         let offset = seconds_to_micros(shown).saturating_sub(instant_micros(received));
         if offset > self.offset {
+            let round_trip = instant_micros(received).saturating_sub(instant_micros(sent));
             self.offset = offset;
-            self.width = MICROS_PER_SECOND
-                .saturating_add(instant_micros(received).saturating_sub(instant_micros(sent)));
+            self.width = MICROS_PER_SECOND.saturating_add(round_trip);
         }
+
         self.shown = self.shown.max(shown);
         self.taken = self.taken.max(received);
     }
@@ -119,9 +121,12 @@ impl ServerClock {
     /// The current estimate; `None` before the first reading.
     pub(super) fn reading(&self) -> Option<ClockReading> {
         self.process?;
-        let mut reading = ClockReading::new(0, self.taken, self.taken);
-        (reading.least, reading.most) = (self.offset, self.offset.saturating_add(self.width));
-        Some(reading)
+
+        Some(ClockReading {
+            least: self.offset,
+            most: self.offset.saturating_add(self.width),
+            taken: self.taken,
+        })
     }
 }
 
@@ -134,7 +139,9 @@ pub(super) fn prolonged(left: Option<u64>, wanted: u64, least: u64, most: u64) -
     if least.saturating_add(left) >= wanted {
         return None;
     }
-    Some(wanted.max(most.saturating_add(left).min(MAX_END)))
+
+    let latest_present_end = most.saturating_add(left).min(MAX_END);
+    Some(wanted.max(latest_present_end))
 }
 
 fn instant_micros(at: Instant) -> i64 {

@@ -25,10 +25,10 @@ const MAX_VALUE_BYTES: usize = crate::id::Roster::MAX_BYTES;
 /// `stats` may have this many lines. memcached 1.6 has about a hundred.
 const MAX_STATS_LINES: usize = 1_000;
 
-/// Asks how the server is set up.
+/// The command that reads the server's settings.
 pub(super) const SETTINGS: &str = "stats settings";
 
-/// Logs in.
+/// The command of a login: ASCII authentication has the form of a write.
 const LOGIN: &str = "set";
 
 /// A request of a pipeline. Each has one reply.
@@ -50,7 +50,7 @@ pub(super) struct Pipeline {
 }
 
 impl Default for Pipeline {
-    /// Has room for one step of a lock with an ordinary name.
+    /// Has capacity for one step of a lock with an ordinary name.
     fn default() -> Self {
         Self { bytes: Vec::with_capacity(512), commands: Commands::new() }
     }
@@ -97,12 +97,12 @@ impl Pipeline {
         self.push("cas", key, format_args!(" 0 -1 0 {cas}\r\n\r\n"))
     }
 
-    /// Asks what the server says of itself: [`Response::Stats`].
+    /// Reads the server's statistics: [`Response::Stats`].
     pub(super) fn stats(self) -> Self {
         self.push("stats", b"", format_args!("\r\n"))
     }
 
-    /// Asks how the server is set up: [`Response::Stats`].
+    /// Reads the server's settings: [`Response::Stats`].
     pub(super) fn settings(self) -> Self {
         self.push(SETTINGS, b"", format_args!("\r\n"))
     }
@@ -115,6 +115,7 @@ impl Pipeline {
 
     /// Appends a classic command. `rest` includes the end of the line.
     fn push(mut self, name: &'static str, key: &[u8], rest: std::fmt::Arguments<'_>) -> Self {
+        // Two replies without ids could be confused, so an echo separates them.
         if self.commands.last().is_some_and(|last| last.id.is_none()) {
             self = self.echo();
         }
@@ -126,11 +127,11 @@ impl Pipeline {
     fn push_meta(mut self, name: &'static str, key: &[u8], flags: std::fmt::Arguments<'_>) -> Self {
         static NEXT_ID: AtomicU32 = AtomicU32::new(0);
         let id = NEXT_ID.fetch_add(1, Ordering::Relaxed);
+
         self.write(name, key, flags);
-        let mut digits = itoa::Buffer::new();
-        [" O", digits.format(id), "\r\n"]
-            .iter()
-            .for_each(|part| self.bytes.extend_from_slice(part.as_bytes()));
+        self.bytes.extend_from_slice(b" O");
+        self.bytes.extend_from_slice(itoa::Buffer::new().format(id).as_bytes());
+        self.bytes.extend_from_slice(b"\r\n");
         self.commands.push(Command { name, id: Some(id), is_echo: key == keys::UNUSED });
         self
     }
@@ -140,8 +141,12 @@ impl Pipeline {
     }
 
     fn write(&mut self, name: &str, key: &[u8], rest: std::fmt::Arguments<'_>) {
-        let space: &[u8] = if key.is_empty() { b"" } else { b" " };
-        [name.as_bytes(), space, key].iter().for_each(|part| self.bytes.extend_from_slice(part));
+        self.bytes.extend_from_slice(name.as_bytes());
+        if !key.is_empty() {
+            self.bytes.push(b' ');
+            self.bytes.extend_from_slice(key);
+        }
+
         // Writing to memory cannot fail.
         let _ = self.bytes.write_fmt(rest);
     }
@@ -161,16 +166,23 @@ impl Pipeline {
 /// The server's reply to one command.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Response {
+    /// The item was written.
     Stored,
+    /// `add` has found an item under the key.
     NotStored,
+    /// The item has another CAS value, and stays as it is.
     Changed,
+    /// The key has no item.
     Missing,
+    /// The item was deleted.
     Deleted,
+    /// A read has found this item.
     Item(Item),
+    /// The names and values of statistics or settings.
     Stats(Vec<(String, String)>),
     /// The server's memory is full, and nothing was changed.
     Refused(String),
-    /// The server does not know the command. Later replies may then belong to nothing that was asked.
+    /// The server does not know the command. Later replies may then belong to no request.
     Unsupported(String),
 }
 
@@ -217,7 +229,8 @@ pub(super) struct Decoder {
 
 impl Decoder {
     pub(super) fn feed(&mut self, bytes: &[u8]) {
-        self.bytes.drain(..std::mem::take(&mut self.used));
+        self.bytes.drain(..self.used);
+        self.used = 0;
         self.bytes.extend_from_slice(bytes);
     }
 
@@ -227,13 +240,13 @@ impl Decoder {
             if let Some((item, rest)) = self.body.take() {
                 return self.body(item, rest);
             }
+
             let unread = &self.bytes[self.used..];
             let Some(end) = unread.iter().take(MAX_LINE_BYTES).position(|&byte| byte == b'\n') else {
-                return if unread.len() < MAX_LINE_BYTES {
-                    Ok(None)
-                } else {
-                    Err(ProtocolError("a line is too long"))
-                };
+                if unread.len() >= MAX_LINE_BYTES {
+                    return Err(ProtocolError("a line is too long"));
+                }
+                return Ok(None);
             };
             if let Some(reply) = self.line(end)? {
                 return Ok(Some(reply));
@@ -251,11 +264,12 @@ impl Decoder {
             self.body = Some((item, rest - skipped));
             return Ok(None);
         };
+
         if let Some(value) = &mut item.value {
-            *value = body
-                .strip_suffix(b"\r\n")
-                .ok_or(ProtocolError("a value exceeds its declared length"))?
-                .to_vec();
+            let Some(content) = body.strip_suffix(b"\r\n") else {
+                return Err(ProtocolError("a value exceeds its declared length"));
+            };
+            *value = content.to_vec();
         }
         self.used += rest;
         Ok(Some(Response::Item(item)))
@@ -267,16 +281,16 @@ impl Decoder {
         self.used += length + 1;
         let line = line.strip_suffix(b"\r").ok_or(ProtocolError("a line is not terminated"))?;
         let line = std::str::from_utf8(line).map_err(|_| ProtocolError("a line is not text"))?;
+
         let (word, rest) = line.split_once(' ').unwrap_or((line, ""));
-        if word != "STAT" && word != "END" && !self.stats.is_empty() {
+        let is_within_stats = !self.stats.is_empty();
+        if is_within_stats && !matches!(word, "STAT" | "END") {
             return Err(ProtocolError("an unexpected line in its statistics"));
         }
-        self.id = match word {
-            "VA" | "EN" | "HD" | "NF" | "EX" => {
-                rest.rsplit(' ').find_map(|flag| flag.strip_prefix('O')?.parse().ok())
-            }
-            _ => None,
-        };
+
+        let is_meta_reply = matches!(word, "VA" | "EN" | "HD" | "NF" | "EX");
+        self.id = if is_meta_reply { opaque_id(rest) } else { None };
+
         Ok(Some(match word {
             "STORED" => Response::Stored,
             "NOT_STORED" => Response::NotStored,
@@ -305,11 +319,18 @@ impl Decoder {
     }
 }
 
+/// The id among the flags of a reply to a meta command.
+fn opaque_id(flags: &str) -> Option<u32> {
+    flags.rsplit(' ').find_map(|flag| flag.strip_prefix('O')?.parse().ok())
+}
+
 /// Reads `<size> c<cas> t<ttl>`, in whatever order.
 fn item(line: &str) -> Option<(Item, usize)> {
     let mut words = line.split_ascii_whitespace();
     let size: usize = words.next()?.parse().ok()?;
-    let (mut cas, mut left) = (None, None);
+
+    let mut cas = None;
+    let mut left = None;
     for word in words {
         match word.split_at_checked(1)? {
             ("c", number) => cas = number.parse().ok(),
@@ -319,6 +340,8 @@ fn item(line: &str) -> Option<(Item, usize)> {
             _ => {}
         }
     }
+
+    // The value follows on the next line. `None` makes the decoder skip it.
     let value = (size <= MAX_VALUE_BYTES).then(Vec::new);
     Some((Item { value, cas: cas?, left: left? }, size))
 }

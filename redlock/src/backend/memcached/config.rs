@@ -162,15 +162,19 @@ impl MemcachedConfig {
         if self.access.connect_timeout.is_zero() {
             return Err(MemcachedConfigError::ZeroConnectTimeout);
         }
-        // User and password are sent as one line, with a blank between them.
-        let is_invalid = |text: &str| text.is_empty() || text.contains(|c: char| c == ' ' || c.is_control());
+
         let login = &self.access.login;
-        if login.username.as_deref().is_some_and(|user| is_invalid(user) || user.contains(':')) {
+        if let Some(user) = &login.username
+            && (!is_login_word(user) || user.contains(':'))
+        {
             return Err(MemcachedConfigError::Login { part: "user" });
         }
-        if login.fixed_password().is_some_and(is_invalid) {
+        if let Some(password) = login.fixed_password()
+            && !is_login_word(password)
+        {
             return Err(MemcachedConfigError::Login { part: "password" });
         }
+
         match self.access.tls.as_ref().and_then(TlsFiles::incomplete) {
             Some((given, missing)) => Err(MemcachedConfigError::TlsIncomplete { given, missing }),
             None => Ok(()),
@@ -180,9 +184,12 @@ impl MemcachedConfig {
     /// Blocks the thread while it reads the TLS files.
     pub(super) fn dialer(&self, env: &Arc<dyn Env>) -> Result<Arc<Dialer>, MemcachedConfigError> {
         #[cfg(feature = "_tls")]
-        for server in self.servers.iter().filter(|_| self.access.tls.is_some()) {
-            crate::backend::common::tls::server_name(&server.host)?;
+        if self.access.tls.is_some() {
+            for server in &self.servers {
+                crate::backend::common::tls::server_name(&server.host)?;
+            }
         }
+
         // A memcached that verifies clients sets no session id context, and so refuses resumed sessions.
         Ok(Dialer::new(&self.access, TlsProfile { no_resumption: true, ..TlsProfile::default() }, env)?)
     }
@@ -191,6 +198,11 @@ impl MemcachedConfig {
     pub(super) fn is_guarded(&self) -> bool {
         self.restart_guard && !self.is_sharded()
     }
+}
+
+/// Whether a text can be a user or a password. Both are sent as one line, with a blank between them.
+fn is_login_word(text: &str) -> bool {
+    !text.is_empty() && !text.contains(|c: char| c == ' ' || c.is_control())
 }
 
 impl fmt::Debug for MemcachedConfig {

@@ -23,6 +23,7 @@ use crate::node::NodeErrorKind;
 
 /// New requests are accepted only while fewer bytes than this wait to be written.
 const MAX_UNSENT_BYTES: usize = 256 * 1_024;
+/// The limit of one read from the socket.
 const READ_BUFFER_BYTES: usize = 16 * 1_024;
 
 /// The side of the callers.
@@ -69,6 +70,7 @@ struct Expected {
 /// How a request ended.
 #[derive(Debug)]
 pub(super) enum Outcome {
+    /// Every command of the pipeline has got its reply.
     Replied(Exchange),
     /// The request was not sent: the connection had ended before.
     NotSent(Failure),
@@ -87,17 +89,23 @@ pub(super) struct Exchange {
 /// The two sides of a new connection.
 pub(super) fn pair() -> (Arc<Connection>, Inbox) {
     let (sender, requests) = mpsc::unbounded_channel();
-    let (waiting, reply_count, misses_have_ids) = Default::default();
+    let connection = Connection {
+        requests: sender,
+        waiting: Arc::default(),
+        reply_count: Arc::default(),
+        misses_have_ids: Arc::default(),
+        control: Control::default(),
+    };
     let inbox = Inbox {
         requests,
         expected: VecDeque::new(),
-        waiting: Arc::clone(&waiting),
-        reply_count: Arc::clone(&reply_count),
-        misses_have_ids: Arc::clone(&misses_have_ids),
+        waiting: Arc::clone(&connection.waiting),
+        reply_count: Arc::clone(&connection.reply_count),
+        misses_have_ids: Arc::clone(&connection.misses_have_ids),
         has_seen_id: false,
     };
-    let control = Control::default();
-    (Arc::new(Connection { requests: sender, waiting, reply_count, misses_have_ids, control }), inbox)
+
+    (Arc::new(connection), inbox)
 }
 
 fn ended() -> Failure {
@@ -111,11 +119,14 @@ impl Connection {
         let (sender, receiver) = oneshot::channel();
         let replies = Vec::with_capacity(commands.len());
         let expected = Expected { commands, received: 0, replies, sent: env.now(), sender };
+
+        // The request is counted first, because its reply may arrive before `send` returns.
         self.waiting.fetch_add(1, Ordering::AcqRel);
         let sent = self.requests.send(Request { bytes, expected }).is_ok();
         if !sent {
             self.waiting.fetch_sub(1, Ordering::AcqRel);
         }
+
         async move {
             if !sent {
                 return Outcome::NotSent(ended());
@@ -140,7 +151,12 @@ impl Inbox {
         let (mut reader, mut writer) = stream.split();
         let mut decoder = Decoder::default();
         let mut input = vec![0; READ_BUFFER_BYTES];
-        let (mut output, mut written, mut flushed) = (Vec::new(), 0, true);
+
+        // The first `written` bytes of `output` have gone to the writer.
+        let mut output = Vec::new();
+        let mut written = 0;
+        let mut flushed = true;
+
         loop {
             tokio::select! {
                 request = self.requests.recv(), if output.len() - written < MAX_UNSENT_BYTES => {
@@ -148,6 +164,8 @@ impl Inbox {
                     let Some(request) = request else { return ended() };
                     flushed = false;
                     self.expect(request, &mut output);
+
+                    // Requests that are waiting already share the next write.
                     while output.len() - written < MAX_UNSENT_BYTES && let Ok(request) = self.requests.try_recv() {
                         self.expect(request, &mut output);
                     }
@@ -182,6 +200,7 @@ impl Inbox {
         self.reply_count.load(Ordering::Acquire) > 0
     }
 
+    /// Queues a request for writing, and its replies for matching.
     fn expect(&mut self, request: Request, output: &mut Vec<u8>) {
         output.extend(request.bytes);
         self.expected.push_back(request.expected);
@@ -190,50 +209,70 @@ impl Inbox {
     /// Passes the decoded replies to their callers.
     fn deliver(&mut self, decoder: &mut Decoder, env: &dyn Env) -> Result<(), Failure> {
         while let Some(reply) = decoder.next().map_err(|why| failure::protocol_error(why.0))? {
-            let asked = self.expected.front().and_then(|asked| asked.commands.get(asked.received)).copied();
-            match (&reply, asked.map_or("", |asked| asked.name)) {
-                // The server may take the rest of the pipeline for commands now.
-                (Response::Unsupported(text), command) => return Err(failure::unsupported(text, command)),
-                (Response::Refused(text), "mg" | "stats" | SETTINGS) => {
-                    return Err(failure::cannot_read(text));
-                }
-                _ => {}
+            let command = self.next_command();
+            reject_fatal_reply(&reply, command.map_or("", |command| command.name))?;
+
+            if decoder.id.is_some() {
+                self.has_seen_id = true;
             }
-            self.has_seen_id |= decoder.id.is_some();
-            let asked = asked.filter(|asked| self.match_reply(&reply, decoder.id, asked));
-            let (Some(asked), Some(expected)) = (asked, self.expected.front_mut()) else {
-                return Err(match self.has_seen_id {
-                    true => Failure::reply_mismatch(),
-                    false => Failure::unmatched(failure::protocol_error),
-                });
-            };
+            let Some(command) = command else { return Err(self.mismatch()) };
+            if !self.match_reply(&reply, decoder.id, &command) {
+                return Err(self.mismatch());
+            }
+
+            let Some(expected) = self.expected.front_mut() else { return Err(self.mismatch()) };
             self.reply_count.fetch_add(1, Ordering::AcqRel);
             expected.received += 1;
-            if !asked.is_echo {
+            if !command.is_echo {
                 expected.replies.push(reply);
             }
-            if expected.received >= expected.commands.len()
-                && let Some(Expected { replies, sent, sender, .. }) = self.expected.pop_front()
-            {
-                self.waiting.fetch_sub(1, Ordering::AcqRel);
-                // The send fails if the caller has gone.
-                let _ = sender.send(Outcome::Replied(Exchange { replies, sent, received: env.now() }));
+
+            if expected.received >= expected.commands.len() {
+                self.complete_oldest(env);
             }
         }
+
         Ok(())
     }
 
-    /// Whether a reply with this id can belong to the command.
-    fn match_reply(&self, reply: &Response, id: Option<u32>, asked: &Command) -> bool {
-        match (reply, asked.name, id) {
-            (Response::Missing, "mg", None) => !self.misses_have_ids.load(Ordering::Relaxed),
-            (Response::Missing, "mg", Some(_)) => {
-                self.misses_have_ids.store(true, Ordering::Relaxed);
-                id == asked.id
+    /// The command whose reply must come next.
+    fn next_command(&self) -> Option<Command> {
+        let oldest = self.expected.front()?;
+        oldest.commands.get(oldest.received).copied()
+    }
+
+    /// Passes the replies of the oldest pipeline to its caller.
+    fn complete_oldest(&mut self, env: &dyn Env) {
+        let Some(Expected { replies, sent, sender, .. }) = self.expected.pop_front() else { return };
+        self.waiting.fetch_sub(1, Ordering::AcqRel);
+
+        // The send fails if the caller has gone.
+        let _ = sender.send(Outcome::Replied(Exchange { replies, sent, received: env.now() }));
+    }
+
+    /// The failure for a reply that does not belong to the next command.
+    fn mismatch(&self) -> Failure {
+        if self.has_seen_id { Failure::reply_mismatch() } else { Failure::unmatched(failure::protocol_error) }
+    }
+
+    /// Returns whether a reply with this id can belong to the command. Also learns whether misses have ids.
+    fn match_reply(&self, reply: &Response, id: Option<u32>, command: &Command) -> bool {
+        let is_miss = command.name == "mg" && matches!(reply, Response::Missing);
+        if is_miss {
+            if id.is_none() {
+                // Older servers return no id here. A server that has returned one must always do so.
+                return !self.misses_have_ids.load(Ordering::Relaxed);
             }
-            (Response::Refused(_), "md", None) => !asked.is_echo,
-            _ => id == asked.id,
+            self.misses_have_ids.store(true, Ordering::Relaxed);
         }
+
+        // A server error has no id. It cannot stand for an echo, whose only purpose is its id.
+        let is_refused_deletion = command.name == "md" && matches!(reply, Response::Refused(_));
+        if is_refused_deletion && id.is_none() {
+            return !command.is_echo;
+        }
+
+        id == command.id
     }
 
     /// Fails all pending requests, because the connection has ended.
@@ -249,9 +288,26 @@ impl Inbox {
     }
 }
 
+/// Fails if this reply to `command` must end the connection.
+fn reject_fatal_reply(reply: &Response, command: &str) -> Result<(), Failure> {
+    match reply {
+        // The server may take the rest of the pipeline for commands now.
+        Response::Unsupported(text) => Err(failure::unsupported(text, command)),
+        Response::Refused(text) if matches!(command, "mg" | "stats" | SETTINGS) => {
+            Err(failure::cannot_read(text))
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Writes some bytes. With nothing left to write it flushes, and returns `None`.
 async fn write(writer: &mut (impl AsyncWrite + Unpin), output: &[u8]) -> io::Result<Option<usize>> {
-    if output.is_empty() { writer.flush().await.map(|()| None) } else { writer.write(output).await.map(Some) }
+    if output.is_empty() {
+        writer.flush().await?;
+        return Ok(None);
+    }
+
+    writer.write(output).await.map(Some)
 }
 
 #[cfg(test)]

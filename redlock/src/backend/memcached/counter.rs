@@ -19,6 +19,7 @@ use crate::protections::Protections;
 /// A counter may be this far ahead of the last time that the server has shown, in microseconds, without being
 /// noted under [`keys::TOP`]. It covers a second of lead, and what the shown time may be behind.
 const UNNOTED_LEAD: u64 = 10_000_000;
+/// How often the write of [`keys::TOP`] is tried when others change it in between.
 const MAX_ATTEMPTS: usize = 16;
 
 /// A counter as it was read.
@@ -34,18 +35,34 @@ impl Counter {
     /// `Err`: something else has written the item.
     pub(super) fn read(item: Option<&Item>) -> Result<Self, ()> {
         let Some(item) = item else { return Ok(Self::default()) };
-        let mut parts = item.value.as_deref().ok_or(())?.splitn(3, |&byte| byte == b' ');
-        let mut next = || std::str::from_utf8(parts.next().ok_or(())?).map_err(|_| ());
-        let (number, owner) = (next()?, next()?);
+        item.value.as_deref().and_then(Self::parse).ok_or(())
+    }
+
+    fn parse(stored: &[u8]) -> Option<Self> {
+        let mut parts = stored.splitn(3, |&byte| byte == b' ');
+        let number = std::str::from_utf8(parts.next()?).ok()?;
+        let owner = std::str::from_utf8(parts.next()?).ok()?;
         let description = parts.next().and_then(Description::from_stored);
-        let is_plain = !number.is_empty() && number.bytes().all(|byte| byte.is_ascii_digit());
-        let value = number.parse().ok().filter(|&value| is_plain && value <= FencingToken::MAX).ok_or(())?;
-        Ok(Self { value, owner: owner.to_owned(), description })
+
+        // `str::parse` alone would accept a plus sign.
+        if !number.bytes().all(|byte| byte.is_ascii_digit()) {
+            return None;
+        }
+        let value = number.parse().ok()?;
+        if value > FencingToken::MAX {
+            return None;
+        }
+
+        Some(Self { value, owner: owner.to_owned(), description })
     }
 
     /// The description of `owner`, if the counter was raised for it.
     pub(super) fn description_of(&self, owner: &[u8]) -> Option<&Description> {
-        self.description.as_ref().filter(|_| self.owner.as_bytes() == owner)
+        if self.owner.as_bytes() != owner {
+            return None;
+        }
+
+        self.description.as_ref()
     }
 }
 
@@ -60,15 +77,17 @@ pub(super) fn text(value: u64, owner: &str, description: Option<&Description>) -
 /// The requested change of a counter, and the TTL of the lock.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum CounterChange {
+    /// Advances the counter for an acquire.
     Up(Fence, Duration),
+    /// Raises the counter to a minimum.
     To(Raise, Duration),
 }
 
-/// Where a counter is to stand.
+/// The next value of a counter.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct Next {
     pub(super) value: u64,
-    /// The counter stands there already, and was raised for this owner.
+    /// The stored counter already meets the request, so its value needs no write.
     pub(super) is_stored: bool,
 }
 
@@ -85,6 +104,7 @@ impl CounterChange {
         protections: &Protections,
     ) -> Option<Next> {
         match self {
+            // A repeated acquire gets the same token.
             Self::Up(..) if counter.owner == owner && counter.value > 0 && protections.fence_once() => {
                 Some(Next { value: counter.value, is_stored: true })
             }
@@ -123,9 +143,12 @@ pub(super) fn counter_bound(shown: u64, noted: u64, floor: u64) -> u64 {
 /// Notes a counter that runs unusually far ahead of the server's time, before it is stored.
 pub(super) async fn note_top(shard: &Shard, session: &Session, value: u64) -> Result<(), NodeError> {
     let shown = shard.clock().min_seconds().saturating_mul(1_000_000);
-    if session.marker.stored().is_none() || value <= shown.saturating_add(UNNOTED_LEAD) {
+    let is_guarded = session.marker.stored().is_some();
+    if !is_guarded || value <= shown.saturating_add(UNNOTED_LEAD) {
         return Ok(());
     }
+
+    // The caller's lock is stored already, so no failure here is without effect.
     let unknown = |error: NodeError| NodeError { effect: Effect::Unknown, ..error };
     for _ in 0..MAX_ATTEMPTS {
         let exchange = shard.run(session, Pipeline::default().get(keys::TOP)).await.map_err(unknown)?;
@@ -133,6 +156,7 @@ pub(super) async fn note_top(shard: &Shard, session: &Session, value: u64) -> Re
         if noted(top) >= value {
             return Ok(());
         }
+
         let pipeline = Pipeline::default().replace(top.item(), keys::TOP, &value.to_string(), MAX_END);
         match shard.run(session, pipeline).await.map_err(unknown)?.replies.as_slice() {
             [Response::Stored] => return Ok(()),
@@ -141,6 +165,7 @@ pub(super) async fn note_top(shard: &Shard, session: &Session, value: u64) -> Re
             _ => return Err(shard.unexpected(session)),
         }
     }
+
     let detail = "gave up after repeated write conflicts on #redlock:top; try again";
     Err(NodeError::with_unknown_effect(&shard.node, NodeErrorKind::NotReady, detail))
 }

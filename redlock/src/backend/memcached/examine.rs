@@ -22,10 +22,12 @@ impl Shard {
             let exchange = call(self, &session.connection, Pipeline::default().get(keys::TOP)).await?;
             round_trips.push(exchange.received.saturating_since(exchange.sent));
         }
+
         let exchange = call(self, &session.connection, Pipeline::default().stats().settings()).await?;
         let [Response::Stats(stats), Response::Stats(settings)] = exchange.replies.as_slice() else {
             return Err(protocol_error("its reply to stats is malformed"));
         };
+
         let host = &self.server.host;
         let has_tls = self.config.access.tls.is_some();
         let mut examination = Examination::new(findings(stats, settings, host, has_tls, &session.version));
@@ -33,6 +35,7 @@ impl Shard {
         examination.clock = self.clock().reading();
         examination.round_trips = round_trips;
         examination.expiring = self.dialer.expiring_certificates();
+
         // A server that evicts is never full, and could evict a lock for the test.
         if field(settings, "evictions") == Some("off") && self.is_full(session).await? {
             let reason = self.full(Effect::None).detail;
@@ -43,9 +46,12 @@ impl Shard {
 
     /// Changes nothing: the server allocates the item of a `cas` before it finds that the key is missing.
     async fn is_full(&self, session: &Session) -> Result<bool, Failure> {
-        let swap = |pipeline: Pipeline, size| pipeline.swap(keys::UNUSED, &"0".repeat(size), 1, 1);
-        let exchange =
-            call(self, &session.connection, ITEM_SIZES.into_iter().fold(Pipeline::default(), swap)).await?;
+        let mut pipeline = Pipeline::default();
+        for size in ITEM_SIZES {
+            pipeline = pipeline.swap(keys::UNUSED, &"0".repeat(size), 1, 1);
+        }
+
+        let exchange = call(self, &session.connection, pipeline).await?;
         Ok(exchange.replies.iter().any(|reply| matches!(reply, Response::Refused(_))))
     }
 }
@@ -60,7 +66,6 @@ fn note(what: &str, advice: &str) -> FindingKind {
 
 /// Reports the settings that matter for locks.
 fn findings(stats: &Stats, settings: &Stats, host: &str, has_tls: bool, version: &str) -> Vec<FindingKind> {
-    let is = |name, value| field(settings, name) == Some(value);
     let mut findings = vec![
         FindingKind::Version { version: version.to_owned() },
         warning(
@@ -68,11 +73,20 @@ fn findings(stats: &Stats, settings: &Stats, host: &str, has_tls: bool, version:
             "safe with the restart guard, but costs a quarantine; without it, start the server again only after maxExpiration",
         ),
     ];
-    let (used, limit) = (number(stats, "bytes"), number(settings, "maxbytes"));
+
+    check_eviction_settings(settings, &mut findings);
+    check_data_loss(stats, settings, &mut findings);
+    check_connections(stats, settings, &mut findings);
+    check_security(settings, host, has_tls, &mut findings);
+    findings
+}
+
+/// Reports what the server does when its memory is full.
+fn check_eviction_settings(settings: &Stats, findings: &mut Vec<FindingKind>) {
     match field(settings, "evictions") {
         Some("off") => {
             findings.push(FindingKind::NeverEvicts);
-            if is("slab_reassign", "yes") {
+            if field(settings, "slab_reassign") == Some("yes") {
                 findings.push(note(
                     "moves memory between sizes of items (slab_reassign yes), and may drop items for that when it is full",
                     "start it with -o no_slab_reassign, or give it far more memory than it uses",
@@ -88,41 +102,62 @@ fn findings(stats: &Stats, settings: &Stats, host: &str, has_tls: bool, version:
             reason: "it is not among its settings".to_owned(),
         }),
     }
-    if is("proxy_enabled", "yes") {
+}
+
+/// Reports further risks of losing locks: a proxy, a lack of memory, and flushes.
+fn check_data_loss(stats: &Stats, settings: &Stats, findings: &mut Vec<FindingKind>) {
+    if field(settings, "proxy_enabled") == Some("yes") {
         findings.push(warning(
             "is memcached's built-in proxy, which hides the clocks and restarts of the servers behind it",
             "name those servers instead",
         ));
     }
-    if let Some(evictions) = number(stats, "evictions").filter(|&evictions| evictions > 0) {
+
+    if let Some(evictions) = number(stats, "evictions")
+        && evictions > 0
+    {
         findings.push(warning(
             format!("has evicted data since its start (evictions {evictions})"),
             "give it more memory (-m), and start it with -M",
         ));
     }
-    if let (Some(used), Some(limit)) = (used, limit)
+
+    if let Some(used) = number(stats, "bytes")
+        && let Some(limit) = number(settings, "maxbytes")
         && limit > 0
-        && used >= limit / 10 * 9
+        && is_nearly_full(used, limit)
     {
         findings.push(warning(
             format!("its memory is nearly full ({used} of {limit} bytes)"),
             "give it more memory (-m), or move other data elsewhere",
         ));
     }
-    if is("flush_enabled", "yes") {
+
+    if field(settings, "flush_enabled") == Some("yes") {
         findings.push(note(
             "accepts flush_all, which deletes all locks",
             "start it with -F; the restart guard protects locks, but each flush_all stops new ones for maxExpiration",
         ));
     }
-    if let (Some(connected), Some(limit)) = (number(stats, "curr_connections"), number(settings, "maxconns"))
-        && connected >= limit / 10 * 9
+}
+
+fn check_connections(stats: &Stats, settings: &Stats, findings: &mut Vec<FindingKind>) {
+    if let Some(connected) = number(stats, "curr_connections")
+        && let Some(limit) = number(settings, "maxconns")
+        && is_nearly_full(connected, limit)
     {
         findings.push(FindingKind::ClientsNearlyFull { connected, limit });
     }
-    if let Some(after) = number(settings, "idle_timeout").filter(|&after| after > 0) {
+
+    if let Some(after) = number(settings, "idle_timeout")
+        && after > 0
+    {
         findings.push(FindingKind::ClosesIdle { after: Duration::from_secs(after) });
     }
+}
+
+/// Warns of plain text and of a missing login, unless the server is on this machine.
+fn check_security(settings: &Stats, host: &str, has_tls: bool, findings: &mut Vec<FindingKind>) {
     if has_tls {
         findings.push(FindingKind::Encrypted);
     } else if !is_this_machine(host) {
@@ -131,8 +166,13 @@ fn findings(stats: &Stats, settings: &Stats, host: &str, has_tls: bool, version:
             "use TLS (memcacheds://), or a network that nobody else can read",
         ));
     }
-    if is("auth_enabled_ascii", "no") && !is_this_machine(host) {
+
+    if field(settings, "auth_enabled_ascii") == Some("no") && !is_this_machine(host) {
         findings.push(warning("requires no login", "start it with -Y and a file of users, and log in"));
     }
-    findings
+}
+
+/// Whether nine tenths of a limit are in use.
+fn is_nearly_full(used: u64, limit: u64) -> bool {
+    used >= limit / 10 * 9
 }

@@ -7,6 +7,7 @@ use crate::backend::common::failure::{Failure, io_message};
 use crate::backend::common::handshake;
 use crate::node::NodeErrorKind;
 
+/// The advice for a server that does not behave like memcached.
 const HINT: &str = "is it memcached 1.6 or later, and do both sides agree on TLS?";
 
 /// The connection broke. rustls may tell of a certificate that was refused only now.
@@ -19,12 +20,13 @@ pub(super) fn of_io(error: &io::Error, has_replied: bool) -> Failure {
 
 /// The server ended the connection. Another kind of server does that before its first reply.
 pub(super) fn closed(why: &str, has_replied: bool) -> Failure {
-    let detail = match has_replied {
-        true => format!("the server closed the connection ({why})"),
-        false => format!(
+    let detail = if has_replied {
+        format!("the server closed the connection ({why})")
+    } else {
+        format!(
             "the server closed the connection before it answered anything ({why}); is it restarting, or a \
              proxy that has no server or, like twemproxy, lacks commands? Otherwise, {HINT}"
-        ),
+        )
     };
     Failure::new(NodeErrorKind::Unreachable, detail)
 }

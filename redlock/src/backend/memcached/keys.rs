@@ -10,8 +10,11 @@ use sha2::{Digest, Sha256};
 use crate::backend::common::main_key::{ESCAPED, LEAD, plain};
 use crate::id::{Incarnation, LockName};
 
+/// The prefix of a main key that is hashed, because its escaped form is too long.
 const HASHED: &[u8] = b"#redlock:sha:";
+/// The prefix of a fencing counter's key.
 const AUXILIARY: &[u8] = b"#redlock:aux:";
+/// The prefix of a fencing counter's key that is hashed, because it is too long.
 const AUXILIARY_OF_LONG: &[u8] = b"#redlock:aux#";
 /// The key of the marker.
 pub(super) const MARKER: &[u8] = b"#redlock:marker";
@@ -27,6 +30,7 @@ pub(super) const UNUSED: &[u8] = b"#redlock:unused";
 /// The prefix of a canary's key.
 const CANARY: &[u8] = b"#redlock:canary:";
 
+/// memcached's limit for a key.
 const MAX_KEY_BYTES: usize = 250;
 /// memcached takes no blanks and control characters. The percent sign would make escaped names ambiguous.
 /// Bytes above ASCII are encoded too.
@@ -39,6 +43,7 @@ pub(super) fn main(prefix: &str, name: &LockName) -> Vec<u8> {
     if fits && plain.len() <= MAX_KEY_BYTES && !plain.starts_with(LEAD) {
         return plain;
     }
+
     let encoded = percent_encode(&plain, ENCODED).to_string();
     let escaped = [ESCAPED, encoded.as_bytes()].concat();
     if escaped.len() <= MAX_KEY_BYTES { escaped } else { hashed(HASHED, &plain) }

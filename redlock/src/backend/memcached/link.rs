@@ -24,6 +24,7 @@ use crate::backend::common::silence::until_silent;
 use crate::env::random_number;
 use crate::node::NodeErrorKind;
 
+/// The name of a step, for the message of its timeout.
 const READ_MARKER: &str = "the read of the marker";
 
 /// A slow first reading of the clock is repeated, so that one stall does not fail a start.
@@ -31,6 +32,7 @@ const MAX_FIRST_READINGS: u32 = 3;
 
 /// Why a connection ended.
 enum End {
+    /// The connection broke, or the server cannot be used.
     Failed(Failure),
     /// The process is not known yet: its clock is to be read on another connection (see [`super::clock`]).
     NewProcess(Process),
@@ -61,13 +63,18 @@ async fn connect(shard: &Arc<Shard>) -> Failure {
 async fn try_connect(shard: &Arc<Shard>) -> Result<Infallible, Failure> {
     let credentials = credentials(shard).await?;
     let mut addresses = shard.dialer.resolve(&shard.server).await?;
-    let (mut met, mut earlier) = (None, 0_u32);
+    let mut met = None;
+    let mut earlier = 0_u32;
+
     loop {
         let (stream, peer) = shard.dialer.open_at(&shard.server, addresses).await.map_err(of_dial)?;
-        match serve(shard, stream, Attempt { peer, credentials: credentials.as_ref(), met, earlier }).await {
+        let attempt = Attempt { peer, credentials: credentials.as_ref(), met, earlier };
+        match serve(shard, stream, attempt).await {
             End::NewProcess(process) => met = Some(process),
             End::Failed(failure) => return Err(failure.of_login(credentials.as_ref())),
         }
+
+        // The next connection reads the clock, so it must reach the same process.
         addresses = vec![peer];
         earlier = earlier.saturating_add(1);
     }
@@ -96,6 +103,7 @@ async fn serve(shard: &Arc<Shard>, stream: Stream, attempt: Attempt<'_>) -> End 
         let using = std::pin::pin!(use_connection(shard, &connection, attempt));
         select(serving, using).await.factor_first().0
     };
+
     let failure = match &end {
         End::Failed(failure) => {
             // The state changes before the waiting requests fail, so that a repeated request does not find
@@ -116,13 +124,19 @@ async fn use_connection(shard: &Shard, connection: &Arc<Connection>, attempt: At
         Ok(session) => session,
         Err(end) => return end,
     };
-    let (process, id) = (session.process, session.id.clone());
+    let process = session.process;
+    let id = session.id.clone();
+
     shard.dialer.on_accepted();
     shard.state.set(ConnectionState::Connected(Arc::new(session)));
     let _up = shard.telemetry.up();
+
+    // The connection is used until it fails, or until its host name leads to another server.
     let is_same = |addresses| is_same_server(shard, addresses, process, id.as_deref());
     let moved = Box::pin(shard.dialer.until_moved(&shard.server, vec![attempt.peer], is_same));
-    End::Failed(select(std::pin::pin!(watch_over(shard, connection)), moved).await.factor_first().0)
+    let failed = std::pin::pin!(watch_over(shard, connection));
+    let (failure, _) = select(failed, moved).await.factor_first();
+    End::Failed(failure)
 }
 
 /// Whether the addresses lead to this process. Two containers can have the same pid and start time, so the
@@ -136,6 +150,7 @@ async fn is_same_server(
     let credentials = credentials(shard).await?;
     let (stream, _) = shard.dialer.open_at(&shard.server, addresses).await?;
     let (connection, mut inbox) = connection::pair();
+
     let compare = std::pin::pin!(async {
         log_in(shard, &connection, credentials.as_ref()).await?;
         let read = call(shard, &connection, Pipeline::default().stats().settings().get(keys::ID)).await?;
@@ -143,9 +158,11 @@ async fn is_same_server(
             return Ok(false);
         };
         let has_id = id.is_none_or(|id| stored.stored().as_deref() == Some(id.as_bytes()));
-        Ok(has_id && validate_server(stats, settings)?.0 == process)
+        Ok(has_id && validate_server(stats, settings)?.process == process)
     });
-    select(std::pin::pin!(inbox.serve(stream, &*shard.env).map(Err)), compare).await.factor_first().0
+
+    let serving = std::pin::pin!(inbox.serve(stream, &*shard.env).map(Err));
+    select(serving, compare).await.factor_first().0
 }
 
 async fn log_in(
@@ -154,55 +171,83 @@ async fn log_in(
     credentials: Option<&Credentials>,
 ) -> Result<(), Failure> {
     let Some(credentials) = credentials else { return Ok(()) };
-    let login =
-        call(shard, connection, Pipeline::default().log_in(credentials.user(), &credentials.password));
-    if shard.dialer.step("the login; do both sides agree on TLS?", login).await?.replies != [Response::Stored]
-    {
+
+    let pipeline = Pipeline::default().log_in(credentials.user(), &credentials.password);
+    let login = call(shard, connection, pipeline);
+    let exchange = shard.dialer.step("the login; do both sides agree on TLS?", login).await?;
+    if exchange.replies != [Response::Stored] {
         return Err(protocol_error("its reply to the login is malformed"));
     }
     Ok(())
 }
 
-/// Logs in, judges the server, reads its clock and its marker.
+/// Logs in, validates the server, reads its clock and its marker.
 async fn set_up(shard: &Shard, connection: &Arc<Connection>, attempt: Attempt<'_>) -> Result<Session, End> {
     log_in(shard, connection, attempt.credentials).await?;
+
     let stats = call(shard, connection, Pipeline::default().stats().settings());
     // A server with TLS takes a command for an unfinished handshake, and waits for its end.
     let exchange = shard.dialer.step("the first command (stats); do both sides agree on TLS?", stats).await?;
     let [Response::Stats(stats), Response::Stats(settings)] = exchange.replies.as_slice() else {
         return Err(protocol_error("its reply to stats is malformed").into());
     };
-    let (process, version, quirks, shown) = validate_server(stats, settings)?;
-    let failed = |kind, detail: String| Err(End::Failed(Failure::new(kind, detail)));
+
+    let ServerInfo { process, version, quirks, shown } = validate_server(stats, settings)?;
     if shard.config.is_guarded() && field(settings, "proxy_enabled") == Some("yes") {
         let detail = "this is memcached's built-in proxy, which hides restarts of the servers behind it; \
              name those servers instead, or do without the restart guard where a lost lock does no \
              harm";
-        return failed(NodeErrorKind::Unsupported, detail.to_owned());
+        return Err(Failure::new(NodeErrorKind::Unsupported, detail).into());
     }
-    let is_outdated = shard.clock().is_ahead_of(shown, exchange.sent);
-    if shard.clock().knows(process) && !is_outdated {
-        shard.note_time(shown, &exchange);
-    } else {
-        if attempt.met != Some(process) {
-            return Err(End::NewProcess(process));
-        }
-        let round_trip = exchange.received.saturating_since(exchange.sent);
-        if round_trip > MAX_FIRST_ROUND_TRIP {
-            if attempt.earlier < MAX_FIRST_READINGS {
-                return Err(End::NewProcess(process));
-            }
-            let detail =
-                format!("it took {round_trip:.1?} to report its time, which must be known to half a second");
-            return failed(NodeErrorKind::Unreachable, detail);
-        }
-        shard.clock().begin(process, shown, exchange.sent, exchange.received);
-    }
+
+    update_clock(shard, attempt, process, shown, &exchange)?;
     let (marker, id) =
         shard.dialer.step(READ_MARKER, read_marker(shard, connection, process, quirks)).await?;
-    let (connection, number) = (Arc::clone(connection), shard.next_connection());
-    let process_at_address = incarnation_of((&shard.node, process.pid, process.started));
-    Ok(Session { connection, number, process, process_at_address, version, quirks, id, marker })
+
+    Ok(Session {
+        connection: Arc::clone(connection),
+        number: shard.next_connection(),
+        process,
+        process_at_address: incarnation_of((&shard.node, process.pid, process.started)),
+        version,
+        quirks,
+        id,
+        marker,
+    })
+}
+
+/// Adds the time `shown` to the estimate of the server's clock. Ends the connection if a first reading is needed,
+/// and this one is not exact enough for that.
+fn update_clock(
+    shard: &Shard,
+    attempt: Attempt<'_>,
+    process: Process,
+    shown: u64,
+    exchange: &Exchange,
+) -> Result<(), End> {
+    let is_outdated = shard.clock().is_ahead_of(shown, exchange.sent);
+    if shard.clock().knows(process) && !is_outdated {
+        shard.note_time(shown, exchange);
+        return Ok(());
+    }
+
+    // The time on the first connection to a process may be stale, and locks would then end early.
+    if attempt.met != Some(process) {
+        return Err(End::NewProcess(process));
+    }
+
+    let round_trip = exchange.received.saturating_since(exchange.sent);
+    if round_trip > MAX_FIRST_ROUND_TRIP {
+        if attempt.earlier < MAX_FIRST_READINGS {
+            return Err(End::NewProcess(process));
+        }
+        let detail =
+            format!("it took {round_trip:.1?} to report its time, which must be known to half a second");
+        return Err(Failure::new(NodeErrorKind::Unreachable, detail).into());
+    }
+
+    shard.clock().begin(process, shown, exchange.sent, exchange.received);
+    Ok(())
 }
 
 /// The value of the statistic with this name.
@@ -215,36 +260,46 @@ pub(super) fn number(stats: &[(String, String)], name: &str) -> Option<u64> {
     field(stats, name)?.parse().ok()
 }
 
-/// Checks that the server can be a node. Returns its process, its version, how that differs from others, and
-/// its time.
-fn validate_server(
-    stats: &[(String, String)],
-    settings: &[(String, String)],
-) -> Result<(Process, String, Quirks, u64), Failure> {
+/// A server, as its statistics and settings describe it.
+struct ServerInfo {
+    process: Process,
+    version: String,
+    quirks: Quirks,
+    /// The server's time, in seconds.
+    shown: u64,
+}
+
+/// Checks that the server can be a node.
+fn validate_server(stats: &[(String, String)], settings: &[(String, String)]) -> Result<ServerInfo, Failure> {
     let unsupported = |detail: &str| Err(Failure::new(NodeErrorKind::Unsupported, detail));
     let version = field(stats, "version").ok_or_else(|| protocol_error("it states no version"))?;
     let Some(numbers) = version::numbers(version).filter(|&numbers| numbers >= (1, 6, 0)) else {
         let version: String = version.chars().take(40).collect();
         return unsupported(&format!("the server is version {version:?}; memcached 1.6 or later is needed"));
     };
-    let number = |name| number(stats, name);
-    let (Some(pid), Some(shown), Some(uptime)) = (number("pid"), number("time"), number("uptime")) else {
-        return Err(protocol_error("it states no pid, time or uptime"));
-    };
+
+    let required =
+        |name| number(stats, name).ok_or_else(|| protocol_error("it states no pid, time or uptime"));
+    let pid = required("pid")?;
+    let shown = required("time")?;
+    let uptime = required("uptime")?;
+
     if field(settings, "cas_enabled") == Some("no") {
         return unsupported(
             "the server was started without CAS values (-C), and so cannot check a lock's owner; start it \
              without -C",
         );
     }
+
     // memcached would take ends before this time for relative ones.
     if shown <= MAX_RELATIVE_END || shown >= MAX_END {
         return unsupported(
             "the server's clock shows a time before February 1970 or after January 2038; set its machine's clock and restart it",
         );
     }
+
     let process = Process { pid, started: shown.saturating_sub(uptime) };
-    Ok((process, version.to_owned(), Quirks::of(numbers, settings), shown))
+    Ok(ServerInfo { process, version: version.to_owned(), quirks: Quirks::of(numbers, settings), shown })
 }
 
 /// Reads the marker and the server's random number. A server without one is given one, but not by a reader.
@@ -257,17 +312,18 @@ async fn read_marker(
     if !shard.config.is_guarded() {
         return Ok((Marker::Unguarded, None));
     }
+
     let new_id = format!("{:016x}", random_number(&*shard.env));
-    let pipeline = match shard.config.for_reader {
-        true => Pipeline::default(),
-        false => Pipeline::default().add(keys::ID, &new_id, MAX_END),
-    };
+    let mut pipeline = Pipeline::default();
+    if !shard.config.for_reader {
+        pipeline = pipeline.add(keys::ID, &new_id, MAX_END);
+    }
     let exchange = call(shard, connection, pipeline.get(keys::ID).get(keys::MARKER)).await?;
     let [.., id, marker @ (Response::Item(_) | Response::Missing)] = exchange.replies.as_slice() else {
         return Err(protocol_error("its reply to mg is malformed"));
     };
-    let is_hex = |text: &String| text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
-    let id = id.stored().and_then(|id| String::from_utf8(id).ok()).filter(is_hex);
+    let id = parse_server_id(id);
+
     let stored = marker.stored();
     let text = stored.as_deref().and_then(|stored| std::str::from_utf8(stored).ok());
     if text.is_some_and(marker_text::is_of_a_later_version) {
@@ -275,18 +331,28 @@ async fn read_marker(
             "its marker (#redlock:marker) was written by a later version of this library; update this client";
         return Err(Failure::new(NodeErrorKind::Foreign, detail));
     }
-    let text = text.and_then(marker_text::parse);
-    let is_whole = match text.as_ref().filter(|text| text.process == process.to_string()) {
-        Some(text) if quirks.flush_spares_what_is_read => {
-            canary::is_unflushed(shard, connection, text).await?
-        }
-        text => text.is_some(),
+
+    let Some(text) = text.and_then(marker_text::parse) else {
+        return Ok((Marker::Unmarked { stored, earlier: None }, id));
     };
-    let marker = match text {
-        Some(text) if is_whole => Marker::Marked { stored, text },
-        earlier => Marker::Unmarked { stored, earlier },
-    };
-    Ok((marker, id))
+
+    // A marker is valid only in the process that stored it, and only until a flush.
+    let mut is_valid = text.process == process.to_string();
+    if is_valid && quirks.flush_spares_what_is_read {
+        is_valid = canary::is_unflushed(shard, connection, &text).await?;
+    }
+    if !is_valid {
+        return Ok((Marker::Unmarked { stored, earlier: Some(text) }, id));
+    }
+
+    Ok((Marker::Marked { stored, text }, id))
+}
+
+/// The server's random number. `None` if its item is missing, or holds something else.
+fn parse_server_id(reply: &Response) -> Option<String> {
+    let id = String::from_utf8(reply.stored()?).ok()?;
+    let is_valid = id.len() == 16 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
+    is_valid.then_some(id)
 }
 
 /// A request whose effect does not matter.
@@ -303,33 +369,15 @@ pub(super) async fn call(
 
 /// Serves the connection until it must end, and returns why.
 async fn watch_over(shard: &Shard, connection: &Arc<Connection>) -> Failure {
-    // The reply also shows the server's clock.
-    let ping = || async {
-        let read = call(shard, connection, Pipeline::default().stats()).await?;
-        if let [Response::Stats(stats)] = read.replies.as_slice()
-            && let Some(shown) = number(stats, "time")
-        {
-            if shard.clock().is_ahead_of(shown, read.sent) {
-                let detail = "the server's clock has fallen behind; reading it on a new connection";
-                return Err(Failure::new(NodeErrorKind::NotReady, detail));
-            }
-            shard.note_time(shown, &read);
-        }
-        Ok(())
-    };
-    let ping_anew = || async {
-        let opened = shard.dialer.open(&shard.server).await;
-        gets_reaction(opened.map(|(stream, _)| stream), b"version\r\n").await
-    };
-    let (has_waiting, replies) = (|| connection.is_waited_for(), || connection.reply_count());
     let mut silence = std::pin::pin!(until_silent(
         &*shard.env,
         &shard.config.access,
         &shard.ttls,
-        has_waiting,
-        replies,
-        (ping, ping_anew)
+        || connection.is_waited_for(),
+        || connection.reply_count(),
+        (|| ping(shard, connection), || ping_anew(shard))
     ));
+
     loop {
         let request = match select(std::pin::pin!(connection.control.next()), silence.as_mut()).await {
             Either::Left((request, _)) => request,
@@ -339,15 +387,43 @@ async fn watch_over(shard: &Shard, connection: &Arc<Connection>) -> Failure {
             let detail = "the connection was closed after a malformed reply";
             return Failure::new(NodeErrorKind::Protocol, detail);
         }
-        let Some(old) = shard.state.now().session().cloned() else {
-            return Failure::new(NodeErrorKind::NotReady, "the connection was not in use");
-        };
-        match shard.dialer.step(READ_MARKER, read_marker(shard, connection, old.process, old.quirks)).await {
-            Ok((marker, id)) => {
-                let session = Session { marker, id, ..Session::clone(&old) };
-                shard.state.set(ConnectionState::Connected(Arc::new(session)));
-            }
-            Err(failure) => return failure,
+
+        if let Err(failure) = refresh_session(shard, connection).await {
+            return failure;
         }
     }
+}
+
+/// Reads the marker again, and publishes it in a new session on the same connection.
+async fn refresh_session(shard: &Shard, connection: &Arc<Connection>) -> Result<(), Failure> {
+    let Some(old) = shard.state.now().session().cloned() else {
+        return Err(Failure::new(NodeErrorKind::NotReady, "the connection was not in use"));
+    };
+
+    let (marker, id) =
+        shard.dialer.step(READ_MARKER, read_marker(shard, connection, old.process, old.quirks)).await?;
+    let session = Session { marker, id, ..Session::clone(&old) };
+    shard.state.set(ConnectionState::Connected(Arc::new(session)));
+    Ok(())
+}
+
+/// Checks that the server still replies, and takes a reading of its clock.
+async fn ping(shard: &Shard, connection: &Connection) -> Result<(), Failure> {
+    let exchange = call(shard, connection, Pipeline::default().stats()).await?;
+    let [Response::Stats(stats)] = exchange.replies.as_slice() else { return Ok(()) };
+    let Some(shown) = number(stats, "time") else { return Ok(()) };
+
+    if shard.clock().is_ahead_of(shown, exchange.sent) {
+        let detail = "the server's clock has fallen behind; reading it on a new connection";
+        return Err(Failure::new(NodeErrorKind::NotReady, detail));
+    }
+
+    shard.note_time(shown, &exchange);
+    Ok(())
+}
+
+/// Whether a new connection gets a reply or is refused.
+async fn ping_anew(shard: &Shard) -> bool {
+    let opened = shard.dialer.open(&shard.server).await;
+    gets_reaction(opened.map(|(stream, _)| stream), b"version\r\n").await
 }

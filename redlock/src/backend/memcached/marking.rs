@@ -1,13 +1,13 @@
-//! Looks at a server's memory, and changes its marker and roster.
+//! Reads a server's identity, and changes its marker and roster.
 
 use std::time::Duration;
 
 use super::clock::MAX_END;
-use super::codec::{Pipeline, Response};
+use super::codec::{Item, Pipeline, Response};
 use super::link::number;
 use super::shard::{Marker, Session, Shard};
 use super::{canary, counter, keys};
-use crate::backend::common::marker_change::changed;
+use crate::backend::common::marker_change::{NewMarker, changed};
 use crate::backend::common::marker_text;
 use crate::backend::common::reconnect::ControlRequest;
 use crate::node::{Effect, Identity, MarkRequest, MemoryStatus, NodeError};
@@ -22,6 +22,7 @@ impl Shard {
         if let Some(key) = session.canary() {
             pipeline = pipeline.peek(&key);
         }
+
         // The request changes nothing.
         let exchange =
             self.run(session, pipeline).await.map_err(|error| NodeError { effect: Effect::None, ..error })?;
@@ -30,18 +31,20 @@ impl Shard {
         };
         let shown = number(stats, "time").ok_or_else(|| self.unexpected(session))?;
         self.note_time(shown, &exchange);
+
         let counter_bound = match (session.marker.stored(), rest) {
+            // Without the restart guard, high counters are not recorded, so no bound is known.
             (None, _) => None,
-            (Some(known), [_, marker, top, canary @ ..])
-                if marker.stored() == *known && are_items(canary) =>
-            {
+            (Some(known), [_roster, marker, top, canary @ ..]) if is_unchanged(known, marker, canary) => {
                 Some(counter::counter_bound(shown, counter::noted(top), session.floor()))
             }
+            // The session's marker is outdated, and with it the floor.
             _ => {
                 session.connection.control.ask(ControlRequest::SetUp);
                 None
             }
         };
+
         let roster = rest.first().map(|roster| roster.stored().unwrap_or_default());
         Ok(Identity {
             version: Some(session.version.clone()),
@@ -55,16 +58,15 @@ impl Shard {
     /// Replaces the roster if it is `expected`, and returns the stored one.
     pub(super) async fn swap_roster(&self, expected: &[u8], new: &[u8]) -> Result<Vec<u8>, NodeError> {
         let session = self.session()?;
-        let found = match self.run(&session, Pipeline::default().get(keys::ROSTER)).await?.replies.pop() {
-            Some(found @ (Response::Item(_) | Response::Missing)) => found,
-            _ => return Err(self.unexpected(&session)),
-        };
+        let found = self.read_item(&session, keys::ROSTER).await?;
         let stored = found.stored().unwrap_or_default();
         if stored != expected || stored == new {
             return Ok(stored);
         }
-        let write =
-            Pipeline::default().replace(found.item(), keys::ROSTER, &String::from_utf8_lossy(new), MAX_END);
+
+        // Another client may write first, so the roster is read again after the write.
+        let text = String::from_utf8_lossy(new);
+        let write = Pipeline::default().replace(found.item(), keys::ROSTER, &text, MAX_END);
         match self.run(&session, write.get(keys::ROSTER)).await?.replies.as_slice() {
             [Response::Refused(_), _] => Err(self.full(Effect::None)),
             [_, now @ (Response::Item(_) | Response::Missing)] => Ok(now.stored().unwrap_or_default()),
@@ -80,12 +82,16 @@ impl Shard {
             Marker::Unmarked { stored, .. } => (stored, None),
             Marker::Marked { stored, text } => (stored, Some(text)),
         };
+
+        // The server's uptime must not count towards a quarantine, because a flush can lose locks at any time.
         let past = if self.protections.quarantine_from_marker() {
             Duration::ZERO
         } else {
             Duration::from_secs(self.clock().min_seconds().saturating_sub(session.process.started))
         };
         let Some(new) = changed(request, text, past) else { return Ok(session.marker.status()) };
+
+        // The write needs the server's time, and the marker's CAS value.
         let mut pipeline = Pipeline::default().stats().get(keys::MARKER);
         if let Some(key) = session.canary() {
             pipeline = pipeline.peek(&key);
@@ -96,47 +102,76 @@ impl Shard {
         };
         let shown = number(stats, "time").ok_or_else(|| self.unexpected(&session))?;
         self.note_time(shown, &exchange);
-        if new.not_before.is_some_and(|point| shown.saturating_mul(1_000_000) < point) {
+
+        let is_too_early = new.not_before.is_some_and(|micros| shown.saturating_mul(1_000_000) < micros);
+        if is_too_early {
             return Ok(session.marker.status());
         }
-        if are_items(canary) && marker.stored() == *known {
-            let (born, until) = new.times.unwrap_or_else(|lasts| {
-                let (clock, now) = (self.clock(), self.env.now());
-                let (born, lasts) = (clock.at(now), u64::try_from(lasts.as_micros()).unwrap_or(u64::MAX));
-                // The end counts from a time that the server's clock has not reached yet.
-                let latest = clock.max_seconds(now).saturating_mul(1_000_000);
-                (born, if lasts == 0 { born } else { latest.saturating_add(lasts) })
-            });
-            let flushes = canary::flushes(stats).unwrap_or(0).to_string();
-            let text_now = format!(
-                "{} {born} {until} {} {}",
-                marker_text::head(new.incarnation, new.config),
-                marker_text::floor(new.floor),
-                marker_text::tail(false, &session.process.to_string(), &flushes),
-            );
-            let is_new = text.is_none_or(|text| text.marker.incarnation != new.incarnation);
-            let mut pipeline = Pipeline::default();
-            if is_new && session.quirks.flush_spares_what_is_read {
-                pipeline = pipeline.add(&keys::canary(new.incarnation), "", MAX_END);
-            }
-            pipeline = pipeline.replace(marker.item(), keys::MARKER, &text_now, MAX_END);
-            let replies = self.run(&session, pipeline).await?.replies;
-            if replies.iter().any(|reply| matches!(reply, Response::Refused(_))) {
-                return Err(self.full(Effect::None));
-            }
-            // Another client may have been first. What is stored now counts.
-            let Some(Response::Stored | Response::NotStored | Response::Changed | Response::Missing) =
-                replies.last()
-            else {
-                return Err(self.unexpected(&session));
-            };
+
+        if is_unchanged(known, marker, canary) {
+            let flushes = canary::flushes(stats).unwrap_or(0);
+            self.write_marker(&session, marker.item(), &new, flushes).await?;
         }
+
+        // Another client may have been first, so the result is the marker that is stored now.
         let set_up = || session.connection.control.ask(ControlRequest::SetUp);
         self.state.refresh(&session, set_up, |now| now.marker != session.marker).await;
         Ok(self.session()?.marker.status())
     }
+
+    /// Stores `new` in place of `old`. Losing against the write of another client is no error.
+    async fn write_marker(
+        &self,
+        session: &Session,
+        old: Option<&Item>,
+        new: &NewMarker<'_>,
+        flushes: u64,
+    ) -> Result<(), NodeError> {
+        let (born, until) = new.times.unwrap_or_else(|lasts| self.quarantine_from_now(lasts));
+        let text = format!(
+            "{} {born} {until} {} {}",
+            marker_text::head(new.incarnation, new.config),
+            marker_text::floor(new.floor),
+            marker_text::tail(false, &session.process.to_string(), &flushes.to_string()),
+        );
+
+        // The canary is stored before its marker, so that a flush between the two is noticed.
+        let is_new_incarnation =
+            session.marker.marker().is_none_or(|marker| marker.incarnation != new.incarnation);
+        let mut pipeline = Pipeline::default();
+        if is_new_incarnation && session.quirks.flush_spares_what_is_read {
+            pipeline = pipeline.add(&keys::canary(new.incarnation), "", MAX_END);
+        }
+        pipeline = pipeline.replace(old, keys::MARKER, &text, MAX_END);
+
+        let replies = self.run(session, pipeline).await?.replies;
+        if replies.iter().any(|reply| matches!(reply, Response::Refused(_))) {
+            return Err(self.full(Effect::None));
+        }
+
+        match replies.last() {
+            Some(Response::Stored | Response::NotStored | Response::Changed | Response::Missing) => Ok(()),
+            _ => Err(self.unexpected(session)),
+        }
+    }
+
+    /// The start and the end of a quarantine that begins now, in the server's microseconds.
+    fn quarantine_from_now(&self, lasts: Duration) -> (u64, u64) {
+        let clock = self.clock();
+        let now = self.env.now();
+        let born = clock.at(now);
+        let lasts = u64::try_from(lasts.as_micros()).unwrap_or(u64::MAX);
+        if lasts == 0 {
+            return (born, born);
+        }
+
+        // The end counts from the upper bound of the server's time, so that the quarantine is never too short.
+        let latest = clock.max_seconds(now).saturating_mul(1_000_000);
+        (born, latest.saturating_add(lasts))
+    }
 }
 
-fn are_items(replies: &[Response]) -> bool {
-    replies.iter().all(|reply| reply.item().is_some())
+/// Whether the marker is still the `known` one, and its canary exists. `canary` is empty if none is needed.
+fn is_unchanged(known: &Option<Vec<u8>>, marker: &Response, canary: &[Response]) -> bool {
+    marker.stored() == *known && canary.iter().all(|reply| reply.item().is_some())
 }

@@ -29,28 +29,35 @@ impl Shard {
         if let Some(reply) = vote.shard.quarantine_refusal(&vote.session).await? {
             return Ok(reply);
         }
+
         let end = vote.shard.end(ttl)?;
         if vote.is_late() {
             return Ok(refused(RefusalReason::Stale));
         }
+
         let (added, mut snapshot) = vote.add(end).await?;
         if !snapshot.is_marked {
+            // The name may have been free only because the server has lost its data.
             return vote.roll_back(snapshot.main).await;
         }
+
         match vote.holder(&snapshot) {
             Holder::Owner => {}
             // The item was gone at once, so the request ran after its end.
             Holder::Nobody if added => return Ok(refused(RefusalReason::Stale)),
+            // The item that made the write fail was gone before the read.
             Holder::Nobody => return Ok(refused(RefusalReason::Held)),
             Holder::Other(refusal) => return Ok(refusal),
         }
+
         if !added {
-            // The owner asks again. This must not take back what an extension has given meanwhile.
+            // A repeated acquire must not take back what an extension has given meanwhile.
             snapshot = match vote.prolong(snapshot, end).await? {
                 Ok(snapshot) => snapshot,
                 Err(refusal) => return Ok(refusal),
             };
         }
+
         vote.finish(snapshot).await
     }
 
@@ -59,23 +66,31 @@ impl Shard {
         let counter_change = fence.map(|raise| CounterChange::To(raise, ttl.get()));
         let vote = Vote::new(self, &name, owner)?;
         let mut vote = Vote { ttl: ttl.get(), deadline, counter_change, description, ..vote };
+
         vote.shard.require_marker(&vote.session)?;
         let end = vote.shard.end(ttl)?;
         if vote.is_late() {
             return Ok(refused(RefusalReason::Stale));
         }
-        let mut snapshot = vote.run_and_read(Pipeline::default()).await?.1;
+
+        let (_, mut snapshot) = vote.run_and_read(Pipeline::default()).await?;
+
+        // A restore stores the missing lock as an acquire does, but also during a quarantine.
         if restore && snapshot.is_marked && snapshot.main.is_none() {
-            let (added, seen) = vote.add(end).await?;
-            if !seen.is_marked {
-                return vote.roll_back(seen.main).await;
+            let (added, after) = vote.add(end).await?;
+            if !after.is_marked {
+                return vote.roll_back(after.main).await;
             }
-            match vote.holder(&seen) {
-                Holder::Owner if added => return vote.finish(seen).await,
+
+            match vote.holder(&after) {
+                Holder::Owner if added => return vote.finish(after).await,
+                // The item was gone at once, so the request ran after its end.
                 Holder::Nobody if added => return Ok(refused(RefusalReason::Stale)),
-                _ => snapshot = seen,
+                // Another write has interfered, so the rules of an ordinary extension decide.
+                _ => snapshot = after,
             }
         }
+
         match vote.prolong(snapshot, end).await? {
             Ok(snapshot) => vote.finish(snapshot).await,
             Err(refusal) => Ok(refusal),
@@ -85,82 +100,97 @@ impl Shard {
     pub(super) async fn raise(self: Arc<Self>, request: RaiseRequest) -> Result<Reply, NodeError> {
         let RaiseRequest { name, owner, ttl, deadline, fence, .. } = request;
         let counter_change = Some(CounterChange::To(fence, ttl.get()));
-        let mut vote = Vote { ttl: ttl.get(), deadline, counter_change, ..Vote::new(self, &name, owner)? };
+        let vote = Vote::new(self, &name, owner)?;
+        let mut vote = Vote { ttl: ttl.get(), deadline, counter_change, ..vote };
+
         vote.shard.require_marker(&vote.session)?;
         if vote.is_late() {
             return Ok(refused(RefusalReason::Stale));
         }
-        let snapshot = vote.run_and_read(Pipeline::default()).await?.1;
-        match vote.refusal(&snapshot)? {
-            Some(refusal) => Ok(refusal),
-            None => vote.finish(snapshot).await,
+
+        let (_, snapshot) = vote.run_and_read(Pipeline::default()).await?;
+        if let Some(refusal) = vote.refusal(&snapshot)? {
+            return Ok(refusal);
         }
+
+        vote.finish(snapshot).await
     }
 
     pub(super) async fn release(self: Arc<Self>, request: ReleaseRequest) -> Result<Released, NodeError> {
         let ReleaseRequest { name, owner, unsettled, .. } = request;
-        let sent = unsettled.and_then(|_| self.pending_of(&owner));
+        let pending = if unsettled.is_some() { self.pending_of(&owner) } else { None };
+
         let mut vote = Vote::new(self, &name, owner)?;
         let was_held = vote.free().await?;
-        let settled = match sent {
-            None => true,
-            Some(sent) => {
-                let shown = vote.shown_time(sent).await?;
-                sent.is_over(&vote.session, shown)
-            }
-        };
-        if settled && sent.is_some() {
+        let Some(pending) = pending else { return Ok(Released::new(was_held, true)) };
+
+        // An earlier request without a reply could still create the lock after this release.
+        let shown = vote.shown_time(pending).await?;
+        let settled = pending.is_over(&vote.session, shown);
+        if settled {
             vote.shard.settle(&owner);
         }
+
         Ok(Released::new(was_held, settled))
     }
 
     /// Puts the owner's tombstone in its place, or where nobody has the lock.
     pub(super) async fn revoke(self: Arc<Self>, request: RevokeRequest) -> Result<Reply, NodeError> {
         let RevokeRequest { name, owner, ttl, deadline, retention, description, .. } = request;
+        // The counter keeps its value. Its item must outlast the tombstone, and holds the description.
         let counter_change = Some(CounterChange::To(Raise::new(0, retention), ttl.get()));
         let vote = Vote::new(self, &name, owner.tombstone())?;
         let mut vote = Vote { ttl: ttl.get(), deadline, counter_change, description, ..vote };
+
         vote.shard.require_marker(&vote.session)?;
         let end = vote.shard.end(ttl)?;
         let (_, mut snapshot) = vote.add(end).await?;
+
         for _ in 0..MAX_ATTEMPTS {
             if vote.is_late() {
                 return Ok(refused(RefusalReason::Stale));
             }
-            let item = match (vote.refusal(&snapshot)?, snapshot.main) {
-                (None, _) => {
-                    let snapshot = vote.run_and_read(Pipeline::default()).await?.1;
-                    return vote.finish(snapshot).await;
-                }
-                (Some(_), Some(item)) if item.value.as_deref() == Some(owner.to_hex().as_bytes()) => item,
-                (Some(_), Some(item)) if !vote.shard.protections.revoke_seen() => item,
-                (Some(refusal), _) => return Ok(refusal),
+
+            let Some(refusal) = vote.refusal(&snapshot)? else {
+                // The tombstone is in place.
+                let (_, snapshot) = vote.run_and_read(Pipeline::default()).await?;
+                return vote.finish(snapshot).await;
             };
+
+            // Only the revoked owner is replaced, never a later holder.
+            let Some(item) = snapshot.main else { return Ok(refusal) };
+            let is_revoked_owner = item.value.as_deref() == Some(owner.to_hex().as_bytes());
+            if !is_revoked_owner && vote.shard.protections.revoke_seen() {
+                return Ok(refusal);
+            }
+
             // The tombstone ends no sooner than the lock would have.
-            let most = vote.shard.clock().max_seconds(vote.shard.env.now());
-            let end = end.max(most.saturating_add(item.left.unwrap_or(0))).min(MAX_END);
-            let token = vote.token.clone();
-            let pipeline = Pipeline::default().swap(&vote.main, &token, vote.sent_end(end), item.cas);
-            let (reply, seen) = vote.run_and_read(pipeline).await?;
+            let max_seconds = vote.shard.clock().max_seconds(vote.shard.env.now());
+            let lock_end = max_seconds.saturating_add(item.left.unwrap_or(0));
+            let end = end.max(lock_end).min(MAX_END);
+
+            let pipeline = Pipeline::default().swap(&vote.main, &vote.token, vote.sent_end(end), item.cas);
+            let (reply, after) = vote.run_and_read(pipeline).await?;
             match reply {
                 Some(Response::Stored) => vote.has_written = true,
                 Some(Response::Changed | Response::Missing) => {}
                 Some(Response::Refused(_)) => return Err(vote.shard.full(Effect::None)),
                 _ => return Err(vote.unexpected()),
             }
-            snapshot = seen;
+            snapshot = after;
         }
+
         Err(vote.contended())
     }
 
-    /// Inspects a name. If the marker has changed, reads the new one and asks once more.
+    /// Inspects a name. If the marker has changed, reads the new one and tries once more.
     pub(super) async fn inspect(self: Arc<Self>, name: LockName) -> Result<Inspection, NodeError> {
         let session = self.session()?;
         match Arc::clone(&self).inspect_once(name.clone()).await {
             Err(error) if error.kind == NodeErrorKind::NotReady => {}
             reply => return reply,
         }
+
         let set_up = || session.connection.control.ask(ControlRequest::SetUp);
         self.state.refresh(&session, set_up, |_| true).await;
         self.inspect_once(name).await
@@ -171,6 +201,7 @@ impl Shard {
         let mut vote = Vote::new(self, &name, nobody)?;
         let (counter, Snapshot { main, is_marked, .. }) =
             vote.run_and_read(Pipeline::default().get(&vote.auxiliary)).await?;
+
         if !is_marked {
             // This also has the marker read again. A missing item proves nothing after a flush.
             let changed = vote.shard.unmarked(&vote.session, Effect::None);
@@ -178,26 +209,27 @@ impl Shard {
                 return Err(changed);
             }
         }
-        let counter = vote.item(counter.ok_or_else(|| vote.unexpected())?)?;
-        let counter = Counter::read(counter.as_ref()).map_err(|()| vote.invalid_counter())?;
-        let snapshot = Inspection::new(main.is_some(), main.as_ref().and_then(remaining))
-            .with_counter(Some(counter.value).filter(|&value| value > 0));
-        Ok(match main {
-            Some(item) => {
-                let owner = item.value.as_deref().unwrap_or_default();
-                snapshot.of_owner(OwnerId::of_stored(owner), counter.description_of(owner).cloned())
-            }
-            None => snapshot,
-        })
+
+        let counter_reply = counter.ok_or_else(|| vote.unexpected())?;
+        let counter_item = vote.item(counter_reply)?;
+        let counter = Counter::read(counter_item.as_ref()).map_err(|()| vote.invalid_counter())?;
+        let value = (counter.value > 0).then_some(counter.value);
+
+        let Some(item) = main else { return Ok(Inspection::new(false, None).with_counter(value)) };
+        let owner = item.value.as_deref().unwrap_or_default();
+        let inspection = Inspection::new(true, remaining(&item)).with_counter(value);
+        Ok(inspection.of_owner(OwnerId::of_stored(owner), counter.description_of(owner).cloned()))
     }
 
-    /// Why the server gives nothing new now.
+    /// The refusal of an acquire while the server is in quarantine. `None`: it may grant.
     async fn quarantine_refusal(&self, session: &Session) -> Result<Option<Reply>, NodeError> {
         self.require_marker(session)?;
         let Marker::Marked { stored, text } = &session.marker else { return Ok(None) };
         if text.marker.floor.is_some() {
+            // The write that ends a quarantine sets the floor.
             return Ok(None);
         }
+
         // Somebody may have ended the quarantine since the marker was read.
         let exchange = self
             .run(session, Pipeline::default().get(keys::MARKER))
@@ -213,13 +245,12 @@ impl Shard {
         }
     }
 
-    /// A server without a marker gives nothing at all.
+    /// Fails if a guarded server has no valid marker. It may have lost locks, so it grants nothing at all.
     fn require_marker(&self, session: &Session) -> Result<(), NodeError> {
-        match &session.marker {
-            Marker::Unmarked { .. } if self.protections.marker_check() => {
-                Err(self.unmarked(session, Effect::None))
-            }
-            _ => Ok(()),
+        if matches!(session.marker, Marker::Unmarked { .. }) && self.protections.marker_check() {
+            return Err(self.unmarked(session, Effect::None));
         }
+
+        Ok(())
     }
 }

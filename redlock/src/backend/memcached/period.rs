@@ -20,16 +20,18 @@ impl Shard {
     ) -> Result<Option<PeriodRecord>, NodeError> {
         let session = self.session()?;
         let key = keys::period(&main);
+
         for _ in 0..MAX_ATTEMPTS {
-            let found = match self.run(&session, Pipeline::default().get(&key)).await?.replies.pop() {
-                Some(found @ (Response::Item(_) | Response::Missing)) => found,
-                _ => return Err(self.unexpected(&session)),
-            };
+            let found = self.read_item(&session, &key).await?;
             let stored = found.stored().map(|text| parse(&key, &text)).transpose();
             let stored = stored.map_err(|failure| failure.to_error(&self.node))?;
-            let Some(write) = request.write.as_ref().filter(|write| write.replaces(stored.as_ref())) else {
+
+            let Some(write) = &request.write else { return Ok(stored) };
+            if !write.replaces(stored.as_ref()) {
                 return Ok(stored);
-            };
+            }
+
+            // The write fails if the item has changed since the read. The next attempt then compares again.
             let end = self.clock().end(self.env.now(), write.retention()).min(MAX_END);
             let pipeline = Pipeline::default().replace(found.item(), &key, &write.record.to_text(), end);
             match self.run(&session, pipeline).await?.replies.pop() {
@@ -39,6 +41,7 @@ impl Shard {
                 _ => return Err(self.unexpected(&session)),
             }
         }
+
         let detail = "other clients keep changing the period record";
         Err(NodeError::without_effect(&self.node, NodeErrorKind::NotReady, detail))
     }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use super::clock::{MAX_END, Process, ServerClock};
-use super::codec::Pipeline;
+use super::codec::{Pipeline, Response};
 use super::config::MemcachedConfig;
 use super::connection::{Connection, Exchange, Outcome};
 use super::version::Quirks;
@@ -47,7 +47,7 @@ pub(super) struct Shard {
 /// The server's marker as it was last read. It is stored as bytes, if there is one.
 pub(super) type Marker = MarkerState<Option<Vec<u8>>>;
 
-/// A connection to a server that has been judged.
+/// A connection to a server that has been validated.
 #[derive(Debug, Clone)]
 pub(super) struct Session {
     pub(super) connection: Arc<Connection>,
@@ -149,6 +149,14 @@ impl Shard {
         }
     }
 
+    /// Reads one key: [`Response::Item`] or [`Response::Missing`].
+    pub(super) async fn read_item(&self, session: &Session, key: &[u8]) -> Result<Response, NodeError> {
+        match self.run(session, Pipeline::default().get(key)).await?.replies.pop() {
+            Some(found @ (Response::Item(_) | Response::Missing)) => Ok(found),
+            _ => Err(self.unexpected(session)),
+        }
+    }
+
     /// Replies after a mismatched one cannot be trusted, so the connection is closed.
     pub(super) fn unexpected(&self, session: &Session) -> NodeError {
         session.connection.control.ask(ControlRequest::Close);
@@ -156,7 +164,7 @@ impl Shard {
         NodeError::with_unknown_effect(&self.node, NodeErrorKind::Protocol, detail)
     }
 
-    /// The server's memory is not the expected one. It is judged again.
+    /// Has the marker read again because it is not the expected one, and returns the error for the request.
     pub(super) fn unmarked(&self, session: &Session, effect: Effect) -> NodeError {
         session.connection.control.ask(ControlRequest::SetUp);
         let detail =
@@ -173,18 +181,21 @@ impl Shard {
 
     /// The end of a lock with this TTL, in the server's seconds.
     pub(super) fn end(&self, ttl: Ttl) -> Result<u64, NodeError> {
-        let unsupported =
-            |detail: String| NodeError::without_effect(&self.node, NodeErrorKind::Unsupported, detail);
         if ttl.get() > MAX_TTL {
             let detail =
                 format!("a TTL of {:?} is longer than the 30 days that memcached can keep", ttl.get());
-            return Err(unsupported(detail));
+            return Err(NodeError::without_effect(&self.node, NodeErrorKind::Unsupported, detail));
         }
+
+        // The TTLs in use decide how long the connection may stay silent.
         self.ttls.note(ttl);
+
         let end = self.clock().end(self.env.now(), ttl.get());
         if end > MAX_END {
-            return Err(unsupported("memcached cannot store an expiry after January 2038".to_owned()));
+            let detail = "memcached cannot store an expiry after January 2038";
+            return Err(NodeError::without_effect(&self.node, NodeErrorKind::Unsupported, detail));
         }
+
         Ok(end)
     }
 
@@ -193,20 +204,24 @@ impl Shard {
         self.clock().read(shown, exchange.sent, exchange.received);
     }
 
-    /// A request that can create a lock is about to be sent.
+    /// Records a request that can create a lock, before it is sent. A release is not settled while it may run.
     pub(super) fn record_pending(&self, owner: &OwnerToken, session: &Session, end: u64) {
         let sent = Sent { session: session.number, process: session.process, end };
         let mut pending = lock(&self.pending);
+
         if pending.by_owner.len() >= MAX_PENDING && !pending.by_owner.contains_key(owner) {
-            let least = self.clock().min_seconds();
-            pending.by_owner.retain(|_, sent| !sent.is_over(session, least));
+            let min_seconds = self.clock().min_seconds();
+            pending.by_owner.retain(|_, sent| !sent.is_over(session, min_seconds));
         }
+
+        // A request must not be forgotten, so those beyond the limit share one entry with the latest end.
         if pending.by_owner.len() >= MAX_PENDING {
             let end = pending.others.map_or(end, |others| others.end.max(end));
             // No connection has the number 0, so only its end settles such a request.
             pending.others = Some(Sent { end, session: 0, ..sent });
             return;
         }
+
         let later = pending.by_owner.get(owner).map_or(end, |earlier| earlier.end.max(end));
         pending.by_owner.insert(*owner, Sent { end: later, ..sent });
     }

@@ -15,22 +15,31 @@ pub(super) fn parse(text: &str) -> Result<MemcachedConfig, MemcachedConfigError>
         "memcacheds" => Some(TlsFiles::platform()),
         _ => return Err(bad("it does not begin with memcached:// or memcacheds://")),
     };
+
     let server = Endpoint::parse(url.endpoints, MemcachedConfig::DEFAULT_PORT).map_err(bad)?;
     if !matches!(url.path, "" | "/") || url.trailing.is_some() {
         return Err(bad("something follows the host and the port"));
     }
-    let login = match url.login.map(|(user, password)| (user, password.unwrap_or_default())) {
-        None | Some(("", "")) => Login::default(),
-        Some(("", _) | (_, "")) => return Err(bad("a user needs a password, and a password a user")),
-        Some((user, password)) => {
-            let login = decode(user).zip(decode(password)).map(|(user, password)| Login::new(user, password));
-            login.ok_or_else(|| bad("user or password is not percent-encoded UTF-8"))?
-        }
-    };
-    Ok(MemcachedConfig {
-        access: Access { login, tls, ..Access::default() },
-        ..MemcachedConfig::of(vec![server])
-    })
+
+    let (user, password) = url.login.unwrap_or_default();
+    let login = parse_login(user, password.unwrap_or_default()).map_err(bad)?;
+    let access = Access { login, tls, ..Access::default() };
+    Ok(MemcachedConfig { access, ..MemcachedConfig::of(vec![server]) })
+}
+
+/// Decodes user and password. Both are empty if the URL has no login.
+fn parse_login(user: &str, password: &str) -> Result<Login, &'static str> {
+    if user.is_empty() && password.is_empty() {
+        return Ok(Login::default());
+    }
+    if user.is_empty() || password.is_empty() {
+        return Err("a user needs a password, and a password a user");
+    }
+
+    match (decode(user), decode(password)) {
+        (Some(user), Some(password)) => Ok(Login::new(user, password)),
+        _ => Err("user or password is not percent-encoded UTF-8"),
+    }
 }
 
 #[cfg(test)]

@@ -1,14 +1,14 @@
 //! The steps of one request. Each is a pipeline on the same connection, and ends by reading the result (a
 //! [`Snapshot`]).
 //!
-//! A look reads the lock, its fencing counter and the server's marker, *behind* whatever the same pipeline
-//! has stored. A grant is returned only after a look has shown the owner's token and the expected marker. A
-//! server that was restarted or flushed before the lock was stored has no marker, so its grant does not
-//! count.
+//! A snapshot has the lock, its fencing counter and the server's marker. It is read *after* whatever the same
+//! pipeline has stored. A grant is returned only after a snapshot has shown the owner's token and the expected
+//! marker. A server that was restarted or flushed before the lock was stored has no marker, so its grant does
+//! not count.
 //!
 //! A restarted server begins its CAS values anew, so an old value may belong to another owner's item. That is
-//! why every look compares the owner, and why a look and the `cas` or `md` after it use one connection, which
-//! leads to one process.
+//! why the owner is compared after every read, and why a read and the `cas` or `md` after it use one
+//! connection, which leads to one process.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,10 +31,11 @@ pub(super) const MAX_ATTEMPTS: usize = 16;
 
 /// The items of a lock as they were read.
 pub(super) struct Snapshot {
+    /// The item with the owner token. `None`: the lock is free.
     pub(super) main: Option<Item>,
-    /// `None`: there is none, or it was not asked for.
+    /// `None`: there is none, or it was not read.
     pub(super) counter: Option<Item>,
-    /// Whether the marker is the one that was judged.
+    /// Whether the marker is the one that the session has validated, or none is required.
     pub(super) is_marked: bool,
 }
 
@@ -42,9 +43,12 @@ pub(super) struct Snapshot {
 pub(super) struct Vote {
     pub(super) shard: Arc<Shard>,
     pub(super) session: Arc<Session>,
+    /// The key of the lock.
     pub(super) main: Vec<u8>,
+    /// The key of the fencing counter.
     pub(super) auxiliary: Vec<u8>,
     pub(super) owner: OwnerToken,
+    /// The owner token as it is stored.
     pub(super) token: String,
     pub(super) ttl: Duration,
     pub(super) deadline: Instant,
@@ -60,15 +64,17 @@ pub(super) struct Vote {
 pub(super) enum Holder {
     /// The owner that the request is for.
     Owner,
+    /// The lock has no item.
     Nobody,
     /// Another owner, and the refusal that follows from it.
     Other(Reply),
 }
 
 impl Vote {
-    /// A request that only looks. One that stores something also needs a TTL and a deadline.
+    /// A request that only reads or deletes. One that stores something also needs a TTL and a deadline.
     pub(super) fn new(shard: Arc<Shard>, name: &LockName, owner: OwnerToken) -> Result<Self, NodeError> {
-        let (session, main) = (shard.session()?, keys::main(&shard.config.prefix, name));
+        let session = shard.session()?;
+        let main = keys::main(&shard.config.prefix, name);
         Ok(Self {
             session,
             auxiliary: keys::auxiliary(&main),
@@ -99,22 +105,23 @@ impl Vote {
     }
 
     pub(super) async fn run(&mut self, pipeline: Pipeline) -> Result<Exchange, NodeError> {
-        let result = self.shard.run(&self.session, pipeline).await;
-        // An earlier pipeline may have stored something, which stays whatever becomes of this one.
-        result.map_err(|error| match self.has_written {
-            true => NodeError { effect: Effect::Unknown, ..error },
-            false => error,
-        })
+        match self.shard.run(&self.session, pipeline).await {
+            // An earlier pipeline may have stored something, which stays whatever becomes of this one.
+            Err(error) if self.has_written => Err(NodeError { effect: Effect::Unknown, ..error }),
+            result => result,
+        }
     }
 
-    /// Sends a pipeline of at most one request, followed by a look. Returns the reply to that request, and
-    /// what the look has shown.
+    /// Sends a pipeline of at most one request, followed by the reads of a snapshot. Returns the reply to that
+    /// request, and the snapshot.
     pub(super) async fn run_and_read(
         &mut self,
         mut pipeline: Pipeline,
     ) -> Result<(Option<Response>, Snapshot), NodeError> {
-        let (has_counter, canary) = (self.counter_change.is_some(), self.session.canary());
+        let has_counter = self.counter_change.is_some();
+        let canary = self.session.canary();
         let is_guarded = self.session.marker.stored().is_some();
+
         pipeline = pipeline.get(&self.main);
         if has_counter {
             pipeline = pipeline.get(&self.auxiliary);
@@ -126,25 +133,35 @@ impl Vote {
             pipeline = pipeline.peek(key);
         }
         let mut exchange = self.run(pipeline).await?;
+
         // The replies are taken from the last to the first.
-        let mut item = |is_asked: bool| match is_asked.then(|| exchange.replies.pop()) {
-            None => Ok(None),
-            Some(reply) => self.item(reply.ok_or_else(|| self.unexpected())?),
-        };
-        let is_whole = canary.is_none() || item(true)?.is_some();
-        let (marker, counter, main) = (item(is_guarded)?, item(has_counter)?, item(true)?);
+        let replies = &mut exchange.replies;
+        let is_canary_lost = if canary.is_some() { self.pop_item(replies)?.is_none() } else { false };
+        let marker = if is_guarded { self.pop_item(replies)? } else { None };
+        let counter = if has_counter { self.pop_item(replies)? } else { None };
+        let main = self.pop_item(replies)?;
+        let reply = replies.pop();
+
         let is_marked = match (&self.session.marker, marker) {
             (Marker::Unguarded, _) => true,
-            (Marker::Marked { stored, .. }, Some(marker)) if is_whole && marker.value == *stored => {
+            (Marker::Marked { stored, .. }, Some(marker)) if !is_canary_lost && marker.value == *stored => {
                 // The marker's end is known, so its remaining time shows the server's clock.
                 if let Some(left) = marker.left {
                     self.shard.note_time(MAX_END.saturating_sub(left), &exchange);
                 }
                 true
             }
+            // The server may have lost locks since its marker was validated.
             _ => !self.shard.protections.marker_check(),
         };
-        Ok((exchange.replies.pop(), Snapshot { main, counter, is_marked }))
+
+        Ok((reply, Snapshot { main, counter, is_marked }))
+    }
+
+    /// Takes the last reply, which must be that of a read.
+    fn pop_item(&self, replies: &mut Vec<Response>) -> Result<Option<Item>, NodeError> {
+        let reply = replies.pop().ok_or_else(|| self.unexpected())?;
+        self.item(reply)
     }
 
     /// A time that the server's clock has reached. The server is asked only where the result matters, for a
@@ -154,6 +171,7 @@ impl Vote {
         if sent.is_over(&self.session, known) {
             return Ok(known);
         }
+
         let exchange = self.run(Pipeline::default().stats()).await?;
         let [Response::Stats(stats)] = exchange.replies.as_slice() else { return Err(self.unexpected()) };
         let shown = link::number(stats, "time").ok_or_else(|| self.unexpected())?;
@@ -161,6 +179,7 @@ impl Vote {
         Ok(shown)
     }
 
+    /// The item in the reply to a read. Any other kind of reply closes the connection.
     pub(super) fn item(&self, reply: Response) -> Result<Option<Item>, NodeError> {
         match reply {
             Response::Item(item) => Ok(Some(item)),
@@ -169,36 +188,41 @@ impl Vote {
         }
     }
 
-    /// Stores the lock unless somebody has it. Says whether it was stored.
+    /// Stores the lock unless somebody has it. Returns whether it was stored.
     pub(super) async fn add(&mut self, end: u64) -> Result<(bool, Snapshot), NodeError> {
         let pipeline = Pipeline::default().add(&self.main, &self.token, self.sent_end(end));
-        // The request is noted before it is sent, in case this future is dropped on the way.
+
+        // The request is recorded before it is sent, in case this future is dropped meanwhile.
         self.shard.record_pending(&self.owner, &self.session, end);
         let result = self.run_and_read(pipeline).await;
-        if !result.as_ref().is_err_and(|error| error.effect == Effect::Unknown) {
+        let may_still_run = result.as_ref().is_err_and(|error| error.effect == Effect::Unknown);
+        if !may_still_run {
             self.shard.settle(&self.owner);
         }
+
         let (reply, snapshot) = result?;
         match reply {
             Some(Response::Stored) => {
                 self.has_written = true;
                 Ok((true, snapshot))
             }
+            // A lack of memory matters only if the lock is free.
             Some(Response::Refused(_)) if snapshot.main.is_none() => Err(self.shard.full(Effect::None)),
             Some(Response::NotStored | Response::Refused(_)) => Ok((false, snapshot)),
             _ => Err(self.unexpected()),
         }
     }
 
-    /// Deletes the lock if the owner has it, and says whether it had it.
+    /// Deletes the lock if the owner has it, and returns whether it had it.
     pub(super) async fn free(&mut self) -> Result<bool, NodeError> {
         for _ in 0..MAX_ATTEMPTS {
             // A release needs no marker.
-            let reply = self.run(Pipeline::default().get(&self.main)).await?.replies.pop();
-            let item = match self.item(reply.ok_or_else(|| self.unexpected())?)? {
-                Some(item) if self.is_ours(&item) || !self.shard.protections.release_owner_check() => item,
-                _ => return Ok(false),
-            };
+            let mut replies = self.run(Pipeline::default().get(&self.main)).await?.replies;
+            let Some(item) = self.pop_item(&mut replies)? else { return Ok(false) };
+            if !self.is_ours(&item) && self.shard.protections.release_owner_check() {
+                return Ok(false);
+            }
+
             match self.delete(item.cas).await? {
                 Response::Deleted => return Ok(true),
                 // Another request of the same owner has changed it, or it is gone.
@@ -225,7 +249,7 @@ impl Vote {
         }
     }
 
-    /// Why the owner does not have the lock. `None`: it has the lock, in the expected memory.
+    /// Why the owner does not have the lock. `None`: it has the lock. Fails if the marker has changed.
     pub(super) fn refusal(&self, snapshot: &Snapshot) -> Result<Option<Reply>, NodeError> {
         if !snapshot.is_marked {
             return Err(self.shard.unmarked(&self.session, self.effect()));
@@ -237,112 +261,140 @@ impl Vote {
         })
     }
 
-    /// Makes the lock last at least until `end`. `Err`: the owner does not have it.
+    /// Makes the lock last at least until `end`. The inner `Err` is a refusal: the owner does not have the lock,
+    /// or the deadline has passed.
     pub(super) async fn prolong(
         &mut self,
         mut snapshot: Snapshot,
         end: u64,
     ) -> Result<Result<Snapshot, Reply>, NodeError> {
         for _ in 0..MAX_ATTEMPTS {
-            let is_taken_over = !self.shard.protections.extend_owner_check()
+            // Only a test that switches the safeguard off extends another owner's lock.
+            let ignores_holder = !self.shard.protections.extend_owner_check()
                 && matches!(self.holder(&snapshot), Holder::Other(_));
-            match self.refusal(&snapshot)? {
-                Some(refusal) if !is_taken_over => return Ok(Err(refusal)),
-                _ => {}
+            if let Some(refusal) = self.refusal(&snapshot)?
+                && !ignores_holder
+            {
+                return Ok(Err(refusal));
             }
+
             let Some(item) = &snapshot.main else { return Ok(Err(refused(RefusalReason::Missing))) };
-            let (least, most) = {
-                let clock = self.shard.clock();
-                (clock.min_seconds(), clock.max_seconds(self.shard.env.now()))
-            };
-            let end = match self.shard.protections.never_shorten() {
-                true => prolonged(item.left, end, least, most),
-                false => Some(end),
-            };
-            let Some(end) = end else { return Ok(Ok(snapshot)) };
+            let Some(end) = self.extended_end(item, end) else { return Ok(Ok(snapshot)) };
             if self.is_late() {
                 return Ok(Err(refused(RefusalReason::Stale)));
             }
+
+            // The CAS value makes the write fail if the item has changed since the snapshot.
             let value = item.value.as_deref().and_then(|value| std::str::from_utf8(value).ok());
-            let (value, end) = (value.unwrap_or_default(), self.sent_end(end));
-            let pipeline = Pipeline::default().swap(&self.main, value, end, item.cas);
-            let (reply, seen) = self.run_and_read(pipeline).await?;
+            let pipeline =
+                Pipeline::default().swap(&self.main, value.unwrap_or_default(), self.sent_end(end), item.cas);
+            let (reply, after) = self.run_and_read(pipeline).await?;
+
             match reply {
                 Some(Response::Stored) => {
                     self.has_written = true;
-                    return Ok(match self.refusal(&seen)? {
-                        Some(refusal) if !is_taken_over => Err(refusal),
-                        _ => Ok(seen),
-                    });
+                    if let Some(refusal) = self.refusal(&after)?
+                        && !ignores_holder
+                    {
+                        return Ok(Err(refusal));
+                    }
+                    return Ok(Ok(after));
                 }
-                Some(Response::Changed | Response::Missing) => snapshot = seen,
+                Some(Response::Changed | Response::Missing) => snapshot = after,
                 Some(Response::Refused(_)) => return Err(self.shard.full(Effect::None)),
                 _ => return Err(self.unexpected()),
             }
         }
+
         Err(self.contended())
+    }
+
+    /// The end to store, so that `item` lasts until `wanted` and is not shortened. `None`: it lasts that long already.
+    fn extended_end(&self, item: &Item, wanted: u64) -> Option<u64> {
+        let clock = self.shard.clock();
+        let min_seconds = clock.min_seconds();
+        let max_seconds = clock.max_seconds(self.shard.env.now());
+        drop(clock);
+
+        if !self.shard.protections.never_shorten() {
+            return Some(wanted);
+        }
+
+        prolonged(item.left, wanted, min_seconds, max_seconds)
     }
 
     /// Updates the fencing counter, and grants.
     ///
     /// Lock and counter are two items, which no transaction holds together. None is needed, for three
     /// reasons. The counter only rises, and only by `cas`. It is raised after the lock was stored, while a
-    /// look has just shown that the owner has the lock. The grant is returned only when the new value is
+    /// snapshot has just shown that the owner has the lock. The grant is returned only when the new value is
     /// stored.
     ///
     /// So a later owner, whose lock was stored later, reads this value or a greater one. A `cas` that arrives
-    /// after the next owner has counted fails by its CAS value, and is not repeated, since the look then
-    /// shows another owner. A `cas` that arrives between the end of the lock and the next owner's look only
+    /// after the next owner has counted fails by its CAS value, and is not repeated, since the snapshot then
+    /// shows another owner. A `cas` that arrives between the end of the lock and the next owner's read only
     /// raises the counter; its own reply comes too late to count.
     pub(super) async fn finish(&mut self, mut snapshot: Snapshot) -> Result<Reply, NodeError> {
-        let Some(counter_change) = self.counter_change else { return Ok(self.granted(None)) };
+        let Some(change) = self.counter_change else { return Ok(self.granted(None)) };
+
         for _ in 0..MAX_ATTEMPTS {
             let counter = Counter::read(snapshot.counter.as_ref()).map_err(|()| self.invalid_counter())?;
             let now = self.shard.clock().at(self.shard.env.now());
             let left = snapshot.counter.as_ref().and_then(remaining).unwrap_or_default();
-            let (floor, protections) = (self.session.floor(), &self.shard.protections);
-            let Some(next) = counter_change.next(&counter, left, &self.token, now, floor, protections) else {
+            let floor = self.session.floor();
+            let protections = &self.shard.protections;
+            let Some(next) = change.next(&counter, left, &self.token, now, floor, protections) else {
                 return self.give_up_exhausted(snapshot).await;
             };
-            let known = counter.description_of(self.token.as_bytes());
-            let description = self.description.as_ref().or(known);
-            if next.is_stored && description == known {
+
+            let stored_description = counter.description_of(self.token.as_bytes());
+            let description = self.description.as_ref().or(stored_description);
+            if next.is_stored && description == stored_description {
                 return Ok(self.granted(Some(next.value)));
             }
+
+            // The lock is stored already, so this is an error and not a refusal.
             if self.is_late() {
                 let detail = "the request's deadline passed before its fencing counter was stored";
                 return Err(NodeError::with_unknown_effect(&self.shard.node, NodeErrorKind::Timeout, detail));
             }
+
+            // The server's counter bound must cover the value before it is stored.
             counter::note_top(&self.shard, &self.session, next.value).await?;
+
             // A counter that is stored only for its description keeps the end that it has.
-            let lasts = counter_change.stored_for(next.value, now).max(left);
+            let lasts = change.stored_for(next.value, now).max(left);
             let end = self.shard.clock().end(self.shard.env.now(), lasts).min(MAX_END);
             let text = counter::text(next.value, &self.token, description);
             let pipeline =
                 Pipeline::default().replace(snapshot.counter.as_ref(), &self.auxiliary, &text, end);
-            let (reply, seen) = self.run_and_read(pipeline).await?;
-            match reply {
-                Some(Response::Stored) => {
-                    return Ok(self.refusal(&seen)?.unwrap_or_else(|| self.granted(Some(next.value))));
-                }
-                Some(Response::NotStored | Response::Changed | Response::Missing) => {
-                    if let Some(refusal) = self.refusal(&seen)? {
-                        return Ok(refusal);
-                    }
-                    snapshot = seen;
-                }
+            let (reply, after) = self.run_and_read(pipeline).await?;
+            let was_stored = match reply {
+                Some(Response::Stored) => true,
+                Some(Response::NotStored | Response::Changed | Response::Missing) => false,
                 Some(Response::Refused(_)) => return Err(self.shard.full(self.effect())),
                 _ => return Err(self.unexpected()),
+            };
+
+            // Both a grant and another attempt require that the owner still has the lock.
+            if let Some(refusal) = self.refusal(&after)? {
+                return Ok(refusal);
             }
+            if was_stored {
+                return Ok(self.granted(Some(next.value)));
+            }
+            snapshot = after;
         }
+
         Err(self.contended())
     }
 
     fn granted(&self, counter: Option<u64>) -> Reply {
         let grant = counter.map_or_else(Grant::default, Grant::with_counter);
         let grant = Grant { process: Some(self.session.process_at_address), ..grant };
-        // Several servers have several memories, so no single incarnation stands for them.
-        let incarnation = self.session.incarnation().filter(|_| !self.shard.config.is_sharded());
+
+        // Each of several servers can lose its data alone, so no single incarnation stands for them.
+        let incarnation = if self.shard.config.is_sharded() { None } else { self.session.incarnation() };
         Reply::Granted(self.session.marker.sign(grant, incarnation))
     }
 
@@ -358,27 +410,35 @@ impl Vote {
 
     /// Removes a lock that was stored while the server lacked the validated marker.
     pub(super) async fn roll_back(&mut self, main: Option<Item>) -> Result<Reply, NodeError> {
-        let ours = main.filter(|item| self.is_ours(item));
-        let effect = match ours {
-            None => Effect::None,
-            Some(item) => match self.delete(item.cas).await? {
-                Response::Deleted | Response::Missing => Effect::None,
-                _ => Effect::Unknown,
-            },
-        };
+        let mut effect = Effect::None;
+        if let Some(item) = main
+            && self.is_ours(&item)
+        {
+            let reply = self.delete(item.cas).await?;
+            if !matches!(reply, Response::Deleted | Response::Missing) {
+                // The lock may still be there.
+                effect = Effect::Unknown;
+            }
+        }
+
         Err(self.shard.unmarked(&self.session, effect))
     }
 
+    /// Deletes the lock's item if it still has this CAS value.
     async fn delete(&mut self, cas: u64) -> Result<Response, NodeError> {
-        let pipeline = match self.session.quirks.refuses_to_delete {
-            true => Pipeline::default().expire(&self.main, cas),
-            false => Pipeline::default().delete(&self.main, cas),
+        let pipeline = if self.session.quirks.refuses_to_delete {
+            Pipeline::default().expire(&self.main, cas)
+        } else {
+            Pipeline::default().delete(&self.main, cas)
         };
+
         self.has_written = true;
         match self.run(pipeline).await?.replies.pop() {
+            // `expire` succeeds by storing an expired item.
             Some(Response::Stored) => Ok(Response::Deleted),
             Some(Response::Refused(_)) => Err(self.shard.full(Effect::Unknown)),
-            reply => reply.ok_or_else(|| self.unexpected()),
+            Some(reply) => Ok(reply),
+            None => Err(self.unexpected()),
         }
     }
 
