@@ -10,6 +10,7 @@ mod tests;
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use futures::future::select;
 
@@ -21,7 +22,7 @@ use crate::id::{Instant, LockName};
 use crate::node::{
     Abilities, AcquireRequest, Blocker, ClockReading, Durability, Examination, ExtendRequest, FindingKind,
     Identity, Incarnation, Inspection, LockMode, MarkRequest, MemoryStatus, NamePage, Node, NodeError,
-    NodeErrorKind, NodeFuture, PeriodRecord, PeriodRequest, QueuePlace, RaiseRequest, Refusal, RefusalReason,
+    NodeErrorKind, NodeFuture, PeriodRecord, PeriodRequest, QueuePlace, RaiseRequest, RefusalReason,
     ReleaseRequest, Released, Reply, RevokeRequest, Watch,
 };
 use crate::protections::Protections;
@@ -36,7 +37,7 @@ pub struct MemoryNode {
     env: Arc<dyn Env>,
     protections: Protections,
     /// Whether the node keeps a marker. Only simulations need one, since clients end together with this
-    /// memory.
+    /// table.
     guarded: bool,
     table: Mutex<Table>,
     watchers: Arc<Watchers<LockName, ()>>,
@@ -76,7 +77,7 @@ impl MemoryNode {
         Self::start(address.into(), env, protections)
     }
 
-    /// As [`with_protections`](MemoryNode::with_protections), with a marker, as a server has it whose memory can be lost.
+    /// As [`with_protections`](MemoryNode::with_protections), with a marker, like a server that can lose its data.
     #[cfg(feature = "testing")]
     pub fn guarded(address: impl Into<String>, env: Arc<dyn Env>, protections: Protections) -> Arc<Self> {
         Self::create(address.into(), env, protections, true)
@@ -169,6 +170,7 @@ impl MemoryNode {
         // The time is read behind the mutex: whoever waits for it must not act on an older time.
         let now = self.node_time(&table);
         let rules = Rules { now, wall: micros(now), floor: 0, protections: self.protections };
+
         let record = table.record(name, now);
         let (reply, new) = decide(&mut table, &rules, &record);
         if let Some(new) = new {
@@ -180,23 +182,39 @@ impl MemoryNode {
 
     fn acquire_now(&self, request: &AcquireRequest) -> Reply {
         self.change_for(&request.name, request.owner, request.mode, |table, rules, record| {
-            match self.quarantine(table, rules.now).filter(|_| !rules.is_stale(request.deadline)) {
-                Some(left) => (Reply::Refused(Refusal::new(RefusalReason::Quarantined, left)), None),
-                None => {
-                    let rules = Rules { floor: table.server.floor(), ..*rules };
-                    let decision = match table.refusal_if_full(request, rules.now) {
-                        Some(full) if !rules.is_stale(request.deadline) => (Reply::Refused(full), None),
-                        _ => rules.acquire(record, request),
-                    };
-                    let decision = table.queues.apply(request, record, decision, rules.now);
-                    table.server.sign(decision)
-                }
-            }
+            self.decide_acquire(table, rules, record, request)
         })
+    }
+
+    /// Applies the deadline, the quarantine, the limit of readers, the lock's own rules, and last the wait queue.
+    fn decide_acquire(
+        &self,
+        table: &mut Table,
+        rules: &Rules,
+        record: &Record,
+        request: &AcquireRequest,
+    ) -> Decision<Reply> {
+        if rules.is_stale(request.deadline) {
+            return (refused(RefusalReason::Stale), None);
+        }
+        if let Some(refusal) = self.quarantine_refusal(table, rules.now) {
+            return (Reply::Refused(refusal), None);
+        }
+
+        // New tokens must exceed those that the node gave out before it lost its data.
+        let rules = Rules { floor: table.server.floor(), ..*rules };
+        let decision = match table.refusal_if_full(request, rules.now) {
+            Some(refusal) => (Reply::Refused(refusal), None),
+            None => rules.acquire(record, request),
+        };
+
+        let decision = table.queues.apply(request, record, decision, rules.now);
+        table.server.sign(decision)
     }
 
     fn extend_now(&self, request: &ExtendRequest) -> Reply {
         self.change_for(&request.name, request.owner, request.mode, |table, rules, record| {
+            // A quarantine allows extensions, but a missing marker does not. `rules` refuses a late request as stale.
             if self.is_unmarked(table) && !rules.is_stale(request.deadline) {
                 return (refused(RefusalReason::Quarantined), None);
             }
@@ -222,11 +240,13 @@ impl MemoryNode {
         if was_held {
             self.watchers.tell(&request.name, ());
         }
-        // A wrapper around this node may still deliver a delayed request until its deadline.
-        let settled = request.unsettled.is_none_or(|deadline| now > deadline);
+
         if let Some(ticket) = request.leaving {
             self.leave_now(&QueuePlace::new(request.name.clone(), ticket));
         }
+
+        // A wrapper around this node may still deliver a delayed request until its deadline.
+        let settled = request.unsettled.is_none_or(|deadline| now > deadline);
         Released { has_left: request.leaving.is_some(), ..Released::new(was_held, settled) }
     }
 
@@ -242,14 +262,8 @@ impl MemoryNode {
             let watch: Watch = Box::pin(async move {
                 loop {
                     watcher.skip_earlier();
-                    let Inspection { held: true, remaining: Some(left), readers, .. } =
-                        self.inspect_now(&name)
-                    else {
-                        return Ok(());
-                    };
-                    if mode == LockMode::Shared && !readers.is_empty() {
-                        return Ok(());
-                    }
+                    let Some(left) = self.blocked_for(&name, mode) else { return Ok(()) };
+
                     let expires = self.env.sleep_until(self.env.now().saturating_add(left));
                     let notified = std::pin::pin!(watcher.changed());
                     // The lock may have been extended or acquired again, so the loop checks it again.
@@ -260,12 +274,27 @@ impl MemoryNode {
         })
     }
 
+    /// How long the current holders still keep out a request in this mode. `None`: they do not.
+    fn blocked_for(&self, name: &LockName, mode: LockMode) -> Option<Duration> {
+        let inspection = self.inspect_now(name);
+        let can_join_readers = mode == LockMode::Shared && !inspection.readers.is_empty();
+        if !inspection.held || can_join_readers {
+            return None;
+        }
+
+        inspection.remaining
+    }
+
     /// Watches for [`Blocker::FullQueue`].
     async fn watch_full_queue(self: Arc<Self>, place: QueuePlace) -> Result<Watch, NodeError> {
-        match self.change(&place.queue, |table, rules, _| (table.queues.overflow(&place, rules.now), None)) {
-            Some(ahead) => self.watch_blocker(Blocker::Waiter(QueuePlace::new(place.queue, ahead))).await,
-            None => Ok(Box::pin(std::future::ready(Ok(())))),
-        }
+        let ahead =
+            self.change(&place.queue, |table, rules, _| (table.queues.overflow(&place, rules.now), None));
+        let Some(ahead) = ahead else {
+            // The queue has capacity again, so the watch completes at once.
+            return Ok(Box::pin(std::future::ready(Ok(()))));
+        };
+
+        self.watch_blocker(Blocker::Waiter(QueuePlace::new(place.queue, ahead))).await
     }
 
     fn inspect_now(&self, name: &LockName) -> Inspection {
@@ -279,7 +308,7 @@ impl MemoryNode {
     }
 }
 
-/// The node's own time: that of its environment.
+/// A time in microseconds, the unit of markers and fencing counters.
 fn micros(now: Instant) -> u64 {
     now.as_nanos() / 1_000
 }
@@ -310,6 +339,7 @@ impl Table {
         if self.records.len() < self.sweep_at {
             return;
         }
+
         self.records.retain(|_, record| record.holder(now).is_some() || now < record.kept);
         self.readers.retain(|_, readers| readers.iter().any(|reader| now < reader.ends));
         self.sweep_at = self.records.len().saturating_mul(2).max(MIN_SWEEP_RECORDS);
@@ -333,9 +363,14 @@ impl Node for MemoryNode {
 
     fn probe(self: Arc<Self>) -> NodeFuture<Identity> {
         Box::pin(async move {
-            let roster = self.guarded.then(|| lock(&self.table).roster.clone());
-            let processes = Vec::from_iter(self.guarded.then(|| lock(&self.table).server.process()));
-            Ok(Identity { ceiling: Some(self.counter_bound()), roster, processes, ..Identity::default() })
+            let mut identity = Identity::default();
+            if self.guarded {
+                identity.roster = Some(lock(&self.table).roster.clone());
+                identity.processes = vec![lock(&self.table).server.process()];
+            }
+
+            identity.ceiling = Some(self.counter_bound());
+            Ok(identity)
         })
     }
 
@@ -418,7 +453,9 @@ impl Node for MemoryNode {
             Blocker::Waiter(place) => place,
             Blocker::FullQueue(place) => return Box::pin(self.watch_full_queue(place)),
         };
+
         Box::pin(async move {
+            // The watch begins before the check, so that a waiter cannot leave unnoticed in between.
             let mut watcher = self.followers.watch(place.clone());
             let table = lock(&self.table);
             let has_left = table.queues.has_left(&place, self.node_time(&table));

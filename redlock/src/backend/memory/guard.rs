@@ -1,5 +1,5 @@
 //! The marker and the clock of a table, like those of a server, for simulations of nodes that lose their
-//! memory.
+//! data.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -9,9 +9,11 @@ use crate::backend::common::rules::Decision;
 use crate::env::lock;
 use crate::id::{Instant, NodeSetConfig};
 use crate::node::fence::LARGEST_LEAD;
-use crate::node::{Grant, Incarnation, Mark, MarkRequest, Marker, MemoryStatus, Reply};
+use crate::node::{
+    Grant, Incarnation, Mark, MarkRequest, Marker, MemoryStatus, Refusal, RefusalReason, Reply,
+};
 
-/// The state of the table's memory.
+/// The process, the marker and the clock of the server that the table simulates.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct ServerState {
     /// When the process started, by its own clock.
@@ -59,22 +61,19 @@ impl ServerState {
 
     /// Adds to a grant its incarnation and the node set config.
     pub(super) fn sign(&self, (reply, record): Decision<Reply>) -> Decision<Reply> {
-        let reply = match reply {
-            Reply::Granted(grant) => {
-                let config = self.marker.map(|marker| marker.charter);
-                let grant = Grant { process: self.marker.map(|_| self.process()), ..grant };
-                Reply::Granted(grant.in_memory(self.incarnation()).under(config))
-            }
-            refused @ Reply::Refused(_) => refused,
-        };
-        (reply, record)
+        let Reply::Granted(grant) = reply else { return (reply, record) };
+
+        let config = self.marker.map(|marker| marker.charter);
+        let process = if self.marker.is_some() { Some(self.process()) } else { None };
+        let grant = Grant { process, ..grant }.in_memory(self.incarnation()).under(config);
+        (Reply::Granted(grant), record)
     }
 
     pub(super) fn process(&self) -> Incarnation {
         Incarnation::new(self.process)
     }
 
-    /// Identifies the memory, if the node keeps a marker.
+    /// The present incarnation, if the node keeps a marker.
     pub(super) fn incarnation(&self) -> Option<Incarnation> {
         self.marker.map(|marker| marker.incarnation)
     }
@@ -94,8 +93,11 @@ impl MemoryNode {
         use crate::protocol::safety::aof::{AofEvidence, AofMode, AofSignature, AofVerdict, judge_aof};
 
         let mut table = lock(&self.table);
-        let (old, now) = (table.server, self.env.now());
-        let is_trusted = |marker: &Marker| {
+        let old = table.server;
+        let now = self.env.now();
+        let mut restarted = ServerState { earlier: old.status().stored(), ..old.after_restart(now) };
+
+        if let Some(marker) = old.marker {
             let evidence = AofEvidence {
                 earlier_process: &self.address,
                 was_synced: true,
@@ -108,10 +110,12 @@ impl MemoryNode {
                 signature: signed_at.map(|signed_at| AofSignature { process: &self.address, signed_at }),
                 now: micros(old.time(now)),
             };
-            judge_aof(&evidence, &self.protections) == AofVerdict::Trusted
-        };
-        let (marker, earlier) = (old.marker.filter(is_trusted), old.status().stored());
-        table.server = ServerState { marker, earlier, ..old.after_restart(now) };
+            if judge_aof(&evidence, &self.protections) == AofVerdict::Trusted {
+                restarted.marker = Some(marker);
+            }
+        }
+
+        table.server = restarted;
     }
 
     /// The node's own time.
@@ -119,68 +123,107 @@ impl MemoryNode {
         table.server.time(self.env.now())
     }
 
+    /// Whether the node needs a marker and has none. It may have lost locks, so it grants nothing.
     pub(super) fn is_unmarked(&self, table: &Table) -> bool {
         self.guarded && self.protections.marker_check() && table.server.marker.is_none()
     }
 
-    /// How long the node grants nothing new, if that is known. `None`: it grants.
-    pub(super) fn quarantine(&self, table: &Table, now: Instant) -> Option<Option<Duration>> {
-        match table.server.marker {
-            None => self.is_unmarked(table).then_some(None),
-            Some(marker) if marker.floor.is_none() => Some(marker.grants_nothing_for(micros(now))),
-            Some(_) => None,
+    /// The refusal of an acquire while the node has no marker or is in quarantine. `None`: it may grant.
+    pub(super) fn quarantine_refusal(&self, table: &Table, now: Instant) -> Option<Refusal> {
+        if self.is_unmarked(table) {
+            return Some(Refusal::new(RefusalReason::Quarantined, None));
         }
+
+        let marker = table.server.marker?;
+        if !is_quarantined(&marker) {
+            return None;
+        }
+
+        Some(Refusal::new(RefusalReason::Quarantined, marker.grants_nothing_for(micros(now))))
     }
 
     /// No fencing counter is above this.
     pub(super) fn counter_bound(&self) -> u64 {
         let table = lock(&self.table);
-        let counters = table.records.values().map(|record| record.counter);
+        let highest_stored = table.records.values().map(|record| record.counter).max().unwrap_or(0);
+
         // Forgotten counters were not further ahead of the node's time than this.
-        let lead = micros(self.node_time(&table)).saturating_add(LARGEST_LEAD);
-        counters.max().unwrap_or(0).max(table.server.floor()).max(lead)
+        let highest_forgotten = micros(self.node_time(&table)).saturating_add(LARGEST_LEAD);
+        highest_stored.max(highest_forgotten).max(table.server.floor())
     }
 
     pub(super) fn mark_now(&self, request: &MarkRequest) -> MemoryStatus {
         let mut table = lock(&self.table);
         let now = self.node_time(&table);
+        if let Some(marker) = self.changed_marker(&table.server, request, now) {
+            table.server.marker = Some(marker);
+        }
+
+        table.server.status()
+    }
+
+    /// The marker after `request`. `None`: nothing changes.
+    fn changed_marker(&self, server: &ServerState, request: &MarkRequest, now: Instant) -> Option<Marker> {
         let config = request.charter;
-        let marker = table.server.marker;
-        let in_quarantine = marker.filter(|marker| marker.floor.is_none());
-        let changed = match request.mark {
+
+        match request.mark {
             Mark::Quarantine { incarnation, lasts } => {
-                let from = if self.protections.quarantine_from_marker() { now } else { table.server.started };
+                // The uptime must not count, because a flush can lose locks at any time.
+                let from = if self.protections.quarantine_from_marker() { now } else { server.started };
                 Some(Marker::new(incarnation, config, micros(from.saturating_add(lasts)), None))
             }
-            Mark::Join => in_quarantine.map(|marker| Marker { charter: config, ..marker }),
-            Mark::Admit { floor } => marker
-                .filter(|marker| {
-                    marker.provisional || (marker.floor.is_none() && micros(now) >= marker.until)
-                })
-                .map(|marker| {
-                    let floor = marker.floor.max(Some(floor));
-                    Marker { charter: config, floor, provisional: false, ..marker }
-                }),
-            Mark::AdmitProvisionally { floor, after } => in_quarantine
-                .filter(|marker| {
-                    let after = u64::try_from(after.as_micros()).unwrap_or(u64::MAX);
-                    micros(now) >= marker.until.saturating_add(after)
-                })
-                .map(|marker| Marker { charter: config, floor: Some(floor), provisional: true, ..marker }),
-            Mark::Init { .. } if marker.is_some_and(|marker| request.has_lost_to(&marker)) => None,
+            Mark::Join => {
+                let marker = server.marker?;
+                if !is_quarantined(&marker) {
+                    return None;
+                }
+
+                Some(Marker { charter: config, ..marker })
+            }
+            Mark::Admit { floor } => {
+                let marker = server.marker?;
+                if !marker.provisional && !may_end_quarantine(&marker, Duration::ZERO, now) {
+                    return None;
+                }
+
+                let floor = marker.floor.max(Some(floor));
+                Some(Marker { charter: config, floor, provisional: false, ..marker })
+            }
+            Mark::AdmitProvisionally { floor, after } => {
+                let marker = server.marker?;
+                if !may_end_quarantine(&marker, after, now) {
+                    return None;
+                }
+
+                Some(Marker { charter: config, floor: Some(floor), provisional: true, ..marker })
+            }
             Mark::Init { incarnation, floor } => {
-                let incarnation = marker.map_or(incarnation, |marker| marker.incarnation);
-                let floor = floor.max(table.server.floor());
+                if server.marker.is_some_and(|marker| request.has_lost_to(&marker)) {
+                    return None;
+                }
+
+                // A marked node has kept its data, so its incarnation stays and its floor must not fall.
+                let incarnation = server.incarnation().unwrap_or(incarnation);
+                let floor = floor.max(server.floor());
                 Some(Marker::new(incarnation, config, micros(now), Some(floor)))
             }
             Mark::Raise { floor } => {
-                let raised = |marker: Marker| marker.floor.map(|old| old.max(floor));
-                marker.map(|marker| Marker { charter: config, floor: raised(marker), ..marker })
+                // A node in quarantine gets no floor, because that would admit it.
+                let marker = server.marker?;
+                let floor = marker.floor.map(|old| old.max(floor));
+                Some(Marker { charter: config, floor, ..marker })
             }
-        };
-        if changed.is_some() {
-            table.server.marker = changed;
         }
-        table.server.status()
     }
+}
+
+/// A quarantine lasts until a floor is stored, even if its time is over.
+fn is_quarantined(marker: &Marker) -> bool {
+    marker.floor.is_none()
+}
+
+/// Whether the node is in a quarantine whose time has been over for at least `delay`.
+fn may_end_quarantine(marker: &Marker, delay: Duration, now: Instant) -> bool {
+    let delay = u64::try_from(delay.as_micros()).unwrap_or(u64::MAX);
+    is_quarantined(marker) && micros(now) >= marker.until.saturating_add(delay)
 }

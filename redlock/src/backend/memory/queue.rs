@@ -28,6 +28,11 @@ fn is_live(ends: Instant, now: Instant) -> bool {
     now < ends && ends <= now.saturating_add(QueuePlace::MAX_LIFETIME)
 }
 
+/// Only two readers can have a name together.
+fn modes_conflict(first: LockMode, second: LockMode) -> bool {
+    first == LockMode::Exclusive || second == LockMode::Exclusive
+}
+
 impl Queues {
     /// Applies the queue to the decision on an acquire. It can only turn that into a refusal.
     pub(super) fn apply(
@@ -41,10 +46,17 @@ impl Queues {
         if is_repeated {
             return decision;
         }
+
+        // Only a holder is a reason to queue. Other refusals stay as they are.
         if matches!(&decision.0, Reply::Refused(refusal) if refusal.reason != RefusalReason::Held) {
             return decision;
         }
-        let decision = self.refusal(request, now).map_or(decision, |refusal| (Reply::Refused(refusal), None));
+
+        let decision = match self.refusal(request, now) {
+            Some(refusal) => (Reply::Refused(refusal), None),
+            None => decision,
+        };
+
         let Some(place) = &request.place else { return decision };
         match decision.0 {
             Reply::Granted(_) => self.mark_granted(place),
@@ -62,12 +74,15 @@ impl Queues {
         };
         let mut earlier = earlier.filter(|(_, entry)| is_live(entry.ends, now));
         let has_capacity = earlier.clone().count() < QueuePlace::MAX_ENTRIES;
-        let conflicts = |ticket: &Ticket| [request.mode, ticket.mode()].contains(&LockMode::Exclusive);
-        let (&ahead, entry) = earlier.rfind(|(ticket, _)| conflicts(ticket))?;
-        Some(Refusal {
-            ahead: has_capacity.then_some(ahead),
-            ..Refusal::behind(ahead, entry.ends.saturating_since(now))
-        })
+        let (&ahead, entry) = earlier.rfind(|(ticket, _)| modes_conflict(request.mode, ticket.mode()))?;
+
+        let refusal = Refusal::behind(ahead, entry.ends.saturating_since(now));
+        if !has_capacity {
+            // A refusal without a ticket shows the waiter that it has got no entry.
+            return Some(Refusal { ahead: None, ..refusal });
+        }
+
+        Some(refusal)
     }
 
     /// Writes or refreshes the entry of a waiter that was refused.
@@ -75,10 +90,11 @@ impl Queues {
         self.sweep(now);
         let queue = self.queues.entry(place.queue.clone()).or_default();
         queue.retain(|_, entry| is_live(entry.ends, now));
-        queue.insert(
-            place.ticket,
-            Entry { ends: now.saturating_add(QueuePlace::lifetime(ttl)), is_granted: false },
-        );
+
+        let ends = now.saturating_add(QueuePlace::lifetime(ttl));
+        queue.insert(place.ticket, Entry { ends, is_granted: false });
+
+        // A full queue drops its latest ticket, which may be this one.
         if queue.len() > QueuePlace::MAX_ENTRIES {
             queue.pop_last();
         }
@@ -86,23 +102,27 @@ impl Queues {
 
     /// Stops counting an entry as a waiter. It keeps its rank.
     fn mark_granted(&mut self, place: &QueuePlace) {
-        if let Some(entry) = self.queues.get_mut(&place.queue).and_then(|queue| queue.get_mut(&place.ticket))
-        {
+        let Some(queue) = self.queues.get_mut(&place.queue) else { return };
+        if let Some(entry) = queue.get_mut(&place.ticket) {
             entry.is_granted = true;
         }
     }
 
-    /// Lists a waiter behind a full queue. Returns the ticket that it must watch, or `None` if there is room.
+    /// Lists a waiter behind a full queue. Returns the ticket that it must watch, or `None` if there is capacity.
     pub(super) fn overflow(&mut self, place: &QueuePlace, now: Instant) -> Option<Ticket> {
         let entries = self.queues.get(&place.queue)?.range(..place.ticket);
         let mut earlier: BTreeSet<Ticket> =
             entries.filter(|(_, entry)| is_live(entry.ends, now)).map(|(&ticket, _)| ticket).collect();
         let first = *earlier.first()?;
+
+        // Tickets ahead of the whole queue are dead, or will get an entry with their next acquire.
         let listed = self.overflow.entry(place.queue.clone()).or_default();
-        // Tickets ahead of the whole queue are dead, or will find room when they ask.
         *listed = listed.split_off(&first);
+
+        // Each waiter watches the ticket `LEAD` places ahead of it, so that they wake one by one.
         earlier.extend(listed.range(..place.ticket).rev().take(QueuePlace::LEAD));
         let ahead = *earlier.iter().nth_back(QueuePlace::LEAD - 1)?;
+
         listed.insert(place.ticket);
         if listed.len() > QueuePlace::MAX_OVERFLOW {
             listed.pop_last();
@@ -118,6 +138,8 @@ impl Queues {
         if let Some(listed) = self.overflow.get_mut(&place.queue) {
             listed.remove(&place.ticket);
         }
+
+        // A follower may begin its watch after this waiter has left.
         self.left.insert(place.clone(), now.saturating_add(QueuePlace::MAX_LIFETIME));
     }
 
@@ -132,11 +154,13 @@ impl Queues {
 
     /// Removes what has expired, at most once in a lifetime.
     fn sweep(&mut self, now: Instant) {
-        if !is_live(self.next_sweep, now) {
-            self.next_sweep = now.saturating_add(QueuePlace::MAX_LIFETIME);
-            self.queues.retain(|_, queue| queue.values().any(|entry| is_live(entry.ends, now)));
-            self.overflow.retain(|name, _| self.queues.contains_key(name));
-            self.left.retain(|_, &mut ends| is_live(ends, now));
+        if is_live(self.next_sweep, now) {
+            return;
         }
+
+        self.next_sweep = now.saturating_add(QueuePlace::MAX_LIFETIME);
+        self.queues.retain(|_, queue| queue.values().any(|entry| is_live(entry.ends, now)));
+        self.overflow.retain(|name, _| self.queues.contains_key(name));
+        self.left.retain(|_, &mut ends| is_live(ends, now));
     }
 }

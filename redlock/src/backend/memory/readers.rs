@@ -26,34 +26,51 @@ impl MemoryNode {
         decide: impl FnOnce(&mut Table, &Rules, &Record) -> Decision<T>,
     ) -> T {
         self.change(name, |table, rules, record| {
-            let has_writer = || record.holder(rules.now).is_some_and(|(holder, _)| holder != SHARED_OWNER);
-            if mode == LockMode::Exclusive || (has_writer() && rules.protections.reader_exclusion()) {
+            if mode == LockMode::Exclusive {
                 return decide(table, rules, record);
             }
+
+            // The reader meets the writer's record, so the ordinary rules refuse it.
+            let has_writer = record.holder(rules.now).is_some_and(|(holder, _)| holder != SHARED_OWNER);
+            if has_writer && rules.protections.reader_exclusion() {
+                return decide(table, rules, record);
+            }
+
             let mut readers: Vec<Reader> = table.live_readers(name, rules.now).cloned().collect();
-            let own = [owner, owner.tombstone()];
-            let entry = readers.iter().position(|reader| own.contains(&reader.owner));
-            let own_record = match entry.map(|at| readers.remove(at)) {
-                Some(Reader { owner, ends, description }) => {
-                    Record { owner: Some(owner), ends, description, ..*record }
-                }
-                None => Record { owner: None, description: None, ..*record },
-            };
+            let own_record = take_own_record(&mut readers, owner, record);
             let (reply, changed) = decide(table, rules, &own_record);
-            (reply, changed.map(|changed| table.store_readers(name, readers, changed, rules)))
+            let Some(changed) = changed else { return (reply, None) };
+
+            let shared_record = table.store_readers(name, readers, changed, rules);
+            (reply, Some(shared_record))
         })
     }
 }
 
+/// Removes the entry of `owner`, or its tombstone, from `readers`. Returns `record` with that entry as its only holder.
+fn take_own_record(readers: &mut Vec<Reader>, owner: OwnerToken, record: &Record) -> Record {
+    let own_tokens = [owner, owner.tombstone()];
+    let Some(index) = readers.iter().position(|reader| own_tokens.contains(&reader.owner)) else {
+        return Record { owner: None, description: None, ..*record };
+    };
+
+    let Reader { owner, ends, description } = readers.remove(index);
+    Record { owner: Some(owner), ends, description, ..*record }
+}
+
 impl Table {
+    /// The entries that have not expired. They count only while the name's record shows it as shared.
     fn live_readers(&self, name: &LockName, now: Instant) -> impl Iterator<Item = &Reader> {
-        let is_shared = || self.records.get(name).is_some_and(|record| record.owner == Some(SHARED_OWNER));
-        self.readers
-            .get(name)
-            .filter(|_| is_shared())
-            .into_iter()
-            .flatten()
-            .filter(move |reader| now < reader.ends)
+        let readers = match self.readers.get(name) {
+            Some(readers) if self.is_shared(name) => readers.as_slice(),
+            _ => &[],
+        };
+
+        readers.iter().filter(move |reader| now < reader.ends)
+    }
+
+    fn is_shared(&self, name: &LockName) -> bool {
+        self.records.get(name).is_some_and(|record| record.owner == Some(SHARED_OWNER))
     }
 
     /// Stores the other readers and the entry in `own`, if it has one. Returns the record of the name.
@@ -64,26 +81,41 @@ impl Table {
         own: Record,
         rules: &Rules,
     ) -> Record {
-        readers.retain(|_| own.owner.is_some() || rules.protections.reader_release());
-        readers.extend(own.owner.map(|owner| Reader { owner, ends: own.ends, description: own.description }));
+        if let Some(owner) = own.owner {
+            readers.push(Reader { owner, ends: own.ends, description: own.description });
+        } else if !rules.protections.reader_release() {
+            // Without the safeguard, one reader's release frees the whole name.
+            readers.clear();
+        }
+
+        // Writers must stay out until the last entry ends.
         let mut ends = readers.iter().map(|reader| reader.ends);
         let ends = if rules.protections.reader_expiry() { ends.max() } else { ends.next_back() };
-        if readers.is_empty() {
+        let Some(ends) = ends else {
             self.readers.remove(name);
-        } else {
-            self.readers.insert(name.clone(), readers);
-        }
-        Record { owner: ends.map(|_| SHARED_OWNER), ends: ends.unwrap_or_default(), description: None, ..own }
+            return Record { owner: None, ends: Instant::default(), description: None, ..own };
+        };
+
+        self.readers.insert(name.clone(), readers);
+        Record { owner: Some(SHARED_OWNER), ends, description: None, ..own }
     }
 
-    /// The refusal of a new reader for which the name has no room.
+    /// The refusal of a new reader if the name has reached its limit of readers.
     pub(super) fn refusal_if_full(&self, request: &AcquireRequest, now: Instant) -> Option<Refusal> {
-        let readers = || self.live_readers(&request.name, now);
-        let is_full = request.mode == LockMode::Shared
-            && readers().count() >= ReaderEntry::MAX_PER_NAME
-            && readers().all(|reader| reader.owner != request.owner);
-        let left = || self.record(&request.name, now).left(now);
-        is_full.then(|| Refusal::new(RefusalReason::Held, left()).of_owner(OwnerId::SHARED))
+        if request.mode != LockMode::Shared {
+            return None;
+        }
+        if self.live_readers(&request.name, now).count() < ReaderEntry::MAX_PER_NAME {
+            return None;
+        }
+
+        // A repeated acquire needs no further entry.
+        if self.live_readers(&request.name, now).any(|reader| reader.owner == request.owner) {
+            return None;
+        }
+
+        let left = self.record(&request.name, now).left(now);
+        Some(Refusal::new(RefusalReason::Held, left).of_owner(OwnerId::SHARED))
     }
 
     pub(super) fn reader_entries(&self, name: &LockName, now: Instant) -> Vec<ReaderEntry> {

@@ -12,7 +12,7 @@ use futures::future::BoxFuture;
 use super::*;
 use crate::env::RandomError;
 use crate::id::{OwnerToken, Ttl};
-use crate::node::Grant;
+use crate::node::{Grant, Refusal};
 
 /// A clock that stands still until it is moved.
 #[derive(Debug)]
