@@ -32,10 +32,9 @@ use std::sync::Arc;
 
 use crate::id::{Instant, LockName};
 
-/// Another name of [`MemoryStatus`].
-pub use crate::id::MemoryStatus as Standing;
-/// Another name of [`NodeSetConfig`].
-pub use crate::id::NodeSetConfig as Charter;
+// Earlier names, which released programs use. `no_inline` gives them no pages of their own.
+#[doc(no_inline)]
+pub use self::{MemoryStatus as Standing, NodeSetConfig as Charter};
 pub use crate::id::{
     Incarnation, Mark, MarkRequest, Marker, MemoryStatus, NodeSetConfig, OwnerId, PeriodRecord, Stage,
 };
@@ -89,7 +88,7 @@ pub type Watch = NodeFuture<()>;
 ///   may use tokio's timers and tasks if the program uses its locks only within a tokio runtime. For the
 ///   blocking API, leave them to that one task.
 /// * **Dropping** a returned future abandons the reply, not the request. Its effect is then unknown.
-/// * **No retries.** A request takes effect at most once. The caller decides whether to ask again.
+/// * **No retries.** A request takes effect at most once. The caller decides whether to send it again.
 /// * **Deadlines.** A store refuses a request that it would run after its `deadline`
 ///   ([`RefusalReason::Stale`]). The store's own time counts, because a paused server runs its queued
 ///   requests when it wakes. A store that cannot refuse late requests must ensure that their grants end no
@@ -219,7 +218,7 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
     /// that moment, or the returned [`Watch`] completes soon after it becomes free, by anybody's release or
     /// by the end of its TTL. A watch completes once, and may also complete without a reason. An error from
     /// either future means that the node cannot notify, or no longer can. Callers must always confirm with
-    /// [`acquire`](Node::acquire), and also ask now and then without a notification.
+    /// [`acquire`](Node::acquire), and also poll now and then without a notification.
     ///
     /// A watch of a free name completes soon. Watches of a held name must not keep completing at once. Without
     /// [`Abilities::notification`], the call fails.
@@ -315,10 +314,10 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
     }
 
     /// The store's own clock according to its latest reply. `None` before the first reply, and if the store
-    /// does not tell its time. A store with a [settable clock](Abilities::settable_clock) must tell it.
+    /// does not report its time. A store with a [settable clock](Abilities::settable_clock) must report it.
     fn clock(&self) -> Option<ClockReading>;
 
-    /// The known status of the node's memory, without a request. It may be outdated.
+    /// The known status of the node's data, without a request. It may be outdated.
     ///
     /// By default the node keeps no marker, and [`mark`](Node::mark) fails. These rules apply to a node that keeps one:
     ///
@@ -335,8 +334,8 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
         MemoryStatus::Unguarded
     }
 
-    /// The incarnation of the node's current memory, as far as it is known; `None` if the node has nothing
-    /// that identifies it. An extension restores an owner's name only if the memory is not the one that
+    /// The node's current incarnation, as far as it is known; `None` if the node has nothing
+    /// that identifies it. An extension restores an owner's name only if the incarnation is not the one that
     /// granted it. The [preflight checks](Node::examine) are repeated when it changes.
     fn incarnation(&self) -> Option<Incarnation> {
         None
@@ -356,7 +355,7 @@ pub trait Node: Send + Sync + fmt::Debug + 'static {
     /// that is stored afterwards. An empty text stands for none. Optional: without it, an edited list of nodes
     /// is not detected.
     ///
-    /// The roster is part of the node's memory. A quarantine does not affect it.
+    /// The roster is part of the node's data. A quarantine does not affect it.
     fn swap_roster(self: Arc<Self>, _expected: Vec<u8>, _new: Vec<u8>) -> NodeFuture<Vec<u8>> {
         unsupported(self.address(), "the node keeps no roster")
     }

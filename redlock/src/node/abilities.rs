@@ -24,7 +24,7 @@ pub struct Abilities {
     /// [node timeout](crate::LocksBuilder::node_timeout) is multiplied by this.
     pub steps: u32,
     /// Whether the clock that ends TTLs can be set while the store runs. Such clocks are watched
-    /// ([`LocksBuilder::restart_guard`](crate::LocksBuilder::restart_guard)), so the node must tell its time
+    /// ([`LocksBuilder::restart_guard`](crate::LocksBuilder::restart_guard)), so the node must report its time
     /// ([`Node::clock`](super::Node::clock)).
     pub settable_clock: bool,
     /// Whether inspections return the owner of a name and its

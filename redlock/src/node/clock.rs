@@ -9,6 +9,8 @@ use crate::id::Instant;
 
 /// Clocks drift apart, so a sample becomes less precise with age: by its age divided by this.
 const AGE_DIVISOR: u32 = 100;
+/// Two samples of one clock may differ by this much more than their round trips explain.
+const TOLERANCE_MICROS: u128 = 1_000;
 
 /// A reading of a node's clock from one reply. The node read its clock at some moment between the request
 /// and the reply.
@@ -65,6 +67,21 @@ struct Sample {
     taken: Instant,
 }
 
+impl Sample {
+    /// Whether this sample is more precise than `old`, or shows that `old` no longer holds.
+    fn replaces(&self, old: &Self) -> bool {
+        let age = self.taken.saturating_since(old.taken);
+        let old_uncertainty = old.round_trip.saturating_add(age / AGE_DIVISOR);
+        if self.round_trip < old_uncertainty {
+            return true;
+        }
+
+        // If the round trip does not explain the difference, the node's clock was set.
+        let difference = u128::from(old.offset.abs_diff(self.offset));
+        difference > self.round_trip.as_micros() + TOLERANCE_MICROS
+    }
+}
+
 impl NodeClock {
     /// Takes a sample from a reply. `node_micros` is the node's time in microseconds since its epoch, and
     /// `sent` is when the request was sent.
@@ -72,6 +89,7 @@ impl NodeClock {
         if self.latest.is_none_or(|latest| latest.taken <= received) {
             self.latest = Some(ClockReading::new(node_micros, sent, received));
         }
+
         let new = Sample {
             // The node read its clock before we received the reply, so deadlines may be early by up to the
             // round trip. A request that is refused too early costs an attempt. One that runs too late could
@@ -80,15 +98,8 @@ impl NodeClock {
             round_trip: received.saturating_since(sent),
             taken: received,
         };
-        let keep = self.sample.is_some_and(|old| {
-            let uncertainty =
-                old.round_trip.saturating_add(received.saturating_since(old.taken) / AGE_DIVISOR);
-            // If the round trips do not explain the difference, the node's clock was set.
-            let spread = uncertainty.max(new.round_trip).as_micros();
-            let agrees = u128::from(old.offset.abs_diff(new.offset)) <= spread + 1_000;
-            agrees && uncertainty <= new.round_trip
-        });
-        if !keep {
+
+        if self.sample.is_none_or(|old| new.replaces(&old)) {
             self.sample = Some(new);
         }
     }
@@ -97,7 +108,8 @@ impl NodeClock {
     /// previous server are kept.
     #[cfg_attr(not(feature = "redis"), expect(dead_code, reason = "nobody else changes servers"))]
     pub(crate) fn begin_anew(&mut self) {
-        (self.sample, self.latest) = (None, None);
+        self.sample = None;
+        self.latest = None;
     }
 
     /// The node's time when ours is `now`, in microseconds. It may be slightly too early. `None` before the

@@ -22,9 +22,13 @@ impl Description {
 
     /// Reads a stored description, which may contain any bytes. `None` if it is empty.
     pub fn from_stored(bytes: &[u8]) -> Option<Self> {
+        if bytes.is_empty() {
+            return None;
+        }
+
         // This many bytes are enough, because replacing invalid ones only makes the text longer.
         let bytes = bytes.get(..Self::MAX_BYTES).unwrap_or(bytes);
-        (!bytes.is_empty()).then(|| Self::new(String::from_utf8_lossy(bytes)))
+        Some(Self::new(String::from_utf8_lossy(bytes)))
     }
 
     /// The text as it is stored. It may contain control characters.

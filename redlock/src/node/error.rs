@@ -58,8 +58,8 @@ pub enum NodeErrorKind {
     WrongType,
     /// The server is a member of a Redis Cluster, and another member is responsible for this name.
     Moved,
-    /// The node is temporarily unable to reply: it is loading, busy or shutting down, or its memory must be
-    /// judged first.
+    /// The node is temporarily unable to reply: it is loading, busy or shutting down, or its marker must be
+    /// validated first.
     NotReady,
     /// The node's clock was set, or differs from the others and was not watched for long enough. Its vote
     /// does not count.

@@ -89,6 +89,7 @@ pub(crate) struct AofDefect {
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[cfg_attr(not(feature = "redis"), allow(dead_code))]
 pub(crate) enum SettingsAccess {
+    /// The client can read them.
     #[default]
     Readable,
     /// The user lacks the permission, or is not expected to have it.
@@ -107,12 +108,15 @@ impl Examination {
     #[cfg_attr(not(any(feature = "redis", feature = "memcached")), allow(dead_code))]
     // RENAME: with_failed_members
     pub(crate) fn without(self, failed: Vec<NodeError>) -> Result<Self, NodeError> {
-        match failed.iter().find(|error| self.processes.is_empty() || !error.kind.is_transient()) {
-            Some(error) => Err(error.clone()),
-            None => {
-                Ok(Self { absent_members: failed.into_iter().map(|error| error.detail).collect(), ..self })
+        let is_none_examined = self.processes.is_empty();
+        for error in &failed {
+            if is_none_examined || !error.kind.is_transient() {
+                return Err(error.clone());
             }
         }
+
+        let absent_members = failed.into_iter().map(|error| error.detail).collect();
+        Ok(Self { absent_members, ..self })
     }
 }
 

@@ -443,17 +443,18 @@ impl FindingKind {
 
 /// Turns missing permissions into ACL rules: `SET` into `+set`, `SET on keys redlock:*` into `~redlock:*`.
 fn acl_rules(missing: &[String]) -> String {
-    let mut acl_rules: Vec<String> = Vec::new();
-    for what in missing {
-        let right = match what.split_once(" on keys ") {
+    let mut rules: Vec<String> = Vec::new();
+    for permission in missing {
+        let rule = match permission.split_once(" on keys ") {
             Some((_, keys)) => format!("~{keys}"),
-            None => format!("+{}", what.to_lowercase().replace(' ', "|")),
+            None => format!("+{}", permission.to_lowercase().replace(' ', "|")),
         };
-        if !acl_rules.contains(&right) {
-            acl_rules.push(right);
+        if !rules.contains(&rule) {
+            rules.push(rule);
         }
     }
-    acl_rules.join(" ")
+
+    rules.join(" ")
 }
 
 #[cfg(test)]

@@ -35,11 +35,16 @@ impl Ticket {
     pub(crate) fn with_priority(priority: u64, micros: u64, random: u64) -> Self {
         const DIGITS: &[u8; 64] = b"+,-.0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwx";
         const RANDOM_BITS: u32 = 12;
+
         if priority == 0 {
             return Self::new(micros, random);
         }
-        let arrival = (micros.min(u64::MAX >> RANDOM_BITS) << RANDOM_BITS) | (random % (1 << RANDOM_BITS));
+
+        let time = micros.min(u64::MAX >> RANDOM_BITS);
+        let tie_breaker = random % (1 << RANDOM_BITS);
+        let arrival = (time << RANDOM_BITS) | tie_breaker;
         let mut rank = (u128::from(!priority) << u64::BITS) | u128::from(arrival);
+
         let mut text = [b'w'; Self::BYTES];
         text[0] = b'0';
         for digit in text[1..Self::BYTES - 1].iter_mut().rev() {
@@ -76,7 +81,9 @@ impl Ticket {
 fn write_digits<const N: usize>(text: &mut [u8], number: u64) {
     // The leading 1 keeps the zeros.
     let limit = 10_u64.pow(N as u32);
-    text[..N].copy_from_slice(&itoa::Buffer::new().format(limit + number % limit).as_bytes()[1..]);
+    let mut buffer = itoa::Buffer::new();
+    let digits = buffer.format(limit + number % limit);
+    text[..N].copy_from_slice(&digits.as_bytes()[1..]);
 }
 
 impl fmt::Debug for Ticket {
@@ -129,7 +136,7 @@ pub enum Blocker {
     Writer(LockName),
     /// An earlier waiter, until it leaves the queue. The caller handles the expiry of its entry.
     Waiter(QueuePlace),
-    /// The waiters that fill the queue ahead of this place, until there is room for it. The node may note the
+    /// The waiters that fill the queue ahead of this place, until it can get an entry. The node may note the
     /// ticket until it leaves, to notify such waiters one by one. That note never causes a refusal.
     FullQueue(QueuePlace),
 }

@@ -19,7 +19,7 @@ pub enum Reply {
 pub struct Grant {
     /// The fencing counter of the name, if the request had a fence.
     pub counter: Option<u64>,
-    /// The memory that stores the grant.
+    /// The incarnation that stores the grant.
     pub incarnation: Option<Incarnation>,
     /// The configuration in the node's marker at the time of the grant.
     pub charter: Option<NodeSetConfig>,
@@ -33,7 +33,7 @@ impl Grant {
         Self { counter: Some(counter), ..Self::default() }
     }
 
-    /// Adds the memory that stores the grant.
+    /// Adds the incarnation that stores the grant.
     #[must_use]
     pub fn in_memory(self, incarnation: Option<Incarnation>) -> Self {
         Self { incarnation, ..self }

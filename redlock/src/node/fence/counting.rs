@@ -22,9 +22,12 @@ pub(crate) fn next_counter(counter: u64, fence: &Fence, now: u64, protections: &
     } else {
         fence.hint
     };
+
+    // The reserved tokens begin above the counter, and not below the hint. The counter becomes the last of them.
     let span = fence.span.max(1);
-    let next = counter.checked_add(span)?.max(hint.checked_add(span - 1)?);
-    FencingToken::new(next).map(FencingToken::get)
+    let first = counter.checked_add(1)?.max(hint);
+    let last = first.checked_add(span - 1)?;
+    FencingToken::new(last).map(FencingToken::get)
 }
 
 /// How long a counter must be kept, so that a new one, which follows the node's time, is greater.
