@@ -10,6 +10,7 @@ mod tests;
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use futures::future::select;
 
@@ -21,7 +22,7 @@ use crate::id::{Instant, LockName};
 use crate::node::{
     Abilities, AcquireRequest, Blocker, ClockReading, Durability, Examination, ExtendRequest, FindingKind,
     Identity, Incarnation, Inspection, LockMode, MarkRequest, MemoryStatus, NamePage, Node, NodeError,
-    NodeErrorKind, NodeFuture, PeriodRecord, PeriodRequest, QueuePlace, RaiseRequest, Refusal, RefusalReason,
+    NodeErrorKind, NodeFuture, PeriodRecord, PeriodRequest, QueuePlace, RaiseRequest, RefusalReason,
     ReleaseRequest, Released, Reply, RevokeRequest, Watch,
 };
 use crate::protections::Protections;
@@ -36,7 +37,7 @@ pub struct MemoryNode {
     env: Arc<dyn Env>,
     protections: Protections,
     /// Whether the node keeps a marker. Only simulations need one, since clients end together with this
-    /// memory.
+    /// table.
     guarded: bool,
     table: Mutex<Table>,
     watchers: Arc<Watchers<LockName, ()>>,
@@ -46,7 +47,7 @@ pub struct MemoryNode {
 
 #[derive(Debug)]
 struct Table {
-    memory: guard::Memory,
+    server: guard::ServerState,
     /// Fencing counters outlive their locks.
     records: HashMap<LockName, Record>,
     /// At this number of records, those that are not needed any more are removed.
@@ -58,7 +59,7 @@ struct Table {
 }
 
 /// Below this number of records nothing is swept.
-const SMALLEST_SWEEP: usize = 1_024;
+const MIN_SWEEP_RECORDS: usize = 1_024;
 
 impl MemoryNode {
     /// An empty table. `address` is what people call it; nodes of one quorum need different ones.
@@ -76,7 +77,7 @@ impl MemoryNode {
         Self::start(address.into(), env, protections)
     }
 
-    /// As [`with_protections`](MemoryNode::with_protections), with a marker, as a server has it whose memory can be lost.
+    /// As [`with_protections`](MemoryNode::with_protections), with a marker, like a server that can lose its data.
     #[cfg(feature = "testing")]
     pub fn guarded(address: impl Into<String>, env: Arc<dyn Env>, protections: Protections) -> Arc<Self> {
         Self::create(address.into(), env, protections, true)
@@ -87,7 +88,7 @@ impl MemoryNode {
     }
 
     fn create(address: String, env: Arc<dyn Env>, protections: Protections, guarded: bool) -> Arc<Self> {
-        let table = Mutex::new(Table::new(guard::Memory::new(env.now())));
+        let table = Mutex::new(Table::new(guard::ServerState::new(env.now())));
         Arc::new(Self {
             address,
             env,
@@ -103,7 +104,7 @@ impl MemoryNode {
     #[cfg(feature = "testing")]
     pub fn crash_losing_memory(&self) {
         let mut table = lock(&self.table);
-        *table = Table::new(table.memory.after_restart(self.env.now()));
+        *table = Table::new(table.server.after_restart(self.env.now()));
         drop(table);
         self.watchers.tell_all(());
         self.followers.tell_all(());
@@ -113,7 +114,7 @@ impl MemoryNode {
     #[cfg(feature = "testing")]
     pub fn flush(&self) {
         let mut table = lock(&self.table);
-        *table = Table::new(table.memory.after_flush());
+        *table = Table::new(table.server.after_flush());
         drop(table);
         self.watchers.tell_all(());
         self.followers.tell_all(());
@@ -122,7 +123,7 @@ impl MemoryNode {
     /// Moves the node's clock by this many microseconds. Locks expire by it.
     #[cfg(feature = "testing")]
     pub fn step_clock(&self, micros: i64) {
-        lock(&self.table).memory.step_clock(micros);
+        lock(&self.table).server.step_clock(micros);
     }
 
     /// Forgets where a name's fencing counter stands, and nothing else.
@@ -169,10 +170,11 @@ impl MemoryNode {
         // The time is read behind the mutex: whoever waits for it must not act on an older time.
         let now = self.node_time(&table);
         let rules = Rules { now, wall: micros(now), floor: 0, protections: self.protections };
+
         let record = table.record(name, now);
         let (reply, new) = decide(&mut table, &rules, &record);
         if let Some(new) = new {
-            table.make_room(now);
+            table.sweep_if_due(now);
             table.records.insert(name.clone(), new);
         }
         reply
@@ -180,27 +182,43 @@ impl MemoryNode {
 
     fn acquire_now(&self, request: &AcquireRequest) -> Reply {
         self.change_for(&request.name, request.owner, request.mode, |table, rules, record| {
-            match self.quarantine(table, rules.now).filter(|_| !rules.is_stale(request.deadline)) {
-                Some(left) => (Reply::Refused(Refusal::new(RefusalReason::Quarantined, left)), None),
-                None => {
-                    let rules = Rules { floor: table.memory.floor(), ..*rules };
-                    let decision = match table.refusal_if_full(request, rules.now) {
-                        Some(full) if !rules.is_stale(request.deadline) => (Reply::Refused(full), None),
-                        _ => rules.acquire(record, request),
-                    };
-                    let decision = table.queues.apply(request, record, decision, rules.now);
-                    table.memory.sign(decision)
-                }
-            }
+            self.decide_acquire(table, rules, record, request)
         })
+    }
+
+    /// Applies the deadline, the quarantine, the limit of readers, the lock's own rules, and last the wait queue.
+    fn decide_acquire(
+        &self,
+        table: &mut Table,
+        rules: &Rules,
+        record: &Record,
+        request: &AcquireRequest,
+    ) -> Decision<Reply> {
+        if rules.is_stale(request.deadline) {
+            return (refused(RefusalReason::Stale), None);
+        }
+        if let Some(refusal) = self.quarantine_refusal(table, rules.now) {
+            return (Reply::Refused(refusal), None);
+        }
+
+        // New tokens must exceed those that the node gave out before it lost its data.
+        let rules = Rules { floor: table.server.floor(), ..*rules };
+        let decision = match table.refusal_if_full(request, rules.now) {
+            Some(refusal) => (Reply::Refused(refusal), None),
+            None => rules.acquire(record, request),
+        };
+
+        let decision = table.queues.apply(request, record, decision, rules.now);
+        table.server.sign(decision)
     }
 
     fn extend_now(&self, request: &ExtendRequest) -> Reply {
         self.change_for(&request.name, request.owner, request.mode, |table, rules, record| {
+            // A quarantine allows extensions, but a missing marker does not. `rules` refuses a late request as stale.
             if self.is_unmarked(table) && !rules.is_stale(request.deadline) {
                 return (refused(RefusalReason::Quarantined), None);
             }
-            table.memory.sign(rules.extend(record, request))
+            table.server.sign(rules.extend(record, request))
         })
     }
 
@@ -222,11 +240,13 @@ impl MemoryNode {
         if was_held {
             self.watchers.tell(&request.name, ());
         }
-        // A wrapper around this node may still deliver a delayed request until its deadline.
-        let settled = request.unsettled.is_none_or(|deadline| now > deadline);
+
         if let Some(ticket) = request.leaving {
             self.leave_now(&QueuePlace::new(request.name.clone(), ticket));
         }
+
+        // A wrapper around this node may still deliver a delayed request until its deadline.
+        let settled = request.unsettled.is_none_or(|deadline| now > deadline);
         Released { has_left: request.leaving.is_some(), ..Released::new(was_held, settled) }
     }
 
@@ -242,30 +262,39 @@ impl MemoryNode {
             let watch: Watch = Box::pin(async move {
                 loop {
                     watcher.skip_earlier();
-                    let Inspection { held: true, remaining: Some(left), readers, .. } =
-                        self.inspect_now(&name)
-                    else {
-                        return Ok(());
-                    };
-                    if mode == LockMode::Shared && !readers.is_empty() {
-                        return Ok(());
-                    }
+                    let Some(left) = self.blocked_for(&name, mode) else { return Ok(()) };
+
                     let expires = self.env.sleep_until(self.env.now().saturating_add(left));
-                    let told = std::pin::pin!(watcher.changed());
+                    let notified = std::pin::pin!(watcher.changed());
                     // The lock may have been extended or acquired again, so the loop checks it again.
-                    drop(select(told, expires).await);
+                    drop(select(notified, expires).await);
                 }
             });
             Ok(watch)
         })
     }
 
-    /// Watches for [`Blocker::FullQueue`].
-    async fn watch_room(self: Arc<Self>, place: QueuePlace) -> Result<Watch, NodeError> {
-        match self.change(&place.queue, |table, rules, _| (table.queues.overflow(&place, rules.now), None)) {
-            Some(ahead) => self.watch_blocker(Blocker::Waiter(QueuePlace::new(place.queue, ahead))).await,
-            None => Ok(Box::pin(std::future::ready(Ok(())))),
+    /// How long the current holders still keep out a request in this mode. `None`: they do not.
+    fn blocked_for(&self, name: &LockName, mode: LockMode) -> Option<Duration> {
+        let inspection = self.inspect_now(name);
+        let can_join_readers = mode == LockMode::Shared && !inspection.readers.is_empty();
+        if !inspection.held || can_join_readers {
+            return None;
         }
+
+        inspection.remaining
+    }
+
+    /// Watches for [`Blocker::FullQueue`].
+    async fn watch_full_queue(self: Arc<Self>, place: QueuePlace) -> Result<Watch, NodeError> {
+        let ahead =
+            self.change(&place.queue, |table, rules, _| (table.queues.overflow(&place, rules.now), None));
+        let Some(ahead) = ahead else {
+            // The queue has capacity again, so the watch completes at once.
+            return Ok(Box::pin(std::future::ready(Ok(()))));
+        };
+
+        self.watch_blocker(Blocker::Waiter(QueuePlace::new(place.queue, ahead))).await
     }
 
     fn inspect_now(&self, name: &LockName) -> Inspection {
@@ -279,17 +308,17 @@ impl MemoryNode {
     }
 }
 
-/// The node's own time: that of its environment.
+/// A time in microseconds, the unit of markers and fencing counters.
 fn micros(now: Instant) -> u64 {
     now.as_nanos() / 1_000
 }
 
 impl Table {
-    fn new(memory: guard::Memory) -> Self {
+    fn new(server: guard::ServerState) -> Self {
         Self {
-            memory,
+            server,
             records: HashMap::new(),
-            sweep_at: SMALLEST_SWEEP,
+            sweep_at: MIN_SWEEP_RECORDS,
             periods: period::Periods::default(),
             roster: Vec::new(),
             queues: queue::Queues::default(),
@@ -306,13 +335,14 @@ impl Table {
 
     /// Removes records that are not needed any more whenever the table has doubled, which is constant work
     /// per record.
-    fn make_room(&mut self, now: Instant) {
+    fn sweep_if_due(&mut self, now: Instant) {
         if self.records.len() < self.sweep_at {
             return;
         }
+
         self.records.retain(|_, record| record.holder(now).is_some() || now < record.kept);
         self.readers.retain(|_, readers| readers.iter().any(|reader| now < reader.ends));
-        self.sweep_at = self.records.len().saturating_mul(2).max(SMALLEST_SWEEP);
+        self.sweep_at = self.records.len().saturating_mul(2).max(MIN_SWEEP_RECORDS);
         self.records.shrink_to(self.sweep_at);
     }
 }
@@ -333,9 +363,14 @@ impl Node for MemoryNode {
 
     fn probe(self: Arc<Self>) -> NodeFuture<Identity> {
         Box::pin(async move {
-            let roster = self.guarded.then(|| lock(&self.table).roster.clone());
-            let processes = Vec::from_iter(self.guarded.then(|| lock(&self.table).memory.process()));
-            Ok(Identity { ceiling: Some(self.counter_bound()), roster, processes, ..Identity::default() })
+            let mut identity = Identity::default();
+            if self.guarded {
+                identity.roster = Some(lock(&self.table).roster.clone());
+                identity.processes = vec![lock(&self.table).server.process()];
+            }
+
+            identity.ceiling = Some(self.counter_bound());
+            Ok(identity)
         })
     }
 
@@ -416,9 +451,11 @@ impl Node for MemoryNode {
             Blocker::Holder(name) => return self.watch(name),
             Blocker::Writer(name) => return self.watch_for(name, LockMode::Shared),
             Blocker::Waiter(place) => place,
-            Blocker::FullQueue(place) => return Box::pin(self.watch_room(place)),
+            Blocker::FullQueue(place) => return Box::pin(self.watch_full_queue(place)),
         };
+
         Box::pin(async move {
+            // The watch begins before the check, so that a waiter cannot leave unnoticed in between.
             let mut watcher = self.followers.watch(place.clone());
             let table = lock(&self.table);
             let has_left = table.queues.has_left(&place, self.node_time(&table));
@@ -438,16 +475,16 @@ impl Node for MemoryNode {
 
     fn clock(&self) -> Option<ClockReading> {
         let now = self.env.now();
-        let node = lock(&self.table).memory.time(now);
+        let node = lock(&self.table).server.time(now);
         Some(ClockReading::new(micros(node), now, now))
     }
 
     fn standing(&self) -> MemoryStatus {
-        if self.guarded { lock(&self.table).memory.status() } else { MemoryStatus::Unguarded }
+        if self.guarded { lock(&self.table).server.status() } else { MemoryStatus::Unguarded }
     }
 
     fn incarnation(&self) -> Option<Incarnation> {
-        lock(&self.table).memory.incarnation()
+        lock(&self.table).server.incarnation()
     }
 
     fn mark(self: Arc<Self>, request: MarkRequest) -> NodeFuture<MemoryStatus> {

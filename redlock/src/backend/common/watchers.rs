@@ -1,4 +1,4 @@
-//! Tells waiters in this process when something on a node changes.
+//! Notifies waiters in this process when something on a node changes.
 
 use std::borrow::Borrow;
 use std::collections::BTreeMap;
@@ -17,8 +17,15 @@ pub(crate) struct Watchers<K, T> {
 
 #[derive(Debug)]
 struct Watched<T> {
-    by: usize,
+    watcher_count: usize,
     changes: Arc<Changes<T>>,
+}
+
+impl<T> Watched<T> {
+    fn new() -> Self {
+        let changes = Changes { latest: Mutex::new((0, None)), notify: Notify::new() };
+        Self { watcher_count: 0, changes: Arc::new(changes) }
+    }
 }
 
 /// The change notifications of a key.
@@ -30,9 +37,9 @@ struct Changes<T> {
 }
 
 impl<T> Changes<T> {
-    fn tell(&self, what: T) {
+    fn publish(&self, change: T) {
         let mut latest = lock(&self.latest);
-        *latest = (latest.0 + 1, Some(what));
+        *latest = (latest.0 + 1, Some(change));
         drop(latest);
         self.notify.notify_waiters();
     }
@@ -49,28 +56,32 @@ impl<K: Clone + Ord, T: Copy> Watchers<K, T> {
     pub(crate) fn watch(self: &Arc<Self>, key: K) -> Watcher<K, T> {
         let changes = {
             let mut table = lock(&self.table);
-            let new = || Arc::new(Changes { latest: Mutex::new((0, None)), notify: Notify::new() });
-            let watched = table.entry(key.clone()).or_insert_with(|| Watched { by: 0, changes: new() });
-            watched.by += 1;
+            let watched = table.entry(key.clone()).or_insert_with(Watched::new);
+            watched.watcher_count += 1;
             Arc::clone(&watched.changes)
         };
-        let seen = lock(&changes.latest).0;
+
+        let (seen, _) = *lock(&changes.latest);
         Watcher { watchers: Arc::clone(self), key, changes, seen }
     }
 
-    /// Tells the watchers of `key` what has happened.
-    pub(crate) fn tell<Q: ?Sized + Ord>(&self, key: &Q, what: T)
+    /// Notifies the watchers of `key` of a change.
+    // RENAME: notify
+    pub(crate) fn tell<Q: ?Sized + Ord>(&self, key: &Q, change: T)
     where
         K: Borrow<Q>,
     {
         if let Some(watched) = lock(&self.table).get(key) {
-            watched.changes.tell(what);
+            watched.changes.publish(change);
         }
     }
 
-    /// Tells all watchers.
-    pub(crate) fn tell_all(&self, what: T) {
-        lock(&self.table).values().for_each(|watched| watched.changes.tell(what));
+    /// Notifies all watchers.
+    // RENAME: notify_all
+    pub(crate) fn tell_all(&self, change: T) {
+        for watched in lock(&self.table).values() {
+            watched.changes.publish(change);
+        }
     }
 }
 
@@ -96,7 +107,9 @@ impl<K: Clone + Ord, T: Copy> Watcher<K, T> {
             // This comes before the count is read, so that no change in between is missed.
             let notified = self.changes.notify.notified();
             let (count, latest) = *lock(&self.changes.latest);
-            if let Some(latest) = latest.filter(|_| count != self.seen) {
+            if let Some(latest) = latest
+                && count != self.seen
+            {
                 self.seen = count;
                 return latest;
             }
@@ -109,8 +122,8 @@ impl<K: Clone + Ord, T: Copy> Drop for Watcher<K, T> {
     fn drop(&mut self) {
         let mut table = lock(&self.watchers.table);
         let Some(watched) = table.get_mut(&self.key) else { return };
-        watched.by -= 1;
-        if watched.by == 0 {
+        watched.watcher_count -= 1;
+        if watched.watcher_count == 0 {
             table.remove(&self.key);
         }
     }

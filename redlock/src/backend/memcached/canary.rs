@@ -12,7 +12,7 @@
 
 use std::sync::Arc;
 
-use super::clock::LATEST_END;
+use super::clock::MAX_END;
 use super::codec::{Pipeline, Response};
 use super::connection::Connection;
 use super::failure::protocol_error;
@@ -23,16 +23,24 @@ use crate::backend::common::failure::Failure;
 use crate::backend::common::marker_text::Text;
 
 impl Session {
-    /// The key of the canary that vouches for the judged memory. `None`: the marker alone is enough.
+    /// The key of the canary of the session's incarnation. `None`: there is no marker, or it is enough alone.
     pub(super) fn canary(&self) -> Option<Vec<u8>> {
-        let marker = self.marker.marker().filter(|_| self.quirks.flush_spares_what_is_read)?;
+        if !self.quirks.flush_spares_what_is_read {
+            return None;
+        }
+
+        let marker = self.marker.marker()?;
         Some(keys::canary(marker.incarnation))
     }
 }
 
 /// Whether nothing was flushed since this marker was made. A canary that is missing for another reason is
 /// replaced.
-pub(super) async fn lives(shard: &Shard, connection: &Arc<Connection>, text: &Text) -> Result<bool, Failure> {
+pub(super) async fn is_unflushed(
+    shard: &Shard,
+    connection: &Arc<Connection>,
+    text: &Text,
+) -> Result<bool, Failure> {
     let unexpected = || protocol_error("its replies do not match the requests");
     let key = keys::canary(text.marker.incarnation);
     let exchange = call(shard, connection, Pipeline::default().peek(&key).stats()).await?;
@@ -40,12 +48,14 @@ pub(super) async fn lives(shard: &Shard, connection: &Arc<Connection>, text: &Te
     if matches!(canary, Response::Item(_)) {
         return Ok(true);
     }
-    // Clients that know of no canary write none.
+
+    // The canary may have been evicted, or never written by an older client. So the count of flushes decides.
     let known = text.history.parse().unwrap_or(0);
     if flushes(stats) != Some(known) {
         return Ok(false);
     }
-    let exchange = call(shard, connection, Pipeline::default().add(&key, "", LATEST_END).stats()).await?;
+
+    let exchange = call(shard, connection, Pipeline::default().add(&key, "", MAX_END).stats()).await?;
     match exchange.replies.as_slice() {
         // Flushes are counted again, since one may have come just before the canary was stored.
         [Response::Stored | Response::NotStored, Response::Stats(stats)] => Ok(flushes(stats) == Some(known)),
