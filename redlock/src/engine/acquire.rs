@@ -102,7 +102,7 @@ pub(crate) struct Acquisition<'a> {
     /// The watches on each slot, for a waiter that is not in the wait queue.
     watching: Vec<Watching>,
     /// The watches of a waiter behind a full queue. They outlast its rounds.
-    room: Option<Box<Watching>>,
+    overflow_watches: Option<Box<Watching>>,
     /// The slots that the next round may ask for out of turn, or for the local waiters behind this one.
     spare_slots: Vec<usize>,
     /// The slot that this client has had before, and that this caller has asked for first.
@@ -110,7 +110,7 @@ pub(crate) struct Acquisition<'a> {
     /// Set if the slots of the next round are spare ones.
     spare_until: Option<Instant>,
     /// The inspection that has made the caller give up. The error needs no other one.
-    final_survey: Option<Survey>,
+    final_inspection: Option<Survey>,
     /// The start of the streak of holds that this call continues.
     streak_began: Option<Instant>,
     outage: Outage,
@@ -148,11 +148,11 @@ impl<'a> Acquisition<'a> {
             has_met_others: false,
             enqueued: None,
             watching: Vec::new(),
-            room: None,
+            overflow_watches: None,
             spare_slots: Vec::new(),
             own_slot: None,
             spare_until: None,
-            final_survey: None,
+            final_inspection: None,
             streak_began: None,
             outage: Outage::None,
             is_own_hold_reported: false,
@@ -195,7 +195,7 @@ impl<'a> Acquisition<'a> {
     ) -> BoxFuture<'s, Result<StepResult, NotAcquired>> {
         Box::pin(async move {
             let has_failed = self.failure.is_some();
-            if has_failed || (step == Step::Round && self.is_in_the_way()) {
+            if has_failed || (step == Step::Round && self.should_leave_queue()) {
                 signal.raise();
             }
 
@@ -218,7 +218,7 @@ impl<'a> Acquisition<'a> {
         self.reader = None;
         self.retrier = None;
         self.watching.clear();
-        self.room = None;
+        self.overflow_watches = None;
     }
 
     async fn carry_out(&mut self, step: Step) -> Result<StepResult, NotAcquired> {
@@ -230,8 +230,8 @@ impl<'a> Acquisition<'a> {
         // Waits are boxed, so that they do not enlarge the future of every free lock.
         let wait: BoxFuture<'_, Step> = match step {
             Step::GiveUp => return Err(NotAcquired::GaveUp),
-            Step::Round if self.is_in_the_way() => return Err(self.make_way().await),
-            Step::Round => return self.ask().await,
+            Step::Round if self.should_leave_queue() => return Err(self.leave_and_time_out().await),
+            Step::Round => return self.run_round().await,
             Step::Attempt => return self.begin_attempt().await,
             Step::TakeSpare { refresh_at } => return self.take_spare(refresh_at).await,
             Step::Survey => Box::pin(self.find_slot()),
@@ -241,7 +241,7 @@ impl<'a> Acquisition<'a> {
             Step::Reconnect => Box::pin(self.reconnect()),
             Step::Sleep { until } => Box::pin(self.sleep(until)),
             Step::AwaitTurn { refresh_at } => Box::pin(self.await_turn(refresh_at)),
-            Step::AwaitRoom { poll_at } => Box::pin(self.await_room(poll_at)),
+            Step::AwaitRoom { poll_at } => Box::pin(self.await_queue_capacity(poll_at)),
             Step::Watch { poll_at } => Box::pin(self.watch(poll_at)),
         };
         interruptible(core, deadline, wait).await.map(StepResult::Next)
@@ -325,24 +325,24 @@ impl<'a> Acquisition<'a> {
         };
     }
 
-    fn survey(&self) -> impl Future<Output = Survey> + use<'a> {
+    fn inspect_slots(&self) -> impl Future<Output = Survey> + use<'a> {
         let (core, request) = (self.core, &self.request);
         core.queries.survey(request.key.clone(), request.names().to_vec(), request.options.terms.node_timeout)
     }
 
     /// Inspects every slot, to word an error. Returns no view if that takes too long.
     pub(crate) fn diagnose(&self) -> impl Future<Output = Survey> + use<'a> {
-        let (env, deadline, survey) = (self.env(), self.diagnosis_deadline(), self.survey());
-        let known = self.final_survey.clone();
+        let (env, deadline, inspection) = (self.env(), self.diagnosis_deadline(), self.inspect_slots());
+        let known = self.final_inspection.clone();
         async move {
             match known {
                 Some(known) => known,
-                None => before(env, Some(deadline), survey).await.unwrap_or_default(),
+                None => before(env, Some(deadline), inspection).await.unwrap_or_default(),
             }
         }
     }
 
-    /// The deadline for diagnosing a failure: one node timeout for a running survey, and one for ours. The diagnosis
+    /// The deadline for diagnosing a failure: one node timeout for a running inspection, and one for ours. The diagnosis
     /// exceeds a wait limit by one node timeout at most.
     pub(crate) fn diagnosis_deadline(&self) -> Instant {
         let (now, timeout) = (self.env().now(), self.request.options.terms.node_timeout);

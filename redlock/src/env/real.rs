@@ -22,13 +22,13 @@ use crate::id::Instant;
 
 thread_local! {
     /// Whether this thread belongs to the library.
-    static IS_OURS: Cell<bool> = const { Cell::new(false) };
+    static IS_LIBRARY_THREAD: Cell<bool> = const { Cell::new(false) };
 }
 
 /// The tokio runtime of this thread, unless the thread belongs to the library.
 #[cfg(feature = "redis")]
 pub(crate) fn callers_runtime() -> Option<Handle> {
-    if IS_OURS.get() { None } else { Handle::try_current().ok() }
+    if IS_LIBRARY_THREAD.get() { None } else { Handle::try_current().ok() }
 }
 
 /// fred's decoder recurses on nested replies, with about 15 KB a level in a debug build. Unused stack takes no memory.
@@ -37,7 +37,7 @@ const STACK_SIZE: usize = 8 << 20;
 /// Starts a thread that belongs to the library.
 pub(super) fn start_thread(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<()> {
     let work = move || {
-        IS_OURS.set(true);
+        IS_LIBRARY_THREAD.set(true);
         work();
     };
     std::thread::Builder::new().name(name.into()).stack_size(STACK_SIZE).spawn(work).map(drop)
@@ -82,14 +82,14 @@ pub(crate) fn block_on<F: Future>(future: F) -> F::Output {
 /// not those of `spawn_blocking`. This function takes steps until it reaches the limit, and then returns them
 /// in reverse order.
 pub(crate) fn is_in_async_task() -> bool {
-    const MORE_THAN_A_TASK_HAS: usize = 1_000;
+    const MAX_STEPS: usize = 1_000;
     if Handle::try_current().is_err() {
         return false;
     }
     let mut context = Context::from_waker(Waker::noop());
     let mut steps = Vec::new();
     while let Poll::Ready(step) = coop::poll_proceed(&mut context) {
-        if steps.len() == MORE_THAN_A_TASK_HAS {
+        if steps.len() == MAX_STEPS {
             return false;
         }
         steps.push(step);
@@ -98,10 +98,10 @@ pub(crate) fn is_in_async_task() -> bool {
     true
 }
 
-/// Blocks the thread until `env` has completed a task, but at most for `longest` of real time. Does nothing
+/// Blocks the thread until `env` has completed a task, but at most for `timeout` of real time. Does nothing
 /// on the library's own threads, which would wait for themselves.
-pub(crate) fn wait_for(env: &dyn Env, longest: Duration, task: impl Future<Output = ()> + Send + 'static) {
-    if IS_OURS.get() {
+pub(crate) fn wait_for(env: &dyn Env, timeout: Duration, task: impl Future<Output = ()> + Send + 'static) {
+    if IS_LIBRARY_THREAD.get() {
         return;
     }
     let (running, ended) = mpsc::channel::<()>();
@@ -110,7 +110,7 @@ pub(crate) fn wait_for(env: &dyn Env, longest: Duration, task: impl Future<Outpu
         drop(running);
     }));
     // Nothing is ever sent. This returns when the task has ended.
-    let _ = ended.recv_timeout(longest);
+    let _ = ended.recv_timeout(timeout);
 }
 
 impl Env for RealEnv {

@@ -22,11 +22,11 @@ pub(crate) type TimerFailed = fn(&dyn fmt::Display);
 /// The timer thread. It ends when this is dropped.
 #[derive(Debug)]
 pub(super) struct Timer {
-    core: Arc<Core>,
+    state: Arc<TimerState>,
 }
 
 #[derive(Debug)]
-struct Core {
+struct TimerState {
     process: Process,
     alarm: Alarm,
     queue: Mutex<Queue>,
@@ -45,28 +45,28 @@ struct Queue {
 impl Timer {
     pub(super) fn start(failed: TimerFailed) -> io::Result<Self> {
         let (process, alarm) = (Process::current(), Alarm::new(failed)?);
-        let core = Arc::new(Core { process, alarm, queue: Mutex::default() });
-        let thread = Arc::clone(&core);
+        let state = Arc::new(TimerState { process, alarm, queue: Mutex::default() });
+        let thread = Arc::clone(&state);
         start_thread("redlock-timer", move || thread.run())?;
-        Ok(Self { core })
+        Ok(Self { state })
     }
 
     pub(super) fn sleep_until(&self, at: Instant) -> Sleep {
-        Sleep { core: Arc::clone(&self.core), at, key: None, waker: None }
+        Sleep { state: Arc::clone(&self.state), at, key: None, waker: None }
     }
 }
 
 impl Drop for Timer {
     fn drop(&mut self) {
-        if self.core.process.was_left() {
+        if self.state.process.was_left() {
             return;
         }
-        self.core.lock().stopped = true;
-        self.core.alarm.set(Instant::from_nanos(1));
+        self.state.lock().stopped = true;
+        self.state.alarm.set(Instant::from_nanos(1));
     }
 }
 
-impl Core {
+impl TimerState {
     fn lock(&self) -> MutexGuard<'_, Queue> {
         lock(&self.queue)
     }
@@ -103,7 +103,7 @@ impl Core {
 /// A pending sleep. Dropping it cancels it.
 #[derive(Debug)]
 pub(super) struct Sleep {
-    core: Arc<Core>,
+    state: Arc<TimerState>,
     at: Instant,
     key: Option<u64>,
     /// The waker that the timer thread will call.
@@ -123,14 +123,14 @@ impl Future for Sleep {
         if this.waker.as_ref().is_some_and(|waker| waker.will_wake(context.waker())) {
             return Poll::Pending;
         }
-        if this.core.process.was_left() {
+        if this.state.process.was_left() {
             // A forked child has no timer thread. It also shares the alarm with its parent, so it must not
             // change it.
             std::thread::sleep(this.at.saturating_since(now));
             return Poll::Ready(());
         }
         this.waker = Some(context.waker().clone());
-        let mut queue = this.core.lock();
+        let mut queue = this.state.lock();
         let number = *this.key.get_or_insert_with(|| {
             queue.next += 1;
             queue.next
@@ -139,7 +139,7 @@ impl Future for Sleep {
             Some(waker) => waker.clone_from(context.waker()),
             None => {
                 queue.sleepers.insert((this.at, number), context.waker().clone());
-                this.core.arm(&mut queue);
+                this.state.arm(&mut queue);
             }
         }
         Poll::Pending
@@ -149,7 +149,7 @@ impl Future for Sleep {
 impl Drop for Sleep {
     fn drop(&mut self) {
         if let Some(number) = self.key {
-            self.core.lock().sleepers.remove(&(self.at, number));
+            self.state.lock().sleepers.remove(&(self.at, number));
         }
     }
 }
@@ -169,13 +169,13 @@ mod alarm {
     pub(super) struct Alarm {
         timer: OwnedFd,
         failed: TimerFailed,
-        is_told: Once,
+        report_once: Once,
     }
 
     impl Alarm {
         pub(super) fn new(failed: TimerFailed) -> io::Result<Self> {
             let timer = rustix::time::timerfd_create(TimerfdClockId::Boottime, TimerfdFlags::CLOEXEC)?;
-            Ok(Self { timer, failed, is_told: Once::new() })
+            Ok(Self { timer, failed, report_once: Once::new() })
         }
 
         /// Rings at `at`, or immediately if that has passed. Replaces the previous setting.
@@ -189,7 +189,7 @@ mod alarm {
             let spec = Itimerspec { it_interval: Timespec { tv_sec: 0, tv_nsec: 0 }, it_value: value };
             if let Err(error) = rustix::time::timerfd_settime(&self.timer, TimerfdTimerFlags::ABSTIME, &spec)
             {
-                self.is_told.call_once(|| (self.failed)(&error));
+                self.report_once.call_once(|| (self.failed)(&error));
             }
         }
 
@@ -218,7 +218,7 @@ mod alarm {
     }
 
     impl Alarm {
-        const SLICE: Duration = Duration::from_millis(50);
+        const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
         /// This implementation cannot fail.
         pub(super) fn new(_: TimerFailed) -> io::Result<Self> {
@@ -240,7 +240,7 @@ mod alarm {
                         return;
                     }
                     Some(left) => {
-                        let slice = left.min(Self::SLICE);
+                        let slice = left.min(Self::POLL_INTERVAL);
                         self.changed.wait_timeout(at, slice).unwrap_or_else(PoisonError::into_inner).0
                     }
                     None => self.changed.wait(at).unwrap_or_else(PoisonError::into_inner),
@@ -281,18 +281,18 @@ mod tests {
         let far = clock::now().saturating_add(Duration::from_secs(3600));
         let mut sleep = timer.sleep_until(far);
         assert!((&mut sleep).now_or_never().is_none());
-        assert_eq!(timer.core.lock().sleepers.len(), 1);
+        assert_eq!(timer.state.lock().sleepers.len(), 1);
         drop(sleep);
-        assert!(timer.core.lock().sleepers.is_empty());
+        assert!(timer.state.lock().sleepers.is_empty());
     }
 
     #[test]
     fn the_timer_thread_ends_with_the_timer() {
         let timer = Timer::start(|_| ()).unwrap();
-        let core = Arc::downgrade(&timer.core);
+        let state = Arc::downgrade(&timer.state);
         drop(timer);
         let start = StdInstant::now();
-        while core.strong_count() > 0 {
+        while state.strong_count() > 0 {
             assert!(start.elapsed() < Duration::from_secs(10), "the thread is still there");
             std::thread::yield_now();
         }

@@ -115,8 +115,8 @@ impl Marker {
     /// after [`until`](Marker::until), in the node's own time. At least one admitted node must reply. The
     /// result is never `None`.
     pub fn latest_admission(&self) -> Option<u64> {
-        let longest = u64::try_from(self.charter.max_ttl.as_micros()).unwrap_or(u64::MAX);
-        Some(self.until.saturating_add(longest))
+        let max_ttl = u64::try_from(self.charter.max_ttl.as_micros()).unwrap_or(u64::MAX);
+        Some(self.until.saturating_add(max_ttl))
     }
 
     /// How long the node still grants no new locks. `now` is its own time in microseconds. The time lasts

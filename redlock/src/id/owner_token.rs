@@ -3,7 +3,7 @@
 use std::fmt;
 
 /// The prefix of every tombstone. A random token begins so once in 2^48 times.
-const REVOKED: &[u8] = b"revoke";
+const TOMBSTONE_PREFIX: &[u8] = b"revoke";
 
 /// 160 random bits that prove to a node who owns a lock. Every round uses a new token. It is never printed.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -51,14 +51,14 @@ impl OwnerToken {
             return *self;
         }
         let mut bytes = [0; Self::BYTES];
-        let named = REVOKED.iter().chain(&self.0);
+        let named = TOMBSTONE_PREFIX.iter().chain(&self.0);
         bytes.iter_mut().zip(named).for_each(|(byte, of)| *byte = *of);
         Self(bytes)
     }
 
     /// Whether this is the tombstone of a revoked owner.
     pub fn is_tombstone(&self) -> bool {
-        self.0.starts_with(REVOKED)
+        self.0.starts_with(TOMBSTONE_PREFIX)
     }
 
     /// The characters of [`OwnerToken::to_hex`].

@@ -27,12 +27,12 @@ pub(crate) struct Members {
 impl Members {
     /// The members of a list, which has one address for each.
     pub(crate) fn of<'a>(list: impl IntoIterator<Item = &'a str>) -> Self {
-        let addresses: BTreeSet<String> = list.into_iter().map(word).collect();
+        let addresses: BTreeSet<String> = list.into_iter().map(escape).collect();
         Self { nodes: addresses.len(), addresses }
     }
 
     pub(crate) fn has(&self, address: &str) -> bool {
-        self.addresses.contains(&word(address))
+        self.addresses.contains(&escape(address))
     }
 
     /// Whether `list` is a list of this set.
@@ -64,7 +64,7 @@ impl Members {
 }
 
 /// Escapes blanks and every byte that is not printable ASCII.
-fn word(address: &str) -> String {
+fn escape(address: &str) -> String {
     address.bytes().fold(String::with_capacity(address.len()), |mut word, byte| {
         if byte.is_ascii_graphic() && byte != b'%' {
             word.push(char::from(byte));

@@ -137,7 +137,7 @@ impl Meters {
         }))
     }
 
-    fn node(&self, node: usize, count: impl FnOnce(&NodeHandles) -> Option<&Counter>) {
+    fn count_for_node(&self, node: usize, count: impl FnOnce(&NodeHandles) -> Option<&Counter>) {
         if let Some(counter) = self.0.nodes.get(node).and_then(count) {
             counter.increment(1);
         }
@@ -186,11 +186,11 @@ impl Meters {
 
     pub(crate) fn voted(&self, node: usize, reply: &Result<Reply, NodeError>) {
         let vote = VoteLabel::of(reply);
-        self.node(node, |handles| handles.votes.get(vote as usize));
+        self.count_for_node(node, |handles| handles.votes.get(vote as usize));
     }
 
     pub(crate) fn skipped(&self, node: usize) {
-        self.node(node, |handles| Some(&handles.skipped));
+        self.count_for_node(node, |handles| Some(&handles.skipped));
     }
 
     pub(crate) fn raise_round(&self) {
@@ -198,7 +198,7 @@ impl Meters {
     }
 
     pub(crate) fn restored(&self, node: usize) {
-        self.node(node, |handles| Some(&handles.restores));
+        self.count_for_node(node, |handles| Some(&handles.restores));
     }
 
     /// A lock was acquired.
@@ -245,15 +245,15 @@ impl Meters {
     }
 
     pub(crate) fn quarantined(&self, node: usize) {
-        self.node(node, |handles| Some(&handles.quarantines));
+        self.count_for_node(node, |handles| Some(&handles.quarantines));
     }
 
     pub(crate) fn admitted(&self, node: usize) {
-        self.node(node, |handles| Some(&handles.admissions));
+        self.count_for_node(node, |handles| Some(&handles.admissions));
     }
 
     pub(crate) fn clock_moved(&self, node: usize) {
-        self.node(node, |handles| Some(&handles.clock_jumps));
+        self.count_for_node(node, |handles| Some(&handles.clock_jumps));
     }
 
     pub(crate) fn own_clock_moved(&self) {

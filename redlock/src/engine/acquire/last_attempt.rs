@@ -31,8 +31,8 @@ impl Acquisition<'_> {
                 Step::Round
             }
             Finding::OwnTurn(slot) => self.waiter.on_last_turn(slot),
-            Finding::InUse(survey) => {
-                self.final_survey = Some(survey);
+            Finding::InUse(inspection) => {
+                self.final_inspection = Some(inspection);
                 Step::GiveUp
             }
         }
@@ -41,9 +41,9 @@ impl Acquisition<'_> {
     async fn observe_queue(&mut self, grace: Duration) -> Finding {
         // The caller is still queued. If it missed its turn, the lock would stay idle.
         let mut turn = pin!(until_ready(self.next_turn(self.waiter.has_turns_left())));
-        let (earlier, has_turn) = match select(&mut turn, pin!(self.survey())).await {
-            Either::Left(((), survey)) => (survey.await, true),
-            Either::Right((survey, _)) => (survey, false),
+        let (earlier, has_turn) = match select(&mut turn, pin!(self.inspect_slots())).await {
+            Either::Left(((), inspection)) => (inspection.await, true),
+            Either::Right((inspection, _)) => (inspection, false),
         };
 
         if let Some(slot) = self.choose_untried(self.spare_in(&earlier)) {
@@ -56,11 +56,11 @@ impl Acquisition<'_> {
         }
 
         let pause = self.env().sleep_until(self.env().now().saturating_add(grace));
-        let survey = self.survey();
+        let inspection = self.inspect_slots();
         let later = tokio::select! {
             biased;
             () = turn => return Finding::OwnTurn(slot),
-            later = pause.then(|()| survey) => later,
+            later = pause.then(|()| inspection) => later,
         };
 
         let unused = (0..later.len()).filter(|&slot| has_stayed_unused(&earlier[slot], &later[slot]));

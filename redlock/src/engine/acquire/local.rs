@@ -42,7 +42,7 @@ impl Acquisition<'_> {
             self.has_met_others |= !matches!(view, HeadView::Free);
             match view {
                 HeadView::Offered(guard) => {
-                    if let Some(acquired) = self.take(guard).await {
+                    if let Some(acquired) = self.begin_hold(guard).await {
                         return Some(acquired);
                     }
                 }
@@ -155,7 +155,7 @@ impl Acquisition<'_> {
             self.watching.clear();
             if is_behind {
                 // Nobody would refresh the entry in the wait queue. The next ticket has the same time of arrival.
-                (self.enqueued, self.room) = (None, None);
+                (self.enqueued, self.overflow_watches) = (None, None);
                 place.turn().await;
             } else {
                 Box::pin(before(env, pause, place.changed())).await;
@@ -194,7 +194,7 @@ impl Acquisition<'_> {
     }
 
     /// Begins a hold of an offered lease, or releases the lease.
-    pub(super) fn take(&self, guard: Box<LeaseGuard>) -> BoxFuture<'_, Option<Acquired>> {
+    pub(super) fn begin_hold(&self, guard: Box<LeaseGuard>) -> BoxFuture<'_, Option<Acquired>> {
         let options = &self.request.options;
         Box::pin(async move { Some(Acquired { hold: guard.lease().begin(options).await?, guard }) })
     }

@@ -14,11 +14,11 @@ use crate::protocol::{CROWD, RoundFailure};
 
 /// The time that a caller with a limit of retries waits for room, for each attempt that it has left. Two node timeouts
 /// apply if they are longer.
-const PATIENCE: Duration = Duration::from_secs(1);
+const QUEUE_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl<'a> Acquisition<'a> {
     /// Whether many wait behind this caller in its line, and it has too little time left for a round.
-    pub(super) fn is_in_the_way(&self) -> bool {
+    pub(super) fn should_leave_queue(&self) -> bool {
         self.request.budget().is_some_and(|budget| {
             self.head.as_ref().or(self.reader.as_ref()).map_or(0, Place::waiting) > CROWD
                 && self.core.driver.dispatcher.is_too_late(budget)
@@ -26,7 +26,7 @@ impl<'a> Acquisition<'a> {
     }
 
     /// Leaves the line, and lets the rest of the wait limit pass.
-    pub(super) fn make_way(&mut self) -> BoxFuture<'_, NotAcquired> {
+    pub(super) fn leave_and_time_out(&mut self) -> BoxFuture<'_, NotAcquired> {
         Box::pin(async move {
             self.leave_queues();
             self.has_met_others |= self.failure.is_none();
@@ -55,7 +55,7 @@ impl<'a> Acquisition<'a> {
                 {
                     Err(NotAcquired::Overloaded)
                 }
-                Ok(None) => Err(self.make_way().await),
+                Ok(None) => Err(self.leave_and_time_out().await),
                 Err(reason) => Err(reason),
             }
         })
@@ -66,7 +66,7 @@ impl<'a> Acquisition<'a> {
         let since = *self.throttled_since.get_or_insert(since);
         let patience = self.request.max_retries.map(|retries| {
             let attempts_left = retries.saturating_sub(self.attempts().saturating_sub(1)).saturating_add(1);
-            let each = PATIENCE.max(self.request.options.terms.node_timeout.saturating_mul(2));
+            let each = QUEUE_TIMEOUT.max(self.request.options.terms.node_timeout.saturating_mul(2));
             since.saturating_add(each.saturating_mul(attempts_left))
         });
         [self.request.deadline, patience].into_iter().flatten().min()

@@ -78,10 +78,10 @@ impl Acquisition<'_> {
             return Step::Attempt;
         }
 
-        let survey = self.survey().await;
-        let is_full = survey.iter().all(|slot| slot.holder().is_some());
+        let inspection = self.inspect_slots().await;
+        let is_full = inspection.iter().all(|slot| slot.holder().is_some());
         let is_same_holder = self.latest_votes().iter().any(|vote| match *vote {
-            AcquireVote::Held { owner: Some(owner), .. } => survey[self.slot()].view.is_held_by(owner),
+            AcquireVote::Held { owner: Some(owner), .. } => inspection[self.slot()].view.is_held_by(owner),
             _ => false,
         });
         if !is_full || !is_same_holder {

@@ -31,15 +31,15 @@ pub(super) enum Batch {
 impl<'a> Acquisition<'a> {
     /// Carries out [`Step::Survey`].
     pub(super) async fn find_slot(&mut self) -> Step {
-        let survey = self.survey().await;
-        let states = self.record_survey(&survey);
+        let inspection = self.inspect_slots().await;
+        let states = self.record_inspection(&inspection);
 
         // One free slot is for this caller.
-        self.spare_slots = spare::slots(&states, 1 + self.reserved_slots(&survey));
+        self.spare_slots = spare::slots(&states, 1 + self.reserved_slots(&inspection));
         let step = self.waiter.on_survey(&states, self.env().now(), self.env().jitter());
 
         // A Cluster stores no queue for a semaphore. All its waiters would ask for the same slot.
-        if waiters_in(&survey).is_some_and(|waiters| waiters > 0) {
+        if waiters_in(&inspection).is_some_and(|waiters| waiters > 0) {
             self.waiter.choose_reserved_slot(&states);
         }
         step
@@ -66,14 +66,14 @@ impl<'a> Acquisition<'a> {
     }
 
     /// The slots that a waiter behind others may take.
-    pub(super) fn spare_in(&self, survey: &[SlotView]) -> Vec<usize> {
+    pub(super) fn spare_in(&self, inspection: &[SlotView]) -> Vec<usize> {
         // The refusal has shown an earlier waiter, whatever the count says.
-        spare::slots(&self.record_survey(survey), self.reserved_slots(survey).max(1))
+        spare::slots(&self.record_inspection(inspection), self.reserved_slots(inspection).max(1))
     }
 
     /// Notes whether the semaphore is full, and returns the state of each slot.
-    fn record_survey(&self, survey: &[SlotView]) -> Vec<SlotState> {
-        let states: Vec<SlotState> = survey.iter().map(state_of).collect();
+    fn record_inspection(&self, inspection: &[SlotView]) -> Vec<SlotState> {
+        let states: Vec<SlotState> = inspection.iter().map(state_of).collect();
         let has_free_slot = states.contains(&SlotState::Free);
         self.set_contention(if has_free_slot { Contention::Possible } else { Contention::Full });
         states
@@ -95,8 +95,8 @@ impl<'a> Acquisition<'a> {
     }
 
     /// The number of free slots that are left to the other waiters on the nodes.
-    fn reserved_slots(&self, survey: &[SlotView]) -> usize {
-        let Some(waiters) = waiters_in(survey) else { return survey.len() };
+    fn reserved_slots(&self, inspection: &[SlotView]) -> usize {
+        let Some(waiters) = waiters_in(inspection) else { return inspection.len() };
 
         let at_least = self.request.options.terms.at_least.unwrap_or_default();
         let tenure = self.core.permit_uses.get(&self.request.key.name).map(|used| used.tenure.max(at_least));
@@ -156,7 +156,7 @@ impl<'a> Acquisition<'a> {
                     RoundOutcome::ShutDown => return Err(NotAcquired::ShutDown),
                 }
             } else {
-                match self.ask_for_several(claim, slots).await? {
+                match self.request_slots(claim, slots).await? {
                     Batch::Offered => return Ok(StepResult::Next(Step::Attempt)),
                     Batch::Failed(failure) => failure,
                 }
@@ -173,7 +173,7 @@ impl<'a> Acquisition<'a> {
 
     /// Makes the round of `own`, and one for each of `slots`. All grants go to the local queue, which serves its
     /// callers in order.
-    pub(super) fn ask_for_several(
+    pub(super) fn request_slots(
         &mut self,
         own: Claim<'a>,
         slots: Vec<usize>,
@@ -246,8 +246,8 @@ async fn round_for(
     Some((caller, Lease::acquire(core, claim, options).await))
 }
 
-fn waiters_in(survey: &[SlotView]) -> Option<usize> {
-    survey.last()?.view.waiters()
+fn waiters_in(inspection: &[SlotView]) -> Option<usize> {
+    inspection.last()?.view.waiters()
 }
 
 fn state_of(slot: &SlotView) -> SlotState {

@@ -23,7 +23,7 @@ const CROWDED_TIME: Duration = Duration::from_secs(10);
 
 impl<'a> Acquisition<'a> {
     /// Carries out [`Step::Round`]: waits for earlier tries and for room, and then asks the nodes.
-    pub(super) async fn ask(&mut self) -> Result<StepResult, NotAcquired> {
+    pub(super) async fn run_round(&mut self) -> Result<StepResult, NotAcquired> {
         let core = self.core;
         let tries = if self.waiter.carries_ticket() {
             QueueKind::QueuedTries(self.request.key.kind)
@@ -46,7 +46,7 @@ impl<'a> Acquisition<'a> {
         if claim.queue.is_some() && self.request.permits.len() > 1 {
             let slots = self.slots_for_followers();
             if !slots.is_empty() {
-                return match self.ask_for_several(claim, slots).await? {
+                return match self.request_slots(claim, slots).await? {
                     Batch::Offered => Ok(StepResult::Next(Step::Attempt)),
                     Batch::Failed(failure) => self.on_own_failure(failure, shared).map(StepResult::Next),
                 };
@@ -111,7 +111,7 @@ impl<'a> Acquisition<'a> {
             return StepResult::Done(Acquired { guard, hold });
         }
         // The caller was not polled for much of the validity.
-        self.take(guard).await.map_or(StepResult::Next(Step::Round), StepResult::Done)
+        self.begin_hold(guard).await.map_or(StepResult::Next(Step::Round), StepResult::Done)
     }
 
     /// Leaves this waiter's evidence of others to the next caller.

@@ -122,11 +122,11 @@ impl Acquisition<'_> {
 
         if should_inspect {
             // The watches run meanwhile. A turn does not cancel the inspection, because a new one would wait for it.
-            let (survey, early_turn) = match select(&mut turn, pin!(self.survey())).await {
-                Either::Left((turn, survey)) => (survey.await, Some(turn)),
-                Either::Right((survey, _)) => (survey, None),
+            let (inspection, early_turn) = match select(&mut turn, pin!(self.inspect_slots())).await {
+                Either::Left((turn, inspection)) => (inspection.await, Some(turn)),
+                Either::Right((inspection, _)) => (inspection, None),
             };
-            let spare = self.spare_in(&survey);
+            let spare = self.spare_in(&inspection);
             match early_turn {
                 Some((Turn::Ready, _)) if !spare.is_empty() => return Wakeup::SpareAndTurn(spare),
                 Some((turn, slot)) => return Wakeup::Turn(turn, slot),
@@ -150,7 +150,7 @@ impl Acquisition<'_> {
             driver: &self.core.driver,
             request: &self.request,
             failure,
-            asked_slot: self.slot(),
+            requested_slot: self.slot(),
         });
 
         async move {
@@ -170,7 +170,7 @@ impl Acquisition<'_> {
         let step = self.waiter.on_turn(turn, slot, self.env().now(), self.env().jitter());
         if !self.waiter.carries_ticket() {
             self.enqueued = None;
-            self.room = None;
+            self.overflow_watches = None;
             if let Some(retrier) = &self.retrier
                 && let Some(entries) = retrier.shared_entries()
             {
@@ -181,12 +181,14 @@ impl Acquisition<'_> {
     }
 
     /// Carries out [`Step::AwaitRoom`].
-    pub(super) async fn await_room(&mut self, poll_at: Instant) -> Step {
+    pub(super) async fn await_queue_capacity(&mut self, poll_at: Instant) -> Step {
         let (env, driver) = (self.env(), &self.core.driver);
         let Some(place) = self.enqueued.as_ref().map(|enqueued| &enqueued.entries().place) else {
             return self.sleep(poll_at).await;
         };
-        let room = self.room.get_or_insert_with(|| Box::new(Watching::for_room(driver, place.clone())));
+        let room = self
+            .overflow_watches
+            .get_or_insert_with(|| Box::new(Watching::for_full_queue(driver, place.clone())));
         let has_room = tokio::select! {
             biased;
             () = released_here(self.head.as_ref()) => false,
@@ -195,7 +197,7 @@ impl Acquisition<'_> {
         if !has_room {
             return Step::Attempt;
         }
-        self.room = None;
+        self.overflow_watches = None;
         self.waiter.after_notification(env.now(), env.jitter())
     }
 }
@@ -205,14 +207,14 @@ struct Blockers<'a> {
     driver: &'a Driver,
     request: &'a Request,
     failure: &'a RoundError,
-    asked_slot: usize,
+    requested_slot: usize,
 }
 
 impl Blockers<'_> {
     async fn any_turn(&self) -> (Turn, usize) {
         // Only the first waiter of a semaphore watches all slots.
         let slots = match self.failure.cause {
-            RoundFailure::Queued => self.asked_slot..self.asked_slot + 1,
+            RoundFailure::Queued => self.requested_slot..self.requested_slot + 1,
             _ => 0..self.request.names().len(),
         };
         select_all(slots.map(|slot| Box::pin(self.turn(slot)))).await.0
@@ -239,7 +241,7 @@ impl Blockers<'_> {
         let vote = self.failure.vote_of(index).await;
         let is_behind = matches!(vote, NodeVote::Refused(Refusal { ahead: Some(_), .. }));
         let (watch, expires_in) = match vote {
-            NodeVote::Granted if slot == self.asked_slot => return NodeTurn::Clear,
+            NodeVote::Granted if slot == self.requested_slot => return NodeTurn::Clear,
             NodeVote::Refused(Refusal { ahead: Some(ticket), remaining, .. }) => {
                 let ahead = QueuePlace::new(self.request.queue_name().clone(), ticket);
                 (node.watch_blocker(Blocker::Waiter(ahead)), remaining)

@@ -11,14 +11,14 @@ use crate::id::{Instant, LockName};
 use crate::node::{Blocker, LockMode, NodeError, NodeFuture, QueuePlace, Watch};
 
 /// A waiter with enough watches still asks after this time, or up to twice as long, in case a notification is lost.
-const ASK_ANYWAY: Duration = Duration::from_secs(6);
+const FALLBACK_POLL_INTERVAL: Duration = Duration::from_secs(6);
 
 /// The watches of one waiter, a node each. Dropping it ends them.
 pub(crate) struct Watching {
     driver: Arc<Driver>,
     target: Target,
     /// Empty until something is watched.
-    nodes: Vec<Node>,
+    nodes: Vec<WatchState>,
 }
 
 /// The argument of [`watch`](crate::node::Node::watch), or of [`watch_blocker`](crate::node::Node::watch_blocker).
@@ -27,7 +27,7 @@ enum Target {
     Blocker(Blocker),
 }
 
-enum Node {
+enum WatchState {
     /// No watch: the node was not asked, or cannot notify.
     Silent,
     /// The watch is being set.
@@ -49,7 +49,7 @@ impl Watching {
     }
 
     /// The same for a waiter behind a full queue. "Free" then means that a node has room for it.
-    pub(crate) fn for_room(driver: &Arc<Driver>, place: QueuePlace) -> Self {
+    pub(crate) fn for_full_queue(driver: &Arc<Driver>, place: QueuePlace) -> Self {
         Self {
             driver: Arc::clone(driver),
             target: Target::Blocker(Blocker::FullQueue(place)),
@@ -66,17 +66,17 @@ impl Watching {
     pub(crate) async fn until_free(&mut self, poll_at: Instant) -> bool {
         self.arm();
         let env = Arc::clone(&self.driver.env);
-        let spread = u64::try_from(ASK_ANYWAY.as_nanos()).unwrap_or(u64::MAX);
-        let anyway = ASK_ANYWAY.saturating_add(Duration::from_nanos(env.jitter() % spread));
+        let spread = u64::try_from(FALLBACK_POLL_INTERVAL.as_nanos()).unwrap_or(u64::MAX);
+        let anyway = FALLBACK_POLL_INTERVAL.saturating_add(Duration::from_nanos(env.jitter() % spread));
         let mut anyway = env.sleep_until(env.now().saturating_add(anyway));
         let mut poll = env.sleep_until(poll_at);
         std::future::poll_fn(|context| {
-            let states = self.poll_nodes(context);
+            let counts = self.poll_nodes(context);
             let quorum = self.driver.quorum.size();
-            if states.free >= quorum {
+            if counts.free >= quorum {
                 return Poll::Ready(true);
             }
-            let waiting = if states.free + states.watched >= quorum { &mut anyway } else { &mut poll };
+            let waiting = if counts.free + counts.watched >= quorum { &mut anyway } else { &mut poll };
             waiting.poll_unpin(context).map(|()| false)
         })
         .await
@@ -84,10 +84,10 @@ impl Watching {
 
     /// Watches every node that is not watched: also those that were free.
     fn arm(&mut self) {
-        self.nodes.resize_with(self.driver.nodes().len(), || Node::Silent);
+        self.nodes.resize_with(self.driver.nodes().len(), || WatchState::Silent);
         for (state, node) in self.nodes.iter_mut().zip(self.driver.nodes()) {
-            if matches!(state, Node::Silent | Node::Free) {
-                *state = Node::Arming(match &self.target {
+            if matches!(state, WatchState::Silent | WatchState::Free) {
+                *state = WatchState::Arming(match &self.target {
                     Target::Name(name) => Arc::clone(node).watch(name.clone()),
                     Target::Blocker(blocker) => Arc::clone(node).watch_blocker(blocker.clone()),
                 });
@@ -95,27 +95,27 @@ impl Watching {
         }
     }
 
-    fn poll_nodes(&mut self, context: &mut Context<'_>) -> States {
-        let mut states = States { free: 0, watched: 0 };
+    fn poll_nodes(&mut self, context: &mut Context<'_>) -> WatchCounts {
+        let mut counts = WatchCounts { free: 0, watched: 0 };
         for node in &mut self.nodes {
             node.poll(context);
             match node {
-                Node::Free => states.free += 1,
-                Node::Watched(_) => states.watched += 1,
-                Node::Arming(_) | Node::Silent => {}
+                WatchState::Free => counts.free += 1,
+                WatchState::Watched(_) => counts.watched += 1,
+                WatchState::Arming(_) | WatchState::Silent => {}
             }
         }
-        states
+        counts
     }
 }
 
 /// The number of nodes in each state.
-struct States {
+struct WatchCounts {
     free: usize,
     watched: usize,
 }
 
-impl Node {
+impl WatchState {
     fn poll(&mut self, context: &mut Context<'_>) {
         // The node itself logs why it cannot notify.
         let silent = |_: NodeError| Self::Silent;

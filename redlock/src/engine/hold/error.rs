@@ -34,7 +34,7 @@ debug_as_message!(ExtendError);
 #[non_exhaustive]
 pub enum ReleaseError {
     /// The lock was lost before the release. Recent work under it may have overlapped with another holder.
-    #[error("{name} was not held any more when it was released{}", because(*reason))]
+    #[error("{name} was not held any more when it was released{}", reason_suffix(*reason))]
     NotHeld {
         /// The lock.
         name: LockName,
@@ -56,7 +56,7 @@ pub enum ReleaseError {
 
 debug_as_message!(ReleaseError);
 
-fn because(reason: Option<LostReason>) -> String {
+fn reason_suffix(reason: Option<LostReason>) -> String {
     reason.map(|reason| format!(": {reason}")).unwrap_or_default()
 }
 

@@ -77,7 +77,7 @@ impl HolderInfo {
         Self { since, ..self.clone() }
     }
 
-    pub(crate) fn says(&self, text: Arc<str>) -> Self {
+    pub(crate) fn with_text(&self, text: Arc<str>) -> Self {
         Self { text: Some(text).filter(|text| !text.is_empty()), ..self.clone() }
     }
 
@@ -85,14 +85,14 @@ impl HolderInfo {
     pub(crate) fn description(&self) -> Option<Description> {
         let mut digits = itoa::Buffer::new();
         let since = digits.format(self.since);
-        let said = match (self.by.as_deref(), self.text.as_deref()) {
+        let info = match (self.by.as_deref(), self.text.as_deref()) {
             (None, None) => return None,
             // A leading space marks a description that has only a text.
             (None, Some(text)) => format!(" {text}"),
             (Some(by), None) => [by, " ", since].concat(),
             (Some(by), Some(text)) => [by, " ", since, " ", text].concat(),
         };
-        Some(Description::new(said))
+        Some(Description::new(info))
     }
 }
 
@@ -108,17 +108,17 @@ mod tests {
 
     #[test]
     fn holder_description_is_parsed() {
-        let mut said = HolderInfo { by: Some("web-3 812".into()), text: None, since: 1_700_000_000_000 };
-        let holder = Holder::from(&said.description().unwrap());
-        assert_eq!((holder.host.as_str(), holder.pid, holder.since), ("web-3", Some(812), Some(said.since)));
+        let mut info = HolderInfo { by: Some("web-3 812".into()), text: None, since: 1_700_000_000_000 };
+        let holder = Holder::from(&info.description().unwrap());
+        assert_eq!((holder.host.as_str(), holder.pid, holder.since), ("web-3", Some(812), Some(info.since)));
         assert_eq!(holder.to_string(), "web-3 pid 812");
-        said = said.says("two  words ".into());
-        assert_eq!(Holder::from(&said.description().unwrap()).text, "two  words ");
-        said.by = None;
-        let holder = Holder::from(&said.description().unwrap());
+        info = info.with_text("two  words ".into());
+        assert_eq!(Holder::from(&info.description().unwrap()).text, "two  words ");
+        info.by = None;
+        let holder = Holder::from(&info.description().unwrap());
         assert_eq!((holder.host.as_str(), holder.text.as_str()), ("", "two  words "));
         assert_eq!(holder.to_string(), "\"two  words \"");
-        assert!(said.says("".into()).description().is_none());
+        assert!(info.with_text("".into()).description().is_none());
         assert!(!HolderInfo::of_process(1).starts_with(' '));
     }
 
@@ -142,8 +142,8 @@ mod tests {
         #[test]
         fn text_survives_a_round_trip(text in "\\PC{1,300}", with_host in any::<bool>()) {
             let by = with_host.then(|| "h 1".into());
-            let said = HolderInfo { by, ..HolderInfo::default() }.says(text.clone().into());
-            prop_assert_eq!(Holder::from(&said.description().unwrap()).text, text);
+            let info = HolderInfo { by, ..HolderInfo::default() }.with_text(text.clone().into());
+            prop_assert_eq!(Holder::from(&info.description().unwrap()).text, text);
         }
     }
 }

@@ -28,11 +28,11 @@ pub(crate) use plan::RenewalTicket;
 use plan::{Grid, Plan, Times};
 
 /// The shortest pause before a failed renewal is repeated.
-const SHORTEST_RETRY: Duration = Duration::from_millis(5);
+const MIN_RETRY_PAUSE: Duration = Duration::from_millis(5);
 /// How many renewals may run at once while every waiting one has at least half of its TTL left.
-const MAX_EARLY: usize = 256;
+const MAX_EARLY_RENEWALS: usize = 256;
 /// How many renewals are started or finished before other tasks on the I/O thread get their turn.
-const BATCH: usize = 128;
+const BATCH_SIZE: usize = 128;
 
 /// All locks that are renewed, by the time of their next renewal.
 #[derive(Debug)]
@@ -167,29 +167,29 @@ impl Renewal {
         self.wake.notify_one();
     }
 
-    /// Takes the renewals to start now. `under_way` are running, and the nodes have `room` for more.
-    fn take_due(&self, now: Instant, under_way: usize, room: usize) -> DueWork {
+    /// Takes the renewals to start now. `running` are running, and the nodes have `room` for more.
+    fn take_due(&self, now: Instant, running: usize, room: usize) -> DueWork {
         let mut schedule = self.schedule();
         let schedule = &mut *schedule;
         let plan = &mut schedule.plan;
         plan.fall_due(now);
         let mut begin = Vec::new();
-        while begin.len() < BATCH.min(room)
+        while begin.len() < BATCH_SIZE.min(room)
             && let Some((ticket, lease)) =
-                plan.take_due(now, |is_urgent| !is_urgent && under_way + begin.len() >= MAX_EARLY)
+                plan.take_due(now, |is_urgent| !is_urgent && running + begin.len() >= MAX_EARLY_RENEWALS)
         {
             begin.push((ticket, Arc::clone(lease)));
         }
-        let more = begin.len() == BATCH && plan.has_backlog();
+        let more = begin.len() == BATCH_SIZE && plan.has_backlog();
         // A reply can make room without ending its round.
         schedule.armed =
-            if plan.has_backlog() { Some(now.next_tick(SHORTEST_RETRY)) } else { plan.next_time() };
+            if plan.has_backlog() { Some(now.next_tick(MIN_RETRY_PAUSE)) } else { plan.next_time() };
         DueWork { begin, more, next: schedule.armed, frozen: schedule.frozen, closed: schedule.closed }
     }
 
     async fn run(self: Arc<Self>, driver: Arc<Driver>) {
         let mut rounds = FuturesUnordered::new();
-        let mut ended = Vec::with_capacity(BATCH);
+        let mut ended = Vec::with_capacity(BATCH_SIZE);
         let mut timer = None;
         loop {
             let now = driver.env.now();
@@ -212,7 +212,7 @@ impl Renewal {
             tokio::pin!(woken);
             let mut has_yielded = !more;
             poll_fn(|context| {
-                while ended.len() < BATCH
+                while ended.len() < BATCH_SIZE
                     && let Poll::Ready(Some(round)) = rounds.poll_next_unpin(context)
                 {
                     ended.push(round);
@@ -309,7 +309,7 @@ pub(crate) fn renewal_pause(left: Duration, ttl: Duration) -> Duration {
 
 /// The time between a failed renewal and the next one.
 pub(super) fn retry_pause(ttl: Duration) -> Duration {
-    (ttl / 12).max(SHORTEST_RETRY)
+    (ttl / 12).max(MIN_RETRY_PAUSE)
 }
 
 /// `pause`, minus up to a sixth of it.

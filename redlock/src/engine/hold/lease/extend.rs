@@ -45,7 +45,7 @@ impl Lease {
                 let grants = nodes.iter().filter(|node| node.vote == NodeVote::Granted).count();
                 let is_late = grants >= self.driver.quorum.size() || self.now() >= deadline;
                 if !is_late || self.state().held().is_err() {
-                    self.failed(nodes);
+                    self.record_failure(nodes);
                 }
                 if let Err(ended) = self.state().held() {
                     break Err(ended);
@@ -62,11 +62,11 @@ impl Lease {
 
     async fn round(self: &Arc<Self>, length: Length, kind: RequestKind) -> Result<Instant, ExtendError> {
         let driver = &self.driver;
-        let memories: Vec<_> = driver.nodes().iter().map(|node| node.incarnation()).collect();
+        let incarnations: Vec<_> = driver.nodes().iter().map(|node| node.incarnation()).collect();
         let started = self.now();
         let (Extension { round, ttl, deadline, restore, raise_to, shortfall }, description) = {
             let mut inner = self.inner();
-            let extension = inner.machine.extend(length, &memories, driver.drift, started);
+            let extension = inner.machine.extend(length, &incarnations, driver.drift, started);
             inner.subscribers.push(Subscriber::new(Topic::Extend(extension.round)));
             (extension, inner.info.description())
         };
@@ -78,7 +78,7 @@ impl Lease {
         request.description = description;
         let mut envelope = Envelope::new(kind, self.node_timeout, started);
         envelope.expires_at = envelope.expires_at.min(deadline);
-        for (node, mut request) in std::iter::repeat_n(request, memories.len()).enumerate() {
+        for (node, mut request) in std::iter::repeat_n(request, incarnations.len()).enumerate() {
             request.restore = restore.contains(node);
             let vote =
                 VoteRequest { round, creates_until: request.restore.then_some(deadline), is_extension: true };
@@ -90,7 +90,7 @@ impl Lease {
         let (conclusion, replies) = subscription.concluded(round).await;
         match conclusion {
             Conclusion::Held { valid_until, .. } => {
-                self.prolonged();
+                self.record_success();
                 Ok(valid_until)
             }
             Conclusion::Lost(reason) => {
@@ -122,7 +122,7 @@ impl Lease {
         self.driver.await_new_servers(round, deadline).await && self.state().held().is_ok()
     }
 
-    fn prolonged(&self) {
+    fn record_success(&self) {
         let mut inner = self.inner();
         inner.failed_renewal = None;
         let has_warned = std::mem::take(&mut inner.has_warned);
@@ -133,7 +133,7 @@ impl Lease {
         self.changed.notify_waiters();
     }
 
-    fn failed(&self, nodes: &[NodeReport]) {
+    fn record_failure(&self, nodes: &[NodeReport]) {
         let has_ended = self.state().held().is_err();
         let mut inner = self.inner();
         let is_first = inner.failed_renewal.is_none() && !has_ended;

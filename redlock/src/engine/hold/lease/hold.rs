@@ -142,7 +142,7 @@ impl Hold {
         {
             let mut inner = self.lease.inner();
             if self.number == inner.machine.hold() {
-                inner.info = inner.info.says(text);
+                inner.info = inner.info.with_text(text);
             }
         }
         self.extend(Length::HalfTtl).await.map(drop)

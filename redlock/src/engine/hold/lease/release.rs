@@ -21,7 +21,7 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// The number of repetitions at a lease's own pace.
 const EARLY_RETRIES: u32 = 4;
 /// Later ones come at multiples of this time. An outage leaves many releases, which so share a timer and a batch.
-const TICK: Duration = Duration::from_millis(500);
+const RETRY_TICK: Duration = Duration::from_millis(500);
 /// The same while a node may be reconnecting. Not every store reports its return.
 const RECONNECT_TICK: Duration = Duration::from_millis(100);
 
@@ -91,7 +91,7 @@ impl Lease {
             let retry_at = match early_retries.next() {
                 Some(_) => env.now().saturating_add(backoff.pause(RoundFailure::Unreachable, env.jitter())),
                 None if self.dead_at() > Some(env.now()) => env.now().next_tick(RECONNECT_TICK),
-                None => env.now().next_tick(TICK),
+                None => env.now().next_tick(RETRY_TICK),
             };
             // A restarted server may still have the key, which keeps others from a quorum.
             before(env, Some(retry_at), self.driver.disconnected().until_reconnected()).await;

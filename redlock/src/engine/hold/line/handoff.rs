@@ -55,7 +55,7 @@ impl LocalQueue {
     }
 
     /// The handoff, if there are more waiters than offered leases.
-    fn wanting(&mut self) -> Option<&mut Handoff> {
+    fn unserved_handoff(&mut self) -> Option<&mut Handoff> {
         let waiting = self.order.len();
         self.handoff().filter(|handoff| waiting > handoff.offered.len())
     }
@@ -80,7 +80,7 @@ impl Lines {
     /// Whether somebody in this process waits for this key, and no lease was offered to it.
     pub(crate) fn is_waited_for(&self, key: &LineKey) -> bool {
         let mut state = self.state();
-        state.queue_of(key).is_some_and(|queue| state.queues[queue].wanting().is_some())
+        state.queue_of(key).is_some_and(|queue| state.queues[queue].unserved_handoff().is_some())
     }
 
     /// The end of the latest pause in which this queue has let other processes ask first.
@@ -112,7 +112,7 @@ impl Lines {
         let state = self.state();
         let Some(queue) = state.queue_of(&guard.key) else { return Err(guard) };
         super::change(state, queue, |queue| {
-            let Some(handoff) = queue.wanting() else { return Err(guard) };
+            let Some(handoff) = queue.unserved_handoff() else { return Err(guard) };
             handoff.offered.push(guard);
             queue.mark_changed();
             Ok(())

@@ -10,7 +10,7 @@ use crate::engine::hold::lease::RoundError;
 use crate::node::{LockMode, ReaderEntry};
 
 /// The writers that ask at a time before any is refused. More would only split the votes.
-const WRITERS: usize = 4;
+const MAX_ACTIVE_WRITERS: usize = 4;
 
 #[derive(Debug)]
 pub(super) struct Tries {
@@ -23,7 +23,7 @@ pub(super) struct Tries {
 impl Tries {
     pub(super) fn new(mode: LockMode) -> Self {
         let width = match mode {
-            LockMode::Exclusive => WRITERS,
+            LockMode::Exclusive => MAX_ACTIVE_WRITERS,
             LockMode::Shared => ReaderEntry::MAX_PER_NAME,
         };
         Self { width, max_width: width, refusal: None }

@@ -182,19 +182,19 @@ pub(super) struct Grid {
 
 impl Grid {
     /// The largest distance between two points: about 8 ms, a power of two.
-    const WIDEST: u64 = 1 << 23;
+    const MAX_SPACING_NANOS: u64 = 1 << 23;
     /// The distance is at most this fraction of the TTL.
-    const OF_TTL: u64 = 64;
+    const MIN_POINTS_PER_TTL: u64 = 64;
 
     pub(super) fn new(random: u64) -> Self {
-        Self { phase: random % Self::WIDEST }
+        Self { phase: random % Self::MAX_SPACING_NANOS }
     }
 
     /// The last point of the grid at or before `at`. The distance depends on the TTL, and every wider grid
     /// uses points of the narrower ones.
     pub(super) fn before(self, at: Instant, ttl: Duration) -> Instant {
-        let widest = u64::try_from(ttl.as_nanos()).unwrap_or(u64::MAX) / Self::OF_TTL;
-        let mesh = 1 << widest.clamp(1, Self::WIDEST).ilog2();
+        let widest = u64::try_from(ttl.as_nanos()).unwrap_or(u64::MAX) / Self::MIN_POINTS_PER_TTL;
+        let mesh = 1 << widest.clamp(1, Self::MAX_SPACING_NANOS).ilog2();
         let since = at.as_nanos().saturating_sub(self.phase);
         Instant::from_nanos(since - since % mesh + self.phase.min(at.as_nanos()))
     }
@@ -212,8 +212,8 @@ mod tests {
         Times { due: at(due), urgent: at(end), end: at(end) }
     }
 
-    fn taken(plan: &mut Plan<u64>, most: usize) -> Vec<u64> {
-        (0..most).map_while(|_| plan.take_due(at(0), |_| false).map(|(_, &end)| end)).collect()
+    fn taken(plan: &mut Plan<u64>, limit: usize) -> Vec<u64> {
+        (0..limit).map_while(|_| plan.take_due(at(0), |_| false).map(|(_, &end)| end)).collect()
     }
 
     #[test]
@@ -268,7 +268,10 @@ mod tests {
                     let before = grid.before(at, ttl);
                     assert!(before <= at, "{before:?} {at:?}");
                     let early = at.saturating_since(before);
-                    assert!(early <= (ttl / 64).min(Duration::from_nanos(Grid::WIDEST)), "{early:?}");
+                    assert!(
+                        early <= (ttl / 64).min(Duration::from_nanos(Grid::MAX_SPACING_NANOS)),
+                        "{early:?}"
+                    );
                     assert_eq!(grid.before(before, ttl), before);
                 }
             }
