@@ -51,25 +51,30 @@ pub(crate) enum NotAcquired {
     GaveUp,
     /// A limit was reached because the nodes had no room for a round.
     Overloaded,
+    /// The client has stopped all acquisitions.
     ShutDown,
-    NodeSetChanged {
-        ours: u64,
-        theirs: u64,
-    },
+    /// The nodes serve a later node set than the one of this client.
+    NodeSetChanged { ours: u64, theirs: u64 },
+    /// No owner token could be drawn.
     Random(RandomError),
 }
 
 /// The result of one step.
 enum StepResult {
+    /// The acquisition continues with this step.
     Next(Step),
+    /// The lock is acquired.
     Done(Acquired),
 }
 
 /// A period in which no quorum of nodes could grant.
 #[derive(Clone, Copy)]
 enum Outage {
+    /// The latest round, if any, has reached enough nodes.
     None,
+    /// Rounds have reached too few nodes since this time.
     Since(Instant),
+    /// The outage has lasted for a TTL, and is not logged again.
     Reported,
 }
 
@@ -114,31 +119,37 @@ pub(crate) struct Acquisition<'a> {
     /// The start of the streak of holds that this call continues.
     streak_began: Option<Instant>,
     outage: Outage,
+    /// Whether the log shows already that a holder in this process blocks the caller.
     is_own_hold_reported: bool,
 }
 
 impl<'a> Acquisition<'a> {
     pub(crate) fn new(core: &'a Arc<Core>, request: Request) -> Self {
         let driver = &core.driver;
+        let span = AcquisitionSpan::begin(
+            &driver.meters,
+            &*driver.env,
+            request.started,
+            &request.key.name,
+            request.purpose,
+        );
+
+        let terms = &request.options.terms;
+        let policy = WaitPolicy {
+            quorum: driver.quorum,
+            slots: request.names().len(),
+            max_retries: request.max_retries,
+            poll_interval: core.settings.acquire_interval,
+            node_timeout: terms.node_timeout,
+            entry_lifetime: core.has_wait_queue.then(|| QueuePlace::lifetime(terms.ttl)),
+        };
+
         Self {
             core,
-            span: AcquisitionSpan::begin(
-                &driver.meters,
-                &*driver.env,
-                request.started,
-                &request.key.name,
-                request.purpose,
-            ),
+            span,
             failure: None,
             last_owner: None,
-            waiter: Waiter::new(WaitPolicy {
-                quorum: driver.quorum,
-                slots: request.names().len(),
-                max_retries: request.max_retries,
-                poll_interval: core.settings.acquire_interval,
-                node_timeout: request.options.terms.node_timeout,
-                entry_lifetime: core.has_wait_queue.then(|| QueuePlace::lifetime(request.options.terms.ttl)),
-            }),
+            waiter: Waiter::new(policy),
             head: None,
             reader: None,
             retrier: None,
@@ -160,6 +171,8 @@ impl<'a> Acquisition<'a> {
         }
     }
 
+    /// Carries out steps until the lock is acquired, or the acquisition fails.
+    ///
     /// Cancel safe: dropping the future and the acquisition releases all that was granted.
     ///
     /// `signal` is raised before any wait for a rival or for a failed node.
@@ -181,6 +194,7 @@ impl<'a> Acquisition<'a> {
                     Err(reason) => break Err(reason),
                 }
             };
+
             // The next waiter need not wait for the diagnosis of a failure.
             self.leave_queues();
             result
@@ -212,6 +226,7 @@ impl<'a> Acquisition<'a> {
         })
     }
 
+    /// Gives up all places, here and on the nodes, and ends all watches.
     fn leave_queues(&mut self) {
         self.enqueued = None;
         self.head = None;
@@ -221,12 +236,15 @@ impl<'a> Acquisition<'a> {
         self.overflow_watches = None;
     }
 
+    /// Carries out one step. The wait limit or a shutdown ends each wait.
     async fn carry_out(&mut self, step: Step) -> Result<StepResult, NotAcquired> {
         if self.core.is_closed() {
             return Err(NotAcquired::ShutDown);
         }
+
         let core = self.core;
         let deadline = self.request.deadline;
+
         // Waits are boxed, so that they do not enlarge the future of every free lock.
         let wait: BoxFuture<'_, Step> = match step {
             Step::GiveUp => return Err(NotAcquired::GaveUp),
@@ -244,11 +262,16 @@ impl<'a> Acquisition<'a> {
             Step::AwaitRoom { poll_at } => Box::pin(self.await_queue_capacity(poll_at)),
             Step::Watch { poll_at } => Box::pin(self.watch(poll_at)),
         };
+
         interruptible(core, deadline, wait).await.map(StepResult::Next)
     }
 
+    /// Carries out [`Step::Attempt`]: waits for the earlier callers of this process, and chooses a slot.
+    /// A lease that is handed over meanwhile ends the acquisition without a round.
     async fn begin_attempt(&mut self) -> Result<StepResult, NotAcquired> {
         let core = self.core;
+
+        // Each kind of caller has its own local queue.
         if self.request.key.kind == LockKind::Shared && self.request.max_retries.is_none() {
             interruptible(core, self.request.deadline, self.wait_for_readers()).await?;
         } else if self.request.queues_locally() {
@@ -256,16 +279,21 @@ impl<'a> Acquisition<'a> {
             if let Some(acquired) = handed_over.await? {
                 return Ok(StepResult::Done(acquired));
             }
-        } else if self.retrier.is_none() && self.request.max_retries.is_some_and(|retries| retries > 0) {
-            let key = &self.request.key;
-            self.retrier = Some(core.lines.join(&key.name, QueueKind::Retries(key.kind)).0);
+        } else {
+            self.join_retriers();
         }
-        if let Some(until) = self.join_streak() {
-            interruptible(core, self.request.deadline, self.env().sleep_until(until)).await?;
+
+        // Without a wait queue, other processes get the lock only in the gaps that this one leaves.
+        if let Some(gap_end) = self.join_streak() {
+            interruptible(core, self.request.deadline, self.env().sleep_until(gap_end)).await?;
         }
-        if let Some((ours, theirs)) = core.driver.health.as_ref().and_then(|health| health.replaced()) {
+
+        if let Some(health) = &core.driver.health
+            && let Some((ours, theirs)) = health.replaced()
+        {
             return Err(NotAcquired::NodeSetChanged { ours, theirs });
         }
+
         let is_held_here = |slot: usize| core.lines.holder(&self.request.names()[slot]).is_some();
         let step = self.waiter.begin_attempt(is_held_here, self.env().jitter());
         if self.request.permits.len() > 1 && self.attempts() == 1 {
@@ -274,6 +302,19 @@ impl<'a> Acquisition<'a> {
         Ok(StepResult::Next(step))
     }
 
+    /// Adds a caller with retries to those that share one ticket. It stays there for its whole call.
+    fn join_retriers(&mut self) {
+        let has_retries = self.request.max_retries.is_some_and(|retries| retries > 0);
+        if !has_retries || self.retrier.is_some() {
+            return;
+        }
+
+        let key = &self.request.key;
+        let (place, _) = self.core.lines.join(&key.name, QueueKind::Retries(key.kind));
+        self.retrier = Some(place);
+    }
+
+    /// Records a failed round, and returns the next step.
     fn on_failure(&mut self, failure: RoundError) -> Step {
         let round = FailedRound {
             votes: &failure.votes(),
@@ -281,27 +322,23 @@ impl<'a> Acquisition<'a> {
             ended: self.env().now(),
             is_permanent: failure.is_permanent(),
         };
-        if self.failure.is_none() && !self.core.has_wait_queue {
-            self.recall_rivals(round.ended);
-        }
-        let step = self.waiter.on_failure(&round, self.env().jitter());
-        if step == Step::GiveUp && !self.core.has_wait_queue {
-            self.remember_crowd();
-        }
-        let step = if step == Step::GiveUp { step } else { self.requeue_reader(&failure).unwrap_or(step) };
-        self.has_met_others |= round.votes.iter().any(|vote| match vote {
-            AcquireVote::Held { owner, .. } => !self.own_owners().any(|own| Some(own) == *owner),
-            vote => matches!(vote, AcquireVote::Queued),
-        });
+        let step = self.step_after(&round, &failure);
+
+        // These times belonged to the round that has ended.
         self.throttled_since = None;
         self.spare_until = None;
+
+        if round.votes.iter().any(|vote| self.shows_other_caller(vote)) {
+            self.has_met_others = true;
+        }
         if failure.cause == RoundFailure::Queued {
             self.begin_to_keep_slots();
         }
         if self.contention() == Contention::Absent {
             self.set_contention(Contention::Possible);
         }
-        // A round that ran out of time says less about the nodes than the one before it.
+
+        // A round that ran out of time shows less about the nodes than the one before it.
         let had_no_time = failure.cut_short && failure.cause == RoundFailure::Unreachable;
         if !had_no_time || self.failure.is_none() {
             self.report_outage(&failure, round.ended);
@@ -310,30 +347,67 @@ impl<'a> Acquisition<'a> {
         step
     }
 
+    /// Lets the waiter decide the next step. A reader may have to return to its local queue instead.
+    fn step_after(&mut self, round: &FailedRound<'_, OwnerId>, failure: &RoundError) -> Step {
+        // Without a wait queue, each caller passes its evidence of contention on to the next one.
+        if self.failure.is_none() && !self.core.has_wait_queue {
+            self.recall_rivals(round.ended);
+        }
+
+        let step = self.waiter.on_failure(round, self.env().jitter());
+        if step == Step::GiveUp {
+            if !self.core.has_wait_queue {
+                self.remember_crowd();
+            }
+            return Step::GiveUp;
+        }
+
+        self.requeue_reader(failure).unwrap_or(step)
+    }
+
+    /// Whether a vote shows another holder or waiter. A key from an earlier round of this call does not.
+    fn shows_other_caller(&self, vote: &AcquireVote<OwnerId>) -> bool {
+        match vote {
+            AcquireVote::Held { owner, .. } => !self.own_owners().any(|own| Some(own) == *owner),
+            AcquireVote::Queued => true,
+            _ => false,
+        }
+    }
+
     /// Logs the cause once, if nodes have kept the acquisition waiting for a TTL.
     fn report_outage(&mut self, failure: &RoundError, now: Instant) {
-        self.outage = match self.outage {
-            _ if failure.cause != RoundFailure::Unreachable => Outage::None,
-            Outage::None => Outage::Since(now),
-            Outage::Since(since) if now.saturating_since(since) >= self.request.options.terms.ttl.get() => {
+        if failure.cause != RoundFailure::Unreachable {
+            self.outage = Outage::None;
+            return;
+        }
+
+        let ttl = self.request.options.terms.ttl.get();
+        match self.outage {
+            Outage::None => self.outage = Outage::Since(now),
+            Outage::Since(since) if now.saturating_since(since) >= ttl => {
                 if let Some(readiness) = readiness_of(&failure.nodes) {
                     events::waits_for_nodes(&self.request.key.name, self.waited(), readiness);
                 }
-                Outage::Reported
+                self.outage = Outage::Reported;
             }
-            unchanged => unchanged,
-        };
+            Outage::Since(_) | Outage::Reported => {}
+        }
     }
 
+    /// Reads the state of each slot from the nodes.
     fn inspect_slots(&self) -> impl Future<Output = Survey> + use<'a> {
-        let (core, request) = (self.core, &self.request);
+        let core = self.core;
+        let request = &self.request;
         core.queries.survey(request.key.clone(), request.names().to_vec(), request.options.terms.node_timeout)
     }
 
-    /// Inspects every slot, to word an error. Returns no view if that takes too long.
+    /// Inspects every slot, to explain an error. Returns no view if that takes too long.
     pub(crate) fn diagnose(&self) -> impl Future<Output = Survey> + use<'a> {
-        let (env, deadline, inspection) = (self.env(), self.diagnosis_deadline(), self.inspect_slots());
+        let env = self.env();
+        let deadline = self.diagnosis_deadline();
+        let inspection = self.inspect_slots();
         let known = self.final_inspection.clone();
+
         async move {
             match known {
                 Some(known) => known,
@@ -345,9 +419,14 @@ impl<'a> Acquisition<'a> {
     /// The deadline for diagnosing a failure: one node timeout for a running inspection, and one for ours. The diagnosis
     /// exceeds a wait limit by one node timeout at most.
     pub(crate) fn diagnosis_deadline(&self) -> Instant {
-        let (now, timeout) = (self.env().now(), self.request.options.terms.node_timeout);
-        let start = now.saturating_add(timeout);
-        self.request.deadline.map_or(start, |deadline| deadline.clamp(now, start)).saturating_add(timeout)
+        let now = self.env().now();
+        let timeout = self.request.options.terms.node_timeout;
+
+        let mut latest_start = now.saturating_add(timeout);
+        if let Some(deadline) = self.request.deadline {
+            latest_start = deadline.clamp(now, latest_start);
+        }
+        latest_start.saturating_add(timeout)
     }
 
     /// The owners of the recent rounds. A node may still have their keys, which are no holders.

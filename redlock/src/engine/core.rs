@@ -46,7 +46,9 @@ pub(crate) struct Core {
     pub(crate) has_wait_queue: bool,
     pub(crate) queries: Queries,
     pub(crate) open_leases: Arc<OpenLeases>,
+    /// Whether acquiring has stopped.
     closed: AtomicBool,
+    /// Wakes the waiting acquisitions when `closed` is set.
     closing: Notify,
     /// Whether leaders must stop. It is separate from `closed`, because the leaders of a replaced default go
     /// on.
@@ -58,14 +60,17 @@ impl Core {
     pub(crate) fn start(driver: Arc<Driver>, settings: Settings) -> Arc<Self> {
         let renewal = Renewal::start(&driver);
         driver.renewal.get_or_init(|| Arc::downgrade(&renewal));
-        // The monitor writes markers.
+
+        // The monitor writes markers, which a read-only client must not do.
         if !settings.only_looks {
             NodeMonitor::start(&driver);
         }
+
         let by = settings.describe_holder.then(|| HolderInfo::of_process(settings.holder_pid()));
         if let Some(rounds) = settings.max_rounds {
             driver.dispatcher.limit_calls(rounds);
         }
+
         Arc::new(Self {
             has_wait_queue: settings.wait_queue && driver.has_queue(),
             queries: Queries::new(&driver, settings.node_timeout(settings.ttl)),
@@ -93,8 +98,11 @@ impl Core {
             // A candidate that finds the locks closed must see that a shutdown is the reason.
             self.shutdown.send_replace(true);
             self.close();
+
             self.open_leases.shut_down(&self.renewal);
             self.lines.shut_down();
+
+            // A guard begins its release before it leaves the renewal schedule, so this order misses no lease.
             let env = &*self.driver.env;
             let drained = async {
                 self.renewal.emptied().await;
@@ -126,14 +134,18 @@ impl Core {
 
 impl Drop for Core {
     fn drop(&mut self) {
+        // After a fork the background work runs only in the parent.
         if self.driver.was_left_by_fork() {
             return;
         }
+
         self.renewal.close();
         self.driver.checks.closed.send_replace(true);
         if let Some(health) = &self.driver.health {
             health.close();
         }
+
+        // The process may exit next, so pending releases get some time.
         self.driver.linger(self.settings.linger);
     }
 }

@@ -14,11 +14,13 @@ use super::Acquisition;
 use crate::engine::query::{SlotView, Survey};
 use crate::protocol::{Step, Turn, spare};
 
+/// The result of observing the wait queue.
 enum Finding {
     /// This slot is spare or unused.
     MayPass(usize),
     /// The waiter ahead has gone, and this slot had no holder.
     OwnTurn(usize),
+    /// This inspection shows no slot that the caller may take.
     InUse(Survey),
 }
 
@@ -38,6 +40,7 @@ impl Acquisition<'_> {
         }
     }
 
+    /// Inspects the slots up to twice, `grace` apart, to find out whether the waiters ahead use the lock.
     async fn observe_queue(&mut self, grace: Duration) -> Finding {
         // The caller is still queued. If it missed its turn, the lock would stay idle.
         let mut turn = pin!(until_ready(self.next_turn(self.waiter.has_turns_left())));
@@ -49,12 +52,14 @@ impl Acquisition<'_> {
         if let Some(slot) = self.choose_untried(self.spare_in(&earlier)) {
             return Finding::MayPass(slot);
         }
+
         let vacant = (0..earlier.len()).filter(|&slot| earlier[slot].holder().is_none());
         let Some(slot) = self.choose_untried(vacant.collect()) else { return Finding::InUse(earlier) };
         if has_turn {
             return Finding::OwnTurn(slot);
         }
 
+        // A live waiter takes a free lock within the grace time.
         let pause = self.env().sleep_until(self.env().now().saturating_add(grace));
         let inspection = self.inspect_slots();
         let later = tokio::select! {
@@ -64,22 +69,28 @@ impl Acquisition<'_> {
         };
 
         let unused = (0..later.len()).filter(|&slot| has_stayed_unused(&earlier[slot], &later[slot]));
-        self.choose_untried(unused.collect()).map_or(Finding::InUse(later), Finding::MayPass)
+        match self.choose_untried(unused.collect()) {
+            Some(slot) => Finding::MayPass(slot),
+            None => Finding::InUse(later),
+        }
     }
 
-    /// An attempt loses each slot only once, so it ends.
+    /// Chooses a random slot on which this attempt has met no holder. So it loses each slot only once, and ends.
     fn choose_untried(&self, mut slots: Vec<usize>) -> Option<usize> {
         slots.retain(|&slot| !self.waiter.has_met_holder_on(slot));
         spare::choose(slots, 1, self.env().jitter()).pop()
     }
 }
 
+/// Completes if the watch ends with the caller's turn, and otherwise never.
 async fn until_ready(turn: impl Future<Output = (Turn, usize)>) {
-    if turn.await.0 != Turn::Ready {
+    let (turn, _slot) = turn.await;
+    if turn != Turn::Ready {
         pending::<()>().await;
     }
 }
 
+/// Whether two inspections show no holder, and no sign of a hold between them.
 fn has_stayed_unused(earlier: &SlotView, later: &SlotView) -> bool {
     if earlier.holder().is_some() || later.holder().is_some() {
         return false;

@@ -37,9 +37,13 @@ impl Acquisition<'_> {
                 place
             }
         };
+
         loop {
             let view = head.inspect(self.request.names(), self.env());
-            self.has_met_others |= !matches!(view, HeadView::Free);
+            if !matches!(view, HeadView::Free) {
+                self.has_met_others = true;
+            }
+
             match view {
                 HeadView::Offered(guard) => {
                     if let Some(acquired) = self.begin_hold(guard).await {
@@ -54,11 +58,15 @@ impl Acquisition<'_> {
                 HeadView::Free => break,
             }
         }
+
+        // The caller stays the head during its rounds, so that the others keep waiting here.
         self.head = Some(head);
         None
     }
 
-    /// A process that wants fewer permits than there are need not make way. But brief holders gain from the pause,
+    /// Whether the head may ignore the pause for other processes.
+    ///
+    /// A process that wants fewer permits than there are leaves some to them. But brief holders gain from the pause,
     /// because no round holds up their hand-overs meanwhile.
     fn may_skip_pause(&self, head: &Place<'_>) -> bool {
         let wanted = self.slots_held_here() + head.waiting();
@@ -72,7 +80,8 @@ impl Acquisition<'_> {
             && self.request.max_retries != Some(0)
     }
 
-    /// Continues the streak of this name. Returns the end of the gap if one is due instead.
+    /// Continues the streak of this name: the holds of this process that follow each other closely.
+    /// Returns the end of the gap for other processes, if one is due instead.
     pub(super) fn join_streak(&mut self) -> Option<Instant> {
         if !self.counts_streaks() || self.attempts() > 0 {
             return None;
@@ -97,11 +106,17 @@ impl Acquisition<'_> {
         leases: &'a [Arc<Lease>],
     ) -> BoxFuture<'a, ()> {
         Box::pin(async move {
-            let (env, lines) = (self.env(), &self.core.lines);
+            let env = self.env();
+            let lines = &self.core.lines;
             let node_timeout = self.request.options.terms.node_timeout;
+
             let held_since =
                 leases.iter().map(|lease| lease.inspect(|machine, _| machine.held_since())).max();
-            let report_at = held_since.and_then(|since| self.report_own_hold(since));
+            let report_at = match held_since {
+                Some(since) => self.report_own_hold(since),
+                None => None,
+            };
+
             let ended = async {
                 let (lost, index, _) =
                     select_all(leases.iter().map(|lease| Box::pin(lease.lost(None)))).await;
@@ -111,6 +126,7 @@ impl Acquisition<'_> {
                 }
                 lines.forget(&leases[index]);
             };
+
             tokio::select! {
                 biased;
                 () = head.changed() => {}
@@ -126,11 +142,13 @@ impl Acquisition<'_> {
         if self.is_own_hold_reported || held_since > self.request.started {
             return None;
         }
+
         let now = self.env().now();
         let due = self.request.started.saturating_add(self.request.options.terms.ttl.get());
         if now < due {
             return Some(due);
         }
+
         self.is_own_hold_reported = true;
         events::waits_for_own_process(
             &self.request.key.name,
@@ -142,39 +160,55 @@ impl Acquisition<'_> {
 
     /// Waits until this reader may ask the nodes.
     pub(super) async fn wait_for_readers(&mut self) {
-        let (core, env) = (self.core, self.env());
-        let join = || core.lines.join(&self.request.key.name, QueueKind::Waiters(LockKind::Shared)).0;
-        let place = self.reader.get_or_insert_with(join);
+        let core = self.core;
+        let env = self.env();
+        let place = self.reader.get_or_insert_with(|| {
+            let (place, _) = core.lines.join(&self.request.key.name, QueueKind::Waiters(LockKind::Shared));
+            place
+        });
+
         loop {
-            let (is_behind, pause) =
-                (place.is_behind(), place.paused_until().filter(|&until| env.now() < until));
-            if !is_behind && pause.is_none() {
+            let is_behind = place.is_behind();
+            let pause_end = place.paused_until().filter(|&until| env.now() < until);
+            if !is_behind && pause_end.is_none() {
                 return;
             }
+
             self.has_met_others = true;
             self.watching.clear();
+
             if is_behind {
                 // Nobody would refresh the entry in the wait queue. The next ticket has the same time of arrival.
-                (self.enqueued, self.overflow_watches) = (None, None);
+                self.enqueued = None;
+                self.overflow_watches = None;
                 place.turn().await;
             } else {
-                Box::pin(before(env, pause, place.changed())).await;
+                Box::pin(before(env, pause_end, place.changed())).await;
             }
         }
     }
 
-    /// Tells the local queue of readers about a failed round. Returns a step if the reader must wait there.
+    /// Notifies the local queue of readers of a failed round. Returns a step if the reader must wait there.
     pub(super) fn requeue_reader(&self, failure: &RoundError) -> Option<Step> {
-        let (place, env) = (self.reader.as_ref()?, self.env());
+        let place = self.reader.as_ref()?;
+        let env = self.env();
         let is_full = is_full(failure);
+
         let is_first = place.reader_failed(|window| {
-            if !is_full {
-                return window.on_failure();
+            if is_full {
+                let now = env.now();
+                let round_time = now.saturating_since(failure.started);
+                window.on_full(self.core.settings.acquire_interval, round_time, now, env.jitter());
+            } else {
+                window.on_failure();
             }
-            let (interval, now) = (self.core.settings.acquire_interval, env.now());
-            window.on_full(interval, now.saturating_since(failure.started), now, env.jitter());
         });
-        (is_full || !is_first).then_some(Step::Attempt)
+
+        // The first reader waits on the nodes for all. But no node notifies it when another reader leaves.
+        if is_first && !is_full {
+            return None;
+        }
+        Some(Step::Attempt)
     }
 
     /// Waits for the refusal of another caller's round. Returns `None` if this one must ask itself.
@@ -184,11 +218,15 @@ impl Acquisition<'_> {
     ) -> BoxFuture<'a, Result<Option<RoundError>, NotAcquired>> {
         Box::pin(async move {
             self.has_met_others = true;
+
             let stalled_at = self.env().now().saturating_add(self.request.options.terms.node_timeout);
             let turn = before(self.env(), Some(stalled_at), place.turn());
-            if interruptible(self.core, self.request.deadline, turn).await?.is_none() {
+            let has_stalled = interruptible(self.core, self.request.deadline, turn).await?.is_none();
+            if has_stalled {
+                // The futures of the callers ahead may never be polled again.
                 place.pass_active();
             }
+
             Ok(place.shared_refusal())
         })
     }
@@ -196,16 +234,21 @@ impl Acquisition<'_> {
     /// Begins a hold of an offered lease, or releases the lease.
     pub(super) fn begin_hold(&self, guard: Box<LeaseGuard>) -> BoxFuture<'_, Option<Acquired>> {
         let options = &self.request.options;
-        Box::pin(async move { Some(Acquired { hold: guard.lease().begin(options).await?, guard }) })
+        Box::pin(async move {
+            let hold = guard.lease().begin(options).await?;
+            Some(Acquired { guard, hold })
+        })
     }
 }
 
 /// Whether a reader was refused because other readers have all entries.
 pub(super) fn is_full(failure: &RoundError) -> bool {
-    let mut refusals = failure.nodes.iter().filter_map(|node| match &node.vote {
-        NodeVote::Refused(refusal) => Some(refusal.owner),
-        _ => None,
-    });
-    matches!(failure.cause, RoundFailure::Held { .. } | RoundFailure::Split)
-        && refusals.any(|owner| owner == Some(OwnerId::SHARED))
+    if !matches!(failure.cause, RoundFailure::Held { .. } | RoundFailure::Split) {
+        return false;
+    }
+
+    failure.nodes.iter().any(|node| match &node.vote {
+        NodeVote::Refused(refusal) => refusal.owner == Some(OwnerId::SHARED),
+        _ => false,
+    })
 }

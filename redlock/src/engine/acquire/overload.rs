@@ -8,46 +8,51 @@ use super::{Acquisition, NotAcquired, interruptible};
 use crate::engine::dispatch::{Rank, Reservation, is_skipped};
 use crate::engine::fleet::report::{NodeReport, NodeVote, had_no_time};
 use crate::engine::hold::lease::RoundError;
-use crate::engine::hold::line::Place;
 use crate::id::Instant;
-use crate::protocol::{CROWD, RoundFailure};
+use crate::protocol::{Budget, CROWD, RoundFailure};
 
 /// The time that a caller with a limit of retries waits for room, for each attempt that it has left. Two node timeouts
 /// apply if they are longer.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(1);
 
 impl<'a> Acquisition<'a> {
-    /// Whether many wait behind this caller in its line, and it has too little time left for a round.
+    /// Whether this caller would only delay others: its local queue is long, and it has too little time for a round.
     pub(super) fn should_leave_queue(&self) -> bool {
-        self.request.budget().is_some_and(|budget| {
-            self.head.as_ref().or(self.reader.as_ref()).map_or(0, Place::waiting) > CROWD
-                && self.core.driver.dispatcher.is_too_late(budget)
-        })
+        let Some(budget) = self.request.budget() else { return false };
+        let Some(place) = self.head.as_ref().or(self.reader.as_ref()) else { return false };
+
+        place.waiting() > CROWD && self.core.driver.dispatcher.is_too_late(budget)
     }
 
-    /// Leaves the line, and lets the rest of the wait limit pass.
+    /// Leaves all queues, and lets the rest of the wait limit pass.
     pub(super) fn leave_and_time_out(&mut self) -> BoxFuture<'_, NotAcquired> {
         Box::pin(async move {
             self.leave_queues();
-            self.has_met_others |= self.failure.is_none();
+
+            // Without a failed round, the other callers are the only cause that the error can name.
+            if self.failure.is_none() {
+                self.has_met_others = true;
+            }
+
             let never = std::future::pending::<std::convert::Infallible>();
             let Err(reason) = interruptible(self.core, self.request.deadline, never).await;
             reason
         })
     }
 
-    /// Waits until a quorum of nodes has room.
+    /// Waits until a quorum of nodes has capacity, and reserves it for one round.
     pub(super) fn pass_gate(&mut self) -> BoxFuture<'_, Result<Reservation<'a>, NotAcquired>> {
         Box::pin(async move {
-            let (core, since) = (self.core, self.env().now());
-            let (rank, budget) = match self.request.position.earlier {
-                _ if self.has_met_others && self.failure.is_some() => (Rank::Refused, self.request.budget()),
-                0 => (Rank::New, self.request.budget()),
-                _ => (Rank::Begun, None),
-            };
+            let core = self.core;
+            let since = self.env().now();
+            let (rank, budget) = self.rank_at_gate();
+            let give_up_at = self.give_up_at(since);
+
             let reservation =
-                interruptible(core, self.give_up_at(since), core.driver.dispatcher.enter(rank, budget)).await;
-            self.throttled = self.throttled.saturating_add(self.env().now().saturating_since(since));
+                interruptible(core, give_up_at, core.driver.dispatcher.enter(rank, budget)).await;
+            let waited = self.env().now().saturating_since(since);
+            self.throttled = self.throttled.saturating_add(waited);
+
             match reservation {
                 Ok(Some(reservation)) => Ok(reservation),
                 Ok(None) | Err(NotAcquired::GaveUp)
@@ -55,21 +60,41 @@ impl<'a> Acquisition<'a> {
                 {
                     Err(NotAcquired::Overloaded)
                 }
+                // The gate has refused a caller that has mostly waited for the lock. It fails at its wait limit.
                 Ok(None) => Err(self.leave_and_time_out().await),
                 Err(reason) => Err(reason),
             }
         })
     }
 
-    /// The end of the wait for room, which has begun by `since`.
+    /// The caller's rank among those that wait for capacity, and the time budget by which it may be refused early.
+    fn rank_at_gate(&self) -> (Rank, Option<Budget>) {
+        if self.has_met_others && self.failure.is_some() {
+            return (Rank::Refused, self.request.budget());
+        }
+
+        // An early refusal would waste the locks that the call holds already.
+        if self.request.position.earlier > 0 {
+            return (Rank::Begun, None);
+        }
+
+        (Rank::New, self.request.budget())
+    }
+
+    /// Returns the end of the wait for capacity. Records `since` as its start, unless this attempt has waited before.
     fn give_up_at(&mut self, since: Instant) -> Option<Instant> {
         let since = *self.throttled_since.get_or_insert(since);
-        let patience = self.request.max_retries.map(|retries| {
-            let attempts_left = retries.saturating_sub(self.attempts().saturating_sub(1)).saturating_add(1);
-            let each = QUEUE_TIMEOUT.max(self.request.options.terms.node_timeout.saturating_mul(2));
-            since.saturating_add(each.saturating_mul(attempts_left))
-        });
-        [self.request.deadline, patience].into_iter().flatten().min()
+        let Some(max_retries) = self.request.max_retries else { return self.request.deadline };
+
+        let retries_made = self.attempts().saturating_sub(1);
+        let attempts_left = max_retries.saturating_sub(retries_made).saturating_add(1);
+        let per_attempt = QUEUE_TIMEOUT.max(self.request.options.terms.node_timeout.saturating_mul(2));
+        let timeout_at = since.saturating_add(per_attempt.saturating_mul(attempts_left));
+
+        match self.request.deadline {
+            Some(deadline) => Some(deadline.min(timeout_at)),
+            None => Some(timeout_at),
+        }
     }
 
     /// Decides whether a round must be repeated, because nodes that it needed were not asked. That is no attempt.
@@ -78,21 +103,36 @@ impl<'a> Acquisition<'a> {
         if failure.cause != RoundFailure::Unreachable || !had_no_time(&failure.nodes) {
             return Ok(false);
         }
-        let (driver, now) = (&self.core.driver, self.env().now());
-        let was_skipped =
-            |node: &NodeReport| matches!(&node.vote, NodeVote::Failed(error) if is_skipped(error));
+
+        let now = self.env().now();
         if failure.nodes.iter().any(was_skipped) {
+            // The whole round counts as a wait for capacity.
             self.throttled = self.throttled.saturating_add(now.saturating_since(failure.started));
-            let has_time = self.give_up_at(failure.started).is_none_or(|at| now < at);
-            return if has_time { Ok(true) } else { Err(NotAcquired::Overloaded) };
+            let give_up_at = self.give_up_at(failure.started);
+            if give_up_at.is_some_and(|at| now >= at) {
+                return Err(NotAcquired::Overloaded);
+            }
+            return Ok(true);
         }
+
+        // No request was skipped, but an overload may have left the nodes too little time to reply.
         let is_overloaded = failure.cut_short
             && self.is_overload_the_cause()
-            && driver.dispatcher.was_crowded_since(self.request.started);
-        if is_overloaded { Err(NotAcquired::Overloaded) } else { Ok(false) }
+            && self.core.driver.dispatcher.was_crowded_since(self.request.started);
+        if is_overloaded {
+            return Err(NotAcquired::Overloaded);
+        }
+        Ok(false)
     }
 
+    /// Whether a lack of capacity explains a failure: nothing else has delayed the caller, or it took most of the time.
     fn is_overload_the_cause(&self) -> bool {
-        (self.failure.is_none() && !self.has_met_others) || self.throttled > self.waited() / 2
+        let has_other_cause = self.failure.is_some() || self.has_met_others;
+        !has_other_cause || self.throttled > self.waited() / 2
     }
+}
+
+/// Whether flow control has dropped the request before it was sent.
+fn was_skipped(node: &NodeReport) -> bool {
+    matches!(&node.vote, NodeVote::Failed(error) if is_skipped(error))
 }

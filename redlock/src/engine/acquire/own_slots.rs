@@ -6,6 +6,8 @@ use crate::protocol::own_slots::{OwnSlot, OwnSlots, SPARE_TIME};
 use crate::protocol::spare;
 
 impl Acquisition<'_> {
+    /// Starts to remember the slots that this client gets of a semaphore.
+    ///
     /// Call this when the wait queue has refused a round. Where none protects the waiters, as on a Cluster, a loop that
     /// kept its slot would starve them.
     pub(super) fn begin_to_keep_slots(&self) {
@@ -15,7 +17,7 @@ impl Acquisition<'_> {
         }
     }
 
-    /// Replaces the guess of the first attempt.
+    /// Replaces the random slot of the first attempt with one that this client has had, and has released.
     pub(super) fn return_to_own_slot(&mut self) {
         if !self.waiter.carries_ticket() || !self.core.own_slots.contains(&self.request.key.name) {
             return;
@@ -41,8 +43,7 @@ impl Acquisition<'_> {
     pub(super) fn choose_slots(&self, mut slots: Vec<usize>, count: usize) -> Vec<usize> {
         let mut chosen = Vec::new();
         while chosen.len() < count {
-            let first_choice = self.own_slot.filter(|slot| slots.contains(slot));
-            let Some(own) = first_choice.or_else(|| Some(self.take_own_slot(&slots)?.slot)) else { break };
+            let Some(own) = self.next_own_slot(&slots) else { break };
             slots.retain(|&slot| slot != own);
             chosen.push(own);
         }
@@ -51,17 +52,31 @@ impl Acquisition<'_> {
         chosen
     }
 
+    /// Returns the slot that this caller has taken already, if it is usable. Otherwise takes another remembered one.
+    fn next_own_slot(&self, usable: &[usize]) -> Option<usize> {
+        if let Some(slot) = self.own_slot
+            && usable.contains(&slot)
+        {
+            return Some(slot);
+        }
+
+        let own = self.take_own_slot(usable)?;
+        Some(own.slot)
+    }
+
     /// Notes that the next round asks only for slots that an inspection has shown as spare.
     pub(super) fn begin_spare_time(&mut self) {
         self.spare_until = Some(self.env().now().saturating_add(SPARE_TIME));
     }
 
+    /// Remembers a granted slot, if this client [keeps the slots](Self::begin_to_keep_slots) of the semaphore.
     pub(super) fn record_own_slot(&self, granted: &LockName) {
         let Some(slot) = self.request.permits.iter().position(|name| name == granted) else { return };
         let own = OwnSlot { slot, spare_until: self.spare_until };
         self.core.own_slots.update(&self.request.key.name, |slots| slots.record(own));
     }
 
+    /// Removes a usable slot from the remembered ones, so that concurrent callers get different slots.
     fn take_own_slot(&self, usable: &[usize]) -> Option<OwnSlot> {
         self.core.own_slots.update(&self.request.key.name, |slots| slots.take(usable))?
     }

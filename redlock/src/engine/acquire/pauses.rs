@@ -12,12 +12,14 @@ use crate::node::OwnerId;
 use crate::protocol::{AcquireVote, RoundFailure, Step};
 
 impl Acquisition<'_> {
+    /// Pauses after a split vote. The replies that arrive meanwhile may show a holder.
     pub(super) async fn back_off(&mut self, until: Instant) -> Step {
         self.env().sleep_until(until).await;
         let votes = self.latest_votes();
         self.waiter.on_late_replies(&votes, self.env().now(), self.env().jitter())
     }
 
+    /// Gives the last attempt another round, if a node that it lacked connects in time.
     pub(super) async fn reconnect(&mut self) -> Step {
         let Some(failure) = &self.failure else { return Step::GiveUp };
         let ttl = self.request.options.terms.ttl.get();
@@ -26,52 +28,64 @@ impl Acquisition<'_> {
         if has_connected { Step::Round } else { Step::GiveUp }
     }
 
+    /// Sleeps until the next attempt. A release in this process, or nodes that become usable, end the sleep early.
     pub(super) async fn sleep(&mut self, mut until: Instant) -> Step {
         self.watching.clear();
+
+        // Many callers that poll one name would use up the CPU that its holder needs.
         if let Some(retrier) = &self.retrier {
-            until = until.saturating_add(self.waiter.slow_down_among(retrier.waiting() - 1));
+            let delay = self.waiter.slow_down_among(retrier.waiting() - 1);
+            until = until.saturating_add(delay);
         }
 
+        // Rounds are useless while too few nodes are connected, and their return wakes the caller.
         let lacks_nodes =
             self.failure.as_ref().is_some_and(|failure| failure.cause == RoundFailure::Unreachable);
         let disconnected = lacks_nodes.then(|| self.core.driver.disconnected());
-        if disconnected.as_ref().is_some_and(|nodes| nodes.block_quorum()) {
-            let (ttl, deadline) = (self.request.options.terms.ttl.get(), self.request.deadline);
-            until = self.waiter.sleep_without_quorum(until, ttl, deadline, self.env().now());
+        if let Some(nodes) = &disconnected
+            && nodes.block_quorum()
+        {
+            let ttl = self.request.options.terms.ttl.get();
+            until = self.waiter.sleep_without_quorum(until, ttl, self.request.deadline, self.env().now());
         }
+
         let reconnected = OptionFuture::from(disconnected.map(|nodes| nodes.until_reconnected()));
-        let round = self.failure.as_ref().map_or(&[][..], |failure| &failure.nodes);
+        let replies = match &self.failure {
+            Some(failure) => failure.nodes.as_slice(),
+            None => &[],
+        };
         tokio::select! {
             biased;
             _ = before(self.env(), Some(until), released_here(self.head.as_ref())) => {}
             Some(()) = reconnected => {}
-            true = self.core.driver.await_new_servers(round, until) => {}
+            true = self.core.driver.await_new_servers(replies, until) => {}
         }
+
         Step::Attempt
     }
 
+    /// Waits until the nodes report a free slot, this process releases one, or it is time to poll.
     pub(super) async fn watch(&mut self, poll_at: Instant) -> Step {
         if self.watching.is_empty() {
             let mode = self.request.options.mode();
-            self.watching = self
-                .request
-                .names()
-                .iter()
-                .map(|name| Watching::new(&self.core.driver, name, mode))
-                .collect();
+            let names = self.request.names();
+            self.watching = names.iter().map(|name| Watching::new(&self.core.driver, name, mode)).collect();
         }
+
         let random = self.env().jitter();
         let free_slot = tokio::select! {
             biased;
             () = released_here(self.head.as_ref()) => return Step::Attempt,
             slot = until_one_is_free(&mut self.watching, random, poll_at) => slot,
         };
+
         match free_slot {
             Some(slot) => self.waiter.on_notified(slot, self.env().now(), self.env().jitter()),
             None => self.waiter.on_poll(&self.latest_votes(), self.env().now()),
         }
     }
 
+    /// Polls with an inspection while the same holder has the lock. A round could occupy a node that the holder lacks.
     pub(super) async fn check_holder(&mut self) -> Step {
         // The next attempt reports a change of the node set.
         if self.core.driver.health.as_ref().is_some_and(|health| health.replaced().is_some()) {
@@ -87,9 +101,11 @@ impl Acquisition<'_> {
         if !is_full || !is_same_holder {
             return Step::Attempt;
         }
+
         self.waiter.on_same_holder(self.env().now(), self.env().jitter())
     }
 
+    /// The votes of the latest failed round, with the replies that came after its decision.
     fn latest_votes(&self) -> Vec<AcquireVote<OwnerId>> {
         self.failure.as_ref().map(RoundError::latest_votes).unwrap_or_default()
     }
@@ -98,13 +114,19 @@ impl Acquisition<'_> {
 /// Returns a slot that may be free, or `None` when it is time to poll. The order is random, so that waiters choose
 /// different slots.
 async fn until_one_is_free(watching: &mut [Watching], random: u64, poll_at: Instant) -> Option<usize> {
-    let mut all: Vec<BoxFuture<'_, Option<usize>>> = Vec::with_capacity(watching.len());
-    for (slot, one) in watching.iter_mut().enumerate() {
-        all.push(Box::pin(async move { one.until_free(poll_at).await.then_some(slot) }));
+    let mut waits: Vec<BoxFuture<'_, Option<usize>>> = Vec::with_capacity(watching.len());
+    for (slot, watches) in watching.iter_mut().enumerate() {
+        waits.push(Box::pin(async move {
+            let is_free = watches.until_free(poll_at).await;
+            is_free.then_some(slot)
+        }));
     }
-    let first = random.checked_rem(all.len() as u64)?;
-    all.rotate_left(first as usize);
-    select_all(all).await.0
+
+    let first = random.checked_rem(waits.len() as u64)?;
+    waits.rotate_left(first as usize);
+
+    let (free_slot, _, _) = select_all(waits).await;
+    free_slot
 }
 
 /// Completes when the lock was released or handed over in this process.

@@ -29,7 +29,7 @@ pub(super) enum Batch {
 }
 
 impl<'a> Acquisition<'a> {
-    /// Carries out [`Step::Survey`].
+    /// Carries out [`Step::Survey`]: inspects all slots, and chooses the one for the next round.
     pub(super) async fn find_slot(&mut self) -> Step {
         let inspection = self.inspect_slots().await;
         let states = self.record_inspection(&inspection);
@@ -47,28 +47,35 @@ impl<'a> Acquisition<'a> {
 
     /// Whether an inspection is worth its requests, for a waiter behind others.
     pub(super) fn may_find_spare(&self, failure: &RoundError) -> bool {
-        self.request.permits.len() > 1
-            && failure.cause == RoundFailure::Queued
-            && self.contention() != Contention::Full
-            && !(self.head.is_some() && self.prefers_handovers() && self.slots_held_here() > 0)
+        if self.request.permits.len() <= 1 || failure.cause != RoundFailure::Queued {
+            return false;
+        }
+        if self.contention() == Contention::Full {
+            return false;
+        }
+
+        let expects_handover = self.head.is_some() && self.prefers_handovers() && self.slots_held_here() > 0;
+        !expects_handover
     }
 
-    /// Whether the tasks of this process make more turns on few permits than with one each.
+    /// Whether holds are so brief that a hand-over serves the next local waiter sooner than a round for another permit.
     pub(super) fn prefers_handovers(&self) -> bool {
         let terms = &self.request.options.terms;
         if terms.handoff.is_none() || terms.at_least.is_some() {
             return false;
         }
-        self.core
-            .permit_uses
-            .get(&self.request.key.name)
-            .is_some_and(|used| used.is_brief(self.request.permits.len()))
+
+        let Some(last_use) = self.core.permit_uses.get(&self.request.key.name) else { return false };
+        last_use.is_brief(self.request.permits.len())
     }
 
-    /// The slots that a waiter behind others may take.
+    /// The slots that a waiter behind others may take. Also records whether the semaphore is full.
     pub(super) fn spare_in(&self, inspection: &[SlotView]) -> Vec<usize> {
-        // The refusal has shown an earlier waiter, whatever the count says.
-        spare::slots(&self.record_inspection(inspection), self.reserved_slots(inspection).max(1))
+        let states = self.record_inspection(inspection);
+
+        // The refusal has shown an earlier waiter, even if the inspection counts none.
+        let reserved = self.reserved_slots(inspection).max(1);
+        spare::slots(&states, reserved)
     }
 
     /// Notes whether the semaphore is full, and returns the state of each slot.
@@ -79,6 +86,7 @@ impl<'a> Acquisition<'a> {
         states
     }
 
+    /// The local queue's evidence of other users. Only its head has any.
     pub(super) fn contention(&self) -> Contention {
         self.head.as_ref().map(Place::contention).unwrap_or_default()
     }
@@ -96,6 +104,7 @@ impl<'a> Acquisition<'a> {
 
     /// The number of free slots that are left to the other waiters on the nodes.
     fn reserved_slots(&self, inspection: &[SlotView]) -> usize {
+        // An unknown number of waiters may need all slots.
         let Some(waiters) = waiters_in(inspection) else { return inspection.len() };
 
         let at_least = self.request.options.terms.at_least.unwrap_or_default();
@@ -112,6 +121,7 @@ impl<'a> Acquisition<'a> {
         if self.prefers_handovers() {
             return 0;
         }
+
         self.head.as_ref().map_or(0, Place::unserved_followers)
     }
 
@@ -127,13 +137,15 @@ impl<'a> Acquisition<'a> {
         if self.contention() == Contention::Absent {
             slots = (0..self.request.permits.len()).collect();
         }
+
         slots.retain(|&slot| {
             slot != self.slot() && self.core.lines.holder(&self.request.permits[slot]).is_none()
         });
         self.choose_slots(slots, followers)
     }
 
-    /// Carries out [`Step::TakeSpare`].
+    /// Carries out [`Step::TakeSpare`]: requests slots that no earlier waiter needs, without the ticket.
+    /// After a refusal the caller continues to wait for its turn.
     pub(super) fn take_spare(
         &mut self,
         refresh_at: Instant,
@@ -187,6 +199,8 @@ impl<'a> Acquisition<'a> {
         })
     }
 
+    /// Runs the rounds concurrently, and offers each grant to the local queue. Soon after the first grant, the rounds
+    /// that are still open are cancelled.
     async fn run_batch(&mut self, own: Claim<'a>, others: Vec<Claim<'a>>) -> Result<Batch, NotAcquired> {
         let env = self.env();
         let started = env.now();
@@ -198,30 +212,33 @@ impl<'a> Acquisition<'a> {
 
         let mut batch = None;
         let mut cancel_at = None;
-        while let Some(Some(result)) = before(env, cancel_at, rounds.next()).await {
-            match result {
-                Some((_, RoundOutcome::Granted(lease))) => {
+        while let Some(result) = before(env, cancel_at, rounds.next()).await.flatten() {
+            let Some((caller, outcome)) = result else { continue };
+
+            match outcome {
+                RoundOutcome::Granted(lease) => {
                     self.record_own_slot(&lease.lease.name);
-                    Box::new(LeaseGuard::new(Arc::clone(self.core), lease, &self.request.key, None))
-                        .set_aside();
+                    let guard = LeaseGuard::new(Arc::clone(self.core), lease, &self.request.key, None);
+                    Box::new(guard).set_aside();
                     batch = Some(Batch::Offered);
 
                     // A split vote beside a hung node must not keep this permit idle for a whole timeout.
                     let grace = env.now().saturating_since(started).max(MIN_GRACE);
                     cancel_at.get_or_insert(env.now().saturating_add(grace));
                 }
-                Some((Caller::Head, RoundOutcome::Failed(failure))) => {
+                RoundOutcome::Failed(failure) => {
                     self.set_contention(Contention::Possible);
-                    batch.get_or_insert(Batch::Failed(failure));
+                    if caller == Caller::Head && batch.is_none() {
+                        batch = Some(Batch::Failed(failure));
+                    }
                 }
-                Some((Caller::Follower, RoundOutcome::Failed(_))) => {
-                    self.set_contention(Contention::Possible)
-                }
-                Some((_, RoundOutcome::ShutDown)) | None => {}
+                RoundOutcome::ShutDown => {}
             }
         }
 
         self.spare_until = None;
+
+        // Only a shutdown ends the head's round with neither a grant nor a failure.
         batch.ok_or(NotAcquired::ShutDown)
     }
 }
@@ -229,7 +246,9 @@ impl<'a> Acquisition<'a> {
 /// The caller for which a round of a batch is made.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Caller {
+    /// The first waiter of the local queue, which runs the batch.
     Head,
+    /// A waiter behind it.
     Follower,
 }
 
@@ -246,10 +265,12 @@ async fn round_for(
     Some((caller, Lease::acquire(core, claim, options).await))
 }
 
+/// The length of the wait queue, if it is known. The nodes store it under the name of the last slot.
 fn waiters_in(inspection: &[SlotView]) -> Option<usize> {
     inspection.last()?.view.waiters()
 }
 
+/// Classifies a slot. Without a holder it is free only if a quorum reports that.
 fn state_of(slot: &SlotView) -> SlotState {
     match slot.holder() {
         Some(_) => SlotState::Held,

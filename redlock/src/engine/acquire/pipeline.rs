@@ -102,13 +102,16 @@ struct Pipeline<'a, L: OrderedLocks> {
     last_wait: Option<usize>,
 }
 
+/// An acquisition whose outcome is not collected yet.
 struct Started<L: OrderedLocks> {
     handle: AbortHandle,
+    /// Whether it began before all earlier locks were held.
     has_overlapped: bool,
     outcome: Option<Outcome<L>>,
 }
 
 impl<L: OrderedLocks> Pipeline<'_, L> {
+    /// Starts and polls acquisitions until all locks are held, or one has failed in its turn.
     fn poll(&mut self, context: &mut Context<'_>) -> Poll<Result<(), L::Error>> {
         while self.held.len() < self.locks.count() {
             // A poll follows each start, so flow control has counted its requests before the next one.
@@ -140,6 +143,7 @@ impl<L: OrderedLocks> Pipeline<'_, L> {
         self.held.len() + self.started.len()
     }
 
+    /// Whether another lock may start now: all earlier ones are held, or it may overlap with them.
     fn may_start(&self) -> bool {
         let index = self.next_index();
         if index == self.locks.count() {
@@ -170,6 +174,7 @@ impl<L: OrderedLocks> Pipeline<'_, L> {
         self.running.push(running);
     }
 
+    /// Keeps an outcome until its turn. An error cancels the later locks, as a wait does.
     fn record(&mut self, index: usize, outcome: Outcome<L>) {
         if outcome.is_err() {
             self.first_waiting.fetch_min(index, Ordering::Relaxed);

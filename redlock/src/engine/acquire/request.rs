@@ -15,6 +15,7 @@ pub(crate) struct Position {
     pub(crate) later: usize,
 }
 
+/// The lock that a caller wants, and the limits of its wait.
 pub(crate) struct Request {
     pub(crate) key: LineKey,
     /// The name of each permit on the nodes. Empty for a plain lock.
@@ -31,9 +32,11 @@ pub(crate) struct Request {
 }
 
 impl Request {
+    /// The time that the call has for this lock and the later ones. `None` without a wait limit.
     pub(super) fn budget(&self) -> Option<Budget> {
+        let deadline = self.deadline?;
         let locks = u32::try_from(self.position.later + 1).unwrap_or(u32::MAX);
-        Some(Budget { started: self.started, deadline: self.deadline?, locks })
+        Some(Budget { started: self.started, deadline, locks })
     }
 
     /// Whether the caller waits behind the other callers of this process. One with a limit of retries could wait

@@ -10,6 +10,7 @@ use crate::engine::hold::lease::{Claim, Lease, RoundError, RoundOutcome};
 use crate::engine::hold::lease_guard::LeaseGuard;
 use crate::engine::hold::line::{Contention, LockKind, Place, QueueKind, Try};
 use crate::engine::hold::open_leases::OpenLease;
+use crate::engine::hold::wait_queue::Enqueued;
 use crate::env::fresh_owner;
 use crate::id::Instant;
 use crate::protocol::{RoundFailure, Step};
@@ -25,24 +26,24 @@ impl<'a> Acquisition<'a> {
     /// Carries out [`Step::Round`]: waits for earlier tries and for room, and then asks the nodes.
     pub(super) async fn run_round(&mut self) -> Result<StepResult, NotAcquired> {
         let core = self.core;
-        let tries = if self.waiter.carries_ticket() {
-            QueueKind::QueuedTries(self.request.key.kind)
-        } else {
-            QueueKind::Tries(self.request.options.mode())
-        };
-        let joined =
-            self.request.max_retries.map(|_| core.lines.join(&self.request.names()[self.slot()], tries));
-        if let Some((place, false)) = &joined
+
+        // A caller with a limit of retries may take the refusal of a concurrent round as its own.
+        let joined = self.join_tries();
+        if let Some((place, is_active)) = &joined
+            && !is_active
             && let Some(failure) = self.wait_for_tries(place).await?
         {
             self.last_owner = Some(failure.owner());
             return Ok(StepResult::Next(self.on_failure(failure)));
         }
+
         let reservation = if core.driver.dispatcher.is_open() { None } else { Some(self.pass_gate().await?) };
-        let shared = joined.map(|(place, _)| Place::begin_try(place));
+        let shared = joined.map(|(place, _)| place.begin_try());
 
         let mut claim = self.claim(self.slot(), reservation)?;
         claim.queue = self.ticket_for_round(claim.hint);
+
+        // The head of a semaphore's local queue also requests permits for the waiters behind it.
         if claim.queue.is_some() && self.request.permits.len() > 1 {
             let slots = self.slots_for_followers();
             if !slots.is_empty() {
@@ -55,12 +56,29 @@ impl<'a> Acquisition<'a> {
 
         match Lease::acquire(core, claim, &self.request.options).await {
             RoundOutcome::Granted(lease) => {
-                shared.into_iter().for_each(Try::granted);
+                if let Some(shared) = shared {
+                    shared.granted();
+                }
                 Ok(self.on_grant(lease).await)
             }
             RoundOutcome::Failed(failure) => self.on_own_failure(failure, shared).map(StepResult::Next),
             RoundOutcome::ShutDown => Err(NotAcquired::ShutDown),
         }
+    }
+
+    /// Joins the local queue of tries for one round. Also returns whether the round may start at once.
+    fn join_tries(&self) -> Option<(Place<'a>, bool)> {
+        let has_retry_limit = self.request.max_retries.is_some();
+        if !has_retry_limit {
+            return None;
+        }
+
+        let kind = if self.waiter.carries_ticket() {
+            QueueKind::QueuedTries(self.request.key.kind)
+        } else {
+            QueueKind::Tries(self.request.options.mode())
+        };
+        Some(self.core.lines.join(&self.request.names()[self.slot()], kind))
     }
 
     /// Prepares a round with a new owner token, and without a ticket.
@@ -70,48 +88,85 @@ impl<'a> Acquisition<'a> {
         reservation: Option<Reservation<'a>>,
     ) -> Result<Claim<'a>, NotAcquired> {
         let core = self.core;
+
+        // With a repeated token, the late release of an earlier round could remove the keys of this one.
         let owner = match self.last_owner {
             Some(owner) if !core.driver.protections.fresh_owner() => owner,
             _ => fresh_owner(self.env()).map_err(NotAcquired::Random)?,
         };
-        if let Some(earlier) = self.last_owner.replace(owner).filter(|_| !self.has_met_others) {
+
+        // The keys that earlier rounds have left must not be mistaken for another holder.
+        let earlier = self.last_owner.replace(owner);
+        if let Some(earlier) = earlier
+            && !self.has_met_others
+        {
             self.earlier_owners.truncate(MAX_EARLIER_OWNERS - 1);
             self.earlier_owners.insert(0, earlier);
         }
+
         self.span.round();
         let hint = core.driver.hint();
         let name = self.request.names()[slot].clone();
         Ok(Claim { name, owner, hint, queue: None, budget: self.request.budget(), reservation })
     }
 
+    /// Puts a granted lease under a guard, and begins its first hold. Another round follows if that is too late.
     pub(super) async fn on_grant(&mut self, lease: OpenLease) -> StepResult {
-        let (core, key) = (self.core, &self.request.key);
-        if !core.has_wait_queue {
-            self.remember_rivals();
-        }
-        self.record_own_slot(&lease.lease.name);
-        if self.request.permits.len() > 1 && self.failure.is_none() {
-            self.set_contention(Contention::Absent);
-        }
-        if key.kind == LockKind::Shared {
-            lease.lease.keep_slot(core.lines.reader_granted(&key.name, self.reader.take()));
-        }
-        if let Some(retrier) = &self.retrier {
-            self.enqueued =
-                lease.lease.ticket().and_then(|ticket| retrier.take_ticket(ticket, self.env().now()));
-        }
-        // A holder keeps its place, so that the next waiter is woken once, by the release. Behind a permit, the
-        // next waiter may get another slot. Nobody waits for one particular reader.
-        let enqueued = self.enqueued.take().filter(|_| key.kind == LockKind::Exclusive);
-        let mut guard = Box::new(LeaseGuard::new(Arc::clone(core), lease, key, enqueued));
+        self.record_grant(&lease);
+
+        let enqueued = self.take_place_for_holder(&lease);
+        let mut guard = Box::new(LeaseGuard::new(Arc::clone(self.core), lease, &self.request.key, enqueued));
         if self.counts_streaks() {
             guard.streak_began = Some(self.streak_began.unwrap_or_else(|| self.env().now()));
         }
+
         if let Some(hold) = guard.lease().first_hold() {
             return StepResult::Done(Acquired { guard, hold });
         }
-        // The caller was not polled for much of the validity.
-        self.begin_hold(guard).await.map_or(StepResult::Next(Step::Round), StepResult::Done)
+
+        // The caller was not polled for much of the validity, so the lease needs an extension first.
+        match self.begin_hold(guard).await {
+            Some(acquired) => StepResult::Done(acquired),
+            None => StepResult::Next(Step::Round),
+        }
+    }
+
+    /// Records a grant for the next callers of this process.
+    fn record_grant(&mut self, open: &OpenLease) {
+        if !self.core.has_wait_queue {
+            self.remember_rivals();
+        }
+
+        self.record_own_slot(&open.lease.name);
+        if self.request.permits.len() > 1 && self.failure.is_none() {
+            self.set_contention(Contention::Absent);
+        }
+
+        let key = &self.request.key;
+        if key.kind == LockKind::Shared {
+            let slot = self.core.lines.reader_granted(&key.name, self.reader.take());
+            open.lease.keep_slot(slot);
+        }
+    }
+
+    /// Returns the place in the wait queue if the holder keeps it, and otherwise leaves the queue.
+    fn take_place_for_holder(&mut self, open: &OpenLease) -> Option<Enqueued> {
+        // The grant uses up the ticket that the callers with retries share.
+        if let Some(retrier) = &self.retrier {
+            self.enqueued = match open.lease.ticket() {
+                Some(ticket) => retrier.take_ticket(ticket, self.env().now()),
+                None => None,
+            };
+        }
+
+        // Behind a permit, the next waiter may get another slot. Nobody waits for one particular reader.
+        if self.request.key.kind != LockKind::Exclusive {
+            self.enqueued = None;
+            return None;
+        }
+
+        // The holder stays queued, so that the next waiter is woken once, by the release.
+        self.enqueued.take()
     }
 
     /// Leaves this waiter's evidence of others to the next caller.
@@ -123,14 +178,15 @@ impl<'a> Acquisition<'a> {
         self.remember_crowd();
     }
 
+    /// Records that many waiters poll this lock, so that the next caller polls slowly from its start.
     pub(super) fn remember_crowd(&self) {
         if self.waiter.has_met_crowd() {
-            self.core
-                .crowded_until
-                .record(&self.request.key.name, self.env().now().saturating_add(CROWDED_TIME));
+            let until = self.env().now().saturating_add(CROWDED_TIME);
+            self.core.crowded_until.record(&self.request.key.name, until);
         }
     }
 
+    /// Gives the waiter the evidence that recent callers have left, unless it has expired.
     pub(super) fn recall_rivals(&mut self, now: Instant) {
         let name = &self.request.key.name;
         if self.core.hot_until.get(name).is_some_and(|until| now < until) {
@@ -141,6 +197,7 @@ impl<'a> Acquisition<'a> {
         }
     }
 
+    /// Returns the step after a failed round that this caller has sent. Shares a refusal with the tries behind it.
     pub(super) fn on_own_failure(
         &mut self,
         failure: RoundError,
@@ -149,10 +206,14 @@ impl<'a> Acquisition<'a> {
         if self.must_repeat(&failure)? {
             return Ok(Step::Round);
         }
+
         // Other callers may have more time, or another TTL, so they share no outage.
-        if let Some(shared) = shared.filter(|_| failure.cause != RoundFailure::Unreachable) {
+        if failure.cause == RoundFailure::Unreachable {
+            drop(shared);
+        } else if let Some(shared) = shared {
             shared.refused(&failure);
         }
+
         Ok(self.on_failure(failure))
     }
 }

@@ -22,6 +22,7 @@ where
     let mut attempts = 0_u32;
     'attempt: loop {
         attempts = attempts.saturating_add(1);
+
         let mut guards = Vec::with_capacity(count);
         for _ in 0..count {
             let guard = tokio::select! {
@@ -31,6 +32,7 @@ where
             };
             guards.push(guard);
         }
+
         if let Some(combined) = combine(guards, attempts).await? {
             return Ok(combined);
         }

@@ -25,9 +25,11 @@ use crate::protocol::{NodeTurn, RoundFailure, Step, Turn};
 enum Wakeup {
     /// The entry needs a refresh, or this process has released the lock.
     Attempt,
+    /// The watches on this slot have a result.
     Turn(Turn, usize),
     /// These slots may be taken out of turn.
     Spare(Vec<usize>),
+    /// The caller's turn has come during an inspection that found these spare slots.
     SpareAndTurn(Vec<usize>),
 }
 
@@ -69,6 +71,7 @@ impl Acquisition<'_> {
         hint.saturating_sub(u64::try_from(waited.as_micros()).unwrap_or(u64::MAX))
     }
 
+    /// Creates a place in the wait queue. The nodes learn of it from the next round.
     fn draw_ticket(&self, priority: u64, arrival: u64) -> Enqueued {
         let options = &self.request.options;
         let ticket = Ticket::with_priority(priority, arrival, self.env().jitter()).with_mode(options.mode());
@@ -87,7 +90,7 @@ impl Acquisition<'_> {
         self.waiter.is_worth_watching(refresh_at.saturating_since(self.env().now()), retrier.waiting())
     }
 
-    /// Carries out [`Step::AwaitTurn`].
+    /// Carries out [`Step::AwaitTurn`]: waits for the caller's turn or for a spare slot, until `refresh_at` at most.
     pub(super) async fn await_turn(&mut self, refresh_at: Instant) -> Step {
         self.watching.clear();
         let env = self.env();
@@ -117,6 +120,7 @@ impl Acquisition<'_> {
         }
     }
 
+    /// Waits for the first reason to act. With `should_inspect`, it first inspects the slots for spare ones.
     async fn watch_queue(&mut self, should_watch: bool, should_inspect: bool, refresh_at: Instant) -> Wakeup {
         let mut turn = pin!(self.next_turn(should_watch));
 
@@ -126,6 +130,7 @@ impl Acquisition<'_> {
                 Either::Left((turn, inspection)) => (inspection.await, Some(turn)),
                 Either::Right((inspection, _)) => (inspection, None),
             };
+
             let spare = self.spare_in(&inspection);
             match early_turn {
                 Some((Turn::Ready, _)) if !spare.is_empty() => return Wakeup::SpareAndTurn(spare),
@@ -154,7 +159,10 @@ impl Acquisition<'_> {
         });
 
         async move {
-            let (true, Some(blockers)) = (should_watch, blockers) else {
+            if !should_watch {
+                return std::future::pending().await;
+            }
+            let Some(blockers) = blockers else {
                 return std::future::pending().await;
             };
 
@@ -166,37 +174,48 @@ impl Acquisition<'_> {
         }
     }
 
+    /// Passes the result of the watches to the waiter, and returns its next step.
     fn on_turn(&mut self, turn: Turn, slot: usize) -> Step {
         let step = self.waiter.on_turn(turn, slot, self.env().now(), self.env().jitter());
+
+        // A waiter that polls from now on would hold up all behind it.
         if !self.waiter.carries_ticket() {
-            self.enqueued = None;
-            self.overflow_watches = None;
-            if let Some(retrier) = &self.retrier
-                && let Some(entries) = retrier.shared_entries()
-            {
-                drop(retrier.take_ticket(entries.place.ticket, self.env().now()));
-            }
+            self.leave_wait_queue();
         }
         step
     }
 
-    /// Carries out [`Step::AwaitRoom`].
+    /// Gives up the caller's own ticket, or the one that it shares.
+    fn leave_wait_queue(&mut self) {
+        self.enqueued = None;
+        self.overflow_watches = None;
+
+        if let Some(retrier) = &self.retrier
+            && let Some(entries) = retrier.shared_entries()
+        {
+            drop(retrier.take_ticket(entries.place.ticket, self.env().now()));
+        }
+    }
+
+    /// Carries out [`Step::AwaitRoom`]: waits until a full wait queue can take the caller, or until `poll_at`.
     pub(super) async fn await_queue_capacity(&mut self, poll_at: Instant) -> Step {
-        let (env, driver) = (self.env(), &self.core.driver);
-        let Some(place) = self.enqueued.as_ref().map(|enqueued| &enqueued.entries().place) else {
-            return self.sleep(poll_at).await;
-        };
-        let room = self
+        let env = self.env();
+        let driver = &self.core.driver;
+        let Some(enqueued) = &self.enqueued else { return self.sleep(poll_at).await };
+
+        let place = &enqueued.entries().place;
+        let watches = self
             .overflow_watches
             .get_or_insert_with(|| Box::new(Watching::for_full_queue(driver, place.clone())));
-        let has_room = tokio::select! {
+        let has_capacity = tokio::select! {
             biased;
             () = released_here(self.head.as_ref()) => false,
-            has_room = before(env, Some(poll_at), room.until_free(poll_at)) => has_room == Some(true),
+            is_free = before(env, Some(poll_at), watches.until_free(poll_at)) => is_free == Some(true),
         };
-        if !has_room {
+        if !has_capacity {
             return Step::Attempt;
         }
+
         self.overflow_watches = None;
         self.waiter.after_notification(env.now(), env.jitter())
     }
@@ -211,6 +230,7 @@ struct Blockers<'a> {
 }
 
 impl Blockers<'_> {
+    /// Returns the first turn that is decided, with its slot.
     async fn any_turn(&self) -> (Turn, usize) {
         // Only the first waiter of a semaphore watches all slots.
         let slots = match self.failure.cause {
@@ -224,6 +244,7 @@ impl Blockers<'_> {
     async fn turn(&self, slot: usize) -> (Turn, usize) {
         let quorum = self.driver.quorum;
         let mut nodes: FuturesUnordered<_> = (0..quorum.nodes()).map(|node| self.watch(slot, node)).collect();
+
         let mut results = Vec::with_capacity(quorum.nodes());
         while let Some(result) = nodes.next().await {
             results.push(result);
@@ -231,6 +252,7 @@ impl Blockers<'_> {
                 return (turn, slot);
             }
         }
+
         (Turn::Unwatchable, slot)
     }
 
@@ -240,6 +262,7 @@ impl Blockers<'_> {
         let name = self.request.names()[slot].clone();
         let vote = self.failure.vote_of(index).await;
         let is_behind = matches!(vote, NodeVote::Refused(Refusal { ahead: Some(_), .. }));
+
         let (watch, expires_in) = match vote {
             NodeVote::Granted if slot == self.requested_slot => return NodeTurn::Clear,
             NodeVote::Refused(Refusal { ahead: Some(ticket), remaining, .. }) => {
@@ -263,8 +286,14 @@ impl Blockers<'_> {
             NodeVote::Refused(Refusal { reason: RefusalReason::Queued, .. }) => return NodeTurn::Full,
             _ => return NodeTurn::Silent,
         };
+
+        // A dead waiter never leaves, so the expiry of its entry counts as a notification.
         let expiry = expires_in.map(|left| self.driver.env.now().saturating_add(left));
-        match before(&*self.driver.env, expiry, async { watch.await?.await }).await {
+        let notified = async {
+            let armed = watch.await?;
+            armed.await
+        };
+        match before(&*self.driver.env, expiry, notified).await {
             Some(Err(_)) => NodeTurn::Silent,
             _ if is_behind => NodeTurn::MovedUp,
             _ => NodeTurn::Clear,

@@ -7,8 +7,8 @@ use std::time::Duration;
 use futures::FutureExt;
 
 use crate::engine::fleet::Driver;
-use crate::id::{Instant, LockName};
-use crate::node::{Blocker, LockMode, NodeError, NodeFuture, QueuePlace, Watch};
+use crate::id::{Instant, LockName, nanos};
+use crate::node::{Blocker, LockMode, NodeFuture, QueuePlace, Watch};
 
 /// A waiter with enough watches still asks after this time, or up to twice as long, in case a notification is lost.
 const FALLBACK_POLL_INTERVAL: Duration = Duration::from_secs(6);
@@ -23,10 +23,13 @@ pub(crate) struct Watching {
 
 /// The argument of [`watch`](crate::node::Node::watch), or of [`watch_blocker`](crate::node::Node::watch_blocker).
 enum Target {
+    /// The lock must become free.
     Name(LockName),
+    /// A writer must leave, or a full queue must shrink.
     Blocker(Blocker),
 }
 
+/// The state of the watch on one node.
 enum WatchState {
     /// No watch: the node was not asked, or cannot notify.
     Silent,
@@ -65,19 +68,23 @@ impl Watching {
     /// the votes. Cancel safe: what is watched stays watched until this is dropped.
     pub(crate) async fn until_free(&mut self, poll_at: Instant) -> bool {
         self.arm();
+
         let env = Arc::clone(&self.driver.env);
-        let spread = u64::try_from(FALLBACK_POLL_INTERVAL.as_nanos()).unwrap_or(u64::MAX);
-        let anyway = FALLBACK_POLL_INTERVAL.saturating_add(Duration::from_nanos(env.jitter() % spread));
-        let mut anyway = env.sleep_until(env.now().saturating_add(anyway));
-        let mut poll = env.sleep_until(poll_at);
+        let jitter = Duration::from_nanos(env.jitter() % nanos(FALLBACK_POLL_INTERVAL));
+        let fallback_at = env.now().saturating_add(FALLBACK_POLL_INTERVAL.saturating_add(jitter));
+        let mut fallback_timer = env.sleep_until(fallback_at);
+        let mut poll_timer = env.sleep_until(poll_at);
+
         std::future::poll_fn(|context| {
             let counts = self.poll_nodes(context);
             let quorum = self.driver.quorum.size();
             if counts.free >= quorum {
                 return Poll::Ready(true);
             }
-            let waiting = if counts.free + counts.watched >= quorum { &mut anyway } else { &mut poll };
-            waiting.poll_unpin(context).map(|()| false)
+
+            let quorum_can_notify = counts.free + counts.watched >= quorum;
+            let timer = if quorum_can_notify { &mut fallback_timer } else { &mut poll_timer };
+            timer.poll_unpin(context).map(|()| false)
         })
         .await
     }
@@ -116,23 +123,24 @@ struct WatchCounts {
 }
 
 impl WatchState {
+    /// Advances the watch as far as it can. Errors are dropped, because the node itself logs why it cannot notify.
     fn poll(&mut self, context: &mut Context<'_>) {
-        // The node itself logs why it cannot notify.
-        let silent = |_: NodeError| Self::Silent;
-        loop {
-            *self = match self {
-                Self::Arming(arming) => match arming.as_mut().poll(context) {
-                    Poll::Ready(Ok(watch)) => Self::Watched(watch),
-                    Poll::Ready(Err(error)) => silent(error),
-                    Poll::Pending => return,
-                },
-                Self::Watched(watch) => match watch.as_mut().poll(context) {
-                    Poll::Ready(Ok(())) => Self::Free,
-                    Poll::Ready(Err(error)) => silent(error),
-                    Poll::Pending => return,
-                },
-                Self::Silent | Self::Free => return,
-            }
+        if let Self::Arming(arming) = self
+            && let Poll::Ready(result) = arming.as_mut().poll(context)
+        {
+            *self = match result {
+                Ok(watch) => Self::Watched(watch),
+                Err(_) => Self::Silent,
+            };
+        }
+
+        if let Self::Watched(watch) = self
+            && let Poll::Ready(result) = watch.as_mut().poll(context)
+        {
+            *self = match result {
+                Ok(()) => Self::Free,
+                Err(_) => Self::Silent,
+            };
         }
     }
 }
