@@ -79,6 +79,14 @@ struct Inner {
     follow_ups: Option<Box<FollowUps>>,
 }
 
+/// The result of checking a condition that a task waits for.
+enum Check<T> {
+    /// The wait ends with this result.
+    Done(T),
+    /// The condition may hold at this time, even without a change of the lease.
+    RepeatAt(Instant),
+}
+
 impl Lease {
     fn inner(&self) -> MutexGuard<'_, Inner> {
         lock(&self.inner)
@@ -107,12 +115,14 @@ impl Lease {
         read(&inner.machine, self.now())
     }
 
+    /// Applies an event to the machine, and carries out the resulting actions.
     pub(crate) fn step(self: &Arc<Self>, event: Event) -> Outcome {
         self.step_with(event, |_, outcome| outcome)
     }
 
     /// Steps the machine. `record` runs under the same lock, before any request is sent.
     fn step_with<T>(self: &Arc<Self>, event: Event, record: impl FnOnce(&mut Inner, Outcome) -> T) -> T {
+        // The clock is read under the mutex, because an earlier time could revive a lost lease.
         let mut inner = self.inner();
         let now = self.now();
         let actions = inner.machine.step(event, now);
@@ -121,43 +131,48 @@ impl Lease {
             self.driver.count_release();
         }
         let result = record(&mut inner, actions.outcome);
-        let wakers = inner.is_awaited().then(|| inner.take_wakers(now));
-        let reader = inner.reader.take_if(|_| matches!(actions.change, Some(Change::Ended { .. })));
+
+        // Wakers and the reader's slot run other code, so they are used only after the mutex is released.
+        let wakers = if inner.is_awaited() { Some(inner.take_wakers(now)) } else { None };
+        let has_ended = matches!(actions.change, Some(Change::Ended { .. }));
+        let reader = if has_ended { inner.reader.take() } else { None };
         drop(inner);
+
         if actions.has_work() {
             self.carry_out(actions, now);
         }
-        // The next reader asks behind the release.
+
+        // The request of the next reader must follow the release.
         drop(reader);
+
         if let Some(wakers) = &wakers {
             wakers.iter().for_each(Waker::wake_by_ref);
         }
         result
     }
 
+    /// Announces the change of a step, and sends its requests. The mutex must be free.
     fn carry_out(self: &Arc<Self>, actions: Actions, now: Instant) {
         let Actions { change, requests, begins_release, release, .. } = actions;
         let meters = &self.driver.meters;
-        match change {
-            Some(Change::Granted) => meters.held(),
-            Some(Change::HandedOver { held_since }) => meters.handed_over(now.saturating_since(held_since)),
-            Some(Change::Ended { lost, held_since }) => {
-                meters.ended(lost, || now.saturating_since(held_since))
-            }
-            None => {}
-        }
+
         // The holder must learn of a loss before its keys go, and before a log subscriber can block.
-        if change.is_some_and(|change| change != Change::Granted) {
-            self.changed.notify_waiters();
+        if let Some(change) = change {
+            self.announce(change, now);
         }
+
         if begins_release {
             meters.unsettled();
         }
         if requests.iter().any(|request| matches!(request, NextRequest::Raise { .. })) {
             meters.raise_round();
         }
+
         self.log_requests(&requests, change, now);
-        requests.into_iter().for_each(|request| self.send(request, now));
+        for request in requests {
+            self.send(request, now);
+        }
+
         match release {
             Some(ReleaseEvent::Settled) => {
                 meters.settled();
@@ -166,10 +181,27 @@ impl Lease {
             Some(ReleaseEvent::Stalled) => self.driver.env.spawn(Box::pin(Arc::clone(self).retry_release())),
             None => {}
         }
+
         if let Some(Change::Ended { lost: Some(reason), .. }) = change
             && self.may_log(LockEvent::Lost)
         {
             events::lock_lost(&self.name, reason);
+        }
+    }
+
+    /// Records a change in the metrics. If a hold has ended, wakes the tasks that watch the lease.
+    fn announce(&self, change: Change, now: Instant) {
+        let meters = &self.driver.meters;
+        match change {
+            Change::Granted => meters.held(),
+            Change::HandedOver { held_since } => {
+                meters.handed_over(now.saturating_since(held_since));
+                self.changed.notify_waiters();
+            }
+            Change::Ended { lost, held_since } => {
+                meters.ended(lost, || now.saturating_since(held_since));
+                self.changed.notify_waiters();
+            }
         }
     }
 
@@ -198,6 +230,7 @@ impl Lease {
         if self.was_left_by_fork() {
             return LockState::Lost(LostReason::Forked);
         }
+
         let inner = self.inner();
         let hold = hold.unwrap_or(inner.machine.hold());
         match inner.machine.end_of(hold, self.now()) {
@@ -215,28 +248,33 @@ impl Lease {
     /// Completes when a hold has ended, or the whole lease. Returns `None` after a release.
     pub(crate) async fn lost(self: &Arc<Self>, hold: Option<usize>) -> Option<LostReason> {
         self.until(|| {
+            // The tick ends an expired lease, even if the scheduler is late.
             if !self.was_left_by_fork() {
                 self.step(Event::Tick);
             }
+
             match self.state_of(hold) {
-                LockState::Lost(reason) => Ok(Some(reason)),
-                LockState::Released => Ok(None),
-                LockState::Held | LockState::Suspect { .. } => Err(self.inner().machine.lost_at()),
+                LockState::Lost(reason) => Check::Done(Some(reason)),
+                LockState::Released => Check::Done(None),
+                LockState::Held | LockState::Suspect { .. } => {
+                    Check::RepeatAt(self.inner().machine.lost_at())
+                }
             }
         })
         .await
     }
 
-    /// Calls `check` now, after every change, and at the time that it returns as `Err`.
-    async fn until<T>(&self, check: impl Fn() -> Result<T, Instant>) -> T {
+    /// Calls `check` until it is done: now, after every change, and at the time that it returns.
+    async fn until<T>(&self, check: impl Fn() -> Check<T>) -> T {
         loop {
             // This receives every later `notify_waiters`, even before its first poll.
             let changed = std::pin::pin!(self.changed.notified());
-            let at = match check() {
-                Ok(done) => return done,
-                Err(at) => at,
+            let repeat_at = match check() {
+                Check::Done(result) => return result,
+                Check::RepeatAt(at) => at,
             };
-            futures::future::select(changed, self.driver.env.sleep_until(at)).await;
+
+            futures::future::select(changed, self.driver.env.sleep_until(repeat_at)).await;
         }
     }
 }

@@ -47,19 +47,22 @@ enum NextTurn {
 }
 
 impl LeaseGuard {
-    /// Takes over a lease that the nodes have granted. Starts its renewal, and tells the local queue.
+    /// Takes over a lease that the nodes have granted. Starts its renewal, and notifies the local queue.
     pub(crate) fn new(core: Arc<Core>, open: OpenLease, key: &LineKey, enqueued: Option<Enqueued>) -> Self {
         let lease = &open.lease;
         let renewal = core.renewal.add(lease);
         open.set_renewal(renewal);
+
         // If all leases are given up after this check, `lose_all` finds the lease in the schedule.
         if let Some(reason) = lease.voided() {
             lease.step(Event::Lose(reason));
         }
+
         // A writer must wait for readers on the nodes, where its ticket holds back new ones.
         if key.kind != LockKind::Shared {
             core.lines.held(lease);
         }
+
         Self {
             core,
             open,
@@ -84,12 +87,7 @@ impl LeaseGuard {
         }
 
         if matches!(self.key.kind, LockKind::Semaphore { .. }) {
-            let used = self.lease().inspect(|machine, now| PermitUse {
-                tenure: now.saturating_since(machine.granted_at()),
-                hold: now.saturating_since(hold.acquired_at),
-                round_trip: machine.took(),
-            });
-            core.permit_uses.record(&self.key.name, used);
+            self.record_permit_use(hold);
         }
         if !core.lines.is_waited_for(&self.key) {
             return Err(self);
@@ -97,18 +95,32 @@ impl LeaseGuard {
 
         match hold.offer() {
             Outcome::Done => core.lines.offer(self),
+            // The lease has used up its hand-overs, or the time for them.
             Outcome::Yield => {
-                let last_pause = core.lines.last_pause(&self.key);
-                let is_due = yielding::is_due(last_pause, self.round_trip(), core.driver.env.now());
-                self.next_turn = if is_due || !core.has_wait_queue {
-                    NextTurn::AfterPause
-                } else {
-                    NextTurn::BehindRelease
-                };
+                self.next_turn = self.turn_after_yield();
                 Err(self)
             }
             _ => Err(self),
         }
+    }
+
+    /// Records how long the permit was used. Later callers choose between hand-overs and more permits by that.
+    fn record_permit_use(&self, hold: &Hold) {
+        let used = self.lease().inspect(|machine, now| PermitUse {
+            tenure: now.saturating_since(machine.granted_at()),
+            hold: now.saturating_since(hold.acquired_at),
+            round_trip: machine.took(),
+        });
+        self.core.permit_uses.record(&self.key.name, used);
+    }
+
+    /// Decides whether the next local waiter pauses for other processes. A wait queue serves them in order, so a
+    /// pause is then due only from time to time.
+    fn turn_after_yield(&self) -> NextTurn {
+        let last_pause = self.core.lines.last_pause(&self.key);
+        let is_due = yielding::is_due(last_pause, self.round_trip(), self.core.driver.env.now());
+
+        if is_due || !self.core.has_wait_queue { NextTurn::AfterPause } else { NextTurn::BehindRelease }
     }
 
     /// Offers a new lease to the waiters in this process. It is released if none of them needs it.
@@ -120,12 +132,14 @@ impl LeaseGuard {
 
     /// Ends the hold, so that the drop leaves the keys on the nodes.
     pub(crate) fn let_expire(&self) {
-        let (lease, driver) = (self.lease(), &self.core.driver);
+        let lease = self.lease();
         if lease.was_left_by_fork() {
             return;
         }
         lease.step(Event::LetExpire);
-        // Such a node frees its locks when it is dropped, so it must outlive the last `Locks`.
+
+        // Some nodes free their locks when they are dropped. A task keeps them alive until the keys expire.
+        let driver = &self.core.driver;
         if driver.nodes().iter().any(|node| !node.abilities().outlives_holder) {
             let expiry =
                 lease.inspect(|machine, now| now.saturating_add(machine.on_nodes(machine.ttl(), now).get()));
@@ -134,6 +148,7 @@ impl LeaseGuard {
         }
     }
 
+    /// Records this release, so that the next caller can continue the streak or leave a gap.
     fn record_streak(&self) {
         let Some(began) = self.streak_began else { return };
 
@@ -143,6 +158,7 @@ impl LeaseGuard {
         self.core.streaks.record(&self.key.name, Streak { began, released, round_trip: self.round_trip() });
     }
 
+    /// The duration of the round that has acquired the lease.
     fn round_trip(&self) -> Duration {
         self.lease().inspect(|machine, _| machine.took())
     }
@@ -154,13 +170,19 @@ impl LeaseGuard {
         if lease.was_left_by_fork() {
             return Err(ReleaseError::NotHeld { name: lease.name.clone(), reason: Some(LostReason::Forked) });
         }
-        self.enqueued.iter().for_each(|enqueued| enqueued.leave_with_release(lease.owner));
+
+        if let Some(enqueued) = &self.enqueued {
+            enqueued.leave_with_release(lease.owner);
+        }
         let release = lease.release();
         leave(&self.core, &mut self.enqueued, &mut self.renewal);
+
+        // The next local waiter need not wait for the confirmation.
         if self.next_turn == NextTurn::BehindRelease {
             self.next_turn = NextTurn::Begun;
             self.core.lines.released(&self.key, lease, None, &*self.core.driver.env);
         }
+
         release.await
     }
 }
@@ -181,11 +203,16 @@ impl Drop for LeaseGuard {
         if lease.was_left_by_fork() {
             return;
         }
-        self.enqueued.iter().for_each(|enqueued| enqueued.leave_with_release(lease.owner));
+
+        if let Some(enqueued) = &self.enqueued {
+            enqueued.leave_with_release(lease.owner);
+        }
         lease.step(Event::Drop);
         leave(&self.core, &mut self.enqueued, &mut self.renewal);
-        let env = &*self.core.driver.env;
         self.record_streak();
+
+        // Wake the next local waiter, unless `release` has done that.
+        let env = &*self.core.driver.env;
         let yield_until = match self.next_turn {
             NextTurn::Begun => return,
             NextTurn::AfterRelease | NextTurn::BehindRelease => None,

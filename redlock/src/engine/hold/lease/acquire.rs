@@ -7,7 +7,7 @@ use smallvec::smallvec;
 use tokio::sync::Notify;
 
 use super::requests::VoteRequest;
-use super::subscription::{Subscriber, Subscription, Topic};
+use super::subscription::{Replies, Subscriber, Subscription, Topic};
 use super::{Inner, Lease};
 use crate::engine::core::Core;
 use crate::engine::dispatch::Reservation;
@@ -18,7 +18,7 @@ use crate::engine::hold::wait_queue::QueueEntries;
 use crate::id::{Instant, LockName, OwnerToken};
 use crate::node::{AcquireRequest, Fence, LockMode, NodeRequest, OwnerId, RefusalReason};
 use crate::protocol::safety::lease::{Acquire, LeaseMachine, Terms};
-use crate::protocol::safety::session::Conclusion;
+use crate::protocol::safety::session::{Conclusion, RoundId};
 use crate::protocol::{AcquireVote, Budget, Envelope, RequestKind, RoundFailure, classify_failure};
 
 /// The options of one hold.
@@ -50,7 +50,9 @@ pub(crate) struct Claim<'a> {
 }
 
 pub(crate) enum RoundOutcome {
+    /// A quorum has granted in time.
     Granted(OpenLease),
+    /// The round has given the caller no valid lease.
     Failed(RoundError),
     /// Nothing was sent, because of a shutdown.
     ShutDown,
@@ -79,6 +81,7 @@ impl RoundError {
             && readiness_of(&self.nodes).is_some_and(|readiness| readiness.needs_people())
     }
 
+    /// The votes at the time of the decision.
     pub(crate) fn votes(&self) -> Vec<AcquireVote<OwnerId>> {
         self.nodes.iter().map(|node| acquire_vote(&node.vote)).collect()
     }
@@ -86,6 +89,7 @@ impl RoundError {
     /// Waits for the vote of one node, which may come after the decision.
     pub(crate) async fn vote_of(&self, node: usize) -> NodeVote {
         loop {
+            // Subscribe before reading, so that a reply in between is not missed.
             let changed = self.lease.changed.notified();
             let vote = self.lease.inner().late_vote(node);
             match vote {
@@ -102,6 +106,7 @@ impl RoundError {
     }
 }
 
+/// Reduces a vote to the facts that decide how a caller waits.
 pub(super) fn acquire_vote(vote: &NodeVote) -> AcquireVote<OwnerId> {
     match vote {
         NodeVote::Granted => AcquireVote::Granted,
@@ -118,18 +123,37 @@ pub(super) fn acquire_vote(vote: &NodeVote) -> AcquireVote<OwnerId> {
     }
 }
 
+impl Inner {
+    /// The state of a new lease. It has the subscriber of its first round already, so that no reply is missed.
+    #[inline]
+    fn acquiring(machine: LeaseMachine, round: RoundId, info: HolderInfo) -> Self {
+        Self {
+            machine,
+            subscribers: smallvec![Subscriber::new(Topic::Acquire(round))],
+            info,
+            failed_renewal: None,
+            has_warned: false,
+            reader: None,
+            follow_ups: None,
+        }
+    }
+}
+
 impl Lease {
     /// Runs one round.
     ///
     /// Cancel safe: a dropped future releases every node that was asked, in the background.
     pub(crate) async fn acquire(core: &Core, claim: Claim<'_>, options: &HoldOptions) -> RoundOutcome {
-        let (driver, terms) = (&core.driver, options.terms);
+        let driver = &core.driver;
+        let terms = options.terms;
         let Claim { name, owner, hint, queue, budget, reservation } = claim;
         let give_up_at = budget.map(|budget| budget.deadline);
         let total_losses = driver.total_losses();
         let info = options.info.now(&*driver.env);
+
+        // The validity counts from before the first request.
+        // Every node may have a key from here on, so that a release misses none.
         let started = driver.env.now();
-        // Every node counts as asked from here on, so that a release misses none.
         let (machine, Acquire { round, ttl, deadline, span }) = LeaseMachine::acquire(
             driver.quorum,
             driver.protections,
@@ -138,13 +162,13 @@ impl Lease {
             give_up_at,
             started,
         );
+
         let mut request = AcquireRequest::new(name.clone(), owner, ttl, deadline);
         request.mode = options.mode();
         request.place = queue.as_ref().map(|entries| entries.place.clone());
         request.fence = terms.is_fenced.then(|| Fence::new(hint, span, options.retention));
         request.description = info.description();
 
-        let subscribers = smallvec![Subscriber::new(Topic::Acquire(round))];
         let lease = Arc::new(Self {
             driver: Arc::clone(driver),
             name,
@@ -157,43 +181,68 @@ impl Lease {
             total_losses,
             queue,
             delays_shutdown: true.into(),
-            inner: Mutex::new(Inner {
-                machine,
-                subscribers,
-                info,
-                failed_renewal: None,
-                has_warned: false,
-                reader: None,
-                follow_ups: None,
-            }),
+            inner: Mutex::new(Inner::acquiring(machine, round, info)),
             changed: Notify::new(),
         });
+
+        // A shutdown must find the lease before any node can have its key.
         let Some(open) = core.open_leases.register(&lease) else { return RoundOutcome::ShutDown };
         let subscription = Subscription::new(&lease, Topic::Acquire(round));
-        let vote = VoteRequest { round, creates_until: Some(deadline), is_extension: false };
-        let mut envelope =
-            Envelope::new(RequestKind::Acquire(owner), terms.node_timeout, started).within(budget);
-        // A request may wait in the outbox for half of the time until the deadline. The node needs the rest.
-        envelope.expires_at = started.saturating_add(deadline.saturating_since(started) / 2);
-        for (node, request) in std::iter::repeat_n(request, driver.nodes().len()).enumerate() {
-            let request = move |callback| NodeRequest::Acquire(request, callback);
-            let on_reply = move |lease: &Arc<Self>, reply| lease.on_vote(node, vote, reply);
-            lease.request(node, envelope, started, Some(deadline), request, on_reply);
-        }
+        lease.send_acquires(request, round, budget, started);
+
+        // Flow control counts the requests themselves from now on.
         drop(reservation);
 
         let (conclusion, replies) = subscription.concluded(round).await;
-        if let Conclusion::Held { .. } = conclusion {
-            if let Some(health) = &driver.health {
-                health.usage.note_use();
-            }
-            return RoundOutcome::Granted(open);
+        if !matches!(conclusion, Conclusion::Held { .. }) {
+            return RoundOutcome::Failed(lease.into_error(&replies, started));
         }
-        let votes = replies.votes(driver.nodes().len());
-        let cause = classify_failure(&votes.iter().map(acquire_vote).collect::<Vec<_>>(), driver.quorum);
+
+        if let Some(health) = &driver.health {
+            health.usage.note_use();
+        }
+        RoundOutcome::Granted(open)
+    }
+
+    /// Dispatches the request to every node.
+    fn send_acquires(
+        self: &Arc<Self>,
+        request: AcquireRequest,
+        round: RoundId,
+        budget: Option<Budget>,
+        started: Instant,
+    ) {
+        let deadline = request.deadline;
+        let vote = VoteRequest { round, creates_until: Some(deadline), is_extension: false };
+
+        // A request may wait in the outbox for half of the time until the deadline. The node needs the rest.
+        let mut envelope =
+            Envelope::new(RequestKind::Acquire(self.owner), self.node_timeout, started).within(budget);
+        envelope.expires_at = started.saturating_add(deadline.saturating_since(started) / 2);
+
+        for (node, request) in std::iter::repeat_n(request, self.driver.nodes().len()).enumerate() {
+            self.request(
+                node,
+                envelope,
+                started,
+                Some(deadline),
+                move |callback| NodeRequest::Acquire(request, callback),
+                move |lease, reply| lease.on_vote(node, vote, reply),
+            );
+        }
+    }
+
+    /// Describes the failed round. The error keeps the lease, which still collects late replies.
+    fn into_error(self: Arc<Self>, replies: &Replies, started: Instant) -> RoundError {
+        let votes = replies.votes(self.driver.nodes().len());
+        let acquire_votes: Vec<_> = votes.iter().map(acquire_vote).collect();
+        let cause = classify_failure(&acquire_votes, self.driver.quorum);
+
         // The deadline may also have ended a raise, which has a timeout of its own.
-        let timeout_at = started.saturating_add(terms.node_timeout);
-        let cut_short = give_up_at.is_some_and(|at| at < timeout_at || at <= driver.env.now());
-        RoundOutcome::Failed(RoundError { cause, nodes: driver.report(votes), started, cut_short, lease })
+        let timeout_at = started.saturating_add(self.node_timeout);
+        let cut_short = self.give_up_at.is_some_and(|at| at < timeout_at || at <= self.now());
+
+        let nodes = self.driver.report(votes);
+        RoundError { cause, nodes, started, cut_short, lease: self }
     }
 }

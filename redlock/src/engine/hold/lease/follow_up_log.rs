@@ -28,6 +28,7 @@ struct FollowUp {
 
 #[derive(Debug, Clone, Copy)]
 enum Operation {
+    /// Lifts the fencing counters that are behind the token.
     Raise,
     /// The first attempt to release a held lock.
     Release,
@@ -37,12 +38,19 @@ enum Operation {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum NodeOutcome {
+    /// The round has no request for this node.
     NotAsked,
+    /// The reply has not arrived.
     Pending,
+    /// The node has granted the raise.
     Raised,
+    /// The node has refused the raise.
     Refused(RefusalReason),
+    /// The node had the key, and has removed it.
     Released,
+    /// The node had no key of this owner.
     NotHeld,
+    /// The request has failed, or its reply does not count.
     Failed(NodeError),
 }
 
@@ -82,6 +90,7 @@ impl Lease {
         self.record_outcome(Operation::Release, node, outcome);
     }
 
+    /// Marks the node of each request as pending, and opens a round if necessary.
     #[cold]
     fn record_requests(&self, requests: &[NextRequest], change: Option<Change>, now: Instant) {
         let was_held = matches!(change, Some(Change::Ended { lost: None, .. }));
@@ -105,6 +114,7 @@ impl Lease {
         }
     }
 
+    /// Records the outcome on one node, and logs the round if it was the last one.
     #[cold]
     fn record_outcome(&self, operation: Operation, node: usize, outcome: NodeOutcome) {
         let mut inner = self.inner();
@@ -133,12 +143,18 @@ impl FollowUps {
     /// Returns the round if this was its last reply.
     fn record(&mut self, operation: Operation, node: usize, outcome: NodeOutcome) -> Option<FollowUp> {
         let slot = self.slot(operation);
-        slot.as_mut()?.nodes[node] = outcome;
-        slot.take_if(|round| !round.nodes.contains(&NodeOutcome::Pending))
+        let round = slot.as_mut()?;
+        round.nodes[node] = outcome;
+
+        if round.nodes.contains(&NodeOutcome::Pending) {
+            return None;
+        }
+        slot.take()
     }
 }
 
 impl FollowUp {
+    /// The result of the round, as the log words it.
     fn verdict(&self, quorum: Quorum) -> &'static str {
         let has_failure =
             self.nodes.iter().any(|node| matches!(node, NodeOutcome::Refused(_) | NodeOutcome::Failed(_)));
@@ -150,6 +166,7 @@ impl FollowUp {
         }
     }
 
+    /// Counts the replies by the same rule as an explicit release.
     fn release_verdict(&self, quorum: Quorum) -> &'static str {
         let mut votes = VoteTally::new(quorum);
         for (node, outcome) in self.nodes.iter().enumerate() {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 
-use super::{HoldOptions, Inner, Lease, LockState};
+use super::{Check, HoldOptions, Inner, Lease, LockState};
 use crate::engine::hold::error::ExtendError;
 use crate::id::{FencingToken, Instant, Ttl};
 use crate::protocol::safety::lease::{Event, Length, Outcome, State};
@@ -29,7 +29,8 @@ impl Lease {
         self.hold_of(&self.inner())
     }
 
-    fn hold_of(self: &Arc<Self>, Inner { machine, .. }: &Inner) -> Hold {
+    fn hold_of(self: &Arc<Self>, inner: &Inner) -> Hold {
+        let machine = &inner.machine;
         Hold {
             lease: Arc::clone(self),
             number: machine.hold(),
@@ -42,34 +43,43 @@ impl Lease {
     /// The hold that has begun with the grant. `None` if the lease waits for [`begin`](Self::begin).
     pub(crate) fn first_hold(self: &Arc<Self>) -> Option<Hold> {
         let inner = self.inner();
-        (inner.machine.state() != State::Offered).then(|| self.hold_of(&inner))
+        if inner.machine.state() == State::Offered {
+            return None;
+        }
+
+        Some(self.hold_of(&inner))
     }
 
     /// Begins the next hold of an offered lease. Extends the lease first if too little of its validity is left.
     pub(crate) async fn begin(self: &Arc<Self>, options: &HoldOptions) -> Option<Hold> {
-        if self.describe_first_holder(options) {
+        let has_new_text = self.describe_first_holder(options);
+        if has_new_text {
             // After a failure, the next renewal stores the description.
             let _ = self.extend(Length::HalfTtl, RequestKind::FollowUp).await;
         }
 
-        let begin = || {
-            let info = options.info.now(&*self.driver.env);
-            self.step_with(Event::Begin(options.terms), |inner, outcome| match outcome {
-                Outcome::Done => {
-                    inner.info = info;
-                    Ok(self.hold_of(inner))
-                }
-                refusal => Err(refusal),
-            })
-        };
-        match begin() {
+        match self.try_begin(options) {
+            Ok(hold) => Some(hold),
             Err(Outcome::NeedsExtension) => {
-                // The validity decides, because the scheduler may renew the lease too.
+                // The validity decides, and not this result, because the scheduler may renew the lease too.
                 let _ = self.extend(Length::FullTtl, RequestKind::FollowUp).await;
-                begin().ok()
+                self.try_begin(options).ok()
             }
-            result => result.ok(),
+            Err(_) => None,
         }
+    }
+
+    /// Begins the next hold without a request, or returns the machine's refusal.
+    fn try_begin(self: &Arc<Self>, options: &HoldOptions) -> Result<Hold, Outcome> {
+        let info = options.info.now(&*self.driver.env);
+        self.step_with(Event::Begin(options.terms), |inner, outcome| {
+            if outcome != Outcome::Done {
+                return Err(outcome);
+            }
+
+            inner.info = info;
+            Ok(self.hold_of(inner))
+        })
     }
 
     /// Replaces the text of the waiter that has acquired this lease for another one. Returns whether it has changed.
@@ -85,7 +95,7 @@ impl Lease {
 }
 
 impl Hold {
-    /// Stays the same once the hold has ended.
+    /// The end of this hold's validity. It stays the same once the hold has ended.
     pub(crate) fn valid_until(&self) -> Instant {
         self.lease.inner().machine.valid_until(self.number)
     }
@@ -94,10 +104,13 @@ impl Hold {
         self.lease.state_of(Some(self.number))
     }
 
+    /// The error of the latest extension, if that has failed.
     pub(crate) fn renewal_error(&self) -> Option<ExtendError> {
+        // A failure after a hand-over concerns the next holder. A forked child must not take the mutex.
         if matches!(self.state(), LockState::Released | LockState::Lost(LostReason::Forked)) {
             return None;
         }
+
         let nodes = self.lease.inner().failed_renewal.clone()?;
         Some(ExtendError::Failed { name: self.lease.name.clone(), nodes })
     }
@@ -107,10 +120,12 @@ impl Hold {
         self.lease.step(Event::Offer { hold: self.number })
     }
 
+    /// Extends the lease, and returns the end of its validity. Fails if this hold ends before or meanwhile.
     pub(crate) fn extend(&self, length: Length) -> BoxFuture<'_, Result<Instant, ExtendError>> {
         Box::pin(async move {
             self.state().held()?;
             let result = self.lease.extend(length, RequestKind::FollowUp).await;
+
             // After a hand-over, the new validity belongs to the next holder.
             self.state().held()?;
             result
@@ -129,6 +144,7 @@ impl Hold {
         self.step_and_extend(Event::RaiseToken(token)).await
     }
 
+    /// Applies an event, and extends the lease if the nodes must store its effect.
     async fn step_and_extend(&self, event: Event) -> Result<(), ExtendError> {
         match self.lease.step(event) {
             Outcome::NeedsExtension => self.extend(Length::FullTtl).await.map(drop),
@@ -139,13 +155,18 @@ impl Hold {
     /// Changes the holder's description on the nodes.
     pub(crate) async fn describe(&self, text: Arc<str>) -> Result<(), ExtendError> {
         self.state().held()?;
-        {
-            let mut inner = self.lease.inner();
-            if self.number == inner.machine.hold() {
-                inner.info = inner.info.with_text(text);
-            }
+
+        self.set_text(text);
+        self.extend(Length::HalfTtl).await?;
+        Ok(())
+    }
+
+    /// Sets the text that the next extension sends, unless the lease was handed over meanwhile.
+    fn set_text(&self, text: Arc<str>) {
+        let mut inner = self.lease.inner();
+        if self.number == inner.machine.hold() {
+            inner.info = inner.info.with_text(text);
         }
-        self.extend(Length::HalfTtl).await.map(drop)
     }
 
     /// Completes when the hold has ended; level-triggered. Returns `None` after a release or a hand-over.
@@ -155,14 +176,15 @@ impl Hold {
 
     /// Completes when less than `margin` of the validity is left, or none.
     pub(crate) fn at_risk(&self, margin: Duration) -> BoxFuture<'_, ()> {
-        Box::pin(async move {
-            let is_at_risk = || {
-                let end = self.valid_until().saturating_sub(margin);
-                let is_over = matches!(self.state(), LockState::Lost(_) | LockState::Released);
-                if is_over || self.lease.now() >= end { Ok(()) } else { Err(end) }
-            };
-            self.lease.until(is_at_risk).await;
-        })
+        Box::pin(self.lease.until(move || {
+            let at_risk_from = self.valid_until().saturating_sub(margin);
+            let has_ended = matches!(self.state(), LockState::Lost(_) | LockState::Released);
+            if has_ended || self.lease.now() >= at_risk_from {
+                return Check::Done(());
+            }
+
+            Check::RepeatAt(at_risk_from)
+        }))
     }
 
     /// Completes with the next state that differs from `state`.
@@ -172,11 +194,18 @@ impl Hold {
             if matches!(state, LockState::Lost(_) | LockState::Released) && self.state() == state {
                 return std::future::pending().await;
             }
-            let changed = || match self.state() {
-                same if same == state => Err(self.valid_until()),
-                other => Ok(other),
-            };
-            self.lease.until(changed).await
+
+            self.lease.until(|| self.check_for_change(state)).await
         })
+    }
+
+    /// Compares the state with a known one. Without an event, it changes only when the validity ends.
+    fn check_for_change(&self, known: LockState) -> Check<LockState> {
+        let current = self.state();
+        if current == known {
+            return Check::RepeatAt(self.valid_until());
+        }
+
+        Check::Done(current)
     }
 }

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::Lease;
-use super::subscription::{Subscriber, Subscription, Topic};
+use super::subscription::{Replies, Subscriber, Subscription, Topic};
 use crate::engine::deadline::before;
 use crate::engine::fleet::report::{NodeVote, Nodes};
 use crate::engine::hold::error::{ReleaseError, release_end};
@@ -35,33 +35,61 @@ impl Lease {
             }
             (outcome, inner.machine.state())
         });
-        let subscription = (outcome != Outcome::Refused).then(|| Subscription::new(self, Topic::Release));
-        let not_held = |reason| Err(ReleaseError::NotHeld { name: self.name.clone(), reason });
+
+        // The machine refuses if the keys must stay, as for a minimum hold time. No reply will come then.
+        let subscription =
+            if outcome == Outcome::Refused { None } else { Some(Subscription::new(self, Topic::Release)) };
+
         async move {
-            let was_held =
-                if let State::Lost { reason, .. } = state { not_held(Some(reason)) } else { Ok(()) };
-            // The keys stay for the minimum hold time.
-            let Some(subscription) = subscription else { return was_held };
+            let Some(subscription) = subscription else { return self.ensure_not_lost(state) };
             let (confirmation, replies) = subscription.released().await;
-            let result = was_held.and_then(|()| match confirmation {
-                ReleaseOutcome::Released => Ok(()),
-                // The requests of an earlier call have removed the keys.
-                ReleaseOutcome::NotHeld if outcome == Outcome::Repeated => Ok(()),
-                ReleaseOutcome::NotHeld => {
-                    if self.may_log(LockEvent::NotHeld) {
-                        events::lock_not_held(&self.name, LostReason::Missing);
-                    }
-                    not_held(None)
-                }
-                ReleaseOutcome::Unconfirmed | ReleaseOutcome::Pending => {
-                    Err(self.unconfirmed(replies.votes(self.driver.nodes().len())))
-                }
-            });
+
+            let result = self.release_result(state, outcome, confirmation, &replies);
             self.driver.meters.released(release_end(&result));
             result
         }
     }
 
+    /// Fails if the lease was lost before its release.
+    fn ensure_not_lost(&self, state: State) -> Result<(), ReleaseError> {
+        match state {
+            State::Lost { reason, .. } => Err(self.not_held(Some(reason))),
+            _ => Ok(()),
+        }
+    }
+
+    /// Decides whether the lock was held to its end. `state` and `outcome` come from the step that began the release.
+    fn release_result(
+        &self,
+        state: State,
+        outcome: Outcome,
+        confirmation: ReleaseOutcome,
+        replies: &Replies,
+    ) -> Result<(), ReleaseError> {
+        // A loss stands even if a quorum still had the keys.
+        self.ensure_not_lost(state)?;
+
+        match confirmation {
+            ReleaseOutcome::Released => Ok(()),
+            // The requests of an earlier call have removed the keys.
+            ReleaseOutcome::NotHeld if outcome == Outcome::Repeated => Ok(()),
+            ReleaseOutcome::NotHeld => {
+                if self.may_log(LockEvent::NotHeld) {
+                    events::lock_not_held(&self.name, LostReason::Missing);
+                }
+                Err(self.not_held(None))
+            }
+            ReleaseOutcome::Unconfirmed | ReleaseOutcome::Pending => {
+                Err(self.unconfirmed(replies.votes(self.driver.nodes().len())))
+            }
+        }
+    }
+
+    fn not_held(&self, reason: Option<LostReason>) -> ReleaseError {
+        ReleaseError::NotHeld { name: self.name.clone(), reason }
+    }
+
+    /// Logs an unconfirmed release, and builds its error. `votes` has the failures, and the session has the other replies.
     fn unconfirmed(&self, mut votes: Vec<NodeVote>) -> ReleaseError {
         let inner = self.inner();
         for (node, vote) in votes.iter_mut().enumerate() {
@@ -74,8 +102,12 @@ impl Lease {
             }
         }
         drop(inner);
+
         let mut nodes = self.driver.report(votes);
-        nodes.iter_mut().for_each(|node| node.is_release = true);
+        for node in &mut nodes {
+            node.is_release = true;
+        }
+
         if self.may_log(LockEvent::Unconfirmed) {
             events::release_unconfirmed(&self.name, Nodes(&nodes));
         }
@@ -86,21 +118,37 @@ impl Lease {
     pub(super) async fn retry_release(self: Arc<Self>) {
         let env = &*self.driver.env;
         let mut backoff = Backoff::new(RETRY_INTERVAL);
-        let mut early_retries = 0..EARLY_RETRIES;
+        let mut retries = 0_u32;
+
         while self.inner().machine.session().release_state() != ReleaseState::Settled {
-            let retry_at = match early_retries.next() {
-                Some(_) => env.now().saturating_add(backoff.pause(RoundFailure::Unreachable, env.jitter())),
-                None if self.dead_at() > Some(env.now()) => env.now().next_tick(RECONNECT_TICK),
-                None => env.now().next_tick(RETRY_TICK),
-            };
-            // A restarted server may still have the key, which keeps others from a quorum.
+            // A reconnect ends the pause: a restarted server may still have the key, which keeps others from a quorum.
+            let retry_at = self.next_retry_at(retries, &mut backoff);
             before(env, Some(retry_at), self.driver.disconnected().until_reconnected()).await;
-            // One slow failure can use up a node's time, so each node gets a second chance.
-            if early_retries.start > 1 && self.dead_at().is_some_and(|at| at <= env.now()) {
+
+            // A shutdown does not wait for a dead minority. But one slow failure can use up a node's time, so each
+            // node gets a second chance.
+            if retries > 0 && self.dead_at().is_some_and(|at| at <= env.now()) {
                 self.allow_shutdown();
             }
+
             self.step(Event::RetryReleases);
+            retries = retries.saturating_add(1);
         }
+    }
+
+    /// The time of the next repetition, after so many earlier ones.
+    fn next_retry_at(&self, retries: u32, backoff: &mut Backoff) -> Instant {
+        if retries < EARLY_RETRIES {
+            let now = self.now();
+            let pause = backoff.pause(RoundFailure::Unreachable, self.env().jitter());
+            return now.saturating_add(pause);
+        }
+
+        let dead_at = self.dead_at();
+        let now = self.now();
+        let may_be_reconnecting = dead_at.is_some_and(|at| now < at);
+        let tick = if may_be_reconnecting { RECONNECT_TICK } else { RETRY_TICK };
+        self.now().next_tick(tick)
     }
 
     /// The time from which only a dead minority is unsettled. Its keys keep nobody from a quorum.
@@ -109,8 +157,10 @@ impl Lease {
         self.driver.dispatcher.dead_at(&nodes)
     }
 
+    /// Stops a shutdown from waiting for this release. Only the first call has an effect.
     pub(super) fn allow_shutdown(&self) {
-        if self.delays_shutdown.swap(false, Ordering::SeqCst) {
+        let was_counted = self.delays_shutdown.swap(false, Ordering::SeqCst);
+        if was_counted {
             self.driver.uncount_release();
         }
     }

@@ -5,6 +5,7 @@
 //! caller has gone.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::Lease;
 use super::subscription::Topic;
@@ -44,24 +45,28 @@ impl Lease {
         let dispatcher = &self.driver.dispatcher;
         let timeout =
             if envelope.kind == RequestKind::Renewal { self.renewal_timeout() } else { self.node_timeout };
-        let give_up_at = move |sent: &Sent| {
-            let timeout_at = sent.at.saturating_add(timeout);
-            deadline.map_or(timeout_at, |deadline| deadline.min(timeout_at))
-        };
         let may_extend = matches!(envelope.kind, RequestKind::Renewal | RequestKind::FollowUp);
         let awaits_replicas = may_extend && self.driver.nodes()[node].abilities().awaits_replicas;
 
         if let Some(sent) = dispatcher.try_send(node, &envelope, now) {
-            return self.submit(node, awaits_replicas, give_up_at(&sent), sent, request, on_reply);
+            let give_up_at = reply_deadline(&sent, timeout, deadline);
+            self.submit(node, awaits_replicas, give_up_at, sent, request, on_reply);
+            return;
         }
+
+        // The node's outbox runs this job when it sends the request, or when it skips it.
         let lease = Arc::clone(self);
         let job = move |sent| match sent {
-            Ok(sent) => lease.submit(node, awaits_replicas, give_up_at(&sent), sent, request, on_reply),
+            Ok(sent) => {
+                let give_up_at = reply_deadline(&sent, timeout, deadline);
+                lease.submit(node, awaits_replicas, give_up_at, sent, request, on_reply);
+            }
             Err(error) => on_reply(&lease, Err(error)),
         };
         dispatcher.enqueue(node, &self.name, envelope, now, Box::new(job));
     }
 
+    /// Passes a request to its node, with a callback that frees its capacity and then calls `on_reply`.
     #[inline]
     fn submit<T: 'static>(
         self: &Arc<Self>,
@@ -74,6 +79,7 @@ impl Lease {
     ) {
         let lease = Arc::clone(self);
         let target = &self.driver.nodes()[node];
+
         if !awaits_replicas {
             let callback: ReplyTo<T> = Box::new(move |reply| {
                 lease.driver.dispatcher.finish(node, sent, reply.as_ref().err());
@@ -82,7 +88,8 @@ impl Lease {
             return submit(self.env(), target, request(callback), give_up_at);
         }
 
-        // The request leaves the flow control at the node's notice, or else at its reply.
+        // A wait for replicas is no load on the node. So the request leaves the flow control at the node's notice,
+        // or else at its reply.
         let notice = self.reply_notice(node, sent);
         let fallback = notice.clone();
         let mut request = request(Box::new(move |reply| {
@@ -95,11 +102,13 @@ impl Lease {
         submit(self.env(), target, request, give_up_at);
     }
 
+    /// A callback that frees the capacity of a request, once.
     fn reply_notice(&self, node: usize, sent: Sent) -> ReplyNotice {
         let dispatcher = Arc::clone(&self.driver.dispatcher);
         ReplyNotice::new(move |error| dispatcher.finish(node, sent, error))
     }
 
+    /// Validates a reply to an acquire or an extension, and counts it as a vote.
     pub(super) fn on_vote(
         self: &Arc<Self>,
         node: usize,
@@ -107,29 +116,40 @@ impl Lease {
         mut reply: Result<Reply, NodeError>,
     ) {
         let VoteRequest { round, creates_until, is_extension } = request;
+
+        // Read the effects before the validation: a reply that does not count may still leave a key or a queue entry.
         let key_effect = creates_until.map(|until| key_effect_of(&reply, until));
         if is_extension && matches!(key_effect, Some(KeyEffect::Key(_))) {
             self.driver.meters.restored(node);
         }
-        if let Some(entries) = self.queue.as_ref().filter(|_| !is_extension) {
+        if !is_extension && let Some(entries) = &self.queue {
             entries.on_reply(node, &reply);
         }
-        let admit = |evidence: &Evidence| self.inner().machine.admit(Some(round), node, evidence);
-        self.driver.validate_vote(node, &mut reply, is_extension, admit);
+
+        // A reply that must not count becomes an error.
+        self.driver.validate_vote(node, &mut reply, is_extension, |evidence| {
+            self.inner().machine.admit(Some(round), node, evidence)
+        });
+
+        // One tombstone ends the lease, whatever the other nodes reply.
         if is_extension && is_revocation(&reply, &self.owner) {
             self.step(Event::Lose(LostReason::Revoked));
         }
+
         let vote = VoteEvent { round, node, vote: vote_of(&reply), counter: counter_of(&reply), key_effect };
+        let topic = if is_extension { Topic::Extend(round) } else { Topic::Acquire(round) };
         let is_late = self.step_with(Event::Vote(vote), |inner, _| {
-            let topic = if is_extension { Topic::Extend(round) } else { Topic::Acquire(round) };
             inner.publish(topic, node, NodeVote::of(reply));
             inner.machine.session().is_closing()
         });
+
+        // The caller of a failed round may wait for this vote, to learn what to watch.
         if is_late {
             self.changed.notify_waiters();
         }
     }
 
+    /// Validates a reply to a raise, and passes the node's counter to the machine.
     fn on_raise(self: &Arc<Self>, node: usize, round: RoundId, mut reply: Result<Reply, NodeError>) {
         // The address may lead to another server than at the time of its grant.
         let evidence = Evidence { server: self.driver.sender(node, &reply), facts: Facts::Receipt };
@@ -137,6 +157,7 @@ impl Lease {
         if let Err(rejection) = result {
             reply = Err(self.driver.reject(node, &evidence, rejection));
         }
+
         self.log_raise_reply(node, &reply);
         self.step_with(Event::Raised { round, node, counter: counter_of(&reply) }, |inner, _| {
             // This replaces the grant: a node that does not store the token is of no use.
@@ -144,11 +165,17 @@ impl Lease {
         });
     }
 
+    /// Passes a reply to a release to the machine. `is_leaving`: the request has also carried the holder's ticket.
     fn on_release(self: &Arc<Self>, node: usize, reply: Result<Released, NodeError>, is_leaving: bool) {
-        let may_have_entry = is_leaving && !reply.as_ref().is_ok_and(|released| released.has_left);
-        if let Some(entries) = self.queue.as_ref().filter(|_| may_have_entry) {
+        // An entry that stays in the wait queue would block the next waiter, so it gets a request of its own.
+        let has_left = reply.as_ref().is_ok_and(|released| released.has_left);
+        if is_leaving
+            && !has_left
+            && let Some(entries) = &self.queue
+        {
             entries.leave(node);
         }
+
         let (reply, error) = match reply {
             Ok(Released { was_held, settled, .. }) => match self.validate_release(node, was_held) {
                 Ok(()) => (ReleaseReply::Done { was_held, settled }, None),
@@ -156,6 +183,7 @@ impl Lease {
             },
             Err(error) => (ReleaseReply::Failed, Some(error)),
         };
+
         self.log_release_reply(node, reply, error.as_ref());
         self.step_with(Event::ReleaseReply { node, reply }, |inner, _| {
             if let Some(error) = error {
@@ -164,47 +192,92 @@ impl Lease {
         });
     }
 
-    /// Fails if the reply to a release must not count for its outcome.
+    /// Fails if the reply to a release must not count for its outcome. A server with two addresses counts only once.
     fn validate_release(&self, node: usize, was_held: bool) -> Result<(), NodeError> {
         let evidence = Evidence { server: self.driver.nodes()[node].incarnation(), facts: Facts::Receipt };
-        let result = if was_held {
-            self.inner().machine.admit(None, node, &evidence)
-        } else {
-            // The release through the other address may have removed the key, even if its reply comes later.
-            self.driver.duplicate_of(node).map_or(Ok(()), |duplicate| Err(Rejection::SameServer(duplicate)))
-        };
-        result.map_err(|rejection| self.driver.reject(node, &evidence, rejection))
+
+        if was_held {
+            let result = self.inner().machine.admit(None, node, &evidence);
+            return result.map_err(|rejection| self.driver.reject(node, &evidence, rejection));
+        }
+
+        // The release through the other address may have removed the key, even if its reply comes later.
+        if let Some(duplicate) = self.driver.duplicate_of(node) {
+            return Err(self.driver.reject(node, &evidence, Rejection::SameServer(duplicate)));
+        }
+        Ok(())
     }
 
+    /// Dispatches a request that the machine has decided on.
     pub(super) fn send(self: &Arc<Self>, request: NextRequest, now: Instant) {
         match request {
             NextRequest::Raise { node, round, to, deadline } => {
-                let raise = Raise::new(to, self.retention);
-                let ttl = self.inspect(|machine, now| machine.on_nodes(machine.ttl(), now));
-                let mut request = RaiseRequest::new(self.name.clone(), self.owner, ttl, deadline, raise);
-                request.mode = self.mode;
-                let deadline = self.give_up_at.map_or(deadline, |at| at.min(deadline));
-                let mut envelope = Envelope::new(RequestKind::FollowUp, self.node_timeout, now);
-                envelope.expires_at = envelope.expires_at.min(deadline);
-                let request = move |callback| NodeRequest::Raise(request, callback);
-                let on_reply = move |lease: &Arc<Self>, reply| lease.on_raise(node, round, reply);
-                self.request(node, envelope, now, Some(deadline), request, on_reply);
+                self.send_raise(node, round, to, deadline, now)
             }
-            NextRequest::Release { node, unknown_until } => {
-                let mut request = ReleaseRequest::new(self.name.clone(), self.owner, unknown_until);
-                request.mode = self.mode;
-                request.leaving =
-                    self.queue.as_ref().and_then(|queue| queue.take_for_release(node, self.owner));
-                let is_leaving = request.leaving.is_some();
-                let mut envelope = Envelope::new(RequestKind::Release(self.owner), self.node_timeout, now);
-                // A release is useful until the key expires.
-                envelope.expires_at = now.saturating_add(self.ttl);
-                let request = move |callback| NodeRequest::Release(request, callback);
-                let on_reply = move |lease: &Arc<Self>, reply| lease.on_release(node, reply, is_leaving);
-                self.request(node, envelope, now, None, request, on_reply);
-            }
+            NextRequest::Release { node, unknown_until } => self.send_release(node, unknown_until, now),
         }
     }
+
+    /// Lifts the fencing counter of one node to `counter`.
+    fn send_raise(
+        self: &Arc<Self>,
+        node: usize,
+        round: RoundId,
+        counter: u64,
+        deadline: Instant,
+        now: Instant,
+    ) {
+        let raise = Raise::new(counter, self.retention);
+        let ttl = self.inspect(|machine, now| machine.on_nodes(machine.ttl(), now));
+        let mut request = RaiseRequest::new(self.name.clone(), self.owner, ttl, deadline, raise);
+        request.mode = self.mode;
+
+        // A raise is part of the acquisition, so the caller's wait limit ends it too.
+        let give_up_at = self.give_up_at.map_or(deadline, |at| at.min(deadline));
+        let mut envelope = Envelope::new(RequestKind::FollowUp, self.node_timeout, now);
+        envelope.expires_at = envelope.expires_at.min(give_up_at);
+
+        self.request(
+            node,
+            envelope,
+            now,
+            Some(give_up_at),
+            move |callback| NodeRequest::Raise(request, callback),
+            move |lease, reply| lease.on_raise(node, round, reply),
+        );
+    }
+
+    /// Removes the key from one node. A request with an unknown effect may still create it until `unknown_until`.
+    fn send_release(self: &Arc<Self>, node: usize, unknown_until: Option<Instant>, now: Instant) {
+        let mut request = ReleaseRequest::new(self.name.clone(), self.owner, unknown_until);
+        request.mode = self.mode;
+
+        // The same request can remove the holder's entry from the wait queue.
+        if let Some(entries) = &self.queue {
+            request.leaving = entries.take_for_release(node, self.owner);
+        }
+        let is_leaving = request.leaving.is_some();
+
+        // A release is useful until the key expires.
+        let mut envelope = Envelope::new(RequestKind::Release(self.owner), self.node_timeout, now);
+        envelope.expires_at = now.saturating_add(self.ttl);
+
+        self.request(
+            node,
+            envelope,
+            now,
+            None,
+            move |callback| NodeRequest::Release(request, callback),
+            move |lease, reply| lease.on_release(node, reply, is_leaving),
+        );
+    }
+}
+
+/// The end of the wait for a reply: `timeout` after the request was sent, but no later than `deadline`.
+#[inline]
+fn reply_deadline(sent: &Sent, timeout: Duration, deadline: Option<Instant>) -> Instant {
+    let timeout_at = sent.at.saturating_add(timeout);
+    deadline.map_or(timeout_at, |deadline| deadline.min(timeout_at))
 }
 
 /// Whether a node refuses an extension because this very owner was revoked there.
@@ -227,6 +300,7 @@ fn key_effect_of(reply: &Result<Reply, NodeError>, until: Instant) -> KeyEffect 
     }
 }
 
+/// The fencing counter that a grant reports.
 fn counter_of(reply: &Result<Reply, NodeError>) -> Option<u64> {
     match reply {
         Ok(Reply::Granted(grant)) => grant.counter,

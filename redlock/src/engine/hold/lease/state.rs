@@ -31,7 +31,7 @@ impl LockState {
         }
     }
 
-    /// The state of a lock that needs both leases.
+    /// The state of a lock that needs both leases: the worse of the two.
     pub(crate) fn and(self, other: Self) -> Self {
         match (self, other) {
             (Self::Lost(reason), _) | (_, Self::Lost(reason)) => Self::Lost(reason),

@@ -17,10 +17,13 @@ use crate::protocol::{NodeMask, ReleaseOutcome};
 pub(super) enum Topic {
     /// The round that acquires. If it fails, its late replies are still recorded.
     Acquire(RoundId),
+    /// One round of extensions.
     Extend(RoundId),
+    /// A release whose caller waits for the confirmation.
     Release,
 }
 
+/// The lease's record of a caller that waits for a topic.
 #[derive(Debug)]
 pub(super) struct Subscriber {
     topic: Topic,
@@ -45,7 +48,9 @@ pub(super) struct Replies {
 impl Replies {
     fn record(&mut self, node: usize, vote: NodeVote) {
         match vote {
-            NodeVote::Granted => drop(self.granted.insert(node)),
+            NodeVote::Granted => {
+                self.granted.insert(node);
+            }
             vote => self.others.push((node, vote)),
         }
     }
@@ -55,6 +60,7 @@ impl Replies {
         (0..nodes).map(|node| self.vote(node)).collect()
     }
 
+    /// The vote of one node. A refusal or an error replaces its grant, as after a failed raise.
     pub(super) fn vote(&self, node: usize) -> NodeVote {
         match self.others.iter().rfind(|&&(of, _)| of == node) {
             Some((_, vote)) => vote.clone(),
@@ -67,9 +73,13 @@ impl Replies {
 impl Inner {
     /// Records a vote for the subscriber of this topic.
     pub(super) fn publish(&mut self, topic: Topic, node: usize, vote: NodeVote) {
-        if let Some(subscriber) = self.subscribers.iter_mut().find(|subscriber| subscriber.topic == topic) {
+        if let Some(subscriber) = self.subscriber_of(topic) {
             subscriber.replies.record(node, vote);
         }
+    }
+
+    fn subscriber_of(&mut self, topic: Topic) -> Option<&mut Subscriber> {
+        self.subscribers.iter_mut().find(|subscriber| subscriber.topic == topic)
     }
 
     /// Whether a caller sleeps. None does for the replies beyond a quorum.
@@ -80,16 +90,23 @@ impl Inner {
     /// Takes the wakers of the subscribers whose topic is decided.
     #[inline]
     pub(super) fn take_wakers(&mut self, now: Instant) -> SmallVec<[Waker; 1]> {
-        let (mut wakers, session) = (SmallVec::new(), self.machine.session());
-        for Subscriber { topic, waker, .. } in &mut self.subscribers {
-            let decided = waker.take_if(|_| match *topic {
+        let session = self.machine.session();
+        let mut wakers = SmallVec::new();
+
+        for subscriber in &mut self.subscribers {
+            if subscriber.waker.is_none() {
+                continue;
+            }
+
+            let is_decided = match subscriber.topic {
                 Topic::Acquire(round) | Topic::Extend(round) => session.is_decided(round, now),
                 Topic::Release => session.release_outcome() != ReleaseOutcome::Pending,
-            });
-            if let Some(waker) = decided {
+            };
+            if is_decided && let Some(waker) = subscriber.waker.take() {
                 wakers.push(waker);
             }
         }
+
         wakers
     }
 
@@ -102,7 +119,7 @@ impl Inner {
 
     /// Swaps the waker of a subscriber. The caller drops the old one after the mutex is released.
     fn swap_waker(&mut self, topic: Topic, waker: &mut Option<Waker>) {
-        if let Some(subscriber) = self.subscribers.iter_mut().find(|subscriber| subscriber.topic == topic) {
+        if let Some(subscriber) = self.subscriber_of(topic) {
             std::mem::swap(&mut subscriber.waker, waker);
         }
     }
@@ -132,15 +149,19 @@ impl<'a> Subscription<'a> {
     pub(super) async fn concluded(self, round: RoundId) -> (Conclusion, Replies) {
         let lease = self.lease;
         let started = self.started;
+
         self.until(|topic, waker| {
+            // A grant is void if the client has given up all its leases since the first request.
             let event = Event::Conclude { round, may_acquire: lease.voided().is_none() };
             let result = lease.step_with(event, |inner, outcome| {
                 let Outcome::Concluded(Some(conclusion)) = outcome else {
                     inner.swap_waker(topic, waker);
                     return None;
                 };
+
                 let subscriber = inner.unsubscribe(topic)?;
                 if topic == Topic::Acquire(round) && conclusion == Conclusion::Failed {
+                    // Late replies show the caller whom to wait for, so they are still collected.
                     let replies = subscriber.replies.clone();
                     inner.subscribers.push(Subscriber { topic, waker: None, replies });
                 }
@@ -165,7 +186,9 @@ impl<'a> Subscription<'a> {
                 inner.swap_waker(topic, waker);
                 return None;
             }
-            Some((outcome, inner.unsubscribe(topic)?))
+
+            let subscriber = inner.unsubscribe(topic)?;
+            Some((outcome, subscriber))
         })
         .await
     }
@@ -176,8 +199,11 @@ impl<'a> Subscription<'a> {
         poll: impl Fn(Topic, &mut Option<Waker>) -> Option<(T, Subscriber)>,
     ) -> (T, Replies) {
         std::future::poll_fn(|context| {
-            let result = self.topic.and_then(|topic| poll(topic, &mut Some(context.waker().clone())));
-            let Some((result, subscriber)) = result else { return Poll::Pending };
+            let Some(topic) = self.topic else { return Poll::Pending };
+            let mut waker = Some(context.waker().clone());
+            let Some((result, subscriber)) = poll(topic, &mut waker) else { return Poll::Pending };
+
+            // The drop must not cancel a round that has a result.
             self.topic = None;
             Poll::Ready((result, subscriber.replies))
         })
@@ -187,8 +213,13 @@ impl<'a> Subscription<'a> {
 
 impl Drop for Subscription<'_> {
     fn drop(&mut self) {
+        let Some(topic) = self.topic else { return };
+
         // In a forked child, a thread of the parent may have held the mutex.
-        let Some(topic) = self.topic.filter(|_| !self.lease.was_left_by_fork()) else { return };
+        if self.lease.was_left_by_fork() {
+            return;
+        }
+
         let subscriber = self.lease.inner().unsubscribe(topic);
         if let Topic::Acquire(round) | Topic::Extend(round) = topic {
             self.lease.step(Event::Cancel(round));

@@ -43,7 +43,8 @@ impl Lease {
         self.driver.log_round(round, &|node| self.describe_vote(node, replies.vote(node)));
     }
 
-    /// `Driver::report` also updates the trust in the nodes' clocks, which must not depend on the log level.
+    /// Words one vote without `Driver::report`. That also updates the trust in the nodes' clocks,
+    /// which must not depend on the log level.
     fn describe_vote(&self, node: usize, mut vote: NodeVote) -> String {
         if let Some(health) = &self.driver.health {
             vote = health.explain(node, &self.driver.nodes()[node].address().into(), vote);
@@ -63,12 +64,13 @@ impl Lease {
         }
 
         match (refusal.reason, refusal.remaining) {
-            // The entry of a waiter is refreshed, so its end says nothing.
+            // The entry of a waiter is refreshed, so its end means nothing.
             (RefusalReason::Queued, _) | (_, None) => refusal.reason.to_string(),
             (reason, Some(remaining)) => format!("{reason} ({:?} left)", rounded(remaining)),
         }
     }
 
+    /// The cause of a failed acquire, as the log words it.
     fn acquire_failure(&self, votes: &[NodeVote]) -> &'static str {
         if self.has_quorum(votes) {
             return "too late";
@@ -83,6 +85,7 @@ impl Lease {
         }
     }
 
+    /// The cause of a failed extension, as the log words it.
     fn extension_failure(&self, votes: &[NodeVote]) -> &'static str {
         match self.state() {
             LockState::Released => "cancelled",
