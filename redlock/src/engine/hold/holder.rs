@@ -6,6 +6,9 @@ use crate::env::{Env, host_name};
 use crate::id::shortened;
 use crate::node::Description;
 
+/// A longer host name is cut off.
+const MAX_HOST_BYTES: usize = 255;
+
 /// The holder of a lock, as it describes itself. Use it for information only, never for decisions: clocks
 /// differ, host names repeat, and clients of other libraries describe nothing.
 ///
@@ -26,23 +29,28 @@ pub struct Holder {
 }
 
 impl From<&Description> for Holder {
-    /// A description in an unknown format is treated as plain text.
+    /// Parses `HOST PID SINCE TEXT`. A description in an unknown format is treated as plain text.
     fn from(description: &Description) -> Self {
-        let all = description.as_str();
-        let mut words = all.splitn(4, ' ');
-        let mut next = || words.next().unwrap_or_default();
-        let (host, pid, since, text) = (next(), next(), next(), next());
-        if host.is_empty() {
-            let text = all.strip_prefix(' ').unwrap_or(all).to_owned();
-            return Self { text, ..Self::default() };
+        let stored = description.as_str();
+
+        // A leading space marks a description that has only a text.
+        if let Some(text) = stored.strip_prefix(' ') {
+            return Self { text: text.to_owned(), ..Self::default() };
         }
-        match (pid.parse(), since.parse()) {
-            (Ok(pid), Ok(since)) => {
-                Self { host: host.to_owned(), pid: Some(pid), since: Some(since), text: text.to_owned() }
-            }
-            _ => Self { text: all.to_owned(), ..Self::default() },
-        }
+
+        parse_fields(stored).unwrap_or_else(|| Self { text: stored.to_owned(), ..Self::default() })
     }
+}
+
+/// Parses a description with a host, a process id and a start. Its text is optional.
+fn parse_fields(stored: &str) -> Option<Holder> {
+    let mut fields = stored.splitn(4, ' ');
+    let host = fields.next()?;
+    let pid = fields.next()?.parse().ok()?;
+    let since = fields.next()?.parse().ok()?;
+    let text = fields.next().unwrap_or_default();
+
+    Some(Holder { host: host.to_owned(), pid: Some(pid), since: Some(since), text: text.to_owned() })
 }
 
 /// A client's description of itself and one hold.
@@ -64,7 +72,7 @@ impl HolderInfo {
     pub(crate) fn of_process(pid: u32) -> Arc<str> {
         // The format separates fields by spaces, so the host name must not contain any.
         let host: String = host_name().chars().map(|c| if c.is_whitespace() { '-' } else { c }).collect();
-        let host = match shortened(&host, 255) {
+        let host = match shortened(&host, MAX_HOST_BYTES) {
             "" => "localhost",
             host => host,
         };
@@ -77,6 +85,7 @@ impl HolderInfo {
         Self { since, ..self.clone() }
     }
 
+    /// The same hold with another text. An empty text counts as none.
     pub(crate) fn with_text(&self, text: Arc<str>) -> Self {
         Self { text: Some(text).filter(|text| !text.is_empty()), ..self.clone() }
     }
@@ -85,14 +94,15 @@ impl HolderInfo {
     pub(crate) fn description(&self) -> Option<Description> {
         let mut digits = itoa::Buffer::new();
         let since = digits.format(self.since);
-        let info = match (self.by.as_deref(), self.text.as_deref()) {
+
+        let stored = match (self.by.as_deref(), self.text.as_deref()) {
             (None, None) => return None,
             // A leading space marks a description that has only a text.
             (None, Some(text)) => format!(" {text}"),
             (Some(by), None) => [by, " ", since].concat(),
             (Some(by), Some(text)) => [by, " ", since, " ", text].concat(),
         };
-        Some(Description::new(info))
+        Some(Description::new(stored))
     }
 }
 

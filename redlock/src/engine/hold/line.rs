@@ -1,7 +1,7 @@
-//! The line of each name in this process. Callers wait here in order and without requests, while the first few ask
+//! The local queues of this process. Callers wait here in order and without requests, while the first few ask
 //! the nodes.
 //!
-//! A line has a local queue for each kind of caller, because a try must not wait behind a waiter, and a writer must not be
+//! A name has a queue for each kind of caller, because a try must not wait behind a waiter, and a writer must not be
 //! handed a shared lease. The queues differ only in their [`Rule`].
 
 mod handoff;
@@ -42,14 +42,20 @@ pub(crate) struct LineKey {
 /// The kind of lock that a caller asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum LockKind {
+    /// One holder at a time.
     Exclusive,
+    /// Many readers at a time, and no writer.
     Shared,
+    /// One of so many slots.
     Semaphore { permits: u32 },
 }
 
+/// The callers that share a local queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum QueueKind {
+    /// Callers without a limit of retries.
     Waiters(LockKind),
+    /// Single rounds without a ticket, of callers with such a limit.
     Tries(LockMode),
     /// Rounds with the ticket of [`Retries`](Self::Retries). Their refusals do not apply to a round without it.
     QueuedTries(LockKind),
@@ -60,9 +66,13 @@ pub(crate) enum QueueKind {
 /// Decides how many callers of a queue ask at a time.
 #[derive(Debug)]
 enum Rule {
+    /// Only the head sends rounds, or is handed a lease.
     Handoff(Handoff),
+    /// Readers send side by side while they are granted.
     Readers(ReaderWindow),
+    /// A few send at a time, and the others share their refusals.
     Tries(Tries),
+    /// All send their own rounds, and only the first watches for its turn.
     Retries(SharedTicket),
 }
 
@@ -80,6 +90,7 @@ impl Rule {
         }
     }
 
+    /// The number of callers that are active. The others wait behind them.
     fn width(&self) -> usize {
         match self {
             Self::Handoff(_) | Self::Retries(_) => 1,
@@ -96,12 +107,14 @@ struct LocalQueue {
     users: usize,
     order: Order,
     rule: Rule,
-    /// The first caller must look at the queue again.
+    /// The first caller must inspect the queue again.
     has_changed: bool,
+    /// The caller that waits for such a change.
     watcher: Option<Waker>,
 }
 
 impl LocalQueue {
+    /// Makes the first caller inspect the queue again. It is woken after the mutex is released.
     fn mark_changed(&mut self) {
         self.has_changed = true;
         self.order.woken.extend(self.watcher.take());
@@ -119,46 +132,61 @@ struct State {
     lines: HashMap<LockName, SmallVec<[(QueueKind, usize); 1]>, RandomState>,
     /// Leases by their name on the nodes. A permit has the name of its slot.
     holders: HashMap<LockName, Arc<Lease>, RandomState>,
+    /// The id of the next caller. Ids rise in the order of arrival.
     next_id: u64,
 }
 
 impl State {
-    /// Adds a user to a queue, which is created if necessary.
+    /// Adds a user to a queue, which is created if necessary. Returns the queue's index.
     fn open(&mut self, name: &LockName, kind: QueueKind) -> usize {
-        let line = self.lines.entry(name.clone()).or_default();
-        if let Some(&(_, queue)) = line.iter().find(|(other, _)| *other == kind) {
-            self.queues[queue].users += 1;
-            return queue;
+        let indices = self.lines.entry(name.clone()).or_default();
+        if let Some(&(_, index)) = indices.iter().find(|(other, _)| *other == kind) {
+            self.queues[index].users += 1;
+            return index;
         }
-        let (name, order, rule) = (name.clone(), Order::default(), Rule::of(kind));
-        let queue =
-            self.queues.insert(LocalQueue { name, users: 1, order, rule, has_changed: false, watcher: None });
-        line.push((kind, queue));
-        queue
+
+        let index = self.queues.insert(LocalQueue {
+            name: name.clone(),
+            users: 1,
+            order: Order::default(),
+            rule: Rule::of(kind),
+            has_changed: false,
+            watcher: None,
+        });
+        indices.push((kind, index));
+        index
     }
 
+    /// Removes a queue, and its name unless that has other queues. Drop the result after the mutex is released.
     fn remove(&mut self, index: usize) -> LocalQueue {
         let queue = self.queues.remove(index);
-        if let Some((name, mut line)) =
-            self.lines.remove_entry(&queue.name).filter(|(_, line)| line.len() > 1)
+
+        // Most names have one queue, so removing the name first saves a lookup.
+        let entry = self.lines.remove_entry(&queue.name);
+        if let Some((name, mut indices)) = entry
+            && indices.len() > 1
         {
-            line.retain(|(_, other)| *other != index);
-            self.lines.insert(name, line);
+            indices.retain(|(_, other)| *other != index);
+            self.lines.insert(name, indices);
         }
         queue
     }
 }
 
 /// Changes a queue, releases the mutex, and wakes the callers that may go on.
-fn change<T>(mut state: MutexGuard<'_, State>, index: usize, change: impl FnOnce(&mut LocalQueue) -> T) -> T {
+fn change<T>(mut state: MutexGuard<'_, State>, index: usize, apply: impl FnOnce(&mut LocalQueue) -> T) -> T {
     let queue = &mut state.queues[index];
-    let result = change(queue);
+    let result = apply(queue);
+
+    // A caller may have left, or the rule may allow another number of active ones.
     queue.order.resize(queue.rule.width());
     let woken = std::mem::take(&mut queue.order.woken);
-    let removed = (queue.users == 0).then(|| state.remove(index));
+    let removed = if queue.users == 0 { Some(state.remove(index)) } else { None };
     drop(state);
+
     woken.into_iter().for_each(Waker::wake);
-    // This releases the leases that nobody has taken, which locks the lines again.
+
+    // This releases the leases that nobody has taken, which takes the mutex again.
     drop(removed);
     result
 }
@@ -171,10 +199,13 @@ impl Lines {
     /// Adds a caller at the end of a queue. Also returns whether it may ask at once.
     pub(crate) fn join(&self, name: &LockName, kind: QueueKind) -> (Place<'_>, bool) {
         let mut state = self.state();
-        let (index, id) = (state.open(name, kind), state.next_id);
+        let index = state.open(name, kind);
+        let id = state.next_id;
         state.next_id += 1;
+
         let queue = &mut state.queues[index];
-        (Place { lines: self, queue: index, id }, queue.order.join(id, queue.rule.width()))
+        let is_active = queue.order.join(id, queue.rule.width());
+        (Place { lines: self, queue: index, id }, is_active)
     }
 }
 
@@ -192,6 +223,7 @@ impl Place<'_> {
         access(&mut self.lines.state().queues[self.queue])
     }
 
+    /// Changes the queue, and wakes the callers that may go on.
     fn change<T>(&self, apply: impl FnOnce(&mut LocalQueue) -> T) -> T {
         change(self.lines.state(), self.queue, apply)
     }
@@ -201,6 +233,7 @@ impl Place<'_> {
         self.with_queue(|queue| queue.order.len())
     }
 
+    /// Whether the caller must wait for earlier ones.
     pub(crate) fn is_behind(&self) -> bool {
         self.with_queue(|queue| queue.order.waker_of(self.id).is_some())
     }
@@ -210,17 +243,27 @@ impl Place<'_> {
         self.wait(|queue| queue.order.waker_of(self.id)).await;
     }
 
-    /// Completes when the first caller must look at the queue again, for example after a release in this process.
+    /// Completes when the first caller must inspect the queue again, for example after a release in this process.
     pub(crate) async fn changed(&self) {
-        self.wait(|queue| (!std::mem::take(&mut queue.has_changed)).then_some(&mut queue.watcher)).await;
+        self.wait(|queue| {
+            if queue.has_changed {
+                queue.has_changed = false;
+                return None;
+            }
+            Some(&mut queue.watcher)
+        })
+        .await;
     }
 
     /// Waits while `slot` returns a place for the waker. Wakers are cloned and dropped outside of the mutex.
     async fn wait(&self, slot: impl Fn(&mut LocalQueue) -> Option<&mut Option<Waker>>) {
         poll_fn(|context| {
             let mut waker = Some(context.waker().clone());
-            let stored = self.with_queue(|queue| slot(queue).map(|slot| std::mem::swap(slot, &mut waker)));
-            stored.map_or(Poll::Ready(()), |()| Poll::Pending)
+            self.with_queue(|queue| {
+                let Some(stored) = slot(queue) else { return Poll::Ready(()) };
+                std::mem::swap(stored, &mut waker);
+                Poll::Pending
+            })
         })
         .await;
     }
@@ -231,7 +274,9 @@ impl Drop for Place<'_> {
         // The results are dropped outside of the mutex.
         self.change(|queue| {
             queue.users -= 1;
-            (queue.order.leave(self.id), queue.take_ticket_of(self.id))
+            let waker = queue.order.leave(self.id);
+            let ticket = queue.take_ticket_of(self.id);
+            (waker, ticket)
         });
     }
 }

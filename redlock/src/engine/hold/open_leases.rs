@@ -32,11 +32,18 @@ impl OpenLeases {
         Some(OpenLease { registry: Arc::clone(self), id, lease: Arc::clone(lease) })
     }
 
+    /// Refuses new leases, and releases those that no caller has received. Holders keep theirs.
     pub(crate) fn shut_down(&self, schedule: &Renewal) {
         let leases = self.leases().take();
-        for (_, (lease, renewal)) in leases.into_iter().flatten() {
+        let Some(leases) = leases else { return };
+
+        for (_, (lease, renewal)) in leases {
             lease.step(Event::Shutdown);
-            if let Some(ticket) = renewal.filter(|_| lease.state() == LockState::Released) {
+
+            // The shutdown waits for an empty schedule, and the guard of this lease may never be dropped.
+            if let Some(ticket) = renewal
+                && lease.state() == LockState::Released
+            {
                 schedule.remove(ticket);
             }
         }
@@ -52,8 +59,10 @@ pub(crate) struct OpenLease {
 }
 
 impl OpenLease {
+    /// Records the lease's place in the renewal schedule, so that a shutdown can remove it.
     pub(crate) fn set_renewal(&self, ticket: RenewalTicket) {
-        if let Some((_, renewal)) = self.registry.leases().as_mut().and_then(|leases| leases.get_mut(self.id))
+        if let Some(leases) = &mut *self.registry.leases()
+            && let Some((_, renewal)) = leases.get_mut(self.id)
         {
             *renewal = Some(ticket);
         }
@@ -62,9 +71,12 @@ impl OpenLease {
 
 impl Drop for OpenLease {
     fn drop(&mut self) {
-        if !self.lease.was_left_by_fork()
-            && let Some(leases) = &mut *self.registry.leases()
-        {
+        // A thread of the parent may have held the mutex at the fork.
+        if self.lease.was_left_by_fork() {
+            return;
+        }
+
+        if let Some(leases) = &mut *self.registry.leases() {
             leases.try_remove(self.id);
         }
     }

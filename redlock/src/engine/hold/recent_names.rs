@@ -6,6 +6,7 @@ use std::sync::Mutex;
 use crate::env::lock;
 use crate::id::LockName;
 
+/// The number of names that are remembered. It is small, because each access searches the list.
 const MAX_NAMES: usize = 16;
 
 /// Names with their latest record, oldest first.
@@ -17,6 +18,7 @@ impl<T> RecentNames<T> {
         Self(Mutex::default())
     }
 
+    /// Replaces the record of this name. A full list forgets its oldest name.
     pub(crate) fn record(&self, name: &LockName, fact: T) {
         let mut names = lock(&self.0);
         names.retain(|(other, _)| other != name);
@@ -28,7 +30,9 @@ impl<T> RecentNames<T> {
 
     /// Changes the record of this name, if there is one.
     pub(crate) fn update<R>(&self, name: &LockName, change: impl FnOnce(&mut T) -> R) -> Option<R> {
-        lock(&self.0).iter_mut().find(|(other, _)| other == name).map(|(_, fact)| change(fact))
+        let mut names = lock(&self.0);
+        let (_, fact) = names.iter_mut().find(|(other, _)| other == name)?;
+        Some(change(fact))
     }
 
     pub(crate) fn contains(&self, name: &LockName) -> bool {

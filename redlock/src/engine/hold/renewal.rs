@@ -9,19 +9,21 @@
 mod plan;
 
 use std::future::poll_fn;
+use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard};
-use std::task::Poll;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use tokio::sync::Notify;
 
 use crate::engine::fleet::Driver;
 use crate::engine::hold::error::ExtendError;
 use crate::engine::hold::lease::Lease;
-use crate::env::lock;
-use crate::id::Instant;
+use crate::env::{Env, lock};
+use crate::id::{Instant, nanos};
 use crate::protocol::safety::lease::{Event, Length};
 use crate::protocol::{LostReason, RequestKind};
 pub(crate) use plan::RenewalTicket;
@@ -52,14 +54,17 @@ struct Schedule {
     armed: Option<Instant>,
     /// Whether leases are no longer renewed, and run out.
     frozen: bool,
+    /// Whether the scheduler must end.
     closed: bool,
 }
 
 /// The scheduler's work for one turn.
 struct DueWork {
+    /// The renewals to start.
     begin: Vec<(RenewalTicket, Arc<Lease>)>,
     /// More renewals are due than were taken for this turn.
     more: bool,
+    /// The time of the next turn, unless an event comes first.
     next: Option<Instant>,
     frozen: bool,
     closed: bool,
@@ -77,6 +82,36 @@ enum RenewalResult {
     Ended,
 }
 
+/// A renewal whose successor is not scheduled yet.
+struct Finished {
+    ticket: RenewalTicket,
+    result: RenewalResult,
+    lease: Arc<Lease>,
+}
+
+/// The timer for the scheduler's next turn, with its deadline.
+#[derive(Default)]
+struct TurnTimer(Option<(Instant, BoxFuture<'static, ()>)>);
+
+impl TurnTimer {
+    /// Sets or clears the timer. Most turns only finish renewals, so a timer with the right deadline is kept.
+    fn set(&mut self, deadline: Option<Instant>, env: &dyn Env) {
+        let current = self.0.as_ref().map(|&(at, _)| at);
+        if current != deadline {
+            self.0 = deadline.map(|at| (at, env.sleep_until(at)));
+        }
+    }
+
+    /// Is ready once when the timer fires, and never while none is set.
+    fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        let Some((_, sleep)) = &mut self.0 else { return Poll::Pending };
+        std::task::ready!(sleep.as_mut().poll(context));
+
+        self.0 = None;
+        Poll::Ready(())
+    }
+}
+
 impl Renewal {
     /// Starts the scheduler. [`Renewal::close`] ends it.
     pub(crate) fn start(driver: &Arc<Driver>) -> Arc<Self> {
@@ -89,6 +124,7 @@ impl Renewal {
         };
         let renewal =
             Arc::new(Self { schedule: Mutex::new(schedule), wake: Notify::new(), emptied: Notify::new() });
+
         driver.spawn_service(Arc::clone(&renewal).run(Arc::clone(driver)));
         renewal
     }
@@ -103,6 +139,8 @@ impl Renewal {
         let mut schedule = self.schedule();
         let times = left.until(schedule.after_success(left));
         let ticket = schedule.plan.add(Arc::clone(lease), times);
+
+        // The scheduler is woken only if it would sleep past this renewal.
         if schedule.armed.is_none_or(|armed| times.due < armed) {
             schedule.armed = Some(times.due);
             drop(schedule);
@@ -129,6 +167,7 @@ impl Renewal {
     /// Waits until there is nothing left to renew.
     pub(crate) async fn emptied(&self) {
         loop {
+            // Subscribe before checking, so that a removal in between is not missed.
             let emptied = self.emptied.notified();
             if self.len() == 0 {
                 return;
@@ -144,6 +183,7 @@ impl Renewal {
 
     /// Ends every lease as lost.
     pub(crate) fn lose_all(&self, reason: LostReason) {
+        // A step locks its lease and sends requests, so the schedule must be unlocked first.
         let leases: Vec<_> = self.schedule().plan.iter().map(Arc::clone).collect();
         for lease in leases {
             lease.step(Event::Lose(reason));
@@ -167,116 +207,146 @@ impl Renewal {
         self.wake.notify_one();
     }
 
-    /// Takes the renewals to start now. `running` are running, and the nodes have `room` for more.
-    fn take_due(&self, now: Instant, running: usize, room: usize) -> DueWork {
+    /// Takes the renewals to start now. So many are `running`, and the nodes have `capacity` for more.
+    fn take_due(&self, now: Instant, running: usize, capacity: usize) -> DueWork {
         let mut schedule = self.schedule();
-        let schedule = &mut *schedule;
-        let plan = &mut schedule.plan;
-        plan.fall_due(now);
+        schedule.plan.fall_due(now);
+
         let mut begin = Vec::new();
-        while begin.len() < BATCH_SIZE.min(room)
-            && let Some((ticket, lease)) =
-                plan.take_due(now, |is_urgent| !is_urgent && running + begin.len() >= MAX_EARLY_RENEWALS)
-        {
+        while begin.len() < BATCH_SIZE.min(capacity) {
+            let only_urgent = running + begin.len() >= MAX_EARLY_RENEWALS;
+            let Some((ticket, lease)) = schedule.plan.take_due(now, |is_urgent| only_urgent && !is_urgent)
+            else {
+                break;
+            };
             begin.push((ticket, Arc::clone(lease)));
         }
-        let more = begin.len() == BATCH_SIZE && plan.has_backlog();
-        // A reply can make room without ending its round.
-        schedule.armed =
-            if plan.has_backlog() { Some(now.next_tick(MIN_RETRY_PAUSE)) } else { plan.next_time() };
-        DueWork { begin, more, next: schedule.armed, frozen: schedule.frozen, closed: schedule.closed }
+
+        // A reply can free capacity without ending its round, so a backlog is polled.
+        let has_backlog = schedule.plan.has_backlog();
+        let next = if has_backlog { Some(now.next_tick(MIN_RETRY_PAUSE)) } else { schedule.plan.next_time() };
+        schedule.armed = next;
+
+        let more = begin.len() == BATCH_SIZE && has_backlog;
+        DueWork { begin, more, next, frozen: schedule.frozen, closed: schedule.closed }
     }
 
+    /// The scheduler's task. Each turn starts the due renewals, waits for an event, and reschedules the finished ones.
     async fn run(self: Arc<Self>, driver: Arc<Driver>) {
         let mut rounds = FuturesUnordered::new();
-        let mut ended = Vec::with_capacity(BATCH_SIZE);
-        let mut timer = None;
+        let mut finished = Vec::with_capacity(BATCH_SIZE);
+        let mut timer = TurnTimer::default();
+
         loop {
             let now = driver.env.now();
-            let DueWork { begin, more, next, frozen, closed } =
-                self.take_due(now, rounds.len(), driver.dispatcher.room_for_renewals(now));
+            let capacity = driver.dispatcher.room_for_renewals(now);
+            let DueWork { begin, more, next, frozen, closed } = self.take_due(now, rounds.len(), capacity);
             if closed {
                 return;
             }
-            rounds.extend(
-                begin
-                    .into_iter()
-                    .map(|(ticket, lease)| async move { (ticket, renew(&lease, frozen).await, lease) }),
-            );
-            // Keep a timer that is set to the right time. Most turns only finish renewals and do not change
-            // it.
-            if timer.as_ref().map(|&(at, _)| at) != next {
-                timer = next.map(|at| (at, driver.env.sleep_until(at)));
+
+            for (ticket, lease) in begin {
+                rounds.push(async move {
+                    let result = renew(&lease, frozen).await;
+                    Finished { ticket, result, lease }
+                });
             }
-            let woken = self.wake.notified();
-            tokio::pin!(woken);
-            let mut has_yielded = !more;
+
+            timer.set(next, &*driver.env);
+            let mut woken = pin!(self.wake.notified());
+            let mut has_yielded = false;
             poll_fn(|context| {
-                while ended.len() < BATCH_SIZE
-                    && let Poll::Ready(Some(round)) = rounds.poll_next_unpin(context)
-                {
-                    ended.push(round);
-                }
-                let timer_fired =
-                    timer.as_mut().is_some_and(|(_, timer)| timer.as_mut().poll(context).is_ready());
-                if timer_fired {
-                    timer = None;
-                }
-                if !ended.is_empty()
-                    || timer_fired
-                    || woken.as_mut().poll(context).is_ready()
-                    || (more && has_yielded)
-                {
+                collect_finished(&mut rounds, &mut finished, context);
+                let has_fired = timer.poll(context).is_ready();
+                if !finished.is_empty() || has_fired || woken.as_mut().poll(context).is_ready() {
                     return Poll::Ready(());
                 }
-                if !has_yielded {
-                    has_yielded = true;
-                    context.waker().wake_by_ref();
+
+                // The next batch needs no event, but the other tasks of the I/O thread run first.
+                if more {
+                    return yield_once(&mut has_yielded, context);
                 }
                 Poll::Pending
             })
             .await;
-            self.finish(&mut ended);
+
+            self.finish(&mut finished);
         }
     }
 
     /// Schedules the next renewal of each lease, unless it has ended or its guard was dropped meanwhile.
-    fn finish(&self, ended: &mut Vec<(RenewalTicket, RenewalResult, Arc<Lease>)>) {
-        if ended.is_empty() {
+    fn finish(&self, finished: &mut Vec<Finished>) {
+        if finished.is_empty() {
             return;
         }
+
         // Read the leases before the schedule is locked: never hold two locks at a time.
-        let left: Vec<_> = ended.iter().map(|(_, _, lease)| TimeLeft::of(lease)).collect();
+        let times_left: Vec<_> = finished.iter().map(|renewal| TimeLeft::of(&renewal.lease)).collect();
+
         let mut schedule = self.schedule();
-        for ((ticket, after, _), left) in ended.iter().zip(left) {
-            let due = match after {
+        for (renewal, left) in finished.iter().zip(times_left) {
+            let due = match renewal.result {
                 RenewalResult::Renewed => schedule.after_success(left),
-                RenewalResult::Failed(since) => schedule.after_failure(*since, left),
-                RenewalResult::At(at) => *at,
+                RenewalResult::Failed(timeout_at) => schedule.after_failure(timeout_at, left),
+                RenewalResult::At(at) => at,
                 RenewalResult::Ended => {
-                    schedule.plan.remove(*ticket);
+                    schedule.plan.remove(renewal.ticket);
                     continue;
                 }
             };
-            // The scheduler itself runs this, and sets its timer next.
-            schedule.plan.schedule(*ticket, left.until(due));
+
+            // No wake-up is needed: the scheduler itself runs this, and sets its timer next.
+            schedule.plan.schedule(renewal.ticket, left.until(due));
         }
         self.unlock(schedule);
-        ended.clear();
+
+        finished.clear();
     }
 }
 
+/// Polls the running renewals, and collects up to one batch of results.
+fn collect_finished(
+    rounds: &mut FuturesUnordered<impl Future<Output = Finished>>,
+    finished: &mut Vec<Finished>,
+    context: &mut Context<'_>,
+) {
+    while finished.len() < BATCH_SIZE {
+        let Poll::Ready(Some(renewal)) = rounds.poll_next_unpin(context) else { return };
+        finished.push(renewal);
+    }
+}
+
+/// Reschedules the task at the first call, and is ready at the second.
+fn yield_once(has_yielded: &mut bool, context: &Context<'_>) -> Poll<()> {
+    if *has_yielded {
+        return Poll::Ready(());
+    }
+
+    *has_yielded = true;
+    context.waker().wake_by_ref();
+    Poll::Pending
+}
+
 impl Schedule {
+    /// The time of the renewal that follows a successful round.
+    ///
     /// After a third of the TTL, minus up to a sixth of that, so that locks acquired together are not renewed
     /// together. Earlier if less than half of the TTL would be left by then: the round may have been slow, or its
     /// caller blocked.
-    fn after_success(&self, TimeLeft { now, end, ttl, random }: TimeLeft) -> Instant {
-        let pause = renewal_pause(end.saturating_since(now), ttl);
-        self.grid.before(now.saturating_add(jittered(pause, random)), ttl)
+    fn after_success(&self, left: TimeLeft) -> Instant {
+        let pause = renewal_pause(left.end.saturating_since(left.now), left.ttl);
+        let due = left.now.saturating_add(jittered(pause, left.random));
+        self.grid.before(due, left.ttl)
     }
 
-    fn after_failure(&self, since: Instant, TimeLeft { now, end, ttl, random }: TimeLeft) -> Instant {
-        since.min(now).saturating_add(jittered(retry_pause(ttl), random)).min(end).max(now)
+    /// The time at which a failed renewal is repeated.
+    fn after_failure(&self, timeout_at: Instant, left: TimeLeft) -> Instant {
+        // The time that the round took beyond the node timeout counts as a part of the pause.
+        let pause_start = timeout_at.min(left.now);
+        let due = pause_start.saturating_add(jittered(retry_pause(left.ttl), left.random));
+
+        // The scheduler must run by the end of the lease, to report the loss.
+        due.min(left.end).max(left.now)
     }
 }
 
@@ -303,8 +373,12 @@ impl TimeLeft {
 
 /// The longest time until the next renewal, if a successful round has left this validity.
 pub(crate) fn renewal_pause(left: Duration, ttl: Duration) -> Duration {
+    let until_half_is_left = left.saturating_sub(ttl / 2);
+    let usual_pause = ttl / 3;
+
     // A short pause remains, so that a validity that is always short causes no busy loop.
-    left.saturating_sub(ttl / 2).max(left / 8).min(ttl / 3)
+    let min_pause = left / 8;
+    until_half_is_left.max(min_pause).min(usual_pause)
 }
 
 /// The time between a failed renewal and the next one.
@@ -314,17 +388,20 @@ pub(super) fn retry_pause(ttl: Duration) -> Duration {
 
 /// `pause`, minus up to a sixth of it.
 fn jittered(pause: Duration, random: u64) -> Duration {
-    let sixth = u64::try_from((pause / 6).as_nanos()).unwrap_or(u64::MAX);
+    let sixth = nanos(pause / 6);
     pause.saturating_sub(Duration::from_nanos(random % sixth.max(1)))
 }
 
 /// Renews a lock once, or ends it if it has expired.
 async fn renew(lease: &Arc<Lease>, frozen: bool) -> RenewalResult {
     lease.step(Event::Tick);
+
+    // A lease that is no longer renewed stays in the schedule, so that its expiry is reported.
     let (may_renew, lost_at) = lease.inspect(|machine, now| (machine.may_renew(now), machine.lost_at()));
     if (frozen || !may_renew) && lease.state().held().is_ok() {
         return RenewalResult::At(lost_at);
     }
+
     let timeout_at = lease.env().now().saturating_add(lease.node_timeout);
     match lease.extend(Length::FullTtl, RequestKind::Renewal).await {
         Ok(_) => RenewalResult::Renewed,

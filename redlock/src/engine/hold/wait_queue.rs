@@ -30,10 +30,37 @@ pub(crate) struct QueueEntries {
 struct State {
     /// The nodes that may have an entry.
     entered: NodeMask,
+    /// Whether any node has granted a round with this ticket.
     was_granted: bool,
+    /// Whether the waiter has begun to remove its entries.
     has_left: bool,
     /// The owner whose releases carry the ticket.
     releasing: Option<OwnerToken>,
+}
+
+/// The removal of one entry, over all its attempts.
+#[derive(Clone, Copy)]
+struct Leave {
+    node: usize,
+    /// The time by which the entry has expired anyway.
+    expires_at: Instant,
+    /// Whether a shutdown still waits for the removal.
+    delays_shutdown: bool,
+}
+
+impl State {
+    /// Whether the acquire with this reply may have written an entry that must be removed.
+    fn may_have_entered(&self, reply: &Result<Reply, NodeError>) -> bool {
+        match reply {
+            Ok(Reply::Granted(_)) => false,
+            Ok(Reply::Refused(refusal)) => {
+                matches!(refusal.reason, RefusalReason::Held | RefusalReason::Queued)
+            }
+            // The lock was free on all other nodes. A hung node must not get a leave for each such acquire.
+            Err(_) if self.was_granted && self.entered.len() == 0 => false,
+            Err(error) => error.effect == Effect::Unknown,
+        }
+    }
 }
 
 impl Enqueued {
@@ -71,20 +98,16 @@ impl QueueEntries {
     /// Takes a node's reply to an acquire that carried the ticket. Only a refusal writes an entry.
     pub(crate) fn on_reply(self: &Arc<Self>, node: usize, reply: &Result<Reply, NodeError>) {
         let mut state = self.state();
-        state.was_granted |= matches!(reply, Ok(Reply::Granted(_)));
-        let may_have_entered = match reply {
-            Ok(Reply::Granted(_)) => false,
-            Ok(Reply::Refused(refusal)) => {
-                matches!(refusal.reason, RefusalReason::Held | RefusalReason::Queued)
-            }
-            // The lock was free on all other nodes. A hung node must not get a leave for each such acquire.
-            Err(_) if state.was_granted && state.entered.len() == 0 => false,
-            Err(error) => error.effect == Effect::Unknown,
-        };
-        if !may_have_entered {
+        if matches!(reply, Ok(Reply::Granted(_))) {
+            state.was_granted = true;
+        }
+
+        if !state.may_have_entered(reply) {
             return;
         }
         state.entered.insert(node);
+
+        // The waiter has gone before this reply, so nobody else would remove the entry.
         if state.has_left {
             drop(state);
             self.leave(node);
@@ -94,57 +117,91 @@ impl QueueEntries {
     /// The ticket that this release carries. Call [`leave`](Self::leave) unless its reply confirms the removal.
     pub(crate) fn take_for_release(&self, node: usize, owner: OwnerToken) -> Option<Ticket> {
         let mut state = self.state();
-        let takes = state.releasing == Some(owner) && !state.has_left && state.entered.remove(node);
-        takes.then_some(self.place.ticket)
+
+        // The release of a failed round must leave the waiter in its place.
+        if state.releasing != Some(owner) || state.has_left {
+            return None;
+        }
+
+        let had_entry = state.entered.remove(node);
+        had_entry.then_some(self.place.ticket)
     }
 
     /// Leaves the queue on every node that may have an entry.
     pub(crate) fn leave_all(self: &Arc<Self>) {
         let mut state = self.state();
-        let entered = if state.has_left { NodeMask::default() } else { state.entered };
+        if state.has_left {
+            return;
+        }
         state.has_left = true;
+        let entered = state.entered;
         drop(state);
-        (0..self.driver.nodes().len())
-            .filter(|&node| entered.contains(node))
-            .for_each(|node| self.leave(node));
+
+        for node in 0..self.driver.nodes().len() {
+            if entered.contains(node) {
+                self.leave(node);
+            }
+        }
     }
 
     /// Removes the entry from one node. A shutdown waits for that as for a release, unless the node is silent.
     pub(crate) fn leave(self: &Arc<Self>, node: usize) {
         self.driver.note_release();
-        self.send_leave(node, self.driver.env.now().saturating_add(QueuePlace::MAX_LIFETIME), true);
+
+        let expires_at = self.driver.env.now().saturating_add(QueuePlace::MAX_LIFETIME);
+        self.send_leave(Leave { node, expires_at, delays_shutdown: true });
     }
 
-    /// Repeats the request if it was skipped or has an unknown effect, until the entry has expired.
-    fn send_leave(self: &Arc<Self>, node: usize, expired_at: Instant, is_awaited: bool) {
+    /// Dispatches one attempt to remove an entry.
+    fn send_leave(self: &Arc<Self>, leave: Leave) {
         let entries = Arc::clone(self);
-        let callback = move |reply: Result<(), NodeError>| {
-            let env = Arc::clone(&entries.driver.env);
-            let retry_at = env.now().saturating_add(RETRY_INTERVAL);
-            let error = reply.err().filter(|error| error.effect == Effect::Unknown || is_skipped(error));
-            let is_over = retry_at >= expired_at || error.is_none();
-            let is_silent = error.is_some_and(|error| error.kind == NodeErrorKind::Timeout)
-                && entries.driver.dispatcher.is_down(node);
-            if is_awaited && (is_over || is_silent) {
-                entries.driver.note_settled();
-            }
-            if is_over {
-                return;
-            }
-            let pause = env.sleep_until(retry_at);
-            env.spawn(Box::pin(async move {
-                pause.await;
-                entries.send_leave(node, expired_at, is_awaited && !is_silent);
-            }));
-        };
-        let reply = Arc::clone(&self.driver.nodes()[node]).leave_queue(self.place.clone());
+        let request = Arc::clone(&self.driver.nodes()[leave.node]).leave_queue(self.place.clone());
         self.driver.dispatcher.request(
-            node,
+            leave.node,
             &self.place.queue,
             RequestKind::FollowUp,
             self.node_timeout,
-            reply,
-            callback,
+            request,
+            move |reply| entries.on_leave_reply(leave, reply),
         );
+    }
+
+    /// Repeats the request if it was skipped or has an unknown effect, until the entry has expired.
+    fn on_leave_reply(self: Arc<Self>, mut leave: Leave, reply: Result<(), NodeError>) {
+        let env = Arc::clone(&self.driver.env);
+        let retry_at = env.now().saturating_add(RETRY_INTERVAL);
+
+        let error = match reply {
+            Err(error) if error.effect == Effect::Unknown || is_skipped(&error) => error,
+            _ => {
+                self.allow_shutdown(&mut leave);
+                return;
+            }
+        };
+
+        // A silent node would hold up a shutdown for the whole lifetime of the entry.
+        let is_silent = error.kind == NodeErrorKind::Timeout && self.driver.dispatcher.is_down(leave.node);
+        if is_silent {
+            self.allow_shutdown(&mut leave);
+        }
+
+        if retry_at >= leave.expires_at {
+            self.allow_shutdown(&mut leave);
+            return;
+        }
+
+        let pause = env.sleep_until(retry_at);
+        env.spawn(Box::pin(async move {
+            pause.await;
+            self.send_leave(leave);
+        }));
+    }
+
+    /// Stops a shutdown from waiting for this removal. Only the first call has an effect.
+    fn allow_shutdown(&self, leave: &mut Leave) {
+        if leave.delays_shutdown {
+            leave.delays_shutdown = false;
+            self.driver.note_settled();
+        }
     }
 }

@@ -11,6 +11,7 @@ use crate::engine::hold::wait_queue::QueueEntries;
 use crate::env::Env;
 use crate::id::{Instant, LockName};
 
+/// The state that passes from one holder or head of a queue to the next.
 #[derive(Debug, Default)]
 pub(super) struct Handoff {
     /// Leases that were handed over and not taken yet. Only a semaphore has more than one.
@@ -30,6 +31,7 @@ pub(super) struct Handoff {
 pub(crate) enum Contention {
     /// A head was refused no slot.
     Absent,
+    /// Nothing is known, or some slots may be taken.
     #[default]
     Possible,
     /// An inspection has shown no free slot, and this process has released none since.
@@ -49,6 +51,20 @@ pub(crate) enum HeadView {
     Free,
 }
 
+impl Handoff {
+    /// Records a release by a holder from this queue. Without a new pause, an earlier one continues.
+    fn on_release(&mut self, yield_until: Option<Instant>, now: Instant) {
+        if yield_until.is_some() {
+            self.yield_until = yield_until;
+        }
+        self.released_at = now;
+
+        if self.contention == Contention::Full {
+            self.contention = Contention::Possible;
+        }
+    }
+}
+
 impl LocalQueue {
     fn handoff(&mut self) -> Option<&mut Handoff> {
         if let Rule::Handoff(handoff) = &mut self.rule { Some(handoff) } else { None }
@@ -57,7 +73,12 @@ impl LocalQueue {
     /// The handoff, if there are more waiters than offered leases.
     fn unserved_handoff(&mut self) -> Option<&mut Handoff> {
         let waiting = self.order.len();
-        self.handoff().filter(|handoff| waiting > handoff.offered.len())
+        let handoff = self.handoff()?;
+        if handoff.offered.len() >= waiting {
+            return None;
+        }
+
+        Some(handoff)
     }
 }
 
@@ -70,6 +91,7 @@ impl State {
         }
     }
 
+    /// The index of the queue in which callers wait for exactly this key.
     fn queue_of(&self, key: &LineKey) -> Option<usize> {
         let mut queues = self.lines.get(&key.name)?.iter();
         queues.find(|(kind, _)| *kind == QueueKind::Waiters(key.kind)).map(|&(_, queue)| queue)
@@ -97,12 +119,14 @@ impl Lines {
 
     /// Notes that this process now holds the lock. A permit is noted under the name of its slot.
     pub(crate) fn held(&self, lease: &Arc<Lease>) {
+        // The earlier lease is dropped outside of the mutex.
         let earlier = self.state().holders.insert(lease.name.clone(), Arc::clone(lease));
         drop(earlier);
     }
 
     /// Removes a lease that has ended without a call of [`released`](Self::released).
     pub(crate) fn forget(&self, lease: &Arc<Lease>) {
+        // The lease is dropped outside of the mutex.
         let forgotten = self.state().take_holder(lease);
         drop(forgotten);
     }
@@ -111,6 +135,7 @@ impl Lines {
     pub(crate) fn offer(&self, guard: Box<LeaseGuard>) -> Result<(), Box<LeaseGuard>> {
         let state = self.state();
         let Some(queue) = state.queue_of(&guard.key) else { return Err(guard) };
+
         super::change(state, queue, |queue| {
             let Some(handoff) = queue.unserved_handoff() else { return Err(guard) };
             handoff.offered.push(guard);
@@ -121,15 +146,18 @@ impl Lines {
 
     /// Releases the leases that were offered and not taken, and leaves the wait queues of the nodes.
     pub(crate) fn shut_down(&self) {
-        let (mut offers, mut entries) = (Vec::new(), Vec::new());
+        let mut offers = Vec::new();
+        let mut entries = Vec::new();
         for (_, queue) in &mut self.state().queues {
             entries.extend(queue.shared_entries());
             let Some(handoff) = queue.handoff() else { continue };
             offers.append(&mut handoff.offered);
             entries.extend(handoff.entries.upgrade());
         }
+
         entries.iter().for_each(QueueEntries::leave_all);
-        // Each release locks the lines again.
+
+        // Each release takes the mutex again.
         drop(offers);
     }
 
@@ -143,27 +171,29 @@ impl Lines {
         env: &dyn Env,
     ) {
         let mut state = self.state();
-        let was_holder = state.take_holder(lease);
+        let former_holder = state.take_holder(lease);
+
         let State { queues, lines, .. } = &mut *state;
         let mut woken = Vec::new();
-        for &(kind, queue) in lines.get(&key.name).into_iter().flatten() {
-            let queue = &mut queues[queue];
-            let (QueueKind::Waiters(kind), Some(handoff)) = (kind, queue.handoff()) else { continue };
+        for &(queue_kind, index) in lines.get(&key.name).into_iter().flatten() {
+            let QueueKind::Waiters(kind) = queue_kind else { continue };
+            let queue = &mut queues[index];
+            let Some(handoff) = queue.handoff() else { continue };
+
             if kind == key.kind {
-                handoff.yield_until = yield_until.or(handoff.yield_until);
-                handoff.released_at = env.now();
-                if handoff.contention == Contention::Full {
-                    handoff.contention = Contention::Possible;
-                }
+                handoff.on_release(yield_until, env.now());
             }
+
             // Semaphores with different numbers of permits share slots.
-            if std::mem::discriminant(&kind) == std::mem::discriminant(&key.kind) {
+            let competes = std::mem::discriminant(&kind) == std::mem::discriminant(&key.kind);
+            if competes {
                 queue.mark_changed();
                 woken.extend(queue.order.woken.drain(..));
             }
         }
         drop(state);
-        drop(was_holder);
+
+        drop(former_holder);
         woken.into_iter().for_each(std::task::Waker::wake);
     }
 }
@@ -172,18 +202,29 @@ impl Place<'_> {
     /// The state of the lock, whose slots have these `names`. This call takes an offered lease out.
     pub(crate) fn inspect(&self, names: &[LockName], env: &dyn Env) -> HeadView {
         let State { queues, holders, .. } = &mut *self.lines.state();
+        let queue = &mut queues[self.queue];
         if names.len() > 1 {
             // Each permit that an earlier head has taken was a change. It would cost this one a round.
-            queues[self.queue].has_changed = false;
+            queue.has_changed = false;
         }
-        let Some(handoff) = queues[self.queue].handoff() else { return HeadView::Free };
+
+        let Some(handoff) = queue.handoff() else { return HeadView::Free };
         if let Some(guard) = handoff.offered.pop() {
             return HeadView::Offered(guard);
         }
-        if let Some(leases) = names.iter().map(|name| holders.get(name).cloned()).collect() {
+
+        // One slot without a local holder is enough to make a round worthwhile.
+        let holders_of_all: Option<Vec<_>> = names.iter().map(|name| holders.get(name).cloned()).collect();
+        if let Some(leases) = holders_of_all {
             return HeadView::Held(leases);
         }
-        handoff.yield_until.filter(|&until| env.now() < until).map_or(HeadView::Free, HeadView::Yield)
+
+        if let Some(until) = handoff.yield_until
+            && env.now() < until
+        {
+            return HeadView::Yield(until);
+        }
+        HeadView::Free
     }
 
     /// The number of waiters behind the head for which no lease is on offer.
@@ -199,12 +240,20 @@ impl Place<'_> {
     }
 
     pub(crate) fn set_contention(&self, contention: Contention) {
-        self.with_queue(|queue| queue.handoff().map(|handoff| handoff.contention = contention));
+        self.with_queue(|queue| {
+            if let Some(handoff) = queue.handoff() {
+                handoff.contention = contention;
+            }
+        });
     }
 
     /// Records the head's entries on the nodes, for a shutdown.
     pub(crate) fn set_entries(&self, entries: &Arc<QueueEntries>) {
-        self.with_queue(|queue| queue.handoff().map(|handoff| handoff.entries = Arc::downgrade(entries)));
+        self.with_queue(|queue| {
+            if let Some(handoff) = queue.handoff() {
+                handoff.entries = Arc::downgrade(entries);
+            }
+        });
     }
 
     /// The latest release by a holder from this queue.

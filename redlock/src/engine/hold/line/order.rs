@@ -47,6 +47,7 @@ impl Order {
         if self.active.len() > width {
             self.waiting.extend(self.active.drain(width..).map(|id| (id, None)));
         }
+
         while self.active.len() < width
             && let Some((id, waker)) = self.waiting.pop_first()
         {
@@ -63,9 +64,11 @@ impl Order {
     /// Removes and wakes the waiters before `id`.
     pub(super) fn dismiss_before(&mut self, id: u64) {
         let later = self.waiting.split_off(&id);
-        self.woken.extend(std::mem::replace(&mut self.waiting, later).into_values().flatten());
+        let earlier = std::mem::replace(&mut self.waiting, later);
+        self.woken.extend(earlier.into_values().flatten());
     }
 
+    /// Removes the active callers, so that the next [`resize`](Self::resize) gives their places to others.
     pub(super) fn dismiss_active(&mut self) {
         self.active.clear();
     }

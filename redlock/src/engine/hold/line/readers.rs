@@ -8,6 +8,7 @@ use crate::id::{Instant, LockName};
 use crate::protocol::ReaderWindow;
 
 impl LocalQueue {
+    /// Changes the window of the readers. The first of them is notified if its pause has changed.
     fn change_window(&mut self, change: impl FnOnce(&mut ReaderWindow)) {
         let Rule::Readers(window) = &mut self.rule else { return };
         let pause = window.paused_until();
@@ -23,9 +24,12 @@ impl Lines {
     pub(crate) fn reader_granted(self: &Arc<Self>, name: &LockName, place: Option<Place<'_>>) -> ReaderSlot {
         let mut state = self.state();
         let queue = state.open(name, QueueKind::Waiters(LockKind::Shared));
+
+        // The reader leaves in the same change, so that it takes no place in the new window.
         super::change(state, queue, |queue| {
             queue.change_window(ReaderWindow::on_grant);
-            place.as_ref().map(|place| queue.order.leave(place.id))
+            let place = place.as_ref()?;
+            queue.order.leave(place.id)
         });
         ReaderSlot { lines: Arc::clone(self), queue }
     }
@@ -34,9 +38,10 @@ impl Lines {
 impl Place<'_> {
     /// The time before which no reader asks, because the nodes have reported that the name is full.
     pub(crate) fn paused_until(&self) -> Option<Instant> {
-        self.with_queue(
-            |queue| if let Rule::Readers(window) = &queue.rule { window.paused_until() } else { None },
-        )
+        self.with_queue(|queue| match &queue.rule {
+            Rule::Readers(window) => window.paused_until(),
+            _ => None,
+        })
     }
 
     /// Records a failed round. Returns whether this reader is the first, which waits on the nodes for all.

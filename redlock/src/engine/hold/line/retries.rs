@@ -19,6 +19,7 @@ pub(super) struct SharedTicket {
 }
 
 impl LocalQueue {
+    /// The entries of the shared ticket on the nodes, if a caller has drawn one.
     pub(super) fn shared_entries(&self) -> Option<Arc<QueueEntries>> {
         let Rule::Retries(shared) = &self.rule else { return None };
         Some(Arc::clone(shared.enqueued.as_ref()?.entries()))
@@ -59,7 +60,12 @@ impl Place<'_> {
         self.with_queue(|queue| {
             let Rule::Retries(shared) = &mut queue.rule else { return None };
             shared.used_at = now;
-            shared.enqueued.take_if(|enqueued| enqueued.entries().place.ticket == ticket)
+
+            let current = shared.enqueued.as_ref()?.entries().place.ticket;
+            if current != ticket {
+                return None;
+            }
+            shared.enqueued.take()
         })
     }
 

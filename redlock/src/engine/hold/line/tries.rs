@@ -14,6 +14,7 @@ const MAX_ACTIVE_WRITERS: usize = 4;
 
 #[derive(Debug)]
 pub(super) struct Tries {
+    /// The number of callers that may have a round in flight.
     pub(super) width: usize,
     max_width: usize,
     /// The latest refusal, and the first caller that arrived after its round was sent.
@@ -40,7 +41,12 @@ impl<'a> Place<'a> {
     /// The refusal of a round that was sent after this caller arrived.
     pub(crate) fn shared_refusal(&self) -> Option<RoundError> {
         let (refusal, sent_before) = self.with_queue(|queue| queue.tries()?.refusal.clone())?;
-        (self.id < sent_before).then(|| Arc::unwrap_or_clone(refusal))
+
+        // The lock may have been released between that round and this call.
+        if self.id >= sent_before {
+            return None;
+        }
+        Some(Arc::unwrap_or_clone(refusal))
     }
 
     /// Stops waiting for the callers that ask now. Their futures may never be polled again.
@@ -48,7 +54,7 @@ impl<'a> Place<'a> {
         self.change(|queue| queue.order.dismiss_active());
     }
 
-    /// Call this before the round is sent.
+    /// Notes which callers may share the refusal of this round. Call this before the round is sent.
     pub(crate) fn begin_try(self) -> Try<'a> {
         let sent_before = self.lines.state().next_id;
         Try { place: self, sent_before }
@@ -58,24 +64,34 @@ impl<'a> Place<'a> {
 /// A round whose refusal others may share.
 pub(crate) struct Try<'a> {
     place: Place<'a>,
+    /// The id of the first caller that arrives too late to share it.
     sent_before: u64,
 }
 
 impl Try<'_> {
+    /// Lets one more caller send at a time, up to the maximum.
     pub(crate) fn granted(self) {
         self.place.with_queue(|queue| {
-            queue.tries().map(|tries| tries.width = tries.max_width.min(tries.width + 1))
+            if let Some(tries) = queue.tries() {
+                tries.width = tries.max_width.min(tries.width + 1);
+            }
         });
     }
 
+    /// Shares the refusal with the callers that arrived before the round. Later ones send one at a time.
     pub(crate) fn refused(self, failure: &RoundError) {
         let Self { place, sent_before } = self;
-        let mut refusal = (place.waiting() > 1).then(|| (Arc::new(failure.clone()), sent_before));
+        let has_others = place.waiting() > 1;
+        let mut refusal = has_others.then(|| (Arc::new(failure.clone()), sent_before));
+
         place.change(|queue| {
             queue.order.dismiss_before(sent_before);
             let Some(tries) = queue.tries() else { return };
             tries.width = 1;
-            if refusal.is_some() && tries.refusal.as_ref().is_none_or(|&(_, known)| known <= sent_before) {
+
+            // The refusal of the later round serves more callers. The other one is dropped outside of the mutex.
+            let is_latest = tries.refusal.as_ref().is_none_or(|&(_, known)| known <= sent_before);
+            if has_others && is_latest {
                 std::mem::swap(&mut tries.refusal, &mut refusal);
             }
         });

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use slab::Slab;
 
-use crate::id::Instant;
+use crate::id::{Instant, nanos};
 
 /// Identifies an entry of the plan. Indices are reused and serial numbers are not, so an old ticket does not
 /// match a new entry.
@@ -62,24 +62,32 @@ impl<T> Default for Plan<T> {
 }
 
 impl<T> Plan<T> {
+    /// Adds an entry, and schedules its first renewal.
     pub(super) fn add(&mut self, value: T, times: Times) -> RenewalTicket {
         self.added += 1;
         let serial = self.added;
-        let ticket = RenewalTicket {
-            index: self.slots.insert(Slot { serial, at: None, times, hastened: None, value }),
-            serial,
-        };
+        let index = self.slots.insert(Slot { serial, at: None, times, hastened: None, value });
+
+        let ticket = RenewalTicket { index, serial };
         self.schedule(ticket, times);
         ticket
     }
 
+    /// The entry of a ticket. `None` if it was removed, even if another entry has its index now.
     pub(super) fn get(&self, ticket: RenewalTicket) -> Option<&T> {
-        self.slots.get(ticket.index).filter(|slot| slot.serial == ticket.serial).map(|slot| &slot.value)
+        let slot = self.slots.get(ticket.index)?;
+        if slot.serial != ticket.serial {
+            return None;
+        }
+
+        Some(&slot.value)
     }
 
     /// Removes an entry. `None` if it was removed before.
     pub(super) fn remove(&mut self, ticket: RenewalTicket) -> Option<T> {
+        // An old ticket must not remove the entry that has its index now.
         self.get(ticket)?;
+
         self.unschedule(ticket.index);
         self.slots.try_remove(ticket.index).map(|slot| slot.value)
     }
@@ -90,30 +98,44 @@ impl<T> Plan<T> {
             return false;
         }
         self.unschedule(ticket.index);
-        times.due = self.slots[ticket.index].hastened.take().map_or(times.due, |due| due.min(times.due));
-        let indices = self.times.entry(times.due).or_default();
-        indices.push(ticket.index);
-        if let Some(slot) = self.slots.get_mut(ticket.index) {
-            slot.times = times;
-            slot.at = Some(indices.len() - 1);
+
+        let slot = &mut self.slots[ticket.index];
+        if let Some(latest) = slot.hastened.take() {
+            times.due = times.due.min(latest);
         }
+        slot.times = times;
+
+        let indices = self.times.entry(times.due).or_default();
+        slot.at = Some(indices.len());
+        indices.push(ticket.index);
         true
     }
 
     /// Makes every entry due. One that is being renewed is due again right after that.
     pub(super) fn hasten(&mut self, now: Instant) {
-        self.slots.iter_mut().for_each(|(_, slot)| slot.hastened = Some(now));
-        self.fall_due(now.saturating_add(Duration::MAX));
+        for (_, slot) in &mut self.slots {
+            slot.hastened = Some(now);
+        }
+
+        let end_of_time = now.saturating_add(Duration::MAX);
+        self.fall_due(end_of_time);
     }
 
+    /// Cancels the planned renewal of an entry. Does nothing if it is in the backlog or being renewed.
     fn unschedule(&mut self, index: usize) {
         let Some(slot) = self.slots.get_mut(index) else { return };
-        let (Some(at), due) = (slot.at.take(), slot.times.due) else { return };
+        let Some(position) = slot.at.take() else { return };
+        let due = slot.times.due;
         let Some(indices) = self.times.get_mut(&due) else { return };
-        indices.swap_remove(at);
-        if let Some(moved) = indices.get(at).and_then(|&moved| self.slots.get_mut(moved)) {
-            moved.at = Some(at);
+
+        // The last entry of the list fills the gap, so its position changes.
+        indices.swap_remove(position);
+        if let Some(&moved_index) = indices.get(position)
+            && let Some(moved) = self.slots.get_mut(moved_index)
+        {
+            moved.at = Some(position);
         }
+
         if indices.is_empty() {
             self.times.remove(&due);
         }
@@ -121,7 +143,11 @@ impl<T> Plan<T> {
 
     /// Moves all entries that are due to the backlog.
     pub(super) fn fall_due(&mut self, now: Instant) {
-        while let Some(first) = self.times.first_entry().filter(|first| *first.key() <= now) {
+        while let Some(first) = self.times.first_entry() {
+            if *first.key() > now {
+                return;
+            }
+
             for index in first.remove() {
                 let Some(slot) = self.slots.get_mut(index) else { continue };
                 slot.at = None;
@@ -131,27 +157,36 @@ impl<T> Plan<T> {
         }
     }
 
-    /// Takes the entry that ends first out of the backlog. `waits` is told whether the entry is urgent, and
+    /// Takes the entry that ends first out of the backlog. `must_wait` receives whether the entry is urgent, and
     /// can leave it there.
     pub(super) fn take_due(
         &mut self,
         now: Instant,
-        waits: impl FnOnce(bool) -> bool,
+        must_wait: impl FnOnce(bool) -> bool,
     ) -> Option<(RenewalTicket, &T)> {
-        while let Some(&Reverse((_, ticket))) = self.backlog.peek() {
+        let ticket = self.first_in_backlog()?;
+        let slot = self.slots.get_mut(ticket.index)?;
+        let is_urgent = now > slot.times.urgent;
+        if must_wait(is_urgent) {
+            return None;
+        }
+
+        self.backlog.pop();
+
+        // This renewal starts after any call of `hasten` so far, so no second one is needed.
+        slot.hastened = None;
+        Some((ticket, &slot.value))
+    }
+
+    /// Discards the tickets of removed entries from the front of the backlog, and returns the first other one.
+    fn first_in_backlog(&mut self) -> Option<RenewalTicket> {
+        loop {
+            let &Reverse((_, ticket)) = self.backlog.peek()?;
             if self.get(ticket).is_some() {
-                break;
+                return Some(ticket);
             }
             self.backlog.pop();
         }
-        let &Reverse((_, ticket)) = self.backlog.peek()?;
-        let urgent = now > self.slots.get(ticket.index)?.times.urgent;
-        if waits(urgent) {
-            return None;
-        }
-        self.backlog.pop();
-        self.slots.get_mut(ticket.index)?.hastened = None;
-        Some((ticket, self.get(ticket)?))
     }
 
     pub(super) fn has_backlog(&self) -> bool {
@@ -183,7 +218,7 @@ pub(super) struct Grid {
 impl Grid {
     /// The largest distance between two points: about 8 ms, a power of two.
     const MAX_SPACING_NANOS: u64 = 1 << 23;
-    /// The distance is at most this fraction of the TTL.
+    /// A TTL spans at least this many points, so that no renewal comes much too early.
     const MIN_POINTS_PER_TTL: u64 = 64;
 
     pub(super) fn new(random: u64) -> Self {
@@ -193,10 +228,13 @@ impl Grid {
     /// The last point of the grid at or before `at`. The distance depends on the TTL, and every wider grid
     /// uses points of the narrower ones.
     pub(super) fn before(self, at: Instant, ttl: Duration) -> Instant {
-        let widest = u64::try_from(ttl.as_nanos()).unwrap_or(u64::MAX) / Self::MIN_POINTS_PER_TTL;
-        let mesh = 1 << widest.clamp(1, Self::MAX_SPACING_NANOS).ilog2();
-        let since = at.as_nanos().saturating_sub(self.phase);
-        Instant::from_nanos(since - since % mesh + self.phase.min(at.as_nanos()))
+        // Powers of two make the grids share their points.
+        let max_spacing = (nanos(ttl) / Self::MIN_POINTS_PER_TTL).clamp(1, Self::MAX_SPACING_NANOS);
+        let spacing = 1 << max_spacing.ilog2();
+
+        // A time before the first point stays as it is.
+        let since_last_point = at.as_nanos().saturating_sub(self.phase) % spacing;
+        Instant::from_nanos(at.as_nanos() - since_last_point)
     }
 }
 
