@@ -40,7 +40,7 @@ pub(crate) use node_status::{NodeFault, NodeStatus};
 /// The targets of spans and events. They do not depend on module names, so filters keep working when modules
 /// change.
 mod target {
-    /// A node as a server: its connection, memory and clock.
+    /// A node as a server: its connection, data and clock.
     pub(super) const NODE: &str = "redlock::node";
     /// A lock: its acquisition, renewal, loss and release.
     pub(super) const LOCK: &str = "redlock::lock";

@@ -28,7 +28,9 @@ pub(super) fn now() -> Instant {
 pub(super) fn now() -> Instant {
     use windows_sys::Win32::System::Performance::{QueryPerformanceCounter, QueryPerformanceFrequency};
 
-    let (mut ticks, mut per_second) = (0, 0);
+    let mut ticks = 0;
+    let mut per_second = 0;
+
     // SAFETY: Each call writes one `i64` through a pointer to a local variable. Neither fails since Windows XP.
     unsafe {
         QueryPerformanceFrequency(&raw mut per_second);

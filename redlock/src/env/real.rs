@@ -63,6 +63,7 @@ impl RealEnv {
         let io = runtime::start(stopped)?;
         let timer = Timer::start(timer_failed)?;
         let tasks = runtime::spawner(&io);
+
         let env =
             Self { process: Process::current(), io, tasks, timer, jitter: AtomicU64::new(0), _stop: stop };
         env.jitter.store(random_number(&env), Ordering::Relaxed);
@@ -82,10 +83,13 @@ pub(crate) fn block_on<F: Future>(future: F) -> F::Output {
 /// not those of `spawn_blocking`. This function takes steps until it reaches the limit, and then returns them
 /// in reverse order.
 pub(crate) fn is_in_async_task() -> bool {
+    /// More steps than tokio allows a task.
     const MAX_STEPS: usize = 1_000;
+
     if Handle::try_current().is_err() {
         return false;
     }
+
     let mut context = Context::from_waker(Waker::noop());
     let mut steps = Vec::new();
     while let Poll::Ready(step) = coop::poll_proceed(&mut context) {
@@ -94,6 +98,8 @@ pub(crate) fn is_in_async_task() -> bool {
         }
         steps.push(step);
     }
+
+    // Each drop restores the budget from before its step, so the first step must be dropped last.
     while steps.pop().is_some() {}
     true
 }
@@ -104,11 +110,13 @@ pub(crate) fn wait_for(env: &dyn Env, timeout: Duration, task: impl Future<Outpu
     if IS_LIBRARY_THREAD.get() {
         return;
     }
+
     let (running, ended) = mpsc::channel::<()>();
     env.spawn(Box::pin(async move {
         task.await;
         drop(running);
     }));
+
     // Nothing is ever sent. This returns when the task has ended.
     let _ = ended.recv_timeout(timeout);
 }

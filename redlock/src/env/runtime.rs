@@ -23,20 +23,25 @@ pub(super) fn start(stopped: oneshot::Receiver<()>) -> io::Result<Handle> {
     drop((io::pipe()?, io::pipe()?, io::pipe()?));
     drop(std::thread::Builder::new().spawn(|| ())?.join());
 
-    let build = || {
-        Builder::new_current_thread()
-            .enable_all()
-            .thread_name("redlock-helper")
-            .max_blocking_threads(MAX_HELPERS)
-            .thread_keep_alive(Duration::from_secs(u32::MAX.into()))
-            .build()
-    };
     let runtime = catch_unwind(build).map_err(|_| io::Error::other("too many open files"))??;
     let handle = runtime.handle().clone();
     let runtime = Detached(Some(runtime));
+
+    // Empty work starts the first helper thread.
     drop(spawn_blocking(&handle, || ())?);
+
     start_thread("redlock-io", move || runtime.run(stopped))?;
     Ok(handle)
+}
+
+/// Builds a runtime whose helper threads never end for being idle.
+fn build() -> io::Result<Runtime> {
+    Builder::new_current_thread()
+        .enable_all()
+        .thread_name("redlock-helper")
+        .max_blocking_threads(MAX_HELPERS)
+        .thread_keep_alive(Duration::from_secs(u32::MAX.into()))
+        .build()
 }
 
 /// Returns a channel whose tasks the I/O thread spawns itself.

@@ -42,10 +42,27 @@ struct Queue {
     stopped: bool,
 }
 
+impl Queue {
+    /// Removes the sleeps whose deadline is at or before `now`.
+    fn take_due(&mut self, now: Instant) -> BTreeMap<(Instant, u64), Waker> {
+        let after_now = now.saturating_add(std::time::Duration::from_nanos(1));
+        let later = self.sleepers.split_off(&(after_now, 0));
+        std::mem::replace(&mut self.sleepers, later)
+    }
+
+    /// Draws the number of a new sleep.
+    fn next_number(&mut self) -> u64 {
+        self.next += 1;
+        self.next
+    }
+}
+
 impl Timer {
     pub(super) fn start(failed: TimerFailed) -> io::Result<Self> {
-        let (process, alarm) = (Process::current(), Alarm::new(failed)?);
+        let process = Process::current();
+        let alarm = Alarm::new(failed)?;
         let state = Arc::new(TimerState { process, alarm, queue: Mutex::default() });
+
         let thread = Arc::clone(&state);
         start_thread("redlock-timer", move || thread.run())?;
         Ok(Self { state })
@@ -58,9 +75,12 @@ impl Timer {
 
 impl Drop for Timer {
     fn drop(&mut self) {
+        // A forked child shares the alarm with its parent.
         if self.state.process.was_left() {
             return;
         }
+
+        // An alarm in the past wakes the thread at once.
         self.state.lock().stopped = true;
         self.state.alarm.set(Instant::from_nanos(1));
     }
@@ -71,6 +91,7 @@ impl TimerState {
         lock(&self.queue)
     }
 
+    /// Wakes the due sleeps after each alarm, until the timer is dropped.
     fn run(&self) {
         loop {
             self.alarm.wait();
@@ -78,15 +99,16 @@ impl TimerState {
             if queue.stopped {
                 return;
             }
-            let now = clock::now();
-            let later =
-                queue.sleepers.split_off(&(now.saturating_add(std::time::Duration::from_nanos(1)), 0));
-            let due = std::mem::replace(&mut queue.sleepers, later);
+
+            let due = queue.take_due(clock::now());
             queue.armed = None;
             self.arm(&mut queue);
             drop(queue);
+
             // A caller's waker that panics must not stop the timers of all locks.
-            due.into_values().for_each(|waker| drop(std::panic::catch_unwind(|| waker.wake())));
+            for waker in due.into_values() {
+                drop(std::panic::catch_unwind(|| waker.wake()));
+            }
         }
     }
 
@@ -119,22 +141,22 @@ impl Future for Sleep {
         if now >= this.at {
             return Poll::Ready(());
         }
+
         // The timer is already in the queue with this waker, so the lock is not needed.
         if this.waker.as_ref().is_some_and(|waker| waker.will_wake(context.waker())) {
             return Poll::Pending;
         }
+
         if this.state.process.was_left() {
             // A forked child has no timer thread. It also shares the alarm with its parent, so it must not
             // change it.
             std::thread::sleep(this.at.saturating_since(now));
             return Poll::Ready(());
         }
+
         this.waker = Some(context.waker().clone());
         let mut queue = this.state.lock();
-        let number = *this.key.get_or_insert_with(|| {
-            queue.next += 1;
-            queue.next
-        });
+        let number = *this.key.get_or_insert_with(|| queue.next_number());
         match queue.sleepers.get_mut(&(this.at, number)) {
             Some(waker) => waker.clone_from(context.waker()),
             None => {
@@ -186,6 +208,7 @@ mod alarm {
                 tv_sec: i64::try_from(nanos / 1_000_000_000).unwrap_or(i64::MAX),
                 tv_nsec: i64::try_from(nanos % 1_000_000_000).unwrap_or(0),
             };
+
             let spec = Itimerspec { it_interval: Timespec { tv_sec: 0, tv_nsec: 0 }, it_value: value };
             if let Err(error) = rustix::time::timerfd_settime(&self.timer, TimerfdTimerFlags::ABSTIME, &spec)
             {
@@ -218,6 +241,7 @@ mod alarm {
     }
 
     impl Alarm {
+        /// The longest wait between two clock reads. The wait itself may not count suspend time.
         const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
         /// This implementation cannot fail.

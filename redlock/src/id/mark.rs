@@ -18,7 +18,7 @@ pub struct MarkRequest {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Mark {
-    /// The node's memory is new or not trusted. It must not grant new locks for this time, measured by its own
+    /// The node's data is new or not trusted. It must not grant new locks for this time, measured by its own
     /// clock from the creation of the marker.
     Quarantine {
         /// The new incarnation.
@@ -47,7 +47,7 @@ pub enum Mark {
     /// lock. There is one exception, so that clients which do this at the same time agree: a node that is
     /// admitted with the same settings in another fleet only changes if `incarnation` is its own.
     Init {
-        /// The incarnation of the memory, if it has none.
+        /// The incarnation of the node's data, if it has none.
         incarnation: Incarnation,
         /// The minimum for the node's fencing counters.
         floor: u64,
@@ -68,9 +68,15 @@ impl MarkRequest {
     /// Whether this is a [`Mark::Init`] that must change nothing, because that of another client came first.
     #[allow(dead_code, reason = "a build may have no backend that keeps markers")]
     pub(crate) fn has_lost_to(&self, stored: &Marker) -> bool {
-        matches!(self.mark, Mark::Init { incarnation, .. } if incarnation != stored.incarnation)
-            && stored.floor.is_some()
-            && stored.charter.fleet != self.charter.fleet
-            && stored.charter.has_settings_of(&self.charter)
+        let Mark::Init { incarnation, .. } = self.mark else { return false };
+
+        // A request that names the node's incarnation was made with knowledge of its marker.
+        if incarnation == stored.incarnation {
+            return false;
+        }
+
+        let is_admitted = stored.floor.is_some();
+        let is_in_other_fleet = stored.charter.fleet != self.charter.fleet;
+        is_admitted && is_in_other_fleet && stored.charter.has_settings_of(&self.charter)
     }
 }

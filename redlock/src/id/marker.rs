@@ -90,7 +90,7 @@ pub enum Stage {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct Marker {
-    /// Identifies the memory.
+    /// Identifies the node's data since its last loss.
     pub incarnation: Incarnation,
     /// The configuration that the clients of the node agree on.
     pub charter: NodeSetConfig,
@@ -123,13 +123,20 @@ impl Marker {
     /// until the end of the quarantine, and after that until the [latest
     /// admission](Marker::latest_admission). `None` if the node grants, or if the time is not known.
     pub fn grants_nothing_for(&self, now: u64) -> Option<Duration> {
-        let ends = [Some(self.until), self.latest_admission()];
-        let end = ends.into_iter().flatten().find(|&end| end > now).filter(|_| self.floor.is_none());
-        end.map(|end| Duration::from_micros(end - now))
+        let is_admitted = self.floor.is_some();
+        if is_admitted {
+            return None;
+        }
+
+        let end = if now < self.until { self.until } else { self.latest_admission()? };
+        if now >= end {
+            return None;
+        }
+        Some(Duration::from_micros(end - now))
     }
 }
 
-/// The state of a node's memory, as a client knows it.
+/// The state of a node's marker, as a client knows it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum MemoryStatus {
@@ -137,10 +144,10 @@ pub enum MemoryStatus {
     Unguarded,
     /// Not known, because there is no connection.
     Unknown,
-    /// Its current memory has no marker, so the node grants nothing. Contains the configuration of an earlier
-    /// memory, if one was found.
+    /// Its current incarnation has no marker, so the node grants nothing. Contains the configuration of an earlier
+    /// incarnation, if one was found.
     Unmarked(Option<NodeSetConfig>),
-    /// Its current memory has this marker.
+    /// Its current incarnation has this marker.
     Marked(Marker),
 }
 
@@ -167,7 +174,11 @@ impl MemoryStatus {
 
     /// The configuration of a node that is out of quarantine.
     pub(crate) fn admitted(self) -> Option<NodeSetConfig> {
-        self.marker().filter(|marker| marker.floor.is_some()).map(|marker| marker.charter)
+        match self {
+            // The write that ends a quarantine sets the floor.
+            Self::Marked(marker) if marker.floor.is_some() => Some(marker.charter),
+            _ => None,
+        }
     }
 
     /// Whether the node may grant new locks.

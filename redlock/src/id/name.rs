@@ -33,7 +33,12 @@ impl LockName {
     /// Wraps `prefix:name`, which may exceed the limit of a name by `max_prefix` bytes and the colon.
     #[cfg(feature = "redis")]
     pub(crate) fn with_prefix(key: &[u8], max_prefix: usize) -> Option<Self> {
-        (1..=max_prefix + 1 + Self::MAX_BYTES).contains(&key.len()).then(|| Self(key.into()))
+        let max_bytes = max_prefix + 1 + Self::MAX_BYTES;
+        if key.is_empty() || key.len() > max_bytes {
+            return None;
+        }
+
+        Some(Self(key.into()))
     }
 
     /// The name's bytes.

@@ -13,6 +13,7 @@ pub struct OwnerId(Id);
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 enum Id {
+    /// An owner value in the format of this library.
     Token(OwnerToken),
     /// The owner value of another library's client, as a hash that differs between processes.
     Foreign(u64),
@@ -29,8 +30,13 @@ impl OwnerId {
     /// [`OwnerToken::to_hex`]; other clients may store anything.
     pub fn of_stored(owner: &[u8]) -> Self {
         static KEYS: OnceLock<RandomState> = OnceLock::new();
-        let foreign = || Id::Foreign(KEYS.get_or_init(RandomState::new).hash_one(owner));
-        Self(OwnerToken::from_hex(owner).map_or_else(foreign, Id::Token))
+
+        if let Some(token) = OwnerToken::from_hex(owner) {
+            return Self(Id::Token(token));
+        }
+
+        let hash = KEYS.get_or_init(RandomState::new).hash_one(owner);
+        Self(Id::Foreign(hash))
     }
 
     /// Whether this is no owner, but the [tombstone](OwnerToken::tombstone) of one that was revoked.
@@ -48,10 +54,16 @@ impl OwnerId {
 
     /// Whether both are the same owner, before or after a revocation.
     pub(crate) fn is_same_lease(self, other: Self) -> bool {
-        self == other
-            || self.token().zip(other.token()).is_some_and(|(one, other)| {
-                one.is_tombstone() != other.is_tombstone() && one.tombstone() == other.tombstone()
-            })
+        if self == other {
+            return true;
+        }
+
+        let Some(ours) = self.token() else { return false };
+        let Some(theirs) = other.token() else { return false };
+
+        // A tombstone keeps only the first bytes of its owner, so it cannot prove that two live tokens are equal.
+        let is_one_revoked = ours.is_tombstone() != theirs.is_tombstone();
+        is_one_revoked && ours.tombstone() == theirs.tombstone()
     }
 }
 

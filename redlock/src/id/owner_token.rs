@@ -30,15 +30,11 @@ impl OwnerToken {
 
     /// Reads the form that is stored on a node. `None` if it is something else.
     pub(crate) fn from_hex(hex: &[u8]) -> Option<Self> {
-        let digit = |digit: u8| match digit {
-            b'0'..=b'9' => Some(digit - b'0'),
-            b'a'..=b'f' => Some(digit - b'a' + 10),
-            _ => None,
-        };
         let hex: &[u8; 2 * Self::BYTES] = hex.try_into().ok()?;
+
         let mut bytes = [0; Self::BYTES];
         for (byte, &[high, low]) in bytes.iter_mut().zip(hex.as_chunks().0) {
-            *byte = digit(high)? << 4 | digit(low)?;
+            *byte = hex_value(high)? << 4 | hex_value(low)?;
         }
         Some(Self(bytes))
     }
@@ -50,9 +46,11 @@ impl OwnerToken {
         if self.is_tombstone() {
             return *self;
         }
+
         let mut bytes = [0; Self::BYTES];
-        let named = TOMBSTONE_PREFIX.iter().chain(&self.0);
-        bytes.iter_mut().zip(named).for_each(|(byte, of)| *byte = *of);
+        let (prefix, rest) = bytes.split_at_mut(TOMBSTONE_PREFIX.len());
+        prefix.copy_from_slice(TOMBSTONE_PREFIX);
+        rest.copy_from_slice(&self.0[..rest.len()]);
         Self(bytes)
     }
 
@@ -63,6 +61,7 @@ impl OwnerToken {
 
     /// The characters of [`OwnerToken::to_hex`].
     pub(crate) fn hex(&self) -> [u8; 2 * Self::BYTES] {
+        /// The two digits of each byte.
         static HEX_PAIRS: [[u8; 2]; 256] = {
             let digits = b"0123456789abcdef";
             let mut pairs = [[0; 2]; 256];
@@ -73,11 +72,21 @@ impl OwnerToken {
             }
             pairs
         };
+
         let mut hex = [0; 2 * Self::BYTES];
         for (pair, &byte) in hex.as_chunks_mut().0.iter_mut().zip(&self.0) {
             *pair = HEX_PAIRS[usize::from(byte)];
         }
         hex
+    }
+}
+
+/// The value of a hexadecimal digit. Upper case is refused, because this library never stores it.
+fn hex_value(digit: u8) -> Option<u8> {
+    match digit {
+        b'0'..=b'9' => Some(digit - b'0'),
+        b'a'..=b'f' => Some(digit - b'a' + 10),
+        _ => None,
     }
 }
 

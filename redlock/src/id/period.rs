@@ -1,6 +1,6 @@
 //! The record of a period. Its text is a format that all clients share.
 
-/// Says when a [`once_per`](crate::Lock::once_per) job last started, and when it is due again.
+/// Records when a [`once_per`](crate::Lock::once_per) job last started, and when it is due again.
 ///
 /// A node needs only the [version](PeriodRecord::version) and the [text](PeriodRecord::to_text).
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -16,7 +16,9 @@ pub struct PeriodRecord {
     pub(crate) holder: String,
 }
 
+/// The start of every record: the number of its format.
 const FORMAT: &str = "1 ";
+/// A version is padded with zeros to this width.
 const VERSION_DIGITS: usize = 17;
 
 impl PeriodRecord {
@@ -36,11 +38,20 @@ impl PeriodRecord {
 
     /// Reads a stored text. Returns `None` if it is not a record.
     pub fn parse(stored: &[u8]) -> Option<Self> {
-        stored.get(Self::HEADER_BYTES).filter(|&&byte| byte == b' ')?;
-        let mut fields = std::str::from_utf8(stored).ok()?.strip_prefix(FORMAT)?.splitn(5, ' ');
-        let mut number = || fields.next()?.parse().ok();
-        let (version, started, due, expires) = (number()?, number()?, number()?, number()?);
-        Some(Self { version, started, due, expires, holder: fields.next()?.to_owned() })
+        // A version of another width would not sort correctly.
+        if stored.get(Self::HEADER_BYTES) != Some(&b' ') {
+            return None;
+        }
+
+        let text = std::str::from_utf8(stored).ok()?;
+        let mut fields = text.strip_prefix(FORMAT)?.splitn(5, ' ');
+        let version = fields.next()?.parse().ok()?;
+        let started = fields.next()?.parse().ok()?;
+        let due = fields.next()?.parse().ok()?;
+        let expires = fields.next()?.parse().ok()?;
+        let holder = fields.next()?.to_owned();
+
+        Some(Self { version, started, due, expires, holder })
     }
 }
 

@@ -21,6 +21,7 @@ impl fmt::Display for Readable<'_> {
     }
 }
 
+/// Whether a character controls the terminal, is invisible, breaks the line or changes the direction of text.
 fn needs_escape(c: char) -> bool {
     c.is_control()
         || matches!(c, '\u{ad}' | '\u{61c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}')
@@ -29,6 +30,10 @@ fn needs_escape(c: char) -> bool {
 
 /// The start of a text, up to `max_bytes` bytes.
 pub(crate) fn shortened(text: &str, max_bytes: usize) -> &str {
-    let end = (0..=max_bytes.min(text.len())).rev().find(|&end| text.is_char_boundary(end));
-    end.and_then(|end| text.get(..end)).unwrap_or_default()
+    let mut end = max_bytes.min(text.len());
+    while !text.is_char_boundary(end) {
+        end -= 1;
+    }
+
+    &text[..end]
 }

@@ -65,14 +65,15 @@ impl Members {
 
 /// Escapes blanks and every byte that is not printable ASCII.
 fn escape(address: &str) -> String {
-    address.bytes().fold(String::with_capacity(address.len()), |mut word, byte| {
+    let mut escaped = String::with_capacity(address.len());
+    for byte in address.bytes() {
         if byte.is_ascii_graphic() && byte != b'%' {
-            word.push(char::from(byte));
+            escaped.push(char::from(byte));
         } else {
-            let _ = write!(word, "%{byte:02X}");
+            let _ = write!(escaped, "%{byte:02X}");
         }
-        word
-    })
+    }
+    escaped
 }
 
 /// The roster of one fleet.
@@ -98,7 +99,9 @@ impl Roster {
     pub(crate) fn merged<'a>(fleet: u64, copies: impl IntoIterator<Item = &'a Self>) -> Self {
         let mut merged = Self::empty(fleet);
         for copy in copies.into_iter().filter(|copy| copy.fleet == fleet) {
-            copy.sets.iter().for_each(|(&number, members)| merged.add(number, members));
+            for (&number, members) in &copy.sets {
+                merged.add(number, members);
+            }
         }
         merged
     }
@@ -106,10 +109,20 @@ impl Roster {
     /// The roster that a node must store in the place of `stored`. Its plan stays until that set is open.
     pub(crate) fn added_to(&self, stored: Option<&Self>) -> Self {
         let mut merged = Self::merged(self.fleet, stored.into_iter().chain([self]));
-        let stored = stored.filter(|stored| stored.fleet == self.fleet);
-        merged.outside = stored.and_then(|stored| stored.outside);
-        let plan = stored.and_then(|stored| stored.plan.clone());
-        merged.plan = plan.filter(|&(number, _)| merged.latest().is_none_or(|latest| latest < number));
+
+        // The other lines are the node's own, and count only within the same fleet.
+        let Some(stored) = stored else { return merged };
+        if stored.fleet != self.fleet {
+            return merged;
+        }
+
+        merged.outside = stored.outside;
+        if let Some((planned, _)) = &stored.plan {
+            let is_open = merged.latest().is_some_and(|latest| latest >= *planned);
+            if !is_open {
+                merged.plan = stored.plan.clone();
+            }
+        }
         merged
     }
 
@@ -153,31 +166,36 @@ impl Roster {
 
     /// Whether a later version of this library has written this text. It must not be replaced.
     pub(crate) fn is_of_a_later_version(text: &[u8]) -> bool {
-        let version = text.split(|&byte| byte == b' ').next().and_then(|word| str::from_utf8(word).ok());
-        text.contains(&b' ')
-            && version.and_then(|word| word.parse::<u8>().ok()).is_some_and(|version| version > 1)
+        let Some(space) = text.iter().position(|&byte| byte == b' ') else { return false };
+        let Ok(first_word) = str::from_utf8(&text[..space]) else { return false };
+
+        first_word.parse::<u8>().is_ok_and(|version| version > 1)
     }
 
     /// Reads a stored roster. `None` for any other text.
     pub(crate) fn parse(text: &[u8]) -> Option<Self> {
-        let is_plain = |byte: &u8| byte.is_ascii_graphic() || b" \n".contains(byte);
-        if text.len() > Self::MAX_BYTES || !text.iter().all(is_plain) {
+        if text.len() > Self::MAX_BYTES {
             return None;
         }
+        let is_printable = text.iter().all(|byte| byte.is_ascii_graphic() || b" \n".contains(byte));
+        if !is_printable {
+            return None;
+        }
+
         let mut lines = str::from_utf8(text).ok()?.lines();
-        let mut roster = Self::empty(u64::from_str_radix(lines.next()?.strip_prefix("1 ")?, 16).ok()?);
+        let fleet_digits = lines.next()?.strip_prefix("1 ")?;
+        let fleet = u64::from_str_radix(fleet_digits, 16).ok()?;
+
+        let mut roster = Self::empty(fleet);
         for line in lines {
-            if let Some(number) = line.strip_prefix("outside ") {
-                roster.outside = Some(number.parse().ok()?);
-                continue;
-            }
-            let mut words = line.split(' ');
-            let (kind, number, nodes) =
-                (words.next()?, words.next()?.parse().ok()?, words.next()?.parse().ok()?);
-            let members = Members { nodes, addresses: words.map(str::to_owned).collect() };
+            let (kind, rest) = line.split_once(' ')?;
             match kind {
-                "set" => roster.add(number, &members),
-                "plan" => roster.plan = Some((number, members)),
+                "set" => {
+                    let (number, members) = parse_set(rest)?;
+                    roster.add(number, &members);
+                }
+                "plan" => roster.plan = Some(parse_set(rest)?),
+                "outside" => roster.outside = Some(rest.parse().ok()?),
                 _ => return None,
             }
         }
@@ -185,18 +203,40 @@ impl Roster {
     }
 }
 
+/// Reads `NUMBER NODES ADDRESS...`.
+fn parse_set(text: &str) -> Option<(u64, Members)> {
+    let mut words = text.split(' ');
+    let number = words.next()?.parse().ok()?;
+    let nodes = words.next()?.parse().ok()?;
+    let addresses = words.map(str::to_owned).collect();
+
+    Some((number, Members { nodes, addresses }))
+}
+
+/// Writes `KIND NUMBER NODES ADDRESS...` on a new line.
+fn write_set(f: &mut fmt::Formatter<'_>, kind: &str, number: u64, members: &Members) -> fmt::Result {
+    write!(f, "\n{kind} {number} {}", members.nodes)?;
+    for address in &members.addresses {
+        write!(f, " {address}")?;
+    }
+    Ok(())
+}
+
 impl fmt::Display for Roster {
     /// Writes the stored form.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "1 {:016x}", self.fleet)?;
-        let sets = self.sets.iter().map(|(number, members)| ("set", number, members));
-        for (kind, number, members) in
-            sets.chain(self.plan.iter().map(|(number, list)| ("plan", number, list)))
-        {
-            write!(f, "\n{kind} {number} {}", members.nodes)?;
-            members.addresses.iter().try_for_each(|address| write!(f, " {address}"))?;
+
+        for (number, members) in &self.sets {
+            write_set(f, "set", *number, members)?;
         }
-        self.outside.iter().try_for_each(|number| write!(f, "\noutside {number}"))
+        if let Some((number, members)) = &self.plan {
+            write_set(f, "plan", *number, members)?;
+        }
+        if let Some(number) = self.outside {
+            write!(f, "\noutside {number}")?;
+        }
+        Ok(())
     }
 }
 

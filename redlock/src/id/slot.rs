@@ -6,7 +6,7 @@ use super::{InvalidName, LockName};
 pub(crate) const LEAD: &str = "#redlock:slot:";
 /// The maximum number of permits. A waiter watches one name for each.
 pub(crate) const MOST: u32 = 64;
-/// The longest name of a semaphore, in bytes: the lead, two digits and a colon come before it.
+/// The longest name of a semaphore, in bytes: the prefix, two digits and a colon come before it.
 pub(crate) const LONGEST: usize = LockName::MAX_BYTES - LEAD.len() - 3;
 
 /// The name of a permit with this slot.
@@ -23,13 +23,19 @@ pub(crate) fn is_reserved(name: &LockName) -> bool {
     name.as_bytes().starts_with(LEAD.as_bytes())
 }
 
+/// Splits the name of a permit into its semaphore and its slot. `None` for any other name.
 pub(super) fn parse(name: &LockName) -> Option<(LockName, u32)> {
     let rest = name.as_bytes().strip_prefix(LEAD.as_bytes())?;
     let colon = rest.iter().position(|&byte| byte == b':')?;
     let slot = std::str::from_utf8(&rest[..colon]).ok()?.parse().ok()?;
     let semaphore = LockName::new(&rest[colon + 1..]).ok()?;
-    // Only the exact text of the name is accepted.
-    (self::name(&semaphore, slot).as_ref() == Ok(name)).then_some((semaphore, slot))
+
+    // Other spellings of the number, such as `07`, name other locks.
+    let canonical = self::name(&semaphore, slot).ok()?;
+    if canonical != *name {
+        return None;
+    }
+    Some((semaphore, slot))
 }
 
 #[cfg(test)]

@@ -123,6 +123,7 @@ pub(crate) fn millis_up(duration: Duration) -> u64 {
         .saturating_add(duration.subsec_nanos().div_ceil(1_000_000).into())
 }
 
+/// Whole nanoseconds, limited to the largest value.
 pub(crate) fn nanos(duration: Duration) -> u64 {
     duration.as_secs().saturating_mul(1_000_000_000).saturating_add(duration.subsec_nanos().into())
 }

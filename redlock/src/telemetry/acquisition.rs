@@ -11,6 +11,7 @@ use crate::id::{FencingToken, Instant, LockName};
 /// The purpose of an acquisition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Purpose {
+    /// A caller wants a lock or a permit.
     Lock,
     /// A standby waits as long as another candidate leads, so its wait is no latency.
     Campaign,
@@ -19,6 +20,7 @@ pub(crate) enum Purpose {
 /// How an acquisition ended.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Outcome {
+    /// The caller has its guard.
     Acquired,
     /// Somebody else held the lock.
     Busy,
@@ -104,21 +106,29 @@ impl<'a> AcquisitionSpan<'a> {
 impl Drop for AcquisitionSpan<'_> {
     fn drop(&mut self) {
         self.meters.waited();
-        if cfg!(feature = "metrics") || !self.span.is_disabled() {
-            let took = self.env.now().saturating_since(self.started);
-            let idle = self.round.map(|round| round.saturating_since(self.started));
-            self.meters.acquisition(self.purpose, self.outcome, took, idle.unwrap_or(took), self.rounds);
-            let outcome = Outcome::LABELS[self.outcome as usize];
-            self.span
-                .record("outcome", outcome)
-                .record("waited", debug(rounded(took)))
-                .record("attempts", self.rounds);
 
-            if self.rounds == 0
-                && let Some(lock) = &self.lock
-            {
-                events::ended_without_round(lock, outcome, took);
-            }
+        // Without metrics and a span, the clock need not be read.
+        if !cfg!(feature = "metrics") && self.span.is_disabled() {
+            return;
+        }
+
+        let took = self.env.now().saturating_since(self.started);
+        let idle = match self.round {
+            Some(last_round) => last_round.saturating_since(self.started),
+            None => took,
+        };
+        self.meters.acquisition(self.purpose, self.outcome, took, idle, self.rounds);
+
+        let outcome = Outcome::LABELS[self.outcome as usize];
+        self.span
+            .record("outcome", outcome)
+            .record("waited", debug(rounded(took)))
+            .record("attempts", self.rounds);
+
+        if self.rounds == 0
+            && let Some(lock) = &self.lock
+        {
+            events::ended_without_round(lock, outcome, took);
         }
     }
 }

@@ -27,9 +27,11 @@ impl CampaignFailure {
 /// The end of a leadership, as operators see it.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum TermEnd {
+    /// The leader has stepped down by itself.
     Resigned,
     /// Renewals failed, and the leader stopped within its validity.
     AtRisk,
+    /// The leader's lock was lost.
     Lost(LostReason),
 }
 
@@ -50,8 +52,11 @@ impl ElectionMeters {
     /// Registers all metrics with the recorder that is currently installed.
     pub(crate) fn new(election: &str) -> Self {
         let label = ("election", election);
+
+        // A leadership ends like a hold, but its release is called a resignation.
         let ends = ["resigned"].into_iter().chain(super::meters::END_LABELS.iter().skip(1).copied());
         let failures = CampaignFailure::LABELS.iter();
+
         Self {
             leading: names::ELECTION_LEADING.gauge([label]),
             epoch: names::ELECTION_EPOCH.gauge([label]),

@@ -14,11 +14,15 @@ pub(super) struct Metric {
 
 #[derive(Clone, Copy)]
 pub(super) enum Kind {
+    /// A total that only grows.
     Counter,
+    /// A current value.
     Gauge,
+    /// A distribution of values.
     Histogram,
 }
 
+/// The target and level by which a recorder can filter these metrics.
 const METADATA: Metadata<'static> = Metadata::new("redlock", Level::INFO, Some("redlock"));
 
 macro_rules! metric {
@@ -31,7 +35,10 @@ pub(super) use metric;
 impl Metric {
     pub(super) fn describe(&self) {
         with_recorder(|recorder| {
-            let (name, unit, help) = (self.name.into(), Some(self.unit), self.help.into());
+            let name = self.name.into();
+            let unit = Some(self.unit);
+            let help = self.help.into();
+
             match self.kind {
                 Kind::Counter => recorder.describe_counter(name, unit, help),
                 Kind::Gauge => recorder.describe_gauge(name, unit, help),

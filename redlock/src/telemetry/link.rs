@@ -24,7 +24,8 @@ impl Link {
 
     /// Reports that the node is connected. It counts as connected until the result is dropped.
     pub(crate) fn up(&self) -> Connected<'_> {
-        if self.down.swap(false, Ordering::SeqCst) {
+        let was_down = self.down.swap(false, Ordering::SeqCst);
+        if was_down {
             events::node_up_again(&self.node);
         }
         self.connections.increment(1);
@@ -33,7 +34,8 @@ impl Link {
 
     /// Reports that the connection has broken, or that another attempt has failed.
     pub(crate) fn failed(&self, reason: &str) {
-        if self.down.swap(true, Ordering::SeqCst) {
+        let was_down = self.down.swap(true, Ordering::SeqCst);
+        if was_down {
             events::connection_attempt_failed(&self.node, reason);
         } else {
             events::node_down(&self.node, reason);

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::facade::{Counter, Gauge, Histogram};
+use super::facade::{Counter, Gauge, Histogram, Metric};
 use super::{Outcome, Purpose, ReleaseEnd, RenewalEnd, names};
 use crate::env::Env;
 use crate::id::Instant;
@@ -110,14 +110,12 @@ impl Meters {
     /// Registers all metrics with the recorder that is currently installed.
     pub(crate) fn new(nodes: &[Arc<str>]) -> Self {
         names::describe();
-        let each = |labels: &[&'static str], make: &dyn Fn(&'static str) -> Histogram| {
-            labels.iter().map(|label| make(label)).collect()
-        };
-        let count = |labels: &[&'static str], make: &dyn Fn(&'static str) -> Counter| {
-            labels.iter().map(|label| make(label)).collect()
-        };
+
+        // The first end is a release, and all others are losses.
+        let loss_labels = &EndLabel::LABELS[1..];
+
         Self(Arc::new(Handles {
-            acquire: each(&Outcome::LABELS, &|outcome| names::ACQUIRE.histogram([("outcome", outcome)])),
+            acquire: histograms(&names::ACQUIRE, "outcome", &Outcome::LABELS),
             acquire_wait: names::ACQUIRE_WAIT.histogram([]),
             acquire_rounds: names::ACQUIRE_ROUNDS.histogram([]),
             lock_acquire: names::LOCK_ACQUIRE.histogram([]),
@@ -125,11 +123,11 @@ impl Meters {
             waiters: names::WAITERS.gauge([]),
             throttled: names::THROTTLED.gauge([]),
             locks_held: names::LOCKS_HELD.gauge([]),
-            hold: each(EndLabel::LABELS, &|end| names::HOLD.histogram([("end", end)])),
+            hold: histograms(&names::HOLD, "end", EndLabel::LABELS),
             handovers: names::HANDOVERS.counter([]),
-            losses: count(&EndLabel::LABELS[1..], &|reason| names::LOSSES.counter([("reason", reason)])),
-            renewal: each(RenewalEnd::LABELS, &|outcome| names::RENEWAL.histogram([("outcome", outcome)])),
-            releases: count(ReleaseEnd::LABELS, &|outcome| names::RELEASES.counter([("outcome", outcome)])),
+            losses: counters(&names::LOSSES, "reason", loss_labels),
+            renewal: histograms(&names::RENEWAL, "outcome", RenewalEnd::LABELS),
+            releases: counters(&names::RELEASES, "outcome", ReleaseEnd::LABELS),
             unsettled: names::UNSETTLED.gauge([]),
             raise_rounds: names::RAISE_ROUNDS.counter([]),
             own_clock_jumps: names::OWN_CLOCK_JUMPS.counter([]),
@@ -156,7 +154,7 @@ impl Meters {
         self.0.waiters.decrement(1);
     }
 
-    /// A call begins to wait for room on the nodes.
+    /// A call begins to wait for capacity on the nodes.
     pub(crate) fn throttled(&self) {
         self.0.throttled.increment(1);
     }
@@ -176,6 +174,8 @@ impl Meters {
         record(&self.0.acquire, outcome as usize, took);
         self.0.acquire_wait.record(idle);
         self.0.acquire_rounds.record(rounds);
+
+        // A campaign waits as long as another candidate leads, which is no latency.
         if purpose == Purpose::Lock {
             self.0.lock_wait.record(idle);
             if matches!(outcome, Outcome::Acquired) {
@@ -219,6 +219,8 @@ impl Meters {
         if cfg!(feature = "metrics") {
             record(&self.0.hold, end, held_for());
         }
+
+        // The list of losses lacks the first label, which is a release.
         if let Some(losses) = end.checked_sub(1).and_then(|loss| self.0.losses.get(loss)) {
             losses.increment(1);
         }
@@ -259,6 +261,16 @@ impl Meters {
     pub(crate) fn own_clock_moved(&self) {
         self.0.own_clock_jumps.increment(1);
     }
+}
+
+/// Registers a histogram for each value of a label.
+fn histograms(metric: &Metric, label: &'static str, values: &[&str]) -> Vec<Histogram> {
+    values.iter().map(|&value| metric.histogram([(label, value)])).collect()
+}
+
+/// Registers a counter for each value of a label.
+fn counters(metric: &Metric, label: &'static str, values: &[&str]) -> Vec<Counter> {
+    values.iter().map(|&value| metric.counter([(label, value)])).collect()
 }
 
 fn record(histograms: &[Histogram], label: usize, duration: Duration) {

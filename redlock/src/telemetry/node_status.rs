@@ -7,16 +7,24 @@ use crate::node::{FindingKind, NodeError, NodeErrorKind};
 /// The reason why a node cannot vote.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum NodeFault {
+    /// The node does not reply.
     Unreachable,
+    /// The node is not ready yet, or overloaded.
     NotReady,
+    /// The node refuses writes.
     ReadOnly,
+    /// The node is new or has lost its data, and is not admitted yet.
     Quarantined,
+    /// The node does not belong to this client's fleet or node set.
     Foreign,
+    /// The node's clock is not trusted.
     Clock,
+    /// Any other error, such as a wrong password.
     Misconfigured,
 }
 
 impl NodeFault {
+    /// The labels, in the order of the variants.
     const LABELS: [&str; 7] =
         ["unreachable", "not_ready", "read_only", "quarantined", "foreign", "clock", "misconfigured"];
 
@@ -55,39 +63,50 @@ impl NodeStatus {
 
     /// Records the finding that makes the node unsafe, if there is one.
     pub(crate) fn set_unsafe(&mut self, finding: Option<&FindingKind>) {
-        match (std::mem::replace(&mut self.is_unsafe, finding.is_some()), finding) {
-            (false, Some(finding)) => {
-                self.unsafe_gauge.increment(1);
-                events::node_unsafe(&self.node, &finding.to_string(), &finding.advice().unwrap_or_default());
-            }
-            (true, None) => {
-                self.unsafe_gauge.decrement(1);
-                events::node_safe_again(&self.node);
-            }
-            (false, None) | (true, Some(_)) => {}
+        if self.is_unsafe == finding.is_some() {
+            return;
+        }
+        self.is_unsafe = finding.is_some();
+
+        if let Some(finding) = finding {
+            self.unsafe_gauge.increment(1);
+            events::node_unsafe(&self.node, &finding.to_string(), &finding.advice().unwrap_or_default());
+        } else {
+            self.unsafe_gauge.decrement(1);
+            events::node_safe_again(&self.node);
         }
     }
 
     /// Warns of a node that replies, but refuses locks.
     pub(crate) fn refuses(&mut self, error: &NodeError) {
-        if !std::mem::replace(&mut self.has_warned, true) {
+        if !self.has_warned {
+            self.has_warned = true;
             events::node_refuses(&self.node, &error.said());
         }
     }
 
+    /// Records the node's current fault. Logs its recovery if a warning was logged.
     pub(crate) fn set(&mut self, fault: Option<NodeFault>) {
-        if fault.is_none() && std::mem::take(&mut self.has_warned) {
+        if fault.is_none() && self.has_warned {
+            self.has_warned = false;
             events::node_accepts_again(&self.node);
         }
         self.count(fault);
     }
 
+    /// Moves the node from the gauge of its previous fault to that of this one.
     fn count(&mut self, fault: Option<NodeFault>) {
-        let before = std::mem::replace(&mut self.fault, fault);
-        if before != fault {
-            fault.into_iter().for_each(|fault| self.gauges[fault as usize].increment(1));
-            before.into_iter().for_each(|fault| self.gauges[fault as usize].decrement(1));
+        if self.fault == fault {
+            return;
         }
+
+        if let Some(current) = fault {
+            self.gauges[current as usize].increment(1);
+        }
+        if let Some(previous) = self.fault {
+            self.gauges[previous as usize].decrement(1);
+        }
+        self.fault = fault;
     }
 }
 
