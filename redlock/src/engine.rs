@@ -24,8 +24,8 @@
 //!
 //! # Ownership
 //! ```text
-//! Locks ------> Core --+--> Lines, Queries     local waiters, shared queries
-//!                ^     +--> Renewal            the schedule of all leases
+//! Locks ------> Core --+--> LocalQueues, Queries   local waiters, shared queries
+//!                ^     +--> Renewal                the schedule of all leases
 //!                |     +--> Driver --+--> Node (each store), Dispatcher
 //!                |            ^      +--> NodeHealth, Checks
 //!                |            |
@@ -33,11 +33,11 @@
 //! ```
 //! Renewal and monitoring end when the last user drops the `Core`. A `Lease` needs only the `Driver`, and each request
 //! in flight keeps its `Lease` alive. So a release continues after its guard and its `Locks` are gone. An `Acquisition`
-//! lives in the caller's future, and dropping it releases every node that was asked.
+//! lives in the caller's future, and dropping it releases every node that got a request.
 //!
 //! # Threads
 //! - The caller's task, on any executor, runs its acquisition, extension or release. It also sends the requests, unless
-//!   they must wait for room.
+//!   they must wait for capacity.
 //! - `redlock-io` reads replies and runs their callbacks. It also runs all background tasks: the renewal scheduler, the
 //!   monitor, the vetting of each node, the status log, the outboxes, shared queries and repeated releases.
 //! - `redlock-timer` only wakes tasks.
@@ -46,15 +46,15 @@
 //! you call a node.
 //!
 //! # A request and its reply
-//! 1. `acquire.rs` waits in the local queue (`hold/line.rs`), and then for room (`dispatch/gate.rs`).
+//! 1. `acquire.rs` waits in the local queue (`hold/line.rs`), and then for capacity (`dispatch/gate.rs`).
 //! 2. `hold/lease/acquire.rs` reads the clock, creates the `Lease`, and makes one request for each node.
 //! 3. `hold/lease/requests.rs` attaches a callback. `dispatch` passes the request to its node, or keeps it in that node's
 //!    outbox. The caller sleeps.
-//! 4. The callback frees the room, and calls `Lease::on_vote`. There `fleet/voting/replies.rs` replaces a reply that must
-//!    not count with an error.
+//! 4. The callback frees the capacity, and calls `Lease::on_vote`. There `fleet/voting/replies.rs` replaces a reply
+//!    that must not count with an error.
 //! 5. The `LeaseMachine` counts the vote. Once the round is decided, `hold/lease/subscription.rs` wakes the caller.
 //! 6. The caller reads the clock again. It gets a `LeaseGuard` if a quorum has granted in time. Otherwise the lease is
-//!    released, and `protocol::Waiter` decides when to ask again.
+//!    released, and `protocol::Waiter` decides when to try again.
 //!
 //! Extensions and releases take the same way from step 3, and a release has its own callback.
 //!
@@ -62,7 +62,7 @@
 //!
 //! | type | made from | answers |
 //! |---|---|---|
-//! | `Reply` or `NodeError` | the bytes of the server | What did the node say? |
+//! | `Reply` or `NodeError` | the bytes of the server | What did the node reply? |
 //! | `Evidence` | the reply, and the known state of its server | Does the reply count? If not, `admit` returns a `Rejection` |
 //! | `Vote`, in a `VoteEvent` | the validated reply | Is there a quorum? |
 //! | `NodeVote`, in a `NodeReport` | the validated reply, or its absence | What does the caller's error show? |

@@ -1,7 +1,7 @@
 //! Runs one acquisition: carries out the steps that [`Waiter`] decides.
 //!
-//! This code runs in the caller's task, and may use `core` and all layers below it. It asks for votes only through a
-//! `Lease`, so it decides when to ask, and never whether a lock is held.
+//! This code runs in the caller's task, and may use `core` and all layers below it. It requests votes only through a
+//! `Lease`, so it decides when to try, and never whether a lock is held.
 
 mod last_attempt;
 mod local;
@@ -49,7 +49,7 @@ pub(crate) struct Acquired {
 pub(crate) enum NotAcquired {
     /// A limit was reached, or waiting cannot help. [`Acquisition::failure`] has the details.
     GaveUp,
-    /// A limit was reached because the nodes had no room for a round.
+    /// A limit was reached because the nodes had no capacity for a round.
     Overloaded,
     /// The client has stopped all acquisitions.
     ShutDown,
@@ -80,10 +80,11 @@ enum Outage {
 
 /// All attempts of one acquisition.
 pub(crate) struct Acquisition<'a> {
+    // RENAME: client
     pub(crate) core: &'a Arc<Core>,
     pub(crate) request: Request,
     pub(crate) span: AcquisitionSpan<'a>,
-    /// The latest failed round in which the nodes had time to reply. `None` if no node was asked.
+    /// The latest failed round in which the nodes had time to reply. `None` if no round has failed.
     pub(crate) failure: Option<RoundError>,
     /// The owner token of the latest round.
     last_owner: Option<OwnerToken>,
@@ -92,13 +93,13 @@ pub(crate) struct Acquisition<'a> {
     /// Whether a holder or another caller of the same lock was in the way, here or on a node.
     pub(crate) has_met_others: bool,
     waiter: Waiter<OwnerId>,
-    /// The place at the head of the line. Readers, and acquisitions with a priority or a limit of retries, have none.
+    /// The place at the head of the local queue. Readers, and acquisitions with a priority or a limit of retries, have none.
     head: Option<Place<'a>>,
     /// The place in the local queue of readers.
     reader: Option<Place<'a>>,
     /// The place among the callers with retries.
     retrier: Option<Place<'a>>,
-    /// The time spent waiting for room on the nodes.
+    /// The time spent waiting for capacity on the nodes.
     throttled: Duration,
     /// The start of that wait in the current attempt.
     throttled_since: Option<Instant>,
@@ -108,9 +109,9 @@ pub(crate) struct Acquisition<'a> {
     watching: Vec<Watching>,
     /// The watches of a waiter behind a full queue. They outlast its rounds.
     overflow_watches: Option<Box<Watching>>,
-    /// The slots that the next round may ask for out of turn, or for the local waiters behind this one.
+    /// The slots that the next round may request out of turn, or for the local waiters behind this one.
     spare_slots: Vec<usize>,
-    /// The slot that this client has had before, and that this caller has asked for first.
+    /// The slot that this client has had before, and that this caller has requested first.
     own_slot: Option<usize>,
     /// Set if the slots of the next round are spare ones.
     spare_until: Option<Instant>,
@@ -124,8 +125,8 @@ pub(crate) struct Acquisition<'a> {
 }
 
 impl<'a> Acquisition<'a> {
-    pub(crate) fn new(core: &'a Arc<Core>, request: Request) -> Self {
-        let driver = &core.driver;
+    pub(crate) fn new(client: &'a Arc<Core>, request: Request) -> Self {
+        let driver = &client.driver;
         let span = AcquisitionSpan::begin(
             &driver.meters,
             &*driver.env,
@@ -139,13 +140,13 @@ impl<'a> Acquisition<'a> {
             quorum: driver.quorum,
             slots: request.names().len(),
             max_retries: request.max_retries,
-            poll_interval: core.settings.acquire_interval,
+            poll_interval: client.settings.acquire_interval,
             node_timeout: terms.node_timeout,
-            entry_lifetime: core.has_wait_queue.then(|| QueuePlace::lifetime(terms.ttl)),
+            entry_lifetime: client.has_wait_queue.then(|| QueuePlace::lifetime(terms.ttl)),
         };
 
         Self {
-            core,
+            core: client,
             span,
             failure: None,
             last_owner: None,
@@ -242,7 +243,7 @@ impl<'a> Acquisition<'a> {
             return Err(NotAcquired::ShutDown);
         }
 
-        let core = self.core;
+        let client = self.core;
         let deadline = self.request.deadline;
 
         // Waits are boxed, so that they do not enlarge the future of every free lock.
@@ -263,19 +264,19 @@ impl<'a> Acquisition<'a> {
             Step::Watch { poll_at } => Box::pin(self.watch(poll_at)),
         };
 
-        interruptible(core, deadline, wait).await.map(StepResult::Next)
+        interruptible(client, deadline, wait).await.map(StepResult::Next)
     }
 
     /// Carries out [`Step::Attempt`]: waits for the earlier callers of this process, and chooses a slot.
     /// A lease that is handed over meanwhile ends the acquisition without a round.
     async fn begin_attempt(&mut self) -> Result<StepResult, NotAcquired> {
-        let core = self.core;
+        let client = self.core;
 
         // Each kind of caller has its own local queue.
         if self.request.key.kind == LockKind::Shared && self.request.max_retries.is_none() {
-            interruptible(core, self.request.deadline, self.wait_for_readers()).await?;
+            interruptible(client, self.request.deadline, self.wait_for_readers()).await?;
         } else if self.request.queues_locally() {
-            let handed_over = interruptible(core, self.request.deadline, self.wait_for_turn());
+            let handed_over = interruptible(client, self.request.deadline, self.wait_for_turn());
             if let Some(acquired) = handed_over.await? {
                 return Ok(StepResult::Done(acquired));
             }
@@ -285,16 +286,16 @@ impl<'a> Acquisition<'a> {
 
         // Without a wait queue, other processes get the lock only in the gaps that this one leaves.
         if let Some(gap_end) = self.join_streak() {
-            interruptible(core, self.request.deadline, self.env().sleep_until(gap_end)).await?;
+            interruptible(client, self.request.deadline, self.env().sleep_until(gap_end)).await?;
         }
 
-        if let Some(health) = &core.driver.health
+        if let Some(health) = &client.driver.health
             && let Some((ours, theirs)) = health.replaced()
         {
             return Err(NotAcquired::NodeSetChanged { ours, theirs });
         }
 
-        let is_held_here = |slot: usize| core.lines.holder(&self.request.names()[slot]).is_some();
+        let is_held_here = |slot: usize| client.lines.holder(&self.request.names()[slot]).is_some();
         let step = self.waiter.begin_attempt(is_held_here, self.env().jitter());
         if self.request.permits.len() > 1 && self.attempts() == 1 {
             self.return_to_own_slot();
@@ -396,9 +397,13 @@ impl<'a> Acquisition<'a> {
 
     /// Reads the state of each slot from the nodes.
     fn inspect_slots(&self) -> impl Future<Output = Survey> + use<'a> {
-        let core = self.core;
+        let client = self.core;
         let request = &self.request;
-        core.queries.survey(request.key.clone(), request.names().to_vec(), request.options.terms.node_timeout)
+        client.queries.survey(
+            request.key.clone(),
+            request.names().to_vec(),
+            request.options.terms.node_timeout,
+        )
     }
 
     /// Inspects every slot, to explain an error. Returns no view if that takes too long.
@@ -434,7 +439,7 @@ impl<'a> Acquisition<'a> {
         self.last_owner.iter().chain(&self.earlier_owners).map(OwnerId::from)
     }
 
-    /// The slot that was asked for last.
+    /// The slot that was requested last.
     pub(crate) fn slot(&self) -> usize {
         self.waiter.slot()
     }
@@ -454,13 +459,13 @@ impl<'a> Acquisition<'a> {
 
 /// Runs a wait until it completes, the deadline passes, or acquiring is stopped.
 async fn interruptible<T>(
-    core: &Core,
+    client: &Core,
     deadline: Option<Instant>,
     wait: impl Future<Output = T>,
 ) -> Result<T, NotAcquired> {
     tokio::select! {
         biased;
-        value = before(&*core.driver.env, deadline, wait) => value.ok_or(NotAcquired::GaveUp),
-        () = core.closed() => Err(NotAcquired::ShutDown),
+        value = before(&*client.driver.env, deadline, wait) => value.ok_or(NotAcquired::GaveUp),
+        () = client.closed() => Err(NotAcquired::ShutDown),
     }
 }

@@ -11,7 +11,7 @@ use crate::engine::deadline::before;
 use crate::engine::fleet::Driver;
 use crate::engine::fleet::monitor::NodeMonitor;
 use crate::engine::hold::holder::HolderInfo;
-use crate::engine::hold::line::Lines;
+use crate::engine::hold::line::LocalQueues;
 use crate::engine::hold::open_leases::OpenLeases;
 use crate::engine::hold::recent_names::RecentNames;
 use crate::engine::hold::renewal::Renewal;
@@ -24,14 +24,17 @@ use crate::protocol::yielding::Streak;
 
 /// The state that all clones and guards of a `Locks` share. Dropping it ends the background work.
 #[derive(Debug)]
+// RENAME: ClientState
 pub(crate) struct Core {
     pub(crate) driver: Arc<Driver>,
     pub(crate) settings: Settings,
     /// Host and process id, as every holder stores them on the nodes.
+    // RENAME: host_and_pid
     pub(crate) by: Option<Arc<str>>,
     pub(crate) renewal: Arc<Renewal>,
-    /// Releases in the background keep only the lines alive. The core must be dropped with its last user.
-    pub(crate) lines: Arc<Lines>,
+    /// Releases in the background keep only these queues alive. This state must be dropped with its last user.
+    // RENAME: local_queues
+    pub(crate) lines: Arc<LocalQueues>,
     /// The time until which a lock counts as changing hands quickly. Without a wait queue, its waiters then poll at once.
     pub(super) hot_until: RecentNames<Instant>,
     /// The time until which a lock counts as polled by many. Its waiters then poll slowly.

@@ -133,7 +133,7 @@ pub enum InvalidName {
         len: usize,
     },
     /// The name begins like those of permits.
-    #[error("names that begin with {} belong to the permits of semaphores; choose another one", slot::LEAD)]
+    #[error("names that begin with {} belong to the permits of semaphores; choose another one", slot::PREFIX)]
     Reserved,
 }
 

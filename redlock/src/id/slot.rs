@@ -3,11 +3,13 @@
 use super::{InvalidName, LockName};
 
 /// The prefix of every permit's name. The slot in decimal digits follows, a colon, and the semaphore's name.
-pub(crate) const LEAD: &str = "#redlock:slot:";
+pub(crate) const PREFIX: &str = "#redlock:slot:";
 /// The maximum number of permits. A waiter watches one name for each.
+// RENAME: MAX_PERMITS
 pub(crate) const MOST: u32 = 64;
 /// The longest name of a semaphore, in bytes: the prefix, two digits and a colon come before it.
-pub(crate) const LONGEST: usize = LockName::MAX_BYTES - LEAD.len() - 3;
+// RENAME: MAX_NAME_BYTES
+pub(crate) const LONGEST: usize = LockName::MAX_BYTES - PREFIX.len() - 3;
 
 /// The name of a permit with this slot.
 pub(crate) fn name(semaphore: &LockName, slot: u32) -> Result<LockName, InvalidName> {
@@ -15,17 +17,17 @@ pub(crate) fn name(semaphore: &LockName, slot: u32) -> Result<LockName, InvalidN
     if len > LONGEST {
         return Err(InvalidName::LongSemaphore { len });
     }
-    LockName::new([format!("{LEAD}{slot}:").as_bytes(), semaphore.as_bytes()].concat())
+    LockName::new([format!("{PREFIX}{slot}:").as_bytes(), semaphore.as_bytes()].concat())
 }
 
 /// Whether only a permit may have this name.
 pub(crate) fn is_reserved(name: &LockName) -> bool {
-    name.as_bytes().starts_with(LEAD.as_bytes())
+    name.as_bytes().starts_with(PREFIX.as_bytes())
 }
 
 /// Splits the name of a permit into its semaphore and its slot. `None` for any other name.
 pub(super) fn parse(name: &LockName) -> Option<(LockName, u32)> {
-    let rest = name.as_bytes().strip_prefix(LEAD.as_bytes())?;
+    let rest = name.as_bytes().strip_prefix(PREFIX.as_bytes())?;
     let colon = rest.iter().position(|&byte| byte == b':')?;
     let slot = std::str::from_utf8(&rest[..colon]).ok()?.parse().ok()?;
     let semaphore = LockName::new(&rest[colon + 1..]).ok()?;

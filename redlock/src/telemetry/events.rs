@@ -119,6 +119,7 @@ pub(crate) fn node_clock_moved(node: &str, by: impl Display) {
     warn!(target: NODE, node, by = &*by.to_string(), "clock of node has moved");
 }
 
+// RENAME: node_probe_failed
 pub(crate) fn node_said_nothing(error: &NodeError) {
     debug!(target: NODE, node = &*error.node, reason = error.detail, "node probe failed");
 }
@@ -143,7 +144,7 @@ pub(crate) fn timer_failed(reason: &dyn Display) {
     error!(target: LOCKS, reason = &*reason.to_string(), "timer cannot be set; lost locks may be reported late");
 }
 
-/// `reason` says which nodes are the problem, why, and until when.
+/// `reason` explains which nodes are the problem, why, and until when.
 pub(crate) fn waits_for_nodes(lock: &LockName, waited: Duration, reason: impl Display) {
     info!(target: LOCK, lock = &*lock.to_string(), waited = ?rounded(waited), reason = &*reason.to_string(), "acquisition waits for nodes");
 }

@@ -20,8 +20,8 @@ use crate::protocol::{RoundFailure, Step};
 use crate::telemetry::events;
 
 impl Acquisition<'_> {
-    /// Waits while asking the nodes is pointless. Returns a lease that was handed over, or `None` when the nodes
-    /// must be asked.
+    /// Waits while a round is pointless. Returns a lease that was handed over, or `None` when a round
+    /// is needed.
     ///
     /// Cancel safe: a lease that was offered stays in the queue, and one that was taken is released.
     pub(super) async fn wait_for_turn(&mut self) -> Option<Acquired> {
@@ -107,7 +107,7 @@ impl Acquisition<'_> {
     ) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             let env = self.env();
-            let lines = &self.core.lines;
+            let local_queues = &self.core.lines;
             let node_timeout = self.request.options.terms.node_timeout;
 
             let held_since =
@@ -124,7 +124,7 @@ impl Acquisition<'_> {
                     // The release notifies the queue, but its future may never be polled again.
                     env.sleep_until(env.now().saturating_add(node_timeout)).await;
                 }
-                lines.forget(&leases[index]);
+                local_queues.forget(&leases[index]);
             };
 
             tokio::select! {
@@ -158,12 +158,12 @@ impl Acquisition<'_> {
         None
     }
 
-    /// Waits until this reader may ask the nodes.
+    /// Waits until this reader may start a round.
     pub(super) async fn wait_for_readers(&mut self) {
-        let core = self.core;
+        let client = self.core;
         let env = self.env();
         let place = self.reader.get_or_insert_with(|| {
-            let (place, _) = core.lines.join(&self.request.key.name, QueueKind::Waiters(LockKind::Shared));
+            let (place, _) = client.lines.join(&self.request.key.name, QueueKind::Waiters(LockKind::Shared));
             place
         });
 
@@ -211,7 +211,7 @@ impl Acquisition<'_> {
         Some(Step::Attempt)
     }
 
-    /// Waits for the refusal of another caller's round. Returns `None` if this one must ask itself.
+    /// Waits for the refusal of another caller's round. Returns `None` if this one needs its own round.
     pub(super) fn wait_for_tries<'a>(
         &'a mut self,
         place: &'a Place<'a>,

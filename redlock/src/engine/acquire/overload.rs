@@ -1,4 +1,4 @@
-//! Waits until the nodes have room for a round, and decides when an acquisition has failed for lack of it.
+//! Waits until the nodes have capacity for a round, and decides when an acquisition has failed for lack of it.
 
 use std::time::Duration;
 
@@ -11,7 +11,7 @@ use crate::engine::hold::lease::RoundError;
 use crate::id::Instant;
 use crate::protocol::{Budget, CROWD, RoundFailure};
 
-/// The time that a caller with a limit of retries waits for room, for each attempt that it has left. Two node timeouts
+/// The time that a caller with a limit of retries waits for capacity, for each attempt that it has left. Two node timeouts
 /// apply if they are longer.
 const QUEUE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -43,13 +43,13 @@ impl<'a> Acquisition<'a> {
     /// Waits until a quorum of nodes has capacity, and reserves it for one round.
     pub(super) fn pass_gate(&mut self) -> BoxFuture<'_, Result<Reservation<'a>, NotAcquired>> {
         Box::pin(async move {
-            let core = self.core;
+            let client = self.core;
             let since = self.env().now();
             let (rank, budget) = self.rank_at_gate();
             let give_up_at = self.give_up_at(since);
 
             let reservation =
-                interruptible(core, give_up_at, core.driver.dispatcher.enter(rank, budget)).await;
+                interruptible(client, give_up_at, client.driver.dispatcher.enter(rank, budget)).await;
             let waited = self.env().now().saturating_since(since);
             self.throttled = self.throttled.saturating_add(waited);
 
@@ -97,7 +97,7 @@ impl<'a> Acquisition<'a> {
         }
     }
 
-    /// Decides whether a round must be repeated, because nodes that it needed were not asked. That is no attempt.
+    /// Decides whether a round must be repeated, because nodes that it needed got no request. That is no attempt.
     /// Fails if overload has used up the caller's time.
     pub(super) fn must_repeat(&mut self, failure: &RoundError) -> Result<bool, NotAcquired> {
         if failure.cause != RoundFailure::Unreachable || !had_no_time(&failure.nodes) {

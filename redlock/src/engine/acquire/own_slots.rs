@@ -64,7 +64,7 @@ impl Acquisition<'_> {
         Some(own.slot)
     }
 
-    /// Notes that the next round asks only for slots that an inspection has shown as spare.
+    /// Notes that the next round requests only slots that an inspection has shown as spare.
     pub(super) fn begin_spare_time(&mut self) {
         self.spare_until = Some(self.env().now().saturating_add(SPARE_TIME));
     }

@@ -1,4 +1,4 @@
-//! Finds the free slots of a semaphore, and asks for [spare] ones and for those of local waiters.
+//! Finds the free slots of a semaphore, and requests [spare] ones and those of local waiters.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,7 +38,7 @@ impl<'a> Acquisition<'a> {
         self.spare_slots = spare::slots(&states, 1 + self.reserved_slots(&inspection));
         let step = self.waiter.on_survey(&states, self.env().now(), self.env().jitter());
 
-        // A Cluster stores no queue for a semaphore. All its waiters would ask for the same slot.
+        // A Cluster stores no queue for a semaphore. All its waiters would request the same slot.
         if waiters_in(&inspection).is_some_and(|waiters| waiters > 0) {
             self.waiter.choose_reserved_slot(&states);
         }
@@ -112,7 +112,7 @@ impl<'a> Acquisition<'a> {
         spare::reserved(waiters.saturating_sub(1), tenure, self.waiter.last_round())
     }
 
-    /// The number of local waiters for which this one may ask too.
+    /// The number of local waiters for which this one may request permits too.
     pub(super) fn followers(&self) -> usize {
         // A minimum hold time counts from the request, so such a lease cannot wait for its holder.
         if self.request.options.terms.at_least.is_some() {
@@ -125,7 +125,7 @@ impl<'a> Acquisition<'a> {
         self.head.as_ref().map_or(0, Place::unserved_followers)
     }
 
-    /// The slots to ask for beside the caller's own, with the same ticket.
+    /// The slots to request beside the caller's own, with the same ticket.
     pub(super) fn slots_for_followers(&mut self) -> Vec<usize> {
         let mut slots = std::mem::take(&mut self.spare_slots);
         let followers = self.followers();
@@ -252,17 +252,17 @@ enum Caller {
     Follower,
 }
 
-/// Makes a round. Only the head has waited for room, so the others are left out if there is none.
+/// Makes a round. Only the head has waited for capacity, so the others are left out if there is none.
 async fn round_for(
     caller: Caller,
-    core: &Core,
+    client: &Core,
     claim: Claim<'_>,
     options: &HoldOptions,
 ) -> Option<(Caller, RoundOutcome)> {
-    if caller == Caller::Follower && !core.driver.dispatcher.is_open() {
+    if caller == Caller::Follower && !client.driver.dispatcher.is_open() {
         return None;
     }
-    Some((caller, Lease::acquire(core, claim, options).await))
+    Some((caller, Lease::acquire(client, claim, options).await))
 }
 
 /// The length of the wait queue, if it is known. The nodes store it under the name of the last slot.

@@ -23,9 +23,9 @@ const HOT_TIME: Duration = Duration::from_secs(1);
 const CROWDED_TIME: Duration = Duration::from_secs(10);
 
 impl<'a> Acquisition<'a> {
-    /// Carries out [`Step::Round`]: waits for earlier tries and for room, and then asks the nodes.
+    /// Carries out [`Step::Round`]: waits for earlier tries and for capacity, and then starts a round.
     pub(super) async fn run_round(&mut self) -> Result<StepResult, NotAcquired> {
-        let core = self.core;
+        let client = self.core;
 
         // A caller with a limit of retries may take the refusal of a concurrent round as its own.
         let joined = self.join_tries();
@@ -37,7 +37,8 @@ impl<'a> Acquisition<'a> {
             return Ok(StepResult::Next(self.on_failure(failure)));
         }
 
-        let reservation = if core.driver.dispatcher.is_open() { None } else { Some(self.pass_gate().await?) };
+        let reservation =
+            if client.driver.dispatcher.is_open() { None } else { Some(self.pass_gate().await?) };
         let shared = joined.map(|(place, _)| place.begin_try());
 
         let mut claim = self.claim(self.slot(), reservation)?;
@@ -54,7 +55,7 @@ impl<'a> Acquisition<'a> {
             }
         }
 
-        match Lease::acquire(core, claim, &self.request.options).await {
+        match Lease::acquire(client, claim, &self.request.options).await {
             RoundOutcome::Granted(lease) => {
                 if let Some(shared) = shared {
                     shared.granted();
@@ -87,11 +88,11 @@ impl<'a> Acquisition<'a> {
         slot: usize,
         reservation: Option<Reservation<'a>>,
     ) -> Result<Claim<'a>, NotAcquired> {
-        let core = self.core;
+        let client = self.core;
 
         // With a repeated token, the late release of an earlier round could remove the keys of this one.
         let owner = match self.last_owner {
-            Some(owner) if !core.driver.protections.fresh_owner() => owner,
+            Some(owner) if !client.driver.protections.fresh_owner() => owner,
             _ => fresh_owner(self.env()).map_err(NotAcquired::Random)?,
         };
 
@@ -105,7 +106,7 @@ impl<'a> Acquisition<'a> {
         }
 
         self.span.round();
-        let hint = core.driver.hint();
+        let hint = client.driver.hint();
         let name = self.request.names()[slot].clone();
         Ok(Claim { name, owner, hint, queue: None, budget: self.request.budget(), reservation })
     }

@@ -79,7 +79,7 @@ impl Acquisition<'_> {
         Enqueued::new(&self.core.driver, place, options.terms.node_timeout)
     }
 
-    /// Whether the caller watches for its turn. One with retries asks again at `refresh_at` anyway.
+    /// Whether the caller watches for its turn. One with retries makes an attempt at `refresh_at` anyway.
     fn should_watch(&self, failure: &RoundError, refresh_at: Instant) -> bool {
         let Some(retrier) = &self.retrier else { return true };
 
@@ -90,7 +90,7 @@ impl Acquisition<'_> {
         self.waiter.is_worth_watching(refresh_at.saturating_since(self.env().now()), retrier.waiting())
     }
 
-    /// Carries out [`Step::AwaitTurn`]: waits for the caller's turn or for a spare slot, until `refresh_at` at most.
+    /// Carries out [`Step::AwaitTurn`]: waits for the caller's turn, a spare slot, or the attempt at `refresh_at`.
     pub(super) async fn await_turn(&mut self, refresh_at: Instant) -> Step {
         self.watching.clear();
         let env = self.env();

@@ -1,4 +1,4 @@
-//! Waits until the nodes notify that a lock may be free, or that a wait queue has room.
+//! Waits until the nodes notify that a lock may be free, or that a wait queue has capacity.
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -10,7 +10,7 @@ use crate::engine::fleet::Driver;
 use crate::id::{Instant, LockName, nanos};
 use crate::node::{Blocker, LockMode, NodeFuture, QueuePlace, Watch};
 
-/// A waiter with enough watches still asks after this time, or up to twice as long, in case a notification is lost.
+/// A waiter with enough watches still polls after this time, or up to twice as long, in case a notification is lost.
 const FALLBACK_POLL_INTERVAL: Duration = Duration::from_secs(6);
 
 /// The watches of one waiter, a node each. Dropping it ends them.
@@ -31,7 +31,7 @@ enum Target {
 
 /// The state of the watch on one node.
 enum WatchState {
-    /// No watch: the node was not asked, or cannot notify.
+    /// No watch: none was requested, or cannot notify.
     Silent,
     /// The watch is being set.
     Arming(NodeFuture<Watch>),
@@ -51,7 +51,7 @@ impl Watching {
         Self { driver: Arc::clone(driver), target, nodes: Vec::new() }
     }
 
-    /// The same for a waiter behind a full queue. "Free" then means that a node has room for it.
+    /// The same for a waiter behind a full queue. "Free" then means that a node has capacity for it.
     pub(crate) fn for_full_queue(driver: &Arc<Driver>, place: QueuePlace) -> Self {
         Self {
             driver: Arc::clone(driver),
@@ -64,8 +64,10 @@ impl Watching {
     /// nodes are watched, and otherwise some seconds later.
     ///
     /// Watches are set first and hold the nodes' state of that moment, so that nothing is missed that happens between the
-    /// round before and this. A release takes a quorum of nodes at about one moment; asking at the first of them would split
-    /// the votes. Cancel safe: what is watched stays watched until this is dropped.
+    /// round before and this. A release takes a quorum of nodes at about one moment; a round at the first of them
+    /// would split the votes.
+    ///
+    /// Cancel safe: what is watched stays watched until this is dropped.
     pub(crate) async fn until_free(&mut self, poll_at: Instant) -> bool {
         self.arm();
 

@@ -57,15 +57,15 @@ fn parse_fields(stored: &str) -> Option<Holder> {
 #[derive(Debug, Clone, Default)]
 pub(crate) struct HolderInfo {
     /// Host and process id; `None` if they are not stored.
-    pub(crate) by: Option<Arc<str>>,
+    pub(crate) host_and_pid: Option<Arc<str>>,
     pub(crate) text: Option<Arc<str>>,
     /// When the hold began, in milliseconds since 1970.
     since: u64,
 }
 
 impl HolderInfo {
-    pub(crate) fn new(by: Option<Arc<str>>, text: Option<Arc<str>>) -> Self {
-        Self { by, text: text.filter(|text| !text.is_empty()), since: 0 }
+    pub(crate) fn new(host_and_pid: Option<Arc<str>>, text: Option<Arc<str>>) -> Self {
+        Self { host_and_pid, text: text.filter(|text| !text.is_empty()), since: 0 }
     }
 
     /// Host and process id, in the stored format.
@@ -81,7 +81,7 @@ impl HolderInfo {
 
     /// The description of a hold that begins now.
     pub(crate) fn now(&self, env: &dyn Env) -> Self {
-        let since = if self.by.is_some() { env.wall_micros() / 1_000 } else { 0 };
+        let since = if self.host_and_pid.is_some() { env.wall_micros() / 1_000 } else { 0 };
         Self { since, ..self.clone() }
     }
 
@@ -95,12 +95,12 @@ impl HolderInfo {
         let mut digits = itoa::Buffer::new();
         let since = digits.format(self.since);
 
-        let stored = match (self.by.as_deref(), self.text.as_deref()) {
+        let stored = match (self.host_and_pid.as_deref(), self.text.as_deref()) {
             (None, None) => return None,
             // A leading space marks a description that has only a text.
             (None, Some(text)) => format!(" {text}"),
-            (Some(by), None) => [by, " ", since].concat(),
-            (Some(by), Some(text)) => [by, " ", since, " ", text].concat(),
+            (Some(host_and_pid), None) => [host_and_pid, " ", since].concat(),
+            (Some(host_and_pid), Some(text)) => [host_and_pid, " ", since, " ", text].concat(),
         };
         Some(Description::new(stored))
     }
@@ -118,13 +118,14 @@ mod tests {
 
     #[test]
     fn holder_description_is_parsed() {
-        let mut info = HolderInfo { by: Some("web-3 812".into()), text: None, since: 1_700_000_000_000 };
+        let mut info =
+            HolderInfo { host_and_pid: Some("web-3 812".into()), text: None, since: 1_700_000_000_000 };
         let holder = Holder::from(&info.description().unwrap());
         assert_eq!((holder.host.as_str(), holder.pid, holder.since), ("web-3", Some(812), Some(info.since)));
         assert_eq!(holder.to_string(), "web-3 pid 812");
         info = info.with_text("two  words ".into());
         assert_eq!(Holder::from(&info.description().unwrap()).text, "two  words ");
-        info.by = None;
+        info.host_and_pid = None;
         let holder = Holder::from(&info.description().unwrap());
         assert_eq!((holder.host.as_str(), holder.text.as_str()), ("", "two  words "));
         assert_eq!(holder.to_string(), "\"two  words \"");
@@ -151,8 +152,8 @@ mod tests {
 
         #[test]
         fn text_survives_a_round_trip(text in "\\PC{1,300}", with_host in any::<bool>()) {
-            let by = with_host.then(|| "h 1".into());
-            let info = HolderInfo { by, ..HolderInfo::default() }.with_text(text.clone().into());
+            let host_and_pid = with_host.then(|| "h 1".into());
+            let info = HolderInfo { host_and_pid, ..HolderInfo::default() }.with_text(text.clone().into());
             prop_assert_eq!(Holder::from(&info.description().unwrap()).text, text);
         }
     }

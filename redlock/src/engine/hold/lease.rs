@@ -100,6 +100,7 @@ impl Lease {
         self.driver.env.now()
     }
 
+    // RENAME: is_forked
     pub(crate) fn was_left_by_fork(&self) -> bool {
         self.driver.was_left_by_fork()
     }

@@ -20,7 +20,7 @@ use crate::protocol::{LostReason, yielding};
 
 /// Dropping it releases the lease in the background.
 pub(crate) struct LeaseGuard {
-    core: Arc<Core>,
+    client: Arc<Core>,
     open: OpenLease,
     /// The queue that the lease was acquired for. It can be handed over only there.
     pub(crate) key: LineKey,
@@ -33,12 +33,12 @@ pub(crate) struct LeaseGuard {
     pub(crate) streak_began: Option<Instant>,
 }
 
-/// The moment at which the next waiter of this process asks the nodes.
+/// The moment at which the next waiter of this process starts a round.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum NextTurn {
     /// The guard is dropped. An awaited release is confirmed by then.
     AfterRelease,
-    /// Other processes have had their [time to ask](yielding).
+    /// Other processes have had their [time to acquire](yielding).
     AfterPause,
     /// The release is dispatched. The acquire follows it on the same connections.
     BehindRelease,
@@ -48,9 +48,9 @@ enum NextTurn {
 
 impl LeaseGuard {
     /// Takes over a lease that the nodes have granted. Starts its renewal, and notifies the local queue.
-    pub(crate) fn new(core: Arc<Core>, open: OpenLease, key: &LineKey, enqueued: Option<Enqueued>) -> Self {
+    pub(crate) fn new(client: Arc<Core>, open: OpenLease, key: &LineKey, enqueued: Option<Enqueued>) -> Self {
         let lease = &open.lease;
-        let renewal = core.renewal.add(lease);
+        let renewal = client.renewal.add(lease);
         open.set_renewal(renewal);
 
         // If all leases are given up after this check, `lose_all` finds the lease in the schedule.
@@ -60,11 +60,11 @@ impl LeaseGuard {
 
         // A writer must wait for readers on the nodes, where its ticket holds back new ones.
         if key.kind != LockKind::Shared {
-            core.lines.held(lease);
+            client.lines.held(lease);
         }
 
         Self {
-            core,
+            client,
             open,
             key: key.clone(),
             renewal: Some(renewal),
@@ -81,20 +81,20 @@ impl LeaseGuard {
     /// Ends `hold` and offers the lease to the next waiter in this process. Returns the guard, to be
     /// released, if nobody waits or if it must not be handed over.
     pub(crate) fn hand_over(mut self: Box<Self>, hold: &Hold) -> Result<(), Box<Self>> {
-        let core = Arc::clone(&self.core);
-        if core.driver.was_left_by_fork() || core.is_closed() {
+        let client = Arc::clone(&self.client);
+        if client.driver.was_left_by_fork() || client.is_closed() {
             return Err(self);
         }
 
         if matches!(self.key.kind, LockKind::Semaphore { .. }) {
             self.record_permit_use(hold);
         }
-        if !core.lines.is_waited_for(&self.key) {
+        if !client.lines.is_waited_for(&self.key) {
             return Err(self);
         }
 
         match hold.offer() {
-            Outcome::Done => core.lines.offer(self),
+            Outcome::Done => client.lines.offer(self),
             // The lease has used up its hand-overs, or the time for them.
             Outcome::Yield => {
                 self.next_turn = self.turn_after_yield();
@@ -111,23 +111,23 @@ impl LeaseGuard {
             hold: now.saturating_since(hold.acquired_at),
             round_trip: machine.took(),
         });
-        self.core.permit_uses.record(&self.key.name, used);
+        self.client.permit_uses.record(&self.key.name, used);
     }
 
     /// Decides whether the next local waiter pauses for other processes. A wait queue serves them in order, so a
     /// pause is then due only from time to time.
     fn turn_after_yield(&self) -> NextTurn {
-        let last_pause = self.core.lines.last_pause(&self.key);
-        let is_due = yielding::is_due(last_pause, self.round_trip(), self.core.driver.env.now());
+        let last_pause = self.client.lines.last_pause(&self.key);
+        let is_due = yielding::is_due(last_pause, self.round_trip(), self.client.driver.env.now());
 
-        if is_due || !self.core.has_wait_queue { NextTurn::AfterPause } else { NextTurn::BehindRelease }
+        if is_due || !self.client.has_wait_queue { NextTurn::AfterPause } else { NextTurn::BehindRelease }
     }
 
     /// Offers a new lease to the waiters in this process. It is released if none of them needs it.
     pub(crate) fn set_aside(self: Box<Self>) {
         self.lease().step(Event::SetAside);
-        let lines = Arc::clone(&self.core.lines);
-        drop(lines.offer(self));
+        let local_queues = Arc::clone(&self.client.lines);
+        drop(local_queues.offer(self));
     }
 
     /// Ends the hold, so that the drop leaves the keys on the nodes.
@@ -139,7 +139,7 @@ impl LeaseGuard {
         lease.step(Event::LetExpire);
 
         // Some nodes free their locks when they are dropped. A task keeps them alive until the keys expire.
-        let driver = &self.core.driver;
+        let driver = &self.client.driver;
         if driver.nodes().iter().any(|node| !node.abilities().outlives_holder) {
             let expiry =
                 lease.inspect(|machine, now| now.saturating_add(machine.on_nodes(machine.ttl(), now).get()));
@@ -153,9 +153,9 @@ impl LeaseGuard {
         let Some(began) = self.streak_began else { return };
 
         // The pause for other processes ends a streak too.
-        let released = self.core.driver.env.now();
+        let released = self.client.driver.env.now();
         let began = if self.next_turn == NextTurn::AfterPause { released } else { began };
-        self.core.streaks.record(&self.key.name, Streak { began, released, round_trip: self.round_trip() });
+        self.client.streaks.record(&self.key.name, Streak { began, released, round_trip: self.round_trip() });
     }
 
     /// The duration of the round that has acquired the lease.
@@ -175,24 +175,24 @@ impl LeaseGuard {
             enqueued.leave_with_release(lease.owner);
         }
         let release = lease.release();
-        leave(&self.core, &mut self.enqueued, &mut self.renewal);
+        leave(&self.client, &mut self.enqueued, &mut self.renewal);
 
         // The next local waiter need not wait for the confirmation.
         if self.next_turn == NextTurn::BehindRelease {
             self.next_turn = NextTurn::Begun;
-            self.core.lines.released(&self.key, lease, None, &*self.core.driver.env);
+            self.client.lines.released(&self.key, lease, None, &*self.client.driver.env);
         }
 
         release.await
     }
 }
 
-/// Leaves the wait queue and the renewal schedule. Call it after the release has begun: the next waiter must ask
+/// Leaves the wait queue and the renewal schedule. Call it after the release has begun: the next waiter must send
 /// behind the release, and a shutdown must find either the renewal or the release.
-fn leave(core: &Core, enqueued: &mut Option<Enqueued>, renewal: &mut Option<RenewalTicket>) {
+fn leave(client: &Core, enqueued: &mut Option<Enqueued>, renewal: &mut Option<RenewalTicket>) {
     *enqueued = None;
     if let Some(ticket) = renewal.take() {
-        core.renewal.remove(ticket);
+        client.renewal.remove(ticket);
     }
 }
 
@@ -208,11 +208,11 @@ impl Drop for LeaseGuard {
             enqueued.leave_with_release(lease.owner);
         }
         lease.step(Event::Drop);
-        leave(&self.core, &mut self.enqueued, &mut self.renewal);
+        leave(&self.client, &mut self.enqueued, &mut self.renewal);
         self.record_streak();
 
         // Wake the next local waiter, unless `release` has done that.
-        let env = &*self.core.driver.env;
+        let env = &*self.client.driver.env;
         let yield_until = match self.next_turn {
             NextTurn::Begun => return,
             NextTurn::AfterRelease | NextTurn::BehindRelease => None,
@@ -220,7 +220,7 @@ impl Drop for LeaseGuard {
                 Some(env.now().saturating_add(yielding::pause(self.round_trip(), env.jitter())))
             }
         };
-        self.core.lines.released(&self.key, lease, yield_until, env);
+        self.client.lines.released(&self.key, lease, yield_until, env);
     }
 }
 

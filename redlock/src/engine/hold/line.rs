@@ -1,4 +1,4 @@
-//! The local queues of this process. Callers wait here in order and without requests, while the first few ask
+//! The local queues of this process. Callers wait here in order and without requests, while the first few send rounds to
 //! the nodes.
 //!
 //! A name has a queue for each kind of caller, because a try must not wait behind a waiter, and a writer must not be
@@ -34,12 +34,13 @@ pub(crate) use tries::Try;
 
 /// Identifies a lock. A lease is handed over only to a waiter with the same key.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
+// RENAME: LockKey
 pub(crate) struct LineKey {
     pub(crate) name: LockName,
     pub(crate) kind: LockKind,
 }
 
-/// The kind of lock that a caller asks for.
+/// The kind of lock that a caller requests.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum LockKind {
     /// One holder at a time.
@@ -63,7 +64,7 @@ pub(crate) enum QueueKind {
     Retries(LockKind),
 }
 
-/// Decides how many callers of a queue ask at a time.
+/// Decides how many callers of a queue send at a time.
 #[derive(Debug)]
 enum Rule {
     /// Only the head sends rounds, or is handed a lease.
@@ -123,13 +124,13 @@ impl LocalQueue {
 
 /// The waiters and the holders of this process.
 #[derive(Debug, Default)]
-pub(crate) struct Lines(Mutex<State>);
+pub(crate) struct LocalQueues(Mutex<State>);
 
 #[derive(Debug, Default)]
 struct State {
     queues: Slab<LocalQueue>,
     /// The queues of each name.
-    lines: HashMap<LockName, SmallVec<[(QueueKind, usize); 1]>, RandomState>,
+    by_name: HashMap<LockName, SmallVec<[(QueueKind, usize); 1]>, RandomState>,
     /// Leases by their name on the nodes. A permit has the name of its slot.
     holders: HashMap<LockName, Arc<Lease>, RandomState>,
     /// The id of the next caller. Ids rise in the order of arrival.
@@ -139,7 +140,7 @@ struct State {
 impl State {
     /// Adds a user to a queue, which is created if necessary. Returns the queue's index.
     fn open(&mut self, name: &LockName, kind: QueueKind) -> usize {
-        let indices = self.lines.entry(name.clone()).or_default();
+        let indices = self.by_name.entry(name.clone()).or_default();
         if let Some(&(_, index)) = indices.iter().find(|(other, _)| *other == kind) {
             self.queues[index].users += 1;
             return index;
@@ -162,12 +163,12 @@ impl State {
         let queue = self.queues.remove(index);
 
         // Most names have one queue, so removing the name first saves a lookup.
-        let entry = self.lines.remove_entry(&queue.name);
+        let entry = self.by_name.remove_entry(&queue.name);
         if let Some((name, mut indices)) = entry
             && indices.len() > 1
         {
             indices.retain(|(_, other)| *other != index);
-            self.lines.insert(name, indices);
+            self.by_name.insert(name, indices);
         }
         queue
     }
@@ -191,12 +192,12 @@ fn change<T>(mut state: MutexGuard<'_, State>, index: usize, apply: impl FnOnce(
     result
 }
 
-impl Lines {
+impl LocalQueues {
     fn state(&self) -> MutexGuard<'_, State> {
         lock(&self.0)
     }
 
-    /// Adds a caller at the end of a queue. Also returns whether it may ask at once.
+    /// Adds a caller at the end of a queue. Also returns whether it is active at once.
     pub(crate) fn join(&self, name: &LockName, kind: QueueKind) -> (Place<'_>, bool) {
         let mut state = self.state();
         let index = state.open(name, kind);
@@ -205,14 +206,14 @@ impl Lines {
 
         let queue = &mut state.queues[index];
         let is_active = queue.order.join(id, queue.rule.width());
-        (Place { lines: self, queue: index, id }, is_active)
+        (Place { local_queues: self, queue: index, id }, is_active)
     }
 }
 
-/// A caller's place in a queue. Dropping it lets the next one ask.
+/// A caller's place in a queue. Dropping it lets the next one go on.
 #[derive(Debug)]
 pub(crate) struct Place<'a> {
-    lines: &'a Lines,
+    local_queues: &'a LocalQueues,
     queue: usize,
     id: u64,
 }
@@ -220,12 +221,12 @@ pub(crate) struct Place<'a> {
 impl Place<'_> {
     /// Accesses the queue, and wakes nobody.
     fn with_queue<T>(&self, access: impl FnOnce(&mut LocalQueue) -> T) -> T {
-        access(&mut self.lines.state().queues[self.queue])
+        access(&mut self.local_queues.state().queues[self.queue])
     }
 
     /// Changes the queue, and wakes the callers that may go on.
     fn change<T>(&self, apply: impl FnOnce(&mut LocalQueue) -> T) -> T {
-        change(self.lines.state(), self.queue, apply)
+        change(self.local_queues.state(), self.queue, apply)
     }
 
     /// The number of callers in the queue.
@@ -289,20 +290,20 @@ mod tests {
 
     use super::*;
 
-    fn join(lines: &Lines, kind: LockKind) -> Place<'_> {
-        lines.join(&LockName::new("n").unwrap(), QueueKind::Waiters(kind)).0
+    fn join(local_queues: &LocalQueues, kind: LockKind) -> Place<'_> {
+        local_queues.join(&LockName::new("n").unwrap(), QueueKind::Waiters(kind)).0
     }
 
-    fn is_empty(lines: &Lines) -> bool {
-        let state = lines.state();
-        state.queues.is_empty() && state.lines.is_empty()
+    fn is_empty(local_queues: &LocalQueues) -> bool {
+        let state = local_queues.state();
+        state.queues.is_empty() && state.by_name.is_empty()
     }
 
     #[test]
     fn cancelled_waiter_passes_its_turn_on() {
         for was_head in [false, true] {
-            let lines = Lines::default();
-            let [first, second, third] = [(); 3].map(|()| join(&lines, LockKind::Exclusive));
+            let local_queues = LocalQueues::default();
+            let [first, second, third] = [(); 3].map(|()| join(&local_queues, LockKind::Exclusive));
             assert!(second.is_behind() && third.is_behind());
             drop(if was_head { [first, second] } else { [second, first] });
             assert!(!third.is_behind());
@@ -310,23 +311,23 @@ mod tests {
     }
 
     #[test]
-    fn line_ends_with_its_last_user() {
-        let lines = Arc::new(Lines::default());
+    fn queue_ends_with_its_last_user() {
+        let local_queues = Arc::new(LocalQueues::default());
         let kinds = [LockKind::Exclusive].into_iter().chain([LockKind::Shared; 200]);
-        let mut places: Vec<_> = kinds.map(|kind| join(&lines, kind)).collect();
-        let slot = lines.reader_granted(&LockName::new("n").unwrap(), places.pop());
+        let mut places: Vec<_> = kinds.map(|kind| join(&local_queues, kind)).collect();
+        let slot = local_queues.reader_granted(&LockName::new("n").unwrap(), places.pop());
         drop(places);
-        assert_eq!(lines.state().queues.len(), 1);
+        assert_eq!(local_queues.state().queues.len(), 1);
         drop(slot);
-        assert!(is_empty(&lines));
+        assert!(is_empty(&local_queues));
     }
 
     #[test]
     fn one_thread_at_a_time_is_the_head() {
-        let (lines, at_head) = (Lines::default(), AtomicUsize::new(0));
+        let (local_queues, at_head) = (LocalQueues::default(), AtomicUsize::new(0));
         let take_turns = || {
             for round in 0..2_000 {
-                let place = join(&lines, LockKind::Exclusive);
+                let place = join(&local_queues, LockKind::Exclusive);
                 // The others give up at once, whether they have reached the head or not.
                 if round % 3 != 0 {
                     block_on(place.turn());
@@ -336,6 +337,6 @@ mod tests {
             }
         };
         std::thread::scope(|scope| (0..4).for_each(|_| drop(scope.spawn(take_turns))));
-        assert!(is_empty(&lines));
+        assert!(is_empty(&local_queues));
     }
 }

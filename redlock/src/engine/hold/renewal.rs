@@ -1,9 +1,9 @@
-//! A single scheduler renews every lock of a `Locks`, instead of one task for each guard.
+//! A single scheduler renews every lock of a `Locks`, instead of one trequest each guard.
 //!
 //! The scheduler runs on the library's own I/O thread, so locks are renewed even if the caller's runtime is starved.
 //!
 //! Renewals that are due at about the same time are sent together, so that a node can process them together.
-//! If more are due than a quorum of nodes has room for, the lock that ends first is renewed first. While no renewal is
+//! If more are due than a quorum of nodes has capacity for, the lock that ends first is renewed first. While no renewal is
 //! urgent, only a few run at once, so that other requests do not wait behind a whole window of them.
 
 mod plan;

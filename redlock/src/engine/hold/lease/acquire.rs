@@ -1,4 +1,4 @@
-//! One round of acquire. It asks every node, and succeeds when a quorum has granted and stores the fencing token.
+//! One round of acquire. It goes to every node, and succeeds when a quorum has granted and stores the fencing token.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -45,7 +45,7 @@ pub(crate) struct Claim<'a> {
     /// The entries of the ticket that the round carries.
     pub(crate) queue: Option<Arc<QueueEntries>>,
     pub(crate) budget: Option<Budget>,
-    /// The room that is reserved for the round, if it had to wait.
+    /// The capacity that is reserved for the round, if it had to wait.
     pub(crate) reservation: Option<Reservation<'a>>,
 }
 
@@ -142,9 +142,9 @@ impl Inner {
 impl Lease {
     /// Runs one round.
     ///
-    /// Cancel safe: a dropped future releases every node that was asked, in the background.
-    pub(crate) async fn acquire(core: &Core, claim: Claim<'_>, options: &HoldOptions) -> RoundOutcome {
-        let driver = &core.driver;
+    /// Cancel safe: a dropped future releases every node that got a request, in the background.
+    pub(crate) async fn acquire(client: &Core, claim: Claim<'_>, options: &HoldOptions) -> RoundOutcome {
+        let driver = &client.driver;
         let terms = options.terms;
         let Claim { name, owner, hint, queue, budget, reservation } = claim;
         let give_up_at = budget.map(|budget| budget.deadline);
@@ -186,7 +186,7 @@ impl Lease {
         });
 
         // A shutdown must find the lease before any node can have its key.
-        let Some(open) = core.open_leases.register(&lease) else { return RoundOutcome::ShutDown };
+        let Some(open) = client.open_leases.register(&lease) else { return RoundOutcome::ShutDown };
         let subscription = Subscription::new(&lease, Topic::Acquire(round));
         lease.send_acquires(request, round, budget, started);
 

@@ -39,7 +39,7 @@ enum Operation {
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum NodeOutcome {
     /// The round has no request for this node.
-    NotAsked,
+    NotSent,
     /// The reply has not arrived.
     Pending,
     /// The node has granted the raise.
@@ -108,7 +108,7 @@ impl Lease {
             let round = follow_ups.slot(operation).get_or_insert_with(|| FollowUp {
                 operation,
                 started: now,
-                nodes: vec![NodeOutcome::NotAsked; self.driver.quorum.nodes()],
+                nodes: vec![NodeOutcome::NotSent; self.driver.quorum.nodes()],
             });
             round.nodes[node] = NodeOutcome::Pending;
         }
@@ -172,7 +172,7 @@ impl FollowUp {
         for (node, outcome) in self.nodes.iter().enumerate() {
             let vote = match outcome {
                 NodeOutcome::Released => Vote::Granted,
-                NodeOutcome::NotHeld | NodeOutcome::NotAsked => Vote::NotGranted,
+                NodeOutcome::NotHeld | NodeOutcome::NotSent => Vote::NotGranted,
                 _ => Vote::Unknown,
             };
             votes.record(node, vote);
@@ -199,7 +199,7 @@ impl Operation {
 impl NodeOutcome {
     fn describe(&self) -> String {
         match self {
-            Self::NotAsked => NOT_ASKED.to_owned(),
+            Self::NotSent => NOT_ASKED.to_owned(),
             Self::Pending => NO_REPLY_YET.to_owned(),
             Self::Raised => "raised".to_owned(),
             Self::Refused(reason) => reason.to_string(),

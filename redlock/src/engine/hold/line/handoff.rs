@@ -1,10 +1,10 @@
-//! The local queue of writers, or of a semaphore. Only its head asks the nodes, or is handed the lease by the previous
+//! The local queue of writers, or of a semaphore. Only its head starts a round, or is handed the lease by the previous
 //! holder. A release in this process wakes the head at once.
 
 use std::collections::hash_map::Entry;
 use std::sync::{Arc, Weak};
 
-use super::{LineKey, Lines, LocalQueue, Place, QueueKind, Rule, State};
+use super::{LineKey, LocalQueue, LocalQueues, Place, QueueKind, Rule, State};
 use crate::engine::hold::lease::Lease;
 use crate::engine::hold::lease_guard::LeaseGuard;
 use crate::engine::hold::wait_queue::QueueEntries;
@@ -17,7 +17,7 @@ pub(super) struct Handoff {
     /// Leases that were handed over and not taken yet. Only a semaphore has more than one.
     #[allow(clippy::vec_box, reason = "they come and go in boxes")]
     offered: Vec<Box<LeaseGuard>>,
-    /// Until then other processes may ask the nodes first.
+    /// Until then other processes may start a round first.
     yield_until: Option<Instant>,
     /// The latest release by a holder from this queue.
     released_at: Instant,
@@ -47,7 +47,7 @@ pub(crate) enum HeadView {
     Held(Vec<Arc<Lease>>),
     /// Other processes get their turn until then.
     Yield(Instant),
-    /// The nodes must be asked.
+    /// A round is needed.
     Free,
 }
 
@@ -93,19 +93,19 @@ impl State {
 
     /// The index of the queue in which callers wait for exactly this key.
     fn queue_of(&self, key: &LineKey) -> Option<usize> {
-        let mut queues = self.lines.get(&key.name)?.iter();
+        let mut queues = self.by_name.get(&key.name)?.iter();
         queues.find(|(kind, _)| *kind == QueueKind::Waiters(key.kind)).map(|&(_, queue)| queue)
     }
 }
 
-impl Lines {
+impl LocalQueues {
     /// Whether somebody in this process waits for this key, and no lease was offered to it.
     pub(crate) fn is_waited_for(&self, key: &LineKey) -> bool {
         let mut state = self.state();
         state.queue_of(key).is_some_and(|queue| state.queues[queue].unserved_handoff().is_some())
     }
 
-    /// The end of the latest pause in which this queue has let other processes ask first.
+    /// The end of the latest pause in which this queue has let other processes go first.
     pub(crate) fn last_pause(&self, key: &LineKey) -> Option<Instant> {
         let mut state = self.state();
         let queue = state.queue_of(key)?;
@@ -162,7 +162,7 @@ impl Lines {
     }
 
     /// Notes that a lease was released in this process, and wakes the heads that compete for it. With `yield_until`,
-    /// the queue of `key` lets all others ask the nodes first.
+    /// the queue of `key` lets all others start a round first.
     pub(crate) fn released(
         &self,
         key: &LineKey,
@@ -173,9 +173,9 @@ impl Lines {
         let mut state = self.state();
         let former_holder = state.take_holder(lease);
 
-        let State { queues, lines, .. } = &mut *state;
+        let State { queues, by_name, .. } = &mut *state;
         let mut woken = Vec::new();
-        for &(queue_kind, index) in lines.get(&key.name).into_iter().flatten() {
+        for &(queue_kind, index) in by_name.get(&key.name).into_iter().flatten() {
             let QueueKind::Waiters(kind) = queue_kind else { continue };
             let queue = &mut queues[index];
             let Some(handoff) = queue.handoff() else { continue };
@@ -201,7 +201,7 @@ impl Lines {
 impl Place<'_> {
     /// The state of the lock, whose slots have these `names`. This call takes an offered lease out.
     pub(crate) fn inspect(&self, names: &[LockName], env: &dyn Env) -> HeadView {
-        let State { queues, holders, .. } = &mut *self.lines.state();
+        let State { queues, holders, .. } = &mut *self.local_queues.state();
         let queue = &mut queues[self.queue];
         if names.len() > 1 {
             // Each permit that an earlier head has taken was a change. It would cost this one a round.

@@ -1,4 +1,4 @@
-//! Callers in order of arrival, of which the first few may ask the nodes.
+//! Callers in order of arrival, of which the first few may start a round.
 
 use std::collections::BTreeMap;
 use std::task::Waker;
@@ -8,7 +8,7 @@ use smallvec::SmallVec;
 /// Callers are identified by rising numbers.
 #[derive(Debug, Default)]
 pub(super) struct Order {
-    /// The callers that may ask, in order.
+    /// The callers that may start a round, in order.
     active: SmallVec<[u64; 2]>,
     /// All later callers. One that is busy with a round has no waker.
     waiting: BTreeMap<u64, Option<Waker>>,

@@ -1,9 +1,9 @@
-//! The local queue of readers. They ask the nodes side by side while they are granted. After a refusal only the first one
+//! The local queue of readers. They send rounds side by side while they are granted. After a refusal only the first one
 //! does, and nobody while this process alone fills the name.
 
 use std::sync::Arc;
 
-use super::{Lines, LocalQueue, LockKind, Place, QueueKind, Rule};
+use super::{LocalQueue, LocalQueues, LockKind, Place, QueueKind, Rule};
 use crate::id::{Instant, LockName};
 use crate::protocol::ReaderWindow;
 
@@ -19,7 +19,7 @@ impl LocalQueue {
     }
 }
 
-impl Lines {
+impl LocalQueues {
     /// Counts a reader that the nodes have granted, and takes it out of the queue.
     pub(crate) fn reader_granted(self: &Arc<Self>, name: &LockName, place: Option<Place<'_>>) -> ReaderSlot {
         let mut state = self.state();
@@ -31,12 +31,12 @@ impl Lines {
             let place = place.as_ref()?;
             queue.order.leave(place.id)
         });
-        ReaderSlot { lines: Arc::clone(self), queue }
+        ReaderSlot { local_queues: Arc::clone(self), queue }
     }
 }
 
 impl Place<'_> {
-    /// The time before which no reader asks, because the nodes have reported that the name is full.
+    /// The time before which no reader starts a round, because the nodes have reported that the name is full.
     pub(crate) fn paused_until(&self) -> Option<Instant> {
         self.with_queue(|queue| match &queue.rule {
             Rule::Readers(window) => window.paused_until(),
@@ -53,16 +53,16 @@ impl Place<'_> {
     }
 }
 
-/// One entry that this process has on the nodes. Dropping it lets the next reader ask.
+/// One entry that this process has on the nodes. Dropping it lets the next reader go on.
 #[derive(Debug)]
 pub(crate) struct ReaderSlot {
-    lines: Arc<Lines>,
+    local_queues: Arc<LocalQueues>,
     queue: usize,
 }
 
 impl Drop for ReaderSlot {
     fn drop(&mut self) {
-        super::change(self.lines.state(), self.queue, |queue| {
+        super::change(self.local_queues.state(), self.queue, |queue| {
             queue.users -= 1;
             queue.change_window(ReaderWindow::on_end);
         });

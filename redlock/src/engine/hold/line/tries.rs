@@ -1,6 +1,6 @@
 //! The local queue of `try_acquire`, and of callers with a limit of retries. Each has a place for one round.
 //!
-//! A few of them ask at a time, and one after a refusal. The others take the next refusal as their own, if its round
+//! A few of them send at a time, and one after a refusal. The others take the next refusal as their own, if its round
 //! was sent after they arrived. So no result is older than its call. A grant is never shared.
 
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use super::{LocalQueue, Place, Rule};
 use crate::engine::hold::lease::RoundError;
 use crate::node::{LockMode, ReaderEntry};
 
-/// The writers that ask at a time before any is refused. More would only split the votes.
+/// The writers that send at a time before any is refused. More would only split the votes.
 const MAX_ACTIVE_WRITERS: usize = 4;
 
 #[derive(Debug)]
@@ -49,14 +49,14 @@ impl<'a> Place<'a> {
         Some(Arc::unwrap_or_clone(refusal))
     }
 
-    /// Stops waiting for the callers that ask now. Their futures may never be polled again.
+    /// Stops waiting for the callers that are active now. Their futures may never be polled again.
     pub(crate) fn pass_active(&self) {
         self.change(|queue| queue.order.dismiss_active());
     }
 
     /// Notes which callers may share the refusal of this round. Call this before the round is sent.
     pub(crate) fn begin_try(self) -> Try<'a> {
-        let sent_before = self.lines.state().next_id;
+        let sent_before = self.local_queues.state().next_id;
         Try { place: self, sent_before }
     }
 }
