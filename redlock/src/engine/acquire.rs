@@ -1,7 +1,7 @@
 //! Runs one acquisition: carries out the steps that [`Waiter`] decides.
 //!
-//! This code runs in the caller's task, and may use `core` and all layers below it. It asks for votes only through a
-//! `Lease`, so it decides when to ask, and never whether a lock is held.
+//! This code runs in the caller's task, and may use `core` and all layers below it. It requests votes only through a
+//! `Lease`, so it decides when to try, and never whether a lock is held.
 
 mod last_attempt;
 mod local;
@@ -49,36 +49,42 @@ pub(crate) struct Acquired {
 pub(crate) enum NotAcquired {
     /// A limit was reached, or waiting cannot help. [`Acquisition::failure`] has the details.
     GaveUp,
-    /// A limit was reached because the nodes had no room for a round.
+    /// A limit was reached because the nodes had no capacity for a round.
     Overloaded,
+    /// The client has stopped all acquisitions.
     ShutDown,
-    NodeSetChanged {
-        ours: u64,
-        theirs: u64,
-    },
+    /// The nodes serve a later node set than the one of this client.
+    NodeSetChanged { ours: u64, theirs: u64 },
+    /// No owner token could be drawn.
     Random(RandomError),
 }
 
 /// The result of one step.
 enum StepResult {
+    /// The acquisition continues with this step.
     Next(Step),
+    /// The lock is acquired.
     Done(Acquired),
 }
 
 /// A period in which no quorum of nodes could grant.
 #[derive(Clone, Copy)]
 enum Outage {
+    /// The latest round, if any, has reached enough nodes.
     None,
+    /// Rounds have reached too few nodes since this time.
     Since(Instant),
+    /// The outage has lasted for a TTL, and is not logged again.
     Reported,
 }
 
 /// All attempts of one acquisition.
 pub(crate) struct Acquisition<'a> {
+    // RENAME: client
     pub(crate) core: &'a Arc<Core>,
     pub(crate) request: Request,
     pub(crate) span: AcquisitionSpan<'a>,
-    /// The latest failed round in which the nodes had time to reply. `None` if no node was asked.
+    /// The latest failed round in which the nodes had time to reply. `None` if no round has failed.
     pub(crate) failure: Option<RoundError>,
     /// The owner token of the latest round.
     last_owner: Option<OwnerToken>,
@@ -87,13 +93,13 @@ pub(crate) struct Acquisition<'a> {
     /// Whether a holder or another caller of the same lock was in the way, here or on a node.
     pub(crate) has_met_others: bool,
     waiter: Waiter<OwnerId>,
-    /// The place at the head of the line. Readers, and acquisitions with a priority or a limit of retries, have none.
+    /// The place at the head of the local queue. Readers, and acquisitions with a priority or a limit of retries, have none.
     head: Option<Place<'a>>,
     /// The place in the local queue of readers.
     reader: Option<Place<'a>>,
     /// The place among the callers with retries.
     retrier: Option<Place<'a>>,
-    /// The time spent waiting for room on the nodes.
+    /// The time spent waiting for capacity on the nodes.
     throttled: Duration,
     /// The start of that wait in the current attempt.
     throttled_since: Option<Instant>,
@@ -102,43 +108,49 @@ pub(crate) struct Acquisition<'a> {
     /// The watches on each slot, for a waiter that is not in the wait queue.
     watching: Vec<Watching>,
     /// The watches of a waiter behind a full queue. They outlast its rounds.
-    room: Option<Box<Watching>>,
-    /// The slots that the next round may ask for out of turn, or for the local waiters behind this one.
+    overflow_watches: Option<Box<Watching>>,
+    /// The slots that the next round may request out of turn, or for the local waiters behind this one.
     spare_slots: Vec<usize>,
-    /// The slot that this client has had before, and that this caller has asked for first.
+    /// The slot that this client has had before, and that this caller has requested first.
     own_slot: Option<usize>,
     /// Set if the slots of the next round are spare ones.
     spare_until: Option<Instant>,
     /// The inspection that has made the caller give up. The error needs no other one.
-    final_survey: Option<Survey>,
+    final_inspection: Option<Survey>,
     /// The start of the streak of holds that this call continues.
     streak_began: Option<Instant>,
     outage: Outage,
+    /// Whether the log shows already that a holder in this process blocks the caller.
     is_own_hold_reported: bool,
 }
 
 impl<'a> Acquisition<'a> {
-    pub(crate) fn new(core: &'a Arc<Core>, request: Request) -> Self {
-        let driver = &core.driver;
+    pub(crate) fn new(client: &'a Arc<Core>, request: Request) -> Self {
+        let driver = &client.driver;
+        let span = AcquisitionSpan::begin(
+            &driver.meters,
+            &*driver.env,
+            request.started,
+            &request.key.name,
+            request.purpose,
+        );
+
+        let terms = &request.options.terms;
+        let policy = WaitPolicy {
+            quorum: driver.quorum,
+            slots: request.names().len(),
+            max_retries: request.max_retries,
+            poll_interval: client.settings.acquire_interval,
+            node_timeout: terms.node_timeout,
+            entry_lifetime: client.has_wait_queue.then(|| QueuePlace::lifetime(terms.ttl)),
+        };
+
         Self {
-            core,
-            span: AcquisitionSpan::begin(
-                &driver.meters,
-                &*driver.env,
-                request.started,
-                &request.key.name,
-                request.purpose,
-            ),
+            core: client,
+            span,
             failure: None,
             last_owner: None,
-            waiter: Waiter::new(WaitPolicy {
-                quorum: driver.quorum,
-                slots: request.names().len(),
-                max_retries: request.max_retries,
-                poll_interval: core.settings.acquire_interval,
-                node_timeout: request.options.terms.node_timeout,
-                entry_lifetime: core.has_wait_queue.then(|| QueuePlace::lifetime(request.options.terms.ttl)),
-            }),
+            waiter: Waiter::new(policy),
             head: None,
             reader: None,
             retrier: None,
@@ -148,11 +160,11 @@ impl<'a> Acquisition<'a> {
             has_met_others: false,
             enqueued: None,
             watching: Vec::new(),
-            room: None,
+            overflow_watches: None,
             spare_slots: Vec::new(),
             own_slot: None,
             spare_until: None,
-            final_survey: None,
+            final_inspection: None,
             streak_began: None,
             outage: Outage::None,
             is_own_hold_reported: false,
@@ -160,6 +172,8 @@ impl<'a> Acquisition<'a> {
         }
     }
 
+    /// Carries out steps until the lock is acquired, or the acquisition fails.
+    ///
     /// Cancel safe: dropping the future and the acquisition releases all that was granted.
     ///
     /// `signal` is raised before any wait for a rival or for a failed node.
@@ -181,6 +195,7 @@ impl<'a> Acquisition<'a> {
                     Err(reason) => break Err(reason),
                 }
             };
+
             // The next waiter need not wait for the diagnosis of a failure.
             self.leave_queues();
             result
@@ -195,7 +210,7 @@ impl<'a> Acquisition<'a> {
     ) -> BoxFuture<'s, Result<StepResult, NotAcquired>> {
         Box::pin(async move {
             let has_failed = self.failure.is_some();
-            if has_failed || (step == Step::Round && self.is_in_the_way()) {
+            if has_failed || (step == Step::Round && self.should_leave_queue()) {
                 signal.raise();
             }
 
@@ -212,26 +227,30 @@ impl<'a> Acquisition<'a> {
         })
     }
 
+    /// Gives up all places, here and on the nodes, and ends all watches.
     fn leave_queues(&mut self) {
         self.enqueued = None;
         self.head = None;
         self.reader = None;
         self.retrier = None;
         self.watching.clear();
-        self.room = None;
+        self.overflow_watches = None;
     }
 
+    /// Carries out one step. The wait limit or a shutdown ends each wait.
     async fn carry_out(&mut self, step: Step) -> Result<StepResult, NotAcquired> {
         if self.core.is_closed() {
             return Err(NotAcquired::ShutDown);
         }
-        let core = self.core;
+
+        let client = self.core;
         let deadline = self.request.deadline;
+
         // Waits are boxed, so that they do not enlarge the future of every free lock.
         let wait: BoxFuture<'_, Step> = match step {
             Step::GiveUp => return Err(NotAcquired::GaveUp),
-            Step::Round if self.is_in_the_way() => return Err(self.make_way().await),
-            Step::Round => return self.ask().await,
+            Step::Round if self.should_leave_queue() => return Err(self.leave_and_time_out().await),
+            Step::Round => return self.run_round().await,
             Step::Attempt => return self.begin_attempt().await,
             Step::TakeSpare { refresh_at } => return self.take_spare(refresh_at).await,
             Step::Survey => Box::pin(self.find_slot()),
@@ -241,32 +260,42 @@ impl<'a> Acquisition<'a> {
             Step::Reconnect => Box::pin(self.reconnect()),
             Step::Sleep { until } => Box::pin(self.sleep(until)),
             Step::AwaitTurn { refresh_at } => Box::pin(self.await_turn(refresh_at)),
-            Step::AwaitRoom { poll_at } => Box::pin(self.await_room(poll_at)),
+            Step::AwaitRoom { poll_at } => Box::pin(self.await_queue_capacity(poll_at)),
             Step::Watch { poll_at } => Box::pin(self.watch(poll_at)),
         };
-        interruptible(core, deadline, wait).await.map(StepResult::Next)
+
+        interruptible(client, deadline, wait).await.map(StepResult::Next)
     }
 
+    /// Carries out [`Step::Attempt`]: waits for the earlier callers of this process, and chooses a slot.
+    /// A lease that is handed over meanwhile ends the acquisition without a round.
     async fn begin_attempt(&mut self) -> Result<StepResult, NotAcquired> {
-        let core = self.core;
+        let client = self.core;
+
+        // Each kind of caller has its own local queue.
         if self.request.key.kind == LockKind::Shared && self.request.max_retries.is_none() {
-            interruptible(core, self.request.deadline, self.wait_for_readers()).await?;
+            interruptible(client, self.request.deadline, self.wait_for_readers()).await?;
         } else if self.request.queues_locally() {
-            let handed_over = interruptible(core, self.request.deadline, self.wait_for_turn());
+            let handed_over = interruptible(client, self.request.deadline, self.wait_for_turn());
             if let Some(acquired) = handed_over.await? {
                 return Ok(StepResult::Done(acquired));
             }
-        } else if self.retrier.is_none() && self.request.max_retries.is_some_and(|retries| retries > 0) {
-            let key = &self.request.key;
-            self.retrier = Some(core.lines.join(&key.name, QueueKind::Retries(key.kind)).0);
+        } else {
+            self.join_retriers();
         }
-        if let Some(until) = self.join_streak() {
-            interruptible(core, self.request.deadline, self.env().sleep_until(until)).await?;
+
+        // Without a wait queue, other processes get the lock only in the gaps that this one leaves.
+        if let Some(gap_end) = self.join_streak() {
+            interruptible(client, self.request.deadline, self.env().sleep_until(gap_end)).await?;
         }
-        if let Some((ours, theirs)) = core.driver.health.as_ref().and_then(|health| health.replaced()) {
+
+        if let Some(health) = &client.driver.health
+            && let Some((ours, theirs)) = health.replaced()
+        {
             return Err(NotAcquired::NodeSetChanged { ours, theirs });
         }
-        let is_held_here = |slot: usize| core.lines.holder(&self.request.names()[slot]).is_some();
+
+        let is_held_here = |slot: usize| client.lines.holder(&self.request.names()[slot]).is_some();
         let step = self.waiter.begin_attempt(is_held_here, self.env().jitter());
         if self.request.permits.len() > 1 && self.attempts() == 1 {
             self.return_to_own_slot();
@@ -274,6 +303,19 @@ impl<'a> Acquisition<'a> {
         Ok(StepResult::Next(step))
     }
 
+    /// Adds a caller with retries to those that share one ticket. It stays there for its whole call.
+    fn join_retriers(&mut self) {
+        let has_retries = self.request.max_retries.is_some_and(|retries| retries > 0);
+        if !has_retries || self.retrier.is_some() {
+            return;
+        }
+
+        let key = &self.request.key;
+        let (place, _) = self.core.lines.join(&key.name, QueueKind::Retries(key.kind));
+        self.retrier = Some(place);
+    }
+
+    /// Records a failed round, and returns the next step.
     fn on_failure(&mut self, failure: RoundError) -> Step {
         let round = FailedRound {
             votes: &failure.votes(),
@@ -281,27 +323,23 @@ impl<'a> Acquisition<'a> {
             ended: self.env().now(),
             is_permanent: failure.is_permanent(),
         };
-        if self.failure.is_none() && !self.core.has_wait_queue {
-            self.recall_rivals(round.ended);
-        }
-        let step = self.waiter.on_failure(&round, self.env().jitter());
-        if step == Step::GiveUp && !self.core.has_wait_queue {
-            self.remember_crowd();
-        }
-        let step = if step == Step::GiveUp { step } else { self.requeue_reader(&failure).unwrap_or(step) };
-        self.has_met_others |= round.votes.iter().any(|vote| match vote {
-            AcquireVote::Held { owner, .. } => !self.own_owners().any(|own| Some(own) == *owner),
-            vote => matches!(vote, AcquireVote::Queued),
-        });
+        let step = self.step_after(&round, &failure);
+
+        // These times belonged to the round that has ended.
         self.throttled_since = None;
         self.spare_until = None;
+
+        if round.votes.iter().any(|vote| self.shows_other_caller(vote)) {
+            self.has_met_others = true;
+        }
         if failure.cause == RoundFailure::Queued {
             self.begin_to_keep_slots();
         }
         if self.contention() == Contention::Absent {
             self.set_contention(Contention::Possible);
         }
-        // A round that ran out of time says less about the nodes than the one before it.
+
+        // A round that ran out of time shows less about the nodes than the one before it.
         let had_no_time = failure.cut_short && failure.cause == RoundFailure::Unreachable;
         if !had_no_time || self.failure.is_none() {
             self.report_outage(&failure, round.ended);
@@ -310,44 +348,90 @@ impl<'a> Acquisition<'a> {
         step
     }
 
+    /// Lets the waiter decide the next step. A reader may have to return to its local queue instead.
+    fn step_after(&mut self, round: &FailedRound<'_, OwnerId>, failure: &RoundError) -> Step {
+        // Without a wait queue, each caller passes its evidence of contention on to the next one.
+        if self.failure.is_none() && !self.core.has_wait_queue {
+            self.recall_rivals(round.ended);
+        }
+
+        let step = self.waiter.on_failure(round, self.env().jitter());
+        if step == Step::GiveUp {
+            if !self.core.has_wait_queue {
+                self.remember_crowd();
+            }
+            return Step::GiveUp;
+        }
+
+        self.requeue_reader(failure).unwrap_or(step)
+    }
+
+    /// Whether a vote shows another holder or waiter. A key from an earlier round of this call does not.
+    fn shows_other_caller(&self, vote: &AcquireVote<OwnerId>) -> bool {
+        match vote {
+            AcquireVote::Held { owner, .. } => !self.own_owners().any(|own| Some(own) == *owner),
+            AcquireVote::Queued => true,
+            _ => false,
+        }
+    }
+
     /// Logs the cause once, if nodes have kept the acquisition waiting for a TTL.
     fn report_outage(&mut self, failure: &RoundError, now: Instant) {
-        self.outage = match self.outage {
-            _ if failure.cause != RoundFailure::Unreachable => Outage::None,
-            Outage::None => Outage::Since(now),
-            Outage::Since(since) if now.saturating_since(since) >= self.request.options.terms.ttl.get() => {
+        if failure.cause != RoundFailure::Unreachable {
+            self.outage = Outage::None;
+            return;
+        }
+
+        let ttl = self.request.options.terms.ttl.get();
+        match self.outage {
+            Outage::None => self.outage = Outage::Since(now),
+            Outage::Since(since) if now.saturating_since(since) >= ttl => {
                 if let Some(readiness) = readiness_of(&failure.nodes) {
                     events::waits_for_nodes(&self.request.key.name, self.waited(), readiness);
                 }
-                Outage::Reported
+                self.outage = Outage::Reported;
             }
-            unchanged => unchanged,
-        };
+            Outage::Since(_) | Outage::Reported => {}
+        }
     }
 
-    fn survey(&self) -> impl Future<Output = Survey> + use<'a> {
-        let (core, request) = (self.core, &self.request);
-        core.queries.survey(request.key.clone(), request.names().to_vec(), request.options.terms.node_timeout)
+    /// Reads the state of each slot from the nodes.
+    fn inspect_slots(&self) -> impl Future<Output = Survey> + use<'a> {
+        let client = self.core;
+        let request = &self.request;
+        client.queries.survey(
+            request.key.clone(),
+            request.names().to_vec(),
+            request.options.terms.node_timeout,
+        )
     }
 
-    /// Inspects every slot, to word an error. Returns no view if that takes too long.
+    /// Inspects every slot, to explain an error. Returns no view if that takes too long.
     pub(crate) fn diagnose(&self) -> impl Future<Output = Survey> + use<'a> {
-        let (env, deadline, survey) = (self.env(), self.diagnosis_deadline(), self.survey());
-        let known = self.final_survey.clone();
+        let env = self.env();
+        let deadline = self.diagnosis_deadline();
+        let inspection = self.inspect_slots();
+        let known = self.final_inspection.clone();
+
         async move {
             match known {
                 Some(known) => known,
-                None => before(env, Some(deadline), survey).await.unwrap_or_default(),
+                None => before(env, Some(deadline), inspection).await.unwrap_or_default(),
             }
         }
     }
 
-    /// The deadline for diagnosing a failure: one node timeout for a running survey, and one for ours. The diagnosis
+    /// The deadline for diagnosing a failure: one node timeout for a running inspection, and one for ours. The diagnosis
     /// exceeds a wait limit by one node timeout at most.
     pub(crate) fn diagnosis_deadline(&self) -> Instant {
-        let (now, timeout) = (self.env().now(), self.request.options.terms.node_timeout);
-        let start = now.saturating_add(timeout);
-        self.request.deadline.map_or(start, |deadline| deadline.clamp(now, start)).saturating_add(timeout)
+        let now = self.env().now();
+        let timeout = self.request.options.terms.node_timeout;
+
+        let mut latest_start = now.saturating_add(timeout);
+        if let Some(deadline) = self.request.deadline {
+            latest_start = deadline.clamp(now, latest_start);
+        }
+        latest_start.saturating_add(timeout)
     }
 
     /// The owners of the recent rounds. A node may still have their keys, which are no holders.
@@ -355,7 +439,7 @@ impl<'a> Acquisition<'a> {
         self.last_owner.iter().chain(&self.earlier_owners).map(OwnerId::from)
     }
 
-    /// The slot that was asked for last.
+    /// The slot that was requested last.
     pub(crate) fn slot(&self) -> usize {
         self.waiter.slot()
     }
@@ -375,13 +459,13 @@ impl<'a> Acquisition<'a> {
 
 /// Runs a wait until it completes, the deadline passes, or acquiring is stopped.
 async fn interruptible<T>(
-    core: &Core,
+    client: &Core,
     deadline: Option<Instant>,
     wait: impl Future<Output = T>,
 ) -> Result<T, NotAcquired> {
     tokio::select! {
         biased;
-        value = before(&*core.driver.env, deadline, wait) => value.ok_or(NotAcquired::GaveUp),
-        () = core.closed() => Err(NotAcquired::ShutDown),
+        value = before(&*client.driver.env, deadline, wait) => value.ok_or(NotAcquired::GaveUp),
+        () = client.closed() => Err(NotAcquired::ShutDown),
     }
 }

@@ -11,7 +11,7 @@ use crate::engine::deadline::before;
 use crate::engine::fleet::Driver;
 use crate::engine::fleet::monitor::NodeMonitor;
 use crate::engine::hold::holder::HolderInfo;
-use crate::engine::hold::line::Lines;
+use crate::engine::hold::line::LocalQueues;
 use crate::engine::hold::open_leases::OpenLeases;
 use crate::engine::hold::recent_names::RecentNames;
 use crate::engine::hold::renewal::Renewal;
@@ -24,14 +24,17 @@ use crate::protocol::yielding::Streak;
 
 /// The state that all clones and guards of a `Locks` share. Dropping it ends the background work.
 #[derive(Debug)]
+// RENAME: ClientState
 pub(crate) struct Core {
     pub(crate) driver: Arc<Driver>,
     pub(crate) settings: Settings,
     /// Host and process id, as every holder stores them on the nodes.
+    // RENAME: host_and_pid
     pub(crate) by: Option<Arc<str>>,
     pub(crate) renewal: Arc<Renewal>,
-    /// Releases in the background keep only the lines alive. The core must be dropped with its last user.
-    pub(crate) lines: Arc<Lines>,
+    /// Releases in the background keep only these queues alive. This state must be dropped with its last user.
+    // RENAME: local_queues
+    pub(crate) lines: Arc<LocalQueues>,
     /// The time until which a lock counts as changing hands quickly. Without a wait queue, its waiters then poll at once.
     pub(super) hot_until: RecentNames<Instant>,
     /// The time until which a lock counts as polled by many. Its waiters then poll slowly.
@@ -46,7 +49,9 @@ pub(crate) struct Core {
     pub(crate) has_wait_queue: bool,
     pub(crate) queries: Queries,
     pub(crate) open_leases: Arc<OpenLeases>,
+    /// Whether acquiring has stopped.
     closed: AtomicBool,
+    /// Wakes the waiting acquisitions when `closed` is set.
     closing: Notify,
     /// Whether leaders must stop. It is separate from `closed`, because the leaders of a replaced default go
     /// on.
@@ -58,14 +63,17 @@ impl Core {
     pub(crate) fn start(driver: Arc<Driver>, settings: Settings) -> Arc<Self> {
         let renewal = Renewal::start(&driver);
         driver.renewal.get_or_init(|| Arc::downgrade(&renewal));
-        // The monitor writes markers.
+
+        // The monitor writes markers, which a read-only client must not do.
         if !settings.only_looks {
             NodeMonitor::start(&driver);
         }
+
         let by = settings.describe_holder.then(|| HolderInfo::of_process(settings.holder_pid()));
         if let Some(rounds) = settings.max_rounds {
             driver.dispatcher.limit_calls(rounds);
         }
+
         Arc::new(Self {
             has_wait_queue: settings.wait_queue && driver.has_queue(),
             queries: Queries::new(&driver, settings.node_timeout(settings.ttl)),
@@ -93,8 +101,11 @@ impl Core {
             // A candidate that finds the locks closed must see that a shutdown is the reason.
             self.shutdown.send_replace(true);
             self.close();
+
             self.open_leases.shut_down(&self.renewal);
             self.lines.shut_down();
+
+            // A guard begins its release before it leaves the renewal schedule, so this order misses no lease.
             let env = &*self.driver.env;
             let drained = async {
                 self.renewal.emptied().await;
@@ -126,14 +137,18 @@ impl Core {
 
 impl Drop for Core {
     fn drop(&mut self) {
+        // After a fork the background work runs only in the parent.
         if self.driver.was_left_by_fork() {
             return;
         }
+
         self.renewal.close();
         self.driver.checks.closed.send_replace(true);
         if let Some(health) = &self.driver.health {
             health.close();
         }
+
+        // The process may exit next, so pending releases get some time.
         self.driver.linger(self.settings.linger);
     }
 }

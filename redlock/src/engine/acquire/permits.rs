@@ -1,4 +1,4 @@
-//! Finds the free slots of a semaphore, and asks for [spare] ones and for those of local waiters.
+//! Finds the free slots of a semaphore, and requests [spare] ones and those of local waiters.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -29,17 +29,17 @@ pub(super) enum Batch {
 }
 
 impl<'a> Acquisition<'a> {
-    /// Carries out [`Step::Survey`].
+    /// Carries out [`Step::Survey`]: inspects all slots, and chooses the one for the next round.
     pub(super) async fn find_slot(&mut self) -> Step {
-        let survey = self.survey().await;
-        let states = self.record_survey(&survey);
+        let inspection = self.inspect_slots().await;
+        let states = self.record_inspection(&inspection);
 
         // One free slot is for this caller.
-        self.spare_slots = spare::slots(&states, 1 + self.reserved_slots(&survey));
+        self.spare_slots = spare::slots(&states, 1 + self.reserved_slots(&inspection));
         let step = self.waiter.on_survey(&states, self.env().now(), self.env().jitter());
 
-        // A Cluster stores no queue for a semaphore. All its waiters would ask for the same slot.
-        if waiters_in(&survey).is_some_and(|waiters| waiters > 0) {
+        // A Cluster stores no queue for a semaphore. All its waiters would request the same slot.
+        if waiters_in(&inspection).is_some_and(|waiters| waiters > 0) {
             self.waiter.choose_reserved_slot(&states);
         }
         step
@@ -47,38 +47,46 @@ impl<'a> Acquisition<'a> {
 
     /// Whether an inspection is worth its requests, for a waiter behind others.
     pub(super) fn may_find_spare(&self, failure: &RoundError) -> bool {
-        self.request.permits.len() > 1
-            && failure.cause == RoundFailure::Queued
-            && self.contention() != Contention::Full
-            && !(self.head.is_some() && self.prefers_handovers() && self.slots_held_here() > 0)
+        if self.request.permits.len() <= 1 || failure.cause != RoundFailure::Queued {
+            return false;
+        }
+        if self.contention() == Contention::Full {
+            return false;
+        }
+
+        let expects_handover = self.head.is_some() && self.prefers_handovers() && self.slots_held_here() > 0;
+        !expects_handover
     }
 
-    /// Whether the tasks of this process make more turns on few permits than with one each.
+    /// Whether holds are so brief that a hand-over serves the next local waiter sooner than a round for another permit.
     pub(super) fn prefers_handovers(&self) -> bool {
         let terms = &self.request.options.terms;
         if terms.handoff.is_none() || terms.at_least.is_some() {
             return false;
         }
-        self.core
-            .permit_uses
-            .get(&self.request.key.name)
-            .is_some_and(|used| used.is_brief(self.request.permits.len()))
+
+        let Some(last_use) = self.core.permit_uses.get(&self.request.key.name) else { return false };
+        last_use.is_brief(self.request.permits.len())
     }
 
-    /// The slots that a waiter behind others may take.
-    pub(super) fn spare_in(&self, survey: &[SlotView]) -> Vec<usize> {
-        // The refusal has shown an earlier waiter, whatever the count says.
-        spare::slots(&self.record_survey(survey), self.reserved_slots(survey).max(1))
+    /// The slots that a waiter behind others may take. Also records whether the semaphore is full.
+    pub(super) fn spare_in(&self, inspection: &[SlotView]) -> Vec<usize> {
+        let states = self.record_inspection(inspection);
+
+        // The refusal has shown an earlier waiter, even if the inspection counts none.
+        let reserved = self.reserved_slots(inspection).max(1);
+        spare::slots(&states, reserved)
     }
 
     /// Notes whether the semaphore is full, and returns the state of each slot.
-    fn record_survey(&self, survey: &[SlotView]) -> Vec<SlotState> {
-        let states: Vec<SlotState> = survey.iter().map(state_of).collect();
+    fn record_inspection(&self, inspection: &[SlotView]) -> Vec<SlotState> {
+        let states: Vec<SlotState> = inspection.iter().map(state_of).collect();
         let has_free_slot = states.contains(&SlotState::Free);
         self.set_contention(if has_free_slot { Contention::Possible } else { Contention::Full });
         states
     }
 
+    /// The local queue's evidence of other users. Only its head has any.
     pub(super) fn contention(&self) -> Contention {
         self.head.as_ref().map(Place::contention).unwrap_or_default()
     }
@@ -95,15 +103,16 @@ impl<'a> Acquisition<'a> {
     }
 
     /// The number of free slots that are left to the other waiters on the nodes.
-    fn reserved_slots(&self, survey: &[SlotView]) -> usize {
-        let Some(waiters) = waiters_in(survey) else { return survey.len() };
+    fn reserved_slots(&self, inspection: &[SlotView]) -> usize {
+        // An unknown number of waiters may need all slots.
+        let Some(waiters) = waiters_in(inspection) else { return inspection.len() };
 
         let at_least = self.request.options.terms.at_least.unwrap_or_default();
         let tenure = self.core.permit_uses.get(&self.request.key.name).map(|used| used.tenure.max(at_least));
         spare::reserved(waiters.saturating_sub(1), tenure, self.waiter.last_round())
     }
 
-    /// The number of local waiters for which this one may ask too.
+    /// The number of local waiters for which this one may request permits too.
     pub(super) fn followers(&self) -> usize {
         // A minimum hold time counts from the request, so such a lease cannot wait for its holder.
         if self.request.options.terms.at_least.is_some() {
@@ -112,10 +121,11 @@ impl<'a> Acquisition<'a> {
         if self.prefers_handovers() {
             return 0;
         }
+
         self.head.as_ref().map_or(0, Place::unserved_followers)
     }
 
-    /// The slots to ask for beside the caller's own, with the same ticket.
+    /// The slots to request beside the caller's own, with the same ticket.
     pub(super) fn slots_for_followers(&mut self) -> Vec<usize> {
         let mut slots = std::mem::take(&mut self.spare_slots);
         let followers = self.followers();
@@ -127,13 +137,15 @@ impl<'a> Acquisition<'a> {
         if self.contention() == Contention::Absent {
             slots = (0..self.request.permits.len()).collect();
         }
+
         slots.retain(|&slot| {
             slot != self.slot() && self.core.lines.holder(&self.request.permits[slot]).is_none()
         });
         self.choose_slots(slots, followers)
     }
 
-    /// Carries out [`Step::TakeSpare`].
+    /// Carries out [`Step::TakeSpare`]: requests slots that no earlier waiter needs, without the ticket.
+    /// After a refusal the caller continues to wait for its turn.
     pub(super) fn take_spare(
         &mut self,
         refresh_at: Instant,
@@ -156,7 +168,7 @@ impl<'a> Acquisition<'a> {
                     RoundOutcome::ShutDown => return Err(NotAcquired::ShutDown),
                 }
             } else {
-                match self.ask_for_several(claim, slots).await? {
+                match self.request_slots(claim, slots).await? {
                     Batch::Offered => return Ok(StepResult::Next(Step::Attempt)),
                     Batch::Failed(failure) => failure,
                 }
@@ -173,7 +185,7 @@ impl<'a> Acquisition<'a> {
 
     /// Makes the round of `own`, and one for each of `slots`. All grants go to the local queue, which serves its
     /// callers in order.
-    pub(super) fn ask_for_several(
+    pub(super) fn request_slots(
         &mut self,
         own: Claim<'a>,
         slots: Vec<usize>,
@@ -187,6 +199,8 @@ impl<'a> Acquisition<'a> {
         })
     }
 
+    /// Runs the rounds concurrently, and offers each grant to the local queue. Soon after the first grant, the rounds
+    /// that are still open are cancelled.
     async fn run_batch(&mut self, own: Claim<'a>, others: Vec<Claim<'a>>) -> Result<Batch, NotAcquired> {
         let env = self.env();
         let started = env.now();
@@ -198,30 +212,33 @@ impl<'a> Acquisition<'a> {
 
         let mut batch = None;
         let mut cancel_at = None;
-        while let Some(Some(result)) = before(env, cancel_at, rounds.next()).await {
-            match result {
-                Some((_, RoundOutcome::Granted(lease))) => {
+        while let Some(result) = before(env, cancel_at, rounds.next()).await.flatten() {
+            let Some((caller, outcome)) = result else { continue };
+
+            match outcome {
+                RoundOutcome::Granted(lease) => {
                     self.record_own_slot(&lease.lease.name);
-                    Box::new(LeaseGuard::new(Arc::clone(self.core), lease, &self.request.key, None))
-                        .set_aside();
+                    let guard = LeaseGuard::new(Arc::clone(self.core), lease, &self.request.key, None);
+                    Box::new(guard).set_aside();
                     batch = Some(Batch::Offered);
 
                     // A split vote beside a hung node must not keep this permit idle for a whole timeout.
                     let grace = env.now().saturating_since(started).max(MIN_GRACE);
                     cancel_at.get_or_insert(env.now().saturating_add(grace));
                 }
-                Some((Caller::Head, RoundOutcome::Failed(failure))) => {
+                RoundOutcome::Failed(failure) => {
                     self.set_contention(Contention::Possible);
-                    batch.get_or_insert(Batch::Failed(failure));
+                    if caller == Caller::Head && batch.is_none() {
+                        batch = Some(Batch::Failed(failure));
+                    }
                 }
-                Some((Caller::Follower, RoundOutcome::Failed(_))) => {
-                    self.set_contention(Contention::Possible)
-                }
-                Some((_, RoundOutcome::ShutDown)) | None => {}
+                RoundOutcome::ShutDown => {}
             }
         }
 
         self.spare_until = None;
+
+        // Only a shutdown ends the head's round with neither a grant nor a failure.
         batch.ok_or(NotAcquired::ShutDown)
     }
 }
@@ -229,27 +246,31 @@ impl<'a> Acquisition<'a> {
 /// The caller for which a round of a batch is made.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Caller {
+    /// The first waiter of the local queue, which runs the batch.
     Head,
+    /// A waiter behind it.
     Follower,
 }
 
-/// Makes a round. Only the head has waited for room, so the others are left out if there is none.
+/// Makes a round. Only the head has waited for capacity, so the others are left out if there is none.
 async fn round_for(
     caller: Caller,
-    core: &Core,
+    client: &Core,
     claim: Claim<'_>,
     options: &HoldOptions,
 ) -> Option<(Caller, RoundOutcome)> {
-    if caller == Caller::Follower && !core.driver.dispatcher.is_open() {
+    if caller == Caller::Follower && !client.driver.dispatcher.is_open() {
         return None;
     }
-    Some((caller, Lease::acquire(core, claim, options).await))
+    Some((caller, Lease::acquire(client, claim, options).await))
 }
 
-fn waiters_in(survey: &[SlotView]) -> Option<usize> {
-    survey.last()?.view.waiters()
+/// The length of the wait queue, if it is known. The nodes store it under the name of the last slot.
+fn waiters_in(inspection: &[SlotView]) -> Option<usize> {
+    inspection.last()?.view.waiters()
 }
 
+/// Classifies a slot. Without a holder it is free only if a quorum reports that.
 fn state_of(slot: &SlotView) -> SlotState {
     match slot.holder() {
         Some(_) => SlotState::Held,

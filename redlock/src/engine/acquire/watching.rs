@@ -1,4 +1,4 @@
-//! Waits until the nodes notify that a lock may be free, or that a wait queue has room.
+//! Waits until the nodes notify that a lock may be free, or that a wait queue has capacity.
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -7,28 +7,31 @@ use std::time::Duration;
 use futures::FutureExt;
 
 use crate::engine::fleet::Driver;
-use crate::id::{Instant, LockName};
-use crate::node::{Blocker, LockMode, NodeError, NodeFuture, QueuePlace, Watch};
+use crate::id::{Instant, LockName, nanos};
+use crate::node::{Blocker, LockMode, NodeFuture, QueuePlace, Watch};
 
-/// A waiter with enough watches still asks after this time, or up to twice as long, in case a notification is lost.
-const ASK_ANYWAY: Duration = Duration::from_secs(6);
+/// A waiter with enough watches still polls after this time, or up to twice as long, in case a notification is lost.
+const FALLBACK_POLL_INTERVAL: Duration = Duration::from_secs(6);
 
 /// The watches of one waiter, a node each. Dropping it ends them.
 pub(crate) struct Watching {
     driver: Arc<Driver>,
     target: Target,
     /// Empty until something is watched.
-    nodes: Vec<Node>,
+    nodes: Vec<WatchState>,
 }
 
 /// The argument of [`watch`](crate::node::Node::watch), or of [`watch_blocker`](crate::node::Node::watch_blocker).
 enum Target {
+    /// The lock must become free.
     Name(LockName),
+    /// A writer must leave, or a full queue must shrink.
     Blocker(Blocker),
 }
 
-enum Node {
-    /// No watch: the node was not asked, or cannot notify.
+/// The state of the watch on one node.
+enum WatchState {
+    /// No watch: none was requested, or cannot notify.
     Silent,
     /// The watch is being set.
     Arming(NodeFuture<Watch>),
@@ -48,8 +51,8 @@ impl Watching {
         Self { driver: Arc::clone(driver), target, nodes: Vec::new() }
     }
 
-    /// The same for a waiter behind a full queue. "Free" then means that a node has room for it.
-    pub(crate) fn for_room(driver: &Arc<Driver>, place: QueuePlace) -> Self {
+    /// The same for a waiter behind a full queue. "Free" then means that a node has capacity for it.
+    pub(crate) fn for_full_queue(driver: &Arc<Driver>, place: QueuePlace) -> Self {
         Self {
             driver: Arc::clone(driver),
             target: Target::Blocker(Blocker::FullQueue(place)),
@@ -61,33 +64,39 @@ impl Watching {
     /// nodes are watched, and otherwise some seconds later.
     ///
     /// Watches are set first and hold the nodes' state of that moment, so that nothing is missed that happens between the
-    /// round before and this. A release takes a quorum of nodes at about one moment; asking at the first of them would split
-    /// the votes. Cancel safe: what is watched stays watched until this is dropped.
+    /// round before and this. A release takes a quorum of nodes at about one moment; a round at the first of them
+    /// would split the votes.
+    ///
+    /// Cancel safe: what is watched stays watched until this is dropped.
     pub(crate) async fn until_free(&mut self, poll_at: Instant) -> bool {
         self.arm();
+
         let env = Arc::clone(&self.driver.env);
-        let spread = u64::try_from(ASK_ANYWAY.as_nanos()).unwrap_or(u64::MAX);
-        let anyway = ASK_ANYWAY.saturating_add(Duration::from_nanos(env.jitter() % spread));
-        let mut anyway = env.sleep_until(env.now().saturating_add(anyway));
-        let mut poll = env.sleep_until(poll_at);
+        let jitter = Duration::from_nanos(env.jitter() % nanos(FALLBACK_POLL_INTERVAL));
+        let fallback_at = env.now().saturating_add(FALLBACK_POLL_INTERVAL.saturating_add(jitter));
+        let mut fallback_timer = env.sleep_until(fallback_at);
+        let mut poll_timer = env.sleep_until(poll_at);
+
         std::future::poll_fn(|context| {
-            let states = self.poll_nodes(context);
+            let counts = self.poll_nodes(context);
             let quorum = self.driver.quorum.size();
-            if states.free >= quorum {
+            if counts.free >= quorum {
                 return Poll::Ready(true);
             }
-            let waiting = if states.free + states.watched >= quorum { &mut anyway } else { &mut poll };
-            waiting.poll_unpin(context).map(|()| false)
+
+            let quorum_can_notify = counts.free + counts.watched >= quorum;
+            let timer = if quorum_can_notify { &mut fallback_timer } else { &mut poll_timer };
+            timer.poll_unpin(context).map(|()| false)
         })
         .await
     }
 
     /// Watches every node that is not watched: also those that were free.
     fn arm(&mut self) {
-        self.nodes.resize_with(self.driver.nodes().len(), || Node::Silent);
+        self.nodes.resize_with(self.driver.nodes().len(), || WatchState::Silent);
         for (state, node) in self.nodes.iter_mut().zip(self.driver.nodes()) {
-            if matches!(state, Node::Silent | Node::Free) {
-                *state = Node::Arming(match &self.target {
+            if matches!(state, WatchState::Silent | WatchState::Free) {
+                *state = WatchState::Arming(match &self.target {
                     Target::Name(name) => Arc::clone(node).watch(name.clone()),
                     Target::Blocker(blocker) => Arc::clone(node).watch_blocker(blocker.clone()),
                 });
@@ -95,44 +104,45 @@ impl Watching {
         }
     }
 
-    fn poll_nodes(&mut self, context: &mut Context<'_>) -> States {
-        let mut states = States { free: 0, watched: 0 };
+    fn poll_nodes(&mut self, context: &mut Context<'_>) -> WatchCounts {
+        let mut counts = WatchCounts { free: 0, watched: 0 };
         for node in &mut self.nodes {
             node.poll(context);
             match node {
-                Node::Free => states.free += 1,
-                Node::Watched(_) => states.watched += 1,
-                Node::Arming(_) | Node::Silent => {}
+                WatchState::Free => counts.free += 1,
+                WatchState::Watched(_) => counts.watched += 1,
+                WatchState::Arming(_) | WatchState::Silent => {}
             }
         }
-        states
+        counts
     }
 }
 
 /// The number of nodes in each state.
-struct States {
+struct WatchCounts {
     free: usize,
     watched: usize,
 }
 
-impl Node {
+impl WatchState {
+    /// Advances the watch as far as it can. Errors are dropped, because the node itself logs why it cannot notify.
     fn poll(&mut self, context: &mut Context<'_>) {
-        // The node itself logs why it cannot notify.
-        let silent = |_: NodeError| Self::Silent;
-        loop {
-            *self = match self {
-                Self::Arming(arming) => match arming.as_mut().poll(context) {
-                    Poll::Ready(Ok(watch)) => Self::Watched(watch),
-                    Poll::Ready(Err(error)) => silent(error),
-                    Poll::Pending => return,
-                },
-                Self::Watched(watch) => match watch.as_mut().poll(context) {
-                    Poll::Ready(Ok(())) => Self::Free,
-                    Poll::Ready(Err(error)) => silent(error),
-                    Poll::Pending => return,
-                },
-                Self::Silent | Self::Free => return,
-            }
+        if let Self::Arming(arming) = self
+            && let Poll::Ready(result) = arming.as_mut().poll(context)
+        {
+            *self = match result {
+                Ok(watch) => Self::Watched(watch),
+                Err(_) => Self::Silent,
+            };
+        }
+
+        if let Self::Watched(watch) = self
+            && let Poll::Ready(result) = watch.as_mut().poll(context)
+        {
+            *self = match result {
+                Ok(()) => Self::Free,
+                Err(_) => Self::Silent,
+            };
         }
     }
 }

@@ -6,6 +6,9 @@ use crate::env::{Env, host_name};
 use crate::id::shortened;
 use crate::node::Description;
 
+/// A longer host name is cut off.
+const MAX_HOST_BYTES: usize = 255;
+
 /// The holder of a lock, as it describes itself. Use it for information only, never for decisions: clocks
 /// differ, host names repeat, and clients of other libraries describe nothing.
 ///
@@ -26,45 +29,50 @@ pub struct Holder {
 }
 
 impl From<&Description> for Holder {
-    /// A description in an unknown format is treated as plain text.
+    /// Parses `HOST PID SINCE TEXT`. A description in an unknown format is treated as plain text.
     fn from(description: &Description) -> Self {
-        let all = description.as_str();
-        let mut words = all.splitn(4, ' ');
-        let mut next = || words.next().unwrap_or_default();
-        let (host, pid, since, text) = (next(), next(), next(), next());
-        if host.is_empty() {
-            let text = all.strip_prefix(' ').unwrap_or(all).to_owned();
-            return Self { text, ..Self::default() };
+        let stored = description.as_str();
+
+        // A leading space marks a description that has only a text.
+        if let Some(text) = stored.strip_prefix(' ') {
+            return Self { text: text.to_owned(), ..Self::default() };
         }
-        match (pid.parse(), since.parse()) {
-            (Ok(pid), Ok(since)) => {
-                Self { host: host.to_owned(), pid: Some(pid), since: Some(since), text: text.to_owned() }
-            }
-            _ => Self { text: all.to_owned(), ..Self::default() },
-        }
+
+        parse_fields(stored).unwrap_or_else(|| Self { text: stored.to_owned(), ..Self::default() })
     }
+}
+
+/// Parses a description with a host, a process id and a start. Its text is optional.
+fn parse_fields(stored: &str) -> Option<Holder> {
+    let mut fields = stored.splitn(4, ' ');
+    let host = fields.next()?;
+    let pid = fields.next()?.parse().ok()?;
+    let since = fields.next()?.parse().ok()?;
+    let text = fields.next().unwrap_or_default();
+
+    Some(Holder { host: host.to_owned(), pid: Some(pid), since: Some(since), text: text.to_owned() })
 }
 
 /// A client's description of itself and one hold.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct HolderInfo {
     /// Host and process id; `None` if they are not stored.
-    pub(crate) by: Option<Arc<str>>,
+    pub(crate) host_and_pid: Option<Arc<str>>,
     pub(crate) text: Option<Arc<str>>,
     /// When the hold began, in milliseconds since 1970.
     since: u64,
 }
 
 impl HolderInfo {
-    pub(crate) fn new(by: Option<Arc<str>>, text: Option<Arc<str>>) -> Self {
-        Self { by, text: text.filter(|text| !text.is_empty()), since: 0 }
+    pub(crate) fn new(host_and_pid: Option<Arc<str>>, text: Option<Arc<str>>) -> Self {
+        Self { host_and_pid, text: text.filter(|text| !text.is_empty()), since: 0 }
     }
 
     /// Host and process id, in the stored format.
     pub(crate) fn of_process(pid: u32) -> Arc<str> {
         // The format separates fields by spaces, so the host name must not contain any.
         let host: String = host_name().chars().map(|c| if c.is_whitespace() { '-' } else { c }).collect();
-        let host = match shortened(&host, 255) {
+        let host = match shortened(&host, MAX_HOST_BYTES) {
             "" => "localhost",
             host => host,
         };
@@ -73,11 +81,12 @@ impl HolderInfo {
 
     /// The description of a hold that begins now.
     pub(crate) fn now(&self, env: &dyn Env) -> Self {
-        let since = if self.by.is_some() { env.wall_micros() / 1_000 } else { 0 };
+        let since = if self.host_and_pid.is_some() { env.wall_micros() / 1_000 } else { 0 };
         Self { since, ..self.clone() }
     }
 
-    pub(crate) fn says(&self, text: Arc<str>) -> Self {
+    /// The same hold with another text. An empty text counts as none.
+    pub(crate) fn with_text(&self, text: Arc<str>) -> Self {
         Self { text: Some(text).filter(|text| !text.is_empty()), ..self.clone() }
     }
 
@@ -85,14 +94,15 @@ impl HolderInfo {
     pub(crate) fn description(&self) -> Option<Description> {
         let mut digits = itoa::Buffer::new();
         let since = digits.format(self.since);
-        let said = match (self.by.as_deref(), self.text.as_deref()) {
+
+        let stored = match (self.host_and_pid.as_deref(), self.text.as_deref()) {
             (None, None) => return None,
             // A leading space marks a description that has only a text.
             (None, Some(text)) => format!(" {text}"),
-            (Some(by), None) => [by, " ", since].concat(),
-            (Some(by), Some(text)) => [by, " ", since, " ", text].concat(),
+            (Some(host_and_pid), None) => [host_and_pid, " ", since].concat(),
+            (Some(host_and_pid), Some(text)) => [host_and_pid, " ", since, " ", text].concat(),
         };
-        Some(Description::new(said))
+        Some(Description::new(stored))
     }
 }
 
@@ -108,17 +118,18 @@ mod tests {
 
     #[test]
     fn holder_description_is_parsed() {
-        let mut said = HolderInfo { by: Some("web-3 812".into()), text: None, since: 1_700_000_000_000 };
-        let holder = Holder::from(&said.description().unwrap());
-        assert_eq!((holder.host.as_str(), holder.pid, holder.since), ("web-3", Some(812), Some(said.since)));
+        let mut info =
+            HolderInfo { host_and_pid: Some("web-3 812".into()), text: None, since: 1_700_000_000_000 };
+        let holder = Holder::from(&info.description().unwrap());
+        assert_eq!((holder.host.as_str(), holder.pid, holder.since), ("web-3", Some(812), Some(info.since)));
         assert_eq!(holder.to_string(), "web-3 pid 812");
-        said = said.says("two  words ".into());
-        assert_eq!(Holder::from(&said.description().unwrap()).text, "two  words ");
-        said.by = None;
-        let holder = Holder::from(&said.description().unwrap());
+        info = info.with_text("two  words ".into());
+        assert_eq!(Holder::from(&info.description().unwrap()).text, "two  words ");
+        info.host_and_pid = None;
+        let holder = Holder::from(&info.description().unwrap());
         assert_eq!((holder.host.as_str(), holder.text.as_str()), ("", "two  words "));
         assert_eq!(holder.to_string(), "\"two  words \"");
-        assert!(said.says("".into()).description().is_none());
+        assert!(info.with_text("".into()).description().is_none());
         assert!(!HolderInfo::of_process(1).starts_with(' '));
     }
 
@@ -141,9 +152,9 @@ mod tests {
 
         #[test]
         fn text_survives_a_round_trip(text in "\\PC{1,300}", with_host in any::<bool>()) {
-            let by = with_host.then(|| "h 1".into());
-            let said = HolderInfo { by, ..HolderInfo::default() }.says(text.clone().into());
-            prop_assert_eq!(Holder::from(&said.description().unwrap()).text, text);
+            let host_and_pid = with_host.then(|| "h 1".into());
+            let info = HolderInfo { host_and_pid, ..HolderInfo::default() }.with_text(text.clone().into());
+            prop_assert_eq!(Holder::from(&info.description().unwrap()).text, text);
         }
     }
 }

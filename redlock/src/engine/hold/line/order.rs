@@ -1,4 +1,4 @@
-//! Callers in order of arrival, of which the first few may ask the nodes.
+//! Callers in order of arrival, of which the first few may start a round.
 
 use std::collections::BTreeMap;
 use std::task::Waker;
@@ -8,7 +8,7 @@ use smallvec::SmallVec;
 /// Callers are identified by rising numbers.
 #[derive(Debug, Default)]
 pub(super) struct Order {
-    /// The callers that may ask, in order.
+    /// The callers that may start a round, in order.
     active: SmallVec<[u64; 2]>,
     /// All later callers. One that is busy with a round has no waker.
     waiting: BTreeMap<u64, Option<Waker>>,
@@ -47,6 +47,7 @@ impl Order {
         if self.active.len() > width {
             self.waiting.extend(self.active.drain(width..).map(|id| (id, None)));
         }
+
         while self.active.len() < width
             && let Some((id, waker)) = self.waiting.pop_first()
         {
@@ -63,9 +64,11 @@ impl Order {
     /// Removes and wakes the waiters before `id`.
     pub(super) fn dismiss_before(&mut self, id: u64) {
         let later = self.waiting.split_off(&id);
-        self.woken.extend(std::mem::replace(&mut self.waiting, later).into_values().flatten());
+        let earlier = std::mem::replace(&mut self.waiting, later);
+        self.woken.extend(earlier.into_values().flatten());
     }
 
+    /// Removes the active callers, so that the next [`resize`](Self::resize) gives their places to others.
     pub(super) fn dismiss_active(&mut self) {
         self.active.clear();
     }

@@ -1,6 +1,6 @@
 //! The local queue of `try_acquire`, and of callers with a limit of retries. Each has a place for one round.
 //!
-//! A few of them ask at a time, and one after a refusal. The others take the next refusal as their own, if its round
+//! A few of them send at a time, and one after a refusal. The others take the next refusal as their own, if its round
 //! was sent after they arrived. So no result is older than its call. A grant is never shared.
 
 use std::sync::Arc;
@@ -9,11 +9,12 @@ use super::{LocalQueue, Place, Rule};
 use crate::engine::hold::lease::RoundError;
 use crate::node::{LockMode, ReaderEntry};
 
-/// The writers that ask at a time before any is refused. More would only split the votes.
-const WRITERS: usize = 4;
+/// The writers that send at a time before any is refused. More would only split the votes.
+const MAX_ACTIVE_WRITERS: usize = 4;
 
 #[derive(Debug)]
 pub(super) struct Tries {
+    /// The number of callers that may have a round in flight.
     pub(super) width: usize,
     max_width: usize,
     /// The latest refusal, and the first caller that arrived after its round was sent.
@@ -23,7 +24,7 @@ pub(super) struct Tries {
 impl Tries {
     pub(super) fn new(mode: LockMode) -> Self {
         let width = match mode {
-            LockMode::Exclusive => WRITERS,
+            LockMode::Exclusive => MAX_ACTIVE_WRITERS,
             LockMode::Shared => ReaderEntry::MAX_PER_NAME,
         };
         Self { width, max_width: width, refusal: None }
@@ -40,17 +41,22 @@ impl<'a> Place<'a> {
     /// The refusal of a round that was sent after this caller arrived.
     pub(crate) fn shared_refusal(&self) -> Option<RoundError> {
         let (refusal, sent_before) = self.with_queue(|queue| queue.tries()?.refusal.clone())?;
-        (self.id < sent_before).then(|| Arc::unwrap_or_clone(refusal))
+
+        // The lock may have been released between that round and this call.
+        if self.id >= sent_before {
+            return None;
+        }
+        Some(Arc::unwrap_or_clone(refusal))
     }
 
-    /// Stops waiting for the callers that ask now. Their futures may never be polled again.
+    /// Stops waiting for the callers that are active now. Their futures may never be polled again.
     pub(crate) fn pass_active(&self) {
         self.change(|queue| queue.order.dismiss_active());
     }
 
-    /// Call this before the round is sent.
+    /// Notes which callers may share the refusal of this round. Call this before the round is sent.
     pub(crate) fn begin_try(self) -> Try<'a> {
-        let sent_before = self.lines.state().next_id;
+        let sent_before = self.local_queues.state().next_id;
         Try { place: self, sent_before }
     }
 }
@@ -58,24 +64,34 @@ impl<'a> Place<'a> {
 /// A round whose refusal others may share.
 pub(crate) struct Try<'a> {
     place: Place<'a>,
+    /// The id of the first caller that arrives too late to share it.
     sent_before: u64,
 }
 
 impl Try<'_> {
+    /// Lets one more caller send at a time, up to the maximum.
     pub(crate) fn granted(self) {
         self.place.with_queue(|queue| {
-            queue.tries().map(|tries| tries.width = tries.max_width.min(tries.width + 1))
+            if let Some(tries) = queue.tries() {
+                tries.width = tries.max_width.min(tries.width + 1);
+            }
         });
     }
 
+    /// Shares the refusal with the callers that arrived before the round. Later ones send one at a time.
     pub(crate) fn refused(self, failure: &RoundError) {
         let Self { place, sent_before } = self;
-        let mut refusal = (place.waiting() > 1).then(|| (Arc::new(failure.clone()), sent_before));
+        let has_others = place.waiting() > 1;
+        let mut refusal = has_others.then(|| (Arc::new(failure.clone()), sent_before));
+
         place.change(|queue| {
             queue.order.dismiss_before(sent_before);
             let Some(tries) = queue.tries() else { return };
             tries.width = 1;
-            if refusal.is_some() && tries.refusal.as_ref().is_none_or(|&(_, known)| known <= sent_before) {
+
+            // The refusal of the later round serves more callers. The other one is dropped outside of the mutex.
+            let is_latest = tries.refusal.as_ref().is_none_or(|&(_, known)| known <= sent_before);
+            if has_others && is_latest {
                 std::mem::swap(&mut tries.refusal, &mut refusal);
             }
         });
