@@ -61,7 +61,7 @@
 //! | Every node that stays refuses old clients, or is gone | `View::validate_presence` | `node_set_closed` | `scenarios::added_nodes` |
 //! | The new set settles after the old locks, above their tokens | `View::closure`, `View::floor_after` | `node_set_wait`, `node_set_floor` | `scenarios::removed_holders` |
 //! | **verdict, process, fleet** | | | |
-//! | A grant counts only under a marker that was probed and judged | `Verdicts::of`, `Verdicts::record_probe`, `admit::admit_grant` | `judged_votes` | `scenarios::late_stranger` |
+//! | A grant counts only under a marker that was probed and judged | `Verdicts::of`, `Verdicts::record_probe`, `admit::validate_grant` | `judged_votes` | `scenarios::late_stranger` |
 //! | It counts only from a process that has passed the preflight checks | `process::is_checked` | `process_check` | `scenarios::eviction_returns` |
 //! | A mixed list stops its client, and a stray member only loses its vote | `membership::judge` | `mixed_list`, `stray_member` | `scenarios::mixed_list`, `scenarios::stray_member` |
 //! | Another fleet counts after the old locks, above their tokens | `Home::is_founded_in_place`, `Home::outlast_old_fleet` | `fleet_wait`, `fleet_floor` | `scenarios::blue_green` |

@@ -1,4 +1,4 @@
-//! Decides when to ask. These rules can refuse or delay a request, and never grant a lock.
+//! Decides when to send requests. These rules can refuse or delay a request, and never grant a lock.
 
 mod absences;
 pub(super) mod backoff;

@@ -83,7 +83,7 @@ struct World {
     ttl: u64,
     /// When the owner's key on the node expires.
     key: Option<u64>,
-    memory: Incarnation,
+    incarnation: Incarnation,
     /// The connections of the client. The last one is in use.
     links: Vec<VecDeque<Request>>,
     replies: Vec<(Id, Reply)>,
@@ -102,7 +102,7 @@ impl World {
             now: 1_000_000,
             ttl,
             key: None,
-            memory: Incarnation::new(1),
+            incarnation: Incarnation::new(1),
             links: vec![VecDeque::new()],
             replies: Vec::new(),
             awaited: BTreeMap::new(),
@@ -160,7 +160,7 @@ impl World {
         match *step {
             Step::Extend { within } => {
                 let ask = self.ask(within);
-                let (_, restored) = self.session.extend(&ask, &[Some(self.memory)]);
+                let (_, restored) = self.session.extend(&ask, &[Some(self.incarnation)]);
                 let deadline = self.now + within;
                 if restored.contains(0) {
                     assert!(!self.session.is_closing(), "what is released is not given back");
@@ -185,7 +185,9 @@ impl World {
                     self.replies.clear();
                 }
             }
-            Step::Restart => (self.key, self.memory) = (None, Incarnation::new(self.memory.get() + 1)),
+            Step::Restart => {
+                (self.key, self.incarnation) = (None, Incarnation::new(self.incarnation.get() + 1))
+            }
             Step::Pass { millis } => self.now += millis,
         }
     }
@@ -212,7 +214,8 @@ impl World {
                 if is_granted {
                     self.key = self.key.max(Some(self.now + self.ttl));
                 }
-                let left = if is_granted { KeyEffect::Key(Some(self.memory)) } else { KeyEffect::Nothing };
+                let left =
+                    if is_granted { KeyEffect::Key(Some(self.incarnation)) } else { KeyEffect::Nothing };
                 Some((id, Reply::Acquire(left)))
             }
             Request::Extend { deadline } => {
@@ -327,12 +330,12 @@ fn only_a_new_incarnation_is_restored() {
     let (now, keeps_for) = (at(1_000), Duration::from_secs(10));
     let ask = RoundRequest { deadline: at(2_000), keeps_for, valid_until: at(9_000) };
     let [one, other] = [1, 2].map(|number| Some(Incarnation::new(number)));
-    let is_restored = |left: Option<KeyEffect>, memory: Option<Incarnation>| {
+    let is_restored = |left: Option<KeyEffect>, incarnation: Option<Incarnation>| {
         let mut session = LockSession::new(Quorum::majority(1).unwrap(), Protections::default());
         session.acquire(&ask, false);
         left.into_iter().for_each(|left| session.record_key_effect(0, left));
         assert!(!session.is_settled(now));
-        session.extend(&ask, &[memory]).1.contains(0)
+        session.extend(&ask, &[incarnation]).1.contains(0)
     };
     assert!(!is_restored(None, one), "it may have voted, and lost the key since");
     for never_voted in [KeyEffect::Nothing, KeyEffect::Unknown { until: at(2_000) }] {

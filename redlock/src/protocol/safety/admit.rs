@@ -152,28 +152,32 @@ pub(crate) fn admit(
     node: usize,
     reply: &Evidence,
     counted: &mut Servers,
-    on: &Protections,
+    protections: &Protections,
 ) -> Result<(), Rejection> {
     let rejection = match &reply.facts {
         Facts::Receipt => None,
-        Facts::Grant(grant) => admit_grant(grant, on).map(|()| None)?,
-        Facts::Query(query) => admit_sender(query, reply.server, on).map(|()| reject_absence(query, on))?,
-        Facts::Record(query) => admit_sender(query, reply.server, on).map(|()| None)?,
+        Facts::Grant(grant) => validate_grant(grant, protections).map(|()| None)?,
+        Facts::Query(query) => {
+            validate_sender(query, reply.server, protections).map(|()| reject_absence(query, protections))?
+        }
+        Facts::Record(query) => validate_sender(query, reply.server, protections).map(|()| None)?,
     };
-    if let Some(first) =
-        reply.server.filter(|_| on.distinct_servers()).and_then(|server| counted.insert(server, node))
+    if let Some(first) = reply
+        .server
+        .filter(|_| protections.distinct_servers())
+        .and_then(|server| counted.insert(server, node))
     {
         return Err(Rejection::SameServer(first));
     }
     rejection.map_or(Ok(()), Err)
 }
 
-fn admit_grant(grant: &GrantFacts, on: &Protections) -> Result<(), Rejection> {
+fn validate_grant(grant: &GrantFacts, protections: &Protections) -> Result<(), Rejection> {
     match grant.membership {
         Membership::Excluded(mismatch) => return Err(Rejection::Foreign(mismatch)),
         Membership::MixedList(stray) => return Err(Rejection::MixedList(stray)),
         Membership::Unjudged if !grant.is_checked => return Err(Rejection::Unchecked),
-        Membership::Unjudged if on.judged_votes() => return Err(Rejection::Unjudged),
+        Membership::Unjudged if protections.judged_votes() => return Err(Rejection::Unjudged),
         // A lease that has survived the change of the fleet is one of those that new locks wait for.
         Membership::Member { .. } if grant.is_extension => {}
         Membership::Member { wait, .. } if !wait.is_zero() => return Err(Rejection::NewFleet(wait)),
@@ -194,10 +198,14 @@ fn admit_grant(grant: &GrantFacts, on: &Protections) -> Result<(), Rejection> {
 }
 
 /// Decides whether the content of the reply to a query counts.
-fn admit_sender(query: &QueryFacts, server: Option<Incarnation>, on: &Protections) -> Result<(), Rejection> {
+fn validate_sender(
+    query: &QueryFacts,
+    server: Option<Incarnation>,
+    protections: &Protections,
+) -> Result<(), Rejection> {
     let has_changed = query.earlier_server.zip(server).is_some_and(|(before, after)| before != after);
     match query.membership {
-        Membership::Excluded(mismatch) if on.query_sets() => Err(Rejection::Foreign(mismatch)),
+        Membership::Excluded(mismatch) if protections.query_sets() => Err(Rejection::Foreign(mismatch)),
         Membership::MixedList(stray) => Err(Rejection::MixedList(stray)),
         _ if has_changed => Err(Rejection::ServerChanged),
         _ => Ok(()),
@@ -205,13 +213,13 @@ fn admit_sender(query: &QueryFacts, server: Option<Incarnation>, on: &Protection
 }
 
 /// The reason why the reply to a query rules out no key.
-fn reject_absence(query: &QueryFacts, on: &Protections) -> Option<Rejection> {
+fn reject_absence(query: &QueryFacts, protections: &Protections) -> Option<Rejection> {
     match (query.clock, query.membership) {
         // Only a clock that was set forward expires keys early.
         (Trust::Moved(moved), _) if moved.by > 0 => Some(Rejection::ClockMoved(moved.by)),
         (Trust::Unwatched(ahead @ Some(1..)), _) => Some(Rejection::ClockUnwatched(ahead)),
         _ if query.may_have_forgotten => Some(Rejection::Forgetful),
-        (_, Membership::Unjudged) if on.judged_votes() => Some(Rejection::Unjudged),
+        (_, Membership::Unjudged) if protections.judged_votes() => Some(Rejection::Unjudged),
         (_, Membership::Member { wait, .. }) if !wait.is_zero() => Some(Rejection::NewFleet(wait)),
         _ => None,
     }
@@ -232,8 +240,8 @@ pub(crate) fn may_have_forgotten(status: MemoryStatus, clock: Option<u64>) -> bo
 ///
 /// If the node set can change, the holder may have the set before or after, with one node more or less. Its quorum
 /// then needs only half of an even number of our nodes. No marker rules that out: a node can miss a change.
-pub(crate) fn witnesses(quorum: Quorum, has_markers: bool, on: &Protections) -> usize {
+pub(crate) fn witnesses(quorum: Quorum, has_markers: bool, protections: &Protections) -> usize {
     let majority = quorum.nodes() / 2 + 1;
-    let can_change = has_markers && quorum.size() == majority && on.query_sets();
+    let can_change = has_markers && quorum.size() == majority && protections.query_sets();
     if can_change { majority } else { quorum.blocking() }
 }

@@ -22,7 +22,7 @@ use crate::id::{Instant, Ttl};
 use crate::protocol::{DriftFactor, Quorum};
 
 /// The number of slots into which the readings of one window are grouped.
-const SLOTS: u32 = 16;
+const SLOTS_PER_WINDOW: u32 = 16;
 
 /// Watches the clocks of all nodes.
 #[derive(Debug, Clone)]
@@ -48,7 +48,7 @@ struct Median {
 #[derive(Debug, Clone, Copy)]
 struct Budget {
     /// The allowance of a lock with the default TTL, in microseconds.
-    least: i64,
+    min_change: i64,
     drift: DriftFactor,
     window: Duration,
 }
@@ -56,7 +56,7 @@ struct Budget {
 impl Budget {
     /// The largest change of the offset that two honest clocks can show after this time, in microseconds.
     fn honest_change(&self, time: Duration) -> i64 {
-        micros(self.drift.share(time)).max(self.least)
+        offset_micros(self.drift.share(time)).max(self.min_change)
     }
 
     /// The largest change that does not endanger a lock granted within this time, in microseconds. `uncertainty` is
@@ -67,7 +67,7 @@ impl Budget {
     }
 }
 
-fn micros(duration: Duration) -> i64 {
+fn offset_micros(duration: Duration) -> i64 {
     i64::try_from(duration.as_micros()).unwrap_or(i64::MAX / 4)
 }
 
@@ -94,9 +94,9 @@ struct Slot {
     /// When the last reply was received.
     to: Instant,
     /// At some moment in this time, the offset was at least this.
-    least: i64,
+    min_offset: i64,
     /// At some moment in this time, not necessarily the same one, the offset was at most this.
-    most: i64,
+    max_offset: i64,
 }
 
 /// A clock has moved further than honest clocks can.
@@ -143,24 +143,26 @@ impl Clocks {
     /// `window` is the longest TTL plus its drift allowance, `ttl` the default TTL. A lock with a shorter TTL
     /// reserves less time than a clock may move without being noticed.
     pub(crate) fn new(quorum: Quorum, window: Duration, ttl: Ttl, drift: DriftFactor) -> Self {
-        let budget = Budget { least: micros(drift.allowance(ttl)), drift, window };
+        let budget = Budget { min_change: offset_micros(drift.allowance(ttl)), drift, window };
         let watches = vec![Watch::default(); quorum.nodes()];
         Self { quorum, window, budget, watches, median: Cell::new(None) }
     }
 
-    /// Records that the offset of a node's clock was between `least` and `most` at `taken`.
-    pub(crate) fn observe(&mut self, node: usize, least: i64, most: i64, taken: Instant) {
+    /// Records that the offset of a node's clock was between `min_offset` and `max_offset` at `taken`.
+    pub(crate) fn observe(&mut self, node: usize, min_offset: i64, max_offset: i64, taken: Instant) {
         // All votes of a batch come with the same reading.
         let is_known = |slot: Option<Slot>| {
-            slot.is_some_and(|slot| (slot.to, slot.least, slot.most) == (taken, least, most))
+            slot.is_some_and(|slot| {
+                (slot.to, slot.min_offset, slot.max_offset) == (taken, min_offset, max_offset)
+            })
         };
         if let Some(watch) = self.watches.get_mut(node)
             && !(is_known(watch.latest) && is_known(watch.previous))
         {
             // The distance between the bounds is the round trip.
-            let round_trip = u64::try_from(most.saturating_sub(least)).unwrap_or(0);
+            let round_trip = u64::try_from(max_offset.saturating_sub(min_offset)).unwrap_or(0);
             let sent = taken.saturating_sub(Duration::from_micros(round_trip));
-            watch.observe(Slot { from: sent, to: taken, least, most }, &self.budget);
+            watch.observe(Slot { from: sent, to: taken, min_offset, max_offset }, &self.budget);
             self.median.set(None);
         }
     }
@@ -176,7 +178,7 @@ impl Clocks {
         }
         let distance = self.distance_from_median(node, now);
         let near = distance.is_some_and(|distance| {
-            distance.abs() <= self.budget.least / 2 || self.agrees_with_all(watch, now)
+            distance.abs() <= self.budget.min_change / 2 || self.agrees_with_all(watch, now)
         });
         let counts = watch.agreement_counts_from.is_none_or(|from| now >= from);
         if near && counts { Trust::Trusted } else { Trust::Unwatched(distance) }
@@ -189,8 +191,11 @@ impl Clocks {
     /// clock is watched. An unseen step lies before that, so a lock that it shortens is older, and allows for more drift.
     fn agrees_with_all(&self, watch: &Watch, now: Instant) -> bool {
         let Some(own) = watch.latest.filter(|_| !watch.is_suspect) else { return false };
-        let gap =
-            |other: &Slot| own.least.saturating_sub(other.most).max(other.least.saturating_sub(own.most));
+        let gap = |other: &Slot| {
+            own.min_offset
+                .saturating_sub(other.max_offset)
+                .max(other.min_offset.saturating_sub(own.max_offset))
+        };
         let watched_from = watch.slots.front().map_or(now, |first| first.from);
         let limit =
             |other: &Slot| self.budget.honest_change(now.saturating_since(other.from.max(watched_from))) / 2;
@@ -203,7 +208,7 @@ impl Clocks {
     /// clock was not too far from the others.
     pub(crate) fn distance_if_above(&self, node: usize, now: Instant, limit: Duration) -> Option<i64> {
         let distance = self.distance_from_median(node, now)?;
-        (distance != 0 && distance.abs() > micros(limit)).then_some(distance)
+        (distance != 0 && distance.abs() > offset_micros(limit)).then_some(distance)
     }
 
     /// How far a node's clock is certainly ahead of the median of the known clocks. `None` if fewer than a
@@ -213,8 +218,9 @@ impl Clocks {
         let [low, high] = self.median(now)?.offsets;
         let read = self.watches.get(node)?.latest?;
         // Zero if the reading is too imprecise to show a difference.
-        let ahead_of =
-            |other: i64| read.least.saturating_sub(other).max(0) + read.most.saturating_sub(other).min(0);
+        let ahead_of = |other: i64| {
+            read.min_offset.saturating_sub(other).max(0) + read.max_offset.saturating_sub(other).min(0)
+        };
         if low == high {
             return Some(ahead_of(low));
         }
@@ -311,7 +317,7 @@ impl Watch {
             self.slots.clear();
             self.previous = None;
         }
-        let length = budget.window / SLOTS;
+        let length = budget.window / SLOTS_PER_WINDOW;
         match self.slots.back_mut() {
             Some(last) if new.to.saturating_since(last.from) < length => last.narrow(&new),
             _ => self.slots.push_back(new),
@@ -332,16 +338,19 @@ impl Watch {
     /// can, with the offset at that time.
     fn jump(&self, new: &Slot, budget: &Budget) -> Option<(i64, i64)> {
         self.earlier().find_map(|old| {
-            let (ahead, behind) = (new.least.saturating_sub(old.most), old.least.saturating_sub(new.most));
-            // The usual case. No limit is below `least`, so the exact limit need not be computed.
-            if ahead.max(behind) <= budget.least {
+            let (ahead, behind) = (
+                new.min_offset.saturating_sub(old.max_offset),
+                old.min_offset.saturating_sub(new.max_offset),
+            );
+            // The usual case. No limit is below `min_change`, so the exact limit need not be computed.
+            if ahead.max(behind) <= budget.min_change {
                 return None;
             }
             let limit = budget.honest_change(new.to.saturating_since(old.from));
             if ahead > limit {
-                Some((ahead, old.most))
+                Some((ahead, old.max_offset))
             } else {
-                (behind > limit).then_some((-behind, old.least))
+                (behind > limit).then_some((-behind, old.min_offset))
             }
         })
     }
@@ -353,10 +362,10 @@ impl Watch {
     fn may_have_jumped(&self, budget: &Budget) -> bool {
         let Some(new) = self.latest else { return true };
         self.earlier().any(|old| {
-            let ahead = new.least.saturating_sub(old.most);
-            let uncertainty = old.most.saturating_sub(old.least).max(0);
-            // No limit is below half of `least`, as in `jump`.
-            ahead > budget.least / 2
+            let ahead = new.min_offset.saturating_sub(old.max_offset);
+            let uncertainty = old.max_offset.saturating_sub(old.min_offset).max(0);
+            // No limit is below half of `min_change`, as in `jump`.
+            ahead > budget.min_change / 2
                 && ahead > budget.safe_change(new.to.saturating_since(old.from), uncertainty)
         })
     }
@@ -370,14 +379,14 @@ impl Watch {
 
 impl Slot {
     fn middle(&self) -> i64 {
-        self.least.saturating_add(self.most.saturating_sub(self.least) / 2)
+        self.min_offset.saturating_add(self.max_offset.saturating_sub(self.min_offset) / 2)
     }
 
     /// Merges a later reading. If the clock drifts, the bounds can cross, because each belongs to its own
     /// moment.
     fn narrow(&mut self, other: &Self) {
-        self.least = self.least.max(other.least);
-        self.most = self.most.min(other.most);
+        self.min_offset = self.min_offset.max(other.min_offset);
+        self.max_offset = self.max_offset.min(other.max_offset);
         self.to = other.to;
     }
 }

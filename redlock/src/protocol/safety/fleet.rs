@@ -10,7 +10,7 @@
 
 use std::time::Duration;
 
-use super::restart::{LONGEST_SPAN, RestartGuard, micros};
+use super::restart::{MAX_TOKEN_SPAN, RestartGuard, micros};
 use crate::id::{Instant, Marker, Members};
 
 /// The reply to a probe that has confirmed a node's marker, and has read its roster.
@@ -140,7 +140,7 @@ impl Home {
             let counter_bound = |old: &ProbedMarker| {
                 old.counter_bound
                     .saturating_add(micros(now.saturating_since(old.at)))
-                    .saturating_add(2 * LONGEST_SPAN)
+                    .saturating_add(2 * MAX_TOKEN_SPAN)
             };
             self.token_floor =
                 self.probed_markers.iter().flatten().map(counter_bound).fold(self.token_floor, u64::max);

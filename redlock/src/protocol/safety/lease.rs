@@ -28,7 +28,7 @@ pub(crate) use rounds::{Acquire, Extension, Length};
 pub(crate) const MOST_HANDOFF: u32 = 256;
 
 /// A loss by expiry is reported this much before the validity ends, because a timer never fires early.
-const LEAD: Duration = Duration::from_millis(1);
+const LOSS_LEAD_TIME: Duration = Duration::from_millis(1);
 
 /// The terms on which a caller holds a lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -191,7 +191,7 @@ impl LeaseMachine {
             State::Lost { reason, .. } => State::Lost { reason, is_delivered: true },
             State::Acquiring | State::Offered | State::Released => return Outcome::Refused,
         };
-        self.restart_least_time(now);
+        self.restart_min_hold_time(now);
         Outcome::Done
     }
 
@@ -207,7 +207,7 @@ impl LeaseMachine {
         }
         self.state = State::Lost { reason, is_delivered: self.is_delivered() };
         // In these cases the keys keep others out until the holder has stopped.
-        let is_revoked = reason == LostReason::Revoked && self.session.on.revoke_keeps_out();
+        let is_revoked = reason == LostReason::Revoked && self.session.protections.revoke_keeps_out();
         if self.takeover_delay().is_zero() && !is_revoked && !self.is_kept(now) {
             self.session.close();
         }
@@ -252,7 +252,7 @@ impl LeaseMachine {
         }
     }
 
-    fn restart_least_time(&mut self, now: Instant) {
+    fn restart_min_hold_time(&mut self, now: Instant) {
         self.kept_until = now.saturating_add(self.terms.at_least.unwrap_or_default());
     }
 
@@ -271,11 +271,11 @@ impl LeaseMachine {
     }
 
     fn takeover_delay(&self) -> Duration {
-        if self.session.on.takeover_delay() { self.terms.takeover_delay } else { Duration::ZERO }
+        if self.session.protections.takeover_delay() { self.terms.takeover_delay } else { Duration::ZERO }
     }
 
     fn is_kept(&self, now: Instant) -> bool {
-        self.removal == Removal::Expiry || (now < self.kept_until && self.session.on.at_least())
+        self.removal == Removal::Expiry || (now < self.kept_until && self.session.protections.at_least())
     }
 
     fn expiry_reason(&self, now: Instant) -> LostReason {
@@ -289,7 +289,7 @@ impl LeaseMachine {
     /// The end of a hold; `None` while its holder may act. The result needs no earlier [`Event::Tick`].
     pub(crate) fn end_of(&self, hold: usize, now: Instant) -> Option<End> {
         match self.state {
-            _ if hold < self.hold() && self.session.on.handoff_hold() => Some(End::Released),
+            _ if hold < self.hold() && self.session.protections.handoff_hold() => Some(End::Released),
             State::Released => Some(End::Released),
             State::Lost { reason, .. } => Some(End::Lost(reason)),
             _ => (now >= self.session.valid_until()).then(|| End::Lost(self.expiry_reason(now))),
@@ -298,13 +298,13 @@ impl LeaseMachine {
 
     /// The end of a hold's validity. Renewals for later holds do not move it.
     pub(crate) fn valid_until(&self, hold: usize) -> Instant {
-        let former = self.former.get(hold).filter(|_| self.session.on.handoff_hold());
+        let former = self.former.get(hold).filter(|_| self.session.protections.handoff_hold());
         former.copied().unwrap_or(self.session.valid_until())
     }
 
     /// The time at which [`Event::Tick`] ends the lease, unless it is renewed before.
     pub(crate) fn lost_at(&self) -> Instant {
-        let lead = if self.session.on.lost_ahead() { LEAD } else { Duration::ZERO };
+        let lead = if self.session.protections.lost_ahead() { LOSS_LEAD_TIME } else { Duration::ZERO };
         self.session.valid_until().saturating_sub(lead)
     }
 

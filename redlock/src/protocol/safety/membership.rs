@@ -117,22 +117,25 @@ pub(crate) fn judge(
     wanted: NodeSetConfig,
     home: Option<u64>,
     list: &[Entry<'_>],
-    on: &Protections,
+    protections: &Protections,
 ) -> Judgement {
-    let sets = NodeSets::of(on);
-    let has_returned = |entry: &Entry<'_>| entry.history.has_returned(entry.seen.status.incarnation(), on);
+    let sets = NodeSets::of(protections);
+    let has_returned =
+        |entry: &Entry<'_>| entry.history.has_returned(entry.seen.status.incarnation(), protections);
     let mut seen: Vec<_> =
         list.iter().map(|entry| if has_returned(entry) { UNREACHABLE } else { entry.seen }).collect();
-    let strays = strays::find(wanted, home, list, &seen, on);
-    let mixed =
-        strays.iter().position(|stray| matches!(stray, Some(Stray::Mixed(_)))).filter(|_| on.mixed_list());
+    let strays = strays::find(wanted, home, list, &seen, protections);
+    let mixed = strays
+        .iter()
+        .position(|stray| matches!(stray, Some(Stray::Mixed(_))))
+        .filter(|_| protections.mixed_list());
     for node in (0..list.len()).filter(|&node| strays[node].is_some()) {
         seen[node] = UNREACHABLE;
     }
     let with_strangers = restart::agree(wanted, &seen, sets);
     let own_steps = restart::steps(&seen, with_strangers, sets);
 
-    let needs_roster = on.roster() && own_steps.iter().any(|&step| step != Step::Rest);
+    let needs_roster = protections.roster() && own_steps.iter().any(|&step| step != Step::Rest);
     let roster = needs_roster.then(|| merged(with_strangers.ours.fleet, list));
     let members = roster.as_ref().and_then(|roster| roster.set(wanted.epoch));
     // A client behind proxies shares no address with the roster. Its restarted nodes could never return.
@@ -140,12 +143,12 @@ pub(crate) fn judge(
     let is_unlisted = |entry: &Entry<'_>| applying.is_some_and(|members| !members.has(entry.address));
     let is_outside = |entry: &Entry<'_>| {
         let is_reached = entry.seen.status != MemoryStatus::Unknown;
-        on.roster() && is_reached && entry.copy.is_outside(with_strangers.ours.fleet, wanted.epoch)
+        protections.roster() && is_reached && entry.copy.is_outside(with_strangers.ours.fleet, wanted.epoch)
     };
     let is_stranger =
         |entry: &Entry<'_>| is_outside(entry) || (is_unlisted(entry) && lacks_admission(entry.seen.status));
     for (node, entry) in list.iter().enumerate() {
-        if is_stranger(entry) || (on.distinct_servers() && is_duplicate(node, &seen)) {
+        if is_stranger(entry) || (protections.distinct_servers() && is_duplicate(node, &seen)) {
             seen[node] = UNREACHABLE;
         }
     }

@@ -13,19 +13,19 @@ use crate::protocol::{LostReason, Quorum};
 const RESET_RETENTION: Duration = Duration::from_secs(7 * 86_400);
 
 /// Whether so many nodes are enough to read or store a record. Each read then meets each earlier write.
-pub(crate) fn is_quorum(nodes: usize, quorum: Quorum, on: &Protections) -> bool {
-    nodes >= if on.period_quorum() { quorum.size() } else { 1 }
+pub(crate) fn is_quorum(nodes: usize, quorum: Quorum, protections: &Protections) -> bool {
+    nodes >= if protections.period_quorum() { quorum.size() } else { 1 }
 }
 
 /// The nodes that a read waits for: all, because the slowest may be the only one that still has the record.
-pub(crate) fn awaited_nodes(quorum: Quorum, on: &Protections) -> Vec<usize> {
-    (0..quorum.nodes()).filter(|_| on.period_read_all()).collect()
+pub(crate) fn awaited_nodes(quorum: Quorum, protections: &Protections) -> Vec<usize> {
+    (0..quorum.nodes()).filter(|_| protections.period_read_all()).collect()
 }
 
 /// Validates the lock after a read, and after the last write. If it was lost, the next holder may have read
 /// before this one wrote.
-pub(crate) fn validate_lock(lost: Option<LostReason>, on: &Protections) -> Result<(), LostReason> {
-    lost.filter(|_| on.period_recheck()).map_or(Ok(()), Err)
+pub(crate) fn validate_lock(lost: Option<LostReason>, protections: &Protections) -> Result<(), LostReason> {
+    lost.filter(|_| protections.period_recheck()).map_or(Ok(()), Err)
 }
 
 /// The records of one name on at least a quorum of nodes.
@@ -35,7 +35,7 @@ pub(crate) struct Reading {
     replies: Vec<(usize, Option<PeriodRecord>)>,
     /// The median time of the nodes after the replies, in microseconds.
     pub(crate) now: u64,
-    on: Protections,
+    protections: Protections,
 }
 
 impl Reading {
@@ -44,9 +44,9 @@ impl Reading {
         replies: Vec<(usize, Option<PeriodRecord>)>,
         quorum: Quorum,
         now: u64,
-        on: Protections,
+        protections: Protections,
     ) -> Option<Self> {
-        is_quorum(replies.len(), quorum, &on).then_some(Self { replies, now, on })
+        is_quorum(replies.len(), quorum, &protections).then_some(Self { replies, now, protections })
     }
 
     fn records(&self) -> impl Iterator<Item = &PeriodRecord> {
@@ -56,7 +56,7 @@ impl Reading {
     /// The record that counts: a start, or its cancellation.
     fn latest(&self) -> Option<&PeriodRecord> {
         let version = |record: &&PeriodRecord| record.version;
-        if self.on.period_latest() {
+        if self.protections.period_latest() {
             self.records().max_by_key(version)
         } else {
             self.records().min_by_key(version)
@@ -76,7 +76,9 @@ impl Reading {
 
     /// The record to copy, and the nodes that need it. A reset is copied too, or an old record could count again.
     pub(crate) fn repair(&self) -> Option<(&PeriodRecord, Vec<usize>)> {
-        self.latest().filter(|_| self.on.period_repair()).map(|record| (record, self.lacking(record)))
+        self.latest()
+            .filter(|_| self.protections.period_repair())
+            .map(|record| (record, self.lacking(record)))
     }
 
     /// The record of a period that starts now.
@@ -89,7 +91,7 @@ impl Reading {
         // Tokens order the holders, even those whose record no reply has shown. The stored version decides only
         // if the nodes have lost their counters. Each odd version cancels the even one before it.
         let after_latest = self.latest().map_or(0, |latest| latest.version / 2 + 1);
-        let token = token.filter(|_| self.on.period_token()).map_or(0, FencingToken::get);
+        let token = token.filter(|_| self.protections.period_token()).map_or(0, FencingToken::get);
         let version = token.max(after_latest).saturating_mul(2);
         let due = self.now.saturating_add(u64::try_from(length.as_micros()).unwrap_or(u64::MAX));
         let expires = self.records().map(|record| record.expires).fold(due, u64::max);

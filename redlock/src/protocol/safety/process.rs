@@ -13,10 +13,14 @@ pub(crate) struct Processes<'a> {
 }
 
 /// Whether a reply comes from the processes that have `passed` the checks.
-pub(crate) fn is_checked(passed: Option<Processes<'_>>, reply: Processes<'_>, on: &Protections) -> bool {
+pub(crate) fn is_checked(
+    passed: Option<Processes<'_>>,
+    reply: Processes<'_>,
+    protections: &Protections,
+) -> bool {
     match passed {
         None => false,
-        Some(_) if !on.process_check() => true,
+        Some(_) if !protections.process_check() => true,
         Some(passed) if passed.ids.is_empty() || reply.ids.is_empty() => passed.memory == reply.memory,
         Some(passed) => reply.ids.iter().all(|id| passed.ids.contains(id)),
     }

@@ -17,7 +17,7 @@ use std::time::Duration;
 use crate::id::{MemoryStatus, NodeSetConfig, Stage};
 use crate::protections::Protections;
 
-pub(crate) use floors::{LONGEST_SPAN, floor, provisional_floor};
+pub(crate) use floors::{MAX_TOKEN_SPAN, floor, provisional_floor};
 pub(crate) use guard::{NodeTiming, RestartGuard, micros};
 pub(crate) use max_ttl::{DEFAULT_MAX_TTL, MaxTtlSource, Risk, ShortQuarantines};
 use settings::Support;
@@ -31,8 +31,8 @@ pub(crate) enum NodeSets {
 }
 
 impl NodeSets {
-    pub(crate) fn of(on: &Protections) -> Self {
-        if on.node_set_epoch() { Self::Compared } else { Self::Ignored }
+    pub(crate) fn of(protections: &Protections) -> Self {
+        if protections.node_set_epoch() { Self::Compared } else { Self::Ignored }
     }
 }
 

@@ -13,7 +13,7 @@ use super::admit::Rejection;
 use super::query::{Content, Key, NodeReply, Snapshot};
 use crate::id::{Incarnation, Instant, OwnerId, OwnerToken};
 
-/// The number of looks that must show the end. The nodes are not read at one instant, so one can miss a late renewal.
+/// The number of snapshots that must show the end. The nodes are not read at one instant, so one can miss a late renewal.
 const CONFIRMATIONS: usize = 2;
 /// A node without a key gets no tombstone for less than this time.
 const MIN_TOMBSTONE: Duration = Duration::from_millis(50);
@@ -29,12 +29,12 @@ pub(crate) enum Targets {
 }
 
 /// Selects the owners to revoke. `has_writer` says whether one writer has a quorum for certain.
-pub(crate) fn targets(view: &Snapshot, has_writer: bool) -> Targets {
-    if view.is_held_by_nobody() {
+pub(crate) fn targets(snapshot: &Snapshot, has_writer: bool) -> Targets {
+    if snapshot.is_held_by_nobody() {
         return Targets::Nobody;
     }
     let (mut writers, mut readers) = (Vec::new(), Vec::new());
-    for node in &view.nodes {
+    for node in &snapshot.nodes {
         let owners = if matches!(node.content, Content::Writer(_)) { &mut writers } else { &mut readers };
         owners.extend(node.keys().iter().map(|key| key.owner));
     }
@@ -42,14 +42,14 @@ pub(crate) fn targets(view: &Snapshot, has_writer: bool) -> Targets {
     let (tombstones, mut readers): (Vec<_>, Vec<_>) = readers.into_iter().partition(OwnerId::is_tombstone);
     readers.extend(tombstones);
     let mut owners: Vec<OwnerId> = Vec::new();
-    for reader in readers.into_iter().filter(|&reader| !has_writer && view.could_hold(Some(reader))) {
+    for reader in readers.into_iter().filter(|&reader| !has_writer && snapshot.could_hold(Some(reader))) {
         if !owners.iter().any(|known| known.is_same_lease(reader)) {
             owners.push(reader);
         }
     }
     let is_shared = !owners.is_empty();
     if !is_shared {
-        let votes = |owner| view.count(|node| node.key_of(owner).is_some());
+        let votes = |owner| snapshot.count(|node| node.key_of(owner).is_some());
         owners.extend(writers.into_iter().max_by_key(|&owner| (votes(owner), !owner.is_tombstone())));
     }
     let has_room = |node: &NodeReply| match node.content {
@@ -58,23 +58,24 @@ pub(crate) fn targets(view: &Snapshot, has_writer: bool) -> Targets {
         _ => false,
     };
     let can_be_stopped = |&owner: &OwnerId| {
-        view.quorum.blocked_by(view.count(|node| node.key_of(owner).is_some() || has_room(node)))
+        snapshot.quorum.blocked_by(snapshot.count(|node| node.key_of(owner).is_some() || has_room(node)))
     };
     // The holder of another node set is revoked with the list of that set.
-    let may_be_in_this_set = |&owner: &OwnerId| view.possible_votes(Some(owner)) >= view.quorum.size();
-    let may_miss_reader = is_shared && view.could_hold(None);
+    let may_be_in_this_set =
+        |&owner: &OwnerId| snapshot.possible_votes(Some(owner)) >= snapshot.quorum.size();
+    let may_miss_reader = is_shared && snapshot.could_hold(None);
     if may_miss_reader || !owners.iter().all(can_be_stopped) || !owners.iter().any(may_be_in_this_set) {
         return Targets::TooFewNodes;
     }
     if is_shared { Targets::Readers(owners) } else { Targets::Writer(owners[0]) }
 }
 
-/// The result of one look for a [`Revocation`].
+/// The result of one snapshot for a [`Revocation`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RevocationState {
     /// The owner may be valid, or its tombstones keep others out.
     Open,
-    /// The look shows the end, and another one must confirm it.
+    /// The snapshot shows the end, and another one must confirm it.
     Unconfirmed,
     Ended,
 }
@@ -104,18 +105,23 @@ impl Revocation {
         node.key_of((&self.token).into()).filter(|key| key.owner.is_tombstone())
     }
 
-    /// Records a look that has ended by `now`.
-    pub(crate) fn observe(&mut self, view: &Snapshot, now: Instant, max_ttl: Duration) -> RevocationState {
-        for (index, node) in view.nodes.iter().enumerate() {
+    /// Records a snapshot that has ended by `now`.
+    pub(crate) fn observe(
+        &mut self,
+        snapshot: &Snapshot,
+        now: Instant,
+        max_ttl: Duration,
+    ) -> RevocationState {
+        for (index, node) in snapshot.nodes.iter().enumerate() {
             let Some(key) = self.key(node) else { continue };
-            // The first look may have seen only the tombstones of an earlier revocation.
+            // The first snapshot may have seen only the tombstones of an earlier revocation.
             self.token = key.owner.token().unwrap_or(self.token);
             self.had_key[index] = node.status.incarnation();
             // A foreign client may have removed the expiry of the key.
             self.expires =
                 self.expires.max(now.saturating_add(key.remaining.unwrap_or(max_ttl).min(max_ttl)));
         }
-        if self.has_ended(view) {
+        if self.has_ended(snapshot) {
             self.confirmations += 1;
             return if self.confirmations < CONFIRMATIONS {
                 RevocationState::Unconfirmed
@@ -123,36 +129,36 @@ impl Revocation {
                 RevocationState::Ended
             };
         }
-        if view.nodes.iter().any(|node| self.key(node).is_some()) {
+        if snapshot.nodes.iter().any(|node| self.key(node).is_some()) {
             self.confirmations = 0;
         }
         RevocationState::Open
     }
 
     /// Whether the owner cannot be valid any more, and nothing of it keeps others out.
-    fn has_ended(&self, view: &Snapshot) -> bool {
+    fn has_ended(&self, snapshot: &Snapshot) -> bool {
         let is_unknown = |node: &NodeReply| matches!(node.content, Content::Unknown);
         let is_clear = |node: &NodeReply| !is_unknown(node) && node.key_of((&self.token).into()).is_none();
-        let confirming = view.nodes.iter().zip(&self.had_key).filter(|&(node, &had_key)| {
+        let confirming = snapshot.nodes.iter().zip(&self.had_key).filter(|&(node, &had_key)| {
             let has_not_lost_key = had_key.is_some() && had_key == node.status.incarnation();
             is_clear(node) && node.rejection.is_none_or(|why| why == Rejection::Forgetful && has_not_lost_key)
         });
         // Half of an even number of nodes can stop the owner, while the other half still keeps others out.
-        confirming.count() >= view.witnesses
-            && view.count(is_clear) >= view.quorum.size()
-            && (view.count(|node| is_clear(node) && node.status.may_grant()) >= view.quorum.size()
-                || view.nodes.iter().all(|node| is_clear(node) || is_unknown(node)))
+        confirming.count() >= snapshot.witnesses
+            && snapshot.count(is_clear) >= snapshot.quorum.size()
+            && (snapshot.count(|node| is_clear(node) && node.status.may_grant()) >= snapshot.quorum.size()
+                || snapshot.nodes.iter().all(|node| is_clear(node) || is_unknown(node)))
     }
 
     /// The nodes that need a tombstone, and its TTL. A tombstone that was seen is left alone: stores that count in
     /// seconds would prolong it with each write.
-    pub(crate) fn missing_tombstones(&self, view: &Snapshot, now: Instant) -> (Vec<usize>, Duration) {
+    pub(crate) fn missing_tombstones(&self, snapshot: &Snapshot, now: Instant) -> (Vec<usize>, Duration) {
         let left = self.expires.saturating_since(now);
         let needs_one = |node: &NodeReply| match (&node.content, node.key_of((&self.token).into())) {
             (_, Some(key)) => !key.owner.is_tombstone(),
             (Content::Writer(_), None) => false,
             _ => node.rejection.is_none_or(Rejection::keeps_keys) && left >= MIN_TOMBSTONE,
         };
-        ((0..view.nodes.len()).filter(|&node| needs_one(&view.nodes[node])).collect(), left)
+        ((0..snapshot.nodes.len()).filter(|&node| needs_one(&snapshot.nodes[node])).collect(), left)
     }
 }

@@ -23,7 +23,7 @@ use round::{Kind, Round};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct LockSession {
     quorum: Quorum,
-    pub(super) on: Protections,
+    pub(super) protections: Protections,
     /// The account of each node.
     nodes: Box<[NodeAccount]>,
     /// Undecided rounds: one while it is acquired, none while it is just held.
@@ -32,7 +32,7 @@ pub(crate) struct LockSession {
     begun: u32,
     valid_until: Instant,
     /// The latest validity that any round has asked for.
-    asked_until: Instant,
+    requested_until: Instant,
     release: ReleaseState,
     /// The replies to releases, once a caller waits for them.
     releases: Option<Box<Releases>>,
@@ -86,15 +86,15 @@ pub(crate) struct VoteEvent {
 }
 
 impl LockSession {
-    pub(crate) fn new(quorum: Quorum, on: Protections) -> Self {
+    pub(crate) fn new(quorum: Quorum, protections: Protections) -> Self {
         Self {
             quorum,
-            on,
+            protections,
             nodes: vec![NodeAccount::default(); quorum.nodes()].into(),
             rounds: Vec::new(),
             begun: 0,
             valid_until: Instant::from_nanos(0),
-            asked_until: Instant::from_nanos(0),
+            requested_until: Instant::from_nanos(0),
             release: ReleaseState::NotStarted,
             releases: None,
         }
@@ -102,7 +102,7 @@ impl LockSession {
 
     /// Begins to acquire: every node is to be asked.
     pub(crate) fn acquire(&mut self, times: &RoundRequest, is_fenced: bool) -> RoundId {
-        self.nodes.iter_mut().for_each(|node| node.asked(times.deadline, times.keeps_for));
+        self.nodes.iter_mut().for_each(|node| node.record_request(times.deadline, times.keeps_for));
         let fencing = is_fenced.then(|| Fencing::new(self.quorum));
         self.begin(times.valid_until, Kind::Acquire { fencing, raised: NodeMask::default() })
     }
@@ -113,23 +113,23 @@ impl LockSession {
         self.nodes.iter_mut().for_each(|node| node.lapse(self.valid_until, now));
     }
 
-    /// Begins to extend: every node is to be asked. `memories` are the current incarnations of the nodes.
+    /// Begins to extend: every node is to be asked. `incarnations` are the current incarnations of the nodes.
     /// Returns the nodes that may create the key.
     pub(crate) fn extend(
         &mut self,
         times: &RoundRequest,
-        memories: &[Option<Incarnation>],
+        incarnations: &[Option<Incarnation>],
     ) -> (RoundId, NodeMask) {
         // A release that is on its way must not be followed by a new key.
-        let may_restore = self.on.restore() && !self.is_closing();
+        let may_restore = self.protections.restore() && !self.is_closing();
         let mut restored = NodeMask::default();
-        for ((index, node), &memory) in self.nodes.iter_mut().enumerate().zip(memories) {
-            let is_new = node.may_restore(memory) || !self.on.restore_new_only();
+        for ((index, node), &incarnation) in self.nodes.iter_mut().enumerate().zip(incarnations) {
+            let is_new = node.may_restore(incarnation) || !self.protections.restore_new_only();
             if is_new && may_restore {
                 restored.insert(index);
-                node.asked(times.deadline, times.keeps_for);
+                node.record_request(times.deadline, times.keeps_for);
             } else {
-                node.prolonged(times.deadline, times.keeps_for);
+                node.record_prolongation(times.deadline, times.keeps_for);
             }
         }
         (self.begin(times.valid_until, Kind::Extend { before: times.deadline }), restored)
@@ -137,7 +137,7 @@ impl LockSession {
 
     fn begin(&mut self, valid_until: Instant, kind: Kind) -> RoundId {
         self.begun = self.begun.wrapping_add(1);
-        self.asked_until = self.asked_until.max(valid_until);
+        self.requested_until = self.requested_until.max(valid_until);
         let id = RoundId(self.begun);
         let votes = VoteTally::new(self.quorum);
         self.rounds.reserve_exact(1);
@@ -156,10 +156,11 @@ impl LockSession {
     pub(crate) fn on_reply(&mut self, reply: VoteEvent) {
         let VoteEvent { round, node, vote, counter, key_effect } = reply;
         if let Some(key_effect) =
-            key_effect.filter(|_| self.on.adopt_stragglers() || self.round(round).is_some())
+            key_effect.filter(|_| self.protections.adopt_stragglers() || self.round(round).is_some())
         {
             debug_assert!(
-                !self.on.adopt_stragglers() || self.nodes.get(node).is_none_or(NodeAccount::awaits_reply),
+                !self.protections.adopt_stragglers()
+                    || self.nodes.get(node).is_none_or(NodeAccount::awaits_reply),
                 "a reply has no request"
             );
             self.record_key_effect(node, key_effect);
@@ -167,22 +168,29 @@ impl LockSession {
         // The round of a late reply is forgotten, so its validity is overestimated.
         let has_key = vote == Vote::Granted || matches!(key_effect, Some(KeyEffect::Key(_)));
         if let Some(account) = self.nodes.get_mut(node).filter(|_| has_key) {
-            account.granted(self.asked_until);
+            account.record_grant(self.requested_until);
         }
         self.on_vote(round, node, vote, counter);
     }
 
-    pub(crate) fn record_key_effect(&mut self, node: usize, left: KeyEffect) {
+    pub(crate) fn record_key_effect(&mut self, node: usize, effect: KeyEffect) {
         if let Some(node) = self.nodes.get_mut(node) {
-            node.replied(left);
+            node.record_reply(effect);
         }
     }
 
     /// Decides whether a vote or a raise counts for its round. A round counts each server once.
-    pub(crate) fn admit(&mut self, round: RoundId, node: usize, reply: &Evidence) -> Result<(), Rejection> {
+    pub(crate) fn validate_vote(
+        &mut self,
+        round: RoundId,
+        node: usize,
+        reply: &Evidence,
+    ) -> Result<(), Rejection> {
         match self.rounds.iter_mut().find(|open| open.id == round) {
-            Some(round) => admit(node, reply, &mut round.servers, &self.on),
-            None => admit(node, &Evidence { server: None, ..*reply }, &mut Servers::default(), &self.on),
+            Some(round) => admit(node, reply, &mut round.servers, &self.protections),
+            None => {
+                admit(node, &Evidence { server: None, ..*reply }, &mut Servers::default(), &self.protections)
+            }
         }
     }
 
@@ -191,14 +199,14 @@ impl LockSession {
         if let Some(round) = self.round(round)
             && round.votes.record(node, vote)
         {
-            round.note(node, counter);
+            round.record_reply(node, counter);
         }
     }
 
     /// Records a node's counter after a raise.
     pub(crate) fn on_raise(&mut self, round: RoundId, node: usize, counter: Option<u64>) {
         if let Some(round) = self.round(round) {
-            round.note(node, counter);
+            round.record_reply(node, counter);
         }
     }
 
@@ -211,7 +219,7 @@ impl LockSession {
     pub(crate) fn next_requests(&mut self, now: Instant) -> Vec<NextRequest> {
         let mut due = Vec::new();
         for round in &mut self.rounds {
-            round.raise(now, &self.on, &mut due);
+            round.raise(now, &self.protections, &mut due);
         }
         if self.is_closing() && self.nodes.iter().any(|node| node.is_due(now)) {
             due.reserve(self.nodes.len());
@@ -225,7 +233,7 @@ impl LockSession {
     /// Whether a round is decided, so that whoever waits for it is to be woken.
     pub(crate) fn is_decided(&self, id: RoundId, now: Instant) -> bool {
         let round = self.rounds.iter().find(|round| round.id == id);
-        round.is_none_or(|round| round.conclusion(now, &self.on).is_some())
+        round.is_none_or(|round| round.conclusion(now, &self.protections).is_some())
     }
 
     /// Takes the result of a round; `None` while it is open. The validity moves only here, and only if `may_hold`.
@@ -233,7 +241,7 @@ impl LockSession {
         let Some(round) = self.rounds.iter().find(|round| round.id == id) else {
             return Some(Conclusion::Failed);
         };
-        let conclusion = round.conclusion(now, &self.on)?;
+        let conclusion = round.conclusion(now, &self.protections)?;
         debug_assert!(
             !matches!(conclusion, Conclusion::Held { .. }) || round.votes.has_quorum(),
             "a minority grants the lock"
@@ -242,11 +250,14 @@ impl LockSession {
         self.forget(id);
         let Conclusion::Held { valid_until, token } = conclusion else { return Some(conclusion) };
         // An expired lock stays lost, however late the loss is noticed.
-        let is_in_time = is_new || now < self.valid_until || !self.on.extend_in_time();
+        let is_in_time = is_new || now < self.valid_until || !self.protections.extend_in_time();
         if !may_hold || !is_in_time || self.is_closing() {
             return Some(Conclusion::Failed);
         }
-        debug_assert!(now < valid_until || !self.on.validity_check(), "a late quorum grants the lock");
+        debug_assert!(
+            now < valid_until || !self.protections.validity_check(),
+            "a late quorum grants the lock"
+        );
         self.valid_until = self.valid_until.max(valid_until);
         Some(Conclusion::Held { valid_until: self.valid_until, token })
     }
@@ -255,7 +266,7 @@ impl LockSession {
     pub(crate) fn forget(&mut self, id: RoundId) {
         self.rounds.retain(|round| round.id != id);
         self.rounds.shrink_to_fit();
-        if !self.on.adopt_stragglers() {
+        if !self.protections.adopt_stragglers() {
             self.nodes.iter_mut().for_each(NodeAccount::forget_awaited);
         }
     }
@@ -280,12 +291,12 @@ impl LockSession {
     pub(crate) fn hash_node(
         &self,
         index: usize,
-        memory: Option<Incarnation>,
+        incarnation: Option<Incarnation>,
         into: &mut impl std::hash::Hasher,
     ) {
         use std::hash::Hash;
         let Some(node) = self.nodes.get(index) else { return };
-        (node.may_restore(memory), node.owes()).hash(into);
+        (node.may_restore(incarnation), node.needs_release()).hash(into);
         for round in &self.rounds {
             (round.votes.vote(index) == Some(Vote::Granted)).hash(into);
             if let Kind::Acquire { fencing: Some(fencing), raised } = &round.kind {

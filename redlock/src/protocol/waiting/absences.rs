@@ -1,13 +1,13 @@
-//! Tells a node that may be reconnecting from one that is dead. A shutdown waits only for the former.
+//! Distinguishes a node that may be reconnecting from one that is dead. A shutdown waits only for the former.
 
 use std::time::Duration;
 
 use crate::id::Instant;
 
-/// A reconnect gets this time for its pause, and [`ROUND_TRIPS`] on top.
-const PAUSE: Duration = Duration::from_millis(500);
+/// A reconnect gets this time for its pause, and [`RECONNECT_ROUND_TRIPS`] on top.
+const RECONNECT_PAUSE: Duration = Duration::from_millis(500);
 /// The round trips of TCP, TLS, the handshake of a store, and the repeated request.
-const ROUND_TRIPS: u32 = 6;
+const RECONNECT_ROUND_TRIPS: u32 = 6;
 
 #[derive(Debug, Clone, Copy)]
 enum Presence {
@@ -40,7 +40,7 @@ impl Absences {
         let Presence::Absent { since: failed_at, .. } = before else { return };
         for other in &mut self.0 {
             if let Presence::Absent { since, awaited_from } = other
-                && failed_at.saturating_since(*since) < PAUSE
+                && failed_at.saturating_since(*since) < RECONNECT_PAUSE
             {
                 *awaited_from = now;
             }
@@ -50,7 +50,11 @@ impl Absences {
     /// The time from which a node counts as dead. `None` if it replies.
     pub(super) fn dead_at(&self, node: usize, round_trip: Duration) -> Option<Instant> {
         let Presence::Absent { awaited_from, .. } = self.0[node] else { return None };
-        Some(awaited_from.saturating_add(PAUSE).saturating_add(round_trip.saturating_mul(ROUND_TRIPS)))
+        Some(
+            awaited_from
+                .saturating_add(RECONNECT_PAUSE)
+                .saturating_add(round_trip.saturating_mul(RECONNECT_ROUND_TRIPS)),
+        )
     }
 }
 
@@ -64,5 +68,5 @@ fn return_of_a_node_gives_time_only_to_those_that_failed_with_it() {
     absences.on_reply(2, second(9));
     absences.on_failure(2, second(8));
     let dead_at = [0, 1, 2].map(|node| absences.dead_at(node, Duration::ZERO));
-    assert_eq!(dead_at, [Some(second(1) + PAUSE), Some(second(9) + PAUSE), None]);
+    assert_eq!(dead_at, [Some(second(1) + RECONNECT_PAUSE), Some(second(9) + RECONNECT_PAUSE), None]);
 }

@@ -1,6 +1,6 @@
 //! Flow control: keeps a client's own traffic from delaying its renewals.
 //!
-//! Each node has an outbox and a window. A call or a renewal starts when a quorum of nodes has room. A slower node
+//! Each node has an outbox and a window. A call or a renewal starts when a quorum of nodes has capacity. A slower node
 //! skips the requests that expire in its outbox, and a later renewal restores the lock there. A skipped request is
 //! a missing vote, so nothing here can grant a lock.
 
@@ -21,12 +21,12 @@ use crate::protocol::Quorum;
 use outbox::Outbox;
 pub(crate) use outbox::{Departures, Envelope, RequestKind, Sent};
 
-/// A node whose vote did not count makes no room for this long.
-const ABSTENTION: Duration = Duration::from_secs(1);
+/// A node whose vote did not count adds no capacity for this long.
+const ABSTENTION_TIME: Duration = Duration::from_secs(1);
 /// A node cannot keep up if it still skips requests after this time. Before, its window may just be growing.
-const LAG_BEGINS: Duration = Duration::from_secs(1);
+const MIN_LAG_TIME: Duration = Duration::from_secs(1);
 /// A lag is over after this time without a skipped request.
-const LAG_ENDS: Duration = Duration::from_secs(60);
+const LAG_RESET_TIME: Duration = Duration::from_secs(60);
 /// The shortest time between two early renewals of all locks.
 const RESTORE_PAUSE: Duration = Duration::from_secs(10);
 /// The number of waiting callers from which one without time for a round is shed.
@@ -136,7 +136,7 @@ impl<T> Flow<T> {
         cancelled.into_iter().flatten().map(|request| (request, None)).collect()
     }
 
-    /// Takes the requests that have expired, and those that have room now.
+    /// Takes the requests that have expired, and those that have capacity now.
     pub(crate) fn advance(&mut self, node: usize, now: Instant) -> Departures<T> {
         let (outbox, mut departures) = (&mut self.nodes[node].outbox, Vec::new());
         outbox.drop_expired(now, &mut departures);
@@ -149,7 +149,7 @@ impl<T> Flow<T> {
         self.nodes.iter().filter_map(|node| node.outbox.next_expiry()).min()
     }
 
-    /// Frees the room of a request. Returns the releases of a silent node, whose callers would wait for a TTL.
+    /// Frees the capacity of a request. Returns the releases of a silent node, whose callers would wait for a TTL.
     pub(crate) fn on_end(&mut self, node: usize, sent: Sent, end: RequestEnd, now: Instant) -> Departures<T> {
         match end {
             RequestEnd::Replied => self.absences.on_reply(node, now),
@@ -213,25 +213,25 @@ impl<T> Flow<T> {
 
     /// Records a reply whose vote does not count, such as that of a node in quarantine.
     pub(crate) fn on_abstention(&mut self, node: usize, now: Instant) {
-        self.nodes[node].abstains_until = now.saturating_add(ABSTENTION);
+        self.nodes[node].abstains_until = now.saturating_add(ABSTENTION_TIME);
     }
 
     /// Records a skipped request. Returns `true` once for each lag, when it shows that the node cannot keep up.
     pub(crate) fn on_skip(&mut self, node: usize, now: Instant) -> bool {
         let lag = &mut self.nodes[node].lag;
-        let running = lag.filter(|lag| now.saturating_since(lag.latest) < LAG_ENDS);
+        let running = lag.filter(|lag| now.saturating_since(lag.latest) < LAG_RESET_TIME);
         let was_reported = running.is_some_and(|lag| lag.is_reported);
         // Separate short bursts do not add up.
-        let unbroken = running.filter(|lag| now.saturating_since(lag.latest) <= LAG_BEGINS);
+        let unbroken = running.filter(|lag| now.saturating_since(lag.latest) <= MIN_LAG_TIME);
         let first = unbroken.map_or(now, |lag| lag.first);
-        let is_long = now.saturating_since(first) >= LAG_BEGINS;
+        let is_long = now.saturating_since(first) >= MIN_LAG_TIME;
         *lag = Some(Lag { first, latest: now, is_reported: was_reported || is_long });
         is_long && !was_reported
     }
 
     /// Whether all locks are to be renewed now, because this node has failed and another one has skipped some.
     pub(crate) fn must_restore(&mut self, failed: usize, now: Instant) -> bool {
-        let since = self.restored_at.max(now.saturating_sub(LAG_ENDS));
+        let since = self.restored_at.max(now.saturating_sub(LAG_RESET_TIME));
         let lacks_locks = |node: &NodeFlow<T>| {
             node.link == Link::Replying && node.lag.is_some_and(|lag| lag.latest > since)
         };
@@ -258,10 +258,10 @@ impl<T> Flow<T> {
         stall.end.saturating_since(stall.start.max(since))
     }
 
-    /// Whether the node owes a reply, and was asked by this time.
-    pub(crate) fn owes_reply(&self, node: usize, asked_by: Instant) -> bool {
+    /// Whether the node owes a reply, and got the request by this time.
+    pub(crate) fn owes_reply(&self, node: usize, sent_by: Instant) -> bool {
         let NodeFlow { outbox, unanswered_at, .. } = &self.nodes[node];
-        outbox.in_flight() > 0 && unanswered_at.unwrap_or(outbox.busy_since) <= asked_by
+        outbox.in_flight() > 0 && unanswered_at.unwrap_or(outbox.busy_since) <= sent_by
     }
 
     /// Whether too few nodes reply for a quorum.
@@ -271,19 +271,19 @@ impl<T> Flow<T> {
 
     /// The number of acquires and queries that may start now.
     pub(crate) fn room_for_calls(&self, now: Instant) -> usize {
-        let room = |outbox: &Outbox<T>| {
-            outbox.room_for_calls().min(self.max_calls.saturating_sub(outbox.open_calls()))
+        let capacity = |outbox: &Outbox<T>| {
+            outbox.capacity_for_calls().min(self.max_calls.saturating_sub(outbox.open_calls()))
         };
-        self.of_quorum(|node| node.link != Link::Failing && node.abstains_until <= now, room)
-            .or_else(|| self.of_quorum(|_| true, room))
+        self.of_quorum(|node| node.link != Link::Failing && node.abstains_until <= now, capacity)
+            .or_else(|| self.of_quorum(|_| true, capacity))
             .unwrap_or(0)
     }
 
     /// The number of renewals that may start now. In an outage all do, so that every holder learns of it.
     pub(crate) fn room_for_renewals(&self, now: Instant) -> usize {
-        let room = Outbox::room_for_renewals;
-        self.of_quorum(|node| node.link == Link::Replying && node.abstains_until <= now, room)
-            .or_else(|| self.of_quorum(|node| node.link == Link::Replying, room))
+        let capacity = Outbox::capacity_for_renewals;
+        self.of_quorum(|node| node.link == Link::Replying && node.abstains_until <= now, capacity)
+            .or_else(|| self.of_quorum(|node| node.link == Link::Replying, capacity))
             .unwrap_or(usize::MAX)
     }
 

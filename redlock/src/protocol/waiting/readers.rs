@@ -1,4 +1,4 @@
-//! Decides how many readers of one process ask the nodes for a name at a time.
+//! Decides how many readers of one process request a name from the nodes at a time.
 
 use std::time::Duration;
 
@@ -8,10 +8,10 @@ use crate::id::Instant;
 /// The longest pause of a process that finds the name full, unless the poll interval is longer.
 const MAX_PAUSE: Duration = Duration::from_millis(500);
 
-/// The latest evidence about the room for readers.
+/// The latest evidence about the free entries for readers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Room {
-    /// All readers that fit may ask at once.
+enum Availability {
+    /// All readers that fit may send at once.
     Open,
     /// A writer or an outage keeps readers out. One waits on the nodes.
     Closed,
@@ -28,47 +28,47 @@ enum Room {
 /// The readers of one name in this process.
 #[derive(Debug)]
 pub(crate) struct ReaderWindow {
-    /// The most readers of a name.
+    /// The maximum number of readers of a name.
     capacity: usize,
     held: usize,
-    room: Room,
+    availability: Availability,
 }
 
 impl ReaderWindow {
     pub(crate) fn new(capacity: usize) -> Self {
-        Self { capacity, held: 0, room: Room::Open }
+        Self { capacity, held: 0, availability: Availability::Open }
     }
 
-    /// The number of waiting readers that may ask.
+    /// The number of waiting readers that may send a round.
     pub(crate) fn width(&self) -> usize {
-        let wanted = match self.room {
-            Room::Open => self.capacity,
-            Room::Closed => 1,
-            Room::Full { share, .. } => share.saturating_sub(self.held).max(1),
+        let wanted = match self.availability {
+            Availability::Open => self.capacity,
+            Availability::Closed => 1,
+            Availability::Full { share, .. } => share.saturating_sub(self.held).max(1),
         };
         wanted.min(self.capacity.saturating_sub(self.held))
     }
 
-    /// The time before which no reader asks, unless one of this process leaves.
+    /// The time before which no reader sends a round, unless one of this process leaves.
     pub(crate) fn paused_until(&self) -> Option<Instant> {
-        match self.room {
-            Room::Full { share, probe_at, .. } if self.held >= share => Some(probe_at),
+        match self.availability {
+            Availability::Full { share, probe_at, .. } if self.held >= share => Some(probe_at),
             _ => None,
         }
     }
 
     pub(crate) fn on_grant(&mut self) {
         self.held += 1;
-        self.room = match self.room {
-            // A probe has found room. The number of readers that ask doubles with each round trip.
-            Room::Full { share, refusals, .. } if self.held > share || refusals == 0 => {
+        self.availability = match self.availability {
+            // A probe has found a free entry. The number of readers that ask doubles with each round trip.
+            Availability::Full { share, refusals, .. } if self.held > share || refusals == 0 => {
                 match self.held.max(share + 1) + 1 {
-                    share if share >= self.capacity => Room::Open,
-                    share => Room::Full { share, probe_at: Instant::default(), refusals: 0 },
+                    share if share >= self.capacity => Availability::Open,
+                    share => Availability::Full { share, probe_at: Instant::default(), refusals: 0 },
                 }
             }
-            full @ Room::Full { .. } => full,
-            Room::Open | Room::Closed => Room::Open,
+            full @ Availability::Full { .. } => full,
+            Availability::Open | Availability::Closed => Availability::Open,
         };
     }
 
@@ -79,23 +79,23 @@ impl ReaderWindow {
 
     /// A round has failed for another cause than a full name.
     pub(crate) fn on_failure(&mut self) {
-        self.room = Room::Closed;
+        self.availability = Availability::Closed;
     }
 
     /// A round that took `round` has found the name full.
     pub(crate) fn on_full(&mut self, interval: Duration, round: Duration, now: Instant, random: u64) {
-        let (probe_at, refusals) = match self.room {
-            Room::Full { probe_at, refusals, .. } => (probe_at, refusals),
-            Room::Open | Room::Closed => (now, 0),
+        let (probe_at, refusals) = match self.availability {
+            Availability::Full { probe_at, refusals, .. } => (probe_at, refusals),
+            Availability::Open | Availability::Closed => (now, 0),
         };
         // Rounds that were sent together count once.
-        self.room = if now < probe_at {
-            Room::Full { share: self.held, probe_at, refusals }
+        self.availability = if now < probe_at {
+            Availability::Full { share: self.held, probe_at, refusals }
         } else {
             let refusals = refusals.saturating_add(1);
             let half = doubled(interval, refusals).min(interval.max(MAX_PAUSE)) / 2;
             let pause = half.saturating_add(full_jitter(half, random)).max(pause_for_load(round, random));
-            Room::Full { share: self.held, probe_at: now.saturating_add(pause), refusals }
+            Availability::Full { share: self.held, probe_at: now.saturating_add(pause), refusals }
         };
     }
 }

@@ -1,4 +1,4 @@
-//! Decides the steps of one acquisition: when to ask the nodes, for which slot, and when to give up.
+//! Decides the steps of one acquisition: when to send a round, for which slot, and when to give up.
 //!
 //! An *attempt* is one or more rounds. It repeats a round to move to a free slot of a semaphore. The last attempt
 //! also repeats split rounds, because a free lock must not be reported as busy. A plain lock has one slot.
@@ -29,9 +29,9 @@ pub(crate) use slots::SlotState;
 use slots::Slots;
 pub(crate) use turn::{NodeTurn, Turn};
 
-/// The most split rounds that the last attempt repeats.
+/// The maximum number of split rounds that the last attempt repeats.
 const MAX_SPLIT_RETRIES: u32 = 16;
-/// The most turns that a caller with retries takes in one attempt.
+/// The maximum number of turns that a caller with retries takes in one attempt.
 const MAX_TURNS_PER_ATTEMPT: u32 = 3;
 /// The callers of one process that may poll one name at the full rate. More would use up the CPU that the holder needs.
 const MAX_POLLERS: usize = 128;
@@ -70,7 +70,7 @@ pub(crate) enum Step {
     TakeSpare {
         refresh_at: Instant,
     },
-    /// Watch a full wait queue, and call [`Waiter::after_notification`] when it has room. Begin an attempt at
+    /// Watch a full wait queue, and call [`Waiter::after_notification`] when it has capacity. Begin an attempt at
     /// `poll_at`.
     AwaitRoom {
         poll_at: Instant,
@@ -336,7 +336,7 @@ impl<O: Copy + Eq> Waiter<O> {
         if self.failure.is_some() {
             return self.end_attempt(now, random);
         }
-        // Every attempt has a round, whose replies tell an outage from a holder.
+        // Every attempt has a round, whose replies distinguish an outage from a holder.
         self.slots.mark_all_taken();
         Step::Round
     }
@@ -463,7 +463,7 @@ impl<O: Copy + Eq> Waiter<O> {
         }
     }
 
-    /// Saves the survey after the coming turn, because the caller has just seen a free slot.
+    /// Saves the inspection after the coming turn, because the caller has just seen a free slot.
     pub(crate) fn skip_survey(&mut self) {
         self.failure = None;
     }
@@ -485,7 +485,7 @@ impl<O: Copy + Eq> Waiter<O> {
 
     fn on_ready(&mut self, slot: usize, now: Instant, random: u64) -> Step {
         self.slots.choose(slot);
-        // An earlier waiter that leaves frees no particular slot, so a survey must follow.
+        // An earlier waiter that leaves frees no particular slot, so an inspection must follow.
         let was_queued = self.failure == Some(RoundFailure::Queued);
         self.failure = was_queued.then_some(RoundFailure::Held { remaining: None });
         self.after_notification(now, random)

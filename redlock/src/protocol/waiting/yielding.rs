@@ -16,11 +16,11 @@ const STREAK_PER_GAP: u32 = 25;
 /// The longest gap, however long the poll interval is.
 const MAX_GAP: Duration = Duration::from_millis(250);
 
-/// The time that others need to hear of a release, to look, and to ask. It begins when the release is confirmed.
+/// The time that others need to hear of a release, to inspect the lock, and to request it. It begins when the release is confirmed.
 pub(crate) fn pause(round_trip: Duration, random: u64) -> Duration {
-    const SHORTEST: Duration = Duration::from_millis(1);
-    const LONGEST_TRIP: Duration = Duration::from_millis(25);
-    SHORTEST + Duration::from_nanos(random % 1_000_000) + 2 * round_trip.min(LONGEST_TRIP)
+    const MIN_PAUSE: Duration = Duration::from_millis(1);
+    const MAX_ROUND_TRIP: Duration = Duration::from_millis(25);
+    MIN_PAUSE + Duration::from_nanos(random % 1_000_000) + 2 * round_trip.min(MAX_ROUND_TRIP)
 }
 
 /// Whether a release on nodes with a wait queue is followed by a pause. The previous one has ended at `last`.

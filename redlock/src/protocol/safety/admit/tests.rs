@@ -101,15 +101,19 @@ fn queries_distrust_only_clocks_that_are_ahead() {
 
 #[test]
 fn witnesses_meet_every_neighbouring_quorum() {
-    let on = Protections::default();
+    let protections = Protections::default();
     for nodes in 1..Quorum::MAX_NODES {
         let size = |nodes: usize| nodes / 2 + 1;
         // The added node is not ours, and the removed one may be any of ours.
         let (own, grown, shrunk) = (size(nodes), size(nodes + 1) - 1, size(nodes - 1));
         let fewest_votes = own.min(grown).min(shrunk);
         let quorum = Quorum::majority(nodes).unwrap();
-        assert_eq!(witnesses(quorum, true, &on), nodes - fewest_votes + 1, "{nodes}");
-        assert_eq!(witnesses(quorum, false, &on), quorum.blocking());
+        assert_eq!(witnesses(quorum, true, &protections), nodes - fewest_votes + 1, "{nodes}");
+        assert_eq!(witnesses(quorum, false, &protections), quorum.blocking());
     }
-    assert_eq!(witnesses(Quorum::new(4, 4).unwrap(), true, &on), 1, "only a majority can change its nodes");
+    assert_eq!(
+        witnesses(Quorum::new(4, 4).unwrap(), true, &protections),
+        1,
+        "only a majority can change its nodes"
+    );
 }

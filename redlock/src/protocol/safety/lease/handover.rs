@@ -7,7 +7,7 @@ use crate::id::{FencingToken, Instant};
 
 /// Hand-overs end this long after the grant. By then a round trip matters little, and other processes have waited
 /// long enough.
-const LONGEST: Duration = Duration::from_millis(100);
+const MAX_HANDOVER_AGE: Duration = Duration::from_millis(100);
 
 impl Terms {
     /// A writer must not get a reader's entry, and nobody may get in during a minimum hold time.
@@ -39,14 +39,16 @@ impl LeaseMachine {
 
     /// Ends a hold and draws the next token in one step. So a loss ends either this hold or the next one.
     pub(super) fn offer(&mut self, hold: usize, now: Instant) -> Outcome {
-        let on = self.session.on;
+        let protections = self.session.protections;
         let is_held = self.state == State::Held && hold == self.hold() && now < self.lost_at();
         let Some(handovers) = self.handovers.filter(|_| is_held) else { return Outcome::Refused };
-        if handovers == 0 || (now.saturating_since(self.granted_at) >= LONGEST && on.handoff_bound()) {
+        if handovers == 0
+            || (now.saturating_since(self.granted_at) >= MAX_HANDOVER_AGE && protections.handoff_bound())
+        {
             return Outcome::Yield;
         }
         self.handovers = Some(handovers - 1);
-        if on.handoff_token() {
+        if protections.handoff_token() {
             self.token = self.token.and_then(|token| FencingToken::new(token.get() + 1));
         }
         self.former.push(self.session.valid_until());
@@ -95,7 +97,7 @@ impl LeaseMachine {
         let left = self.session.valid_until().saturating_since(now);
         let is_enough = self.terms.ttl >= terms.ttl && left >= terms.ttl.get() / 2;
         self.terms = terms;
-        if !is_enough && self.session.on.handoff_validity() {
+        if !is_enough && self.session.protections.handoff_validity() {
             return Outcome::NeedsExtension;
         }
         self.state = State::Undelivered;

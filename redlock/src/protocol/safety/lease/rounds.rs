@@ -10,7 +10,7 @@ use crate::protocol::safety::session::{Conclusion, LockSession, RoundId, RoundRe
 use crate::protocol::{DriftFactor, NodeMask, Quorum};
 
 /// A lease that is delivered within this time after its grant needs no extension for `hold_at_least`.
-const FRESH: Duration = Duration::from_millis(1);
+const MAX_FRESH_AGE: Duration = Duration::from_millis(1);
 
 /// The request that every node gets in the first round.
 #[derive(Debug, Clone, Copy)]
@@ -48,14 +48,14 @@ impl LeaseMachine {
     /// Begins the first round. Validity counts from `now`, which must be read before anything is sent.
     pub(crate) fn acquire(
         quorum: Quorum,
-        on: Protections,
+        protections: Protections,
         drift: DriftFactor,
         terms: Terms,
         give_up_at: Option<Instant>,
         now: Instant,
     ) -> (Self, Acquire) {
         let mut lease = Self {
-            session: LockSession::new(quorum, on),
+            session: LockSession::new(quorum, protections),
             state: State::Acquiring,
             terms,
             started: now,
@@ -66,45 +66,52 @@ impl LeaseMachine {
             removal: Removal::Release,
             token: None,
             top: None,
-            handovers: terms.handovers().map(|most| if on.handoff_bound() { most } else { 1 << 20 }),
+            handovers: terms.handovers().map(|most| if protections.handoff_bound() { most } else { 1 << 20 }),
             former: Vec::new(),
         };
-        lease.restart_least_time(now);
+        lease.restart_min_hold_time(now);
         let timeout_at = now.saturating_add(terms.node_timeout);
         let deadline = give_up_at.unwrap_or(timeout_at).min(timeout_at);
-        let (ttl, times) = lease.times(terms.ttl, deadline, drift, now);
+        let (ttl, times) = lease.round_times(terms.ttl, deadline, drift, now);
         let round = lease.session.acquire(&times, terms.is_fenced);
         let span = u64::from(lease.handovers.unwrap_or(0)) + 1;
         (lease, Acquire { round, ttl, deadline, span })
     }
 
-    /// Begins a round that must end within the validity. `memories` are the current incarnations of the nodes.
+    /// Begins a round that must end within the validity. `incarnations` are the current incarnations of the nodes.
     pub(crate) fn extend(
         &mut self,
         length: Length,
-        memories: &[Option<Incarnation>],
+        incarnations: &[Option<Incarnation>],
         drift: DriftFactor,
         now: Instant,
     ) -> Extension {
-        let (full, on) = (self.terms.ttl, self.session.on);
+        let (full, protections) = (self.terms.ttl, self.session.protections);
         let wanted = match length {
             Length::FullTtl => full,
             Length::HalfTtl => Ttl::new(full.get() / 2).unwrap_or(full),
         };
-        let (ttl, times) = self.times(wanted, self.session.valid_until(), drift, now);
+        let (ttl, times) = self.round_times(wanted, self.session.valid_until(), drift, now);
         self.session.lapse_grants(now);
-        let (round, restore) = self.session.extend(&times, memories);
+        let (round, restore) = self.session.extend(&times, incarnations);
         // All tokens of the span belong to this lease, whoever holds it now.
-        let raise_to = if on.fence_top() { self.top } else { self.token }.filter(|_| on.fence_extend());
+        let raise_to = if protections.fence_top() { self.top } else { self.token }
+            .filter(|_| protections.fence_extend());
         let shortfall = full.get().saturating_sub(wanted.get());
         Extension { round, ttl, deadline: times.deadline, restore, raise_to, shortfall }
     }
 
     /// The TTL on the nodes and the times of a round, for a validity that counts from `ttl`.
-    fn times(&self, ttl: Ttl, deadline: Instant, drift: DriftFactor, now: Instant) -> (Ttl, RoundRequest) {
+    fn round_times(
+        &self,
+        ttl: Ttl,
+        deadline: Instant,
+        drift: DriftFactor,
+        now: Instant,
+    ) -> (Ttl, RoundRequest) {
         let on_nodes = self.on_nodes(ttl, now);
         let keeps_for = on_nodes.get().saturating_add(drift.allowance(on_nodes));
-        let valid_until = drift.valid_until(now, ttl, self.session.on.drift_allowance());
+        let valid_until = drift.valid_until(now, ttl, self.session.protections.drift_allowance());
         (on_nodes, RoundRequest { deadline, keeps_for, valid_until })
     }
 
@@ -122,8 +129,8 @@ impl LeaseMachine {
         reply: &Evidence,
     ) -> Result<(), Rejection> {
         match round {
-            Some(round) => self.session.admit(round, node, reply),
-            None => self.session.admit_release(node, reply),
+            Some(round) => self.session.validate_vote(round, node, reply),
+            None => self.session.validate_release(node, reply),
         }
     }
 
@@ -132,7 +139,7 @@ impl LeaseMachine {
         let may_hold = if is_acquiring { may_acquire } else { self.is_open() };
         let conclusion = self.session.conclude(round, may_hold, now);
         match conclusion {
-            Some(Conclusion::Held { token, .. }) if is_acquiring => self.granted(token, now),
+            Some(Conclusion::Held { token, .. }) if is_acquiring => self.on_granted(token, now),
             Some(Conclusion::Failed) if is_acquiring => self.abandon(),
             Some(Conclusion::Lost(reason)) => self.lose(reason, now),
             _ => {}
@@ -140,14 +147,14 @@ impl LeaseMachine {
         Outcome::Concluded(conclusion)
     }
 
-    fn granted(&mut self, top: Option<u64>, now: Instant) {
+    fn on_granted(&mut self, top: Option<u64>, now: Instant) {
         self.take_span(top.and_then(FencingToken::new));
         (self.state, self.granted_at, self.held_since) = (State::Undelivered, now, now);
         self.restart_renew_limit(now);
         // If the caller was polled late, the lease must be extended before a hold begins. A round within its node
         // timeout never counts as late.
         let is_stale = self.took() > (self.terms.ttl.get() / 2).max(self.terms.node_timeout);
-        if is_stale && self.session.on.validity_check() {
+        if is_stale && self.session.protections.validity_check() {
             self.await_holder(now);
         }
     }
@@ -162,9 +169,10 @@ impl LeaseMachine {
     /// Needs an extension if renewal had stopped, or if the nodes count the minimum hold time from long ago.
     pub(super) fn restart_times(&mut self, now: Instant) -> Outcome {
         // A round that outlasts its timeout was waiting for its caller.
-        let is_old = now.saturating_since(self.granted_at) > FRESH || self.took() > self.terms.node_timeout;
+        let is_old =
+            now.saturating_since(self.granted_at) > MAX_FRESH_AGE || self.took() > self.terms.node_timeout;
         let needs_extension = !self.may_renew(now) || (is_old && self.terms.at_least.is_some());
-        self.restart_least_time(now);
+        self.restart_min_hold_time(now);
         self.restart_renew_limit(now);
         if needs_extension { Outcome::NeedsExtension } else { Outcome::Done }
     }

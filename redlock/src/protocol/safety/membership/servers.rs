@@ -6,7 +6,7 @@ use crate::id::Incarnation;
 use crate::protections::Protections;
 
 /// Every restart adds one incarnation. A server that was away for more of them is not recognised.
-const MAX_FORMER: usize = 64;
+const MAX_FORMER_SERVERS: usize = 64;
 
 /// The incarnations that have served at one address.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -22,14 +22,14 @@ impl ServerHistory {
             return;
         }
         self.former.extend(self.current.replace(incarnation));
-        if self.former.len() > MAX_FORMER {
+        if self.former.len() > MAX_FORMER_SERVERS {
             self.former.pop_front();
         }
     }
 
     /// Whether another incarnation has served here since this one did.
-    pub(crate) fn has_returned(&self, server: Option<Incarnation>, on: &Protections) -> bool {
-        on.returned_server() && server.is_some_and(|server| self.former.contains(&server))
+    pub(crate) fn has_returned(&self, server: Option<Incarnation>, protections: &Protections) -> bool {
+        protections.returned_server() && server.is_some_and(|server| self.former.contains(&server))
     }
 }
 

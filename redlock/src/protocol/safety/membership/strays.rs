@@ -31,7 +31,7 @@ pub(super) fn find(
     home: Option<u64>,
     list: &[Entry<'_>],
     seen: &[ObservedNode],
-    on: &Protections,
+    protections: &Protections,
 ) -> Vec<Option<Stray>> {
     let mut strays = vec![None; list.len()];
     // A list stays mixed while the node that has shown it is unreachable.
@@ -39,10 +39,12 @@ pub(super) fn find(
         entry.remembered().map_or(*seen, |status| ObservedNode { status, counter_bound: None })
     };
     let known: Vec<_> = list.iter().zip(seen).map(remember).collect();
-    let prevailing = prevailing_in_division(wanted, list, seen, &known, on);
-    let Some(fleet) = prevailing.or_else(|| deciding_fleet(wanted, home, &known, on)) else { return strays };
+    let prevailing = prevailing_in_division(wanted, list, seen, &known, protections);
+    let Some(fleet) = prevailing.or_else(|| deciding_fleet(wanted, home, &known, protections)) else {
+        return strays;
+    };
     let ours = NodeSetConfig { fleet, ..wanted };
-    let steps = restart::steps(&known, Agreed { ours, marks: Some(ours) }, NodeSets::of(on));
+    let steps = restart::steps(&known, Agreed { ours, marks: Some(ours) }, NodeSets::of(protections));
     for (node, entry) in list.iter().enumerate() {
         let Some(theirs) = known[node].status.stored().filter(|theirs| theirs.fleet != fleet) else {
             continue;
@@ -59,7 +61,7 @@ pub(super) fn find(
                 (!entry.was_member).then_some(Stray::Mixed(later))
             }
             Step::Foreign(mismatch) if !mismatch.is_tolerable() && is_member => {
-                on.stray_member().then_some(Stray::Member { fleet: theirs.fleet })
+                protections.stray_member().then_some(Stray::Member { fleet: theirs.fleet })
             }
             Step::Foreign(mismatch) if !mismatch.is_tolerable() => Some(Stray::Mixed(mismatch)),
             // The node is in quarantine or has an earlier set. That is harmless only at a member's address.
@@ -90,7 +92,7 @@ fn prevailing_in_division(
     list: &[Entry<'_>],
     seen: &[ObservedNode],
     known: &[ObservedNode],
-    on: &Protections,
+    protections: &Protections,
 ) -> Option<u64> {
     let admitted =
         || list.iter().zip(known).filter_map(|(entry, known)| Some((entry, known.status.admitted()?)));
@@ -106,7 +108,7 @@ fn prevailing_in_division(
         return None;
     }
     let replying: Vec<_> = seen.iter().filter_map(|seen| seen.status.admitted()).collect();
-    deciding_fleet(wanted, None, seen, on).or_else(|| restart::most_frequent(&replying))
+    deciding_fleet(wanted, None, seen, protections).or_else(|| restart::most_frequent(&replying))
 }
 
 /// The fleet whose roster decides. It has an admitted node with the client's settings. Of several such fleets it is
@@ -115,10 +117,11 @@ fn deciding_fleet(
     wanted: NodeSetConfig,
     home: Option<u64>,
     known: &[ObservedNode],
-    on: &Protections,
+    protections: &Protections,
 ) -> Option<u64> {
-    let fits =
-        |theirs: &NodeSetConfig| restart::mismatch_except_fleet(theirs, &wanted, NodeSets::of(on)).is_none();
+    let fits = |theirs: &NodeSetConfig| {
+        restart::mismatch_except_fleet(theirs, &wanted, NodeSets::of(protections)).is_none()
+    };
     let fleets =
         || known.iter().filter_map(|seen| seen.status.admitted()).filter(fits).map(|theirs| theirs.fleet);
     let has_quorum = |&fleet: &u64| {

@@ -6,7 +6,7 @@ use crate::id::{Instant, Ttl};
 use crate::protocol::InvalidDriftFactor;
 
 /// The precision of key expiry and of clock readings, as in the Redlock specification: 2 ms.
-const FIXED: Duration = Duration::from_millis(2);
+const FIXED_ALLOWANCE: Duration = Duration::from_millis(2);
 
 /// The share of a TTL that is reserved for clocks that run at different rates.
 ///
@@ -46,7 +46,7 @@ impl DriftFactor {
     /// The same for any duration up to about the longest TTL.
     pub(crate) fn share(self, time: Duration) -> Duration {
         // The factor is between 0 and 0.5, so this cannot overflow.
-        time.mul_f64(self.0).saturating_add(FIXED)
+        time.mul_f64(self.0).saturating_add(FIXED_ALLOWANCE)
     }
 
     /// When the validity of a lease ends. `started` is the time that was read before the requests were sent.

@@ -9,7 +9,7 @@ use crate::protocol::Quorum;
 use crate::protocol::safety::lease::MOST_HANDOFF;
 
 /// The most by which a counter that follows a hint can exceed it: one token for each holder of a lease.
-pub(crate) const LONGEST_SPAN: u64 = MOST_HANDOFF as u64 + 1;
+pub(crate) const MAX_TOKEN_SPAN: u64 = MOST_HANDOFF as u64 + 1;
 
 /// A node's knowledge of earlier tokens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -83,7 +83,7 @@ pub(crate) fn provisional_floor(node: usize, seen: &[ObservedNode], agreed: Agre
         return None;
     }
     // At least the node's time plus the furthest that a hint can lead.
-    let own = seen.get(node)?.counter_bound?.saturating_add(LONGEST_SPAN);
+    let own = seen.get(node)?.counter_bound?.saturating_add(MAX_TOKEN_SPAN);
     seen.iter().filter_map(|seen| seen.counter_bound).chain([own]).max()
 }
 

@@ -12,7 +12,7 @@ use crate::protocol::{Clocks, DriftFactor, Moved, Quorum};
 
 /// Fencing counters are at most one second ahead of their node's time, unless the node has recorded a higher
 /// value. In microseconds.
-const SECOND: u64 = 1_000_000;
+const MAX_COUNTER_LEAD: u64 = 1_000_000;
 
 /// The settings by which the clients of one node set guard their nodes.
 #[derive(Debug, Clone, Copy)]
@@ -46,12 +46,12 @@ impl RestartGuard {
         quorum: Quorum,
         max_ttl: Ttl,
         drift: DriftFactor,
-        on: Protections,
+        protections: Protections,
     ) -> Self {
         let whole = Duration::from_millis(millis_up(max_ttl.get()));
         let (nodes, size) = quorum.as_stored();
         let wanted = NodeSetConfig::new(fleet, number, nodes, size, whole);
-        Self { quorum, wanted, quarantine: whole.saturating_add(drift.allowance(max_ttl)), on }
+        Self { quorum, wanted, quarantine: whole.saturating_add(drift.allowance(max_ttl)), on: protections }
     }
 
     /// The state of a node that was probed between two readings of its status. After a change, the counter bound may
@@ -166,7 +166,7 @@ impl RestartGuard {
         } else {
             // Its counters may have reached the time that the node would have without the move.
             let unmoved = (now.as_nanos() / 1_000).saturating_add_signed(moved.before);
-            *min_floor = unmoved.saturating_add(SECOND).max(*min_floor);
+            *min_floor = unmoved.saturating_add(MAX_COUNTER_LEAD).max(*min_floor);
             marker.floor.map(|_| Mark::Raise { floor: *min_floor })?
         };
         Some(MarkRequest::new(marker.charter, mark))

@@ -11,7 +11,7 @@ pub(crate) const DEFAULT_MAX_TTL: Ttl = Ttl::from_const(Duration::from_secs(30))
 
 /// Locks are given up this long before a short quarantine ends. Until then the markers may be repaired, and
 /// locks with a short TTL expire in the usual way.
-const MARGIN: Duration = Duration::from_secs(10);
+const GIVE_UP_MARGIN: Duration = Duration::from_secs(10);
 
 /// The origin of the longest TTL.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -101,7 +101,7 @@ impl ShortQuarantines {
         match self.end {
             None => Risk::None,
             Some(_) if !was_known => Risk::New,
-            Some(end) if end.saturating_since(now) > MARGIN => Risk::Pending,
+            Some(end) if end.saturating_since(now) > GIVE_UP_MARGIN => Risk::Pending,
             Some(_) => Risk::Imminent,
         }
     }

@@ -184,7 +184,7 @@ fn provisional_floor_needs_one_serving_node() {
     let lost = seen(MemoryStatus::Marked(Marker::new(Incarnation::new(1), ours, 0, None)), Some(1_000));
     let away = seen(MemoryStatus::Unknown, None);
     let floor = |other: ObservedNode, agreed| provisional_floor(0, &[lost, other, away], agreed);
-    assert_eq!(floor(seen(is_at(ours), Some(500)), agreed), Some(1_000 + LONGEST_SPAN));
+    assert_eq!(floor(seen(is_at(ours), Some(500)), agreed), Some(1_000 + MAX_TOKEN_SPAN));
     assert_eq!(floor(seen(is_at(ours), Some(5_000)), agreed), Some(5_000));
     let none = [
         seen(is_at(ours), None),

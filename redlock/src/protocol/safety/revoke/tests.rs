@@ -9,7 +9,7 @@ const A: OwnerToken = OwnerToken::from_bytes([1; 20]);
 const B: OwnerToken = OwnerToken::from_bytes([2; 20]);
 
 /// A letter for each node: a writer `a` or `b`, the tombstone `t` of `a`, both as readers `r`, vacant `-`, vacant
-/// after a loss of memory `f`, or no reply `?`.
+/// after a loss of data `f`, or no reply `?`.
 fn view(nodes: &str) -> Snapshot {
     let key = |token: OwnerToken| Key { owner: (&token).into(), remaining: Some(LEFT) };
     let node = |letter| NodeReply {
@@ -29,9 +29,9 @@ fn view(nodes: &str) -> Snapshot {
     Snapshot { quorum, witnesses: quorum.blocking(), nodes: nodes.chars().map(node).collect() }
 }
 
-fn states<const N: usize>(looks: [&str; N]) -> [RevocationState; N] {
+fn states<const N: usize>(snapshots: [&str; N]) -> [RevocationState; N] {
     let mut revocation = Revocation::new(A, 3, NOW);
-    looks.map(|nodes| revocation.observe(&view(nodes), NOW, MAX_TTL))
+    snapshots.map(|nodes| revocation.observe(&view(nodes), NOW, MAX_TTL))
 }
 
 #[test]
@@ -44,7 +44,7 @@ fn every_possible_holder_is_a_target() {
 }
 
 #[test]
-fn end_needs_two_looks() {
+fn end_needs_two_snapshots() {
     use RevocationState::{Ended, Open, Unconfirmed};
     assert_eq!(states(["aaa", "ttt", "---", "--?"]), [Open, Open, Unconfirmed, Ended]);
     assert_eq!(states(["---", "aa-", "---"]), [Unconfirmed, Open, Unconfirmed]);

@@ -81,23 +81,23 @@ pub(super) struct NodeAccount {
 
 impl NodeAccount {
     /// Records a request that may create a key. A node may keep the key for `keeps_for`, drift included.
-    pub(super) fn asked(&mut self, deadline: Instant, keeps_for: Duration) {
+    pub(super) fn record_request(&mut self, deadline: Instant, keeps_for: Duration) {
         self.awaited = self.awaited.saturating_add(1);
-        self.prolonged(deadline, keeps_for);
+        self.record_prolongation(deadline, keeps_for);
     }
 
     /// Records a request that can only prolong a key.
-    pub(super) fn prolonged(&mut self, deadline: Instant, keeps_for: Duration) {
+    pub(super) fn record_prolongation(&mut self, deadline: Instant, keeps_for: Duration) {
         self.gone_at = self.gone_at.max(deadline.saturating_add(keeps_for));
     }
 
     /// Ends an awaited request.
-    pub(super) fn replied(&mut self, left: KeyEffect) {
+    pub(super) fn record_reply(&mut self, effect: KeyEffect) {
         self.awaited = self.awaited.saturating_sub(1);
-        match left {
+        match effect {
             KeyEffect::Nothing => return,
-            KeyEffect::Key(memory) => {
-                self.granted = Granted::In(memory);
+            KeyEffect::Key(incarnation) => {
+                self.granted = Granted::In(incarnation);
                 self.open.add(Traces { keys: 1, ..Traces::default() });
             }
             KeyEffect::Unknown { until } => self.open.add(Traces { keys: 0, unknown: 1, until }),
@@ -106,27 +106,27 @@ impl NodeAccount {
     }
 
     /// Records a grant or an extension whose validity ends by `until`.
-    pub(super) fn granted(&mut self, until: Instant) {
+    pub(super) fn record_grant(&mut self, until: Instant) {
         self.granted_until = self.granted_until.max(until);
-        if let Granted::Lapsed(memory) = self.granted {
-            self.granted = Granted::In(memory);
+        if let Granted::Lapsed(incarnation) = self.granted {
+            self.granted = Granted::In(incarnation);
         }
     }
 
     /// Records that the lock, valid until `valid_until`, has outlived this node's grants, if it has.
     pub(super) fn lapse(&mut self, valid_until: Instant, now: Instant) {
-        if let Granted::In(memory) = self.granted
+        if let Granted::In(incarnation) = self.granted
             && self.granted_until <= now
             && now < valid_until
         {
-            self.granted = Granted::Lapsed(memory);
+            self.granted = Granted::Lapsed(incarnation);
         }
     }
 
     /// Whether a node with this incarnation may create the key. A node that has lost only the key, before its
     /// time, must not: the lock was lost there.
-    pub(super) fn may_restore(&self, memory: Option<Incarnation>) -> bool {
-        let is_new = |then: Option<Incarnation>| then.zip(memory).is_some_and(|(then, now)| then != now);
+    pub(super) fn may_restore(&self, incarnation: Option<Incarnation>) -> bool {
+        let is_new = |then: Option<Incarnation>| then.zip(incarnation).is_some_and(|(then, now)| then != now);
         match self.granted {
             // An awaited request may have been granted, and its key lost since.
             Granted::Never => self.awaited == 0,
@@ -137,11 +137,11 @@ impl NodeAccount {
 
     /// Whether a release is to be sent now.
     pub(super) fn is_due(&self, now: Instant) -> bool {
-        self.owes() && now < self.gone_at
+        self.needs_release() && now < self.gone_at
     }
 
     /// The first release also follows an awaited request, because it usually finds that key.
-    pub(super) fn owes(&self) -> bool {
+    pub(super) fn needs_release(&self) -> bool {
         match self.release {
             Release::NotSent => self.open.count() > 0 || self.awaited > 0,
             Release::Ready => self.open.count() > 0,
@@ -166,7 +166,7 @@ impl NodeAccount {
     }
 
     /// Records the reply to a release. `settled` means that the covered requests can no longer run.
-    pub(super) fn released(&mut self, was_held: bool, settled: bool) {
+    pub(super) fn record_release_reply(&mut self, was_held: bool, settled: bool) {
         let Release::InFlight(covered) = self.release else { return };
         if was_held && self.awaited.saturating_add(self.open.count()).saturating_add(covered.count()) == 1 {
             self.release = Release::Complete;

@@ -74,20 +74,20 @@ impl LockSession {
     }
 
     /// Decides whether the reply to a release counts for the outcome. Each server counts once.
-    pub(crate) fn admit_release(&mut self, node: usize, reply: &Evidence) -> Result<(), Rejection> {
+    pub(crate) fn validate_release(&mut self, node: usize, reply: &Evidence) -> Result<(), Rejection> {
         let Some(releases) = &mut self.releases else { return Ok(()) };
-        admit(node, reply, &mut releases.servers, &self.on)
+        admit(node, reply, &mut releases.servers, &self.protections)
     }
 
     pub(crate) fn on_release(&mut self, index: usize, reply: ReleaseReply) {
         let Some(node) = self.nodes.get_mut(index) else { return };
         let vote = match reply {
             ReleaseReply::Done { was_held, settled } => {
-                node.released(was_held, settled);
+                node.record_release_reply(was_held, settled);
                 if was_held { Vote::Granted } else { Vote::NotGranted }
             }
             ReleaseReply::Uncounted { was_held, settled } => {
-                node.released(was_held, settled);
+                node.record_release_reply(was_held, settled);
                 Vote::Unknown
             }
             ReleaseReply::Failed => {
@@ -95,7 +95,7 @@ impl LockSession {
                 Vote::Unknown
             }
         };
-        if !self.on.release_unknown() {
+        if !self.protections.release_unknown() {
             node.forget_unknown();
         }
         if let Some(releases) = &mut self.releases {

@@ -34,7 +34,7 @@ pub(super) enum Kind {
 
 impl Round {
     /// Records a reply.
-    pub(super) fn note(&mut self, node: usize, counter: Option<u64>) {
+    pub(super) fn record_reply(&mut self, node: usize, counter: Option<u64>) {
         debug_assert!(self.open > 0, "a round counts more replies than requests");
         self.open = self.open.saturating_sub(1);
         if let (Kind::Acquire { fencing: Some(fencing), .. }, Some(counter)) = (&mut self.kind, counter) {
@@ -43,8 +43,8 @@ impl Round {
     }
 
     /// Asks every node to raise its counter that granted and stores less than the token.
-    pub(super) fn raise(&mut self, now: Instant, on: &Protections, due: &mut Vec<NextRequest>) {
-        if !self.votes.has_quorum() || self.is_late(now, on) || !self.awaits_token(on) {
+    pub(super) fn raise(&mut self, now: Instant, protections: &Protections, due: &mut Vec<NextRequest>) {
+        if !self.votes.has_quorum() || self.is_late(now, protections) || !self.awaits_token(protections) {
             return;
         }
         let Kind::Acquire { fencing: Some(fencing), raised } = &mut self.kind else { return };
@@ -54,9 +54,9 @@ impl Round {
         }
     }
 
-    pub(super) fn conclusion(&self, now: Instant, on: &Protections) -> Option<Conclusion> {
+    pub(super) fn conclusion(&self, now: Instant, protections: &Protections) -> Option<Conclusion> {
         let is_over = match &self.kind {
-            Kind::Extend { .. } if self.votes.is_lost() && on.lost_on_majority() => {
+            Kind::Extend { .. } if self.votes.is_lost() && protections.lost_on_majority() => {
                 let is_taken = self.votes.is_taken();
                 return Some(Conclusion::Lost(if is_taken {
                     LostReason::Superseded
@@ -69,33 +69,33 @@ impl Round {
             Kind::Acquire { .. } => self.votes.is_blocked(),
         };
         let has_quorum = self.votes.has_quorum();
-        if is_over || (has_quorum && self.is_late(now, on)) {
+        if is_over || (has_quorum && self.is_late(now, protections)) {
             return Some(Conclusion::Failed);
         }
-        if has_quorum && !self.awaits_token(on) {
-            return Some(Conclusion::Held { valid_until: self.valid_until, token: self.token(on) });
+        if has_quorum && !self.awaits_token(protections) {
+            return Some(Conclusion::Held { valid_until: self.valid_until, token: self.token(protections) });
         }
         (self.open == 0).then_some(Conclusion::Failed)
     }
 
     /// Whether a quorum comes too late. This second reading of the clock covers every delay since the first.
-    fn is_late(&self, now: Instant, on: &Protections) -> bool {
+    fn is_late(&self, now: Instant, protections: &Protections) -> bool {
         match self.kind {
-            Kind::Acquire { .. } => on.validity_check() && now >= self.valid_until,
-            Kind::Extend { before } if on.extend_in_time() => now >= self.valid_until.min(before),
+            Kind::Acquire { .. } => protections.validity_check() && now >= self.valid_until,
+            Kind::Extend { before } if protections.extend_in_time() => now >= self.valid_until.min(before),
             Kind::Extend { .. } => now >= self.valid_until,
         }
     }
 
     /// Whether the round needs a fencing token that no quorum stores yet.
-    fn awaits_token(&self, on: &Protections) -> bool {
-        matches!(self.kind, Kind::Acquire { fencing: Some(_), .. }) && self.token(on).is_none()
+    fn awaits_token(&self, protections: &Protections) -> bool {
+        matches!(self.kind, Kind::Acquire { fencing: Some(_), .. }) && self.token(protections).is_none()
     }
 
     /// The fencing token that a quorum stores.
-    fn token(&self, on: &Protections) -> Option<u64> {
+    fn token(&self, protections: &Protections) -> Option<u64> {
         match &self.kind {
-            Kind::Acquire { fencing: Some(fencing), .. } => fencing.token(on.fence_quorum()),
+            Kind::Acquire { fencing: Some(fencing), .. } => fencing.token(protections.fence_quorum()),
             _ => None,
         }
     }

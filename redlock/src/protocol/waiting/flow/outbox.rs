@@ -1,4 +1,4 @@
-//! The requests that wait for room in one node's [`Window`].
+//! The requests that wait for capacity in one node's [`Window`].
 //!
 //! They go by class, and within a class by their expiry. Each class also has a reserve, so none is starved.
 //! Requests for one name keep their order, except that a query may be overtaken.
@@ -11,7 +11,7 @@ use super::window::{Nanos, Window};
 use crate::id::{Instant, LockName, OwnerToken, nanos};
 
 /// The reserve of a class is the window divided by this.
-const RESERVE: usize = 8;
+const RESERVE_DIVISOR: usize = 8;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RequestKind {
@@ -76,8 +76,8 @@ pub(crate) struct Sent {
     pub(super) position: usize,
     /// The number of releases and raises among those requests.
     pub(super) follow_ups: usize,
-    /// Whether the window had room for a while before.
-    pub(super) had_room: bool,
+    /// Whether the window had capacity for a while before.
+    pub(super) had_capacity: bool,
     class: Class,
 }
 
@@ -120,39 +120,39 @@ impl<T> Outbox<T> {
     }
 
     /// The number of further acquires and queries that would be sent at once.
-    pub(super) fn room_for_calls(&self) -> usize {
+    pub(super) fn capacity_for_calls(&self) -> usize {
         let free = self.window.size().saturating_sub(CLASSES.map(|class| self.open(class)).iter().sum());
         free.max(self.reserve().saturating_sub(self.open_calls()))
     }
 
     /// The number of further renewals that would be sent within a round trip.
-    pub(super) fn room_for_renewals(&self) -> usize {
+    pub(super) fn capacity_for_renewals(&self) -> usize {
         self.window.size().saturating_sub(self.open(Class::Renewals))
     }
 
     fn reserve(&self) -> usize {
-        self.window.size() / RESERVE
+        self.window.size() / RESERVE_DIVISOR
     }
 
-    fn has_room(&self, class: Class) -> bool {
+    fn has_capacity(&self, class: Class) -> bool {
         self.in_flight() < self.window.size() || self.in_flight[class as usize] < self.reserve()
     }
 
-    /// Counts a request as sent, if there is room and no other one waits.
+    /// Counts a request as sent, if there is capacity and no other one waits.
     pub(super) fn try_send(&mut self, envelope: &Envelope, now: Instant) -> Option<Sent> {
-        let may_send = self.unsent.iter().all(BTreeMap::is_empty) && self.has_room(envelope.kind.class());
+        let may_send = self.unsent.iter().all(BTreeMap::is_empty) && self.has_capacity(envelope.kind.class());
         may_send.then(|| self.send(envelope, now))
     }
 
     fn send(&mut self, envelope: &Envelope, now: Instant) -> Sent {
         let (class, node_timeout) = (envelope.kind.class(), envelope.node_timeout);
-        let had_room = self.window.on_send(node_timeout, envelope.wait_limit, now);
+        let had_capacity = self.window.on_send(node_timeout, envelope.wait_limit, now);
         if self.in_flight() == 0 {
             self.busy_since = now;
         }
         self.in_flight[class as usize] += 1;
         let follow_ups = self.in_flight[Class::FollowUps as usize];
-        Sent { at: now, node_timeout, position: self.in_flight(), follow_ups, had_room, class }
+        Sent { at: now, node_timeout, position: self.in_flight(), follow_ups, had_capacity, class }
     }
 
     pub(super) fn on_end(&mut self, sent: &Sent) {
@@ -214,10 +214,10 @@ impl<T> Outbox<T> {
         }
     }
 
-    /// Takes the requests that have room, in the order in which they must be sent.
+    /// Takes the requests that have capacity, in the order in which they must be sent.
     pub(super) fn send_next(&mut self, now: Instant, out: &mut Departures<T>) {
         for class in CLASSES {
-            while self.has_room(class)
+            while self.has_capacity(class)
                 && let Some(key) = self.first(class)
                 && let Some((name, envelope, request)) = self.remove(class, key)
             {

@@ -216,12 +216,12 @@ fn silent_node_fails_its_releases() {
 }
 
 #[test]
-fn only_voters_make_room() {
+fn only_voters_add_capacity() {
     let mut fixture = Fixture::new(3);
     let _slow = fixture.fill(2, RequestKind::Query);
     fixture.flow.on_abstention(0, fixture.now);
     assert_eq!(fixture.flow.room_for_calls(fixture.now), 0);
-    fixture.pass(ABSTENTION);
+    fixture.pass(ABSTENTION_TIME);
     assert_eq!(fixture.flow.room_for_calls(fixture.now), 32);
     let all = fixture.fill(0, RequestKind::Query);
     fixture.end(0, all, RequestEnd::Failed);
@@ -231,10 +231,11 @@ fn only_voters_make_room() {
 #[test]
 fn lag_is_reported_once() {
     let mut fixture = Fixture::new(1);
-    let reports = [MS, 2 * LAG_BEGINS, TIMEOUT, TIMEOUT, TIMEOUT, LAG_ENDS, LAG_BEGINS].map(|pause| {
-        fixture.pass(pause);
-        fixture.flow.on_skip(0, fixture.now)
-    });
+    let reports =
+        [MS, 2 * MIN_LAG_TIME, TIMEOUT, TIMEOUT, TIMEOUT, LAG_RESET_TIME, MIN_LAG_TIME].map(|pause| {
+            fixture.pass(pause);
+            fixture.flow.on_skip(0, fixture.now)
+        });
     assert_eq!(reports, [false, false, false, true, false, false, true]);
 }
 

@@ -11,7 +11,7 @@
 //!
 //! A delay that varies would need a drain after each fast reply. So the window serves the recent *peak* of the round
 //! trips, which no fast reply lowers. A queue grows with each request, while jitter and other routes make the delay
-//! jump. So only a jump beside a window with room is a peak. The start of a drain forgets it, because the node is
+//! jump. So only a jump beside a window with capacity is a peak. The start of a drain forgets it, because the node is
 //! saturated then.
 
 use super::Sent;
@@ -33,11 +33,11 @@ const MAX_SIZE: usize = 4_096;
 /// The largest factor for one round trip. Idle processes must not each count on the whole node.
 const MAX_GROWTH: u64 = 4;
 /// Shorter delays come from disks and schedulers.
-const NOISE: Nanos = 20 * MILLISECOND;
+const MAX_NOISE: Nanos = 20 * MILLISECOND;
 /// A wait limit counts as at least this long, so that one hasty caller does not slow down all others.
 const MIN_WAIT_LIMIT: Nanos = 50 * MILLISECOND;
 /// A timeout or a peak is remembered for this many timeouts. By default that is the TTL, so it lasts until the next renewal.
-const MEMORY: u64 = 20;
+const RETENTION_IN_TIMEOUTS: u64 = 20;
 
 #[derive(Debug)]
 pub(super) struct Window {
@@ -83,7 +83,7 @@ struct RecentTimeout {
 
 impl RecentTimeout {
     fn record(&mut self, length: Nanos, is_extreme: bool, now: Instant) {
-        if is_extreme || now.nanos_since(self.used_at) / MEMORY >= self.length {
+        if is_extreme || now.nanos_since(self.used_at) / RETENTION_IN_TIMEOUTS >= self.length {
             *self = Self { length, used_at: now };
         }
     }
@@ -132,7 +132,7 @@ impl Window {
 
     /// Whether neither the distance nor our own queue explains this time without any reply.
     pub(super) fn is_gap(&self, silence: Nanos) -> bool {
-        silence > NOISE && self.distance.is_some() && silence / 3 > self.target() / 2
+        silence > MAX_NOISE && self.distance.is_some() && silence / 3 > self.target() / 2
     }
 
     /// Takes the round trip of a probe, which gives the first size.
@@ -142,7 +142,7 @@ impl Window {
         }
     }
 
-    /// Returns whether the window has had room for a while, so that no backlog is being sent.
+    /// Returns whether the window has had capacity for a while, so that no backlog is being sent.
     pub(super) fn on_send(&mut self, node_timeout: Nanos, wait_limit: Option<Nanos>, now: Instant) -> bool {
         let distance = self.distance.unwrap_or_default();
         self.longest.record(node_timeout, node_timeout >= self.longest.length, now);
@@ -151,10 +151,10 @@ impl Window {
         if self.distance.is_some() && now.nanos_since(self.measured_at) / 2 > self.timeout() {
             self.size = self.size.min(first_size(distance));
         }
-        if now.nanos_since(self.peak_at) / MEMORY > self.timeout() {
+        if now.nanos_since(self.peak_at) / RETENTION_IN_TIMEOUTS > self.timeout() {
             self.peak = 0;
         }
-        now.nanos_since(self.full_at) > NOISE
+        now.nanos_since(self.full_at) > MAX_NOISE
     }
 
     /// A request has its reply. `in_flight` requests had none until now.
@@ -196,10 +196,10 @@ impl Window {
     /// Raises the peak if the delay has jumped from a level that needed no queue to explain it.
     fn follow_peak(&mut self, sent: &Sent, took: Nanos, now: Instant) {
         let before = std::mem::replace(&mut self.latest, took);
-        if !sent.had_room {
+        if !sent.had_capacity {
             return;
         }
-        if took.saturating_sub(before) > NOISE && before.saturating_sub(NOISE) <= self.delay() {
+        if took.saturating_sub(before) > MAX_NOISE && before.saturating_sub(MAX_NOISE) <= self.delay() {
             // The cap bounds the queue if a stall or another process has caused the jump.
             self.peak = self.peak.max(took.min(self.longest.length / 4).min(self.shortest.length));
         }
@@ -269,7 +269,7 @@ impl Window {
 
     fn target(&self) -> Nanos {
         let delay = self.delay();
-        let queueing = (self.timeout() / 8).max(NOISE).max(delay.saturating_add(delay / 2));
+        let queueing = (self.timeout() / 8).max(MAX_NOISE).max(delay.saturating_add(delay / 2));
         delay.saturating_add(queueing.min(self.timeout().saturating_sub(delay) / 3))
     }
 }

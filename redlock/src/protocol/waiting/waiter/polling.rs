@@ -1,4 +1,4 @@
-//! Tells a waiter without a wait queue when its rounds get in the way of others.
+//! Detects when the rounds of a waiter without a wait queue get in the way of others.
 //!
 //! A failed round occupies each node that has granted, until its release arrives there. Many pollers so keep each other
 //! from a quorum. They also keep a holder's renewals from restoring its key on a node that lacks it.

@@ -9,7 +9,7 @@ pub(crate) enum NodeTurn {
     Clear,
     /// The waiter ahead has gone.
     MovedUp,
-    /// The node's queue has no room for this waiter, so nothing is watched.
+    /// The node's queue has no capacity for this waiter, so nothing is watched.
     Full,
     /// The node cannot notify.
     Silent,

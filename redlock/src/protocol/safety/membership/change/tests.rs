@@ -38,15 +38,16 @@ pub(crate) fn view<'a>(plan: &'a Plan, states: &[MemoryStatus]) -> View<'a> {
     View::new(plan, states.iter().enumerate().map(node).collect()).unwrap()
 }
 
-fn at(memory: u64, number: u64, stage: Stage) -> MemoryStatus {
+fn at(incarnation: u64, number: u64, stage: Stage) -> MemoryStatus {
     let config = NodeSetConfig::new(7, number, 3, 2, MAX_TTL).at(stage);
-    MemoryStatus::Marked(Marker::new(Incarnation::new(memory), config, 0, Some(1)))
+    MemoryStatus::Marked(Marker::new(Incarnation::new(incarnation), config, 0, Some(1)))
 }
 
 #[test]
 fn change_begins_only_after_the_previous_one() {
     let plan = plan(3, (2, Role::Leaves));
-    let progress = |number, stage| view(&plan, &[1, 2, 3].map(|memory| at(memory, number, stage))).progress();
+    let progress =
+        |number, stage| view(&plan, &[1, 2, 3].map(|incarnation| at(incarnation, number, stage))).progress();
     assert_eq!(progress(0, Stage::Settled), Ok(Progress::NotBegun));
     assert_eq!(progress(0, Stage::Closed), Err(Refusal::TooFew { needed: 2, found: 0 }));
     assert_eq!(progress(2, OPEN), Err(Refusal::OtherSet(2)));
@@ -59,7 +60,7 @@ fn change_begins_only_after_the_previous_one() {
 #[test]
 fn closure_needs_every_staying_node() {
     let plan = plan(3, (2, Role::Leaves));
-    let closed = |memory| at(memory, 1, Stage::Closed);
+    let closed = |incarnation| at(incarnation, 1, Stage::Closed);
     assert!(
         view(&plan, &[closed(1), closed(2), AWAY]).closure(NOW).unwrap().ends > NOW.saturating_add(MAX_TTL)
     );
@@ -72,7 +73,9 @@ fn closure_needs_every_staying_node() {
 #[test]
 fn data_loss_repeats_the_wait() {
     let plan = plan(3, (2, Role::Leaves));
-    let closed = |memories: [u64; 3]| view(&plan, &memories.map(|memory| at(memory, 1, Stage::Closed)));
+    let closed = |incarnations: [u64; 3]| {
+        view(&plan, &incarnations.map(|incarnation| at(incarnation, 1, Stage::Closed)))
+    };
     let closure = closed([1, 2, 3]).closure(NOW).unwrap();
     assert_eq!(closed([1, 2, 9]).floor_after(&closure), Ok(Some(102)));
     assert_eq!(closed([1, 8, 9]).floor_after(&closure), Ok(None));
@@ -84,7 +87,7 @@ fn data_loss_repeats_the_wait() {
 #[test]
 fn added_node_begins_with_a_quarantine() {
     let plan = plan(4, (3, Role::Joins));
-    let view = view(&plan, &[1, 2, 3, 4].map(|memory| at(memory, 0, Stage::Settled)));
+    let view = view(&plan, &[1, 2, 3, 4].map(|incarnation| at(incarnation, 0, Stage::Settled)));
     let mark = |node: usize| view.next_mark(&view.nodes[node], OPEN, 0, || Incarnation::new(9)).unwrap().mark;
     assert_eq!(mark(0), Mark::Raise { floor: 0 });
     assert_eq!(mark(3), Mark::Quarantine { incarnation: Incarnation::new(9), lasts: plan.new.quarantine });
