@@ -142,7 +142,7 @@ protections! {
     stop_in_time,
     /// If the validity of a holder ends without a release, the nodes keep others out for the takeover delay.
     takeover_delay,
-    /// A lock that its holder ends early stays on the nodes for its least time.
+    /// A lock that its holder ends early stays on the nodes for its minimum hold time.
     at_least,
     /// A revocation takes a name only from the owner that it was meant for.
     revoke_seen,

@@ -9,20 +9,22 @@ pub(crate) struct NodeMask(u64);
 impl NodeMask {
     /// Adds a node. `false` if it is in the set already, or if its index is too large.
     pub(crate) fn insert(&mut self, node: usize) -> bool {
-        let is_new = node < Quorum::MAX_NODES && !self.contains(node);
-        if is_new {
-            self.0 |= 1 << node;
+        if node >= Quorum::MAX_NODES || self.contains(node) {
+            return false;
         }
-        is_new
+
+        self.0 |= 1 << node;
+        true
     }
 
     /// Removes a node. `false` if it was not in the set.
     pub(crate) fn remove(&mut self, node: usize) -> bool {
-        let was_in = self.contains(node);
-        if was_in {
-            self.0 &= !(1 << node);
+        if !self.contains(node) {
+            return false;
         }
-        was_in
+
+        self.0 &= !(1 << node);
+        true
     }
 
     pub(crate) fn contains(self, node: usize) -> bool {

@@ -19,19 +19,22 @@ pub(crate) enum Purpose {
     Vote,
     /// The state of a lock, or a list of locks.
     Query,
-    /// A period record. A record is valid in any memory, and does not expire by the clock of one node.
+    /// A period record. A record is valid in any incarnation, and does not expire by the clock of one node.
     Record,
 }
 
 /// The verdict on the marker under which a node has replied. `verdict::Verdicts::of` gives it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Membership {
+    /// The client has no verdict on this marker yet.
     Unjudged,
+    /// The server is no member of the client's node set, for this reason.
     Excluded(ConfigMismatch),
     /// The node with this index shows that the client's list mixes two fleets.
     MixedList(usize),
     /// The node keeps no marker, or the restart guard is off.
     Unguarded,
+    /// The server belongs to the client's fleet and node set.
     Member {
         /// The time for which locks of the client's earlier fleet may still be valid.
         wait: Duration,
@@ -43,7 +46,7 @@ pub(crate) enum Membership {
 /// The known facts about a reply and its node. No fact has a default.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Evidence {
-    /// The memory that has replied, or its process if it keeps no marker.
+    /// The incarnation that has replied, or its process if it keeps no marker.
     pub(crate) server: Option<Incarnation>,
     pub(crate) facts: Facts,
 }
@@ -53,23 +56,29 @@ pub(crate) struct Evidence {
 pub(crate) enum Facts {
     /// A reply that gives no validity: a refusal, a release, or a raise after a grant that has counted.
     Receipt,
+    /// A granted acquire or extension.
     Grant(GrantFacts),
+    /// The state of a lock, or a list of locks.
     Query(QueryFacts),
+    /// A period record.
     Record(QueryFacts),
 }
 
+/// The known state of a node that has granted.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct GrantFacts {
     pub(crate) membership: Membership,
     /// Whether the process that has granted has passed the preflight checks.
     pub(crate) is_checked: bool,
     pub(crate) is_extension: bool,
+    /// The node's fencing counter, if the grant has one.
     pub(crate) counter: Option<u64>,
     pub(crate) clock: Trust,
     /// The distance of the clock from the others in microseconds, if it is too large for a fencing token.
     pub(crate) clock_too_far: Option<i64>,
 }
 
+/// The known state of a node that has replied to a query.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct QueryFacts {
     pub(crate) membership: Membership,
@@ -115,6 +124,7 @@ pub(crate) enum Rejection {
     NewFleet(Duration),
     /// The counter is not above the tokens of the client's earlier fleet.
     LowToken,
+    /// The node may have lost locks that are still valid.
     Forgetful,
 }
 
@@ -139,11 +149,17 @@ pub(crate) struct Servers(SmallVec<[(Incarnation, usize); 5]>);
 impl Servers {
     /// Counts a server for a node. Returns the other node for which it was counted before, if there is one.
     fn insert(&mut self, server: Incarnation, node: usize) -> Option<usize> {
-        let first = self.0.iter().find(|&&(known, _)| known == server).map(|&(_, first)| first);
-        if first.is_none() {
+        let Some(&(_, first_node)) = self.0.iter().find(|&&(known, _)| known == server) else {
             self.0.push((server, node));
+            return None;
+        };
+
+        // One node may reply twice in a round: with its vote, and to a raise.
+        if first_node == node {
+            return None;
         }
-        first.filter(|&first| first != node)
+
+        Some(first_node)
     }
 }
 
@@ -154,47 +170,88 @@ pub(crate) fn admit(
     counted: &mut Servers,
     protections: &Protections,
 ) -> Result<(), Rejection> {
-    let rejection = match &reply.facts {
-        Facts::Receipt => None,
-        Facts::Grant(grant) => validate_grant(grant, protections).map(|()| None)?,
-        Facts::Query(query) => {
-            validate_sender(query, reply.server, protections).map(|()| reject_absence(query, protections))?
-        }
-        Facts::Record(query) => validate_sender(query, reply.server, protections).map(|()| None)?,
-    };
-    if let Some(first) = reply
-        .server
-        .filter(|_| protections.distinct_servers())
-        .and_then(|server| counted.insert(server, node))
-    {
-        return Err(Rejection::SameServer(first));
+    match &reply.facts {
+        Facts::Receipt => {}
+        Facts::Grant(grant) => validate_grant(grant, protections)?,
+        Facts::Query(query) | Facts::Record(query) => validate_sender(query, reply.server, protections)?,
     }
-    rejection.map_or(Ok(()), Err)
+
+    // A server with two addresses would otherwise have two votes.
+    if protections.distinct_servers()
+        && let Some(server) = reply.server
+    {
+        let other_node = counted.insert(server, node);
+        if let Some(other_node) = other_node {
+            return Err(Rejection::SameServer(other_node));
+        }
+    }
+
+    // This check comes last. The keys in a reply that fails it still count, so its server must be counted too.
+    if let Facts::Query(query) = &reply.facts {
+        validate_absence(query, protections)?;
+    }
+
+    Ok(())
 }
 
+/// Accepts a grant only from a member whose clock is trusted, and whose process has passed the preflight checks.
 fn validate_grant(grant: &GrantFacts, protections: &Protections) -> Result<(), Rejection> {
+    validate_membership(grant, protections)?;
+    validate_clock(grant)?;
+
+    if !grant.is_checked {
+        return Err(Rejection::Unchecked);
+    }
+
+    Ok(())
+}
+
+/// Applies the verdict on the marker under which the node has granted.
+fn validate_membership(grant: &GrantFacts, protections: &Protections) -> Result<(), Rejection> {
     match grant.membership {
-        Membership::Excluded(mismatch) => return Err(Rejection::Foreign(mismatch)),
-        Membership::MixedList(stray) => return Err(Rejection::MixedList(stray)),
-        Membership::Unjudged if !grant.is_checked => return Err(Rejection::Unchecked),
-        Membership::Unjudged if protections.judged_votes() => return Err(Rejection::Unjudged),
-        // A lease that has survived the change of the fleet is one of those that new locks wait for.
-        Membership::Member { .. } if grant.is_extension => {}
-        Membership::Member { wait, .. } if !wait.is_zero() => return Err(Rejection::NewFleet(wait)),
-        Membership::Member { token_floor, .. }
-            if grant.counter.is_some_and(|counter| counter < token_floor) =>
-        {
-            return Err(Rejection::LowToken);
-        }
-        Membership::Member { .. } | Membership::Unguarded | Membership::Unjudged => {}
+        Membership::Excluded(mismatch) => Err(Rejection::Foreign(mismatch)),
+        Membership::MixedList(stray) => Err(Rejection::MixedList(stray)),
+        Membership::Unjudged if !grant.is_checked => Err(Rejection::Unchecked),
+        Membership::Unjudged if protections.judged_votes() => Err(Rejection::Unjudged),
+        Membership::Unjudged | Membership::Unguarded => Ok(()),
+        Membership::Member { wait, token_floor } => validate_after_earlier_fleet(grant, wait, token_floor),
     }
-    match (grant.clock, grant.clock_too_far) {
-        (Trust::Moved(moved), _) => Err(Rejection::ClockMoved(moved.by)),
-        (_, Some(distance)) => Err(Rejection::ClockTooFar(distance)),
-        (Trust::Unwatched(distance), None) => Err(Rejection::ClockUnwatched(distance)),
-        (Trust::Trusted, None) if grant.is_checked => Ok(()),
-        (Trust::Trusted, None) => Err(Rejection::Unchecked),
+}
+
+/// Accepts a new lock only after the locks of the client's earlier fleet, and above their tokens.
+fn validate_after_earlier_fleet(
+    grant: &GrantFacts,
+    wait: Duration,
+    token_floor: u64,
+) -> Result<(), Rejection> {
+    // A lease that has survived the change of the fleet is one of those that new locks wait for.
+    if grant.is_extension {
+        return Ok(());
     }
+
+    if !wait.is_zero() {
+        return Err(Rejection::NewFleet(wait));
+    }
+    if grant.counter.is_some_and(|counter| counter < token_floor) {
+        return Err(Rejection::LowToken);
+    }
+
+    Ok(())
+}
+
+/// Rejects a clock that may have expired another holder's key early, or may break the order of fencing tokens.
+fn validate_clock(grant: &GrantFacts) -> Result<(), Rejection> {
+    if let Trust::Moved(moved) = grant.clock {
+        return Err(Rejection::ClockMoved(moved.by));
+    }
+    if let Some(distance) = grant.clock_too_far {
+        return Err(Rejection::ClockTooFar(distance));
+    }
+    if let Trust::Unwatched(distance) = grant.clock {
+        return Err(Rejection::ClockUnwatched(distance));
+    }
+
+    Ok(())
 }
 
 /// Decides whether the content of the reply to a query counts.
@@ -203,25 +260,48 @@ fn validate_sender(
     server: Option<Incarnation>,
     protections: &Protections,
 ) -> Result<(), Rejection> {
-    let has_changed = query.earlier_server.zip(server).is_some_and(|(before, after)| before != after);
-    match query.membership {
-        Membership::Excluded(mismatch) if protections.query_sets() => Err(Rejection::Foreign(mismatch)),
-        Membership::MixedList(stray) => Err(Rejection::MixedList(stray)),
-        _ if has_changed => Err(Rejection::ServerChanged),
-        _ => Ok(()),
+    if let Membership::Excluded(mismatch) = query.membership
+        && protections.query_sets()
+    {
+        return Err(Rejection::Foreign(mismatch));
     }
+    if let Membership::MixedList(stray) = query.membership {
+        return Err(Rejection::MixedList(stray));
+    }
+
+    if let Some(before) = query.earlier_server
+        && let Some(after) = server
+        && before != after
+    {
+        return Err(Rejection::ServerChanged);
+    }
+
+    Ok(())
 }
 
-/// The reason why the reply to a query rules out no key.
-fn reject_absence(query: &QueryFacts, protections: &Protections) -> Option<Rejection> {
-    match (query.clock, query.membership) {
-        // Only a clock that was set forward expires keys early.
-        (Trust::Moved(moved), _) if moved.by > 0 => Some(Rejection::ClockMoved(moved.by)),
-        (Trust::Unwatched(ahead @ Some(1..)), _) => Some(Rejection::ClockUnwatched(ahead)),
-        _ if query.may_have_forgotten => Some(Rejection::Forgetful),
-        (_, Membership::Unjudged) if protections.judged_votes() => Some(Rejection::Unjudged),
-        (_, Membership::Member { wait, .. }) if !wait.is_zero() => Some(Rejection::NewFleet(wait)),
-        _ => None,
+/// Decides whether a key that is absent from the reply is evidence that nobody holds the lock.
+fn validate_absence(query: &QueryFacts, protections: &Protections) -> Result<(), Rejection> {
+    // Only a clock that was set forward expires keys early.
+    if let Trust::Moved(moved) = query.clock
+        && moved.by > 0
+    {
+        return Err(Rejection::ClockMoved(moved.by));
+    }
+    if let Trust::Unwatched(Some(ahead)) = query.clock
+        && ahead > 0
+    {
+        return Err(Rejection::ClockUnwatched(Some(ahead)));
+    }
+
+    if query.may_have_forgotten {
+        return Err(Rejection::Forgetful);
+    }
+
+    // In these cases the holder may have its keys on other servers.
+    match query.membership {
+        Membership::Unjudged if protections.judged_votes() => Err(Rejection::Unjudged),
+        Membership::Member { wait, .. } if !wait.is_zero() => Err(Rejection::NewFleet(wait)),
+        _ => Ok(()),
     }
 }
 

@@ -23,8 +23,10 @@ use crate::protocol::LostReason;
 pub(crate) use event::{Actions, Change, Event, Outcome};
 pub(crate) use rounds::{Acquire, Extension, Length};
 
-/// The most hand-overs of one lease. Each acquisition advances the fencing counter by this many microseconds. With a
-/// larger number, a name that is constantly acquired would push its counter further and further ahead of the time.
+/// The maximum number of hand-overs of one lease.
+///
+/// Each acquisition advances the fencing counter by this many microseconds.
+/// With a larger number, a name that is constantly acquired would push its counter ever further ahead of the time.
 pub(crate) const MOST_HANDOFF: u32 = 256;
 
 /// A loss by expiry is reported this much before the validity ends, because a timer never fires early.
@@ -46,32 +48,46 @@ pub(crate) struct Terms {
     pub(crate) is_fenced: bool,
 }
 
+/// The stage of a lease in the diagram of this module.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum State {
     /// The first round is open.
     Acquiring,
     /// A hold has begun, and its caller does not have it yet.
     Undelivered,
+    /// A caller has the guard.
     Held,
     /// The nodes have granted, and the next hold has not begun.
     Offered,
+    /// The lease has ended against the will of its holder.
     Lost {
         reason: LostReason,
+        /// Whether a caller has received it, and so may still be at work.
         is_delivered: bool,
     },
+    /// The last hold has ended, or the acquisition was given up.
     Released,
+}
+
+impl State {
+    fn has_ended(self) -> bool {
+        matches!(self, Self::Lost { .. } | Self::Released)
+    }
 }
 
 /// The end of a hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum End {
+    /// The lease was lost during the hold.
     Lost(LostReason),
+    /// The hold was released or handed over.
     Released,
 }
 
 /// How long a lease is renewed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Renewal {
+    /// Renewals go on until the hold ends.
     Unlimited,
     /// No renewal starts after this time.
     Until(Instant),
@@ -82,11 +98,13 @@ enum Renewal {
 /// The way in which the keys leave the nodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Removal {
+    /// The client deletes them.
     Release,
-    /// The work of the holder may still take effect.
+    /// They stay until they expire, because the work of the holder may still take effect.
     Expiry,
 }
 
+/// The state of one lease. Its session tracks the requests to the nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct LeaseMachine {
     session: LockSession,
@@ -115,46 +133,66 @@ pub(crate) struct LeaseMachine {
 impl LeaseMachine {
     /// Applies an event. Read `now` under the lock of the machine: an earlier time could revive a lost lease.
     pub(crate) fn step(&mut self, event: Event, now: Instant) -> Actions {
-        let (before, held_since, was_closing) = (self.state, self.held_since, self.session.is_closing());
-        let (token, valid_until) = (self.token, self.session.valid_until());
+        let old_state = self.state;
+        let old_token = self.token;
+        let old_valid_until = self.session.valid_until();
+        let old_held_since = self.held_since;
+        let was_closing = self.session.is_closing();
+
         let outcome = self.apply(event, now);
-        self.assert_invariants(before, token, valid_until);
-        let change = match (before, self.state) {
-            (State::Acquiring, State::Undelivered | State::Offered) => Some(Change::Granted),
-            (State::Acquiring | State::Lost { .. } | State::Released, _) => None,
-            (State::Held, State::Offered) => Some(Change::HandedOver { held_since }),
-            (_, State::Lost { reason, .. }) => Some(Change::Ended { lost: Some(reason), held_since }),
-            (_, State::Released) => Some(Change::Ended { lost: None, held_since }),
-            _ => None,
-        };
-        Actions {
-            outcome,
-            change,
-            begins_release: !was_closing && self.session.is_closing(),
-            requests: self.session.next_requests(now),
-            release: self.session.advance_release(now),
+        self.assert_invariants(old_state, old_token, old_valid_until);
+
+        let change = self.change_since(old_state, old_held_since);
+        let begins_release = !was_closing && self.session.is_closing();
+
+        // The requests come first. Otherwise a release that has sent nothing yet would count as stalled.
+        let requests = self.session.next_requests(now);
+        let release = self.session.advance_release(now);
+
+        Actions { outcome, change, requests, begins_release, release }
+    }
+
+    /// The change to report for a step that began in `old_state`.
+    fn change_since(&self, old_state: State, held_since: Instant) -> Option<Change> {
+        // An end is reported once, and only for a lease that was granted.
+        if old_state.has_ended() {
+            return None;
+        }
+        if old_state == State::Acquiring {
+            let is_granted = matches!(self.state, State::Undelivered | State::Offered);
+            return is_granted.then_some(Change::Granted);
+        }
+
+        match self.state {
+            State::Offered if old_state == State::Held => Some(Change::HandedOver { held_since }),
+            State::Lost { reason, .. } => Some(Change::Ended { lost: Some(reason), held_since }),
+            State::Released => Some(Change::Ended { lost: None, held_since }),
+            State::Acquiring | State::Undelivered | State::Held | State::Offered => None,
         }
     }
 
     /// Compares the lease with its state, token and validity before a step. Does nothing in release builds.
     fn assert_invariants(&self, before: State, token: Option<FencingToken>, valid_until: Instant) {
-        let has_ended = |state| matches!(state, State::Lost { .. } | State::Released);
-        debug_assert!(!has_ended(before) || has_ended(self.state), "an ended lease is revived");
-        debug_assert!(
-            !has_ended(self.state) || self.session.valid_until() == valid_until,
-            "an ended lease is extended"
-        );
+        if self.state.has_ended() {
+            debug_assert!(self.session.valid_until() == valid_until, "an ended lease is extended");
+        } else {
+            debug_assert!(!before.has_ended(), "an ended lease is revived");
+            debug_assert!(!self.session.is_closing(), "a valid lease is being released");
+        }
         debug_assert!(self.session.valid_until() >= valid_until, "the validity is shortened");
-        debug_assert!(has_ended(self.state) || !self.session.is_closing(), "a valid lease is being released");
+
+        let further_holds = u64::from(self.handovers.unwrap_or(0));
+        let last_token = self.token.map(|token| token.get().saturating_add(further_holds));
         debug_assert!(self.token >= token, "the fencing token falls");
         debug_assert!(
-            self.token.map(|token| token.get().saturating_add(self.handovers.unwrap_or(0).into()))
-                <= self.top.map(FencingToken::get),
+            last_token <= self.top.map(FencingToken::get),
             "a hold can get a token beyond the span"
         );
+
         debug_assert!(!self.terms.is_shared || self.former.is_empty(), "a reader's lease is handed over");
     }
 
+    /// Passes an event to its rule.
     fn apply(&mut self, event: Event, now: Instant) -> Outcome {
         match event {
             Event::Vote(vote) => self.session.on_reply(vote),
@@ -165,15 +203,18 @@ impl LeaseMachine {
                 return self.conclude(round, may_acquire, now);
             }
             Event::Cancel(round) => self.cancel(round),
+
             Event::Tick => self.expire(now),
             Event::Lose(reason) => self.lose(reason, now),
             Event::Deliver => return self.deliver(now),
             Event::RestartTimes => return self.restart_times(now),
             Event::Stall => self.renewal = Renewal::Stalled,
             Event::RaiseToken(token) => return self.raise_token(token),
+
             Event::Offer { hold } => return self.offer(hold, now),
             Event::SetAside => self.set_aside(now),
             Event::Begin(terms) => return self.begin(terms, now),
+
             Event::Release => return self.release(now),
             Event::Drop => self.drop_guard(now),
             Event::LetExpire => self.let_expire(now),
@@ -182,53 +223,77 @@ impl LeaseMachine {
             Event::Shutdown if self.is_delivered() => self.handovers = None,
             Event::Shutdown => self.abandon(),
         }
+
         Outcome::Done
     }
 
+    /// Gives the hold to its caller, whose minimum hold time counts from now. A lost lease stays lost.
     fn deliver(&mut self, now: Instant) -> Outcome {
         self.state = match self.state {
             State::Undelivered | State::Held => State::Held,
             State::Lost { reason, .. } => State::Lost { reason, is_delivered: true },
             State::Acquiring | State::Offered | State::Released => return Outcome::Refused,
         };
+
         self.restart_min_hold_time(now);
         Outcome::Done
     }
 
+    /// Ends the lease if its validity is over, or is about to be.
     fn expire(&mut self, now: Instant) {
         if now >= self.lost_at() {
             self.lose(self.expiry_reason(now), now);
         }
     }
 
+    /// Marks an open lease as lost, and releases its keys unless they must stay.
     fn lose(&mut self, reason: LostReason, now: Instant) {
         if !self.is_open() {
             return;
         }
+
         self.state = State::Lost { reason, is_delivered: self.is_delivered() };
+
         // In these cases the keys keep others out until the holder has stopped.
         let is_revoked = reason == LostReason::Revoked && self.session.protections.revoke_keeps_out();
-        if self.takeover_delay().is_zero() && !is_revoked && !self.is_kept(now) {
-            self.session.close();
+        let has_takeover_delay = !self.takeover_delay().is_zero();
+        if is_revoked || has_takeover_delay || self.is_kept(now) {
+            return;
         }
+
+        self.session.close();
     }
 
+    /// Ends the hold for a caller that waits for the replies. `Refused` means that the keys stay on the nodes.
     fn release(&mut self, now: Instant) -> Outcome {
+        // A second release must not remove the keys that the first one had to leave.
         let is_repeated = self.state == State::Released;
-        let was_kept = is_repeated && !self.session.is_closing();
-        if was_kept || !self.end_hold(now) {
+        if is_repeated && !self.session.is_closing() {
             return Outcome::Refused;
         }
+
+        let may_release_keys = self.end_hold(now);
+        if !may_release_keys {
+            return Outcome::Refused;
+        }
+
         self.session.release(now);
         if is_repeated { Outcome::Repeated } else { Outcome::Done }
     }
 
+    /// Ends the hold, and releases its keys in the background unless they must stay.
     fn drop_guard(&mut self, now: Instant) {
-        if self.state != State::Released && self.end_hold(now) {
+        if self.state == State::Released {
+            return;
+        }
+
+        let may_release_keys = self.end_hold(now);
+        if may_release_keys {
             self.session.close();
         }
     }
 
+    /// Ends the hold, and leaves its keys on the nodes until they expire.
     fn let_expire(&mut self, now: Instant) {
         self.removal = Removal::Expiry;
         self.drop_guard(now);
@@ -237,14 +302,18 @@ impl LeaseMachine {
     /// Ends the current hold. Returns whether the keys may be released: the minimum hold time binds only a
     /// lease that a caller has received.
     fn end_hold(&mut self, now: Instant) -> bool {
+        // A hold that has outlived its validity ends as lost, even if no timer has noticed that yet.
         self.expire(now);
-        let is_kept = self.is_delivered() && self.is_kept(now);
+
+        let must_keep_keys = self.is_delivered() && self.is_kept(now);
         if !matches!(self.state, State::Lost { .. }) {
             self.state = State::Released;
         }
-        !is_kept
+
+        !must_keep_keys
     }
 
+    /// Releases a lease that no caller will receive. No minimum hold time applies to it.
     fn abandon(&mut self) {
         if self.state != State::Released {
             self.state = State::Released;
@@ -257,8 +326,10 @@ impl LeaseMachine {
     }
 
     fn restart_renew_limit(&mut self, now: Instant) {
-        let limit = self.terms.renew_limit;
-        self.renewal = limit.map_or(Renewal::Unlimited, |limit| Renewal::Until(now.saturating_add(limit)));
+        self.renewal = match self.terms.renew_limit {
+            Some(limit) => Renewal::Until(now.saturating_add(limit)),
+            None => Renewal::Unlimited,
+        };
     }
 
     /// Whether the nodes have granted the lease, and no event has ended it.
@@ -274,32 +345,53 @@ impl LeaseMachine {
         if self.session.protections.takeover_delay() { self.terms.takeover_delay } else { Duration::ZERO }
     }
 
+    /// Whether the keys must stay on the nodes: they are left to expire, or the minimum hold time still runs.
     fn is_kept(&self, now: Instant) -> bool {
         self.removal == Removal::Expiry || (now < self.kept_until && self.session.protections.at_least())
     }
 
+    /// The reason to report when the validity has ended: renewals were stopped on purpose, or they have failed.
     fn expiry_reason(&self, now: Instant) -> LostReason {
-        match self.renewal {
-            Renewal::Stalled => LostReason::Stalled,
-            _ if self.may_renew(now) => LostReason::Expired,
-            _ => LostReason::RenewLimit,
+        if self.renewal == Renewal::Stalled {
+            return LostReason::Stalled;
         }
+        if !self.may_renew(now) {
+            return LostReason::RenewLimit;
+        }
+
+        LostReason::Expired
     }
 
     /// The end of a hold; `None` while its holder may act. The result needs no earlier [`Event::Tick`].
     pub(crate) fn end_of(&self, hold: usize, now: Instant) -> Option<End> {
-        match self.state {
-            _ if hold < self.hold() && self.session.protections.handoff_hold() => Some(End::Released),
-            State::Released => Some(End::Released),
-            State::Lost { reason, .. } => Some(End::Lost(reason)),
-            _ => (now >= self.session.valid_until()).then(|| End::Lost(self.expiry_reason(now))),
+        // A former holder must not act on the validity of its successor.
+        let was_handed_over = hold < self.hold();
+        if was_handed_over && self.session.protections.handoff_hold() {
+            return Some(End::Released);
         }
+
+        if self.state == State::Released {
+            return Some(End::Released);
+        }
+        if let State::Lost { reason, .. } = self.state {
+            return Some(End::Lost(reason));
+        }
+        if now >= self.session.valid_until() {
+            return Some(End::Lost(self.expiry_reason(now)));
+        }
+
+        None
     }
 
     /// The end of a hold's validity. Renewals for later holds do not move it.
     pub(crate) fn valid_until(&self, hold: usize) -> Instant {
-        let former = self.former.get(hold).filter(|_| self.session.protections.handoff_hold());
-        former.copied().unwrap_or(self.session.valid_until())
+        if self.session.protections.handoff_hold()
+            && let Some(&at_handover) = self.former.get(hold)
+        {
+            return at_handover;
+        }
+
+        self.session.valid_until()
     }
 
     /// The time at which [`Event::Tick`] ends the lease, unless it is renewed before.

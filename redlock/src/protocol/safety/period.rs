@@ -5,6 +5,7 @@
 
 use std::time::Duration;
 
+use super::restart::micros;
 use crate::id::{FencingToken, PeriodRecord};
 use crate::protections::Protections;
 use crate::protocol::{LostReason, Quorum};
@@ -14,18 +15,29 @@ const RESET_RETENTION: Duration = Duration::from_secs(7 * 86_400);
 
 /// Whether so many nodes are enough to read or store a record. Each read then meets each earlier write.
 pub(crate) fn is_quorum(nodes: usize, quorum: Quorum, protections: &Protections) -> bool {
-    nodes >= if protections.period_quorum() { quorum.size() } else { 1 }
+    let needed = if protections.period_quorum() { quorum.size() } else { 1 };
+    nodes >= needed
 }
 
 /// The nodes that a read waits for: all, because the slowest may be the only one that still has the record.
 pub(crate) fn awaited_nodes(quorum: Quorum, protections: &Protections) -> Vec<usize> {
-    (0..quorum.nodes()).filter(|_| protections.period_read_all()).collect()
+    if !protections.period_read_all() {
+        return Vec::new();
+    }
+
+    (0..quorum.nodes()).collect()
 }
 
 /// Validates the lock after a read, and after the last write. If it was lost, the next holder may have read
 /// before this one wrote.
 pub(crate) fn validate_lock(lost: Option<LostReason>, protections: &Protections) -> Result<(), LostReason> {
-    lost.filter(|_| protections.period_recheck()).map_or(Ok(()), Err)
+    if let Some(reason) = lost
+        && protections.period_recheck()
+    {
+        return Err(reason);
+    }
+
+    Ok(())
 }
 
 /// The records of one name on at least a quorum of nodes.
@@ -46,7 +58,11 @@ impl Reading {
         now: u64,
         protections: Protections,
     ) -> Option<Self> {
-        is_quorum(replies.len(), quorum, &protections).then_some(Self { replies, now, protections })
+        if !is_quorum(replies.len(), quorum, &protections) {
+            return None;
+        }
+
+        Some(Self { replies, now, protections })
     }
 
     fn records(&self) -> impl Iterator<Item = &PeriodRecord> {
@@ -55,17 +71,22 @@ impl Reading {
 
     /// The record that counts: a start, or its cancellation.
     fn latest(&self) -> Option<&PeriodRecord> {
-        let version = |record: &&PeriodRecord| record.version;
-        if self.protections.period_latest() {
-            self.records().max_by_key(version)
-        } else {
-            self.records().min_by_key(version)
+        // With the safeguard switched off, tests get the worst choice.
+        if !self.protections.period_latest() {
+            return self.records().min_by_key(|record| record.version);
         }
+
+        self.records().max_by_key(|record| record.version)
     }
 
     /// The record whose period has not ended. One node is enough, because the others may have lost it.
     pub(crate) fn current(&self) -> Option<&PeriodRecord> {
-        self.latest().filter(|record| self.now < record.due)
+        let latest = self.latest()?;
+        if self.now >= latest.due {
+            return None;
+        }
+
+        Some(latest)
     }
 
     /// The nodes that replied without this record.
@@ -76,9 +97,12 @@ impl Reading {
 
     /// The record to copy, and the nodes that need it. A reset is copied too, or an old record could count again.
     pub(crate) fn repair(&self) -> Option<(&PeriodRecord, Vec<usize>)> {
-        self.latest()
-            .filter(|_| self.protections.period_repair())
-            .map(|record| (record, self.lacking(record)))
+        if !self.protections.period_repair() {
+            return None;
+        }
+
+        let latest = self.latest()?;
+        Some((latest, self.lacking(latest)))
     }
 
     /// The record of a period that starts now.
@@ -88,14 +112,27 @@ impl Reading {
         length: Duration,
         holder: String,
     ) -> PeriodRecord {
-        // Tokens order the holders, even those whose record no reply has shown. The stored version decides only
-        // if the nodes have lost their counters. Each odd version cancels the even one before it.
-        let after_latest = self.latest().map_or(0, |latest| latest.version / 2 + 1);
-        let token = token.filter(|_| self.protections.period_token()).map_or(0, FencingToken::get);
-        let version = token.max(after_latest).saturating_mul(2);
-        let due = self.now.saturating_add(u64::try_from(length.as_micros()).unwrap_or(u64::MAX));
+        let version = self.next_version(token);
+        let due = self.now.saturating_add(micros(length));
+
+        // An older record would count again if it outlived this one.
         let expires = self.records().map(|record| record.expires).fold(due, u64::max);
+
         PeriodRecord { version, started: self.now, due, expires, holder }
+    }
+
+    /// The version of a new start. It is even, because each odd version cancels the one before it.
+    fn next_version(&self, token: Option<FencingToken>) -> u64 {
+        // Tokens order the holders, even those whose record no reply has shown.
+        let by_token = match token {
+            Some(token) if self.protections.period_token() => token.get(),
+            _ => 0,
+        };
+
+        // The stored version decides only if the nodes have lost their counters.
+        let by_latest_record = self.latest().map_or(0, |latest| latest.version / 2 + 1);
+
+        by_token.max(by_latest_record).saturating_mul(2)
     }
 
     /// The record that ends every earlier period.

@@ -18,12 +18,17 @@ pub(crate) fn is_checked(
     reply: Processes<'_>,
     protections: &Protections,
 ) -> bool {
-    match passed {
-        None => false,
-        Some(_) if !protections.process_check() => true,
-        Some(passed) if passed.ids.is_empty() || reply.ids.is_empty() => passed.memory == reply.memory,
-        Some(passed) => reply.ids.iter().all(|id| passed.ids.contains(id)),
+    let Some(passed) = passed else { return false };
+    if !protections.process_check() {
+        return true;
     }
+
+    // Without process ids, only a new incarnation reveals a restart.
+    if passed.ids.is_empty() || reply.ids.is_empty() {
+        return passed.memory == reply.memory;
+    }
+
+    reply.ids.iter().all(|id| passed.ids.contains(id))
 }
 
 #[test]

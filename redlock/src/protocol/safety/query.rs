@@ -18,10 +18,13 @@ pub(crate) struct Key {
 pub(crate) enum Content {
     /// The reply is missing, or its keys [do not count](Rejection::keeps_keys).
     Unknown,
+    /// The node has no key under the name.
     Vacant,
     /// Held by an owner that the node does not name.
     Anonymous,
+    /// The key of an exclusive lock.
     Writer(Key),
+    /// The entries of a shared lock.
     Readers(Vec<Key>),
 }
 
@@ -60,10 +63,15 @@ impl NodeReply {
         }
     }
 
+    /// Whether the node may have granted to this owner. `None` stands for an owner that no reply names.
     fn may_have_granted(&self, owner: Option<OwnerId>) -> bool {
-        self.rejection.is_some()
-            || matches!(self.content, Content::Unknown | Content::Anonymous)
-            || owner.is_some_and(|owner| self.key_of(owner).is_some())
+        let rules_out_nobody =
+            self.rejection.is_some() || matches!(self.content, Content::Unknown | Content::Anonymous);
+        if rules_out_nobody {
+            return true;
+        }
+
+        owner.is_some_and(|owner| self.key_of(owner).is_some())
     }
 }
 
@@ -71,7 +79,7 @@ impl NodeReply {
 #[derive(Debug, Clone)]
 pub(crate) struct Snapshot {
     pub(crate) quorum: Quorum,
-    /// From [`witnesses`](super::admit::witnesses).
+    /// The number of nodes that must lack an owner to rule it out, from [`witnesses`](super::admit::witnesses).
     pub(crate) witnesses: usize,
     pub(crate) nodes: Vec<NodeReply>,
 }
@@ -88,7 +96,8 @@ impl Snapshot {
 
     /// Whether this owner may have a quorum, in any node set.
     pub(crate) fn could_hold(&self, owner: Option<OwnerId>) -> bool {
-        self.quorum.nodes().saturating_sub(self.possible_votes(owner)) < self.witnesses
+        let nodes_without_owner = self.quorum.nodes().saturating_sub(self.possible_votes(owner));
+        nodes_without_owner < self.witnesses
     }
 
     /// Whether a client with an unrelated list of nodes may hold the lock.
@@ -98,7 +107,16 @@ impl Snapshot {
 
     /// Whether no writer and no reader can have a quorum.
     pub(crate) fn is_held_by_nobody(&self) -> bool {
-        let named = self.nodes.iter().flat_map(NodeReply::keys).map(|key| Some(key.owner));
-        !self.may_be_held_elsewhere() && !named.chain([None]).any(|owner| self.could_hold(owner))
+        if self.may_be_held_elsewhere() {
+            return false;
+        }
+
+        // An owner that no reply names may have its keys on the nodes whose content is unknown.
+        if self.could_hold(None) {
+            return false;
+        }
+
+        let mut keys = self.nodes.iter().flat_map(NodeReply::keys);
+        keys.all(|key| !self.could_hold(Some(key.owner)))
     }
 }

@@ -21,8 +21,11 @@ const MIN_TOMBSTONE: Duration = Duration::from_millis(50);
 /// The owners to revoke.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Targets {
+    /// The replies rule out every holder.
     Nobody,
+    /// The writer with the most keys.
     Writer(OwnerId),
+    /// Every reader that may have a quorum.
     Readers(Vec<OwnerId>),
     /// The nodes that have replied cannot stop each owner and confirm its end. Nothing must be written.
     TooFewNodes,
@@ -33,41 +36,87 @@ pub(crate) fn targets(snapshot: &Snapshot, has_writer: bool) -> Targets {
     if snapshot.is_held_by_nobody() {
         return Targets::Nobody;
     }
-    let (mut writers, mut readers) = (Vec::new(), Vec::new());
-    for node in &snapshot.nodes {
-        let owners = if matches!(node.content, Content::Writer(_)) { &mut writers } else { &mut readers };
-        owners.extend(node.keys().iter().map(|key| key.owner));
-    }
-    // Sort tombstones last: one represents its owner only if no node names the owner itself.
-    let (tombstones, mut readers): (Vec<_>, Vec<_>) = readers.into_iter().partition(OwnerId::is_tombstone);
-    readers.extend(tombstones);
-    let mut owners: Vec<OwnerId> = Vec::new();
-    for reader in readers.into_iter().filter(|&reader| !has_writer && snapshot.could_hold(Some(reader))) {
-        if !owners.iter().any(|known| known.is_same_lease(reader)) {
-            owners.push(reader);
+
+    // No reader can have a quorum beside that of a writer.
+    if !has_writer {
+        let readers = possible_readers(snapshot);
+        if !readers.is_empty() {
+            return target_readers(snapshot, readers);
         }
     }
-    let is_shared = !owners.is_empty();
-    if !is_shared {
-        let votes = |owner| snapshot.count(|node| node.key_of(owner).is_some());
-        owners.extend(writers.into_iter().max_by_key(|&owner| (votes(owner), !owner.is_tombstone())));
+
+    target_writer(snapshot)
+}
+
+/// The readers that may have a quorum, each once.
+fn possible_readers(snapshot: &Snapshot) -> Vec<OwnerId> {
+    let shared = snapshot.nodes.iter().filter(|node| matches!(node.content, Content::Readers(_)));
+    let named = shared.flat_map(NodeReply::keys).map(|key| key.owner);
+
+    // Tombstones come last: one represents its owner only if no node names the owner itself.
+    let (tombstones, owners): (Vec<_>, Vec<_>) = named.partition(OwnerId::is_tombstone);
+
+    let mut readers: Vec<OwnerId> = Vec::new();
+    for reader in owners.into_iter().chain(tombstones) {
+        let is_known = readers.iter().any(|known| known.is_same_lease(reader));
+        if !is_known && snapshot.could_hold(Some(reader)) {
+            readers.push(reader);
+        }
     }
-    let has_room = |node: &NodeReply| match node.content {
-        Content::Vacant => node.rejection.is_none(),
-        Content::Readers(_) => node.rejection.is_none() && is_shared,
-        _ => false,
-    };
-    let can_be_stopped = |&owner: &OwnerId| {
-        snapshot.quorum.blocked_by(snapshot.count(|node| node.key_of(owner).is_some() || has_room(node)))
-    };
-    // The holder of another node set is revoked with the list of that set.
-    let may_be_in_this_set =
-        |&owner: &OwnerId| snapshot.possible_votes(Some(owner)) >= snapshot.quorum.size();
-    let may_miss_reader = is_shared && snapshot.could_hold(None);
-    if may_miss_reader || !owners.iter().all(can_be_stopped) || !owners.iter().any(may_be_in_this_set) {
+
+    readers
+}
+
+/// Selects all these readers, or none if a holder could survive the revocation.
+fn target_readers(snapshot: &Snapshot, readers: Vec<OwnerId>) -> Targets {
+    let may_miss_reader = snapshot.could_hold(None);
+    let can_stop_all = readers.iter().all(|&reader| can_stop(snapshot, reader, accepts_reader));
+    let is_any_in_our_set = readers.iter().any(|&reader| may_hold_in_our_set(snapshot, reader));
+    if may_miss_reader || !can_stop_all || !is_any_in_our_set {
         return Targets::TooFewNodes;
     }
-    if is_shared { Targets::Readers(owners) } else { Targets::Writer(owners[0]) }
+
+    Targets::Readers(readers)
+}
+
+/// Selects the writer with the most keys, if it can be stopped.
+fn target_writer(snapshot: &Snapshot) -> Targets {
+    let exclusive = snapshot.nodes.iter().filter(|node| matches!(node.content, Content::Writer(_)));
+    let writers = exclusive.flat_map(NodeReply::keys).map(|key| key.owner);
+
+    // An owner and its tombstone have the same votes. The owner wins, because only it has the whole token.
+    let leading = writers.max_by_key(|&writer| {
+        let votes = snapshot.count(|node| node.key_of(writer).is_some());
+        (votes, !writer.is_tombstone())
+    });
+    let Some(writer) = leading else { return Targets::TooFewNodes };
+
+    if !can_stop(snapshot, writer, accepts_writer) || !may_hold_in_our_set(snapshot, writer) {
+        return Targets::TooFewNodes;
+    }
+
+    Targets::Writer(writer)
+}
+
+/// Whether so many nodes can store the owner's tombstone that no quorum is left for a renewal.
+fn can_stop(snapshot: &Snapshot, owner: OwnerId, accepts_new_key: fn(&NodeReply) -> bool) -> bool {
+    let tombstones = snapshot.count(|node| node.key_of(owner).is_some() || accepts_new_key(node));
+    snapshot.quorum.blocked_by(tombstones)
+}
+
+/// Whether the node can store the tombstone of a writer that has no key there.
+fn accepts_writer(node: &NodeReply) -> bool {
+    node.rejection.is_none() && matches!(node.content, Content::Vacant)
+}
+
+/// Whether the node can store the tombstone of a reader that has no entry there.
+fn accepts_reader(node: &NodeReply) -> bool {
+    node.rejection.is_none() && matches!(node.content, Content::Vacant | Content::Readers(_))
+}
+
+/// Whether the owner may have a quorum of our nodes. The holder of another node set is revoked with that set's list.
+fn may_hold_in_our_set(snapshot: &Snapshot, owner: OwnerId) -> bool {
+    snapshot.possible_votes(Some(owner)) >= snapshot.quorum.size()
 }
 
 /// The result of one snapshot for a [`Revocation`].
@@ -77,6 +126,7 @@ pub(crate) enum RevocationState {
     Open,
     /// The snapshot shows the end, and another one must confirm it.
     Unconfirmed,
+    /// Enough snapshots have shown the end.
     Ended,
 }
 
@@ -98,67 +148,119 @@ impl Revocation {
 
     /// The owner's key on this node, unless a tombstone has replaced it.
     pub(crate) fn key(&self, node: &NodeReply) -> Option<Key> {
-        node.key_of((&self.token).into()).filter(|key| !key.owner.is_tombstone())
+        self.key_or_tombstone(node).filter(|key| !key.owner.is_tombstone())
     }
 
+    /// The owner's tombstone on this node.
     pub(crate) fn tombstone(&self, node: &NodeReply) -> Option<Key> {
-        node.key_of((&self.token).into()).filter(|key| key.owner.is_tombstone())
+        self.key_or_tombstone(node).filter(|key| key.owner.is_tombstone())
     }
 
-    /// Records a snapshot that has ended by `now`.
+    fn key_or_tombstone(&self, node: &NodeReply) -> Option<Key> {
+        node.key_of(OwnerId::from(&self.token))
+    }
+
+    /// Records a snapshot that was complete by `now`, and decides whether the revocation has ended.
     pub(crate) fn observe(
         &mut self,
         snapshot: &Snapshot,
         now: Instant,
         max_ttl: Duration,
     ) -> RevocationState {
+        self.record_keys(snapshot, now, max_ttl);
+
+        if !self.has_ended(snapshot) {
+            // A key refutes the earlier confirmations. Missing replies do not.
+            if snapshot.nodes.iter().any(|node| self.key(node).is_some()) {
+                self.confirmations = 0;
+            }
+            return RevocationState::Open;
+        }
+
+        self.confirmations += 1;
+        if self.confirmations < CONFIRMATIONS {
+            return RevocationState::Unconfirmed;
+        }
+
+        RevocationState::Ended
+    }
+
+    /// Records the incarnations that have the owner's key, and its latest expiry.
+    fn record_keys(&mut self, snapshot: &Snapshot, now: Instant, max_ttl: Duration) {
         for (index, node) in snapshot.nodes.iter().enumerate() {
             let Some(key) = self.key(node) else { continue };
-            // The first snapshot may have seen only the tombstones of an earlier revocation.
-            self.token = key.owner.token().unwrap_or(self.token);
             self.had_key[index] = node.status.incarnation();
+
+            // The first snapshot may have shown only the tombstones of an earlier revocation.
+            if let Some(token) = key.owner.token() {
+                self.token = token;
+            }
+
             // A foreign client may have removed the expiry of the key.
-            self.expires =
-                self.expires.max(now.saturating_add(key.remaining.unwrap_or(max_ttl).min(max_ttl)));
+            let remaining = key.remaining.unwrap_or(max_ttl).min(max_ttl);
+            self.expires = self.expires.max(now.saturating_add(remaining));
         }
-        if self.has_ended(snapshot) {
-            self.confirmations += 1;
-            return if self.confirmations < CONFIRMATIONS {
-                RevocationState::Unconfirmed
-            } else {
-                RevocationState::Ended
-            };
-        }
-        if snapshot.nodes.iter().any(|node| self.key(node).is_some()) {
-            self.confirmations = 0;
-        }
-        RevocationState::Open
     }
 
     /// Whether the owner cannot be valid any more, and nothing of it keeps others out.
     fn has_ended(&self, snapshot: &Snapshot) -> bool {
-        let is_unknown = |node: &NodeReply| matches!(node.content, Content::Unknown);
-        let is_clear = |node: &NodeReply| !is_unknown(node) && node.key_of((&self.token).into()).is_none();
-        let confirming = snapshot.nodes.iter().zip(&self.had_key).filter(|&(node, &had_key)| {
-            let has_not_lost_key = had_key.is_some() && had_key == node.status.incarnation();
-            is_clear(node) && node.rejection.is_none_or(|why| why == Rejection::Forgetful && has_not_lost_key)
-        });
+        let nodes = snapshot.nodes.iter().zip(&self.had_key);
+        let confirming = nodes.filter(|&(node, &had_key)| self.confirms_end(node, had_key)).count();
+        if confirming < snapshot.witnesses {
+            return false;
+        }
+
         // Half of an even number of nodes can stop the owner, while the other half still keeps others out.
-        confirming.count() >= snapshot.witnesses
-            && snapshot.count(is_clear) >= snapshot.quorum.size()
-            && (snapshot.count(|node| is_clear(node) && node.status.may_grant()) >= snapshot.quorum.size()
-                || snapshot.nodes.iter().all(|node| is_clear(node) || is_unknown(node)))
+        let quorum = snapshot.quorum.size();
+        if snapshot.count(|node| self.is_clear(node)) < quorum {
+            return false;
+        }
+
+        // A node in quarantine is of no use to the next holder. But with no key left, there is nothing to wait for.
+        let can_grant = snapshot.count(|node| self.is_clear(node) && node.status.may_grant()) >= quorum;
+        let is_nothing_left = snapshot.nodes.iter().all(|node| self.key_or_tombstone(node).is_none());
+        can_grant || is_nothing_left
     }
 
-    /// The nodes that need a tombstone, and its TTL. A tombstone that was seen is left alone: stores that count in
-    /// seconds would prolong it with each write.
+    /// Whether the node has replied, and has neither the owner's key nor its tombstone.
+    fn is_clear(&self, node: &NodeReply) -> bool {
+        !matches!(node.content, Content::Unknown) && self.key_or_tombstone(node).is_none()
+    }
+
+    /// Whether the node is clear, and not merely because it has lost the key.
+    fn confirms_end(&self, node: &NodeReply, had_key: Option<Incarnation>) -> bool {
+        if !self.is_clear(node) {
+            return false;
+        }
+
+        match node.rejection {
+            None => true,
+            // An incarnation that has shown the key has lost no data since.
+            Some(Rejection::Forgetful) => had_key.is_some() && had_key == node.status.incarnation(),
+            Some(_) => false,
+        }
+    }
+
+    /// The nodes that need a tombstone, and its TTL.
     pub(crate) fn missing_tombstones(&self, snapshot: &Snapshot, now: Instant) -> (Vec<usize>, Duration) {
-        let left = self.expires.saturating_since(now);
-        let needs_one = |node: &NodeReply| match (&node.content, node.key_of((&self.token).into())) {
-            (_, Some(key)) => !key.owner.is_tombstone(),
-            (Content::Writer(_), None) => false,
-            _ => node.rejection.is_none_or(Rejection::keeps_keys) && left >= MIN_TOMBSTONE,
-        };
-        ((0..snapshot.nodes.len()).filter(|&node| needs_one(&snapshot.nodes[node])).collect(), left)
+        let ttl = self.expires.saturating_since(now);
+        let nodes =
+            (0..snapshot.nodes.len()).filter(|&node| self.needs_tombstone(&snapshot.nodes[node], ttl));
+        (nodes.collect(), ttl)
+    }
+
+    fn needs_tombstone(&self, node: &NodeReply, ttl: Duration) -> bool {
+        // A tombstone that was seen is left alone: stores that count in seconds would prolong it with each write.
+        if let Some(key) = self.key_or_tombstone(node) {
+            return !key.owner.is_tombstone();
+        }
+
+        // The key of another writer must stay.
+        if matches!(node.content, Content::Writer(_)) {
+            return false;
+        }
+
+        // Without a tombstone, a renewal could restore the key here.
+        node.rejection.is_none_or(Rejection::keeps_keys) && ttl >= MIN_TOMBSTONE
     }
 }

@@ -19,7 +19,7 @@ use release::Releases;
 pub(crate) use release::{ReleaseEvent, ReleaseReply, ReleaseState};
 use round::{Kind, Round};
 
-/// Every held lock has a session, so keep it small.
+/// The rounds and the release of one owner token. Every held lock has a session, so keep it small.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct LockSession {
     quorum: Quorum,
@@ -31,7 +31,7 @@ pub(crate) struct LockSession {
     /// How many rounds were begun.
     begun: u32,
     valid_until: Instant,
-    /// The latest validity that any round has asked for.
+    /// The latest validity that any round has requested.
     requested_until: Instant,
     release: ReleaseState,
     /// The replies to releases, once a caller waits for them.
@@ -100,9 +100,12 @@ impl LockSession {
         }
     }
 
-    /// Begins to acquire: every node is to be asked.
+    /// Begins to acquire: the caller sends a request to every node.
     pub(crate) fn acquire(&mut self, times: &RoundRequest, is_fenced: bool) -> RoundId {
-        self.nodes.iter_mut().for_each(|node| node.record_request(times.deadline, times.keeps_for));
+        for node in &mut self.nodes {
+            node.record_request(times.deadline, times.keeps_for);
+        }
+
         let fencing = is_fenced.then(|| Fencing::new(self.quorum));
         self.begin(times.valid_until, Kind::Acquire { fencing, raised: NodeMask::default() })
     }
@@ -113,7 +116,7 @@ impl LockSession {
         self.nodes.iter_mut().for_each(|node| node.lapse(self.valid_until, now));
     }
 
-    /// Begins to extend: every node is to be asked. `incarnations` are the current incarnations of the nodes.
+    /// Begins to extend: the caller sends a request to every node. `incarnations` are the current incarnations of the nodes.
     /// Returns the nodes that may create the key.
     pub(crate) fn extend(
         &mut self,
@@ -121,58 +124,69 @@ impl LockSession {
         incarnations: &[Option<Incarnation>],
     ) -> (RoundId, NodeMask) {
         // A release that is on its way must not be followed by a new key.
-        let may_restore = self.protections.restore() && !self.is_closing();
+        let session_may_restore = self.protections.restore() && !self.is_closing();
+
         let mut restored = NodeMask::default();
-        for ((index, node), &incarnation) in self.nodes.iter_mut().enumerate().zip(incarnations) {
-            let is_new = node.may_restore(incarnation) || !self.protections.restore_new_only();
-            if is_new && may_restore {
+        for (index, (node, &incarnation)) in self.nodes.iter_mut().zip(incarnations).enumerate() {
+            let node_may_restore = node.may_restore(incarnation) || !self.protections.restore_new_only();
+            if session_may_restore && node_may_restore {
                 restored.insert(index);
                 node.record_request(times.deadline, times.keeps_for);
             } else {
                 node.record_prolongation(times.deadline, times.keeps_for);
             }
         }
-        (self.begin(times.valid_until, Kind::Extend { before: times.deadline }), restored)
+
+        let round = self.begin(times.valid_until, Kind::Extend { before: times.deadline });
+        (round, restored)
     }
 
+    /// Opens a round that awaits one reply from each node.
     fn begin(&mut self, valid_until: Instant, kind: Kind) -> RoundId {
         self.begun = self.begun.wrapping_add(1);
         self.requested_until = self.requested_until.max(valid_until);
         let id = RoundId(self.begun);
-        let votes = VoteTally::new(self.quorum);
+
+        // A session seldom has two rounds, and a plain push would allocate for four.
         self.rounds.reserve_exact(1);
         self.rounds.push(Round {
             id,
-            votes,
+            votes: VoteTally::new(self.quorum),
             servers: Servers::default(),
             valid_until,
             open: self.quorum.nodes(),
             kind,
         });
+
         id
     }
 
     /// Records a reply in the node's account, and in its round if that is still open.
     pub(crate) fn on_reply(&mut self, reply: VoteEvent) {
         let VoteEvent { round, node, vote, counter, key_effect } = reply;
-        if let Some(key_effect) =
-            key_effect.filter(|_| self.protections.adopt_stragglers() || self.round(round).is_some())
+
+        // A request can create a key after its round has ended, and that key needs a release too.
+        let adopts_stragglers = self.protections.adopt_stragglers();
+        if let Some(key_effect) = key_effect
+            && (adopts_stragglers || self.round(round).is_some())
         {
             debug_assert!(
-                !self.protections.adopt_stragglers()
-                    || self.nodes.get(node).is_none_or(NodeAccount::awaits_reply),
+                !adopts_stragglers || self.nodes.get(node).is_none_or(NodeAccount::awaits_reply),
                 "a reply has no request"
             );
             self.record_key_effect(node, key_effect);
         }
-        // The round of a late reply is forgotten, so its validity is overestimated.
+
+        // The round of a late reply is forgotten, so the latest validity of any round stands in for its own.
         let has_key = vote == Vote::Granted || matches!(key_effect, Some(KeyEffect::Key(_)));
-        if let Some(account) = self.nodes.get_mut(node).filter(|_| has_key) {
+        if has_key && let Some(account) = self.nodes.get_mut(node) {
             account.record_grant(self.requested_until);
         }
+
         self.on_vote(round, node, vote, counter);
     }
 
+    /// Ends a request that could create a key, in the node's account.
     pub(crate) fn record_key_effect(&mut self, node: usize, effect: KeyEffect) {
         if let Some(node) = self.nodes.get_mut(node) {
             node.record_reply(effect);
@@ -186,19 +200,21 @@ impl LockSession {
         node: usize,
         reply: &Evidence,
     ) -> Result<(), Rejection> {
-        match self.rounds.iter_mut().find(|open| open.id == round) {
-            Some(round) => admit(node, reply, &mut round.servers, &self.protections),
-            None => {
-                admit(node, &Evidence { server: None, ..*reply }, &mut Servers::default(), &self.protections)
-            }
-        }
+        let Some(round) = self.rounds.iter_mut().find(|open| open.id == round) else {
+            // A round that has ended counts no servers. The other checks still apply.
+            let without_server = Evidence { server: None, ..*reply };
+            return admit(node, &without_server, &mut Servers::default(), &self.protections);
+        };
+
+        admit(node, reply, &mut round.servers, &self.protections)
     }
 
     /// Counts a node's first vote in an open round.
     pub(crate) fn on_vote(&mut self, round: RoundId, node: usize, vote: Vote, counter: Option<u64>) {
-        if let Some(round) = self.round(round)
-            && round.votes.record(node, vote)
-        {
+        let Some(round) = self.round(round) else { return };
+
+        let is_first_vote = round.votes.record(node, vote);
+        if is_first_vote {
             round.record_reply(node, counter);
         }
     }
@@ -221,12 +237,20 @@ impl LockSession {
         for round in &mut self.rounds {
             round.raise(now, &self.protections, &mut due);
         }
-        if self.is_closing() && self.nodes.iter().any(|node| node.is_due(now)) {
-            due.reserve(self.nodes.len());
-            for (index, node) in self.nodes.iter_mut().enumerate().filter(|(_, node)| node.is_due(now)) {
-                due.push(NextRequest::Release { node: index, unknown_until: node.release() });
+
+        // Most steps send no release, and must not allocate for one.
+        if !self.is_closing() || !self.nodes.iter().any(|node| node.is_due(now)) {
+            return due;
+        }
+
+        due.reserve(self.nodes.len());
+        for (index, node) in self.nodes.iter_mut().enumerate() {
+            if node.is_due(now) {
+                let unknown_until = node.release();
+                due.push(NextRequest::Release { node: index, unknown_until });
             }
         }
+
         due
     }
 
@@ -246,14 +270,21 @@ impl LockSession {
             !matches!(conclusion, Conclusion::Held { .. }) || round.votes.has_quorum(),
             "a minority grants the lock"
         );
-        let is_new = matches!(round.kind, Kind::Acquire { .. });
+
+        let is_extension = matches!(round.kind, Kind::Extend { .. });
         self.forget(id);
         let Conclusion::Held { valid_until, token } = conclusion else { return Some(conclusion) };
-        // An expired lock stays lost, however late the loss is noticed.
-        let is_in_time = is_new || now < self.valid_until || !self.protections.extend_in_time();
-        if !may_hold || !is_in_time || self.is_closing() {
+
+        // Once the release has begun, the granted keys may be gone already.
+        if !may_hold || self.is_closing() {
             return Some(Conclusion::Failed);
         }
+
+        // An expired lock stays lost, however late the loss is noticed.
+        if is_extension && now >= self.valid_until && self.protections.extend_in_time() {
+            return Some(Conclusion::Failed);
+        }
+
         debug_assert!(
             now < valid_until || !self.protections.validity_check(),
             "a late quorum grants the lock"
@@ -280,11 +311,11 @@ impl LockSession {
 /// Views for the model checker.
 #[cfg(feature = "testing")]
 impl LockSession {
+    /// The number of nodes that have granted in an open round.
     pub(crate) fn grants(&self, id: RoundId) -> usize {
-        let round = self.rounds.iter().find(|round| round.id == id);
-        round.map_or(0, |round| {
-            (0..self.quorum.nodes()).filter(|&node| round.votes.vote(node) == Some(Vote::Granted)).count()
-        })
+        let Some(round) = self.rounds.iter().find(|round| round.id == id) else { return 0 };
+
+        (0..self.quorum.nodes()).filter(|&node| round.votes.vote(node) == Some(Vote::Granted)).count()
     }
 
     /// Hashes one node's state for symmetry reduction. Valid only before release.

@@ -7,31 +7,24 @@ use crate::protocol::safety::session::{
     Conclusion, NextRequest, ReleaseEvent, ReleaseReply, RoundId, VoteEvent,
 };
 
+/// An input of the lease: a reply of a node, a timer, or an action of a caller.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Event {
     /// A node has replied to an acquire or an extension.
     Vote(VoteEvent),
     /// A node has replied to a raise. `counter` is `None` unless it has granted.
-    Raised {
-        round: RoundId,
-        node: usize,
-        counter: Option<u64>,
-    },
-    ReleaseReply {
-        node: usize,
-        reply: ReleaseReply,
-    },
+    Raised { round: RoundId, node: usize, counter: Option<u64> },
+    /// A node has replied to a release, or that request has failed.
+    ReleaseReply { node: usize, reply: ReleaseReply },
     /// The pause after failed releases is over.
     RetryReleases,
     /// The caller of a round asks for its result. A grant is void if the client has given up all leases since its start.
-    Conclude {
-        round: RoundId,
-        may_acquire: bool,
-    },
+    Conclude { round: RoundId, may_acquire: bool },
     /// The caller of a round has gone.
     Cancel(RoundId),
     /// Time has passed.
     Tick,
+    /// The engine has found that the lease is lost.
     Lose(LostReason),
     /// The acquisition returns the lease to its caller.
     Deliver,
@@ -42,9 +35,7 @@ pub(crate) enum Event {
     /// The current hold needs at least this token.
     RaiseToken(FencingToken),
     /// A holder ends its hold, for a waiter in this process.
-    Offer {
-        hold: usize,
-    },
+    Offer { hold: usize },
     /// A lease that no caller has received waits for its first holder.
     SetAside,
     /// A waiter takes the offered lease.
@@ -57,12 +48,14 @@ pub(crate) enum Event {
     LetExpire,
     /// The acquisition has failed after all, so no caller gets the lease.
     Abandon,
+    /// The client shuts down. Hand-overs end, and a lease that no caller has is released.
     Shutdown,
 }
 
 /// The result of an event for its sender.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Outcome {
+    /// The event was applied.
     Done,
     /// The event is not allowed. After `Release`, the hold has ended and its keys stay.
     Refused,
@@ -79,8 +72,11 @@ pub(crate) enum Outcome {
 /// A change that holders, waiters and metrics must learn of.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Change {
+    /// A quorum has granted the lease.
     Granted,
+    /// A hold has ended, and the lease waits for its next holder.
     HandedOver { held_since: Instant },
+    /// The lease was lost for this reason, or else released.
     Ended { lost: Option<LostReason>, held_since: Instant },
 }
 

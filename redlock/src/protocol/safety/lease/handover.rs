@@ -10,9 +10,14 @@ use crate::id::{FencingToken, Instant};
 const MAX_HANDOVER_AGE: Duration = Duration::from_millis(100);
 
 impl Terms {
-    /// A writer must not get a reader's entry, and nobody may get in during a minimum hold time.
+    /// The number of hand-overs that these terms allow. `None` if the lease stays with one holder.
     pub(super) fn handovers(&self) -> Option<u32> {
-        self.handoff.filter(|_| !self.is_shared && self.at_least.is_none())
+        // A writer must not get a reader's entry, and nobody may get in during a minimum hold time.
+        if self.is_shared || self.at_least.is_some() {
+            return None;
+        }
+
+        self.handoff
     }
 }
 
@@ -20,37 +25,53 @@ impl LeaseMachine {
     /// Takes the first token of the span that ends with `top`. It is above all earlier tokens, because each node's
     /// counter has moved by the whole span.
     pub(super) fn take_span(&mut self, top: Option<FencingToken>) {
-        let first = top.zip(self.handovers).and_then(|(top, more)| top.get().checked_sub(more.into()));
-        (self.top, self.token) = (top, first.and_then(FencingToken::new));
-        // A node that counts no spans has given one token.
-        if self.token.is_none() && top.is_some() {
-            (self.token, self.handovers) = (top, None);
+        self.top = top;
+        self.token = top;
+
+        // Without fencing or without hand-overs, there is no span.
+        let Some(top) = top else { return };
+        let Some(handovers) = self.handovers else { return };
+
+        match top.get().checked_sub(handovers.into()).and_then(FencingToken::new) {
+            Some(first) => self.token = Some(first),
+            // A node that counts no spans has given one token.
+            None => self.handovers = None,
         }
     }
 
-    /// Ends all hand-overs, because the tokens after `token` may belong to somebody else.
+    /// Raises the token of the current hold. The nodes must store one that is beyond the span, by an extension.
     pub(super) fn raise_token(&mut self, token: FencingToken) -> Outcome {
         let is_stored = self.top >= Some(token);
-        self.handovers = None;
         self.token = self.token.max(Some(token));
         self.top = self.top.max(Some(token));
+
+        // The tokens after this one may belong to somebody else.
+        self.handovers = None;
+
         if is_stored { Outcome::Done } else { Outcome::NeedsExtension }
     }
 
     /// Ends a hold and draws the next token in one step. So a loss ends either this hold or the next one.
     pub(super) fn offer(&mut self, hold: usize, now: Instant) -> Outcome {
-        let protections = self.session.protections;
         let is_held = self.state == State::Held && hold == self.hold() && now < self.lost_at();
-        let Some(handovers) = self.handovers.filter(|_| is_held) else { return Outcome::Refused };
-        if handovers == 0
-            || (now.saturating_since(self.granted_at) >= MAX_HANDOVER_AGE && protections.handoff_bound())
-        {
+        if !is_held {
+            return Outcome::Refused;
+        }
+        let Some(handovers) = self.handovers else { return Outcome::Refused };
+
+        // Other processes get their turn when the span or the time is used up.
+        let protections = &self.session.protections;
+        let is_too_old =
+            now.saturating_since(self.granted_at) >= MAX_HANDOVER_AGE && protections.handoff_bound();
+        if handovers == 0 || is_too_old {
             return Outcome::Yield;
         }
+
         self.handovers = Some(handovers - 1);
         if protections.handoff_token() {
             self.token = self.token.and_then(|token| FencingToken::new(token.get() + 1));
         }
+
         self.former.push(self.session.valid_until());
         self.await_holder(now);
         Outcome::Done
@@ -63,7 +84,7 @@ impl LeaseMachine {
         }
     }
 
-    /// Renewal ends after one TTL, because the next holder may never be polled.
+    /// Makes the lease wait for a holder. Renewal ends after one TTL, because the next holder may never be polled.
     pub(super) fn await_holder(&mut self, now: Instant) {
         self.state = State::Offered;
         self.held_since = now;
@@ -94,12 +115,15 @@ impl LeaseMachine {
             return Outcome::Refused;
         }
 
-        let left = self.session.valid_until().saturating_since(now);
-        let is_enough = self.terms.ttl >= terms.ttl && left >= terms.ttl.get() / 2;
+        let remaining = self.session.valid_until().saturating_since(now);
+        let has_enough_validity = self.terms.ttl >= terms.ttl && remaining >= terms.ttl.get() / 2;
+
+        // The terms change in any case, so that the extension requests the new TTL.
         self.terms = terms;
-        if !is_enough && self.session.protections.handoff_validity() {
+        if !has_enough_validity && self.session.protections.handoff_validity() {
             return Outcome::NeedsExtension;
         }
+
         self.state = State::Undelivered;
         self.held_since = now;
         self.restart_renew_limit(now);

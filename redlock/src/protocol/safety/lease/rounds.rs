@@ -12,6 +12,9 @@ use crate::protocol::{DriftFactor, NodeMask, Quorum};
 /// A lease that is delivered within this time after its grant needs no extension for `hold_at_least`.
 const MAX_FRESH_AGE: Duration = Duration::from_millis(1);
 
+/// The number of hand-overs if the safeguard `handoff_bound` is switched off.
+const UNBOUNDED_HANDOVERS: u32 = 1 << 20;
+
 /// The request that every node gets in the first round.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Acquire {
@@ -39,6 +42,7 @@ pub(crate) struct Extension {
 /// The validity that an extension asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Length {
+    /// The TTL of the current hold.
     FullTtl,
     /// Usually moves no expiry, so that the nodes wake no waiter.
     HalfTtl,
@@ -54,6 +58,11 @@ impl LeaseMachine {
         give_up_at: Option<Instant>,
         now: Instant,
     ) -> (Self, Acquire) {
+        let mut handovers = terms.handovers();
+        if handovers.is_some() && !protections.handoff_bound() {
+            handovers = Some(UNBOUNDED_HANDOVERS);
+        }
+
         let mut lease = Self {
             session: LockSession::new(quorum, protections),
             state: State::Acquiring,
@@ -66,15 +75,18 @@ impl LeaseMachine {
             removal: Removal::Release,
             token: None,
             top: None,
-            handovers: terms.handovers().map(|most| if protections.handoff_bound() { most } else { 1 << 20 }),
+            handovers,
             former: Vec::new(),
         };
         lease.restart_min_hold_time(now);
+
         let timeout_at = now.saturating_add(terms.node_timeout);
         let deadline = give_up_at.unwrap_or(timeout_at).min(timeout_at);
         let (ttl, times) = lease.round_times(terms.ttl, deadline, drift, now);
         let round = lease.session.acquire(&times, terms.is_fenced);
-        let span = u64::from(lease.handovers.unwrap_or(0)) + 1;
+
+        // The first hold and each hand-over need a token of their own.
+        let span = u64::from(handovers.unwrap_or(0)) + 1;
         (lease, Acquire { round, ttl, deadline, span })
     }
 
@@ -86,19 +98,32 @@ impl LeaseMachine {
         drift: DriftFactor,
         now: Instant,
     ) -> Extension {
-        let (full, protections) = (self.terms.ttl, self.session.protections);
-        let wanted = match length {
-            Length::FullTtl => full,
-            Length::HalfTtl => Ttl::new(full.get() / 2).unwrap_or(full),
+        let full_ttl = self.terms.ttl;
+        let wanted_ttl = match length {
+            Length::FullTtl => full_ttl,
+            Length::HalfTtl => Ttl::new(full_ttl.get() / 2).unwrap_or(full_ttl),
         };
-        let (ttl, times) = self.round_times(wanted, self.session.valid_until(), drift, now);
+        let shortfall = full_ttl.get().saturating_sub(wanted_ttl.get());
+
+        // After the validity, somebody else may have had the lock.
+        let deadline = self.session.valid_until();
+        let (ttl, times) = self.round_times(wanted_ttl, deadline, drift, now);
+
         self.session.lapse_grants(now);
         let (round, restore) = self.session.extend(&times, incarnations);
+
+        Extension { round, ttl, deadline, restore, raise_to: self.token_to_store(), shortfall }
+    }
+
+    /// The token that an extension carries, for nodes that have lost their counters.
+    fn token_to_store(&self) -> Option<FencingToken> {
+        let protections = &self.session.protections;
+        if !protections.fence_extend() {
+            return None;
+        }
+
         // All tokens of the span belong to this lease, whoever holds it now.
-        let raise_to = if protections.fence_top() { self.top } else { self.token }
-            .filter(|_| protections.fence_extend());
-        let shortfall = full.get().saturating_sub(wanted.get());
-        Extension { round, ttl, deadline: times.deadline, restore, raise_to, shortfall }
+        if protections.fence_top() { self.top } else { self.token }
     }
 
     /// The TTL on the nodes and the times of a round, for a validity that counts from `ttl`.
@@ -115,10 +140,11 @@ impl LeaseMachine {
         (on_nodes, RoundRequest { deadline, keeps_for, valid_until })
     }
 
-    /// Adds the takeover delay and the minimum hold time to a TTL.
+    /// The time for which nodes keep the key: the TTL and the takeover delay, or the rest of the minimum hold time.
     pub(crate) fn on_nodes(&self, ttl: Ttl, now: Instant) -> Ttl {
-        let delayed = ttl.get().saturating_add(self.takeover_delay());
-        Ttl::new(delayed.max(self.kept_until.saturating_since(now))).unwrap_or(ttl)
+        let with_delay = ttl.get().saturating_add(self.takeover_delay());
+        let remaining_min_hold = self.kept_until.saturating_since(now);
+        Ttl::new(with_delay.max(remaining_min_hold)).unwrap_or(ttl)
     }
 
     /// Decides whether a reply counts for a round, or for the release if `round` is `None`.
@@ -134,31 +160,41 @@ impl LeaseMachine {
         }
     }
 
+    /// Takes the result of a round, and moves the lease to the state that follows from it.
     pub(super) fn conclude(&mut self, round: RoundId, may_acquire: bool, now: Instant) -> Outcome {
+        // An extension must not revive a lease that has ended meanwhile.
         let is_acquiring = self.state == State::Acquiring;
         let may_hold = if is_acquiring { may_acquire } else { self.is_open() };
+
         let conclusion = self.session.conclude(round, may_hold, now);
         match conclusion {
             Some(Conclusion::Held { token, .. }) if is_acquiring => self.on_granted(token, now),
             Some(Conclusion::Failed) if is_acquiring => self.abandon(),
             Some(Conclusion::Lost(reason)) => self.lose(reason, now),
-            _ => {}
+            // An extension moves only the session's validity. After a failed one, the old validity remains.
+            Some(Conclusion::Held { .. } | Conclusion::Failed) | None => {}
         }
+
         Outcome::Concluded(conclusion)
     }
 
+    /// Begins the first hold. `top` is the last token of the span that a quorum has granted.
     fn on_granted(&mut self, top: Option<u64>, now: Instant) {
         self.take_span(top.and_then(FencingToken::new));
-        (self.state, self.granted_at, self.held_since) = (State::Undelivered, now, now);
+        self.state = State::Undelivered;
+        self.granted_at = now;
+        self.held_since = now;
         self.restart_renew_limit(now);
+
         // If the caller was polled late, the lease must be extended before a hold begins. A round within its node
         // timeout never counts as late.
-        let is_stale = self.took() > (self.terms.ttl.get() / 2).max(self.terms.node_timeout);
-        if is_stale && self.session.protections.validity_check() {
+        let max_round_time = (self.terms.ttl.get() / 2).max(self.terms.node_timeout);
+        if self.took() > max_round_time && self.session.protections.validity_check() {
             self.await_holder(now);
         }
     }
 
+    /// Drops a round whose caller has gone. If it is the first one, its grants are released.
     pub(super) fn cancel(&mut self, round: RoundId) {
         self.session.forget(round);
         if self.state == State::Acquiring {
@@ -166,14 +202,18 @@ impl LeaseMachine {
         }
     }
 
-    /// Needs an extension if renewal had stopped, or if the nodes count the minimum hold time from long ago.
+    /// Lets the renewal limit and the minimum hold time count from now.
+    ///
+    /// That needs an extension if renewal had stopped, or if the nodes count the minimum hold time from long ago.
     pub(super) fn restart_times(&mut self, now: Instant) -> Outcome {
         // A round that outlasts its timeout was waiting for its caller.
-        let is_old =
-            now.saturating_since(self.granted_at) > MAX_FRESH_AGE || self.took() > self.terms.node_timeout;
+        let was_polled_late = self.took() > self.terms.node_timeout;
+        let is_old = now.saturating_since(self.granted_at) > MAX_FRESH_AGE || was_polled_late;
         let needs_extension = !self.may_renew(now) || (is_old && self.terms.at_least.is_some());
+
         self.restart_min_hold_time(now);
         self.restart_renew_limit(now);
+
         if needs_extension { Outcome::NeedsExtension } else { Outcome::Done }
     }
 }

@@ -27,16 +27,24 @@ impl Fencing {
         if let Some(stored) = self.stored.get_mut(node) {
             *stored = (*stored).max(Some(counter));
         }
+
+        // The first quorum fixes the token, so that raises have a goal that does not move.
         if self.top.is_none() && self.stored.iter().flatten().count() >= self.quorum.size() {
             self.top = self.stored.iter().flatten().max().copied();
         }
     }
 
-    /// The token, once a quorum stores it.
+    /// The token, once a quorum stores it. `must_be_stored` is the safeguard `fence_quorum`.
     pub(crate) fn token(&self, must_be_stored: bool) -> Option<u64> {
         let top = self.top?;
+
+        // The next holder's quorum could miss a token that only a minority stores.
         let storing = self.stored.iter().flatten().filter(|&&stored| stored >= top).count();
-        (storing >= self.quorum.size() || !must_be_stored).then_some(top)
+        if must_be_stored && storing < self.quorum.size() {
+            return None;
+        }
+
+        Some(top)
     }
 
     #[cfg(feature = "testing")]
@@ -46,9 +54,12 @@ impl Fencing {
 
     /// The nodes that have granted but store less than the token, each with the token.
     pub(crate) fn behind(&self) -> impl Iterator<Item = (usize, u64)> {
+        // No node is behind until the token is fixed.
         let top = self.top.unwrap_or(0);
-        let is_behind = move |&(_, stored): &(usize, &Option<u64>)| stored.is_some_and(|stored| stored < top);
-        self.stored.iter().enumerate().filter(is_behind).map(move |(node, _)| (node, top))
+
+        let counters = self.stored.iter().enumerate().filter_map(|(node, &stored)| Some((node, stored?)));
+        let behind = counters.filter(move |&(_, counter)| counter < top);
+        behind.map(move |(node, _)| (node, top))
     }
 }
 

@@ -30,13 +30,21 @@ impl Quorum {
     /// # Errors
     /// As [`Quorum::majority`]; [`InvalidQuorum::BelowMajority`] or [`InvalidQuorum::AboveNodes`] for a size out of range.
     pub fn new(nodes: usize, size: usize) -> Result<Self, InvalidQuorum> {
-        match (nodes, size) {
-            (0, _) => Err(InvalidQuorum::NoNodes),
-            _ if nodes > Self::MAX_NODES => Err(InvalidQuorum::TooManyNodes { nodes }),
-            _ if size <= nodes / 2 => Err(InvalidQuorum::BelowMajority { nodes, size }),
-            _ if size > nodes => Err(InvalidQuorum::AboveNodes { nodes, size }),
-            _ => Ok(Self { nodes, size }),
+        if nodes == 0 {
+            return Err(InvalidQuorum::NoNodes);
         }
+        if nodes > Self::MAX_NODES {
+            return Err(InvalidQuorum::TooManyNodes { nodes });
+        }
+
+        if size <= nodes / 2 {
+            return Err(InvalidQuorum::BelowMajority { nodes, size });
+        }
+        if size > nodes {
+            return Err(InvalidQuorum::AboveNodes { nodes, size });
+        }
+
+        Ok(Self { nodes, size })
     }
 
     /// The number of nodes.

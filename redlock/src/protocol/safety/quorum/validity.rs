@@ -43,7 +43,7 @@ impl DriftFactor {
         self.share(ttl.get())
     }
 
-    /// The same for any duration up to about the longest TTL.
+    /// The allowance for any duration up to about the longest TTL.
     pub(crate) fn share(self, time: Duration) -> Duration {
         // The factor is between 0 and 0.5, so this cannot overflow.
         time.mul_f64(self.0).saturating_add(FIXED_ALLOWANCE)

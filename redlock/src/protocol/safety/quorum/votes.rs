@@ -40,30 +40,35 @@ pub(crate) enum ReleaseOutcome {
 
 impl VoteTally {
     pub(crate) fn new(quorum: Quorum) -> Self {
-        let [granted, taken, not_granted, unknown] = [NodeMask::default(); 4];
-        Self { quorum, granted, taken, not_granted, unknown }
+        let nobody = NodeMask::default();
+        Self { quorum, granted: nobody, taken: nobody, not_granted: nobody, unknown: nobody }
     }
 
     /// Counts a vote. `false` if the node has voted already or does not exist.
     pub(crate) fn record(&mut self, node: usize, vote: Vote) -> bool {
-        let is_first = node < self.quorum.nodes() && self.vote(node).is_none();
-        let cast = match vote {
+        if node >= self.quorum.nodes() || self.vote(node).is_some() {
+            return false;
+        }
+
+        let voters = match vote {
             Vote::Granted => &mut self.granted,
             Vote::Taken => &mut self.taken,
             Vote::NotGranted => &mut self.not_granted,
             Vote::Unknown => &mut self.unknown,
         };
-        let is_counted = is_first && cast.insert(node);
+        voters.insert(node);
+
         debug_assert!(!(self.has_quorum() && self.is_blocked()), "a node has two votes");
-        is_counted
+        true
     }
 
     /// The vote of this node.
     pub(crate) fn vote(&self, node: usize) -> Option<Vote> {
-        let of = |vote: &Vote| self.cast(*vote).contains(node);
-        [Vote::Granted, Vote::Taken, Vote::NotGranted, Vote::Unknown].into_iter().find(of)
+        let votes = [Vote::Granted, Vote::Taken, Vote::NotGranted, Vote::Unknown];
+        votes.into_iter().find(|&vote| self.cast(vote).contains(node))
     }
 
+    /// The nodes that have cast this vote.
     fn cast(&self, vote: Vote) -> NodeMask {
         match vote {
             Vote::Granted => self.granted,
@@ -101,16 +106,23 @@ impl VoteTally {
 
     /// The outcome of a release with these votes.
     pub(crate) fn release_outcome(&self) -> ReleaseOutcome {
-        let (released, not_held) = (self.granted.len(), self.taken.len() + self.not_granted.len());
-        let missing = self.quorum.nodes() - released - not_held - self.unknown.len();
         if self.has_quorum() {
-            ReleaseOutcome::Released
-        } else if self.is_lost() {
-            ReleaseOutcome::NotHeld
-        } else if released + missing < self.quorum.size() && !self.quorum.blocked_by(not_held + missing) {
-            ReleaseOutcome::Unconfirmed
-        } else {
-            ReleaseOutcome::Pending
+            return ReleaseOutcome::Released;
         }
+        if self.is_lost() {
+            return ReleaseOutcome::NotHeld;
+        }
+
+        let released = self.granted.len();
+        let not_held = self.taken.len() + self.not_granted.len();
+        let outstanding = self.quorum.nodes() - released - not_held - self.unknown.len();
+
+        let can_become_released = released + outstanding >= self.quorum.size();
+        let can_become_not_held = self.quorum.blocked_by(not_held + outstanding);
+        if can_become_released || can_become_not_held {
+            return ReleaseOutcome::Pending;
+        }
+
+        ReleaseOutcome::Unconfirmed
     }
 }

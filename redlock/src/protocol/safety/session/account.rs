@@ -12,17 +12,18 @@ use crate::id::{Incarnation, Instant};
 pub(crate) enum KeyEffect {
     /// A key, in this incarnation if the node names it.
     Key(Option<Incarnation>),
+    /// The request has created no key, and never will.
     Nothing,
     /// The reply is missing, so the request may run until its deadline.
-    Unknown {
-        until: Instant,
-    },
+    Unknown { until: Instant },
 }
 
 /// The ended requests that have created a key, or may have.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Traces {
+    /// The number of requests that were granted.
     keys: u32,
+    /// The number of requests whose reply is missing.
     unknown: u32,
     /// The latest deadline of the unknown ones.
     until: Instant,
@@ -40,8 +41,10 @@ impl Traces {
     }
 }
 
+/// The progress of the release on one node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Release {
+    /// The node has got no release yet.
     #[default]
     NotSent,
     /// The release covers only these traces. Over a new connection it may overtake an awaited request.
@@ -57,6 +60,7 @@ enum Release {
 /// The node's latest grant.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Granted {
+    /// No reply has shown that the node has created the key.
     #[default]
     Never,
     /// In this incarnation, if the node has named it.
@@ -65,6 +69,7 @@ enum Granted {
     Lapsed(Option<Incarnation>),
 }
 
+/// The requests and keys of one owner token on one node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct NodeAccount {
     /// Requests that may create a key and have no reply yet.
@@ -102,6 +107,8 @@ impl NodeAccount {
             }
             KeyEffect::Unknown { until } => self.open.add(Traces { keys: 0, unknown: 1, until }),
         }
+
+        // The release of a new trace does not wait for the retry timer.
         self.end_pause();
     }
 
@@ -126,12 +133,13 @@ impl NodeAccount {
     /// Whether a node with this incarnation may create the key. A node that has lost only the key, before its
     /// time, must not: the lock was lost there.
     pub(super) fn may_restore(&self, incarnation: Option<Incarnation>) -> bool {
-        let is_new = |then: Option<Incarnation>| then.zip(incarnation).is_some_and(|(then, now)| then != now);
+        // An awaited request may have been granted, and its key lost since.
+        let has_all_replies = self.awaited == 0;
+
         match self.granted {
-            // An awaited request may have been granted, and its key lost since.
-            Granted::Never => self.awaited == 0,
-            Granted::Lapsed(then) => self.awaited == 0 || is_new(then),
-            Granted::In(then) => is_new(then),
+            Granted::Never => has_all_replies,
+            Granted::Lapsed(granted_in) => has_all_replies || has_lost_data(granted_in, incarnation),
+            Granted::In(granted_in) => has_lost_data(granted_in, incarnation),
         }
     }
 
@@ -140,9 +148,10 @@ impl NodeAccount {
         self.needs_release() && now < self.gone_at
     }
 
-    /// The first release also follows an awaited request, because it usually finds that key.
+    /// Whether the node may have a key that no release covers, and a release is allowed now.
     pub(super) fn needs_release(&self) -> bool {
         match self.release {
+            // The first release also follows an awaited request, because it usually finds that key.
             Release::NotSent => self.open.count() > 0 || self.awaited > 0,
             Release::Ready => self.open.count() > 0,
             Release::InFlight(_) | Release::Paused | Release::Complete => false,
@@ -168,16 +177,24 @@ impl NodeAccount {
     /// Records the reply to a release. `settled` means that the covered requests can no longer run.
     pub(super) fn record_release_reply(&mut self, was_held: bool, settled: bool) {
         let Release::InFlight(covered) = self.release else { return };
-        if was_held && self.awaited.saturating_add(self.open.count()).saturating_add(covered.count()) == 1 {
+
+        // If only one request could have created the removed key, that request has run. It cannot run again.
+        let requests = self.awaited.saturating_add(self.open.count()).saturating_add(covered.count());
+        if was_held && requests == 1 {
             self.release = Release::Complete;
             return;
         }
+
+        // The covered keys are gone, but a request without a reply may still create another.
         if !settled {
             self.open.add(Traces { keys: 0, ..covered });
         }
+
+        // A key that was granted meanwhile is released at once. Unknown requests first get time to end.
         self.release = if self.open.keys > 0 { Release::Ready } else { Release::Paused };
     }
 
+    /// Records a release without a reply. Its traces are open again, for a retry after a pause.
     pub(super) fn release_failed(&mut self) {
         if let Release::InFlight(covered) = self.release {
             self.open.add(covered);
@@ -185,6 +202,7 @@ impl NodeAccount {
         }
     }
 
+    /// Allows the next release, if one was waiting for its retry.
     pub(super) fn end_pause(&mut self) {
         if self.release == Release::Paused {
             self.release = Release::Ready;
@@ -206,4 +224,9 @@ impl NodeAccount {
         let is_empty = !self.awaits_reply() && self.open.count() == 0;
         is_empty || self.release == Release::Complete || now >= self.gone_at
     }
+}
+
+/// Whether the node certainly has another incarnation than the one that has granted.
+fn has_lost_data(granted_in: Option<Incarnation>, present: Option<Incarnation>) -> bool {
+    granted_in.is_some() && present.is_some() && granted_in != present
 }

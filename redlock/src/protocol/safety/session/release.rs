@@ -11,6 +11,7 @@ use crate::protocol::{ReleaseOutcome, Vote, VoteTally};
 /// The progress of a release. It only moves forward.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ReleaseState {
+    /// The session may still acquire and extend.
     NotStarted,
     /// Replies drive the release.
     InFlight,
@@ -25,12 +26,14 @@ pub(crate) enum ReleaseState {
 pub(crate) enum ReleaseEvent {
     /// No reply is outstanding. Call [`LockSession::retry_releases`] periodically from now on.
     Stalled,
+    /// Every node is certain to hold nothing, so the session can be dropped.
     Settled,
 }
 
 /// A node's reply to a release.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ReleaseReply {
+    /// The node has run the release.
     Done {
         /// Whether the owner had the name there.
         was_held: bool,
@@ -62,13 +65,18 @@ impl LockSession {
     pub(crate) fn release(&mut self, now: Instant) {
         self.close();
         self.retry_releases();
-        let new = || Box::new(Releases { votes: VoteTally::new(self.quorum), servers: Servers::default() });
-        let releases = &mut self.releases.get_or_insert_with(new).votes;
-        releases.forget_unknown();
-        // A node that is certain to hold nothing is not asked.
+
+        let releases = self.releases.get_or_insert_with(|| {
+            Box::new(Releases { votes: VoteTally::new(self.quorum), servers: Servers::default() })
+        });
+
+        // A node whose earlier release has failed gets another vote.
+        releases.votes.forget_unknown();
+
+        // A node that needs no release gets none, so no reply would bring its vote.
         for (index, node) in self.nodes.iter().enumerate() {
             if !node.is_due(now) && !node.is_being_released() {
-                releases.record(index, Vote::NotGranted);
+                releases.votes.record(index, Vote::NotGranted);
             }
         }
     }
@@ -79,6 +87,7 @@ impl LockSession {
         admit(node, reply, &mut releases.servers, &self.protections)
     }
 
+    /// Records a reply in the node's account, and counts it for the outcome if a caller waits for that.
     pub(crate) fn on_release(&mut self, index: usize, reply: ReleaseReply) {
         let Some(node) = self.nodes.get_mut(index) else { return };
         let vote = match reply {
@@ -95,9 +104,11 @@ impl LockSession {
                 Vote::Unknown
             }
         };
+
         if !self.protections.release_unknown() {
             node.forget_unknown();
         }
+
         if let Some(releases) = &mut self.releases {
             releases.votes.record(index, vote);
         }
@@ -110,17 +121,22 @@ impl LockSession {
 
     /// Moves the release to its next state. Call it after [`next_requests`](Self::next_requests).
     pub(crate) fn advance_release(&mut self, now: Instant) -> Option<ReleaseEvent> {
-        match self.release {
-            ReleaseState::InFlight | ReleaseState::Retrying if self.is_settled(now) => {
-                self.release = ReleaseState::Settled;
-                Some(ReleaseEvent::Settled)
-            }
-            ReleaseState::InFlight if !self.nodes.iter().any(NodeAccount::awaits_reply) => {
-                self.release = ReleaseState::Retrying;
-                Some(ReleaseEvent::Stalled)
-            }
-            _ => None,
+        if matches!(self.release, ReleaseState::NotStarted | ReleaseState::Settled) {
+            return None;
         }
+
+        if self.is_settled(now) {
+            self.release = ReleaseState::Settled;
+            return Some(ReleaseEvent::Settled);
+        }
+
+        // Without an outstanding reply, only a timer can move the release on.
+        if self.release == ReleaseState::InFlight && !self.nodes.iter().any(NodeAccount::awaits_reply) {
+            self.release = ReleaseState::Retrying;
+            return Some(ReleaseEvent::Stalled);
+        }
+
+        None
     }
 
     pub(crate) fn release_state(&self) -> ReleaseState {

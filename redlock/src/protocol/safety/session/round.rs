@@ -21,11 +21,14 @@ pub(super) struct Round {
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Kind {
+    /// The first round of a session.
     Acquire {
+        /// `None` if the lock needs no fencing token.
         fencing: Option<Fencing>,
-        /// The nodes that were asked to raise their counters.
+        /// The nodes that were sent a raise of their counters.
         raised: NodeMask,
     },
+    /// A renewal, or an extension that the holder has requested.
     Extend {
         /// The end of the old validity. A later quorum does not count.
         before: Instant,
@@ -33,49 +36,68 @@ pub(super) enum Kind {
 }
 
 impl Round {
-    /// Records a reply.
+    /// Records the reply to a vote or a raise, with the node's fencing counter.
     pub(super) fn record_reply(&mut self, node: usize, counter: Option<u64>) {
         debug_assert!(self.open > 0, "a round counts more replies than requests");
         self.open = self.open.saturating_sub(1);
-        if let (Kind::Acquire { fencing: Some(fencing), .. }, Some(counter)) = (&mut self.kind, counter) {
+
+        if let Kind::Acquire { fencing: Some(fencing), .. } = &mut self.kind
+            && let Some(counter) = counter
+        {
             fencing.record(node, counter);
         }
     }
 
-    /// Asks every node to raise its counter that granted and stores less than the token.
+    /// Adds one raise to `due` for each node that has granted, but stores less than the token.
     pub(super) fn raise(&mut self, now: Instant, protections: &Protections, due: &mut Vec<NextRequest>) {
+        // Raises help only a round that lacks nothing but a stored token.
         if !self.votes.has_quorum() || self.is_late(now, protections) || !self.awaits_token(protections) {
             return;
         }
         let Kind::Acquire { fencing: Some(fencing), raised } = &mut self.kind else { return };
-        for (node, to) in fencing.behind().filter(|&(node, _)| raised.insert(node)) {
+
+        for (node, to) in fencing.behind() {
+            if raised.contains(node) {
+                continue;
+            }
+
+            raised.insert(node);
             self.open += 1;
             due.push(NextRequest::Raise { node, round: self.id, to, deadline: self.valid_until });
         }
     }
 
+    /// The result of the round. `None` while outstanding replies can change it.
     pub(super) fn conclusion(&self, now: Instant, protections: &Protections) -> Option<Conclusion> {
-        let is_over = match &self.kind {
-            Kind::Extend { .. } if self.votes.is_lost() && protections.lost_on_majority() => {
-                let is_taken = self.votes.is_taken();
-                return Some(Conclusion::Lost(if is_taken {
-                    LostReason::Superseded
-                } else {
-                    LostReason::Missing
-                }));
-            }
-            // A hopeless extension still waits for all replies, because they may show that the lock is lost.
-            Kind::Extend { .. } => false,
-            Kind::Acquire { .. } => self.votes.is_blocked(),
-        };
-        let has_quorum = self.votes.has_quorum();
-        if is_over || (has_quorum && self.is_late(now, protections)) {
+        let is_extension = matches!(self.kind, Kind::Extend { .. });
+        if is_extension && self.votes.is_lost() && protections.lost_on_majority() {
+            let reason = if self.votes.is_taken() { LostReason::Superseded } else { LostReason::Missing };
+            return Some(Conclusion::Lost(reason));
+        }
+
+        // A hopeless extension still waits for all replies, because they may show that the lock is lost.
+        if !is_extension && self.votes.is_blocked() {
             return Some(Conclusion::Failed);
         }
-        if has_quorum && !self.awaits_token(protections) {
-            return Some(Conclusion::Held { valid_until: self.valid_until, token: self.token(protections) });
+
+        if self.votes.has_quorum() {
+            if self.is_late(now, protections) {
+                return Some(Conclusion::Failed);
+            }
+            if !self.awaits_token(protections) {
+                return Some(Conclusion::Held {
+                    valid_until: self.valid_until,
+                    token: self.token(protections),
+                });
+            }
         }
-        (self.open == 0).then_some(Conclusion::Failed)
+
+        // The quorum or its token is missing, and only a further reply can bring it.
+        if self.open == 0 {
+            return Some(Conclusion::Failed);
+        }
+
+        None
     }
 
     /// Whether a quorum comes too late. This second reading of the clock covers every delay since the first.
