@@ -91,7 +91,7 @@ pub(crate) enum AofVerdict {
     Outdated,
 }
 
-/// Judges a restarted server.
+/// Decides whether a restarted server still has every lock that was granted at its address.
 pub(crate) fn judge_aof(evidence: &AofEvidence<'_>, protections: &Protections) -> AofVerdict {
     if !evidence.was_synced || evidence.mode != AofMode::Durable {
         return AofVerdict::NotDurable;
@@ -102,19 +102,27 @@ pub(crate) fn judge_aof(evidence: &AofEvidence<'_>, protections: &Protections) -
     if evidence.may_evict {
         return AofVerdict::Evicts;
     }
+
     if !protections.aof_replay() {
         return AofVerdict::Trusted;
     }
     if evidence.dropped_commands != Some(0) {
         return AofVerdict::IncompleteReplay;
     }
-    let Some(signature) = evidence.signature.filter(|found| found.process == evidence.earlier_process) else {
+
+    // Only the signature of the earlier process proves that its AOF was the one that was replayed.
+    let Some(signature) = evidence.signature else { return AofVerdict::Unsigned };
+    if signature.process != evidence.earlier_process {
         return AofVerdict::Unsigned;
-    };
-    match evidence.now.checked_sub(signature.signed_at).map(Duration::from_micros) {
-        Some(age) if age < evidence.max_ttl => AofVerdict::Trusted,
-        _ => AofVerdict::Outdated,
     }
+
+    // After `max_ttl`, another process may have passed its quarantine at this address and granted locks.
+    let Some(age) = evidence.now.checked_sub(signature.signed_at) else { return AofVerdict::Outdated };
+    if Duration::from_micros(age) >= evidence.max_ttl {
+        return AofVerdict::Outdated;
+    }
+
+    AofVerdict::Trusted
 }
 
 #[cfg(test)]

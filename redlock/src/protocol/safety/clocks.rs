@@ -17,7 +17,6 @@ use std::cell::Cell;
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use crate::compact::SortFew as _;
 use crate::id::{Instant, Ttl};
 use crate::protocol::{DriftFactor, Quorum};
 
@@ -67,6 +66,7 @@ impl Budget {
     }
 }
 
+/// Converts a duration to the signed unit of offsets.
 fn offset_micros(duration: Duration) -> i64 {
     i64::try_from(duration.as_micros()).unwrap_or(i64::MAX / 4)
 }
@@ -115,6 +115,7 @@ pub(crate) struct Moved {
 /// Whether the clock of a node can be trusted.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Trust {
+    /// The clock was watched for a whole window without a move, or it agrees with the others.
     Trusted,
     /// The clock has moved.
     Moved(Moved),
@@ -150,21 +151,21 @@ impl Clocks {
 
     /// Records that the offset of a node's clock was between `min_offset` and `max_offset` at `taken`.
     pub(crate) fn observe(&mut self, node: usize, min_offset: i64, max_offset: i64, taken: Instant) {
+        let Some(watch) = self.watches.get_mut(node) else { return };
+
         // All votes of a batch come with the same reading.
-        let is_known = |slot: Option<Slot>| {
-            slot.is_some_and(|slot| {
-                (slot.to, slot.min_offset, slot.max_offset) == (taken, min_offset, max_offset)
-            })
-        };
-        if let Some(watch) = self.watches.get_mut(node)
-            && !(is_known(watch.latest) && is_known(watch.previous))
-        {
-            // The distance between the bounds is the round trip.
-            let round_trip = u64::try_from(max_offset.saturating_sub(min_offset)).unwrap_or(0);
-            let sent = taken.saturating_sub(Duration::from_micros(round_trip));
-            watch.observe(Slot { from: sent, to: taken, min_offset, max_offset }, &self.budget);
-            self.median.set(None);
+        let is_known = watch.latest.is_some_and(|slot| slot.is_reading(min_offset, max_offset, taken))
+            && watch.previous.is_some_and(|slot| slot.is_reading(min_offset, max_offset, taken));
+        if is_known {
+            return;
         }
+
+        // The distance between the bounds is the round trip.
+        let round_trip = u64::try_from(max_offset.saturating_sub(min_offset)).unwrap_or(0);
+        let sent = taken.saturating_sub(Duration::from_micros(round_trip));
+
+        watch.observe(Slot { from: sent, to: taken, min_offset, max_offset }, &self.budget);
+        self.median.set(None);
     }
 
     /// Whether votes of this node may count.
@@ -176,12 +177,16 @@ impl Clocks {
         if watch.is_mature(now, self.window) && !watch.is_suspect {
             return Trust::Trusted;
         }
-        let distance = self.distance_from_median(node, now);
-        let near = distance.is_some_and(|distance| {
-            distance.abs() <= self.budget.min_change / 2 || self.agrees_with_all(watch, now)
-        });
-        let counts = watch.agreement_counts_from.is_none_or(|from| now >= from);
-        if near && counts { Trust::Trusted } else { Trust::Unwatched(distance) }
+
+        // The clock's own history does not rule out a jump. Only its agreement with the other clocks can.
+        let Some(distance) = self.distance_from_median(node, now) else { return Trust::Unwatched(None) };
+        let agrees = distance.abs() <= self.budget.min_change / 2 || self.agrees_with_all(watch, now);
+        let agreement_counts = watch.agreement_counts_from.is_none_or(|from| now >= from);
+        if agrees && agreement_counts {
+            return Trust::Trusted;
+        }
+
+        Trust::Unwatched(Some(distance))
     }
 
     /// Whether no reading of any clock certainly differs from the latest one of this clock.
@@ -190,16 +195,21 @@ impl Clocks {
     /// A reading that is older than a TTL may also differ by the drift of our own clock. Its age counts only since this
     /// clock is watched. An unseen step lies before that, so a lock that it shortens is older, and allows for more drift.
     fn agrees_with_all(&self, watch: &Watch, now: Instant) -> bool {
-        let Some(own) = watch.latest.filter(|_| !watch.is_suspect) else { return false };
-        let gap = |other: &Slot| {
-            own.min_offset
-                .saturating_sub(other.max_offset)
-                .max(other.min_offset.saturating_sub(own.max_offset))
-        };
+        if watch.is_suspect {
+            return false;
+        }
+        let Some(own) = watch.latest else { return false };
+
         let watched_from = watch.slots.front().map_or(now, |first| first.from);
-        let limit =
-            |other: &Slot| self.budget.honest_change(now.saturating_since(other.from.max(watched_from))) / 2;
-        self.watches.iter().flat_map(|watch| &watch.slots).all(|other| gap(other) <= limit(other))
+        for other in self.watches.iter().flat_map(|watch| &watch.slots) {
+            let gap = own.lead_over(other).max(other.lead_over(&own));
+            let age = now.saturating_since(other.from.max(watched_from));
+            if gap > self.budget.honest_change(age) / 2 {
+                return false;
+            }
+        }
+
+        true
     }
 
     /// The distance of a node's clock from the median, if it is more than `limit` in either direction.
@@ -208,7 +218,11 @@ impl Clocks {
     /// clock was not too far from the others.
     pub(crate) fn distance_if_above(&self, node: usize, now: Instant, limit: Duration) -> Option<i64> {
         let distance = self.distance_from_median(node, now)?;
-        (distance != 0 && distance.abs() > offset_micros(limit)).then_some(distance)
+        if distance == 0 || distance.abs() <= offset_micros(limit) {
+            return None;
+        }
+
+        Some(distance)
     }
 
     /// How far a node's clock is certainly ahead of the median of the known clocks. `None` if fewer than a
@@ -216,39 +230,47 @@ impl Clocks {
     /// away. Otherwise a wrong clock could be its own median.
     fn distance_from_median(&self, node: usize, now: Instant) -> Option<i64> {
         let [low, high] = self.median(now)?.offsets;
-        let read = self.watches.get(node)?.latest?;
-        // Zero if the reading is too imprecise to show a difference.
-        let ahead_of = |other: i64| {
-            read.min_offset.saturating_sub(other).max(0) + read.max_offset.saturating_sub(other).min(0)
-        };
+        let reading = self.watches.get(node)?.latest?;
+
+        let from_low = reading.distance_from(low);
         if low == high {
-            return Some(ahead_of(low));
+            return Some(from_low);
         }
-        Some(std::cmp::max_by_key(ahead_of(low), ahead_of(high), |distance| distance.unsigned_abs()))
+
+        let from_high = reading.distance_from(high);
+        Some(std::cmp::max_by_key(from_low, from_high, |distance| distance.unsigned_abs()))
     }
 
     fn median(&self, now: Instant) -> Option<Median> {
-        let cached = self.median.get().filter(|median| now <= median.valid_until);
-        cached.or_else(|| self.compute_median(now))
+        if let Some(cached) = self.median.get()
+            && now <= cached.valid_until
+        {
+            return Some(cached);
+        }
+
+        self.compute_median(now)
     }
 
+    /// Computes and caches the median of the clocks that were read within the window. `None` without a quorum of them.
     #[cold]
     fn compute_median(&self, now: Instant) -> Option<Median> {
-        let is_recent = |taken: Instant| now.saturating_since(taken) <= self.window;
-        let readings = self.watches.iter().filter_map(|watch| watch.latest).filter(|read| is_recent(read.to));
-        let (mut known, mut oldest) = (Vec::with_capacity(self.watches.len()), None);
-        for read in readings {
-            known.push(read.middle());
-            oldest = Some(read.to.min(oldest.unwrap_or(read.to)));
-        }
-        if known.len() < self.quorum.size() {
+        let latest = self.watches.iter().filter_map(|watch| watch.latest);
+        let recent = latest.filter(|reading| now.saturating_since(reading.to) <= self.window);
+
+        let mut offsets = Vec::with_capacity(self.watches.len());
+        offsets.extend(recent.clone().map(|reading| reading.middle()));
+        if offsets.len() < self.quorum.size() {
             return None;
         }
-        known.sort_few();
-        let offsets = [known[(known.len() - 1) / 2], known[known.len() / 2]];
-        let valid_until = oldest?.saturating_add(self.window);
-        self.median.set(Some(Median { offsets, valid_until }));
-        self.median.get()
+
+        offsets.sort_unstable();
+        let low = offsets[(offsets.len() - 1) / 2];
+        let high = offsets[offsets.len() / 2];
+        let oldest = recent.map(|reading| reading.to).min()?;
+
+        let median = Median { offsets: [low, high], valid_until: oldest.saturating_add(self.window) };
+        self.median.set(Some(median));
+        Some(median)
     }
 
     /// Whether any clock has moved and was not handled yet.
@@ -258,75 +280,105 @@ impl Clocks {
 
     /// Determines which clock is wrong, if one has moved.
     pub(crate) fn culprit(&self, now: Instant) -> ClockFault {
-        let moved: Vec<(usize, Moved)> =
+        let mut moves: Vec<(usize, Moved)> =
             self.watches.iter().enumerate().filter_map(|(node, watch)| Some((node, watch.moved?))).collect();
-        let Some(first) = moved.iter().map(|(_, moved)| moved.at).min() else { return ClockFault::None };
+        let Some(noticed_at) = moves.iter().map(|(_, moved)| moved.at).min() else { return ClockFault::None };
+
         // If our own clock is wrong, all others seem to have moved in the same direction.
-        let ahead = moved.iter().filter(|(_, moved)| moved.by > 0).count();
-        if ahead.max(moved.len() - ahead) >= self.quorum.size() {
+        let forward = moves.iter().filter(|(_, moved)| moved.by > 0).count();
+        let backward = moves.len() - forward;
+        if forward.max(backward) >= self.quorum.size() {
             return ClockFault::Own;
         }
+
         // Our clock is right if it still agrees with a quorum of clocks that were read both before and after
         // the move.
-        let before = moved.iter().map(|(_, moved)| moved.good_until).min().unwrap_or(first);
-        let steady = |watch: &&Watch| {
-            watch.moved.is_none()
-                && watch.latest.is_some_and(|read| read.from > first)
-                && watch.slots.front().is_some_and(|slot| slot.from <= before)
-        };
-        if self.watches.iter().filter(steady).count() >= self.quorum.size() {
-            return ClockFault::Nodes(moved);
+        let good_until = moves.iter().map(|(_, moved)| moved.good_until).min().unwrap_or(noticed_at);
+        let steady = self.watches.iter().filter(|watch| watch.was_steady_between(good_until, noticed_at));
+        if steady.count() >= self.quorum.size() {
+            return ClockFault::Nodes(moves);
         }
-        let is_past = |(_, moved): &(usize, Moved)| now.saturating_since(moved.at) >= self.window;
-        let past: Vec<(usize, Moved)> = moved.into_iter().filter(is_past).collect();
-        if past.is_empty() { ClockFault::Undecided } else { ClockFault::Past(past) }
+
+        // The cause of a move no longer matters once all locks of that time have ended.
+        moves.retain(|(_, moved)| now.saturating_since(moved.at) >= self.window);
+        if moves.is_empty() {
+            return ClockFault::Undecided;
+        }
+
+        ClockFault::Past(moves)
     }
 
     /// Marks a moved clock as handled. Its agreement with the others does not count until every lock that was
     /// held at `then` has ended.
     pub(crate) fn forget(&mut self, node: usize, then: Instant) {
         self.median.set(None);
-        let counts_from = then.saturating_add(self.window);
-        if let Some(watch) = self.watches.get_mut(node) {
-            if watch.moved.take().is_none() {
-                *watch = Watch::default();
-            }
-            watch.agreement_counts_from = Some(counts_from);
+        let Some(watch) = self.watches.get_mut(node) else { return };
+
+        // A watch that has seen the move has only later readings. Any other may still have earlier ones.
+        if watch.moved.is_none() {
+            *watch = Watch::default();
         }
+
+        watch.moved = None;
+        watch.agreement_counts_from = Some(then.saturating_add(self.window));
     }
 
-    /// Does the same for all clocks, because our own was wrong.
+    /// Calls [`forget`](Self::forget) for all clocks, because our own was wrong.
     pub(crate) fn forget_all(&mut self, then: Instant) {
-        (0..self.watches.len()).for_each(|node| self.forget(node, then));
+        for node in 0..self.watches.len() {
+            self.forget(node, then);
+        }
     }
 }
 
 impl Watch {
+    /// Adds a reading, and records a move if the reading contradicts an earlier one.
     fn observe(&mut self, new: Slot, budget: &Budget) {
-        if self.latest.is_some_and(|latest| new.to < latest.to) {
+        let is_outdated = self.latest.is_some_and(|latest| new.to < latest.to);
+        if is_outdated {
             return;
         }
-        self.previous = self.latest.replace(new);
+
+        self.previous = self.latest;
+        self.latest = Some(new);
+
         if let Some((by, before)) = self.jump(&new, budget) {
             let good_until = self.previous.map_or(new.from, |previous| previous.to);
+
             // After a long silence, a change says nothing about locks that are held now.
             let is_recent = new.to.saturating_since(good_until) <= budget.window;
             if is_recent && self.moved.is_none() {
                 self.moved = Some(Moved { by, at: new.to, good_until, before });
             }
+
+            // The earlier readings would show the same jump again and again.
             self.slots.clear();
             self.previous = None;
         }
-        let length = budget.window / SLOTS_PER_WINDOW;
+
+        self.store(new, budget.window);
+        self.is_suspect = self.may_have_jumped(budget);
+    }
+
+    /// Merges a reading into the newest slot or begins another one, and drops the slots that are too old.
+    fn store(&mut self, new: Slot, window: Duration) {
+        let slot_length = window / SLOTS_PER_WINDOW;
         match self.slots.back_mut() {
-            Some(last) if new.to.saturating_since(last.from) < length => last.narrow(&new),
+            Some(last) if new.to.saturating_since(last.from) < slot_length => last.narrow(&new),
             _ => self.slots.push_back(new),
         }
+
         // Keep one reading that is older than the window, to compare new ones with.
-        while self.slots.get(1).is_some_and(|second| new.to.saturating_since(second.to) >= budget.window) {
+        while self.slots.get(1).is_some_and(|second| new.to.saturating_since(second.to) >= window) {
             self.slots.pop_front();
         }
-        self.is_suspect = self.may_have_jumped(budget);
+    }
+
+    /// Whether the clock was read by `before` and again after `after`, and has not moved.
+    fn was_steady_between(&self, before: Instant, after: Instant) -> bool {
+        let was_read_before = self.slots.front().is_some_and(|slot| slot.from <= before);
+        let was_read_after = self.latest.is_some_and(|latest| latest.from > after);
+        self.moved.is_none() && was_read_before && was_read_after
     }
 
     /// The earlier readings that a new one is compared with.
@@ -337,22 +389,7 @@ impl Watch {
     /// By how much the clock has certainly moved since an earlier reading, if that is more than honest clocks
     /// can, with the offset at that time.
     fn jump(&self, new: &Slot, budget: &Budget) -> Option<(i64, i64)> {
-        self.earlier().find_map(|old| {
-            let (ahead, behind) = (
-                new.min_offset.saturating_sub(old.max_offset),
-                old.min_offset.saturating_sub(new.max_offset),
-            );
-            // The usual case. No limit is below `min_change`, so the exact limit need not be computed.
-            if ahead.max(behind) <= budget.min_change {
-                return None;
-            }
-            let limit = budget.honest_change(new.to.saturating_since(old.from));
-            if ahead > limit {
-                Some((ahead, old.max_offset))
-            } else {
-                (behind > limit).then_some((-behind, old.min_offset))
-            }
-        })
+        self.earlier().find_map(|old| new.jump_since(old, budget))
     }
 
     /// Whether the clock may be so far ahead that locks which are held now are in danger.
@@ -361,23 +398,70 @@ impl Watch {
     /// has replied that much earlier than we assume. The uncertainty of the earlier reading does matter.
     fn may_have_jumped(&self, budget: &Budget) -> bool {
         let Some(new) = self.latest else { return true };
-        self.earlier().any(|old| {
-            let ahead = new.min_offset.saturating_sub(old.max_offset);
-            let uncertainty = old.max_offset.saturating_sub(old.min_offset).max(0);
-            // No limit is below half of `min_change`, as in `jump`.
-            ahead > budget.min_change / 2
-                && ahead > budget.safe_change(new.to.saturating_since(old.from), uncertainty)
-        })
+
+        self.earlier().any(|old| new.is_unsafely_ahead_of(old, budget))
     }
 
     /// Whether the clock was read before everything that is held now was granted.
     fn is_mature(&self, now: Instant, window: Duration) -> bool {
-        let old = self.slots.front().is_some_and(|first| now.saturating_since(first.from) >= window);
-        old && self.latest.is_some_and(|latest| now.saturating_since(latest.to) <= window)
+        let covers_window =
+            self.slots.front().is_some_and(|first| now.saturating_since(first.from) >= window);
+        covers_window && self.latest.is_some_and(|latest| now.saturating_since(latest.to) <= window)
     }
 }
 
 impl Slot {
+    fn is_reading(&self, min_offset: i64, max_offset: i64, taken: Instant) -> bool {
+        self.to == taken && self.min_offset == min_offset && self.max_offset == max_offset
+    }
+
+    /// The amount by which this offset certainly exceeds the other one. Not positive if their bounds overlap.
+    fn lead_over(&self, other: &Self) -> i64 {
+        self.min_offset.saturating_sub(other.max_offset)
+    }
+
+    /// The certain distance from an offset, negative if this one is lower. Zero if the bounds include the offset.
+    fn distance_from(&self, offset: i64) -> i64 {
+        let ahead = self.min_offset.saturating_sub(offset).max(0);
+        let behind = self.max_offset.saturating_sub(offset).min(0);
+        ahead + behind
+    }
+
+    /// The certain move since `old` and the offset before it, if drift cannot explain that move.
+    fn jump_since(&self, old: &Self, budget: &Budget) -> Option<(i64, i64)> {
+        let ahead = self.lead_over(old);
+        let behind = old.lead_over(self);
+
+        // The usual case. No limit is below `min_change`, so the exact limit need not be computed.
+        if ahead.max(behind) <= budget.min_change {
+            return None;
+        }
+
+        let limit = budget.honest_change(self.to.saturating_since(old.from));
+        if ahead > limit {
+            return Some((ahead, old.max_offset));
+        }
+        if behind > limit {
+            return Some((-behind, old.min_offset));
+        }
+
+        None
+    }
+
+    /// Whether the clock has gained more since `old` than is safe, given the uncertainty of `old`.
+    fn is_unsafely_ahead_of(&self, old: &Self, budget: &Budget) -> bool {
+        let ahead = self.lead_over(old);
+
+        // The usual case. No limit is below half of `min_change`.
+        if ahead <= budget.min_change / 2 {
+            return false;
+        }
+
+        let uncertainty = old.max_offset.saturating_sub(old.min_offset).max(0);
+        ahead > budget.safe_change(self.to.saturating_since(old.from), uncertainty)
+    }
+
+    /// The best estimate of the offset.
     fn middle(&self) -> i64 {
         self.min_offset.saturating_add(self.max_offset.saturating_sub(self.min_offset) / 2)
     }

@@ -25,7 +25,7 @@ use crate::id::Instant;
 use crate::protections::Protections;
 use suspect::{Inquiry, MAX_SILENCE, SentinelEvidence, Suspect};
 
-/// The most replicas that are tracked.
+/// The maximum number of replicas that are tracked.
 pub(crate) const MAX_REPLICAS: usize = 64;
 /// A renewal waits for the replicas for this part of its TTL. It began after a third, so half of the TTL remains.
 const ACK_PART_OF_TTL: u32 = 6;
@@ -75,6 +75,7 @@ pub(crate) enum Decision<A> {
     Count(Vec<Gap<A>>),
     /// The evidence is incomplete. A later listing decides.
     Wait,
+    /// The master may have been replaced, so the grant fails.
     Refuse(Objection<A>),
 }
 
@@ -195,6 +196,7 @@ impl<A: Clone + PartialEq> ReplicaSet<A> {
         self.suspects.len() > known_suspects
     }
 
+    /// Makes a known replica a suspect if the latest listing lacks it.
     fn suspect_if_missing(&mut self, address: A, silence: Duration, now: Instant) {
         let is_follower = self.followers.iter().any(|follower| follower.listed.address == address);
         let is_suspect = self.suspects.iter().any(|suspect| suspect.address == address);
@@ -254,6 +256,7 @@ impl<A: Clone + PartialEq> ReplicaSet<A> {
 }
 
 impl<A: Clone + PartialEq> Follower<A> {
+    /// Carries over the position that the replica owed in the earlier listing, unless it has acknowledged that by now.
     fn new(listed: ListedReplica<A>, earlier_followers: &[Self]) -> Self {
         let earlier = earlier_followers.iter().find(|earlier| earlier.listed.address == listed.address);
         let outstanding = earlier.and_then(|earlier| earlier.outstanding);

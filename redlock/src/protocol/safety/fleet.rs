@@ -10,6 +10,7 @@
 
 use std::time::Duration;
 
+use super::membership::is_same_member;
 use super::restart::{MAX_TOKEN_SPAN, RestartGuard, micros};
 use crate::id::{Instant, Marker, Members};
 
@@ -28,9 +29,22 @@ pub(crate) struct ProbedMarker {
 impl ProbedMarker {
     /// Whether the marker was written after `then`. `init` stores its own time as the end of the quarantine.
     fn is_younger_than(&self, then: Instant, quarantine: Duration) -> bool {
-        let lasts = if self.marker.floor.is_some() { 0 } else { micros(quarantine) };
-        let written = self.marker.until.saturating_sub(lasts);
-        self.time.is_some_and(|time| time.saturating_sub(written) <= micros(self.at.saturating_since(then)))
+        let Some(node_time) = self.time else { return false };
+
+        let is_admitted = self.marker.floor.is_some();
+        let quarantine_length = if is_admitted { 0 } else { micros(quarantine) };
+        let written_at = self.marker.until.saturating_sub(quarantine_length);
+
+        // The node's clock and ours have different origins, so only ages can be compared.
+        let marker_age = node_time.saturating_sub(written_at);
+        marker_age <= micros(self.at.saturating_since(then))
+    }
+
+    /// An upper bound for the tokens that the node can have given by `now`.
+    fn token_bound_at(&self, now: Instant) -> u64 {
+        // Counters follow the time. A grant shows only the last token of its span, so that is added too.
+        let elapsed = micros(now.saturating_since(self.at));
+        self.counter_bound.saturating_add(elapsed).saturating_add(2 * MAX_TOKEN_SPAN)
     }
 }
 
@@ -53,7 +67,9 @@ pub(super) struct Candidate {
 /// The effect of a judgement on the client's leases.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Leases {
+    /// The leases stay valid.
     Kept,
+    /// The new fleet may have granted the same locks to others.
     Lost,
 }
 
@@ -73,9 +89,14 @@ pub(super) struct Home {
 impl Home {
     /// The fleet, if a quorum was seen in it.
     pub(super) fn established(&self) -> Option<u64> {
-        self.fleet.filter(|_| !self.probed_markers.is_empty())
+        if self.probed_markers.is_empty() {
+            return None;
+        }
+
+        self.fleet
     }
 
+    /// The latest marker of a home fleet that a probe has confirmed at this address.
     pub(super) fn probed(&self, node: usize) -> Option<ProbedMarker> {
         *self.probed_markers.get(node)?
     }
@@ -84,8 +105,10 @@ impl Home {
     pub(super) fn follow(&mut self, new: Candidate, guard: &RestartGuard, now: Instant) -> Leases {
         let has_quorum = new.nodes.iter().flatten().count() >= new.needed;
         let is_established = self.established().is_some();
-        let is_other = self.fleet.is_some_and(|fleet| fleet != new.fleet);
-        if is_other && is_established {
+        let is_other_fleet = self.fleet.is_some_and(|fleet| fleet != new.fleet);
+
+        if is_other_fleet && is_established {
+            // A minority does not move the client away from its home.
             if !has_quorum {
                 return Leases::Kept;
             }
@@ -93,24 +116,42 @@ impl Home {
                 self.outlast_old_fleet(guard, now);
             }
         }
-        let are_lost = is_other && self.may_have_granted(&new) && guard.on.lease_fleet();
+
+        // This needs the old markers, so it comes before they are replaced.
+        let are_leases_lost = is_other_fleet && self.may_have_granted(&new) && guard.on.lease_fleet();
+
         self.fleet = Some(new.fleet);
         if has_quorum || is_established {
-            self.probed_markers =
-                new.nodes.iter().enumerate().map(|(node, new)| new.or(self.probed(node))).collect();
-            self.roster = new.roster.or(self.roster.take());
+            self.record_members(new);
         }
-        if are_lost { Leases::Lost } else { Leases::Kept }
+
+        if are_leases_lost { Leases::Lost } else { Leases::Kept }
+    }
+
+    /// Stores the candidate's markers and roster. Where it has none, the earlier ones stay.
+    fn record_members(&mut self, new: Candidate) {
+        self.probed_markers =
+            new.nodes.iter().enumerate().map(|(node, probed)| probed.or(self.probed(node))).collect();
+
+        if new.roster.is_some() {
+            self.roster = new.roster;
+        }
     }
 
     /// Whether a node of the new fleet may have granted our locks to others. An incarnation that we know in that very
     /// fleet has kept its keys.
     fn may_have_granted(&self, new: &Candidate) -> bool {
-        let memory = |marker: Marker| (marker.incarnation, marker.charter.fleet);
-        new.markers.iter().enumerate().any(|(node, marker)| {
-            marker.is_some_and(|marker| marker.floor.is_some())
-                && marker.map(memory) != self.probed(node).map(|seen| memory(seen.marker))
-        })
+        for (node, marker) in new.markers.iter().enumerate() {
+            let Some(marker) = marker else { continue };
+
+            let is_admitted = marker.floor.is_some();
+            let has_kept_keys = self.probed(node).is_some_and(|known| is_same_member(&known.marker, marker));
+            if is_admitted && !has_kept_keys {
+                return true;
+            }
+        }
+
+        false
     }
 
     /// Whether a quorum went straight from the old fleet to the new one. Its quarantine then covers the old locks, or
@@ -118,32 +159,39 @@ impl Home {
     fn is_founded_in_place(&self, new: &Candidate, guard: &RestartGuard) -> bool {
         // Young markers alone prove nothing: a script may run `init` on other servers just before the move.
         // Nor does one of our addresses, because the first client after the move adds its list to the roster.
-        let known = [&new.list, self.roster.as_ref().unwrap_or(&new.list)];
-        let has_our_addresses = new.roster.as_ref().is_none_or(|roster| roster.is_within(&known));
-        let latest = self.probed_markers.iter().flatten().max_by_key(|old| old.at).copied();
-        let is_successor = |(node, seen): &(usize, &Option<ProbedMarker>)| {
-            seen.zip(self.probed(*node).or(latest)).is_some_and(|(seen, old)| {
-                seen.marker.incarnation == old.marker.incarnation
-                    || (has_our_addresses && seen.is_younger_than(old.at, guard.quarantine))
-            })
-        };
-        new.nodes.iter().enumerate().filter(is_successor).count() >= new.needed
+        let known_lists = [&new.list, self.roster.as_ref().unwrap_or(&new.list)];
+        let has_our_addresses = new.roster.as_ref().is_none_or(|roster| roster.is_within(&known_lists));
+
+        // The latest probe stands in for an address at which the old fleet was never seen.
+        let latest_probe = self.probed_markers.iter().flatten().max_by_key(|old| old.at).copied();
+
+        let mut successors = 0;
+        for (node, probed) in new.nodes.iter().enumerate() {
+            let Some(probed) = probed else { continue };
+            let Some(old) = self.probed(node).or(latest_probe) else { continue };
+
+            let has_kept_data = probed.marker.incarnation == old.marker.incarnation;
+            let was_marked_anew = has_our_addresses && probed.is_younger_than(old.at, guard.quarantine);
+            if has_kept_data || was_marked_anew {
+                successors += 1;
+            }
+        }
+
+        successors >= new.needed
     }
 
+    /// Makes new locks wait for those of the old fleet, and puts their tokens above its tokens.
+    ///
     /// The old fleet has no quorum from now on. So its locks end within a quarantine, and its tokens stop rising.
     fn outlast_old_fleet(&mut self, guard: &RestartGuard, now: Instant) {
         if guard.on.fleet_wait() {
             self.waits_until = now.saturating_add(guard.quarantine);
         }
+
         if guard.on.fleet_floor() {
-            // Counters follow the time. A grant shows only the last token of its span, so that is added too.
-            let counter_bound = |old: &ProbedMarker| {
-                old.counter_bound
-                    .saturating_add(micros(now.saturating_since(old.at)))
-                    .saturating_add(2 * MAX_TOKEN_SPAN)
-            };
-            self.token_floor =
-                self.probed_markers.iter().flatten().map(counter_bound).fold(self.token_floor, u64::max);
+            for old in self.probed_markers.iter().flatten() {
+                self.token_floor = self.token_floor.max(old.token_bound_at(now));
+            }
         }
     }
 }

@@ -1,14 +1,14 @@
 //! Decides which servers are members of a client's node set.
 //!
-//! The proofs assume that each address is one distinct server with a continuous memory. These rules check that:
+//! The proofs assume that each address is one distinct server with continuous data. These rules check that:
 //! * A server without a valid marker becomes a member only at an address in the [`Roster`]. Otherwise one edited
 //!   address gives two lists whose quorums do not intersect. An admitted server votes under any address.
 //! * The marker of a server that a change adds or removes serves both sets. Its roster names the one that it is
 //!   outside of, and it never votes there.
 //! * A server that returns to an address, after another one has served there, gets a quarantine. It knows no lock
 //!   that was granted meanwhile.
-//! * A server with two addresses counts once for floors. `admit` does the same for votes.
-//! * A node of another fleet is divided from the others, has gone astray, or shows a mixed list ([`strays`]).
+//! * A server with two addresses counts once for floors. `validate_reply` does the same for votes.
+//! * A node of another fleet is divided from the others, is a stray member, or shows a mixed list ([`strays`]).
 //! * Each number of a node set has one list ([`plan`]), and follows the one before it by the steps of [`change`].
 
 pub(crate) mod change;
@@ -38,12 +38,16 @@ pub(crate) enum RosterCopy {
 }
 
 impl RosterCopy {
-    /// From the text in a node's reply.
+    /// Parses the text in a node's reply.
     pub(crate) fn of(text: Option<&[u8]>) -> Self {
-        match text.filter(|text| !Roster::is_of_a_later_version(text)) {
-            Some(text) => Self::Stored(text.to_vec(), Roster::parse(text)),
-            None => Self::NotKept,
+        let Some(text) = text else { return Self::NotKept };
+
+        // This client must not overwrite a format that it does not know.
+        if Roster::is_of_a_later_version(text) {
+            return Self::NotKept;
         }
+
+        Self::Stored(text.to_vec(), Roster::parse(text))
     }
 
     pub(crate) fn roster(&self) -> Option<&Roster> {
@@ -66,7 +70,10 @@ impl RosterCopy {
 
     /// Whether the node stores a text that lacks some of `known`.
     pub(crate) fn lacks(&self, known: &Roster) -> bool {
-        matches!(self, Self::Stored(_, stored) if stored.as_ref() != Some(&known.added_to(stored.as_ref())))
+        let Self::Stored(_, stored) = self else { return false };
+
+        let complete = known.added_to(stored.as_ref());
+        stored.as_ref() != Some(&complete)
     }
 }
 
@@ -86,14 +93,29 @@ pub(crate) struct Entry<'a> {
 impl Entry<'_> {
     /// The last known status of a node that is unreachable.
     fn remembered(&self) -> Option<MemoryStatus> {
-        self.probed.filter(|_| self.seen.status == MemoryStatus::Unknown).map(MemoryStatus::Marked)
+        if self.is_reachable() {
+            return None;
+        }
+
+        self.probed.map(MemoryStatus::Marked)
+    }
+
+    fn is_reachable(&self) -> bool {
+        self.seen.status != MemoryStatus::Unknown
+    }
+
+    /// Whether the present server is back at this address after another one has served there.
+    fn has_returned(&self, protections: &Protections) -> bool {
+        self.history.has_returned(self.seen.status.incarnation(), protections)
     }
 
     /// Whether `copy` was not read from the present incarnation and fleet. Unlike a verdict, a roster stays valid when
     /// only the node set changes.
     fn has_stale_roster(&self) -> bool {
-        let memory = |marker: Marker| (marker.incarnation, marker.charter.fleet);
-        self.seen.status.marker().is_some_and(|marker| self.probed.map(memory) != Some(memory(marker)))
+        let Some(present) = self.seen.status.marker() else { return false };
+        let Some(probed) = self.probed else { return true };
+
+        !is_same_member(&probed, &present)
     }
 }
 
@@ -110,6 +132,7 @@ pub(crate) struct Judgement {
     pub(crate) mixed: Option<usize>,
 }
 
+/// The state that replaces that of a non-member, so that it has no influence on the fleet or on a floor.
 const UNREACHABLE: ObservedNode = ObservedNode { status: MemoryStatus::Unknown, counter_bound: None };
 
 /// Decides what to do about each node. `wanted` is the client's own configuration, and `home` its fleet so far.
@@ -120,70 +143,206 @@ pub(crate) fn judge(
     protections: &Protections,
 ) -> Judgement {
     let sets = NodeSets::of(protections);
-    let has_returned =
-        |entry: &Entry<'_>| entry.history.has_returned(entry.seen.status.incarnation(), protections);
-    let mut seen: Vec<_> =
-        list.iter().map(|entry| if has_returned(entry) { UNREACHABLE } else { entry.seen }).collect();
-    let strays = strays::find(wanted, home, list, &seen, protections);
-    let mixed = strays
-        .iter()
-        .position(|stray| matches!(stray, Some(Stray::Mixed(_))))
-        .filter(|_| protections.mixed_list());
-    for node in (0..list.len()).filter(|&node| strays[node].is_some()) {
-        seen[node] = UNREACHABLE;
-    }
-    let with_strangers = restart::agree(wanted, &seen, sets);
-    let own_steps = restart::steps(&seen, with_strangers, sets);
 
-    let needs_roster = protections.roster() && own_steps.iter().any(|&step| step != Step::Rest);
-    let roster = needs_roster.then(|| merged(with_strangers.ours.fleet, list));
-    let members = roster.as_ref().and_then(|roster| roster.set(wanted.epoch));
-    // A client behind proxies shares no address with the roster. Its restarted nodes could never return.
-    let applying = members.filter(|members| list.iter().any(|entry| members.has(entry.address)));
-    let is_unlisted = |entry: &Entry<'_>| applying.is_some_and(|members| !members.has(entry.address));
-    let is_outside = |entry: &Entry<'_>| {
-        let is_reached = entry.seen.status != MemoryStatus::Unknown;
-        protections.roster() && is_reached && entry.copy.is_outside(with_strangers.ours.fleet, wanted.epoch)
-    };
-    let is_stranger =
-        |entry: &Entry<'_>| is_outside(entry) || (is_unlisted(entry) && lacks_admission(entry.seen.status));
+    // Returned servers and nodes of other fleets have no influence on any later phase.
+    let mut seen = without_returned_servers(list, protections);
+    let strays = strays::find(wanted, home, list, &seen, protections);
+    let mixed = find_mixed(&strays, protections);
+    hide_strays(&mut seen, &strays);
+
+    // The roster names the members, but each fleet has its own. So a preliminary agreement, which may still include
+    // non-members, chooses the fleet.
+    let preliminary = restart::agree(wanted, &seen, sets);
+    let preliminary_steps = restart::steps(&seen, preliminary, sets);
+    let roster = RosterCheck::new(preliminary.ours, &preliminary_steps, list, protections);
+    hide_non_members(&mut seen, list, &roster, protections);
+
+    // The members alone agree again, so that no other server decides the content of new markers.
+    let mut agreed = restart::agree(wanted, &seen, sets);
+    let awaits_roster = roster.is_missing && may_have_unread_roster(agreed.ours.fleet, list);
+    if mixed.is_some() || awaits_roster {
+        agreed.marks = None;
+    }
+    let member_steps = restart::steps(&seen, agreed, sets);
+
+    let findings = Findings { list, protections, strays, roster, agreed, preliminary_steps, member_steps };
+    let decisions = (0..list.len()).map(|node| findings.decide(node));
+    let (steps, exclusions) = decisions.unzip();
+    Judgement { seen, agreed, steps, exclusions, mixed }
+}
+
+/// The state of each node. A server that has returned to its address appears as unreachable.
+fn without_returned_servers(list: &[Entry<'_>], protections: &Protections) -> Vec<ObservedNode> {
+    list.iter().map(|entry| if entry.has_returned(protections) { UNREACHABLE } else { entry.seen }).collect()
+}
+
+/// The first node that shows that the client's list mixes two fleets.
+fn find_mixed(strays: &[Option<Stray>], protections: &Protections) -> Option<usize> {
+    if !protections.mixed_list() {
+        return None;
+    }
+
+    strays.iter().position(|stray| matches!(stray, Some(Stray::Mixed(_))))
+}
+
+/// Makes the nodes of other fleets appear as unreachable.
+fn hide_strays(seen: &mut [ObservedNode], strays: &[Option<Stray>]) {
+    for (node, stray) in seen.iter_mut().zip(strays) {
+        if stray.is_some() {
+            *node = UNREACHABLE;
+        }
+    }
+}
+
+/// Makes the servers that the roster excludes appear as unreachable, and also each further address of one server.
+fn hide_non_members(
+    seen: &mut [ObservedNode],
+    list: &[Entry<'_>],
+    roster: &RosterCheck,
+    protections: &Protections,
+) {
     for (node, entry) in list.iter().enumerate() {
-        if is_stranger(entry) || (protections.distinct_servers() && is_duplicate(node, &seen)) {
+        let is_counted_already = protections.distinct_servers() && is_duplicate(node, seen);
+        if roster.excludes(entry, protections) || is_counted_already {
             seen[node] = UNREACHABLE;
         }
     }
+}
 
-    let mut agreed = restart::agree(wanted, &seen, sets);
-    if mixed.is_some()
-        || (needs_roster && members.is_none() && may_have_unread_roster(agreed.ours.fleet, list))
-    {
-        agreed.marks = None;
+/// Compares the entries of the client's list with the roster of its fleet.
+struct RosterCheck {
+    ours: NodeSetConfig,
+    /// The members of the client's node set. `None` if addresses are not compared.
+    members: Option<Members>,
+    /// Whether addresses should be compared, but no known copy of the roster has the client's node set.
+    is_missing: bool,
+}
+
+impl RosterCheck {
+    fn new(ours: NodeSetConfig, steps: &[Step], list: &[Entry<'_>], protections: &Protections) -> Self {
+        // An admitted server votes under any address. So addresses matter only if a node needs a step.
+        let are_all_at_rest = steps.iter().all(|&step| step == Step::Rest);
+        if !protections.roster() || are_all_at_rest {
+            return Self { ours, members: None, is_missing: false };
+        }
+
+        let roster = merged(ours.fleet, list);
+        let members = comparable_members(&roster, ours.epoch, list).cloned();
+        Self { ours, members, is_missing: roster.set(ours.epoch).is_none() }
     }
-    let steps = restart::steps(&seen, agreed, sets);
-    let decide = |(node, entry): (usize, &Entry<'_>)| {
-        let step = match (entry.seen.status, strays[node], own_steps[node]) {
-            (_, Some(Stray::Mixed(mismatch)), _) => Step::Foreign(mismatch),
-            (MemoryStatus::Unknown, ..) => Step::Rest,
-            (_, Some(Stray::Member { fleet }), _) => Step::Foreign(ConfigMismatch::Astray { fleet }),
-            (_, Some(Stray::Divided), _) => {
-                let config = agreed.marks.filter(|config| may_unite(node, config, list));
-                return (config.map_or(Step::Wait, Step::Quarantine), Some(ConfigMismatch::Divided));
+
+    fn lacks_address(&self, entry: &Entry<'_>) -> bool {
+        self.members.as_ref().is_some_and(|members| !members.has(entry.address))
+    }
+
+    /// Whether the server is no member: its own roster states that, or it awaits admission at an unlisted address.
+    fn excludes(&self, entry: &Entry<'_>, protections: &Protections) -> bool {
+        if !protections.roster() || !entry.is_reachable() {
+            return false;
+        }
+        if entry.copy.is_outside(self.ours.fleet, self.ours.epoch) {
+            return true;
+        }
+
+        self.lacks_address(entry) && !entry.seen.status.may_grant()
+    }
+}
+
+/// The members of a set in the roster, if the client's list can be compared with them.
+fn comparable_members<'r>(roster: &'r Roster, number: u64, list: &[Entry<'_>]) -> Option<&'r Members> {
+    let members = roster.set(number)?;
+
+    // A client behind proxies shares no address with the roster. Its restarted nodes could never return.
+    if !list.iter().any(|entry| members.has(entry.address)) {
+        return None;
+    }
+
+    Some(members)
+}
+
+/// The step for one node, and the reason why its replies must not count.
+type Decision = (Step, Option<ConfigMismatch>);
+
+/// The decision for a node that this client neither counts nor changes.
+fn exclude(mismatch: ConfigMismatch) -> Decision {
+    (Step::Foreign(mismatch), Some(mismatch))
+}
+
+/// The results of the phases of [`judge`]. Each vector has one item for each node.
+struct Findings<'a> {
+    list: &'a [Entry<'a>],
+    protections: &'a Protections,
+    strays: Vec<Option<Stray>>,
+    roster: RosterCheck,
+    agreed: Agreed,
+    /// The steps before the roster was checked.
+    preliminary_steps: Vec<Step>,
+    /// The steps by the agreement of the members.
+    member_steps: Vec<Step>,
+}
+
+impl Findings<'_> {
+    /// Decides about one node. The first rule that applies gives its step, and the reason for an exclusion.
+    fn decide(&self, node: usize) -> Decision {
+        let entry = &self.list[node];
+        let stray = self.strays[node];
+
+        // A list stays mixed while the node that has shown it is unreachable.
+        if let Some(Stray::Mixed(mismatch)) = stray {
+            return exclude(mismatch);
+        }
+        if !entry.is_reachable() {
+            return (Step::Rest, None);
+        }
+
+        if let Some(Stray::Member { fleet }) = stray {
+            return exclude(ConfigMismatch::Astray { fleet });
+        }
+        if stray == Some(Stray::Divided) {
+            return (self.step_in_division(node), Some(ConfigMismatch::Divided));
+        }
+
+        if let Some(marker) = entry.seen.status.marker()
+            && entry.has_returned(self.protections)
+        {
+            return (self.step_after_return(marker), Some(ConfigMismatch::Returned));
+        }
+
+        if self.roster.excludes(entry, self.protections) {
+            // A mismatch in the server's own marker is the more specific reason.
+            if let Step::Foreign(mismatch) = self.preliminary_steps[node] {
+                return exclude(mismatch);
             }
-            (MemoryStatus::Marked(marker), ..) if has_returned(entry) => {
-                // A quarantine of this client would have the wrong length for clients with another `max_ttl`.
-                let is_ours = marker.charter.max_ttl == wanted.max_ttl;
-                let step = if is_ours { Step::Quarantine(marker.charter) } else { Step::Wait };
-                return (step, Some(ConfigMismatch::Returned));
-            }
-            (_, _, Step::Foreign(mismatch)) if is_stranger(entry) => Step::Foreign(mismatch),
-            _ if is_stranger(entry) => Step::Foreign(ConfigMismatch::Stranger { ours: wanted.epoch }),
-            _ if steps[node] == Step::Confirm && is_unlisted(entry) => Step::Rest,
-            _ => steps[node],
-        };
-        (step, if let Step::Foreign(mismatch) = step { Some(mismatch) } else { None })
-    };
-    let (steps, exclusions) = list.iter().enumerate().map(decide).unzip();
-    Judgement { seen, agreed, steps, exclusions, mixed }
+            return exclude(ConfigMismatch::Stranger { ours: self.agreed.ours.epoch });
+        }
+
+        match self.member_steps[node] {
+            Step::Foreign(mismatch) => exclude(mismatch),
+            // The server votes. But making its floor final is an admission, which needs an address in the roster.
+            Step::Confirm if self.roster.lacks_address(entry) => (Step::Rest, None),
+            step => (step, None),
+        }
+    }
+
+    /// Brings a node of a divided fleet into ours by a quarantine, once that takes no quorum from other clients.
+    fn step_in_division(&self, node: usize) -> Step {
+        let Some(config) = self.agreed.marks else { return Step::Wait };
+        if !may_unite(node, &config, self.list) {
+            return Step::Wait;
+        }
+
+        Step::Quarantine(config)
+    }
+
+    /// Quarantines a server that has returned to its address. It lacks the locks that were granted there meanwhile.
+    fn step_after_return(&self, marker: Marker) -> Step {
+        // A quarantine of this client would have the wrong length for clients with another `max_ttl`.
+        if marker.charter.max_ttl != self.agreed.ours.max_ttl {
+            return Step::Wait;
+        }
+
+        Step::Quarantine(marker.charter)
+    }
 }
 
 /// Whether a node of a divided fleet may lose its vote. The latest replies must show that its own fleet has no quorum.
@@ -191,19 +350,39 @@ pub(crate) fn judge(
 ///
 /// A quorum must reply, and the rosters that show the division must be those of the present servers.
 fn may_unite(node: usize, config: &NodeSetConfig, list: &[Entry<'_>]) -> bool {
+    let quorum = config.quorum as usize;
     let seen: Vec<_> = list.iter().map(|entry| entry.seen).collect();
-    let fleet_of = |node: usize| seen[node].status.marker().map(|marker| marker.charter.fleet);
-    // Only a node that has just replied has a counter bound.
-    let has_left = |other: usize| {
-        seen[other].counter_bound.is_some()
-            && seen[other].status != MemoryStatus::Unguarded
-            && fleet_of(other) != fleet_of(node)
-            && !is_duplicate(other, &seen)
-    };
-    let replying = || list.iter().filter(|entry| entry.seen.status != MemoryStatus::Unknown);
-    (0..list.len()).filter(|&other| !has_left(other)).count() < config.quorum as usize
-        && replying().count() >= config.quorum as usize
-        && !replying().any(|entry| entry.seen.status.may_grant() && entry.has_stale_roster())
+
+    let fleet = fleet_of(&seen[node]);
+    let possible_members = (0..seen.len()).filter(|&other| !is_outside_fleet(other, fleet, &seen)).count();
+    if possible_members >= quorum {
+        return false;
+    }
+
+    let replying = list.iter().filter(|entry| entry.is_reachable()).count();
+    if replying < quorum {
+        return false;
+    }
+
+    let awaits_probe = list.iter().any(|entry| entry.seen.status.may_grant() && entry.has_stale_roster());
+    !awaits_probe
+}
+
+/// Whether the latest reply of a distinct server shows that it gives no vote to this fleet.
+fn is_outside_fleet(node: usize, fleet: Option<u64>, seen: &[ObservedNode]) -> bool {
+    let observed = &seen[node];
+
+    // Only a node that has just replied has a counter bound. A node that keeps no marker serves every fleet.
+    if observed.counter_bound.is_none() || observed.status == MemoryStatus::Unguarded {
+        return false;
+    }
+
+    fleet_of(observed) != fleet && !is_duplicate(node, seen)
+}
+
+/// The fleet in the node's present marker.
+fn fleet_of(node: &ObservedNode) -> Option<u64> {
+    node.status.marker().map(|marker| marker.charter.fleet)
 }
 
 fn members_of(list: &[Entry<'_>]) -> Members {
@@ -217,21 +396,35 @@ fn members_of(list: &[Entry<'_>]) -> Members {
 /// Otherwise a renamed node would never return from a restart.
 pub(crate) fn roster_to_spread(list: &[Entry<'_>], judgement: &Judgement) -> Option<Roster> {
     let Judgement { seen, agreed, exclusions, .. } = judgement;
+
+    // A client that may write no marker writes no roster either.
     agreed.marks?;
+
     let mut roster = merged(agreed.ours.fleet, list);
     let is_founding = list.iter().all(|entry| entry.seen.status.stored().is_none());
-    let is_overwritten = |(entry, seen): (&Entry<'_>, &ObservedNode)| {
-        seen.status.marker().is_some()
-            && !entry.has_stale_roster()
-            && entry.copy.is_only(agreed.ours.epoch, &members_of(list))
-    };
-    if is_founding
-        || (roster.latest().is_none() && list.iter().zip(seen).any(is_overwritten))
-        || (seen.iter().all(|seen| seen.status.may_grant()) && exclusions.iter().all(Option::is_none))
-    {
+    let is_overwritten = roster.latest().is_none() && has_member_with_our_list(list, judgement);
+    let are_all_members =
+        seen.iter().all(|node| node.status.may_grant()) && exclusions.iter().all(Option::is_none);
+    if is_founding || is_overwritten || are_all_members {
         roster.add_aliases(agreed.ours.epoch, &members_of(list));
     }
-    roster.latest().map(|_| roster)
+
+    let has_any_set = roster.latest().is_some();
+    has_any_set.then_some(roster)
+}
+
+/// Whether a marked member stores exactly the client's list as its roster, under any fleet.
+fn has_member_with_our_list(list: &[Entry<'_>], judgement: &Judgement) -> bool {
+    for (entry, member) in list.iter().zip(&judgement.seen) {
+        if member.status.marker().is_none() || entry.has_stale_roster() {
+            continue;
+        }
+        if entry.copy.is_only(judgement.agreed.ours.epoch, &members_of(list)) {
+            return true;
+        }
+    }
+
+    false
 }
 
 /// The number of a set and its servers, if they are more than its size. Two changes have opened that number then.
@@ -240,23 +433,40 @@ pub(crate) fn overfull_set<'a>(fleet: u64, list: &[Entry<'a>]) -> Option<(u64, V
     let number = roster.latest()?;
     let members = roster.set(number)?;
     let seen: Vec<_> = list.iter().map(|entry| entry.seen).collect();
-    let is_member = |&(node, entry): &(usize, &Entry<'_>)| {
-        entry.seen.status.admitted().is_some_and(|config| (config.fleet, config.epoch) == (fleet, number))
-            && members.has(entry.address)
-            && !entry.copy.is_outside(fleet, number)
-            && !is_duplicate(node, &seen)
-    };
-    let servers: Vec<_> = list.iter().enumerate().filter(is_member).map(|(_, entry)| entry.address).collect();
-    (servers.len() > members.nodes).then_some((number, servers))
+
+    let mut servers = Vec::new();
+    for (node, entry) in list.iter().enumerate() {
+        let Some(config) = entry.seen.status.admitted() else { continue };
+
+        let is_marked_for_set = config.fleet == fleet && config.epoch == number;
+        let is_listed = members.has(entry.address) && !entry.copy.is_outside(fleet, number);
+        if is_marked_for_set && is_listed && !is_duplicate(node, &seen) {
+            servers.push(entry.address);
+        }
+    }
+
+    if servers.len() <= members.nodes {
+        return None;
+    }
+
+    Some((number, servers))
 }
 
 /// The plan of a set that is not open yet. It excludes every other change.
 pub(crate) fn pending_plan<'a>(fleet: u64, list: &[Entry<'a>]) -> Option<&'a (u64, Members)> {
-    let latest = merged(fleet, list).latest();
-    let rosters = list.iter().filter_map(|entry| entry.copy.roster()).filter(|roster| roster.fleet == fleet);
-    rosters.filter_map(|roster| roster.plan.as_ref()).find(|(number, _)| Some(*number) > latest)
+    let latest_open = merged(fleet, list).latest();
+
+    for roster in list.iter().filter_map(|entry| entry.copy.roster()) {
+        let Some((number, _)) = &roster.plan else { continue };
+        if roster.fleet == fleet && Some(*number) > latest_open {
+            return roster.plan.as_ref();
+        }
+    }
+
+    None
 }
 
+/// The union of all copies of this fleet's roster.
 pub(super) fn merged(fleet: u64, list: &[Entry<'_>]) -> Roster {
     Roster::merged(fleet, list.iter().filter_map(|entry| entry.copy.roster()))
 }
@@ -270,9 +480,9 @@ fn may_have_unread_roster(fleet: u64, list: &[Entry<'_>]) -> bool {
     marked.peek().is_some() && marked.all(|entry| *entry.copy == RosterCopy::Unread)
 }
 
-/// Whether the server is known to have no marker, or to be in quarantine.
-fn lacks_admission(status: MemoryStatus) -> bool {
-    status != MemoryStatus::Unknown && !status.may_grant()
+/// Whether two markers name the same incarnation in the same fleet.
+pub(super) fn is_same_member(one: &Marker, other: &Marker) -> bool {
+    one.incarnation == other.incarnation && one.charter.fleet == other.charter.fleet
 }
 
 /// Whether an earlier node is the same server.

@@ -1,4 +1,4 @@
-//! Decides what to do about the memory of a node.
+//! Decides what to do about a node that may have lost its data.
 //!
 //! A node that has lost its data could grant a lock that somebody still holds. So it stays in quarantine
 //! until everything that it may have forgotten has ended. Then its fencing counters get a floor (a minimum)
@@ -12,9 +12,10 @@ mod settings;
 #[cfg(test)]
 mod tests;
 
+use std::cmp::Reverse;
 use std::time::Duration;
 
-use crate::id::{MemoryStatus, NodeSetConfig, Stage};
+use crate::id::{Marker, MemoryStatus, NodeSetConfig, Stage};
 use crate::protections::Protections;
 
 pub(crate) use floors::{MAX_TOKEN_SPAN, floor, provisional_floor};
@@ -25,6 +26,7 @@ use settings::Support;
 /// Whether the numbers of node sets are compared.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum NodeSets {
+    /// A node serves only its own set, and the one before while a change is open.
     Compared,
     /// The safeguard `node_set_epoch` is switched off.
     Ignored,
@@ -40,7 +42,7 @@ impl NodeSets {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ObservedNode {
     pub(crate) status: MemoryStatus,
-    /// No fencing counter on the node exceeds this value. `None` if it is not known, or was not asked for.
+    /// No fencing counter on the node exceeds this value. `None` if it is not known, or was not requested.
     pub(crate) counter_bound: Option<u64>,
 }
 
@@ -49,7 +51,7 @@ pub(crate) struct ObservedNode {
 pub(crate) enum Step {
     /// Nothing.
     Rest,
-    /// Its current memory has no marker, or one with wrong settings. Create one with this configuration, which
+    /// The node has no valid marker, or one with wrong settings. Create one with this configuration, which
     /// begins a quarantine.
     Quarantine(NodeSetConfig),
     /// The node is in quarantine in another fleet than the other nodes. Move it to this one.
@@ -62,18 +64,28 @@ pub(crate) enum Step {
     Foreign(ConfigMismatch),
 }
 
-/// The difference between the configuration in a node's marker and that of this client.
+/// The reason why a node does not serve this client. `theirs` is the value in its marker, and `ours` the client's.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum ConfigMismatch {
+    /// The marker has another `maxExpiration`, so one side's quarantines would be too short for the other's locks.
     MaxTtl { theirs: Duration, ours: Duration },
+    /// The marker has another number of nodes or another quorum, so two quorums might share no node.
     Size { theirs: u32, their_quorum: u32, ours: u32, our_quorum: u32 },
+    /// The marker has the client's settings, but names another fleet.
     Fleet { theirs: u64, ours: u64 },
+    /// The marker names a later node set that is not open to this client. The client's list is outdated.
     Replaced { theirs: u64, ours: u64 },
+    /// The marker names an earlier node set. The node has missed a change, or the change has not begun.
     Behind { theirs: u64, ours: u64 },
+    /// The node is admitted in another fleet, which a client with the earlier node set `theirs` has founded.
     SecondFleet { fleet: u64, theirs: u64 },
+    /// The address is that of a member, but its server is now in this other fleet. The other nodes still serve.
     Astray { fleet: u64 },
+    /// The client's own list has founded several fleets, and this node is not in the one that goes on.
     Divided,
+    /// The roster excludes the server from the client's node set, which has the number `ours`.
     Stranger { ours: u64 },
+    /// The server is back at its address after another one has served there. It lacks the locks of that time.
     Returned,
 }
 
@@ -108,7 +120,7 @@ pub(crate) struct Agreed {
     /// This client's configuration. It names the fleet of the nodes if there is one.
     pub(crate) ours: NodeSetConfig,
     /// The configuration for new markers. `None` if this client must not create any, because the nodes belong
-    /// to another set or have other settings, or because too few have replied to tell.
+    /// to another set or have other settings, or because too few have replied to decide.
     pub(crate) marks: Option<NodeSetConfig>,
 }
 
@@ -118,83 +130,147 @@ pub(crate) struct Agreed {
 /// agree on the smallest fleet number; nodes in quarantine have enough time to join it. During a change of
 /// the node set, new markers get the furthest stage at which this client may still work.
 pub(crate) fn agree(wanted: NodeSetConfig, seen: &[ObservedNode], sets: NodeSets) -> Agreed {
-    let admitted: Vec<_> = seen.iter().filter_map(|seen| seen.status.admitted()).collect();
-    let others = seen.iter().filter(|seen| !seen.status.may_grant()).filter_map(|seen| seen.status.stored());
-    let others: Vec<_> = others.collect();
-    let fleet = most_frequent(&admitted).or_else(|| others.iter().map(|config| config.fleet).min());
-    let Some(fleet) = fleet else {
-        // A few empty nodes may belong to a fleet whose settings only the others know.
-        let replied = seen.iter().filter(|seen| seen.status != MemoryStatus::Unknown).count();
-        return Agreed { ours: wanted, marks: (replied > seen.len() / 2).then_some(wanted) };
+    let admitted: Vec<_> = seen.iter().filter_map(|node| node.status.admitted()).collect();
+    let not_admitted: Vec<_> =
+        seen.iter().filter(|node| !node.status.may_grant()).filter_map(|node| node.status.stored()).collect();
+
+    let smallest_fleet = not_admitted.iter().map(|config| config.fleet).min();
+    let Some(fleet) = most_frequent(&admitted).or(smallest_fleet) else {
+        return agree_on_new_fleet(wanted, seen);
     };
+
     let ours = NodeSetConfig { fleet, ..wanted };
     if Support::of(&ours, seen, sets) == Support::Opposed {
         return Agreed { ours, marks: None };
     }
-    let known = || admitted.iter().chain(&others).filter(|config| config.fleet == fleet);
-    let mismatches = || known().filter_map(|config| mismatch(config, &ours, sets));
-    let fitting = known().filter(|config| mismatch(config, &ours, sets).is_none());
-    let furthest = fitting.max_by_key(|config| (config.epoch, config.stage != Stage::Settled));
-    let marks = match furthest {
-        _ if mismatches().any(|mismatch| matches!(mismatch, ConfigMismatch::Replaced { .. })) => None,
-        Some(config) => Some(*config),
-        None if mismatches().any(|mismatch| matches!(mismatch, ConfigMismatch::Behind { .. })) => None,
-        None => Some(ours),
-    };
-    Agreed { ours, marks }
+
+    let in_fleet = admitted.iter().chain(&not_admitted).filter(|config| config.fleet == fleet);
+    Agreed { ours, marks: config_for_new_markers(ours, in_fleet, sets) }
+}
+
+/// Lets a client that sees no marker found its own fleet, once a majority has replied.
+fn agree_on_new_fleet(wanted: NodeSetConfig, seen: &[ObservedNode]) -> Agreed {
+    // A few empty nodes may belong to a fleet whose settings only the others know.
+    let replied = seen.iter().filter(|node| node.status != MemoryStatus::Unknown).count();
+    if replied <= seen.len() / 2 {
+        return Agreed { ours: wanted, marks: None };
+    }
+
+    Agreed { ours: wanted, marks: Some(wanted) }
+}
+
+/// Chooses the configuration for new markers from those that the fleet stores. `None` if the client must write none.
+fn config_for_new_markers<'a>(
+    ours: NodeSetConfig,
+    stored: impl Iterator<Item = &'a NodeSetConfig>,
+    sets: NodeSets,
+) -> Option<NodeSetConfig> {
+    let mut serving_us = Vec::new();
+    let mut has_earlier_set = false;
+    for theirs in stored {
+        match mismatch(theirs, &ours, sets) {
+            None => serving_us.push(*theirs),
+            // An outdated client could otherwise rebuild its old set from nodes that have lost their data.
+            Some(ConfigMismatch::Replaced { .. }) => return None,
+            Some(ConfigMismatch::Behind { .. }) => has_earlier_set = true,
+            Some(_) => {}
+        }
+    }
+
+    // The latest set wins. Within it, a change counts as running while any marker is not settled.
+    let furthest = serving_us.into_iter().max_by_key(|config| (config.epoch, config.stage != Stage::Settled));
+    if furthest.is_some() {
+        return furthest;
+    }
+
+    // Only a change of the node set may open the client's set.
+    if has_earlier_set {
+        return None;
+    }
+
+    Some(ours)
 }
 
 /// The fleet that most nodes belong to. Of equally frequent ones, that with the latest set, then the smallest.
 pub(crate) fn most_frequent(known: &[NodeSetConfig]) -> Option<u64> {
-    let count = |one| known.iter().filter(|other| other.fleet == one).count();
-    let rank = |config: &&NodeSetConfig| (count(config.fleet), config.epoch, std::cmp::Reverse(config.fleet));
-    known.iter().max_by_key(rank).map(|config| config.fleet)
+    let winner = known.iter().max_by_key(|config| {
+        let nodes_in_fleet = known.iter().filter(|other| other.fleet == config.fleet).count();
+        (nodes_in_fleet, config.epoch, Reverse(config.fleet))
+    })?;
+
+    Some(winner.fleet)
 }
 
 /// The step for each node.
 pub(crate) fn steps(seen: &[ObservedNode], agreed: Agreed, sets: NodeSets) -> Vec<Step> {
     let support = Support::of(&agreed.ours, seen, sets);
-    let decide = |seen: &ObservedNode| match (step(seen.status, agreed, sets), agreed.marks) {
-        (Step::Foreign(mismatch), Some(ours)) if support.overrules(seen.status, mismatch, &ours) => {
-            Step::Quarantine(ours)
-        }
-        (step, _) => step,
-    };
-    seen.iter().map(decide).collect()
+    seen.iter().map(|node| step_with_support(node.status, support, agreed, sets)).collect()
+}
+
+/// The step for a node. A marker with wrong settings gets a new quarantine if the other markers overrule it.
+fn step_with_support(status: MemoryStatus, support: Support, agreed: Agreed, sets: NodeSets) -> Step {
+    let by_own_marker = step(status, agreed, sets);
+    if let Step::Foreign(mismatch) = by_own_marker
+        && let Some(config) = agreed.marks
+        && support.overrules(status, mismatch, &config)
+    {
+        return Step::Quarantine(config);
+    }
+
+    by_own_marker
 }
 
 /// The step for a node, by its own marker alone.
 fn step(status: MemoryStatus, agreed: Agreed, sets: NodeSets) -> Step {
-    let Agreed { ours, marks } = agreed;
     match status {
         MemoryStatus::Unguarded | MemoryStatus::Unknown => Step::Rest,
-        // The previous configuration outlives the memory. A client with other settings must not start the
-        // node anew.
-        MemoryStatus::Unmarked(earlier) => {
-            match earlier.and_then(|earlier| mismatch(&earlier, &ours, sets)) {
-                Some(ConfigMismatch::Fleet { .. }) | None => marks.map_or(Step::Wait, Step::Quarantine),
-                Some(mismatch) => Step::Foreign(mismatch),
-            }
-        }
-        MemoryStatus::Marked(marker) => match (mismatch(&marker.charter, &ours, sets), marker.floor) {
-            (Some(ConfigMismatch::Fleet { .. }), None) => marks.map_or(Step::Wait, Step::Join),
-            // A client with a replaced list has founded this fleet. No change of our node set moves the node.
-            (Some(ConfigMismatch::Behind { theirs, .. }), Some(_)) if marker.charter.fleet != ours.fleet => {
-                Step::Foreign(ConfigMismatch::SecondFleet { fleet: marker.charter.fleet, theirs })
-            }
-            (Some(mismatch), _) => Step::Foreign(mismatch),
-            (None, None) => Step::Wait,
-            (None, Some(_)) if marker.provisional => Step::Confirm,
-            (None, Some(_)) => Step::Rest,
-        },
+        MemoryStatus::Unmarked(earlier) => step_without_marker(earlier, agreed, sets),
+        MemoryStatus::Marked(marker) => step_with_marker(marker, agreed, sets),
     }
 }
 
+/// Begins the quarantine of a node without a valid marker. `earlier` is the configuration in its outdated one.
+fn step_without_marker(earlier: Option<NodeSetConfig>, agreed: Agreed, sets: NodeSets) -> Step {
+    // The configuration outlives its incarnation. A client with other settings must not start the node anew.
+    if let Some(earlier) = earlier
+        && let Some(mismatch) = mismatch_except_fleet(&earlier, &agreed.ours, sets)
+    {
+        return Step::Foreign(mismatch);
+    }
+
+    agreed.marks.map_or(Step::Wait, Step::Quarantine)
+}
+
+/// Leads a node with a fitting marker from its quarantine to a final floor, and leaves a foreign one alone.
+fn step_with_marker(marker: Marker, agreed: Agreed, sets: NodeSets) -> Step {
+    let is_admitted = marker.floor.is_some();
+    let fleet = marker.charter.fleet;
+
+    match mismatch(&marker.charter, &agreed.ours, sets) {
+        None if !is_admitted => Step::Wait,
+        None if marker.provisional => Step::Confirm,
+        None => Step::Rest,
+
+        // A node in quarantine has granted no new lock, so it may still change its fleet.
+        Some(ConfigMismatch::Fleet { .. }) if !is_admitted => agreed.marks.map_or(Step::Wait, Step::Join),
+        // A client with a replaced list has founded this fleet. No change of our node set moves the node.
+        Some(ConfigMismatch::Behind { theirs, .. }) if is_admitted && fleet != agreed.ours.fleet => {
+            Step::Foreign(ConfigMismatch::SecondFleet { fleet, theirs })
+        }
+        Some(mismatch) => Step::Foreign(mismatch),
+    }
+}
+
+/// The reason why a marker does not serve this client. Another fleet is the reason only if everything else fits.
 fn mismatch(theirs: &NodeSetConfig, ours: &NodeSetConfig, sets: NodeSets) -> Option<ConfigMismatch> {
-    let fleets = (theirs.fleet, ours.fleet);
-    let other_fleet =
-        (fleets.0 != fleets.1).then_some(ConfigMismatch::Fleet { theirs: fleets.0, ours: fleets.1 });
-    mismatch_except_fleet(theirs, ours, sets).or(other_fleet)
+    if let Some(mismatch) = mismatch_except_fleet(theirs, ours, sets) {
+        return Some(mismatch);
+    }
+    if theirs.fleet != ours.fleet {
+        return Some(ConfigMismatch::Fleet { theirs: theirs.fleet, ours: ours.fleet });
+    }
+
+    None
 }
 
 /// Why a vote that was given under the configuration `theirs` does not count for a client with `ours`,
@@ -210,14 +286,32 @@ pub(crate) fn mismatch_except_fleet(
     if theirs.max_ttl != ours.max_ttl {
         return Some(ConfigMismatch::MaxTtl { theirs: theirs.max_ttl, ours: ours.max_ttl });
     }
-    let (number, own) = (theirs.epoch, ours.epoch);
-    let (nodes, quorum) = match theirs.stage {
-        Stage::Open { nodes, quorum } if number == own.saturating_add(1) => (nodes, quorum),
-        _ if number == own || sets == NodeSets::Ignored => (theirs.nodes, theirs.quorum),
-        _ if number > own => return Some(ConfigMismatch::Replaced { theirs: number, ours: own }),
-        _ => return Some(ConfigMismatch::Behind { theirs: number, ours: own }),
-    };
-    ((nodes, quorum) != (ours.nodes, ours.quorum)).then_some(ConfigMismatch::Size {
+
+    // An open marker also states the size of the set before it, which is the client's.
+    let is_next_set = theirs.epoch == ours.epoch.saturating_add(1);
+    if is_next_set && let Stage::Open { nodes, quorum } = theirs.stage {
+        return size_mismatch(nodes, quorum, ours);
+    }
+
+    if sets == NodeSets::Compared {
+        if theirs.epoch > ours.epoch {
+            return Some(ConfigMismatch::Replaced { theirs: theirs.epoch, ours: ours.epoch });
+        }
+        if theirs.epoch < ours.epoch {
+            return Some(ConfigMismatch::Behind { theirs: theirs.epoch, ours: ours.epoch });
+        }
+    }
+
+    size_mismatch(theirs.nodes, theirs.quorum, ours)
+}
+
+/// Compares the number of nodes and the quorum in a marker with those of the client.
+fn size_mismatch(nodes: u32, quorum: u32, ours: &NodeSetConfig) -> Option<ConfigMismatch> {
+    if nodes == ours.nodes && quorum == ours.quorum {
+        return None;
+    }
+
+    Some(ConfigMismatch::Size {
         theirs: nodes,
         their_quorum: quorum,
         ours: ours.nodes,

@@ -28,13 +28,17 @@ struct Subject {
     set: u64,
 }
 
+/// The result of the latest judgement for one address.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Verdict {
+    /// The server has no vote yet: it awaits a marker or a probe, or must join our fleet.
     #[default]
     Unjudged,
     /// The node keeps no marker, so there is nothing to judge.
     Unguarded,
+    /// Replies under this marker count.
     Member(Subject),
+    /// Replies under this marker do not count. An unmarked server has no subject.
     Excluded(Option<Subject>, ConfigMismatch),
 }
 
@@ -102,23 +106,39 @@ impl Verdicts {
 
     /// The verdict on a reply under this marker. It needs no request.
     pub(crate) fn of(&self, node: usize, marker_id: Option<MarkerId>, now: Instant) -> Membership {
-        let (subject, RestartGuard { wanted, on, .. }) = (self.subject(marker_id), &self.guard);
-        let by_marker =
-            marker_id.and_then(|(_, theirs)| mismatch_except_fleet(&theirs, wanted, NodeSets::of(on)));
-        match (self.nodes[node].verdict, by_marker, self.mixed) {
-            (Verdict::Excluded(judged, mismatch), ..) if judged == subject => Membership::Excluded(mismatch),
-            (_, Some(mismatch), _) => Membership::Excluded(mismatch),
-            (_, _, Some(stray)) => Membership::MixedList(stray),
-            (Verdict::Unguarded, ..) => Membership::Unguarded,
-            _ if subject.is_none() && !on.marker_check() => Membership::Unguarded,
-            (Verdict::Member(judged), ..)
-                if Some(judged) == subject && Some(judged.fleet) == self.home.fleet =>
-            {
-                let wait = self.home.waits_until.saturating_since(now);
-                Membership::Member { wait, token_floor: self.home.token_floor }
-            }
-            _ => Membership::Unjudged,
+        let protections = &self.guard.on;
+        let verdict = self.nodes[node].verdict;
+        let subject = self.subject(marker_id);
+
+        if let Verdict::Excluded(judged, mismatch) = verdict
+            && judged == subject
+        {
+            return Membership::Excluded(mismatch);
         }
+
+        // The marker can exclude the reply by itself, for example if the client's set was closed since the verdict.
+        if let Some((_, theirs)) = &marker_id
+            && let Some(mismatch) =
+                mismatch_except_fleet(theirs, &self.guard.wanted, NodeSets::of(protections))
+        {
+            return Membership::Excluded(mismatch);
+        }
+
+        if let Some(stray) = self.mixed {
+            return Membership::MixedList(stray);
+        }
+        if matches!(verdict, Verdict::Unguarded) || (subject.is_none() && !protections.marker_check()) {
+            return Membership::Unguarded;
+        }
+
+        // A verdict covers only the marker that was judged, and only while the client stays with that fleet.
+        let Verdict::Member(judged) = verdict else { return Membership::Unjudged };
+        if Some(judged) != subject || Some(judged.fleet) != self.home.fleet {
+            return Membership::Unjudged;
+        }
+
+        let wait = self.home.waits_until.saturating_since(now);
+        Membership::Member { wait, token_floor: self.home.token_floor }
     }
 
     /// Whether the node must be probed before this marker can be judged.
@@ -128,17 +148,24 @@ impl Verdicts {
 
     /// Records a probe. Its roster belongs to the known marker only if that has not changed meanwhile.
     pub(crate) fn record_probe(&mut self, node: usize, probe: Probe) {
-        let Probe { status: (before, after), roster, counter_bound, sent, time } = probe;
+        let (before, after) = probe.status;
         if after == MemoryStatus::Unknown {
             return;
         }
-        let is_steady = before == MemoryStatus::Unknown
-            || self.subject(marker_id(before)) == self.subject(marker_id(after));
-        let confirmed = after.marker().zip(counter_bound).filter(|_| is_steady);
-        let probed =
-            confirmed.map(|(marker, counter_bound)| ProbedMarker { marker, counter_bound, at: sent, time });
-        self.nodes[node].probed = probed.or(self.probed(node, after));
-        self.record_roster(node, roster);
+
+        let is_steady = before == MemoryStatus::Unknown || self.has_same_subject(before, after);
+        if is_steady
+            && let Some(marker) = after.marker()
+            && let Some(counter_bound) = probe.counter_bound
+        {
+            self.nodes[node].probed =
+                Some(ProbedMarker { marker, counter_bound, at: probe.sent, time: probe.time });
+        } else {
+            // This probe confirms nothing. An earlier one stays if it has shown the present marker.
+            self.nodes[node].probed = self.probed(node, after);
+        }
+
+        self.record_roster(node, probe.roster);
     }
 
     pub(crate) fn record_roster(&mut self, node: usize, roster: RosterCopy) {
@@ -149,68 +176,114 @@ impl Verdicts {
     pub(crate) fn judge(&mut self, seen: &[ObservedNode], now: Instant) -> (Judgement, Effects) {
         let judgement = self.judgement(seen);
         self.judged_by = Some(judgement.agreed.ours.fleet);
-        let leases = self.home.follow(self.candidate(seen, &judgement), &self.guard, now);
-        let was_mixed = std::mem::replace(&mut self.mixed, judgement.mixed).is_some();
-        let ends_leases = leases == Leases::Lost || (self.mixed.is_some() && !was_mixed);
+
+        // The home comes first, because only its servers are members.
+        let candidate = self.candidate(seen, &judgement);
+        let leases = self.home.follow(candidate, &self.guard, now);
+
+        // With a mixed list, others may hold our locks in the other fleet.
+        let has_become_mixed = self.mixed.is_none() && judgement.mixed.is_some();
+        self.mixed = judgement.mixed;
+        let ends_leases = leases == Leases::Lost || has_become_mixed;
+
         let mut effects = Effects { ends_leases, ..Effects::default() };
-        for (node, seen) in seen.iter().enumerate().filter(|(_, seen)| seen.status != MemoryStatus::Unknown) {
-            let verdict = self.verdict(node, seen.status, judgement.exclusions[node]);
+        for (node, observed) in seen.iter().enumerate() {
+            if observed.status == MemoryStatus::Unknown {
+                continue;
+            }
+
+            let verdict = self.verdict(node, observed.status, judgement.exclusions[node]);
             debug_assert!(
-                !matches!(verdict, Verdict::Member(_)) || self.probed(node, seen.status).is_some(),
+                !matches!(verdict, Verdict::Member(_)) || self.probed(node, observed.status).is_some(),
                 "a server votes before its probe"
             );
-            let record = &mut self.nodes[node];
-            effects.has_changed |= std::mem::replace(&mut record.verdict, verdict) != verdict;
-            if let Verdict::Member(subject) = verdict {
-                effects.has_new_voter |=
-                    record.voter.replace(subject).is_some_and(|earlier| earlier != subject);
-                if self.keeps_history {
-                    record.history.observe(subject.incarnation);
-                }
-            }
+            self.record_verdict(node, verdict, &mut effects);
         }
+
         (judgement, effects)
     }
 
+    /// Stores a node's verdict, and adds its consequences to `effects`.
+    fn record_verdict(&mut self, node: usize, verdict: Verdict, effects: &mut Effects) {
+        let record = &mut self.nodes[node];
+        if record.verdict != verdict {
+            record.verdict = verdict;
+            effects.has_changed = true;
+        }
+
+        let Verdict::Member(subject) = verdict else { return };
+
+        let replaces_voter = record.voter.is_some_and(|earlier| earlier != subject);
+        if replaces_voter {
+            effects.has_new_voter = true;
+        }
+        record.voter = Some(subject);
+
+        if self.keeps_history {
+            record.history.observe(subject.incarnation);
+        }
+    }
+
+    /// The client's own list of addresses.
     fn members(&self) -> Members {
         Members::of(self.nodes.iter().map(|node| node.address.as_str()))
     }
 
+    /// The verdict on a reachable node. A member has no `exclusion`, was probed, and is in the home fleet.
     fn verdict(&self, node: usize, status: MemoryStatus, exclusion: Option<ConfigMismatch>) -> Verdict {
         let subject = self.subject(marker_id(status));
-        match (exclusion, subject.zip(self.home.fleet)) {
-            (Some(mismatch), _) => Verdict::Excluded(subject, mismatch),
-            _ if status == MemoryStatus::Unguarded => Verdict::Unguarded,
-            _ if self.needs_probe(node, status) => Verdict::Unjudged,
-            (None, Some((subject, home))) if subject.fleet == home => Verdict::Member(subject),
-            (None, Some((Subject { fleet: theirs, .. }, ours))) if status.may_grant() => {
-                let is_divided = self.roster(node).is_only(self.guard.wanted.epoch, &self.members());
-                let mismatch =
-                    if is_divided { ConfigMismatch::Divided } else { ConfigMismatch::Fleet { theirs, ours } };
-                Verdict::Excluded(subject, mismatch)
-            }
-            // The node has no marker, or is in quarantine and must join our fleet first.
-            _ => Verdict::Unjudged,
+        if let Some(mismatch) = exclusion {
+            return Verdict::Excluded(subject, mismatch);
         }
+        if status == MemoryStatus::Unguarded {
+            return Verdict::Unguarded;
+        }
+        if self.needs_probe(node, status) {
+            return Verdict::Unjudged;
+        }
+
+        let Some(subject) = subject else { return Verdict::Unjudged };
+        let Some(home) = self.home.fleet else { return Verdict::Unjudged };
+        if subject.fleet == home {
+            return Verdict::Member(subject);
+        }
+
+        // A node in quarantine can still join our fleet.
+        if !status.may_grant() {
+            return Verdict::Unjudged;
+        }
+
+        let has_our_list = self.roster(node).is_only(self.guard.wanted.epoch, &self.members());
+        if has_our_list {
+            return Verdict::Excluded(Some(subject), ConfigMismatch::Divided);
+        }
+
+        Verdict::Excluded(Some(subject), ConfigMismatch::Fleet { theirs: subject.fleet, ours: home })
     }
 
+    /// Collects the evidence about the fleet of this judgement, by which [`Home::follow`] decides.
     fn candidate(&self, seen: &[ObservedNode], judgement: &Judgement) -> Candidate {
-        let NodeSetConfig { fleet, epoch, .. } = judgement.agreed.ours;
-        let marker =
-            |member: &ObservedNode| member.status.marker().filter(|marker| marker.charter.fleet == fleet);
-        let probed = |(node, member): (usize, &ObservedNode)| {
-            Some(ProbedMarker { marker: marker(member)?, ..self.probed(node, member.status)? })
-        };
-        let unguarded = seen.iter().filter(|seen| seen.status == MemoryStatus::Unguarded).count();
-        let roster = membership::merged(fleet, &self.list(seen)).set(epoch).cloned();
-        Candidate {
-            fleet,
-            nodes: judgement.seen.iter().enumerate().map(probed).collect(),
-            markers: judgement.seen.iter().map(marker).collect(),
-            needed: self.guard.quorum.size().saturating_sub(unguarded).max(1),
-            list: self.members(),
-            roster,
+        let fleet = judgement.agreed.ours.fleet;
+
+        let mut markers = vec![None; judgement.seen.len()];
+        let mut nodes = vec![None; judgement.seen.len()];
+        for (node, member) in judgement.seen.iter().enumerate() {
+            let Some(marker) = member.status.marker() else { continue };
+            if marker.charter.fleet != fleet {
+                continue;
+            }
+            markers[node] = Some(marker);
+
+            // The present marker replaces the probed one, because the node may have been admitted since.
+            nodes[node] = self.probed(node, member.status).map(|probed| ProbedMarker { marker, ..probed });
         }
+
+        // Nodes that keep no markers count towards the quorum of every fleet.
+        let unguarded = seen.iter().filter(|node| node.status == MemoryStatus::Unguarded).count();
+        let needed = self.guard.quorum.size().saturating_sub(unguarded).max(1);
+
+        let roster = membership::merged(fleet, &self.list(seen)).set(judgement.agreed.ours.epoch).cloned();
+        Candidate { fleet, nodes, markers, needed, roster, list: self.members() }
     }
 
     /// The decisions of `membership`. Changes no verdict.
@@ -218,6 +291,7 @@ impl Verdicts {
         membership::judge(self.guard.wanted, self.home.established(), &self.list(seen), &self.guard.on)
     }
 
+    /// Combines the present state of each node with the record of its address, as input for `membership`.
     pub(crate) fn list(&self, seen: &[ObservedNode]) -> Vec<Entry<'_>> {
         let entries = self.nodes.iter().zip(seen).enumerate().map(|(node, (record, &seen))| Entry {
             address: &record.address,
@@ -251,18 +325,28 @@ impl Verdicts {
 
     /// The number and the members of the set that a client needs in order to resolve this node's mismatch.
     pub(crate) fn expected_set(&self, node: usize, mismatch: ConfigMismatch) -> Option<(u64, Members)> {
-        let own = self.roster(node).roster().map(|own| own.fleet);
-        let (fleets, number) = match mismatch {
-            ConfigMismatch::Replaced { theirs, .. } => ([own, self.judged_by], theirs),
+        let fleet_of_node = self.roster(node).roster().map(|roster| roster.fleet);
+
+        match mismatch {
+            ConfigMismatch::Replaced { theirs, .. } => self.find_set(theirs, [fleet_of_node, self.judged_by]),
             // A list without any member has no fleet. Only the node's own roster knows the set then.
             ConfigMismatch::Behind { ours, .. } | ConfigMismatch::Stranger { ours } => {
-                ([self.judged_by, own], ours)
+                self.find_set(ours, [self.judged_by, fleet_of_node])
             }
-            _ => return None,
-        };
-        let copies = || self.nodes.iter().filter_map(|node| node.roster.roster());
-        let members = |fleet: u64| Roster::merged(fleet, copies()).set(number).cloned();
-        Some((number, fleets.into_iter().flatten().find_map(members)?))
+            _ => None,
+        }
+    }
+
+    /// The set with this number, from the first of these fleets whose roster has it.
+    fn find_set(&self, number: u64, fleets: [Option<u64>; 2]) -> Option<(u64, Members)> {
+        for fleet in fleets.into_iter().flatten() {
+            let copies = self.nodes.iter().filter_map(|node| node.roster.roster());
+            if let Some(members) = Roster::merged(fleet, copies).set(number) {
+                return Some((number, members.clone()));
+            }
+        }
+
+        None
     }
 
     /// Whether locks of an earlier fleet may still be valid.
@@ -277,12 +361,21 @@ impl Verdicts {
 
     /// The node's latest probe, if it has shown this marker.
     fn probed(&self, node: usize, status: MemoryStatus) -> Option<ProbedMarker> {
-        let subject = |status| self.subject(marker_id(status));
-        self.nodes[node].probed.filter(|seen| subject(MemoryStatus::Marked(seen.marker)) == subject(status))
+        let probed = self.nodes[node].probed?;
+        if !self.has_same_subject(MemoryStatus::Marked(probed.marker), status) {
+            return None;
+        }
+
+        Some(probed)
+    }
+
+    /// Whether one verdict covers both states.
+    fn has_same_subject(&self, one: MemoryStatus, other: MemoryStatus) -> bool {
+        self.subject(marker_id(one)) == self.subject(marker_id(other))
     }
 
     fn subject(&self, marker_id: Option<MarkerId>) -> Option<Subject> {
-        let (incarnation, NodeSetConfig { fleet, epoch, .. }) = marker_id?;
-        Some(Subject { incarnation, fleet, set: epoch.min(self.guard.wanted.epoch) })
+        let (incarnation, config) = marker_id?;
+        Some(Subject { incarnation, fleet: config.fleet, set: config.epoch.min(self.guard.wanted.epoch) })
     }
 }

@@ -49,8 +49,11 @@ pub(crate) enum SentinelReport {
 /// The conclusion from the reports of all sentinels.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum SentinelEvidence {
+    /// At least one sentinel reports a failover.
     Failover,
+    /// Most sentinels report none, and all others have stopped.
     NoFailover,
+    /// A sentinel without a usable reply may be leading a failover.
     Inconclusive,
 }
 
@@ -151,6 +154,7 @@ impl<A: Clone> Suspect<A> {
         self.sentinels = Some(evidence);
     }
 
+    /// Whether neither the replica has confirmed its promotion, nor the sentinels have ruled it out.
     pub(super) fn needs_sentinels(&self) -> bool {
         self.inquiry != Inquiry::Promoted && self.sentinels != Some(SentinelEvidence::NoFailover)
     }

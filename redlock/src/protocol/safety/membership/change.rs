@@ -32,38 +32,54 @@ pub enum Progress {
     Done,
 }
 
-/// The reason why a change cannot go on. [`NodeSetError`](crate::NodeSetError) explains each. Nodes are indices.
+/// The reason why a change cannot go on. Users see it as a [`NodeSetError`](crate::NodeSetError). Nodes are indices.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Refusal {
+    /// This node keeps no marker, so it cannot refuse clients of another set.
     Unguarded(usize),
+    /// The markers have this `maxExpiration`, and the change has another.
     MaxTtl(Duration),
     /// No old node has shown a marker.
     NoFleet,
+    /// These two nodes are one server.
     SameServer(usize, usize),
+    /// The node to be added serves this other fleet.
     InUse(u64),
+    /// The nodes have this set, which is neither the old nor the new one.
     OtherSet(u64),
+    /// Clients of the old set cannot be shut out before the new set is open.
     NotOpen,
+    /// The plan cannot be abandoned, because clients may have the new list.
     AlreadyOpen,
+    /// These unreachable nodes would go on serving the old set.
     StillServing(Vec<usize>),
-    TooFew {
-        needed: usize,
-        found: usize,
-    },
+    /// Too few nodes have replied in the state that the step needs.
+    TooFew { needed: usize, found: usize },
+    /// Another change has planned this list for the new number.
     OtherPlan(Members),
+    /// Another change has opened the new number. Contains its list, if that is known.
     OtherChange(Option<Members>),
+    /// The nodes know another list for the old number. Contains it, if a roster has it.
     OtherList(Option<Members>),
+    /// The previous change is not settled.
     Unfinished,
+    /// The list already has the node to be added, or lacks the one to be removed. The last change does not explain that.
     Mistyped,
 }
 
+/// Fails if fewer nodes were found than are needed.
 pub(super) fn require(needed: usize, found: usize) -> Result<(), Refusal> {
     if found >= needed { Ok(()) } else { Err(Refusal::TooFew { needed, found }) }
 }
 
+/// The part of a node in a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Role {
+    /// The node is in both sets.
     Stays,
+    /// The node is only in the new set.
     Joins,
+    /// The node is only in the old set.
     Leaves,
 }
 
@@ -94,7 +110,7 @@ impl Plan {
     }
 }
 
-/// One node at one look.
+/// The state of one node in a [`View`].
 #[derive(Debug, Clone)]
 pub(crate) struct SeenNode<'a> {
     pub(crate) index: usize,
@@ -115,12 +131,13 @@ impl SeenNode<'_> {
         self.status == MemoryStatus::Unknown && self.is_given_up
     }
 
+    /// Whether this is the node to be removed, and it is unreachable.
     pub(super) fn is_dead_leaver(&self) -> bool {
         self.status == MemoryStatus::Unknown && self.role == Role::Leaves
     }
 }
 
-/// The nodes of both sets at one look.
+/// The nodes of both sets, as one round of probes has shown them.
 #[derive(Debug)]
 pub(crate) struct View<'a> {
     pub(crate) plan: &'a Plan,
@@ -135,12 +152,14 @@ impl<'a> View<'a> {
         if let Some(node) = nodes.iter().find(|node| node.status == MemoryStatus::Unguarded) {
             return Err(Refusal::Unguarded(node.index));
         }
-        let old = nodes.iter().filter(|node| node.role != Role::Joins);
-        let configs: Vec<_> = old.filter_map(|node| Some(node.status.marker()?.charter)).collect();
-        match configs.iter().find(|config| config.max_ttl != plan.new.wanted.max_ttl) {
-            Some(theirs) => Err(Refusal::MaxTtl(theirs.max_ttl)),
-            None => Ok(Self { plan, nodes, fleet: most_frequent(&configs) }),
+
+        let old_nodes = nodes.iter().filter(|node| node.role != Role::Joins);
+        let configs: Vec<_> = old_nodes.filter_map(|node| Some(node.status.marker()?.charter)).collect();
+        if let Some(theirs) = configs.iter().find(|config| config.max_ttl != plan.new.wanted.max_ttl) {
+            return Err(Refusal::MaxTtl(theirs.max_ttl));
         }
+
+        Ok(Self { plan, nodes, fleet: most_frequent(&configs) })
     }
 
     pub(crate) fn fleet(&self) -> Result<u64, Refusal> {
@@ -157,7 +176,12 @@ impl<'a> View<'a> {
 
     /// The configuration in a node's marker, if it belongs to the fleet.
     pub(crate) fn config(&self, node: &SeenNode<'_>) -> Option<NodeSetConfig> {
-        node.status.marker().map(|marker| marker.charter).filter(|config| Some(config.fleet) == self.fleet)
+        let config = node.status.marker()?.charter;
+        if Some(config.fleet) != self.fleet {
+            return None;
+        }
+
+        Some(config)
     }
 
     pub(crate) fn old_configs(&self) -> impl Iterator<Item = NodeSetConfig> {
@@ -166,7 +190,23 @@ impl<'a> View<'a> {
 
     /// The stage of a node whose marker names the new set.
     fn stage(&self, node: &SeenNode<'_>) -> Option<Stage> {
-        self.config(node).filter(|config| config.epoch == self.plan.number()).map(|config| config.stage)
+        let config = self.config(node)?;
+        if config.epoch != self.plan.number() {
+            return None;
+        }
+
+        Some(config.stage)
+    }
+
+    /// Whether this change has made the node refuse clients of the old set.
+    fn is_closed(&self, node: &SeenNode<'_>) -> bool {
+        self.stage(node).is_some_and(refuses_old_set)
+    }
+
+    /// Whether the node shows that the previous change was finished.
+    fn is_settled_in_old_set(&self, node: &SeenNode<'_>) -> bool {
+        let old_number = self.plan.number().saturating_sub(1);
+        self.config(node).is_some_and(|config| config.epoch == old_number && config.stage == Stage::Settled)
     }
 
     /// The number of new nodes that are open to the new set.
@@ -183,45 +223,81 @@ impl<'a> View<'a> {
 
     /// Fails if one server has two addresses.
     pub(crate) fn validate_servers(&self) -> Result<(), Refusal> {
+        if !self.plan.new.on.node_set_plan() {
+            return Ok(());
+        }
+
         let ids: Vec<_> =
             self.nodes.iter().map(|node| (node.instance.as_deref(), node.status.incarnation())).collect();
-        let same = same_server(&ids).filter(|_| self.plan.new.on.node_set_plan());
-        same.map_or(Ok(()), |(first, second)| Err(Refusal::SameServer(first, second)))
+        match same_server(&ids) {
+            Some((first, second)) => Err(Refusal::SameServer(first, second)),
+            None => Ok(()),
+        }
     }
 
     /// How far the change has come. Fails unless enough nodes show that the previous change was finished.
     pub(crate) fn progress(&self) -> Result<Progress, Refusal> {
-        let (number, size) = (self.plan.number(), self.plan.new.quorum.size());
-        self.fleet()?;
-        let stages = || self.nodes.iter().filter_map(|node| self.stage(node));
-        let is_ready = |node: &&SeenNode<'_>| {
-            self.config(node)
-                .is_some_and(|ours| ours.epoch == number.saturating_sub(1) && ours.stage == Stage::Settled)
-        };
-        let ready = || self.old_nodes().filter(is_ready);
-        match self.nodes.iter().filter_map(|node| self.config(node)).map(|config| config.epoch).max() {
-            Some(found) if found > number => Err(Refusal::OtherSet(found)),
-            _ if self.settled() >= size => Ok(Progress::Done),
-            _ if stages().any(|stage| rank(stage) > 0) => Ok(Progress::Closing),
-            _ if self.opened() >= size => Ok(Progress::Open),
-            _ if stages().next().is_some() => Ok(Progress::Opening),
-            _ if ready().count() >= self.plan.before.size() => Ok(Progress::NotBegun),
-            // A quorum of the new set is enough too. For example one of two nodes is removed because it is dead.
-            _ if ready().filter(|node| node.role == Role::Stays).count() >= size => Ok(Progress::NotBegun),
-            _ => Err(Refusal::TooFew { needed: self.plan.before.size(), found: ready().count() }),
+        if self.fleet.is_none() {
+            return Err(Refusal::NoFleet);
         }
+
+        let configs = self.nodes.iter().filter_map(|node| self.config(node));
+        if let Some(latest) = configs.map(|config| config.epoch).max()
+            && latest > self.plan.number()
+        {
+            return Err(Refusal::OtherSet(latest));
+        }
+
+        // The furthest stage decides. One node shows that a phase has begun, and a quorum that it is complete.
+        let new_quorum = self.plan.new.quorum.size();
+        if self.settled() >= new_quorum {
+            return Ok(Progress::Done);
+        }
+        if self.nodes.iter().any(|node| self.is_closed(node)) {
+            return Ok(Progress::Closing);
+        }
+        if self.opened() >= new_quorum {
+            return Ok(Progress::Open);
+        }
+        if self.nodes.iter().any(|node| self.stage(node).is_some()) {
+            return Ok(Progress::Opening);
+        }
+
+        self.validate_previous_change()?;
+        Ok(Progress::NotBegun)
+    }
+
+    /// Fails unless a quorum is settled in the old set. Until then, clients of the set before it may hold locks.
+    fn validate_previous_change(&self) -> Result<(), Refusal> {
+        let settled: Vec<_> = self.old_nodes().filter(|node| self.is_settled_in_old_set(node)).collect();
+
+        // A quorum of the new set is enough too. For example one of two nodes is removed because it is dead.
+        let staying = settled.iter().filter(|node| node.role == Role::Stays).count();
+        if staying >= self.plan.new.quorum.size() {
+            return Ok(());
+        }
+
+        require(self.plan.before.size(), settled.len())
     }
 
     /// Fails if the node to be added cannot be reached, or serves another fleet.
     pub(crate) fn validate_joining(&self) -> Result<(), Refusal> {
         let Some(node) = self.nodes.iter().find(|node| node.role == Role::Joins) else { return Ok(()) };
-        match node.status.admitted() {
-            Some(theirs) if Some(theirs.fleet) != self.fleet => Err(Refusal::InUse(theirs.fleet)),
-            _ => require(1, usize::from(node.status != MemoryStatus::Unknown)),
+
+        if let Some(theirs) = node.status.admitted()
+            && Some(theirs.fleet) != self.fleet
+        {
+            return Err(Refusal::InUse(theirs.fleet));
         }
+        if node.status == MemoryStatus::Unknown {
+            return Err(Refusal::TooFew { needed: 1, found: 0 });
+        }
+
+        Ok(())
     }
 
-    /// The request that brings a node to this stage. `None` if nothing needs to or can be done.
+    /// The request that brings a node to this stage. `None` if nothing needs to or can be done. `fresh` draws an
+    /// incarnation.
     pub(crate) fn next_mark(
         &self,
         node: &SeenNode<'_>,
@@ -230,31 +306,57 @@ impl<'a> View<'a> {
         fresh: impl FnOnce() -> Incarnation,
     ) -> Option<MarkRequest> {
         let ours = NodeSetConfig { fleet: self.fleet?, stage, ..self.plan.new.wanted };
-        let advance = MarkRequest::new(ours, Mark::Raise { floor });
-        let quarantine = || Mark::Quarantine { incarnation: fresh(), lasts: self.plan.new.quarantine };
-        let anew = || (node.role != Role::Leaves).then(|| MarkRequest::new(ours, quarantine()));
-        let theirs = match node.status {
-            MemoryStatus::Marked(marker) => marker.charter,
-            MemoryStatus::Unmarked(_) => return anew(),
-            MemoryStatus::Unguarded | MemoryStatus::Unknown => return None,
-        };
-        if theirs.fleet != ours.fleet {
-            // A node in quarantine may be left over from clients that founded the fleet at the same time.
-            return if node.role == Role::Joins || !node.status.may_grant() { anew() } else { None };
+
+        if needs_quarantine(node, &ours) {
+            let quarantine = Mark::Quarantine { incarnation: fresh(), lasts: self.plan.new.quarantine };
+            return Some(MarkRequest::new(ours, quarantine));
         }
-        match (theirs.epoch.cmp(&ours.epoch), node.role) {
-            (Ordering::Greater, _) => None,
-            (Ordering::Equal, _) => (rank(theirs.stage) < rank(stage)).then_some(advance),
+
+        let theirs = self.config(node)?;
+        let must_advance = match theirs.epoch.cmp(&ours.epoch) {
+            Ordering::Greater => false,
+            Ordering::Equal => rank(theirs.stage) < rank(stage),
             // A node that is removed serves clients of the old set until they are shut out.
-            (Ordering::Less, Role::Leaves) => (rank(stage) > 0).then_some(advance),
-            (Ordering::Less, Role::Stays) if theirs.epoch + 1 == ours.epoch => Some(advance),
-            // The node has missed a change, or its data is from before it joins.
-            (Ordering::Less, _) => anew(),
+            Ordering::Less => node.role != Role::Leaves || refuses_old_set(stage),
+        };
+        if !must_advance {
+            return None;
         }
+
+        Some(MarkRequest::new(ours, Mark::Raise { floor }))
     }
 }
 
-/// The order of the stages. From 1 on, a node refuses clients of the old set.
+/// Whether a node must enter the new set `ours` with a new incarnation, because it may lack valid locks.
+fn needs_quarantine(node: &SeenNode<'_>, ours: &NodeSetConfig) -> bool {
+    if node.role == Role::Leaves {
+        return false;
+    }
+
+    let theirs = match node.status {
+        MemoryStatus::Marked(marker) => marker.charter,
+        MemoryStatus::Unmarked(_) => return true,
+        MemoryStatus::Unguarded | MemoryStatus::Unknown => return false,
+    };
+    if theirs.fleet != ours.fleet {
+        // A node in quarantine may be left over from clients that founded the fleet at the same time.
+        return node.role == Role::Joins || !node.status.may_grant();
+    }
+    if theirs.epoch >= ours.epoch {
+        return false;
+    }
+
+    // The data of an added node is from before it joins.
+    let has_missed_change = theirs.epoch + 1 != ours.epoch;
+    node.role == Role::Joins || has_missed_change
+}
+
+/// Whether a node at this stage of the new set refuses clients of the old one.
+fn refuses_old_set(stage: Stage) -> bool {
+    matches!(stage, Stage::Closed | Stage::Settled)
+}
+
+/// The order of the stages.
 fn rank(stage: Stage) -> u8 {
     match stage {
         Stage::Open { .. } => 0,

@@ -4,8 +4,7 @@
 //! new list to the roster, and opens the nodes. From then on the roster decides, and the plan cannot be abandoned.
 
 use super::change::{Refusal, Role, SeenNode, View, require};
-use crate::compact::SortFew as _;
-use crate::id::{Members, MemoryStatus, Roster, Stage};
+use crate::id::{Members, MemoryStatus, NodeSetConfig, Roster, Stage};
 use crate::protocol::Quorum;
 
 /// The lists before and after a change, and the rosters of the old nodes.
@@ -18,6 +17,7 @@ pub(crate) struct Proposal<'a> {
     old_number: u64,
     old: Members,
     new: Members,
+    /// The union of the rosters of the old nodes.
     pub(crate) known: Roster,
     /// The roster before the opening: all that the old nodes know, and the old list.
     before: Roster,
@@ -25,12 +25,16 @@ pub(crate) struct Proposal<'a> {
 
 impl<'a> Proposal<'a> {
     pub(crate) fn new(view: &'a View<'a>) -> Result<Self, Refusal> {
-        let (fleet, number) = (view.fleet()?, view.plan.number());
+        let fleet = view.fleet()?;
+        let number = view.plan.number();
+        let old_number = number.saturating_sub(1);
         let old = Members::of(view.old_nodes().map(|node| node.address));
         let new = Members::of(view.new_nodes().map(|node| node.address));
+
         let known = Roster::merged(fleet, view.old_nodes().filter_map(|node| node.copy.roster()));
-        let (old_number, mut before) = (number.saturating_sub(1), known.clone());
+        let mut before = known.clone();
         before.add(old_number, &old);
+
         Ok(Self { view, fleet, number, old_number, old, new, known, before })
     }
 
@@ -45,35 +49,78 @@ impl<'a> Proposal<'a> {
         if !self.view.plan.new.on.node_set_plan() {
             return Ok(());
         }
-        let (old_set, new_set) = (self.known.set(self.old_number), self.known.set(self.number));
-        let (is_open, nodes) = (self.is_open(), || self.view.old_nodes());
-        let has_other_size = |number: u64, list: &Members| {
-            self.view.old_configs().any(|config| match config.stage {
-                _ if config.epoch == number => config.nodes as usize != list.nodes,
-                Stage::Open { nodes, .. } if config.serves(number) => nodes as usize != list.nodes,
-                _ => false,
-            })
-        };
-        // An admitted server is a member under any address. A removed one may look admitted after the opening.
-        let is_member = |members: &Members, node: &SeenNode<'_>| {
-            members.has(node.address) || (!is_open && self.is_admitted(node))
-        };
+
+        self.validate_new_list()?;
+        self.validate_old_list()?;
+
+        // After the opening the roster decides, and a plan that has lost no longer matters.
+        if self.is_open() {
+            return Ok(());
+        }
+        for stored in self.view.old_nodes().filter_map(|node| node.copy.roster()) {
+            self.validate_plan_in(stored)?;
+        }
+
+        Ok(())
+    }
+
+    /// Fails if another change has opened the new number with a different list.
+    fn validate_new_list(&self) -> Result<(), Refusal> {
+        let stored = self.known.set(self.number);
+        let has_other_members = stored.is_some_and(|members| !members.covers(&self.new));
+        if has_other_members || self.has_other_size(self.number, &self.new) {
+            return Err(Refusal::OtherChange(stored.cloned()));
+        }
+
+        Ok(())
+    }
+
+    /// Fails if the operator's old list is not the one that the nodes know.
+    fn validate_old_list(&self) -> Result<(), Refusal> {
+        let stored = self.known.set(self.old_number);
+        let has_outsider =
+            self.view.old_nodes().any(|node| node.copy.is_outside(self.fleet, self.old_number));
+        let has_other_members = stored.is_some_and(|members| !self.matches_old_list(members));
+        if has_outsider || has_other_members || self.has_other_size(self.old_number, &self.old) {
+            return Err(Refusal::OtherList(stored.cloned()));
+        }
+
+        Ok(())
+    }
+
+    /// Fails if this roster plans a different list for the new number.
+    fn validate_plan_in(&self, stored: &Roster) -> Result<(), Refusal> {
+        if let Some(planned) = self.plan_in(stored)
+            && *planned != self.new
+        {
+            return Err(Refusal::OtherPlan(planned.clone()));
+        }
+
+        Ok(())
+    }
+
+    /// Whether a marker gives the set with this number another size than `list` has.
+    fn has_other_size(&self, number: u64, list: &Members) -> bool {
+        let mut sizes = self.view.old_configs().filter_map(|config| size_of_set(&config, number));
+        sizes.any(|size| size as usize != list.nodes)
+    }
+
+    /// Whether the operator's old list can name the same servers as these members.
+    fn matches_old_list(&self, members: &Members) -> bool {
+        if members.nodes != self.old.nodes {
+            return false;
+        }
+
         // An operator behind proxies shares no address with the roster.
-        let is_other_list = |members: &Members| {
-            members.nodes != self.old.nodes
-                || (members.shares_address_with(&self.old) && !nodes().all(|node| is_member(members, node)))
-        };
-        if has_other_size(self.number, &self.new) || new_set.is_some_and(|set| !set.covers(&self.new)) {
-            return Err(Refusal::OtherChange(new_set.cloned()));
+        if !members.shares_address_with(&self.old) {
+            return true;
         }
-        let has_outsider = nodes().any(|node| node.copy.is_outside(self.fleet, self.old_number));
-        if has_outsider || has_other_size(self.old_number, &self.old) || old_set.is_some_and(is_other_list) {
-            return Err(Refusal::OtherList(old_set.cloned()));
-        }
-        match nodes().find_map(|node| self.plan_in(node.copy.roster()?).filter(|list| **list != self.new)) {
-            Some(other) if !is_open => Err(Refusal::OtherPlan(other.clone())),
-            _ => Ok(()),
-        }
+
+        // An admitted server is a member under any address. A removed one may seem admitted after the opening.
+        let admission_counts = !self.is_open();
+        self.view
+            .old_nodes()
+            .all(|node| members.has(node.address) || (admission_counts && self.is_admitted(node)))
     }
 
     /// Whether the node counts for a plan. One in quarantine may have forgotten another plan.
@@ -86,15 +133,23 @@ impl<'a> Proposal<'a> {
     /// The list that is planned for the new number.
     fn plan_in<'r>(&self, stored: &'r Roster) -> Option<&'r Members> {
         let (number, list) = stored.plan.as_ref()?;
-        (stored.fleet == self.fleet && *number == self.number).then_some(list)
+        if stored.fleet != self.fleet || *number != self.number {
+            return None;
+        }
+
+        Some(list)
     }
 
     /// The nodes that must store the plan. `None` if the new set is open already.
     pub(crate) fn keepers(&self) -> Option<Vec<&'a SeenNode<'a>>> {
+        if self.is_open() || !self.view.plan.new.on.node_set_plan() {
+            return None;
+        }
+
+        // The order is the same for all operators, so that one of two usually wins.
         let mut nodes: Vec<_> = self.view.old_nodes().filter(|node| self.is_admitted(node)).collect();
-        // In the same order for all operators, so that one of two usually wins.
-        nodes.sort_few_by_key(|node| node.address);
-        (!self.is_open() && self.view.plan.new.on.node_set_plan()).then_some(nodes)
+        nodes.sort_by_key(|node| node.address);
+        Some(nodes)
     }
 
     /// Fails unless a plan on this many nodes excludes every other one.
@@ -111,20 +166,26 @@ impl<'a> Proposal<'a> {
     /// The roster of a node that stores this plan.
     pub(crate) fn planned(&self, stored: Option<&Roster>) -> Result<Roster, Refusal> {
         let mut roster = self.before.added_to(stored);
-        if let Some(other) = self.plan_in(&roster).filter(|list| **list != self.new) {
-            return Err(Refusal::OtherPlan(other.clone()));
+        self.validate_plan_in(&roster)?;
+
+        // The number was opened meanwhile, so its list decides and no plan is stored.
+        if roster.set(self.number).is_some() {
+            return self.with_new_list(stored);
         }
+
         roster.plan = Some((self.number, self.new.clone()));
-        if roster.set(self.number).is_some() { self.with_new_list(stored) } else { Ok(roster) }
+        Ok(roster)
     }
 
+    /// Adds both lists to a node's roster. Fails if the new number has a different list already.
     fn with_new_list(&self, stored: Option<&Roster>) -> Result<Roster, Refusal> {
-        if let Some(other) = self.before.added_to(stored).set(self.number)
-            && !other.covers(&self.new)
-            && self.view.plan.new.on.node_set_plan()
+        if self.view.plan.new.on.node_set_plan()
+            && let Some(opened) = self.before.added_to(stored).set(self.number)
+            && !opened.covers(&self.new)
         {
-            return Err(Refusal::OtherChange(Some(other.clone())));
+            return Err(Refusal::OtherChange(Some(opened.clone())));
         }
+
         let mut roster = self.before.clone();
         roster.add(self.number, &self.new);
         Ok(roster.added_to(stored))
@@ -159,18 +220,27 @@ impl<'a> Proposal<'a> {
         if self.is_open() {
             return Err(Refusal::AlreadyOpen);
         }
-        let nodes = || self.view.old_nodes().filter(|node| !node.is_gone());
-        require(nodes().count(), nodes().filter(|node| node.status != MemoryStatus::Unknown).count())?;
-        Ok(nodes()
-            .filter(|node| node.copy.roster().and_then(|stored| self.plan_in(stored)).is_some())
-            .collect())
+
+        // A silent node may be the only one that is open.
+        let mut nodes: Vec<_> = self.view.old_nodes().filter(|node| !node.is_gone()).collect();
+        let replying = nodes.iter().filter(|node| node.status != MemoryStatus::Unknown).count();
+        require(nodes.len(), replying)?;
+
+        nodes.retain(|node| node.copy.roster().is_some_and(|stored| self.plan_in(stored).is_some()));
+        Ok(nodes)
     }
 
     /// The roster of a node without any plan for the new number.
     pub(crate) fn abandoned(&self, stored: Option<&Roster>) -> Result<Roster, Refusal> {
         let mut roster = Roster::empty(self.fleet).added_to(stored);
-        roster.plan.take_if(|(number, _)| *number == self.number);
-        if roster.set(self.number).is_some() { Err(Refusal::AlreadyOpen) } else { Ok(roster) }
+        if roster.set(self.number).is_some() {
+            return Err(Refusal::AlreadyOpen);
+        }
+
+        if self.plan_in(&roster).is_some() {
+            roster.plan = None;
+        }
+        Ok(roster)
     }
 }
 
@@ -179,4 +249,16 @@ impl<'a> Proposal<'a> {
 /// Gone nodes cannot count towards a quorum. Two operators could then each use one of two remaining nodes.
 pub(super) fn is_decided(quorum: Quorum, storing: usize, gone: usize) -> bool {
     storing >= quorum.size() || (storing > 0 && storing + gone >= quorum.nodes())
+}
+
+/// The size that a marker states for the set with this number. An open marker also states that of the set before.
+fn size_of_set(config: &NodeSetConfig, number: u64) -> Option<u32> {
+    if config.epoch == number {
+        return Some(config.nodes);
+    }
+
+    match config.stage {
+        Stage::Open { nodes, .. } if config.serves(number) => Some(nodes),
+        _ => None,
+    }
 }

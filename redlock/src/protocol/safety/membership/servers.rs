@@ -21,7 +21,12 @@ impl ServerHistory {
         if self.current == Some(incarnation) || self.former.contains(&incarnation) {
             return;
         }
-        self.former.extend(self.current.replace(incarnation));
+
+        if let Some(replaced) = self.current {
+            self.former.push_back(replaced);
+        }
+        self.current = Some(incarnation);
+
         if self.former.len() > MAX_FORMER_SERVERS {
             self.former.pop_front();
         }
@@ -33,12 +38,24 @@ impl ServerHistory {
     }
 }
 
-/// Two nodes that share a process or an incarnation. A node of several processes joins their ids with `+`.
+/// Finds two nodes that share a process or an incarnation, and so are one server.
 pub(crate) fn same_server(nodes: &[(Option<&str>, Option<Incarnation>)]) -> Option<(usize, usize)> {
-    let processes = |node: usize| nodes[node].0.into_iter().flat_map(|ids| ids.split('+'));
-    let are_same = |&(first, second): &(usize, usize)| {
-        (nodes[first].1.is_some() && nodes[first].1 == nodes[second].1)
-            || processes(first).any(|one| processes(second).any(|other| one == other))
-    };
-    (0..nodes.len()).flat_map(|second| (0..second).map(move |first| (first, second))).find(are_same)
+    for (second, &(processes, incarnation)) in nodes.iter().enumerate() {
+        for (first, &(earlier_processes, earlier_incarnation)) in nodes[..second].iter().enumerate() {
+            let share_incarnation = incarnation.is_some() && incarnation == earlier_incarnation;
+            if share_incarnation || share_process(earlier_processes, processes) {
+                return Some((first, second));
+            }
+        }
+    }
+
+    None
+}
+
+/// Whether two nodes name a common process. A node of several processes joins their ids with `+`.
+fn share_process(first: Option<&str>, second: Option<&str>) -> bool {
+    let Some(first) = first else { return false };
+    let Some(second) = second else { return false };
+
+    first.split('+').any(|id| second.split('+').any(|other| id == other))
 }

@@ -4,12 +4,12 @@
 //! | the address of the node | result |
 //! |---|---|
 //! | is in a list that all admitted nodes have as their whole roster, with equal settings | divided: it gets a quarantine, unless its fleet may have a quorum |
-//! | led to a member while this client ran | astray |
+//! | led to a member while this client ran | a stray member |
 //! | is in its own fleet's roster, beside members that ours lacks | mixed: two lists claim it |
-//! | is in our fleet's roster | astray |
+//! | is in our fleet's roster | a stray member |
 //! | is not, or there is no roster | mixed |
 
-use super::{Entry, is_duplicate, members_of, merged};
+use super::{Entry, comparable_members, fleet_of, is_duplicate, members_of, merged};
 use crate::id::{Members, NodeSetConfig, Roster};
 use crate::protections::Protections;
 use crate::protocol::safety::restart::{self, Agreed, ConfigMismatch, NodeSets, ObservedNode, Step};
@@ -34,48 +34,109 @@ pub(super) fn find(
     protections: &Protections,
 ) -> Vec<Option<Stray>> {
     let mut strays = vec![None; list.len()];
-    // A list stays mixed while the node that has shown it is unreachable.
-    let remember = |(entry, seen): (&Entry<'_>, &ObservedNode)| {
-        entry.remembered().map_or(*seen, |status| ObservedNode { status, counter_bound: None })
-    };
-    let known: Vec<_> = list.iter().zip(seen).map(remember).collect();
+    let known: Vec<_> = list.iter().zip(seen).map(|(entry, seen)| last_known_state(entry, seen)).collect();
+
+    // A node can only be a stray in relation to a fleet that counts as ours.
     let prevailing = prevailing_in_division(wanted, list, seen, &known, protections);
     let Some(fleet) = prevailing.or_else(|| deciding_fleet(wanted, home, &known, protections)) else {
         return strays;
     };
     let ours = NodeSetConfig { fleet, ..wanted };
+    let our_fleet = OurFleet { config: ours, is_divided: prevailing.is_some(), list, protections };
+
     let steps = restart::steps(&known, Agreed { ours, marks: Some(ours) }, NodeSets::of(protections));
     for (node, entry) in list.iter().enumerate() {
-        let Some(theirs) = known[node].status.stored().filter(|theirs| theirs.fleet != fleet) else {
-            continue;
-        };
-        let roster = merged(fleet, list);
-        let members = roster.set(wanted.epoch).filter(|set| list.iter().any(|entry| set.has(entry.address)));
-        let is_member = entry.was_member
-            || members.is_some_and(|set| set.has(entry.address) && !has_rival_list(entry, &theirs, set));
-        let other_fleet = ConfigMismatch::Fleet { theirs: theirs.fleet, ours: fleet };
-        strays[node] = match steps[node] {
-            Step::Foreign(ConfigMismatch::Fleet { .. }) if prevailing.is_some() => Some(Stray::Divided),
-            // A later set shows that this client may have missed a change of the node set.
-            Step::Foreign(later @ ConfigMismatch::Replaced { .. }) => {
-                (!entry.was_member).then_some(Stray::Mixed(later))
-            }
-            Step::Foreign(mismatch) if !mismatch.is_tolerable() && is_member => {
-                protections.stray_member().then_some(Stray::Member { fleet: theirs.fleet })
-            }
-            Step::Foreign(mismatch) if !mismatch.is_tolerable() => Some(Stray::Mixed(mismatch)),
-            // The node is in quarantine or has an earlier set. That is harmless only at a member's address.
-            _ if entry.was_member || known[node].status.marker().is_none() => None,
-            _ => members.filter(|set| !set.has(entry.address)).map(|_| Stray::Mixed(other_fleet)),
-        };
+        strays[node] = our_fleet.classify(entry, &known[node], steps[node]);
     }
-    // Without a quorum beside them, the advice to empty these nodes may be wrong.
-    if list.len() - strays.iter().flatten().count() < wanted.quorum as usize {
+
+    // Without a quorum beside the stray members, the advice to empty them may be wrong.
+    let remaining = strays.iter().filter(|stray| stray.is_none()).count();
+    if remaining < wanted.quorum as usize {
         for stray in &mut strays {
-            stray.take_if(|stray| matches!(stray, Stray::Member { .. }));
+            if matches!(stray, Some(Stray::Member { .. })) {
+                *stray = None;
+            }
         }
     }
+
     strays
+}
+
+/// The state of a node, or its last probed marker if it is unreachable. So an outage does not hide a mixed list.
+fn last_known_state(entry: &Entry<'_>, seen: &ObservedNode) -> ObservedNode {
+    match entry.remembered() {
+        Some(status) => ObservedNode { status, counter_bound: None },
+        None => *seen,
+    }
+}
+
+/// The fleet with which each node is compared.
+struct OurFleet<'a> {
+    config: NodeSetConfig,
+    /// Whether the client's list has founded other fleets too.
+    is_divided: bool,
+    list: &'a [Entry<'a>],
+    protections: &'a Protections,
+}
+
+impl OurFleet<'_> {
+    /// Applies the table of this module to one node. `step` is the result of the rules of `restart` for it.
+    fn classify(&self, entry: &Entry<'_>, known: &ObservedNode, step: Step) -> Option<Stray> {
+        let theirs = known.status.stored()?;
+        if theirs.fleet == self.config.fleet {
+            return None;
+        }
+
+        let roster = merged(self.config.fleet, self.list);
+        let members = comparable_members(&roster, self.config.epoch, self.list);
+        if let Step::Foreign(mismatch) = step
+            && !mismatch.is_tolerable()
+        {
+            return self.classify_conflict(entry, &theirs, mismatch, members);
+        }
+
+        // The node is unmarked, is in quarantine or has an earlier set. A marker is harmless only at a member's address.
+        if entry.was_member || known.status.marker().is_none() {
+            return None;
+        }
+        if members.is_none_or(|members| members.has(entry.address)) {
+            return None;
+        }
+
+        Some(Stray::Mixed(ConfigMismatch::Fleet { theirs: theirs.fleet, ours: self.config.fleet }))
+    }
+
+    /// Classifies a node of another fleet whose `mismatch` could mean that the client's configuration is wrong.
+    fn classify_conflict(
+        &self,
+        entry: &Entry<'_>,
+        theirs: &NodeSetConfig,
+        mismatch: ConfigMismatch,
+        members: Option<&Members>,
+    ) -> Option<Stray> {
+        if self.is_divided && matches!(mismatch, ConfigMismatch::Fleet { .. }) {
+            return Some(Stray::Divided);
+        }
+
+        // A later set shows that this client may have missed a change of the node set.
+        if matches!(mismatch, ConfigMismatch::Replaced { .. }) {
+            if entry.was_member {
+                return None;
+            }
+            return Some(Stray::Mixed(mismatch));
+        }
+
+        let is_ours_by_roster =
+            members.is_some_and(|ours| ours.has(entry.address) && !has_rival_list(entry, theirs, ours));
+        if !entry.was_member && !is_ours_by_roster {
+            return Some(Stray::Mixed(mismatch));
+        }
+        if !self.protections.stray_member() {
+            return None;
+        }
+
+        Some(Stray::Member { fleet: theirs.fleet })
+    }
 }
 
 /// Whether a start must wait for this address of its `list`, because only its server can show that the list is mixed.
@@ -94,21 +155,42 @@ fn prevailing_in_division(
     known: &[ObservedNode],
     protections: &Protections,
 ) -> Option<u64> {
-    let admitted =
-        || list.iter().zip(known).filter_map(|(entry, known)| Some((entry, known.status.admitted()?)));
-    let (_, first) = admitted().next()?;
-    let has_our_list = |entry: &Entry<'_>| entry.copy.is_only(wanted.epoch, &members_of(list));
-    // A server that awaits its probe has no vote yet, and no marker is changed before that probe.
-    let is_divided = admitted().any(|(_, theirs)| theirs.fleet != first.fleet)
-        && admitted().any(|(entry, _)| has_our_list(entry))
-        && admitted().all(|(entry, theirs)| {
-            theirs.has_settings_of(&wanted) && (has_our_list(entry) || entry.has_stale_roster())
-        });
-    if !is_divided {
+    if !is_divided(wanted, list, known) {
         return None;
     }
-    let replying: Vec<_> = seen.iter().filter_map(|seen| seen.status.admitted()).collect();
-    deciding_fleet(wanted, None, seen, protections).or_else(|| restart::most_frequent(&replying))
+    if let Some(fleet) = deciding_fleet(wanted, None, seen, protections) {
+        return Some(fleet);
+    }
+
+    let replying: Vec<_> = seen.iter().filter_map(|node| node.status.admitted()).collect();
+    restart::most_frequent(&replying)
+}
+
+/// Whether the admitted nodes are in several fleets, which all have the client's settings and exactly its list.
+fn is_divided(wanted: NodeSetConfig, list: &[Entry<'_>], known: &[ObservedNode]) -> bool {
+    let mut fleets = known.iter().filter_map(|node| node.status.admitted()).map(|theirs| theirs.fleet);
+    let Some(first) = fleets.next() else { return false };
+    if fleets.all(|fleet| fleet == first) {
+        return false;
+    }
+
+    let our_list = members_of(list);
+    let mut has_found_our_list = false;
+    for (entry, node) in list.iter().zip(known) {
+        let Some(theirs) = node.status.admitted() else { continue };
+        if !theirs.has_settings_of(&wanted) {
+            return false;
+        }
+
+        // A stale roster is no objection. Its server has no vote before its probe, and no marker is changed until then.
+        if entry.copy.is_only(wanted.epoch, &our_list) {
+            has_found_our_list = true;
+        } else if !entry.has_stale_roster() {
+            return false;
+        }
+    }
+
+    has_found_our_list
 }
 
 /// The fleet whose roster decides. It has an admitted node with the client's settings. Of several such fleets it is
@@ -119,25 +201,38 @@ fn deciding_fleet(
     known: &[ObservedNode],
     protections: &Protections,
 ) -> Option<u64> {
-    let fits = |theirs: &NodeSetConfig| {
-        restart::mismatch_except_fleet(theirs, &wanted, NodeSets::of(protections)).is_none()
-    };
-    let fleets =
-        || known.iter().filter_map(|seen| seen.status.admitted()).filter(fits).map(|theirs| theirs.fleet);
-    let has_quorum = |&fleet: &u64| {
-        let is_in = |&node: &usize| {
-            known[node].status.marker().is_some_and(|marker| marker.charter.fleet == fleet)
-                && !is_duplicate(node, known)
-        };
-        (0..known.len()).filter(is_in).count() >= wanted.quorum as usize
-    };
-    let only = fleets().next().filter(|&first| fleets().all(|fleet| fleet == first));
-    only.or_else(|| fleets().find(has_quorum)).or_else(|| fleets().find(|&fleet| Some(fleet) == home))
+    let sets = NodeSets::of(protections);
+    let admitted = known.iter().filter_map(|node| node.status.admitted());
+    let fitting = admitted.filter(|theirs| restart::mismatch_except_fleet(theirs, &wanted, sets).is_none());
+    let mut fleets = fitting.map(|theirs| theirs.fleet);
+
+    let first = fleets.clone().next()?;
+    if fleets.clone().all(|fleet| fleet == first) {
+        return Some(first);
+    }
+
+    for fleet in fleets.clone() {
+        if count_servers(fleet, known) >= wanted.quorum as usize {
+            return Some(fleet);
+        }
+    }
+
+    fleets.find(|&fleet| Some(fleet) == home)
+}
+
+/// The number of distinct servers with a marker of this fleet.
+fn count_servers(fleet: u64, known: &[ObservedNode]) -> usize {
+    let distinct = (0..known.len()).filter(|&node| !is_duplicate(node, known));
+    distinct.filter(|&node| fleet_of(&known[node]) == Some(fleet)).count()
 }
 
 /// Whether the node's own fleet knows it under this address, beside members that `ours` lacks.
 fn has_rival_list(entry: &Entry<'_>, theirs: &NodeSetConfig, ours: &Members) -> bool {
-    let roster = entry.copy.roster().filter(|roster| roster.fleet == theirs.fleet);
-    let set = roster.and_then(|roster| roster.set(theirs.epoch));
-    set.is_some_and(|set| set.has(entry.address) && set.shared_addresses(ours) < set.nodes)
+    let Some(roster) = entry.copy.roster() else { return false };
+    if roster.fleet != theirs.fleet {
+        return false;
+    }
+    let Some(their_members) = roster.set(theirs.epoch) else { return false };
+
+    their_members.has(entry.address) && their_members.shared_addresses(ours) < their_members.nodes
 }

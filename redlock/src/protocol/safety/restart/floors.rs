@@ -1,7 +1,8 @@
 //! Chooses the floor for the fencing counters of a node whose quarantine ends.
 //!
 //! A quorum stores each valid token. So one of any N - quorum + 1 other nodes that have forgotten nothing stores
-//! it. Such a node is a *witness* once it has reported its counter bound. The floor is the greatest counter bound of all nodes.
+//! it. Such a node is a *witness* once it has reported its counter bound.
+//! The floor is the greatest counter bound of all nodes.
 
 use super::{Agreed, NodeSets, ObservedNode, mismatch};
 use crate::id::{MemoryStatus, NodeSetConfig, Stage};
@@ -14,23 +15,31 @@ pub(crate) const MAX_TOKEN_SPAN: u64 = MOST_HANDOFF as u64 + 1;
 /// A node's knowledge of earlier tokens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Knowledge {
+    /// The node has reported a counter bound that covers every token that it has ever stored.
     Witness,
     /// The node has not replied, and may be a witness.
     Silent,
     /// The node becomes a witness when its own floor is confirmed.
     Provisional,
+    /// The node has lost its counters, or reports none.
     None,
 }
 
 impl Knowledge {
     fn of(node: &ObservedNode) -> Self {
-        match (node.status, node.counter_bound) {
-            (MemoryStatus::Unknown, _) => Self::Silent,
-            (MemoryStatus::Unmarked(_), _) | (MemoryStatus::Unguarded, None) => Self::None,
-            (MemoryStatus::Marked(marker), _) if marker.floor.is_none() => Self::None,
-            (MemoryStatus::Marked(marker), _) if marker.provisional => Self::Provisional,
-            (MemoryStatus::Marked(_), None) => Self::Silent,
-            (MemoryStatus::Marked(_) | MemoryStatus::Unguarded, Some(_)) => Self::Witness,
+        let has_reported = node.counter_bound.is_some();
+
+        match node.status {
+            MemoryStatus::Unknown => Self::Silent,
+            MemoryStatus::Unmarked(_) => Self::None,
+
+            MemoryStatus::Unguarded if has_reported => Self::Witness,
+            MemoryStatus::Unguarded => Self::None,
+
+            MemoryStatus::Marked(marker) if marker.floor.is_none() => Self::None,
+            MemoryStatus::Marked(marker) if marker.provisional => Self::Provisional,
+            MemoryStatus::Marked(_) if has_reported => Self::Witness,
+            MemoryStatus::Marked(_) => Self::Silent,
         }
     }
 }
@@ -43,23 +52,53 @@ impl Knowledge {
 /// | The node set is changing | wait | A node of the other set may store it |
 /// | No node is silent | floor | Nobody knows more. The order of tokens depends on the clocks |
 /// | The node has a provisional floor | wait | It grants already, so waiting costs nothing |
-/// | Silent and provisional nodes could complete the witnesses | wait | |
+/// | Silent and provisional nodes could complete the witnesses | wait | One of them may store the last token |
 /// | Otherwise | floor | Too many nodes have forgotten. The order of tokens depends on the clocks |
 pub(crate) fn floor(node: usize, seen: &[ObservedNode], quorum: Quorum, agreed: Agreed) -> Option<u64> {
     // A floor must cover the node's own counters too.
     seen.get(node)?.counter_bound?;
-    let count = |wanted| others(node, seen).filter(|other| Knowledge::of(other) == wanted).count();
-    let (witnesses, silent) = (count(Knowledge::Witness), count(Knowledge::Silent));
-    let change = agreed.marks.filter(|config| config.stage != Stage::Settled);
-    let needed = quorum.blocking().max(change.map_or(0, |change| witnesses_in_change(&agreed.ours, &change)));
-    let must_wait = match Knowledge::of(&seen[node]) {
-        _ if witnesses >= needed => false,
-        _ if change.is_some() => true,
-        _ if silent == 0 => false,
-        Knowledge::Provisional => true,
-        _ => witnesses + silent + count(Knowledge::Provisional) >= needed,
-    };
-    seen.iter().filter_map(|seen| seen.counter_bound).max().filter(|_| !must_wait)
+
+    if must_wait(node, seen, quorum, agreed) {
+        // A node that has not replied may store a greater token.
+        return None;
+    }
+
+    seen.iter().filter_map(|node| node.counter_bound).max()
+}
+
+/// Whether a final floor must wait for more witnesses, by the table of [`floor`].
+fn must_wait(node: usize, seen: &[ObservedNode], quorum: Quorum, agreed: Agreed) -> bool {
+    let witnesses = count_others(node, seen, Knowledge::Witness);
+    let needed = quorum.blocking();
+
+    // During a change, the witnesses must also meet every quorum of the other set.
+    if let Some(change) = agreed.marks
+        && change.stage != Stage::Settled
+    {
+        return witnesses < needed.max(witnesses_in_change(&agreed.ours, &change));
+    }
+    if witnesses >= needed {
+        return false;
+    }
+
+    // If all have replied, nobody knows more.
+    let silent = count_others(node, seen, Knowledge::Silent);
+    if silent == 0 {
+        return false;
+    }
+
+    // A node with a provisional floor grants already, so waiting costs nothing.
+    if Knowledge::of(&seen[node]) == Knowledge::Provisional {
+        return true;
+    }
+
+    // Waiting helps only if enough nodes can still become witnesses.
+    let provisional = count_others(node, seen, Knowledge::Provisional);
+    witnesses + silent + provisional >= needed
+}
+
+fn count_others(node: usize, seen: &[ObservedNode], knowledge: Knowledge) -> usize {
+    others(node, seen).filter(|other| Knowledge::of(other) == knowledge).count()
 }
 
 fn others(node: usize, seen: &[ObservedNode]) -> impl Iterator<Item = &ObservedNode> {
@@ -72,19 +111,23 @@ fn others(node: usize, seen: &[ObservedNode]) -> impl Iterator<Item = &ObservedN
 /// At least one admitted node that serves this client must reply. Otherwise a client that missed a change of
 /// the set could form a quorum of the old set again, out of nodes that have forgotten.
 pub(crate) fn provisional_floor(node: usize, seen: &[ObservedNode], agreed: Agreed) -> Option<u64> {
-    let serves_us = |seen: &ObservedNode| {
-        seen.counter_bound.is_some()
-            && seen
-                .status
-                .admitted()
-                .is_some_and(|theirs| mismatch(&theirs, &agreed.ours, NodeSets::Compared).is_none())
-    };
-    if agreed.marks.is_none() || !others(node, seen).any(serves_us) {
+    let may_write_markers = agreed.marks.is_some();
+    let is_our_set_in_force = others(node, seen).any(|other| replies_and_serves(other, &agreed.ours));
+    if !may_write_markers || !is_our_set_in_force {
         return None;
     }
-    // At least the node's time plus the furthest that a hint can lead.
-    let own = seen.get(node)?.counter_bound?.saturating_add(MAX_TOKEN_SPAN);
-    seen.iter().filter_map(|seen| seen.counter_bound).chain([own]).max()
+
+    // This is at least the node's time plus the furthest that a hint can lead.
+    let by_own_time = seen.get(node)?.counter_bound?.saturating_add(MAX_TOKEN_SPAN);
+    let by_counters = seen.iter().filter_map(|node| node.counter_bound).max()?;
+    Some(by_own_time.max(by_counters))
+}
+
+/// Whether the node has just replied, and is admitted with a marker that serves this client.
+fn replies_and_serves(node: &ObservedNode, ours: &NodeSetConfig) -> bool {
+    let Some(theirs) = node.status.admitted() else { return false };
+
+    node.counter_bound.is_some() && mismatch(&theirs, ours, NodeSets::Compared).is_none()
 }
 
 /// The witnesses that a client needs during a change, so that one of them stores every token of the other set.
@@ -92,16 +135,27 @@ pub(crate) fn provisional_floor(node: usize, seen: &[ObservedNode], agreed: Agre
 /// A quorum of that set stores the token. Without the node that has forgotten, and without one that is only in that
 /// set, `quorum - 1 - elsewhere` of our `nodes - 1` others store it. The witnesses must outnumber the rest.
 pub(super) fn witnesses_in_change(ours: &NodeSetConfig, furthest: &NodeSetConfig) -> usize {
-    let (nodes, quorum) = match furthest.stage {
-        _ if furthest.epoch != ours.epoch => (furthest.nodes, furthest.quorum),
-        Stage::Open { nodes, quorum } => (nodes, quorum),
-        // The marker no longer says which kind of change it was, so take the case that needs more nodes.
-        Stage::Closed | Stage::Settled => {
-            (ours.nodes.saturating_add(1), ours.nodes.saturating_add(1) / 2 + 1)
-        }
-    };
+    let (nodes, quorum) = size_of_other_set(ours, furthest);
+
     // One of the nodes that store the token may belong to the other set only.
     let elsewhere = u32::from(nodes > ours.nodes);
     let needed = ours.nodes.saturating_add(1 + elsewhere).saturating_sub(quorum);
     usize::try_from(needed).unwrap_or(usize::MAX)
+}
+
+/// The number of nodes and the quorum of that set of a change which is not the client's.
+fn size_of_other_set(ours: &NodeSetConfig, furthest: &NodeSetConfig) -> (u32, u32) {
+    let is_client_of_old_set = furthest.epoch != ours.epoch;
+    if is_client_of_old_set {
+        return (furthest.nodes, furthest.quorum);
+    }
+
+    // An open marker states the size of the old set.
+    if let Stage::Open { nodes, quorum } = furthest.stage {
+        return (nodes, quorum);
+    }
+
+    // The marker no longer shows which kind of change it was, so take the case that needs more nodes.
+    let nodes = ours.nodes.saturating_add(1);
+    (nodes, nodes / 2 + 1)
 }

@@ -30,16 +30,19 @@ pub(crate) struct RestartGuard {
 pub(crate) struct NodeTiming {
     /// The node's time in microseconds.
     pub(crate) time: Option<u64>,
-    /// Whether the node [needed a floor](RestartGuard::needs_floor) before the others were asked. Only then had they
+    /// Whether the node [needed a floor](RestartGuard::needs_floor) before the others were probed. Only then had they
     /// stored every token that it may have forgotten.
     pub(crate) was_due: bool,
+    /// Whether the clock guard trusts this clock.
     pub(crate) is_trusted: bool,
+    /// Whether the clock is too far from the others for fencing tokens.
     pub(crate) is_too_far: bool,
     /// The value that its counters may have reached before its clock was set back.
     pub(crate) min_floor: u64,
 }
 
 impl RestartGuard {
+    /// The guard for the node set with this `number`. `fleet` applies only if the nodes have none yet.
     pub(crate) fn new(
         fleet: u64,
         number: u64,
@@ -48,14 +51,16 @@ impl RestartGuard {
         drift: DriftFactor,
         protections: Protections,
     ) -> Self {
-        let whole = Duration::from_millis(millis_up(max_ttl.get()));
+        // Markers store whole milliseconds.
+        let stored_max_ttl = Duration::from_millis(millis_up(max_ttl.get()));
         let (nodes, size) = quorum.as_stored();
-        let wanted = NodeSetConfig::new(fleet, number, nodes, size, whole);
-        Self { quorum, wanted, quarantine: whole.saturating_add(drift.allowance(max_ttl)), on: protections }
+        let wanted = NodeSetConfig::new(fleet, number, nodes, size, stored_max_ttl);
+
+        let quarantine = stored_max_ttl.saturating_add(drift.allowance(max_ttl));
+        Self { quorum, wanted, quarantine, on: protections }
     }
 
-    /// The state of a node that was probed between two readings of its status. After a change, the counter bound may
-    /// concern an earlier incarnation, or the time before its admission.
+    /// The state of a node that was probed between two readings of its status.
     pub(crate) fn observed(
         &self,
         before: MemoryStatus,
@@ -63,19 +68,33 @@ impl RestartGuard {
         after: MemoryStatus,
     ) -> ObservedNode {
         let status = self.effective(after);
-        ObservedNode { status, counter_bound: counter_bound.filter(|_| status == self.effective(before)) }
+        if status != self.effective(before) {
+            // The counter bound may concern an earlier incarnation, or the time before its admission.
+            return ObservedNode { status, counter_bound: None };
+        }
+
+        ObservedNode { status, counter_bound }
     }
 
-    /// With the switch off, a provisional floor counts like a final one.
+    /// The status that the rules use. Without the safeguard `provisional_floor`, every floor counts as final.
     pub(crate) fn effective(&self, status: MemoryStatus) -> MemoryStatus {
-        let marker = status.marker().filter(|_| !self.on.provisional_floor());
-        marker.map_or(status, |marker| MemoryStatus::Marked(Marker { provisional: false, ..marker }))
+        if self.on.provisional_floor() {
+            return status;
+        }
+
+        match status {
+            MemoryStatus::Marked(marker) => MemoryStatus::Marked(Marker { provisional: false, ..marker }),
+            other => other,
+        }
     }
 
     /// Whether the quarantine of a node is over by its own `time`, or its floor is only provisional.
     pub(crate) fn needs_floor(&self, status: MemoryStatus, time: Option<u64>) -> bool {
-        let Some((marker, time)) = self.effective(status).marker().zip(time) else { return false };
-        marker.provisional || (marker.floor.is_none() && time >= marker.until)
+        let Some(marker) = self.effective(status).marker() else { return false };
+        let Some(time) = time else { return false };
+
+        let awaits_admission = marker.floor.is_none() && time >= marker.until;
+        awaits_admission || marker.provisional
     }
 
     /// The change of a node's marker that its step asks for. `fresh` draws an incarnation.
@@ -87,32 +106,55 @@ impl RestartGuard {
         timing: NodeTiming,
         fresh: impl FnOnce() -> Incarnation,
     ) -> Option<MarkRequest> {
-        let quarantine = |lasts| Mark::Quarantine { incarnation: fresh(), lasts };
-        let (config, mark) = match judgement.steps[node] {
-            Step::Rest | Step::Foreign(_) => return None,
-            Step::Quarantine(config) if !self.on.quarantine() => (config, quarantine(Duration::ZERO)),
-            Step::Quarantine(config) => (config, quarantine(self.quarantine)),
-            Step::Join(config) => (config, Mark::Join),
-            step @ (Step::Wait | Step::Confirm) => {
-                // A client whose node set is being replaced must not admit nodes.
-                let marker = judgement.agreed.marks.and(status.marker())?;
-                // The clock was set back if more time is left than any quarantine lasts. Twice our quarantine covers
-                // the largest drift factor, 0.5.
-                let is_endless = marker.until > timing.time?.saturating_add(micros(2 * self.quarantine));
-                if step == Step::Wait && is_endless {
-                    (marker.charter, quarantine(self.quarantine))
-                } else {
-                    (marker.charter, self.admission(node, marker, judgement, timing)?)
-                }
+        match judgement.steps[node] {
+            Step::Rest | Step::Foreign(_) => None,
+            Step::Quarantine(config) => {
+                let lasts = if self.on.quarantine() { self.quarantine } else { Duration::ZERO };
+                Some(MarkRequest::new(config, Mark::Quarantine { incarnation: fresh(), lasts }))
             }
-        };
-        Some(MarkRequest::new(config, mark))
+            Step::Join(config) => Some(MarkRequest::new(config, Mark::Join)),
+            Step::Wait | Step::Confirm => {
+                let marker = status.marker()?;
+                let mark = self.mark_for_waiting_node(node, marker, judgement, timing, fresh)?;
+                Some(MarkRequest::new(marker.charter, mark))
+            }
+        }
+    }
+
+    /// Admits a node that waits for its floor, or begins its quarantine again if that would last far too long.
+    fn mark_for_waiting_node(
+        &self,
+        node: usize,
+        marker: Marker,
+        judgement: &Judgement,
+        timing: NodeTiming,
+        fresh: impl FnOnce() -> Incarnation,
+    ) -> Option<Mark> {
+        // A client whose node set is being replaced must not admit nodes.
+        let may_write_markers = judgement.agreed.marks.is_some();
+        if !may_write_markers {
+            return None;
+        }
+
+        // The clock was set back if more time is left than any quarantine lasts. Twice our quarantine covers
+        // the largest drift factor, 0.5.
+        let latest_plausible_end = timing.time?.saturating_add(micros(2 * self.quarantine));
+        if judgement.steps[node] == Step::Wait && marker.until > latest_plausible_end {
+            return Some(Mark::Quarantine { incarnation: fresh(), lasts: self.quarantine });
+        }
+
+        self.admission(node, marker, judgement, timing)
     }
 
     /// The change that lifts an admitted node above the tokens of the client's earlier fleet.
     pub(crate) fn raise_floor(status: MemoryStatus, floor: u64) -> Option<MarkRequest> {
         let marker = status.marker()?;
-        (marker.floor? < floor).then(|| MarkRequest::new(marker.charter, Mark::Raise { floor }))
+        let present_floor = marker.floor?;
+        if present_floor >= floor {
+            return None;
+        }
+
+        Some(MarkRequest::new(marker.charter, Mark::Raise { floor }))
     }
 
     /// The mark that ends a quarantine, or makes a provisional floor final. `None` if the node must wait.
@@ -123,30 +165,53 @@ impl RestartGuard {
         judgement: &Judgement,
         timing: NodeTiming,
     ) -> Option<Mark> {
-        let (seen, agreed) = (&judgement.seen, judgement.agreed);
-        if !(timing.was_due
-            && timing.is_trusted
-            && self.needs_floor(MemoryStatus::Marked(marker), timing.time))
-        {
+        // The quarantine must have ended before the other nodes reported their counters, and by a trusted clock.
+        let is_due = timing.was_due && self.needs_floor(MemoryStatus::Marked(marker), timing.time);
+        if !is_due || !timing.is_trusted {
             return None;
         }
+
         let final_floor = if self.on.fence_floor() {
-            floor(node, seen, self.quorum, agreed)
+            floor(node, &judgement.seen, self.quorum, judgement.agreed)
         } else {
-            seen.get(node)?.counter_bound
+            judgement.seen.get(node)?.counter_bound
         };
         if let Some(floor) = final_floor {
             return Some(Mark::Admit { floor: floor.max(timing.min_floor) });
         }
-        let after = if self.on.late_admission() { self.wanted.max_ttl } else { Duration::ZERO };
-        let is_late = timing.time? >= marker.until.saturating_add(micros(after));
-        let is_allowed = agreed.marks == Some(agreed.ours) || self.on.late_admission_in_change();
-        // A floor that is derived from the time is only as good as the clock.
-        if marker.provisional || !is_late || !is_allowed || timing.is_too_far {
+
+        self.provisional_admission(node, marker, judgement, timing)
+    }
+
+    /// Admits a node with a floor from the time, after it has waited one more longest TTL for a final floor.
+    fn provisional_admission(
+        &self,
+        node: usize,
+        marker: Marker,
+        judgement: &Judgement,
+        timing: NodeTiming,
+    ) -> Option<Mark> {
+        if marker.provisional {
             return None;
         }
-        let floor = provisional_floor(node, seen, agreed)?.max(timing.min_floor);
-        Some(Mark::AdmitProvisionally { floor, after })
+
+        let after = if self.on.late_admission() { self.wanted.max_ttl } else { Duration::ZERO };
+        if timing.time? < marker.until.saturating_add(micros(after)) {
+            return None;
+        }
+
+        let is_set_changing = judgement.agreed.marks != Some(judgement.agreed.ours);
+        if is_set_changing && !self.on.late_admission_in_change() {
+            return None;
+        }
+
+        // A floor that is derived from the time is only as good as the clock.
+        if timing.is_too_far {
+            return None;
+        }
+
+        let floor = provisional_floor(node, &judgement.seen, judgement.agreed)?;
+        Some(Mark::AdmitProvisionally { floor: floor.max(timing.min_floor), after })
     }
 
     /// The change of a node's marker after its clock has moved. Raises the node's [`NodeTiming::min_floor`].
@@ -159,23 +224,40 @@ impl RestartGuard {
         fresh: impl FnOnce() -> Incarnation,
     ) -> Option<MarkRequest> {
         // A quarantine of this client would have the wrong length for clients with another `max_ttl`.
-        let marker = status.marker().filter(|marker| marker.charter.max_ttl == self.wanted.max_ttl)?;
-        let mark = if moved.by > 0 {
-            // Keys on the node may have expired too early, which has the same effect as a loss of memory.
-            Mark::Quarantine { incarnation: fresh(), lasts: self.quarantine }
-        } else {
-            // Its counters may have reached the time that the node would have without the move.
-            let unmoved = (now.as_nanos() / 1_000).saturating_add_signed(moved.before);
-            *min_floor = unmoved.saturating_add(MAX_COUNTER_LEAD).max(*min_floor);
-            marker.floor.map(|_| Mark::Raise { floor: *min_floor })?
-        };
-        Some(MarkRequest::new(marker.charter, mark))
+        let marker = status.marker()?;
+        if marker.charter.max_ttl != self.wanted.max_ttl {
+            return None;
+        }
+
+        // A clock that was set forward may have expired keys early, which has the same effect as a loss of data.
+        if moved.by > 0 {
+            let quarantine = Mark::Quarantine { incarnation: fresh(), lasts: self.quarantine };
+            return Some(MarkRequest::new(marker.charter, quarantine));
+        }
+
+        // The clock was set back. Its counters may have reached the time that it would show without the move.
+        let unmoved_time = (now.as_nanos() / 1_000).saturating_add_signed(moved.before);
+        *min_floor = unmoved_time.saturating_add(MAX_COUNTER_LEAD).max(*min_floor);
+
+        // A node in quarantine gets this floor with its admission.
+        let is_admitted = marker.floor.is_some();
+        if !is_admitted {
+            return None;
+        }
+
+        Some(MarkRequest::new(marker.charter, Mark::Raise { floor: *min_floor }))
     }
 
     /// Distrusts all clocks, because our own was wrong. Returns whether every lock of this client is lost.
     pub(crate) fn after_own_clock_move(&self, clocks: &mut Clocks, now: Instant) -> bool {
-        clocks.forget_all(if self.on.own_clock() { now } else { Instant::from_nanos(0) });
-        self.on.own_clock()
+        if !self.on.own_clock() {
+            // Without the safeguard, the move counts as long past.
+            clocks.forget_all(Instant::from_nanos(0));
+            return false;
+        }
+
+        clocks.forget_all(now);
+        true
     }
 
     /// Whether a clock must be trusted before the replies of its node count.
@@ -185,7 +267,12 @@ impl RestartGuard {
 
     /// The distance of a node's clock from the others, if that is too far for fencing tokens.
     pub(crate) fn clock_too_far(&self, clocks: &Clocks, node: usize, now: Instant) -> Option<i64> {
-        clocks.distance_if_above(node, now, self.wanted.max_ttl).filter(|_| self.on.near_clocks())
+        let distance = clocks.distance_if_above(node, now, self.wanted.max_ttl)?;
+        if !self.on.near_clocks() {
+            return None;
+        }
+
+        Some(distance)
     }
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{ObservedNode, RestartGuard};
-use crate::id::{Incarnation, Instant, MemoryStatus, Ttl};
+use crate::id::{Incarnation, Instant, Marker, MemoryStatus, Ttl};
 
 /// `maxExpiration` is at least this, or the default TTL if that is longer. It allows three times the default TTL.
 /// A greater value would lengthen every quarantine.
@@ -27,21 +27,16 @@ pub(crate) enum MaxTtlSource {
 impl MaxTtlSource {
     /// The longest TTL by these markers: that of most admitted nodes, or else the largest. `None` if the client sets it.
     pub(crate) fn read(self, nodes: &[MemoryStatus]) -> Option<Ttl> {
-        let values = || nodes.iter().filter_map(|node| Some(node.admitted()?.max_ttl));
-        let most_frequent = values().max_by_key(|&one| (values().filter(|&other| other == one).count(), one));
-        let stored =
-            most_frequent.or_else(|| nodes.iter().filter_map(|node| Some(node.stored()?.max_ttl)).max());
-        let stored = stored.and_then(|max| Ttl::new(max).ok()).unwrap_or(DEFAULT_MAX_TTL);
         match self {
             Self::Client => None,
-            Self::Nodes => Some(stored),
-            Self::NodesIfLonger => Some(stored.max(DEFAULT_MAX_TTL)),
+            Self::Nodes => Some(stored_max_ttl(nodes)),
+            Self::NodesIfLonger => Some(stored_max_ttl(nodes).max(DEFAULT_MAX_TTL)),
         }
     }
 
     /// The part of a TTL that a holder may rely on.
     ///
-    /// A longest TTL that was read from the nodes is lost with their memory. The next client then begins a
+    /// A longest TTL that was read from the nodes is lost with their data. The next client then begins a
     /// quarantine of the default length, and every validity must end within it.
     pub(crate) fn reliable_part(self, ttl: Ttl) -> Ttl {
         if self == Self::Client { ttl } else { ttl.min(DEFAULT_MAX_TTL) }
@@ -51,9 +46,11 @@ impl MaxTtlSource {
 /// The risk that clients with a smaller `maxExpiration` get a quorum of nodes that have forgotten our locks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Risk {
+    /// No short quarantine is known, or enough nodes have a sufficient `maxExpiration`.
     None,
-    /// All nodes must be asked next, because they may rule it out.
+    /// A short quarantine was just found. All nodes must be probed next, because they may rule the risk out.
     New,
+    /// A short quarantine runs, and there is still time to repair the markers.
     Pending,
     /// All locks must be given up.
     Imminent,
@@ -62,14 +59,15 @@ pub(crate) enum Risk {
 /// Watches for quarantines that another client has made too short.
 #[derive(Debug, Default)]
 pub(crate) struct ShortQuarantines {
-    /// For each node, its last memory with a sufficient `maxExpiration`. The keys in it stay if `init` lowers the value.
+    /// For each node, its last incarnation with a sufficient `maxExpiration`.
+    /// The keys in it stay if `init` lowers the value.
     safe: Vec<Option<Incarnation>>,
     /// The end of the first short quarantine.
     pub(crate) end: Option<Instant>,
 }
 
 impl ShortQuarantines {
-    /// Assesses one look. `times` has the time of each node, in microseconds.
+    /// Assesses one round of probes. `times` has the time of each node, in microseconds.
     ///
     /// One short marker is enough, even if it was replaced since: nodes that do not reply may have one too.
     pub(crate) fn observe(
@@ -80,29 +78,67 @@ impl ShortQuarantines {
         now: Instant,
     ) -> Risk {
         self.safe.resize(seen.len(), None);
-        let (mut ends, mut confirmed) = (Vec::from_iter(self.end), 0);
-        for ((safe, seen), time) in self.safe.iter_mut().zip(seen).zip(times) {
-            let Some(marker) = seen.status.marker() else { continue };
+
+        let mut short_ends = Vec::from_iter(self.end);
+        let mut confirmed_safe = 0;
+        for (index, (node, &time)) in seen.iter().zip(times).enumerate() {
+            let Some(marker) = node.status.marker() else { continue };
+
             if marker.charter.max_ttl >= guard.wanted.max_ttl {
-                *safe = Some(marker.incarnation);
+                self.safe[index] = Some(marker.incarnation);
+
                 // Only a node that has just replied has a counter bound. Any other marker may be outdated.
-                confirmed += usize::from(seen.counter_bound.is_some());
-            } else if *safe != Some(marker.incarnation) {
-                let left = time
-                    .filter(|_| marker.floor.is_none())
-                    .map_or(0, |time| marker.until.saturating_sub(time));
-                ends.push(now.saturating_add(Duration::from_micros(left)));
+                if node.counter_bound.is_some() {
+                    confirmed_safe += 1;
+                }
+            } else if self.safe[index] != Some(marker.incarnation) {
+                short_ends.push(now.saturating_add(remaining_quarantine(marker, time)));
             }
         }
-        let guarded = seen.iter().filter(|seen| seen.status != MemoryStatus::Unguarded).count();
-        let is_safe = guard.quorum.blocked_by(confirmed) || confirmed == guarded;
-        let was_known = self.end.is_some();
-        self.end = ends.into_iter().min().filter(|_| !is_safe && guard.on.max_ttl_lowered());
-        match self.end {
-            None => Risk::None,
-            Some(_) if !was_known => Risk::New,
-            Some(end) if end.saturating_since(now) > GIVE_UP_MARGIN => Risk::Pending,
-            Some(_) => Risk::Imminent,
+
+        // There is no risk if every quorum includes a safe node, or if all nodes that keep markers are safe.
+        let guarded = seen.iter().filter(|node| node.status != MemoryStatus::Unguarded).count();
+        let is_safe = guard.quorum.blocked_by(confirmed_safe) || confirmed_safe == guarded;
+        if is_safe || !guard.on.max_ttl_lowered() {
+            self.end = None;
+            return Risk::None;
         }
+
+        let Some(first_end) = short_ends.into_iter().min() else { return Risk::None };
+        let is_new = self.end.is_none();
+        self.end = Some(first_end);
+
+        if is_new {
+            return Risk::New;
+        }
+        if first_end.saturating_since(now) > GIVE_UP_MARGIN {
+            return Risk::Pending;
+        }
+
+        Risk::Imminent
     }
+}
+
+/// The time for which a node certainly stays in quarantine. Zero if it is admitted, or if its time is unknown.
+fn remaining_quarantine(marker: Marker, node_time: Option<u64>) -> Duration {
+    if marker.floor.is_some() {
+        return Duration::ZERO;
+    }
+    let Some(node_time) = node_time else { return Duration::ZERO };
+
+    Duration::from_micros(marker.until.saturating_sub(node_time))
+}
+
+/// The `maxExpiration` of most admitted nodes, or else the largest in any marker, or else the default.
+fn stored_max_ttl(nodes: &[MemoryStatus]) -> Ttl {
+    // The longer value wins a tie, because a quarantine that is too long is safe.
+    let admitted: Vec<_> = nodes.iter().filter_map(|node| Some(node.admitted()?.max_ttl)).collect();
+    let most_frequent = admitted.iter().copied().max_by_key(|&value| {
+        let count = admitted.iter().filter(|&&other| other == value).count();
+        (count, value)
+    });
+    let largest = nodes.iter().filter_map(|node| Some(node.stored()?.max_ttl)).max();
+
+    let Some(stored) = most_frequent.or(largest) else { return DEFAULT_MAX_TTL };
+    Ttl::new(stored).unwrap_or(DEFAULT_MAX_TTL)
 }

@@ -30,33 +30,36 @@ impl Support {
     /// | Some are shorter or other | `Opposed` |
     /// | Otherwise | `Open` |
     pub(super) fn of(ours: &NodeSetConfig, seen: &[ObservedNode], sets: NodeSets) -> Self {
-        let statuses = || seen.iter().map(|seen| seen.status);
-        let mut deciding: Vec<_> = statuses()
-            .filter_map(MemoryStatus::admitted)
-            .filter(|theirs| theirs.fleet == ours.fleet)
-            .collect();
+        let admitted = seen.iter().filter_map(|node| node.status.admitted());
+        let mut deciding: Vec<_> = admitted.filter(|theirs| theirs.fleet == ours.fleet).collect();
         let are_admitted = !deciding.is_empty();
         if !are_admitted {
-            deciding.extend(statuses().filter_map(MemoryStatus::stored));
+            deciding.extend(seen.iter().filter_map(|node| node.status.stored()));
         }
-        let (mut equal, mut shorter, mut other) = (0_usize, 0_usize, 0_usize);
+
+        let mut equal = 0;
+        let mut shorter = 0;
+        let mut other = 0;
         for theirs in &deciding {
             match mismatch_except_fleet(theirs, ours, sets) {
                 None => equal += 1,
                 Some(ConfigMismatch::MaxTtl { theirs, ours }) if theirs < ours => shorter += 1,
                 Some(ConfigMismatch::MaxTtl { .. } | ConfigMismatch::Size { .. }) => other += 1,
+                // A marker of another node set counts for neither side.
                 Some(_) => {}
             }
         }
+
         if are_admitted && equal > seen.len() / 2 {
-            Self::Majority
-        } else if equal > 0 && other == 0 && (equal >= shorter || !are_admitted) {
-            Self::Leading
-        } else if shorter + other > 0 {
-            Self::Opposed
-        } else {
-            Self::Open
+            return Self::Majority;
         }
+
+        let is_outnumbered = are_admitted && shorter > equal;
+        if equal > 0 && other == 0 && !is_outnumbered {
+            return Self::Leading;
+        }
+
+        if shorter > 0 || other > 0 { Self::Opposed } else { Self::Open }
     }
 
     /// Whether this marker was left by a client with wrong settings, and must give way to a new quarantine.
@@ -78,23 +81,24 @@ impl Support {
         if theirs.epoch > ours.epoch || theirs.stage != Stage::Settled {
             return false;
         }
-        let difference = match mismatch {
-            ConfigMismatch::MaxTtl { .. } if theirs.nodes == ours.nodes => Difference::MaxTtl,
-            ConfigMismatch::MaxTtl { .. } | ConfigMismatch::Size { .. } => Difference::Size,
-            _ => return false,
-        };
+
+        let is_our_fleet = theirs.fleet == ours.fleet;
         let is_quarantined = status.marker().is_some_and(|marker| marker.floor.is_none());
-        match (difference, theirs.fleet == ours.fleet, is_quarantined) {
-            (Difference::MaxTtl, _, true) | (Difference::Size, true, true) => {
-                self == Self::Majority || (self == Self::Leading && theirs.max_ttl <= ours.max_ttl)
-            }
-            (Difference::MaxTtl, true, false) => self == Self::Majority,
+        let is_replaceable = match mismatch {
+            ConfigMismatch::MaxTtl { .. } if theirs.nodes == ours.nodes => is_our_fleet || is_quarantined,
+            // The size or the quorum differs.
+            ConfigMismatch::MaxTtl { .. } | ConfigMismatch::Size { .. } => is_our_fleet && is_quarantined,
             _ => false,
+        };
+        if !is_replaceable {
+            return false;
+        }
+
+        match self {
+            Self::Majority => true,
+            // Clients with the other settings may still hold locks, so no quarantine may become shorter.
+            Self::Leading => is_quarantined && theirs.max_ttl <= ours.max_ttl,
+            Self::Open | Self::Opposed => false,
         }
     }
-}
-
-enum Difference {
-    MaxTtl,
-    Size,
 }

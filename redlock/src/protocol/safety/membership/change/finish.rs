@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Refusal, Role, SeenNode, View, rank, require};
+use super::{Refusal, Role, SeenNode, View, refuses_old_set, require};
 use crate::id::{Incarnation, Instant, Marker, MemoryStatus, NodeSetConfig};
 use crate::protocol::safety::restart::{self, Agreed, ObservedNode};
 
@@ -11,6 +11,7 @@ use crate::protocol::safety::restart::{self, Agreed, ObservedNode};
 pub(crate) struct Closure {
     /// The old nodes that refuse those clients, each with its incarnation.
     closed: Vec<(usize, Option<Incarnation>)>,
+    /// Whether an old node still served those clients when the wait began.
     was_serving: bool,
     /// The time by which their locks have ended.
     pub(crate) ends: Instant,
@@ -21,37 +22,54 @@ pub(crate) struct Closure {
 pub(crate) struct Quarantines(BTreeMap<(usize, Incarnation), Instant>);
 
 impl Quarantines {
-    /// Returns the new nodes that are in quarantine now.
+    /// Returns the new nodes that are in quarantine now, each with its marker and the end of that quarantine.
     pub(crate) fn observe(&mut self, view: &View<'_>, now: Instant) -> Vec<(usize, Marker, Instant)> {
-        let end = now.saturating_add(view.plan.new.quarantine);
-        let markers = view.new_nodes().filter_map(|node| Some((node.index, node.status.marker()?)));
-        let waiting = markers
-            .filter(|(_, marker)| marker.floor.is_none() && marker.charter.epoch == view.plan.number());
-        waiting
-            .map(|(node, marker)| (node, marker, *self.0.entry((node, marker.incarnation)).or_insert(end)))
-            .collect()
+        let end_if_new = now.saturating_add(view.plan.new.quarantine);
+
+        let mut quarantined = Vec::new();
+        for node in view.new_nodes() {
+            let Some(marker) = node.status.marker() else { continue };
+            let is_admitted = marker.floor.is_some();
+            if is_admitted || marker.charter.epoch != view.plan.number() {
+                continue;
+            }
+
+            // A quarantine counts from the first view that has shown its incarnation.
+            let end = *self.0.entry((node.index, marker.incarnation)).or_insert(end_if_new);
+            quarantined.push((node.index, marker, end));
+        }
+
+        quarantined
     }
 }
 
 impl View<'_> {
     /// Fails if an unreachable node would serve clients of the old set again when it comes back.
     pub(crate) fn validate_presence(&self) -> Result<(), Refusal> {
-        let silent = self.nodes.iter().filter(|node| node.status == MemoryStatus::Unknown && !node.is_gone());
-        let away: Vec<_> = silent.filter(|node| node.role == Role::Stays).map(|node| node.index).collect();
-        if away.is_empty() || !self.plan.new.on.node_set_closed() {
-            Ok(())
-        } else {
-            Err(Refusal::StillServing(away))
+        if !self.plan.new.on.node_set_closed() {
+            return Ok(());
         }
+
+        let mut absent = Vec::new();
+        for node in &self.nodes {
+            let may_come_back = node.status == MemoryStatus::Unknown && !node.is_gone();
+            if node.role == Role::Stays && may_come_back {
+                absent.push(node.index);
+            }
+        }
+
+        if absent.is_empty() { Ok(()) } else { Err(Refusal::StillServing(absent)) }
     }
 
+    /// The old nodes that refuse clients of the old set, each with its incarnation.
     fn closed(&self) -> Vec<(usize, Option<Incarnation>)> {
-        let closed = self.old_nodes().filter(|node| self.stage(node).is_some_and(|stage| rank(stage) > 0));
+        let closed = self.old_nodes().filter(|node| self.is_closed(node));
         closed.map(|node| (node.index, node.status.incarnation())).collect()
     }
 
+    /// Whether any old node shows a marker that this change has not closed yet.
     fn serves_old_set(&self) -> bool {
-        self.old_configs().any(|config| config.epoch < self.plan.number() || rank(config.stage) == 0)
+        self.old_configs().any(|config| config.epoch < self.plan.number() || !refuses_old_set(config.stage))
     }
 
     /// Begins the wait for the locks of the old set. Fails unless its clients are shut out.
@@ -59,27 +77,36 @@ impl View<'_> {
         let closed = self.closed();
         require(self.plan.before.blocking(), closed.len())?;
         self.validate_presence()?;
-        let ends =
-            if self.plan.new.on.node_set_wait() { now.saturating_add(self.plan.new.quarantine) } else { now };
+
+        // No lock of the old set can be renewed from now on, so each ends within the length of a quarantine.
+        let guard = &self.plan.new;
+        let ends = if guard.on.node_set_wait() { now.saturating_add(guard.quarantine) } else { now };
         Ok(Closure { closed, was_serving: self.serves_old_set(), ends })
     }
 
-    /// The floor with which the new set is settled, by a look after the end of `closure`. `None` if the wait must be
+    /// The floor with which the new set is settled, by a view from after the end of `closure`. `None` if the wait must be
     /// repeated: too many nodes have lost their data meanwhile, or one has served the old set.
     pub(crate) fn floor_after(&self, closure: &Closure) -> Result<Option<u64>, Refusal> {
-        let kept = self.closed().iter().filter(|memory| closure.closed.contains(memory)).count();
-        let has_served = self.plan.new.on.node_set_closed() && (closure.was_serving || self.serves_old_set());
-        if has_served || !self.plan.before.blocked_by(kept) {
+        let protections = &self.plan.new.on;
+        if protections.node_set_closed() && (closure.was_serving || self.serves_old_set()) {
             return Ok(None);
         }
-        // Every quorum of either set has a node among these, so their counter bounds cover all tokens. If all
-        // nodes reply and too many have forgotten, nobody knows more than they do.
-        let markers = self.new_nodes().filter_map(|node| node.counter_bound.and(node.status.marker()));
-        let remembering = markers.filter(|marker| marker.floor.is_some() && !marker.provisional).count();
-        if self.new_nodes().any(|node| node.status == MemoryStatus::Unknown) {
-            require(self.plan.new.quorum.size(), remembering)?;
+
+        // Only a node that has kept its incarnation was certainly closed during the whole wait.
+        let always_closed = self.closed().iter().filter(|node| closure.closed.contains(node)).count();
+        if !self.plan.before.blocked_by(always_closed) {
+            return Ok(None);
         }
-        Ok(Some(if self.plan.new.on.node_set_floor() { self.counter_bound() } else { 0 }))
+
+        // A quorum of witnesses meets every quorum of either set, so their counter bounds cover all tokens. If all
+        // nodes reply and too many have forgotten, nobody knows more than they do.
+        if self.new_nodes().any(|node| node.status == MemoryStatus::Unknown) {
+            let witnesses = self.new_nodes().filter(|node| is_witness(node)).count();
+            require(self.plan.new.quorum.size(), witnesses)?;
+        }
+
+        let floor = if protections.node_set_floor() { self.counter_bound() } else { 0 };
+        Ok(Some(floor))
     }
 
     /// The highest counter bound of all nodes. No fencing counter exceeds it.
@@ -91,16 +118,29 @@ impl View<'_> {
     pub(crate) fn floor_of_joining(&self) -> Option<u64> {
         let reporting =
             self.old_nodes().filter(|node| node.counter_bound.is_some() && node.status.may_grant());
-        (reporting.count() >= self.plan.before.size()).then(|| self.counter_bound())
+        if reporting.count() < self.plan.before.size() {
+            return None;
+        }
+
+        Some(self.counter_bound())
     }
 
     /// The floor of a node of the settled new set, as its clients would compute it.
     pub(crate) fn floor_in_new_set(&self, node: usize) -> Option<u64> {
-        let seen =
-            |node: &SeenNode<'_>| ObservedNode { status: node.status, counter_bound: node.counter_bound };
-        let seen: Vec<_> = self.new_nodes().map(seen).collect();
-        let place = self.new_nodes().position(|new| new.index == node)?;
+        let seen: Vec<_> = self
+            .new_nodes()
+            .map(|new| ObservedNode { status: new.status, counter_bound: new.counter_bound })
+            .collect();
+        let index_in_new_set = self.new_nodes().position(|new| new.index == node)?;
+
         let ours = NodeSetConfig { fleet: self.fleet?, ..self.plan.new.wanted };
-        restart::floor(place, &seen, self.plan.new.quorum, Agreed { ours, marks: Some(ours) })
+        restart::floor(index_in_new_set, &seen, self.plan.new.quorum, Agreed { ours, marks: Some(ours) })
     }
+}
+
+/// Whether the node has reported a counter bound, and its final floor covers any token that it has forgotten.
+fn is_witness(node: &SeenNode<'_>) -> bool {
+    let has_final_floor =
+        node.status.marker().is_some_and(|marker| marker.floor.is_some() && !marker.provisional);
+    has_final_floor && node.counter_bound.is_some()
 }
