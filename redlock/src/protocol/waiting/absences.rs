@@ -11,12 +11,10 @@ const RECONNECT_ROUND_TRIPS: u32 = 6;
 
 #[derive(Debug, Clone, Copy)]
 enum Presence {
+    /// The time of the node's latest reply.
     RepliedAt(Instant),
     /// No request that was sent from `since` on got a reply. The time to reconnect counts from `awaited_from`.
-    Absent {
-        since: Instant,
-        awaited_from: Instant,
-    },
+    Absent { since: Instant, awaited_from: Instant },
 }
 
 /// The nodes whose requests and probes fail.
@@ -28,16 +26,20 @@ impl Absences {
         Self(vec![Presence::RepliedAt(Instant::default()); nodes])
     }
 
+    /// Begins an absence, unless one has begun already or the node has replied since this request was sent.
     pub(super) fn on_failure(&mut self, node: usize, sent: Instant) {
         if matches!(self.0[node], Presence::RepliedAt(at) if at <= sent) {
             self.0[node] = Presence::Absent { since: sent, awaited_from: sent };
         }
     }
 
-    /// Nodes that have failed together with this one get new time, because their common cause has just ended.
+    /// Ends the node's absence.
     pub(super) fn on_reply(&mut self, node: usize, now: Instant) {
-        let before = std::mem::replace(&mut self.0[node], Presence::RepliedAt(now));
+        let before = self.0[node];
+        self.0[node] = Presence::RepliedAt(now);
         let Presence::Absent { since: failed_at, .. } = before else { return };
+
+        // Nodes that have failed together with this one get new time, because their common cause has just ended.
         for other in &mut self.0 {
             if let Presence::Absent { since, awaited_from } = other
                 && failed_at.saturating_since(*since) < RECONNECT_PAUSE

@@ -10,7 +10,9 @@ use crate::protocol::RoundFailure;
 #[derive(Debug, Clone)]
 pub(crate) struct Backoff {
     interval: Duration,
+    /// The number of recent split votes. Each round that meets a holder takes one off.
     splits: u32,
+    /// The number of consecutive rounds in which too few nodes could grant.
     unreachable: u32,
     /// Until then, the attempts after notifications have used up their share of time.
     used_up_to: Instant,
@@ -23,8 +25,9 @@ const FIRST_SPLIT_PAUSE: Duration = Duration::from_millis(1);
 const MAX_SPLIT_PAUSE: Duration = Duration::from_millis(256);
 /// The longest pause while too few nodes reply, unless the interval is longer.
 const MAX_UNREACHABLE_PAUSE: Duration = Duration::from_millis(500);
-/// The first and the longest pause of a waiter that found the wait queue full.
+/// The first pause of a waiter that found the wait queue full.
 const FIRST_OVERFLOW_PAUSE: Duration = Duration::from_secs(2);
+/// The longest pause of such a waiter.
 const MAX_OVERFLOW_PAUSE: Duration = Duration::from_secs(4);
 /// The longest pause that slow rounds cause.
 const MAX_LOAD_PAUSE: Duration = Duration::from_secs(2);
@@ -43,12 +46,14 @@ impl Backoff {
 
     /// The next pause, which is never zero. `random` is any random number.
     pub(crate) fn pause(&mut self, why: RoundFailure, random: u64) -> Duration {
-        let longest = match why {
+        if why != RoundFailure::Unreachable {
+            self.unreachable = 0;
+        }
+
+        let max_pause = match why {
             RoundFailure::Held { remaining } => {
                 self.splits = self.splits.saturating_sub(1);
-                // Wait until just after the key expires there. An attempt makes sense then.
-                let free = remaining.map(|left| left.saturating_add(Duration::from_millis(1)));
-                free.map_or(self.interval, |free| free.min(self.interval))
+                self.max_pause_behind_holder(remaining)
             }
             RoundFailure::Queued => self.interval,
             RoundFailure::Split => {
@@ -60,24 +65,37 @@ impl Backoff {
                 doubled(self.interval, self.unreachable).min(self.interval.max(MAX_UNREACHABLE_PAUSE))
             }
         };
-        if !matches!(why, RoundFailure::Unreachable) {
-            self.unreachable = 0;
-        }
-        full_jitter(longest, random)
+
+        full_jitter(max_pause, random)
+    }
+
+    /// The poll interval, or the time until just after the holder's keys expire if that is shorter.
+    fn max_pause_behind_holder(&self, remaining: Option<Duration>) -> Duration {
+        let Some(remaining) = remaining else { return self.interval };
+
+        remaining.saturating_add(Duration::from_millis(1)).min(self.interval)
     }
 
     /// The pause of a waiter that competes with others for each release. `round` is the duration of its latest
     /// round. The pause grows with it, so that many waiters do not slow the holder down.
     pub(crate) fn pause_among_rivals(&self, round: Duration, random: u64) -> Duration {
-        full_jitter(round.saturating_mul(8).min(MAX_SPLIT_PAUSE).max(self.longest_when_woken()), random)
+        let by_round = round.saturating_mul(8).min(MAX_SPLIT_PAUSE);
+        full_jitter(by_round.max(self.longest_when_woken()), random)
     }
 
     /// Counts a notification. Returns a pause if they come more often than polls would.
     pub(crate) fn throttle(&mut self, now: Instant, random: u64) -> Option<Duration> {
-        let longest = self.longest_when_woken();
-        let share = longest / 2;
-        self.used_up_to = self.used_up_to.max(now.saturating_sub(share * FREE_WAKEUPS)).saturating_add(share);
-        (self.used_up_to > now).then(|| full_jitter(longest, random))
+        // This is a token bucket. A notification costs an average pause, and idle time saves up for a few.
+        let max_pause = self.longest_when_woken();
+        let cost = max_pause / 2;
+        let oldest_credit = now.saturating_sub(cost * FREE_WAKEUPS);
+        self.used_up_to = self.used_up_to.max(oldest_credit).saturating_add(cost);
+
+        if self.used_up_to <= now {
+            return None;
+        }
+
+        Some(full_jitter(max_pause, random))
     }
 
     fn longest_when_woken(&self) -> Duration {
@@ -88,7 +106,7 @@ impl Backoff {
 /// The pause before the `retry`-th repetition of a split round that took `round`.
 ///
 /// Contenders keep their grants for about a round, so the pauses begin there. They double until some dozens of
-/// contenders have room.
+/// contenders fit in one after the other.
 pub(super) fn pause_after_split(
     retry: u32,
     round: Duration,
@@ -113,7 +131,9 @@ pub(super) fn pause_for_load(round: Duration, random: u64) -> Duration {
 
 /// `base`, doubled for every failure after the first.
 pub(super) fn doubled(base: Duration, failures: u32) -> Duration {
-    base.saturating_mul(1_u32.checked_shl(failures.saturating_sub(1)).unwrap_or(u32::MAX))
+    let doublings = failures.saturating_sub(1);
+    let factor = 1_u32.checked_shl(doublings).unwrap_or(u32::MAX);
+    base.saturating_mul(factor)
 }
 
 /// A uniformly random duration in (0, longest].

@@ -2,18 +2,15 @@
 
 use std::time::Duration;
 
-use crate::compact::SortFew as _;
 use crate::protocol::Quorum;
 
 /// One node's vote in an acquire, with the details that decide how to wait. `O` identifies an owner.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum AcquireVote<O> {
+    /// The node has granted the name to this round.
     Granted,
     /// Another owner has the name. A node need not say which one, or for how long.
-    Held {
-        owner: Option<O>,
-        remaining: Option<Duration>,
-    },
+    Held { owner: Option<O>, remaining: Option<Duration> },
     /// An earlier waiter is in the wait queue.
     Queued,
     /// No reply has arrived yet.
@@ -40,31 +37,46 @@ pub(crate) enum RoundFailure {
 
 /// Finds the cause of a failed round from the votes of all nodes.
 pub(crate) fn classify_failure<O: Copy + Eq>(votes: &[AcquireVote<O>], quorum: Quorum) -> RoundFailure {
-    let count = |wanted: AcquireVote<O>| votes.iter().filter(|&&vote| vote == wanted).count();
-    let unusable = count(AcquireVote::Unusable);
+    let unusable = votes.iter().filter(|&&vote| vote == AcquireVote::Unusable).count();
     if quorum.blocked_by(unusable) {
         return RoundFailure::Unreachable;
     }
-    if quorum.blocked_by(unusable + count(AcquireVote::Queued)) {
+
+    let queued = votes.iter().filter(|&&vote| vote == AcquireVote::Queued).count();
+    if quorum.blocked_by(unusable + queued) {
         return RoundFailure::Queued;
     }
-    let refusals = votes.iter().filter_map(|vote| match *vote {
-        AcquireVote::Held { owner, remaining } => Some((owner, remaining)),
-        _ => None,
-    });
-    // Unnamed owners count as the holder, unless a grant shows that the name was free somewhere.
-    let counts_unnamed = !votes.contains(&AcquireVote::Granted);
-    let votes_of = |candidate: Option<O>| {
-        let is_candidate =
-            |owner: Option<O>| if owner.is_some() { owner == candidate } else { counts_unnamed };
-        refusals.clone().filter(|&(owner, _)| is_candidate(owner)).count()
-    };
-    if refusals.clone().all(|(owner, _)| votes_of(owner) < quorum.size()) {
+
+    let has_holder = refusals(votes).any(|(owner, _)| nodes_held_by(owner, votes) >= quorum.size());
+    if !has_holder {
         return RoundFailure::Split;
     }
-    let mut remaining: Vec<Duration> = refusals.filter_map(|(_, remaining)| remaining).collect();
-    remaining.sort_few();
+
+    // The lock is free once a quorum of these keys has expired.
+    let mut remaining: Vec<Duration> = refusals(votes).filter_map(|(_, remaining)| remaining).collect();
+    remaining.sort_unstable();
     RoundFailure::Held { remaining: remaining.get(quorum.size() - 1).copied() }
+}
+
+/// The owner and the remaining time on each node where the name is held.
+fn refusals<O: Copy>(votes: &[AcquireVote<O>]) -> impl Iterator<Item = (Option<O>, Option<Duration>)> {
+    votes.iter().filter_map(|vote| match *vote {
+        AcquireVote::Held { owner, remaining } => Some((owner, remaining)),
+        _ => None,
+    })
+}
+
+/// The number of nodes that count as held by this owner.
+fn nodes_held_by<O: Copy + Eq>(candidate: Option<O>, votes: &[AcquireVote<O>]) -> usize {
+    let named = refusals(votes).filter(|&(owner, _)| owner.is_some() && owner == candidate).count();
+
+    // Unnamed owners count as the holder, unless a grant shows that the name was free somewhere.
+    if votes.contains(&AcquireVote::Granted) {
+        return named;
+    }
+
+    let unnamed = refusals(votes).filter(|(owner, _)| owner.is_none()).count();
+    named + unnamed
 }
 
 /// Votes from a text with one character for each node: `+` granted, `.` pending, `!` unusable, `?` an unnamed

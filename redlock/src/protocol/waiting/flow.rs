@@ -9,13 +9,13 @@ mod outbox;
 mod tests;
 mod window;
 
+use std::cmp::Reverse;
 use std::ops::Range;
 use std::time::Duration;
 
 use smallvec::SmallVec;
 
 use super::absences::Absences;
-use crate::compact::SortFew as _;
 use crate::id::{Instant, LockName, nanos};
 use crate::protocol::Quorum;
 use outbox::Outbox;
@@ -35,14 +35,18 @@ pub(crate) const CROWD: usize = 8;
 /// The end of a request that was sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RequestEnd {
+    /// The node has replied.
     Replied,
+    /// No reply has come in time.
     TimedOut,
+    /// The request has ended with another error than a timeout.
     Failed,
 }
 
 /// The state of a node, by its latest request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Link {
+    /// The node replies, or has not failed yet.
     Replying,
     /// Requests fail at once, so the outbox is empty and says nothing.
     Failing,
@@ -73,6 +77,7 @@ struct Lag {
     is_reported: bool,
 }
 
+/// The traffic to one node.
 struct NodeFlow<T> {
     outbox: Outbox<T>,
     link: Link,
@@ -87,6 +92,7 @@ struct NodeFlow<T> {
     lag: Option<Lag>,
 }
 
+/// The flow control of one client. `T` is a request.
 pub(crate) struct Flow<T> {
     quorum: Quorum,
     nodes: Vec<NodeFlow<T>>,
@@ -99,23 +105,12 @@ pub(crate) struct Flow<T> {
 
 impl<T> Flow<T> {
     pub(crate) fn new(quorum: Quorum) -> Self {
-        let never = Instant::default();
-        let node = |_| NodeFlow {
-            outbox: Outbox::new(),
-            link: Link::Replying,
-            replied_at: never,
-            unanswered_at: None,
-            gap_ended_at: never,
-            stall: never..never,
-            abstains_until: never,
-            lag: None,
-        };
         Self {
             quorum,
-            nodes: (0..quorum.nodes()).map(node).collect(),
+            nodes: (0..quorum.nodes()).map(|_| NodeFlow::new()).collect(),
             absences: Absences::new(quorum.nodes()),
             max_calls: usize::MAX,
-            restored_at: never,
+            restored_at: Instant::default(),
         }
     }
 
@@ -132,13 +127,17 @@ impl<T> Flow<T> {
         envelope: Envelope,
         request: T,
     ) -> Departures<T> {
-        let cancelled = self.nodes[node].outbox.push(name, envelope, request);
-        cancelled.into_iter().flatten().map(|request| (request, None)).collect()
+        match self.nodes[node].outbox.push(name, envelope, request) {
+            Some([acquire, release]) => vec![(acquire, None), (release, None)],
+            None => Vec::new(),
+        }
     }
 
     /// Takes the requests that have expired, and those that have capacity now.
     pub(crate) fn advance(&mut self, node: usize, now: Instant) -> Departures<T> {
-        let (outbox, mut departures) = (&mut self.nodes[node].outbox, Vec::new());
+        let outbox = &mut self.nodes[node].outbox;
+
+        let mut departures = Vec::new();
         outbox.drop_expired(now, &mut departures);
         outbox.send_next(now, &mut departures);
         departures
@@ -151,42 +150,28 @@ impl<T> Flow<T> {
 
     /// Frees the capacity of a request. Returns the releases of a silent node, whose callers would wait for a TTL.
     pub(crate) fn on_end(&mut self, node: usize, sent: Sent, end: RequestEnd, now: Instant) -> Departures<T> {
-        match end {
-            RequestEnd::Replied => self.absences.on_reply(node, now),
-            RequestEnd::TimedOut | RequestEnd::Failed => self.absences.on_failure(node, sent.at),
-        }
-        let (node, mut dropped) = (&mut self.nodes[node], Vec::new());
-        let (took, in_flight) = (now.nanos_since(sent.at), node.outbox.in_flight());
-        node.outbox.on_end(&sent);
+        // The window measures a load that includes this request.
+        let flow = &mut self.nodes[node];
+        let in_flight = flow.outbox.in_flight();
+        flow.outbox.on_end(&sent);
+
+        let mut dropped = Vec::new();
         match end {
             RequestEnd::Replied => {
-                let silent_since = node.unanswered_at.take().unwrap_or(sent.at).max(node.replied_at);
-                if node.outbox.window.is_gap(now.nanos_since(silent_since)) {
-                    // Gaps that repeat come from the requests of other processes.
-                    let is_first = silent_since.nanos_since(node.gap_ended_at) > sent.node_timeout;
-                    node.stall = if is_first { silent_since..now } else { Range::default() };
-                    node.gap_ended_at = now;
-                }
-                (node.link, node.replied_at) = (Link::Replying, now);
-                node.outbox.window.on_reply(&sent, in_flight, sent.at < node.stall.end, now);
+                self.absences.on_reply(node, now);
+                flow.on_reply(&sent, in_flight, now);
             }
             RequestEnd::TimedOut => {
-                node.unanswered_at.get_or_insert(sent.at);
-                node.outbox.window.on_timeout(&sent, in_flight, now);
-                // A wait limit may have left the node no time.
-                if node.replied_at <= sent.at && took >= sent.node_timeout / 2 {
-                    node.outbox.window.on_silence(&sent, in_flight);
-                    if now.nanos_since(node.replied_at) >= node.outbox.window.timeout() / 2 {
-                        node.link = Link::Silent;
-                        node.outbox.drop_releases(&mut dropped);
-                    }
-                }
+                self.absences.on_failure(node, sent.at);
+                flow.on_timeout(&sent, in_flight, now, &mut dropped);
             }
             RequestEnd::Failed => {
-                node.link = Link::Failing;
-                node.outbox.window.on_outage();
+                self.absences.on_failure(node, sent.at);
+                flow.link = Link::Failing;
+                flow.outbox.window.on_outage();
             }
         }
+
         dropped
     }
 
@@ -204,11 +189,18 @@ impl<T> Flow<T> {
 
     /// The time from which all these nodes count as dead. `None` if one of them replies, or no quorum does.
     pub(crate) fn dead_at(&self, nodes: &[usize]) -> Option<Instant> {
-        let latest = nodes.iter().try_fold(Instant::default(), |latest, &node| {
+        if self.has_outage() {
+            return None;
+        }
+
+        let mut latest = Instant::default();
+        for &node in nodes {
             let round_trip = Duration::from_nanos(self.nodes[node].outbox.window.typical());
-            Some(latest.max(self.absences.dead_at(node, round_trip)?))
-        });
-        latest.filter(|_| !self.has_outage())
+            let dead_at = self.absences.dead_at(node, round_trip)?;
+            latest = latest.max(dead_at);
+        }
+
+        Some(latest)
     }
 
     /// Records a reply whose vote does not count, such as that of a node in quarantine.
@@ -218,30 +210,42 @@ impl<T> Flow<T> {
 
     /// Records a skipped request. Returns `true` once for each lag, when it shows that the node cannot keep up.
     pub(crate) fn on_skip(&mut self, node: usize, now: Instant) -> bool {
-        let lag = &mut self.nodes[node].lag;
-        let running = lag.filter(|lag| now.saturating_since(lag.latest) < LAG_RESET_TIME);
-        let was_reported = running.is_some_and(|lag| lag.is_reported);
+        let lag = self.nodes[node].lag.get_or_insert(Lag { first: now, latest: now, is_reported: false });
+        let since_last_skip = now.saturating_since(lag.latest);
+        lag.latest = now;
+
         // Separate short bursts do not add up.
-        let unbroken = running.filter(|lag| now.saturating_since(lag.latest) <= MIN_LAG_TIME);
-        let first = unbroken.map_or(now, |lag| lag.first);
-        let is_long = now.saturating_since(first) >= MIN_LAG_TIME;
-        *lag = Some(Lag { first, latest: now, is_reported: was_reported || is_long });
-        is_long && !was_reported
+        if since_last_skip > MIN_LAG_TIME {
+            lag.first = now;
+        }
+        if since_last_skip >= LAG_RESET_TIME {
+            lag.is_reported = false;
+        }
+
+        if lag.is_reported || now.saturating_since(lag.first) < MIN_LAG_TIME {
+            return false;
+        }
+
+        lag.is_reported = true;
+        true
     }
 
     /// Whether all locks are to be renewed now, because this node has failed and another one has skipped some.
     pub(crate) fn must_restore(&mut self, failed: usize, now: Instant) -> bool {
-        let since = self.restored_at.max(now.saturating_sub(LAG_RESET_TIME));
-        let lacks_locks = |node: &NodeFlow<T>| {
-            node.link == Link::Replying && node.lag.is_some_and(|lag| lag.latest > since)
-        };
-        let must = self.nodes[failed].link != Link::Replying
-            && now.saturating_since(self.restored_at) >= RESTORE_PAUSE
-            && self.nodes.iter().any(lacks_locks);
-        if must {
-            self.restored_at = now;
+        if self.nodes[failed].is_replying() || now.saturating_since(self.restored_at) < RESTORE_PAUSE {
+            return false;
         }
-        must
+
+        // Only recent skips count, and only those after the latest early renewal.
+        let since = self.restored_at.max(now.saturating_sub(LAG_RESET_TIME));
+        let may_lack_locks =
+            self.nodes.iter().any(|node| node.is_replying() && node.has_skipped_since(since));
+        if !may_lack_locks {
+            return false;
+        }
+
+        self.restored_at = now;
+        true
     }
 
     pub(crate) fn link(&self, node: usize) -> Link {
@@ -271,32 +275,55 @@ impl<T> Flow<T> {
 
     /// The number of acquires and queries that may start now.
     pub(crate) fn room_for_calls(&self, now: Instant) -> usize {
-        let capacity = |outbox: &Outbox<T>| {
-            outbox.capacity_for_calls().min(self.max_calls.saturating_sub(outbox.open_calls()))
-        };
-        self.of_quorum(|node| node.link != Link::Failing && node.abstains_until <= now, capacity)
-            .or_else(|| self.of_quorum(|_| true, capacity))
-            .unwrap_or(0)
+        // A node that fails at once or abstains may have a free window, but cannot complete a quorum.
+        let of_voters = self.of_quorum(
+            |node| node.link != Link::Failing && !node.abstains(now),
+            |outbox| self.limited_capacity(outbox),
+        );
+        if let Some(capacity) = of_voters {
+            return capacity;
+        }
+
+        // Without a quorum of voters, calls must still start in order to get their errors.
+        self.of_quorum(|_| true, |outbox| self.limited_capacity(outbox)).unwrap_or(0)
+    }
+
+    /// The capacity of one node for calls, within `max_calls`.
+    fn limited_capacity(&self, outbox: &Outbox<T>) -> usize {
+        outbox.capacity_for_calls().min(self.max_calls.saturating_sub(outbox.open_calls()))
     }
 
     /// The number of renewals that may start now. In an outage all do, so that every holder learns of it.
     pub(crate) fn room_for_renewals(&self, now: Instant) -> usize {
-        let capacity = Outbox::capacity_for_renewals;
-        self.of_quorum(|node| node.link == Link::Replying && node.abstains_until <= now, capacity)
-            .or_else(|| self.of_quorum(|node| node.link == Link::Replying, capacity))
-            .unwrap_or(usize::MAX)
+        let of_voters =
+            self.of_quorum(|node| node.is_replying() && !node.abstains(now), Outbox::capacity_for_renewals);
+        if let Some(capacity) = of_voters {
+            return capacity;
+        }
+
+        // A node that abstains because of a quarantine still renews.
+        self.of_quorum(NodeFlow::is_replying, Outbox::capacity_for_renewals).unwrap_or(usize::MAX)
     }
 
     /// Whether a call has too little time left for its rounds.
     ///
-    /// The first of a long line is always close to its deadline. If each asked the nodes, none would get a reply in time.
-    pub(crate) fn is_too_late(&self, Budget { started, deadline, locks }: Budget, now: Instant) -> bool {
-        let speed = |outbox: &Outbox<T>| std::cmp::Reverse(Duration::from_nanos(outbox.window.typical()));
-        let round = self.of_quorum(|node| node.link == Link::Replying, speed).unwrap_or_default().0;
-        let parts = locks.saturating_add(1);
-        let needed = round.saturating_mul(2).saturating_add(Duration::from_millis(1)).saturating_mul(parts);
-        let limit = deadline.saturating_since(started);
-        deadline.saturating_since(now) < needed.min(limit - limit / 2 / locks.max(1))
+    /// The first of a long line is always close to its deadline. If each sent its round, none would get a reply in time.
+    pub(crate) fn is_too_late(&self, budget: Budget, now: Instant) -> bool {
+        // The estimate is generous: twice the typical round for each lock, and for one more.
+        let per_lock = self.typical_round().saturating_mul(2).saturating_add(Duration::from_millis(1));
+        let needed = per_lock.saturating_mul(budget.locks.saturating_add(1));
+
+        // However slow the nodes are, a call is in time during the first half of one lock's share of its limit.
+        let wait_limit = budget.deadline.saturating_since(budget.started);
+        let max_needed = wait_limit - wait_limit / 2 / budget.locks.max(1);
+
+        budget.deadline.saturating_since(now) < needed.min(max_needed)
+    }
+
+    /// The time in which the fastest quorum typically replies. Zero in an outage.
+    fn typical_round(&self) -> Duration {
+        let round_trip = self.of_quorum(NodeFlow::is_replying, |outbox| Reverse(outbox.window.typical()));
+        round_trip.map_or(Duration::ZERO, |Reverse(nanos)| Duration::from_nanos(nanos))
     }
 
     /// The highest value that a quorum of the eligible nodes reaches. `None` if they are too few.
@@ -307,7 +334,75 @@ impl<T> Flow<T> {
     ) -> Option<V> {
         let eligible = self.nodes.iter().filter(|node| is_eligible(node));
         let mut values: SmallVec<[V; 8]> = eligible.map(|node| value(&node.outbox)).collect();
-        values.sort_few();
-        values.len().checked_sub(self.quorum.size()).map(|index| values[index])
+        values.sort_unstable();
+
+        let lowest_in_best_quorum = values.len().checked_sub(self.quorum.size())?;
+        Some(values[lowest_in_best_quorum])
+    }
+}
+
+impl<T> NodeFlow<T> {
+    fn new() -> Self {
+        let never = Instant::default();
+        Self {
+            outbox: Outbox::new(),
+            link: Link::Replying,
+            replied_at: never,
+            unanswered_at: None,
+            gap_ended_at: never,
+            stall: never..never,
+            abstains_until: never,
+            lag: None,
+        }
+    }
+
+    fn is_replying(&self) -> bool {
+        self.link == Link::Replying
+    }
+
+    /// Whether a recent vote of this node did not count.
+    fn abstains(&self, now: Instant) -> bool {
+        now < self.abstains_until
+    }
+
+    fn has_skipped_since(&self, since: Instant) -> bool {
+        self.lag.is_some_and(|lag| lag.latest > since)
+    }
+
+    /// Records a reply, and the stall that it ends if the node was silent for unusually long.
+    fn on_reply(&mut self, sent: &Sent, in_flight: usize, now: Instant) {
+        let silent_since = self.unanswered_at.unwrap_or(sent.at).max(self.replied_at);
+        if self.outbox.window.is_gap(now.nanos_since(silent_since)) {
+            // Gaps that repeat come from the requests of other processes.
+            let is_first_gap = silent_since.nanos_since(self.gap_ended_at) > sent.node_timeout;
+            self.stall = if is_first_gap { silent_since..now } else { Range::default() };
+            self.gap_ended_at = now;
+        }
+
+        self.link = Link::Replying;
+        self.replied_at = now;
+        self.unanswered_at = None;
+
+        let was_stalled = sent.at < self.stall.end;
+        self.outbox.window.on_reply(sent, in_flight, was_stalled, now);
+    }
+
+    /// Records a timeout. If the node has become silent, its unsent releases move to `dropped`.
+    fn on_timeout(&mut self, sent: &Sent, in_flight: usize, now: Instant, dropped: &mut Departures<T>) {
+        self.unanswered_at.get_or_insert(sent.at);
+        self.outbox.window.on_timeout(sent, in_flight, now);
+
+        // A wait limit may have left the node no time.
+        let had_time = now.nanos_since(sent.at) >= sent.node_timeout / 2;
+        let has_replied_meanwhile = self.replied_at > sent.at;
+        if !had_time || has_replied_meanwhile {
+            return;
+        }
+
+        self.outbox.window.on_silence(sent, in_flight);
+        if now.nanos_since(self.replied_at) >= self.outbox.window.timeout() / 2 {
+            self.link = Link::Silent;
+            self.outbox.drop_releases(dropped);
+        }
     }
 }

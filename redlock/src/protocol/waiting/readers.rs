@@ -57,18 +57,26 @@ impl ReaderWindow {
         }
     }
 
+    /// Counts a new reader, and lets more readers send if its grant shows free entries.
     pub(crate) fn on_grant(&mut self) {
         self.held += 1;
-        self.availability = match self.availability {
-            // A probe has found a free entry. The number of readers that ask doubles with each round trip.
-            Availability::Full { share, refusals, .. } if self.held > share || refusals == 0 => {
-                match self.held.max(share + 1) + 1 {
-                    share if share >= self.capacity => Availability::Open,
-                    share => Availability::Full { share, probe_at: Instant::default(), refusals: 0 },
-                }
-            }
-            full @ Availability::Full { .. } => full,
-            Availability::Open | Availability::Closed => Availability::Open,
+
+        let Availability::Full { share, refusals, .. } = self.availability else {
+            self.availability = Availability::Open;
+            return;
+        };
+
+        // After a refusal, a grant within the share only refills an entry that this process has had before.
+        if refusals > 0 && self.held <= share {
+            return;
+        }
+
+        // A probe has found a free entry. Each grant lets two more readers send, so they double with each round trip.
+        let share = self.held.max(share + 1) + 1;
+        self.availability = if share >= self.capacity {
+            Availability::Open
+        } else {
+            Availability::Full { share, probe_at: Instant::default(), refusals: 0 }
         };
     }
 
@@ -82,20 +90,27 @@ impl ReaderWindow {
         self.availability = Availability::Closed;
     }
 
-    /// A round that took `round` has found the name full.
+    /// Limits this process to its present entries for a growing pause, because a round has found the name full.
+    /// `round` is the duration of that round.
     pub(crate) fn on_full(&mut self, interval: Duration, round: Duration, now: Instant, random: u64) {
-        let (probe_at, refusals) = match self.availability {
-            Availability::Full { probe_at, refusals, .. } => (probe_at, refusals),
-            Availability::Open | Availability::Closed => (now, 0),
-        };
+        let share = self.held;
+
         // Rounds that were sent together count once.
-        self.availability = if now < probe_at {
-            Availability::Full { share: self.held, probe_at, refusals }
-        } else {
-            let refusals = refusals.saturating_add(1);
-            let half = doubled(interval, refusals).min(interval.max(MAX_PAUSE)) / 2;
-            let pause = half.saturating_add(full_jitter(half, random)).max(pause_for_load(round, random));
-            Availability::Full { share: self.held, probe_at: now.saturating_add(pause), refusals }
+        if let Availability::Full { probe_at, refusals, .. } = self.availability
+            && now < probe_at
+        {
+            self.availability = Availability::Full { share, probe_at, refusals };
+            return;
+        }
+
+        let refusals = match self.availability {
+            Availability::Full { refusals, .. } => refusals.saturating_add(1),
+            Availability::Open | Availability::Closed => 1,
         };
+        let max_backoff = doubled(interval, refusals).min(interval.max(MAX_PAUSE));
+        let backoff = (max_backoff / 2).saturating_add(full_jitter(max_backoff / 2, random));
+        let pause = backoff.max(pause_for_load(round, random));
+
+        self.availability = Availability::Full { share, probe_at: now.saturating_add(pause), refusals };
     }
 }

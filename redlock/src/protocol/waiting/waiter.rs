@@ -46,48 +46,35 @@ const PAUSE_WITHOUT_QUORUM: Duration = Duration::from_secs(2);
 pub(crate) enum Step {
     /// Wait for holders in this process, then call [`Waiter::begin_attempt`].
     Attempt,
-    /// Ask the nodes for [`Waiter::slot`]. On failure call [`Waiter::on_failure`].
+    /// Request [`Waiter::slot`] from the nodes. On failure call [`Waiter::on_failure`].
     Round,
     /// Inspect all slots, then call [`Waiter::on_survey`].
     Survey,
     /// Sleep, then call [`Waiter::on_late_replies`].
-    Backoff {
-        until: Instant,
-    },
+    Backoff { until: Instant },
     /// Wait for nodes that are connecting, then make another round. Give up if none connects.
     Reconnect,
     /// End the watches of the slots, sleep, and begin an attempt.
-    Sleep {
-        until: Instant,
-    },
+    Sleep { until: Instant },
     /// Watch what each node's refusal has named. Call [`Waiter::on_turn`] when the [`Turn`] is decided.
     /// Begin an attempt at `refresh_at`.
-    AwaitTurn {
-        refresh_at: Instant,
-    },
-    /// Ask for the [spare](super::spare) slots that were found during [`Step::AwaitTurn`], without the ticket. On failure
+    AwaitTurn { refresh_at: Instant },
+    /// Request the [spare](super::spare) slots that were found during [`Step::AwaitTurn`], without the ticket. On failure
     /// continue with that step.
-    TakeSpare {
-        refresh_at: Instant,
-    },
+    TakeSpare { refresh_at: Instant },
     /// Watch a full wait queue, and call [`Waiter::after_notification`] when it has capacity. Begin an attempt at
     /// `poll_at`.
-    AwaitRoom {
-        poll_at: Instant,
-    },
+    AwaitRoom { poll_at: Instant },
     /// Watch all slots, and call [`Waiter::on_notified`] when one may be free. Call [`Waiter::on_poll`] at `poll_at` if
     /// too few nodes can notify.
-    Watch {
-        poll_at: Instant,
-    },
+    Watch { poll_at: Instant },
     /// Inspect all slots. Call [`Waiter::on_same_holder`] if all are held, and the chosen one by the owner that the latest
     /// round has met. Otherwise begin an attempt.
     CheckHolder,
     /// Inspect all slots. Call [`Waiter::pass_queue`] for one that is spare, or that stays unused for `grace`. Call
     /// [`Waiter::on_last_turn`] if the turn comes first. Otherwise give up.
-    CheckQueue {
-        grace: Duration,
-    },
+    CheckQueue { grace: Duration },
+    /// End the acquisition with an error.
     GiveUp,
 }
 
@@ -109,7 +96,11 @@ impl WaitPolicy {
     /// The interval of the rounds that keep an entry alive. A caller with a limit of retries has none, because its
     /// attempts do that.
     fn refresh_interval(&self) -> Option<Duration> {
-        self.entry_lifetime.filter(|_| self.max_retries.is_none()).map(|lifetime| lifetime / 3)
+        if self.max_retries.is_some() {
+            return None;
+        }
+
+        self.entry_lifetime.map(|lifetime| lifetime / 3)
     }
 }
 
@@ -223,52 +214,75 @@ impl<O: Copy + Eq> Waiter<O> {
 
     /// Begins an attempt. The first one guesses a slot that this process does not hold.
     pub(crate) fn begin_attempt(&mut self, is_held_here: impl Fn(usize) -> bool, random: u64) -> Step {
+        // A waiter behind others only refreshes its entry, for which any slot will do.
+        let is_slot_stale = self.failure.is_some_and(|failure| failure != RoundFailure::Queued);
+
         self.attempts = self.attempts.saturating_add(1);
         self.retry_at = None;
         self.turns_in_attempt = 0;
-
-        // A waiter behind others only refreshes its entry, for which any slot will do.
-        let is_slot_stale = self.failure.take().is_some_and(|failure| failure != RoundFailure::Queued);
+        self.failure = None;
         self.slots.begin_attempt();
+
         if self.policy.slots == 1 {
             return Step::Round;
         }
+
         if self.attempts == 1 {
             self.slots.choose_any(|slot| !is_held_here(slot), random);
         }
         if is_slot_stale { Step::Survey } else { Step::Round }
     }
 
+    /// Decides the step after a failed round.
     pub(crate) fn on_failure(&mut self, round: &FailedRound<'_, O>, random: u64) -> Step {
         let now = round.ended;
         let failure = classify_failure(round.votes, self.policy.quorum);
-        self.failure = Some(failure);
-        self.last_round = now.saturating_since(round.started);
-        self.permanent_failures = if round.is_permanent { self.permanent_failures + 1 } else { 0 };
-        self.polling.record(round.votes, now);
-        self.rivalry = self.rivalry.after_failure(round.votes);
         let was_suspended = self.queueing == Queueing::Suspended;
-        if self.queueing != Queueing::Off {
-            self.queueing =
-                if failure == RoundFailure::Unreachable { Queueing::Suspended } else { Queueing::On };
+        self.record_failure(failure, round);
+
+        // A node that is being set up may refuse for a moment, so one failure is not enough.
+        if self.permanent_failures >= 2 {
+            return Step::GiveUp;
         }
+
+        // This round has stored no entry, so later callers would pass until the next refresh.
+        if was_suspended && self.waits_in_queue() {
+            return Step::Attempt;
+        }
+
+        if matches!(failure, RoundFailure::Held { .. }) {
+            return self.on_holder(now, random);
+        }
+        if !self.is_last_attempt() {
+            return self.end_attempt(now, random);
+        }
+
+        // The last attempt has met no holder, so the lock may be free.
         match failure {
-            // A node that is being set up may refuse for a moment, so one failure is not enough.
-            _ if self.permanent_failures >= 2 => Step::GiveUp,
-            // This round has stored no entry, so later callers would pass until the next refresh.
-            _ if was_suspended && self.waits_in_queue() => Step::Attempt,
-            RoundFailure::Held { .. } => self.on_holder(now, random),
-            RoundFailure::Split if self.is_last_attempt() => self.resolve_split(round, random),
-            RoundFailure::Queued if self.is_last_attempt() && self.carries_ticket() && !was_suspended => {
+            RoundFailure::Split => self.resolve_split(round, random),
+            RoundFailure::Queued if self.carries_ticket() && !was_suspended => {
                 Step::CheckQueue { grace: self.last_round.max(MIN_TIME_FOR_TURN) }
             }
-            RoundFailure::Unreachable if self.is_last_attempt() && !self.has_reconnected => {
+            RoundFailure::Unreachable if !self.has_reconnected => {
                 self.has_reconnected = true;
                 Step::Reconnect
             }
-            RoundFailure::Split | RoundFailure::Queued | RoundFailure::Unreachable => {
-                self.end_attempt(now, random)
-            }
+            _ => Step::GiveUp,
+        }
+    }
+
+    /// Records a failed round, and decides whether the next one carries the ticket.
+    fn record_failure(&mut self, failure: RoundFailure, round: &FailedRound<'_, O>) {
+        self.failure = Some(failure);
+        self.last_round = round.ended.saturating_since(round.started);
+        self.permanent_failures = if round.is_permanent { self.permanent_failures + 1 } else { 0 };
+
+        self.polling.record(round.votes, round.ended);
+        self.rivalry = self.rivalry.after_failure(round.votes);
+
+        if self.queueing != Queueing::Off {
+            self.queueing =
+                if failure == RoundFailure::Unreachable { Queueing::Suspended } else { Queueing::On };
         }
     }
 
@@ -300,13 +314,16 @@ impl<O: Copy + Eq> Waiter<O> {
         self.slots.is_taken(slot)
     }
 
+    /// Repeats a split round of the last attempt after a pause, until a holder shows or the repetitions are used up.
     fn resolve_split(&mut self, round: &FailedRound<'_, O>, random: u64) -> Step {
-        if self.seen_owners.show_holder(self.slot(), round) {
+        let has_holder = self.seen_owners.show_holder(self.slot(), round);
+        if has_holder {
             return self.on_holder(round.ended, random);
         }
         if self.split_retries == MAX_SPLIT_RETRIES {
             return Step::GiveUp;
         }
+
         self.split_retries += 1;
         let pause = pause_after_split(self.split_retries, self.last_round, self.policy.node_timeout, random);
         Step::Backoff { until: round.ended.saturating_add(pause) }
@@ -314,28 +331,39 @@ impl<O: Copy + Eq> Waiter<O> {
 
     /// Takes the votes of the split round again. Replies that came after its decision may show a holder.
     pub(crate) fn on_late_replies(&mut self, votes: &[AcquireVote<O>], now: Instant, random: u64) -> Step {
-        match classify_failure(votes, self.policy.quorum) {
-            RoundFailure::Held { .. } => self.on_holder(now, random),
-            _ if self.policy.slots > 1 => Step::Survey,
-            _ => Step::Round,
+        let failure = classify_failure(votes, self.policy.quorum);
+        if matches!(failure, RoundFailure::Held { .. }) {
+            return self.on_holder(now, random);
         }
+
+        if self.policy.slots > 1 { Step::Survey } else { Step::Round }
     }
 
-    /// The chosen slot has a holder.
+    /// Moves on from a slot that has a holder: to the other slots, or to the end of the attempt.
     fn on_holder(&mut self, now: Instant, random: u64) -> Step {
         self.slots.mark_taken();
         if self.slots.has_untried() { Step::Survey } else { self.end_attempt(now, random) }
     }
 
+    /// Chooses the slot for the next round from an inspection of all slots, or ends the attempt.
     pub(crate) fn on_survey(&mut self, states: &[SlotState], now: Instant, random: u64) -> Step {
-        let has_candidate = self.slots.choose_in(states, SlotState::Free, random)
-            || (self.is_last_attempt() && self.slots.choose_in(states, SlotState::Unknown, random));
-        if has_candidate {
+        let has_free_slot = self.slots.choose_in(states, SlotState::Free, random);
+        if has_free_slot {
             return Step::Round;
         }
+
+        // The last attempt must not report "busy" while a slot may be free.
+        if self.is_last_attempt() {
+            let has_unknown_slot = self.slots.choose_in(states, SlotState::Unknown, random);
+            if has_unknown_slot {
+                return Step::Round;
+            }
+        }
+
         if self.failure.is_some() {
             return self.end_attempt(now, random);
         }
+
         // Every attempt has a round, whose replies distinguish an outage from a holder.
         self.slots.mark_all_taken();
         Step::Round
@@ -349,36 +377,62 @@ impl<O: Copy + Eq> Waiter<O> {
         }
     }
 
+    /// Decides how to wait for the next attempt, or gives up after the last one.
     fn end_attempt(&mut self, now: Instant, random: u64) -> Step {
-        let Some(failure) = self.failure.filter(|_| !self.is_last_attempt()) else { return Step::GiveUp };
-        if let Some(interval) = self.policy.refresh_interval().filter(|_| self.carries_ticket()) {
-            return Step::AwaitTurn { refresh_at: now.saturating_add(interval) };
+        if self.is_last_attempt() {
+            return Step::GiveUp;
         }
-        if self.carries_ticket() {
-            return self.await_retry(failure, now, random);
+        let Some(failure) = self.failure else { return Step::GiveUp };
+
+        if !self.carries_ticket() {
+            return self.wait_without_ticket(failure, now, random);
         }
 
-        let mut pause = self.backoff.pause(failure, random);
+        match self.policy.refresh_interval() {
+            Some(interval) => Step::AwaitTurn { refresh_at: now.saturating_add(interval) },
+            None => self.await_retry(failure, now, random),
+        }
+    }
+
+    /// Watches the lock if a notification can help, and sleeps otherwise.
+    fn wait_without_ticket(&mut self, failure: RoundFailure, now: Instant, random: u64) -> Step {
+        let pause = self.next_poll_pause(failure, now, random);
+        let poll_at = now.saturating_add(pause);
+
+        // A limited number of attempts must last as long as the interval says. Unreachable nodes do not notify.
+        if self.policy.max_retries.is_some() || failure == RoundFailure::Unreachable {
+            return Step::Sleep { until: poll_at };
+        }
+
+        // While the lock changes hands quickly, notifications cost more than polls.
+        if matches!(self.rivalry, Rivalry::Changing(_)) {
+            let min_pause = if failure == RoundFailure::Split { pause } else { Duration::ZERO };
+            let pause = self.backoff.pause_among_rivals(self.last_round, random).max(min_pause);
+            return Step::Sleep { until: now.saturating_add(pause) };
+        }
+
+        Step::Watch { poll_at }
+    }
+
+    /// Draws the pause before the next poll. In a crowd it grows with the duration of a round.
+    fn next_poll_pause(&mut self, failure: RoundFailure, now: Instant, random: u64) -> Duration {
+        let pause = self.backoff.pause(failure, random);
+
         // Overloaded nodes may drop all waiters from the queue at once. Their polls must not add to the load.
         // Without a queue, the polls of a crowd would split most votes.
         let is_crowded = self.policy.refresh_interval().is_some() || self.polling.is_crowded(now);
-        if is_crowded && failure != RoundFailure::Unreachable {
-            // A split vote lasts a whole timeout beside one hung node. That shows no load.
-            let has_timed_out = failure == RoundFailure::Split && self.last_round >= self.policy.node_timeout;
-            let draw = if has_timed_out { full_jitter } else { pause_for_load };
-            pause = self.lengthen(pause, draw(self.last_round, random));
+        if !is_crowded || failure == RoundFailure::Unreachable {
+            return pause;
         }
-        let poll_at = now.saturating_add(pause);
-        // A limited number of attempts must last as long as the interval says. Unreachable nodes do not notify.
-        if self.policy.max_retries.is_some() || failure == RoundFailure::Unreachable {
-            Step::Sleep { until: poll_at }
-        } else if matches!(self.rivalry, Rivalry::Changing(_)) {
-            let least = if failure == RoundFailure::Split { pause } else { Duration::ZERO };
-            let pause = self.backoff.pause_among_rivals(self.last_round, random).max(least);
-            Step::Sleep { until: now.saturating_add(pause) }
+
+        // A split vote lasts a whole timeout beside one hung node. That shows no load.
+        let has_timed_out = failure == RoundFailure::Split && self.last_round >= self.policy.node_timeout;
+        let wanted = if has_timed_out {
+            full_jitter(self.last_round, random)
         } else {
-            Step::Watch { poll_at }
-        }
+            pause_for_load(self.last_round, random)
+        };
+        self.lengthen(pause, wanted)
     }
 
     /// Makes a pause about as long as `wanted`. A caller with retries pays with attempts, so that its call lasts no longer.
@@ -402,11 +456,19 @@ impl<O: Copy + Eq> Waiter<O> {
 
     /// Begins or continues the pause of a queued caller with retries.
     fn await_retry(&mut self, failure: RoundFailure, now: Instant, random: u64) -> Step {
-        let retry_at =
-            *self.retry_at.get_or_insert_with(|| now.saturating_add(self.backoff.pause(failure, random)));
+        let retry_at = match self.retry_at {
+            Some(retry_at) => retry_at,
+            None => {
+                let pause = self.backoff.pause(failure, random);
+                now.saturating_add(pause)
+            }
+        };
+        self.retry_at = Some(retry_at);
+
         if !self.has_turns_left() {
             return Step::Sleep { until: retry_at };
         }
+
         Step::AwaitTurn { refresh_at: retry_at }
     }
 
@@ -435,13 +497,21 @@ impl<O: Copy + Eq> Waiter<O> {
         deadline: Option<Instant>,
         now: Instant,
     ) -> Instant {
+        // A caller with retries keeps the times of its attempts.
         if self.policy.max_retries.is_some() {
             return until;
         }
-        let longer = until.saturating_add(PAUSE_WITHOUT_QUORUM.min(ttl));
-        let round = self.policy.node_timeout.saturating_add(self.policy.node_timeout / 4);
-        let last_round = deadline.map(|deadline| deadline.saturating_sub(round)).filter(|at| *at > now);
-        last_round.map_or(longer, |at| at.min(longer).max(until))
+
+        let prolonged = until.saturating_add(PAUSE_WITHOUT_QUORUM.min(ttl));
+        let Some(deadline) = deadline else { return prolonged };
+
+        let round_time = self.policy.node_timeout.saturating_add(self.policy.node_timeout / 4);
+        let last_round_at = deadline.saturating_sub(round_time);
+        if last_round_at <= now {
+            return prolonged;
+        }
+
+        last_round_at.min(prolonged).max(until)
     }
 
     /// Ends [`Step::AwaitTurn`]. The engine leaves the queue if the next round carries no ticket.
@@ -468,6 +538,7 @@ impl<O: Copy + Eq> Waiter<O> {
         self.failure = None;
     }
 
+    /// Lets a caller with retries take its turn as another round of the current attempt. Without a turn it sleeps on.
     fn on_turn_in_pause(&mut self, turn: Turn, slot: usize, retry_at: Instant) -> Step {
         if turn == Turn::Unwatchable {
             self.queueing = Queueing::Off;
@@ -479,23 +550,30 @@ impl<O: Copy + Eq> Waiter<O> {
         self.turns_in_attempt += 1;
         self.slots.begin_attempt();
         self.slots.choose(slot);
-        let was_queued = self.failure.take() == Some(RoundFailure::Queued);
+
+        // An earlier waiter that leaves frees no particular slot, so an inspection must follow.
+        let was_queued = self.failure == Some(RoundFailure::Queued);
+        self.failure = None;
         if was_queued && self.policy.slots > 1 { Step::Survey } else { Step::Round }
     }
 
+    /// Takes the turn of a caller that waits in the queue.
     fn on_ready(&mut self, slot: usize, now: Instant, random: u64) -> Step {
         self.slots.choose(slot);
-        // An earlier waiter that leaves frees no particular slot, so an inspection must follow.
+
+        // An earlier waiter that leaves frees no particular slot. `Held` makes the next attempt inspect all of them.
         let was_queued = self.failure == Some(RoundFailure::Queued);
-        self.failure = was_queued.then_some(RoundFailure::Held { remaining: None });
+        self.failure = if was_queued { Some(RoundFailure::Held { remaining: None }) } else { None };
+
         self.after_notification(now, random)
     }
 
     /// Begins an attempt at once, unless notifications come more often than polls would.
     pub(crate) fn after_notification(&mut self, now: Instant, random: u64) -> Step {
-        self.backoff
-            .throttle(now, random)
-            .map_or(Step::Attempt, |pause| Step::Sleep { until: now.saturating_add(pause) })
+        match self.backoff.throttle(now, random) {
+            Some(pause) => Step::Sleep { until: now.saturating_add(pause) },
+            None => Step::Attempt,
+        }
     }
 
     /// Decides how to poll, from the votes of the latest round and its late replies.
@@ -517,21 +595,25 @@ impl<O: Copy + Eq> Waiter<O> {
         self.end_attempt(now, random)
     }
 
-    /// A quorum of nodes has reported that this slot may be free.
+    /// Decides the step after a quorum of nodes has reported that this slot may be free.
     pub(crate) fn on_notified(&mut self, slot: usize, now: Instant, random: u64) -> Step {
         self.slots.choose(slot);
         self.failure = None;
+
+        // Notifications work again, so a waiter that had to leave the queue returns to it.
         if self.policy.refresh_interval().is_some() {
-            // Notifications work again.
             self.queueing = Queueing::On;
             return self.after_notification(now, random);
         }
+
         if matches!(self.rivalry, Rivalry::Alone | Rivalry::Notified) {
             self.rivalry = Rivalry::Notified;
             return Step::Attempt;
         }
+
         // The rivals were notified too, and would split the votes.
-        Step::Sleep { until: now.saturating_add(self.backoff.pause_among_rivals(self.last_round, random)) }
+        let pause = self.backoff.pause_among_rivals(self.last_round, random);
+        Step::Sleep { until: now.saturating_add(pause) }
     }
 
     /// Whether the caller has a ticket of its own, and asks only to take its turn or to keep it.

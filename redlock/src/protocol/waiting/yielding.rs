@@ -15,12 +15,16 @@ const MIN_STREAK: Duration = Duration::from_secs(1);
 const STREAK_PER_GAP: u32 = 25;
 /// The longest gap, however long the poll interval is.
 const MAX_GAP: Duration = Duration::from_millis(250);
+/// The shortest pause after a release.
+const MIN_PAUSE: Duration = Duration::from_millis(1);
+/// A longer round trip does not lengthen that pause.
+const MAX_ROUND_TRIP: Duration = Duration::from_millis(25);
 
-/// The time that others need to hear of a release, to inspect the lock, and to request it. It begins when the release is confirmed.
+/// The time that others need to hear of a release, to inspect the lock, and to request it.
+/// It begins when the release is confirmed.
 pub(crate) fn pause(round_trip: Duration, random: u64) -> Duration {
-    const MIN_PAUSE: Duration = Duration::from_millis(1);
-    const MAX_ROUND_TRIP: Duration = Duration::from_millis(25);
-    MIN_PAUSE + Duration::from_nanos(random % 1_000_000) + 2 * round_trip.min(MAX_ROUND_TRIP)
+    let jitter = Duration::from_nanos(random % 1_000_000);
+    MIN_PAUSE + jitter + 2 * round_trip.min(MAX_ROUND_TRIP)
 }
 
 /// Whether a release on nodes with a wait queue is followed by a pause. The previous one has ended at `last`.
@@ -44,11 +48,14 @@ pub(crate) struct Streak {
 pub(crate) enum NextHold {
     /// Rivals have had their time.
     BeginsStreak,
+    /// The call goes ahead at once, because the streak is short or the call has no time for a gap.
     ContinuesStreak,
+    /// The call leaves the lock to rivals until this time.
     WaitsUntil(Instant),
 }
 
 impl Streak {
+    /// Decides whether a new call for the name must first leave a gap for rivals.
     pub(crate) fn next_hold(
         self,
         poll_interval: Duration,

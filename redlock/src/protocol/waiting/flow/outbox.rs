@@ -15,22 +15,30 @@ const RESERVE_DIVISOR: usize = 8;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RequestKind {
+    /// An extension of a held lock.
     Renewal,
+    /// The release of this owner's key.
     Release(OwnerToken),
     /// Any other request of a call that has begun or of a holder, such as a raise.
     FollowUp,
+    /// The first round of this owner.
     Acquire(OwnerToken),
+    /// A request that changes no lock.
     Query,
 }
 
-/// In order of precedence.
+/// The priority of a request, the highest first.
 #[derive(Debug, Clone, Copy)]
 enum Class {
+    /// A late one loses a lock.
     Renewals,
+    /// Releases, and other requests that finish work that has begun.
     FollowUps,
+    /// Acquires and queries, which begin new work.
     Calls,
 }
 
+/// All classes, in the order in which they are served.
 const CLASSES: [Class; 3] = [Class::Renewals, Class::FollowUps, Class::Calls];
 
 impl RequestKind {
@@ -61,6 +69,7 @@ impl Envelope {
         Self { kind, node_timeout: nanos(node_timeout), wait_limit: None, expires_at }
     }
 
+    /// Adds the caller's wait limit.
     pub(crate) fn within(self, budget: Option<Budget>) -> Self {
         Self { wait_limit: budget.map(|budget| nanos(budget.for_each_lock())), ..self }
     }
@@ -87,14 +96,21 @@ type Key = (Instant, u64);
 /// Requests that have left the outbox. Those without a [`Sent`] were dropped.
 pub(crate) type Departures<T> = Vec<(T, Option<Sent>)>;
 
-/// `T` is the request itself.
+/// A request that waits for capacity.
+struct Unsent<T> {
+    name: LockName,
+    envelope: Envelope,
+    request: T,
+}
+
+/// The unsent requests of one node, and the count of those in flight. `T` is the request itself.
 pub(super) struct Outbox<T> {
     pub(super) window: Window,
     /// The time from which a request has always been in flight, if one is.
     pub(super) busy_since: Instant,
     /// By class.
     in_flight: [usize; 3],
-    unsent: [BTreeMap<Key, (LockName, Envelope, T)>; 3],
+    unsent: [BTreeMap<Key, Unsent<T>>; 3],
     /// The unsent requests without the queries, by name and serial number.
     by_name: BTreeMap<(LockName, u64), (RequestKind, Instant)>,
     serial: u64,
@@ -102,8 +118,14 @@ pub(super) struct Outbox<T> {
 
 impl<T> Outbox<T> {
     pub(super) fn new() -> Self {
-        let (window, busy_since, in_flight, unsent, by_name) = Default::default();
-        Self { window, busy_since, in_flight, unsent, by_name, serial: 0 }
+        Self {
+            window: Window::default(),
+            busy_since: Instant::default(),
+            in_flight: [0; 3],
+            unsent: Default::default(),
+            by_name: BTreeMap::new(),
+            serial: 0,
+        }
     }
 
     pub(super) fn in_flight(&self) -> usize {
@@ -121,8 +143,10 @@ impl<T> Outbox<T> {
 
     /// The number of further acquires and queries that would be sent at once.
     pub(super) fn capacity_for_calls(&self) -> usize {
-        let free = self.window.size().saturating_sub(CLASSES.map(|class| self.open(class)).iter().sum());
-        free.max(self.reserve().saturating_sub(self.open_calls()))
+        let open: usize = CLASSES.map(|class| self.open(class)).iter().sum();
+        let free_in_window = self.window.size().saturating_sub(open);
+        let free_in_reserve = self.reserve().saturating_sub(self.open_calls());
+        free_in_window.max(free_in_reserve)
     }
 
     /// The number of further renewals that would be sent within a round trip.
@@ -130,6 +154,7 @@ impl<T> Outbox<T> {
         self.window.size().saturating_sub(self.open(Class::Renewals))
     }
 
+    /// The number of requests that each class may have in flight even if the window is full.
     fn reserve(&self) -> usize {
         self.window.size() / RESERVE_DIVISOR
     }
@@ -140,17 +165,25 @@ impl<T> Outbox<T> {
 
     /// Counts a request as sent, if there is capacity and no other one waits.
     pub(super) fn try_send(&mut self, envelope: &Envelope, now: Instant) -> Option<Sent> {
-        let may_send = self.unsent.iter().all(BTreeMap::is_empty) && self.has_capacity(envelope.kind.class());
-        may_send.then(|| self.send(envelope, now))
+        let is_first = self.unsent.iter().all(BTreeMap::is_empty);
+        if !is_first || !self.has_capacity(envelope.kind.class()) {
+            return None;
+        }
+
+        Some(self.send(envelope, now))
     }
 
+    /// Counts a request as in flight, and records the load that it meets.
     fn send(&mut self, envelope: &Envelope, now: Instant) -> Sent {
-        let (class, node_timeout) = (envelope.kind.class(), envelope.node_timeout);
+        let class = envelope.kind.class();
+        let node_timeout = envelope.node_timeout;
         let had_capacity = self.window.on_send(node_timeout, envelope.wait_limit, now);
+
         if self.in_flight() == 0 {
             self.busy_since = now;
         }
         self.in_flight[class as usize] += 1;
+
         let follow_ups = self.in_flight[Class::FollowUps as usize];
         Sent { at: now, node_timeout, position: self.in_flight(), follow_ups, had_capacity, class }
     }
@@ -162,19 +195,30 @@ impl<T> Outbox<T> {
     /// Stores a request. A release and its unsent acquire cancel each other, and are returned.
     pub(super) fn push(&mut self, name: &LockName, envelope: Envelope, request: T) -> Option<[T; 2]> {
         self.serial += 1;
+
         if let RequestKind::Release(owner) = envelope.kind {
-            let acquire =
-                self.before(name, self.serial).rfind(|(kind, _)| *kind == RequestKind::Acquire(owner));
-            if let Some((.., acquire)) = acquire.and_then(|(_, key)| self.remove(Class::Calls, key)) {
-                return Some([acquire, request]);
+            let cancelled = self.remove_acquire(name, owner);
+            if let Some(acquire) = cancelled {
+                return Some([acquire.request, request]);
             }
         }
+
+        // A query changes nothing, so later requests for its name may overtake it.
         if envelope.kind != RequestKind::Query {
             self.by_name.insert((name.clone(), self.serial), (envelope.kind, envelope.expires_at));
         }
+
         let key = (envelope.expires_at, self.serial);
-        self.unsent[envelope.kind.class() as usize].insert(key, (name.clone(), envelope, request));
+        let unsent = Unsent { name: name.clone(), envelope, request };
+        self.unsent[envelope.kind.class() as usize].insert(key, unsent);
         None
+    }
+
+    /// Takes out this owner's acquire, if that is still unsent.
+    fn remove_acquire(&mut self, name: &LockName, owner: OwnerToken) -> Option<Unsent<T>> {
+        let (_, key) =
+            self.before(name, self.serial).rfind(|(kind, _)| *kind == RequestKind::Acquire(owner))?;
+        self.remove(Class::Calls, key)
     }
 
     /// The requests for a name that must be sent before the one with this serial number.
@@ -183,33 +227,48 @@ impl<T> Outbox<T> {
         earlier.map(|(&(_, serial), &(kind, expires_at))| (kind, (expires_at, serial)))
     }
 
+    /// The unsent request of a class that expires first.
     fn first(&self, class: Class) -> Option<Key> {
         self.unsent[class as usize].first_key_value().map(|(key, _)| *key)
     }
 
-    fn remove(&mut self, class: Class, key: Key) -> Option<(LockName, Envelope, T)> {
-        let entry = self.unsent[class as usize].remove(&key)?;
-        self.by_name.remove(&(entry.0.clone(), key.1));
-        Some(entry)
+    fn remove(&mut self, class: Class, key: Key) -> Option<Unsent<T>> {
+        let unsent = self.unsent[class as usize].remove(&key)?;
+
+        let (_, serial) = key;
+        self.by_name.remove(&(unsent.name.clone(), serial));
+        Some(unsent)
+    }
+
+    /// Moves a request to `out` as dropped.
+    fn drop_unsent(&mut self, class: Class, key: Key, out: &mut Departures<T>) {
+        let Some(unsent) = self.remove(class, key) else { return };
+        out.push((unsent.request, None));
     }
 
     pub(super) fn next_expiry(&self) -> Option<Instant> {
-        CLASSES.into_iter().filter_map(|class| Some(self.first(class)?.0)).min()
+        let first_keys = CLASSES.into_iter().filter_map(|class| self.first(class));
+        first_keys.map(|(expires_at, _)| expires_at).min()
     }
 
     /// Drops the unsent releases. Their leases repeat them later.
     pub(super) fn drop_releases(&mut self, out: &mut Departures<T>) {
         let follow_ups = self.unsent[Class::FollowUps as usize].iter();
-        let releases = follow_ups.filter(|(_, (_, envelope, _))| envelope.kind != RequestKind::FollowUp);
-        for key in releases.map(|(key, _)| *key).collect::<Vec<_>>() {
-            out.extend(self.remove(Class::FollowUps, key).map(|(.., request)| (request, None)));
+        let releases =
+            follow_ups.filter(|(_, unsent)| matches!(unsent.envelope.kind, RequestKind::Release(_)));
+        let keys: Vec<Key> = releases.map(|(key, _)| *key).collect();
+
+        for key in keys {
+            self.drop_unsent(Class::FollowUps, key, out);
         }
     }
 
     pub(super) fn drop_expired(&mut self, now: Instant, out: &mut Departures<T>) {
         for class in CLASSES {
-            while let Some(key) = self.first(class).filter(|key| key.0 <= now) {
-                out.extend(self.remove(class, key).map(|(.., request)| (request, None)));
+            while let Some((expires_at, serial)) = self.first(class)
+                && expires_at <= now
+            {
+                self.drop_unsent(class, (expires_at, serial), out);
             }
         }
     }
@@ -219,16 +278,25 @@ impl<T> Outbox<T> {
         for class in CLASSES {
             while self.has_capacity(class)
                 && let Some(key) = self.first(class)
-                && let Some((name, envelope, request)) = self.remove(class, key)
             {
-                for (kind, key) in self.before(&name, key.1).collect::<Vec<_>>() {
-                    let earlier = self.remove(kind.class(), key);
-                    out.extend(
-                        earlier.map(|(_, envelope, request)| (request, Some(self.send(&envelope, now)))),
-                    );
-                }
-                out.push((request, Some(self.send(&envelope, now))));
+                self.send_in_order(class, key, now, out);
             }
         }
+    }
+
+    /// Sends a request after the earlier ones for its name. Those go out even if their own classes have no capacity.
+    fn send_in_order(&mut self, class: Class, key: Key, now: Instant, out: &mut Departures<T>) {
+        let Some(next) = self.remove(class, key) else { return };
+
+        let (_, serial) = key;
+        let predecessors: Vec<_> = self.before(&next.name, serial).collect();
+        for (kind, earlier_key) in predecessors {
+            let Some(earlier) = self.remove(kind.class(), earlier_key) else { continue };
+            let sent = self.send(&earlier.envelope, now);
+            out.push((earlier.request, Some(sent)));
+        }
+
+        let sent = self.send(&next.envelope, now);
+        out.push((next.request, Some(sent)));
     }
 }

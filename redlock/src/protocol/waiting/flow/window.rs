@@ -24,10 +24,13 @@ const MILLISECOND: Nanos = 1_000_000;
 
 /// Each measurement is raised by this much, which evens out the shares of several processes.
 const MIN_SIZE: usize = 8;
-/// Without a recent measurement, a node is expected to take this long for a request, within [`FIRST_SIZES`]. A near
+/// Without a recent measurement, a node is expected to take this long for a request, which gives the first size. A near
 /// node is measured at once, so many processes can start together without saturating it.
 const PRESUMED_COST: Nanos = 400_000;
-const FIRST_SIZES: (usize, usize) = (32, 200);
+/// The first size for a near node.
+const MIN_FIRST_SIZE: usize = 32;
+/// The first size for a distant node.
+const MAX_FIRST_SIZE: usize = 200;
 /// Half of the requests that a backend stores for one node.
 const MAX_SIZE: usize = 4_096;
 /// The largest factor for one round trip. Idle processes must not each count on the whole node.
@@ -64,14 +67,12 @@ pub(super) struct Window {
 /// The progress of the check whether slow replies come from a queue.
 #[derive(Debug, Clone, Copy)]
 enum Drain {
+    /// No slow reply needs an explanation.
     Off,
     /// Every reply has been slow since this time.
     Pending(Instant),
     /// At most `limit` requests are in flight. Those that were sent from `since` on show the effect.
-    Running {
-        limit: usize,
-        since: Instant,
-    },
+    Running { limit: usize, since: Instant },
 }
 
 /// The shortest or the longest timeout of the recent requests.
@@ -82,6 +83,7 @@ struct RecentTimeout {
 }
 
 impl RecentTimeout {
+    /// Replaces the timeout if the new one is at least as extreme, or if the old one was not used for long.
     fn record(&mut self, length: Nanos, is_extreme: bool, now: Instant) {
         if is_extreme || now.nanos_since(self.used_at) / RETENTION_IN_TIMEOUTS >= self.length {
             *self = Self { length, used_at: now };
@@ -89,14 +91,15 @@ impl RecentTimeout {
     }
 }
 
+/// The size for a node at this distance that has no recent measurement.
 fn first_size(distance: Nanos) -> usize {
-    ((distance / PRESUMED_COST) as usize).clamp(FIRST_SIZES.0, FIRST_SIZES.1)
+    ((distance / PRESUMED_COST) as usize).clamp(MIN_FIRST_SIZE, MAX_FIRST_SIZE)
 }
 
 impl Default for Window {
     fn default() -> Self {
         Self {
-            size: FIRST_SIZES.0,
+            size: MIN_FIRST_SIZE,
             measured_at: Instant::default(),
             full_at: Instant::default(),
             distance: None,
@@ -112,6 +115,7 @@ impl Default for Window {
 }
 
 impl Window {
+    /// The number of requests that may be in flight now.
     pub(super) fn size(&self) -> usize {
         match self.drain {
             Drain::Running { limit, .. } => self.size.min(limit),
@@ -138,102 +142,158 @@ impl Window {
     /// Takes the round trip of a probe, which gives the first size.
     pub(super) fn on_probe(&mut self, round_trip: Nanos, now: Instant) {
         if self.measured_at == Instant::default() {
-            (self.size, self.measured_at) = (first_size(round_trip), now);
+            self.resize(first_size(round_trip), now);
         }
     }
 
+    /// Records the timeouts of a request, and forgets outdated measurements.
+    ///
     /// Returns whether the window has had capacity for a while, so that no backlog is being sent.
     pub(super) fn on_send(&mut self, node_timeout: Nanos, wait_limit: Option<Nanos>, now: Instant) -> bool {
-        let distance = self.distance.unwrap_or_default();
+        let timeout = match wait_limit {
+            Some(limit) => limit.max(MIN_WAIT_LIMIT).min(node_timeout),
+            None => node_timeout,
+        };
         self.longest.record(node_timeout, node_timeout >= self.longest.length, now);
-        let timeout = wait_limit.map_or(node_timeout, |limit| limit.max(MIN_WAIT_LIMIT).min(node_timeout));
         self.shortest.record(timeout, timeout <= self.shortest.length, now);
-        if self.distance.is_some() && now.nanos_since(self.measured_at) / 2 > self.timeout() {
+
+        // Other processes may have begun to load the node since the size was measured.
+        if let Some(distance) = self.distance
+            && now.nanos_since(self.measured_at) / 2 > self.timeout()
+        {
             self.size = self.size.min(first_size(distance));
         }
         if now.nanos_since(self.peak_at) / RETENTION_IN_TIMEOUTS > self.timeout() {
             self.peak = 0;
         }
+
         now.nanos_since(self.full_at) > MAX_NOISE
     }
 
-    /// A request has its reply. `in_flight` requests had none until now.
+    /// Updates the estimates and the size from a reply. `in_flight` requests had none until now.
     pub(super) fn on_reply(&mut self, sent: &Sent, in_flight: usize, was_stalled: bool, now: Instant) {
         let took = now.nanos_since(sent.at);
-        if !was_stalled {
-            self.typical =
-                if self.distance.is_some() { self.typical - self.typical / 8 + took / 8 } else { took };
-        }
-        let known = self.distance.unwrap_or(took);
         let load = sent.position.max(in_flight);
-        let is_alone = load == 1 && !matches!(self.drain, Drain::Running { .. });
-        // The cap keeps busy processes from taking each other's queues for distance.
-        let distance = took.min(if is_alone { known.max(self.timeout() / 4) } else { known });
-        self.distance = Some(distance);
+
+        if !was_stalled {
+            self.follow_typical(took);
+        }
+        self.follow_distance(took, load);
         self.follow_peak(sent, took, now);
-        if in_flight >= self.size() - self.size() / 4 {
+        if is_nearly_full(in_flight, self.size()) {
             self.full_at = now;
         }
+
+        // A reply in the last third of the time for queueing counts as slow, because the window hardly grows there.
         let mut target = self.target();
-        // The window hardly grows in the last third of the target.
-        if took <= target - (target - self.delay()) / 3 {
+        let is_fast = took <= target - (target - self.delay()) / 3;
+        if is_fast {
             self.drain = Drain::Off;
         } else {
             self.advance_drain(sent, load, now);
             target = self.target();
         }
+
         if took > target {
-            return self.on_timeout(sent, in_flight, now);
+            self.on_timeout(sent, in_flight, now);
+            return;
         }
+
         // A release has less than half the bytes of an acquire. A window that releases have widened would let in
         // more acquires than the link carries.
-        let fits = fits(sent.position - sent.follow_ups / 2, took, target);
-        if fits >= self.size / 2 {
-            (self.size, self.measured_at) = (self.size.max(fits), now);
+        let measured_size = fits(sent.position - sent.follow_ups / 2, took, target);
+
+        // A few requests cannot confirm a large window.
+        if measured_size >= self.size / 2 {
+            self.resize(self.size.max(measured_size), now);
         }
+    }
+
+    fn resize(&mut self, size: usize, now: Instant) {
+        self.size = size;
+        self.measured_at = now;
+    }
+
+    /// Adds a round trip to the moving average.
+    fn follow_typical(&mut self, took: Nanos) {
+        let is_first_reply = self.distance.is_none();
+        self.typical = if is_first_reply { took } else { self.typical - self.typical / 8 + took / 8 };
+    }
+
+    /// Lowers the distance to a faster round trip. Only a lone request, which has met no queue of ours, can raise it.
+    fn follow_distance(&mut self, took: Nanos, load: usize) {
+        let known = self.distance.unwrap_or(took);
+        let is_alone = load == 1 && !matches!(self.drain, Drain::Running { .. });
+
+        // The cap keeps busy processes from taking each other's queues for distance.
+        let cap = if is_alone { known.max(self.timeout() / 4) } else { known };
+        self.distance = Some(took.min(cap));
     }
 
     /// Raises the peak if the delay has jumped from a level that needed no queue to explain it.
     fn follow_peak(&mut self, sent: &Sent, took: Nanos, now: Instant) {
-        let before = std::mem::replace(&mut self.latest, took);
+        let previous = self.latest;
+        self.latest = took;
+
+        // Our own backlog explains the delay of a request that has met a full window.
         if !sent.had_capacity {
             return;
         }
-        if took.saturating_sub(before) > MAX_NOISE && before.saturating_sub(MAX_NOISE) <= self.delay() {
+
+        let has_jumped = took.saturating_sub(previous) > MAX_NOISE;
+        if has_jumped && previous.saturating_sub(MAX_NOISE) <= self.delay() {
             // The cap bounds the queue if a stall or another process has caused the jump.
-            self.peak = self.peak.max(took.min(self.longest.length / 4).min(self.shortest.length));
+            let cap = (self.longest.length / 4).min(self.shortest.length);
+            self.peak = self.peak.max(took.min(cap));
         }
-        if took > self.peak / 2 {
+
+        let confirms_peak = took > self.peak / 2;
+        if confirms_peak {
             self.peak_at = now;
         }
     }
 
-    /// Takes a slow reply.
+    /// Moves the drain one step on, after a slow reply.
     #[cold]
     fn advance_drain(&mut self, sent: &Sent, load: usize, now: Instant) {
-        let (took, distance) = (now.nanos_since(sent.at), self.distance.unwrap_or_default());
-        self.drain = match self.drain {
-            Drain::Off => Drain::Pending(now),
-            Drain::Pending(since)
-                if sent.at.nanos_since(since) >= took && load >= self.size - self.size / 4 =>
-            {
-                self.peak = 0;
-                // This keeps the node busy. A goal just below the distance also finds a route that has become faster.
-                let goal = (self.target() / 2).max(distance - distance / 8);
-                Drain::Running {
-                    limit: ((load as u64).saturating_mul(goal) / took).max(2) as usize,
-                    since: now,
+        let took = now.nanos_since(sent.at);
+
+        match self.drain {
+            Drain::Off => self.drain = Drain::Pending(now),
+            Drain::Pending(since) => {
+                let was_slow_for_a_round_trip = sent.at.nanos_since(since) >= took;
+                if was_slow_for_a_round_trip && is_nearly_full(load, self.size) {
+                    self.begin_drain(took, load, now);
                 }
             }
-            Drain::Running { limit: 1, since } if sent.at >= since => {
-                (self.distance, self.peak, self.peak_at) = (Some(took), took, now);
-                Drain::Off
+
+            // A request from before the present limit does not show its effect.
+            Drain::Running { since, .. } if sent.at < since => {}
+
+            // Even a single request is slow, so the route is the cause.
+            Drain::Running { limit: 1, .. } => {
+                self.distance = Some(took);
+                self.peak = took;
+                self.peak_at = now;
+                self.drain = Drain::Off;
             }
-            Drain::Running { limit, since } if sent.at >= since => {
-                Drain::Running { limit: if limit > MIN_SIZE { limit / 4 } else { 1 }, since: now }
+            Drain::Running { limit, .. } => {
+                let limit = if limit > MIN_SIZE { limit / 4 } else { 1 };
+                self.drain = Drain::Running { limit, since: now };
             }
-            unchanged => unchanged,
-        };
+        }
+    }
+
+    /// Limits the requests to a number that gets fast replies, if a queue has made `load` requests take this long.
+    fn begin_drain(&mut self, took: Nanos, load: usize, now: Instant) {
+        self.peak = 0;
+
+        // This keeps the node busy. A goal just below the distance also finds a route that has become faster.
+        let distance = self.distance.unwrap_or_default();
+        let goal = (self.target() / 2).max(distance - distance / 8);
+
+        let limit = ((load as u64).saturating_mul(goal) / took).max(2) as usize;
+        self.drain = Drain::Running { limit, since: now };
     }
 
     /// Ends a drain, because the node does not reply.
@@ -241,23 +301,29 @@ impl Window {
         self.drain = Drain::Off;
     }
 
-    /// As [`on_reply`](Self::on_reply), for a request that takes at least this long.
+    /// Fits the size to a request that has timed out, or whose reply has missed the target.
     pub(super) fn on_timeout(&mut self, sent: &Sent, in_flight: usize, now: Instant) {
+        let took = now.nanos_since(sent.at);
+        let target = self.target();
+
         // The first request of a batch has also waited for the later ones.
-        let (took, load) = (now.nanos_since(sent.at), sent.position.max(in_flight));
+        let load = sent.position.max(in_flight);
+
         // A few requests are not the cause of a delay.
-        if took > self.target() && load > MIN_SIZE {
-            // Later requests must not widen the window. Each reply would otherwise build on the growth of the last one.
-            let most = self.size.max(fits(sent.position, took, self.target()));
-            (self.size, self.measured_at) = (fits(load, took, self.target()).min(most), now);
+        if took <= target || load <= MIN_SIZE {
+            return;
         }
+
+        // Later requests must not widen the window. Each reply would otherwise build on the growth of the last one.
+        let max_size = self.size.max(fits(sent.position, took, target));
+        self.resize(fits(load, took, target).min(max_size), now);
     }
 
     /// A request has timed out, and no other one got a reply meanwhile. The queue may be of any length.
     pub(super) fn on_silence(&mut self, sent: &Sent, in_flight: usize) {
         self.on_outage();
         let load = sent.position.max(in_flight);
-        if load > FIRST_SIZES.0 {
+        if load > MIN_FIRST_SIZE {
             self.size = self.size.min(load / 2);
         }
     }
@@ -267,10 +333,15 @@ impl Window {
         self.distance.unwrap_or_default().max(self.peak)
     }
 
+    /// The time within which a full window should get its replies: the delay, and an allowance for queueing.
     fn target(&self) -> Nanos {
         let delay = self.delay();
-        let queueing = (self.timeout() / 8).max(MAX_NOISE).max(delay.saturating_add(delay / 2));
-        delay.saturating_add(queueing.min(self.timeout().saturating_sub(delay) / 3))
+        let timeout = self.timeout();
+        let wanted_queueing = (timeout / 8).max(MAX_NOISE).max(delay.saturating_add(delay / 2));
+
+        // Replies must arrive well within the timeout.
+        let max_queueing = timeout.saturating_sub(delay) / 3;
+        delay.saturating_add(wanted_queueing.min(max_queueing))
     }
 }
 
@@ -279,4 +350,9 @@ fn fits(requests: usize, took: Nanos, target: Nanos) -> usize {
     let requests = requests as u64;
     let fits = (requests.saturating_mul(target) / took.max(1)).min(requests * MAX_GROWTH);
     MAX_SIZE.min(fits as usize + MIN_SIZE)
+}
+
+/// Whether the requests take three quarters of a window of this size.
+fn is_nearly_full(requests: usize, size: usize) -> bool {
+    requests >= size - size / 4
 }

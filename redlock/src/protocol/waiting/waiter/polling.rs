@@ -29,6 +29,7 @@ impl<O: Copy + Eq> Polling<O> {
         Self { holder: None, crowded_rounds: 0, expects_crowd: false, node_timeout }
     }
 
+    /// Records whether a failed round has met several owners, and whether the known holder is still among them.
     pub(super) fn record(&mut self, votes: &[AcquireVote<O>], now: Instant) {
         let Some(most_frequent) = most_frequent_owner(votes) else { return };
         if owners(votes).any(|owner| owner != most_frequent) {

@@ -19,6 +19,7 @@ pub(super) enum Rivalry<O> {
 }
 
 impl<O: Copy + Eq> Rivalry<O> {
+    /// The state after a failed round. Rivalry begins only when a round after a notification has failed.
     pub(super) fn after_failure(self, votes: &[AcquireVote<O>]) -> Self {
         let owner = most_frequent_owner(votes);
         match self {

@@ -34,22 +34,43 @@ impl<O: Copy + Eq> SeenOwners<O> {
     pub(super) fn show_holder(&mut self, slot: usize, round: &FailedRound<'_, O>) -> bool {
         let mut blocking = 0;
         for (node, vote) in round.votes.iter().enumerate() {
-            let is_here = |seen: &SeenOwner<O>| seen.slot == slot && seen.node == node;
             match *vote {
                 AcquireVote::Held { owner, .. } => {
-                    match self.seen.iter().find(|seen| is_here(seen) && seen.owner == owner) {
-                        Some(seen) if round.started.saturating_since(seen.since) > self.node_timeout => {
-                            blocking += 1
-                        }
-                        Some(_) => {}
-                        None => self.seen.push(SeenOwner { slot, node, owner, since: round.ended }),
+                    let is_lasting = self.record_owner(slot, node, owner, round);
+                    if is_lasting {
+                        blocking += 1;
                     }
                 }
                 AcquireVote::Unusable => blocking += 1,
-                AcquireVote::Granted => self.seen.retain(|seen| !is_here(seen)),
+
+                // A grant shows that all earlier owners have left this node.
+                AcquireVote::Granted => self.seen.retain(|seen| !seen.is_at(slot, node)),
                 AcquireVote::Pending | AcquireVote::Queued => {}
             }
         }
+
         self.quorum.blocked_by(blocking)
+    }
+
+    /// Records the owner on one node. Returns whether it has certainly been there for longer than a contender would.
+    fn record_owner(
+        &mut self,
+        slot: usize,
+        node: usize,
+        owner: Option<O>,
+        round: &FailedRound<'_, O>,
+    ) -> bool {
+        let Some(known) = self.seen.iter().find(|seen| seen.is_at(slot, node) && seen.owner == owner) else {
+            self.seen.push(SeenOwner { slot, node, owner, since: round.ended });
+            return false;
+        };
+
+        round.started.saturating_since(known.since) > self.node_timeout
+    }
+}
+
+impl<O> SeenOwner<O> {
+    fn is_at(&self, slot: usize, node: usize) -> bool {
+        self.slot == slot && self.node == node
     }
 }

@@ -13,6 +13,7 @@ pub(crate) enum SlotState {
     Unknown,
 }
 
+// Each slot needs a bit in `Slots::taken`.
 const _: () = assert!(crate::id::slot::MOST <= u64::BITS);
 
 #[derive(Debug)]
@@ -68,7 +69,11 @@ impl Slots {
     /// Chooses a random untried candidate. Returns whether there is one.
     pub(super) fn choose_any(&mut self, is_candidate: impl Fn(usize) -> bool, random: u64) -> bool {
         let candidates: Vec<usize> = self.untried().filter(|&slot| is_candidate(slot)).collect();
-        let Some(index) = random.checked_rem(candidates.len() as u64) else { return false };
+        if candidates.is_empty() {
+            return false;
+        }
+
+        let index = random % candidates.len() as u64;
         self.chosen = candidates[index as usize];
         true
     }

@@ -29,16 +29,30 @@ pub(crate) enum Turn {
 impl Turn {
     /// Takes the results that have arrived. Returns `None` while others can change the outcome.
     pub(crate) fn decide(results: &[NodeTurn], quorum: Quorum) -> Option<Self> {
-        let count = |wanted| results.iter().filter(|&&result| result == wanted).count();
-        let moved_up = count(NodeTurn::MovedUp);
-        // A waiter that has moved up on one node probably has room on the others.
-        let has_room = if moved_up > 0 { count(NodeTurn::Full) } else { 0 };
-        if count(NodeTurn::Clear) + moved_up + has_room >= quorum.size() {
-            Some(Self::Ready)
-        } else if quorum.blocked_by(count(NodeTurn::Silent)) {
-            Some(Self::Unwatchable)
-        } else {
-            (results.len() == quorum.nodes()).then_some(Self::Overflow)
+        let moved_up = count(results, NodeTurn::MovedUp);
+        let mut may_grant = count(results, NodeTurn::Clear) + moved_up;
+
+        // A waiter that has moved up on one node probably fits into the queues of the others.
+        if moved_up > 0 {
+            may_grant += count(results, NodeTurn::Full);
         }
+
+        if may_grant >= quorum.size() {
+            return Some(Self::Ready);
+        }
+        if quorum.blocked_by(count(results, NodeTurn::Silent)) {
+            return Some(Self::Unwatchable);
+        }
+
+        // With all results in, only full queues can have prevented a quorum.
+        if results.len() == quorum.nodes() {
+            return Some(Self::Overflow);
+        }
+
+        None
     }
+}
+
+fn count(results: &[NodeTurn], wanted: NodeTurn) -> usize {
+    results.iter().filter(|&&result| result == wanted).count()
 }
