@@ -30,17 +30,17 @@
 //! | A hand-over ends the old hold, and draws a new token | `LeaseMachine::offer`, `LeaseMachine::end_of` | `handoff_hold`, `handoff_token`, `handoff_bound` | `scenarios::handed_over` |
 //! | The next hold begins with half of its TTL | `LeaseMachine::begin` | `handoff_validity` | `scenarios::handed_over_late` |
 //! | A reader's lease is never handed over | `Terms::handovers` | | `within::sharing` |
-//! | Extensions carry the last token of the span | `LeaseMachine::extend` | `fence_extend`, `fence_top` | `scenarios::forgotten_span` |
-//! | **admit, query** | | | |
-//! | A server counts once | `admit::admit` | `distinct_servers` | `scenarios::address_moves_to_member` |
+//! | Extensions carry the last token of the span | `LeaseMachine::token_to_store` | `fence_extend`, `fence_top` | `scenarios::forgotten_span` |
+//! | **validation, query** | | | |
+//! | A server counts once | `validation::validate_reply` | `distinct_servers` | `scenarios::address_moves_to_member` |
 //! | A vote counts only in the client's node set, or the open next one | `restart::mismatch_except_fleet` | `node_set_epoch` | `scenarios::replaced_node` |
 //! | A missing reply never means "nobody" | `Snapshot::is_held_by_nobody` | | `deciding_silent_node_means_unknown` |
-//! | A query meets the quorums of neighbouring sets | `admit::witnesses` | `query_sets` | `scenarios::query_during_change` |
+//! | A query meets the quorums of neighbouring sets | `validation::witnesses` | `query_sets` | `scenarios::query_during_change` |
 //! | **restart** | | | |
 //! | A new incarnation gets a quarantine | `RestartGuard::next_mark` | `quarantine` | `scenarios::amnesia` |
 //! | Only a marker with wrong settings gives way to a new one | `Support::of`, `Support::overrules` | | `wrong_markers_give_way_as_the_table_says` |
-//! | Its counters then start above every token | `restart::floor` | `fence_floor` | `scenarios::forgotten_tokens` |
-//! | A floor from the time comes later, and is provisional | `RestartGuard::admission` | `late_admission`, `late_admission_in_change`, `provisional_floor` | `scenarios::absent_tokens` |
+//! | Its counters then start above every token | `restart::floor`, `restart::must_wait` | `fence_floor` | `scenarios::forgotten_tokens` |
+//! | A floor from the time comes later, and is provisional | `RestartGuard::provisional_admission` | `late_admission`, `late_admission_in_change`, `provisional_floor` | `scenarios::absent_tokens` |
 //! | A quarantine that is too short is noticed in time | `ShortQuarantines::observe` | `max_ttl_lowered` | `scenarios::short_quarantine` |
 //! | A holder relies on a learnt `maxExpiration` for 30 s at most | `MaxTtlSource::reliable_part` | | `learnt_max_ttl_is_relied_on_up_to_the_default` |
 //! | **aof** | | | |
@@ -53,24 +53,24 @@
 //! | If a quorum of clocks moves together, ours is wrong | `RestartGuard::after_own_clock_move` | `own_clock` | `scenarios::clocks_jump_together` |
 //! | A distant clock gives no fencing token | `RestartGuard::clock_too_far` | `near_clocks` | `scenarios::absent_clock` |
 //! | **membership** | | | |
-//! | Only an address in the roster gets a marker | `membership::judge` | `roster` | `scenarios::edited_list` |
+//! | Only an address in the roster gets a marker | `membership::judge`, `RosterCheck::excludes` | `roster` | `scenarios::edited_list` |
 //! | A server that returns to an address gets a quarantine | `ServerHistory::has_returned` | `returned_server` | `scenarios::server_returns` |
 //! | A node leaves a divided fleet only if that has no quorum | `membership::may_unite` | | `past_faults::client_without_a_quorum_disturbs_none` |
 //! | Each number of a node set has one list | `Proposal::validate` | `node_set_plan` | `scenarios::two_plans` |
-//! | A change begins only after the previous one | `View::progress` | | `change_begins_only_after_the_previous_one` |
+//! | A change begins only after the previous one | `View::validate_previous_change` | | `change_begins_only_after_the_previous_one` |
 //! | Every node that stays refuses old clients, or is gone | `View::validate_presence` | `node_set_closed` | `scenarios::added_nodes` |
 //! | The new set settles after the old locks, above their tokens | `View::closure`, `View::floor_after` | `node_set_wait`, `node_set_floor` | `scenarios::removed_holders` |
 //! | **verdict, process, fleet** | | | |
-//! | A grant counts only under a marker that was probed and judged | `Verdicts::of`, `Verdicts::record_probe`, `admit::validate_grant` | `judged_votes` | `scenarios::late_stranger` |
+//! | A grant counts only under a marker that was probed and judged | `Verdicts::of`, `Verdicts::record_probe`, `validation::validate_membership` | `judged_votes` | `scenarios::late_stranger` |
 //! | It counts only from a process that has passed the preflight checks | `process::is_checked` | `process_check` | `scenarios::eviction_returns` |
-//! | A mixed list stops its client, and a stray member only loses its vote | `membership::judge` | `mixed_list`, `stray_member` | `scenarios::mixed_list`, `scenarios::stray_member` |
+//! | A mixed list stops its client, and a stray member only loses its vote | `OurFleet::classify`, `Findings::decide` | `mixed_list`, `stray_member` | `scenarios::mixed_list`, `scenarios::stray_member` |
 //! | Another fleet counts after the old locks, above their tokens | `Home::is_founded_in_place`, `Home::outlast_old_fleet` | `fleet_wait`, `fleet_floor` | `scenarios::blue_green` |
 //! | A lease ends if the new fleet may have granted its lock | `Home::may_have_granted` | `lease_fleet` | `scenarios::init_beside_holder` |
-//! | A holder renews as soon as a new server votes | `Verdicts::judge` | `prompt_restore` | `scenarios::init_before_renewal` |
+//! | A holder renews as soon as a new server votes | `Verdicts::record_verdict` | `prompt_restore` | `scenarios::init_before_renewal` |
 //! | **period** | | | |
 //! | Each read meets each earlier write | `period::is_quorum`, `period::awaited_nodes` | `period_quorum`, `period_read_all` | `scenarios::record_on_minority` |
 //! | The greatest version counts, and is copied | `Reading::latest`, `Reading::repair` | `period_latest`, `period_repair` | `scenarios::reset_undone` |
-//! | A job starts only under its lock, whose token is the version | `period::validate_lock`, `Reading::start` | `period_recheck`, `period_token` | `scenarios::paused_starter` |
+//! | A job starts only under its lock, whose token is the version | `period::validate_lock`, `Reading::next_version` | `period_recheck`, `period_token` | `scenarios::paused_starter` |
 //! | A holder gives back only its own period | `period::cancellation`, `period::is_outranked` | | `cancellation_ends_only_its_own_start` |
 //! | **revoke** | | | |
 //! | A revocation writes only if it can stop every possible holder | `revoke::targets` | | `every_possible_holder_is_a_target` |
@@ -93,7 +93,7 @@
 //! | `engine/acquire/round.rs` | Each round has a new owner token | `fresh_owner` |
 //! | `engine/acquire/local.rs`, `engine/hold/line.rs`, `engine/hold/line/handoff.rs` | An offered lease reaches one waiter for the same lock | |
 //! | `engine/fleet/driver.rs`, `engine/dispatch.rs`, `engine/dispatch/submit.rs`, `engine/fleet/requests.rs` | A reply keeps its node's index, a timeout has an unknown effect, and a skipped request has none | |
-//! | `engine/fleet/voting/replies.rs`, `engine/fleet/voting/health/evidence.rs`, `engine/fleet/voting/health/probes.rs` | Every vote passes `admit`, with the facts of its own server | |
+//! | `engine/fleet/voting/replies.rs`, `engine/fleet/voting/health/evidence.rs`, `engine/fleet/voting/health/probes.rs` | Every vote passes `validate_reply`, with the facts of its own server | |
 //! | `engine/fleet/monitor/quarantine.rs`, `engine/fleet/monitor/init.rs` | The roster precedes the marker, and the quarantine precedes the floor. Only `init` and `trustAof` skip it | |
 //! | `engine/node_set.rs`, `engine/node_set/admission.rs`, `engine/node_set/lists.rs`, `api/builder/node_set.rs` | The order is plan, list, marker, wait | |
 //! | `engine/query/look.rs`, `engine/query/look/list.rs`, `engine/revoke.rs` | Replies become a `Snapshot` | |
@@ -128,6 +128,7 @@
 //! | `backend/redis/sentinel.rs`, `backend/redis/cluster.rs`, `backend/redis/cluster/map.rs` | Only with Sentinel or Cluster: requests reach the right master | `sentinel_majority`, `settle_everywhere` |
 //! | `backend/redis/sentinel` | Only with Sentinel: each grant is decided by a listing that follows it on the same connection. The tests `topology::switchover` and `topology::replicas` show it | |
 
+// RENAME: validation
 pub(crate) mod admit;
 pub(crate) mod aof;
 pub(crate) mod clocks;

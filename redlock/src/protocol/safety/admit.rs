@@ -55,6 +55,7 @@ pub(crate) struct Evidence {
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Facts {
     /// A reply that gives no validity: a refusal, a release, or a raise after a grant that has counted.
+    // RENAME: NoValidity
     Receipt,
     /// A granted acquire or extension.
     Grant(GrantFacts),
@@ -164,6 +165,7 @@ impl Servers {
 }
 
 /// Decides whether the reply of `node` counts, and adds its server to those that were `counted`.
+// RENAME: validate_reply
 pub(crate) fn admit(
     node: usize,
     reply: &Evidence,

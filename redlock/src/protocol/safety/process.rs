@@ -9,6 +9,7 @@ pub(crate) struct Processes<'a> {
     /// Several for a Cluster. Empty if the node names none.
     pub(crate) ids: &'a [Incarnation],
     /// The node's incarnation. It stands for a process that has no id.
+    // RENAME: incarnation
     pub(crate) memory: Option<Incarnation>,
 }
 

@@ -72,20 +72,27 @@ pub(crate) enum ConfigMismatch {
     /// The marker has another number of nodes or another quorum, so two quorums might share no node.
     Size { theirs: u32, their_quorum: u32, ours: u32, our_quorum: u32 },
     /// The marker has the client's settings, but names another fleet.
+    // RENAME: OtherFleet
     Fleet { theirs: u64, ours: u64 },
     /// The marker names a later node set that is not open to this client. The client's list is outdated.
+    // RENAME: LaterNodeSet
     Replaced { theirs: u64, ours: u64 },
     /// The marker names an earlier node set. The node has missed a change, or the change has not begun.
+    // RENAME: EarlierNodeSet
     Behind { theirs: u64, ours: u64 },
     /// The node is admitted in another fleet, which a client with the earlier node set `theirs` has founded.
     SecondFleet { fleet: u64, theirs: u64 },
     /// The address is that of a member, but its server is now in this other fleet. The other nodes still serve.
+    // RENAME: JoinedOtherFleet
     Astray { fleet: u64 },
     /// The client's own list has founded several fleets, and this node is not in the one that goes on.
+    // RENAME: DividedFleet
     Divided,
     /// The roster excludes the server from the client's node set, which has the number `ours`.
+    // RENAME: NotInRoster
     Stranger { ours: u64 },
     /// The server is back at its address after another one has served there. It lacks the locks of that time.
+    // RENAME: ReturnedServer
     Returned,
 }
 

@@ -49,6 +49,7 @@ pub(crate) enum Step {
     /// Request [`Waiter::slot`] from the nodes. On failure call [`Waiter::on_failure`].
     Round,
     /// Inspect all slots, then call [`Waiter::on_survey`].
+    // RENAME: InspectSlots
     Survey,
     /// Sleep, then call [`Waiter::on_late_replies`].
     Backoff { until: Instant },
@@ -64,6 +65,7 @@ pub(crate) enum Step {
     TakeSpare { refresh_at: Instant },
     /// Watch a full wait queue, and call [`Waiter::after_notification`] when it has capacity. Begin an attempt at
     /// `poll_at`.
+    // RENAME: AwaitCapacity
     AwaitRoom { poll_at: Instant },
     /// Watch all slots, and call [`Waiter::on_notified`] when one may be free. Call [`Waiter::on_poll`] at `poll_at` if
     /// too few nodes can notify.
@@ -346,6 +348,7 @@ impl<O: Copy + Eq> Waiter<O> {
     }
 
     /// Chooses the slot for the next round from an inspection of all slots, or ends the attempt.
+    // RENAME: on_inspection
     pub(crate) fn on_survey(&mut self, states: &[SlotState], now: Instant, random: u64) -> Step {
         let has_free_slot = self.slots.choose_in(states, SlotState::Free, random);
         if has_free_slot {
@@ -534,6 +537,7 @@ impl<O: Copy + Eq> Waiter<O> {
     }
 
     /// Saves the inspection after the coming turn, because the caller has just seen a free slot.
+    // RENAME: skip_inspection
     pub(crate) fn skip_survey(&mut self) {
         self.failure = None;
     }

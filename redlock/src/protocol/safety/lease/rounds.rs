@@ -148,6 +148,7 @@ impl LeaseMachine {
     }
 
     /// Decides whether a reply counts for a round, or for the release if `round` is `None`.
+    // RENAME: validate_reply
     pub(crate) fn admit(
         &mut self,
         round: Option<RoundId>,

@@ -22,6 +22,7 @@ pub(crate) struct RestartGuard {
     pub(crate) wanted: NodeSetConfig,
     /// The longest TTL plus its drift allowance. Every lock has ended after this time.
     pub(crate) quarantine: Duration,
+    // RENAME: protections
     pub(crate) on: Protections,
 }
 
