@@ -263,7 +263,7 @@ impl<T> Flow<T> {
         stall.end.saturating_since(stall.start.max(since))
     }
 
-    /// Whether the node owes a reply, and got the request by this time.
+    /// Whether the node owes a reply to a request that was sent by this time.
     pub(crate) fn owes_reply(&self, node: usize, sent_by: Instant) -> bool {
         let NodeFlow { outbox, unanswered_at, .. } = &self.nodes[node];
         outbox.in_flight() > 0 && unanswered_at.unwrap_or(outbox.busy_since) <= sent_by

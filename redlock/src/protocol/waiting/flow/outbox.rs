@@ -15,7 +15,7 @@ const RESERVE_DIVISOR: usize = 8;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum RequestKind {
-    /// An extension of a held lock.
+    /// A scheduled renewal of a held lock.
     Renewal,
     /// The release of this owner's key.
     Release(OwnerToken),
