@@ -9,17 +9,27 @@ pub(crate) struct Processes<'a> {
     /// Several for a Cluster. Empty if the node names none.
     pub(crate) ids: &'a [Incarnation],
     /// The node's incarnation. It stands for a process that has no id.
+    // RENAME: incarnation
     pub(crate) memory: Option<Incarnation>,
 }
 
 /// Whether a reply comes from the processes that have `passed` the checks.
-pub(crate) fn is_checked(passed: Option<Processes<'_>>, reply: Processes<'_>, on: &Protections) -> bool {
-    match passed {
-        None => false,
-        Some(_) if !on.process_check() => true,
-        Some(passed) if passed.ids.is_empty() || reply.ids.is_empty() => passed.memory == reply.memory,
-        Some(passed) => reply.ids.iter().all(|id| passed.ids.contains(id)),
+pub(crate) fn is_checked(
+    passed: Option<Processes<'_>>,
+    reply: Processes<'_>,
+    protections: &Protections,
+) -> bool {
+    let Some(passed) = passed else { return false };
+    if !protections.process_check() {
+        return true;
     }
+
+    // Without process ids, only a new incarnation reveals a restart.
+    if passed.ids.is_empty() || reply.ids.is_empty() {
+        return passed.memory == reply.memory;
+    }
+
+    reply.ids.iter().all(|id| passed.ids.contains(id))
 }
 
 #[test]

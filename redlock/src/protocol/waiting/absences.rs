@@ -1,22 +1,20 @@
-//! Tells a node that may be reconnecting from one that is dead. A shutdown waits only for the former.
+//! Distinguishes a node that may be reconnecting from one that is dead. A shutdown waits only for the former.
 
 use std::time::Duration;
 
 use crate::id::Instant;
 
-/// A reconnect gets this time for its pause, and [`ROUND_TRIPS`] on top.
-const PAUSE: Duration = Duration::from_millis(500);
+/// A reconnect gets this time for its pause, and [`RECONNECT_ROUND_TRIPS`] on top.
+const RECONNECT_PAUSE: Duration = Duration::from_millis(500);
 /// The round trips of TCP, TLS, the handshake of a store, and the repeated request.
-const ROUND_TRIPS: u32 = 6;
+const RECONNECT_ROUND_TRIPS: u32 = 6;
 
 #[derive(Debug, Clone, Copy)]
 enum Presence {
+    /// The time of the node's latest reply.
     RepliedAt(Instant),
     /// No request that was sent from `since` on got a reply. The time to reconnect counts from `awaited_from`.
-    Absent {
-        since: Instant,
-        awaited_from: Instant,
-    },
+    Absent { since: Instant, awaited_from: Instant },
 }
 
 /// The nodes whose requests and probes fail.
@@ -28,19 +26,23 @@ impl Absences {
         Self(vec![Presence::RepliedAt(Instant::default()); nodes])
     }
 
+    /// Begins an absence, unless one has begun already or the node has replied since this request was sent.
     pub(super) fn on_failure(&mut self, node: usize, sent: Instant) {
         if matches!(self.0[node], Presence::RepliedAt(at) if at <= sent) {
             self.0[node] = Presence::Absent { since: sent, awaited_from: sent };
         }
     }
 
-    /// Nodes that have failed together with this one get new time, because their common cause has just ended.
+    /// Ends the node's absence.
     pub(super) fn on_reply(&mut self, node: usize, now: Instant) {
-        let before = std::mem::replace(&mut self.0[node], Presence::RepliedAt(now));
+        let before = self.0[node];
+        self.0[node] = Presence::RepliedAt(now);
         let Presence::Absent { since: failed_at, .. } = before else { return };
+
+        // Nodes that have failed together with this one get new time, because their common cause has just ended.
         for other in &mut self.0 {
             if let Presence::Absent { since, awaited_from } = other
-                && failed_at.saturating_since(*since) < PAUSE
+                && failed_at.saturating_since(*since) < RECONNECT_PAUSE
             {
                 *awaited_from = now;
             }
@@ -50,7 +52,11 @@ impl Absences {
     /// The time from which a node counts as dead. `None` if it replies.
     pub(super) fn dead_at(&self, node: usize, round_trip: Duration) -> Option<Instant> {
         let Presence::Absent { awaited_from, .. } = self.0[node] else { return None };
-        Some(awaited_from.saturating_add(PAUSE).saturating_add(round_trip.saturating_mul(ROUND_TRIPS)))
+        Some(
+            awaited_from
+                .saturating_add(RECONNECT_PAUSE)
+                .saturating_add(round_trip.saturating_mul(RECONNECT_ROUND_TRIPS)),
+        )
     }
 }
 
@@ -64,5 +70,5 @@ fn return_of_a_node_gives_time_only_to_those_that_failed_with_it() {
     absences.on_reply(2, second(9));
     absences.on_failure(2, second(8));
     let dead_at = [0, 1, 2].map(|node| absences.dead_at(node, Duration::ZERO));
-    assert_eq!(dead_at, [Some(second(1) + PAUSE), Some(second(9) + PAUSE), None]);
+    assert_eq!(dead_at, [Some(second(1) + RECONNECT_PAUSE), Some(second(9) + RECONNECT_PAUSE), None]);
 }

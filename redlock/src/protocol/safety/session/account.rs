@@ -12,17 +12,18 @@ use crate::id::{Incarnation, Instant};
 pub(crate) enum KeyEffect {
     /// A key, in this incarnation if the node names it.
     Key(Option<Incarnation>),
+    /// The request has created no key, and never will.
     Nothing,
     /// The reply is missing, so the request may run until its deadline.
-    Unknown {
-        until: Instant,
-    },
+    Unknown { until: Instant },
 }
 
 /// The ended requests that have created a key, or may have.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Traces {
+    /// The number of requests that were granted.
     keys: u32,
+    /// The number of requests whose reply is missing.
     unknown: u32,
     /// The latest deadline of the unknown ones.
     until: Instant,
@@ -40,8 +41,10 @@ impl Traces {
     }
 }
 
+/// The progress of the release on one node.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Release {
+    /// The node has got no release yet.
     #[default]
     NotSent,
     /// The release covers only these traces. Over a new connection it may overtake an awaited request.
@@ -57,6 +60,7 @@ enum Release {
 /// The node's latest grant.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 enum Granted {
+    /// No reply has shown that the node has created the key.
     #[default]
     Never,
     /// In this incarnation, if the node has named it.
@@ -65,6 +69,7 @@ enum Granted {
     Lapsed(Option<Incarnation>),
 }
 
+/// The requests and keys of one owner token on one node.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct NodeAccount {
     /// Requests that may create a key and have no reply yet.
@@ -81,68 +86,72 @@ pub(super) struct NodeAccount {
 
 impl NodeAccount {
     /// Records a request that may create a key. A node may keep the key for `keeps_for`, drift included.
-    pub(super) fn asked(&mut self, deadline: Instant, keeps_for: Duration) {
+    pub(super) fn record_request(&mut self, deadline: Instant, keeps_for: Duration) {
         self.awaited = self.awaited.saturating_add(1);
-        self.prolonged(deadline, keeps_for);
+        self.record_prolongation(deadline, keeps_for);
     }
 
     /// Records a request that can only prolong a key.
-    pub(super) fn prolonged(&mut self, deadline: Instant, keeps_for: Duration) {
+    pub(super) fn record_prolongation(&mut self, deadline: Instant, keeps_for: Duration) {
         self.gone_at = self.gone_at.max(deadline.saturating_add(keeps_for));
     }
 
     /// Ends an awaited request.
-    pub(super) fn replied(&mut self, left: KeyEffect) {
+    pub(super) fn record_reply(&mut self, effect: KeyEffect) {
         self.awaited = self.awaited.saturating_sub(1);
-        match left {
+        match effect {
             KeyEffect::Nothing => return,
-            KeyEffect::Key(memory) => {
-                self.granted = Granted::In(memory);
+            KeyEffect::Key(incarnation) => {
+                self.granted = Granted::In(incarnation);
                 self.open.add(Traces { keys: 1, ..Traces::default() });
             }
             KeyEffect::Unknown { until } => self.open.add(Traces { keys: 0, unknown: 1, until }),
         }
+
+        // The release of a new trace does not wait for the retry timer.
         self.end_pause();
     }
 
     /// Records a grant or an extension whose validity ends by `until`.
-    pub(super) fn granted(&mut self, until: Instant) {
+    pub(super) fn record_grant(&mut self, until: Instant) {
         self.granted_until = self.granted_until.max(until);
-        if let Granted::Lapsed(memory) = self.granted {
-            self.granted = Granted::In(memory);
+        if let Granted::Lapsed(incarnation) = self.granted {
+            self.granted = Granted::In(incarnation);
         }
     }
 
     /// Records that the lock, valid until `valid_until`, has outlived this node's grants, if it has.
     pub(super) fn lapse(&mut self, valid_until: Instant, now: Instant) {
-        if let Granted::In(memory) = self.granted
+        if let Granted::In(incarnation) = self.granted
             && self.granted_until <= now
             && now < valid_until
         {
-            self.granted = Granted::Lapsed(memory);
+            self.granted = Granted::Lapsed(incarnation);
         }
     }
 
     /// Whether a node with this incarnation may create the key. A node that has lost only the key, before its
     /// time, must not: the lock was lost there.
-    pub(super) fn may_restore(&self, memory: Option<Incarnation>) -> bool {
-        let is_new = |then: Option<Incarnation>| then.zip(memory).is_some_and(|(then, now)| then != now);
+    pub(super) fn may_restore(&self, incarnation: Option<Incarnation>) -> bool {
+        // An awaited request may have been granted, and its key lost since.
+        let has_all_replies = self.awaited == 0;
+
         match self.granted {
-            // An awaited request may have been granted, and its key lost since.
-            Granted::Never => self.awaited == 0,
-            Granted::Lapsed(then) => self.awaited == 0 || is_new(then),
-            Granted::In(then) => is_new(then),
+            Granted::Never => has_all_replies,
+            Granted::Lapsed(granted_in) => has_all_replies || has_lost_data(granted_in, incarnation),
+            Granted::In(granted_in) => has_lost_data(granted_in, incarnation),
         }
     }
 
     /// Whether a release is to be sent now.
     pub(super) fn is_due(&self, now: Instant) -> bool {
-        self.owes() && now < self.gone_at
+        self.needs_release() && now < self.gone_at
     }
 
-    /// The first release also follows an awaited request, because it usually finds that key.
-    pub(super) fn owes(&self) -> bool {
+    /// Whether the node may have a key that no release covers, and a release is allowed now.
+    pub(super) fn needs_release(&self) -> bool {
         match self.release {
+            // The first release also follows an awaited request, because it usually finds that key.
             Release::NotSent => self.open.count() > 0 || self.awaited > 0,
             Release::Ready => self.open.count() > 0,
             Release::InFlight(_) | Release::Paused | Release::Complete => false,
@@ -166,18 +175,26 @@ impl NodeAccount {
     }
 
     /// Records the reply to a release. `settled` means that the covered requests can no longer run.
-    pub(super) fn released(&mut self, was_held: bool, settled: bool) {
+    pub(super) fn record_release_reply(&mut self, was_held: bool, settled: bool) {
         let Release::InFlight(covered) = self.release else { return };
-        if was_held && self.awaited.saturating_add(self.open.count()).saturating_add(covered.count()) == 1 {
+
+        // If only one request could have created the removed key, that request has run. It cannot run again.
+        let requests = self.awaited.saturating_add(self.open.count()).saturating_add(covered.count());
+        if was_held && requests == 1 {
             self.release = Release::Complete;
             return;
         }
+
+        // The covered keys are gone, but a request without a reply may still create another.
         if !settled {
             self.open.add(Traces { keys: 0, ..covered });
         }
+
+        // A key that was granted meanwhile is released at once. Unknown requests first get time to end.
         self.release = if self.open.keys > 0 { Release::Ready } else { Release::Paused };
     }
 
+    /// Records a release without a reply. Its traces are open again, for a retry after a pause.
     pub(super) fn release_failed(&mut self) {
         if let Release::InFlight(covered) = self.release {
             self.open.add(covered);
@@ -185,6 +202,7 @@ impl NodeAccount {
         }
     }
 
+    /// Allows the next release, if one was waiting for its retry.
     pub(super) fn end_pause(&mut self) {
         if self.release == Release::Paused {
             self.release = Release::Ready;
@@ -206,4 +224,9 @@ impl NodeAccount {
         let is_empty = !self.awaits_reply() && self.open.count() == 0;
         is_empty || self.release == Release::Complete || now >= self.gone_at
     }
+}
+
+/// Whether the node certainly has another incarnation than the one that has granted.
+fn has_lost_data(granted_in: Option<Incarnation>, present: Option<Incarnation>) -> bool {
+    granted_in.is_some() && present.is_some() && granted_in != present
 }

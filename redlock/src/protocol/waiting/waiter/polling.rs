@@ -1,4 +1,4 @@
-//! Tells a waiter without a wait queue when its rounds get in the way of others.
+//! Detects when the rounds of a waiter without a wait queue get in the way of others.
 //!
 //! A failed round occupies each node that has granted, until its release arrives there. Many pollers so keep each other
 //! from a quorum. They also keep a holder's renewals from restoring its key on a node that lacks it.
@@ -29,6 +29,7 @@ impl<O: Copy + Eq> Polling<O> {
         Self { holder: None, crowded_rounds: 0, expects_crowd: false, node_timeout }
     }
 
+    /// Records whether a failed round has met several owners, and whether the known holder is still among them.
     pub(super) fn record(&mut self, votes: &[AcquireVote<O>], now: Instant) {
         let Some(most_frequent) = most_frequent_owner(votes) else { return };
         if owners(votes).any(|owner| owner != most_frequent) {
