@@ -133,18 +133,21 @@ impl EtcdNode {
         protections: Protections,
     ) -> Result<Arc<Self>, EtcdConfigError> {
         config.validate()?;
-        let dialer =
-            Dialer::new(&config.access, TlsProfile { alpn: Some("h2"), ..TlsProfile::default() }, &env)?;
+        let profile = TlsProfile { alpn: Some("h2"), ..TlsProfile::default() };
+        let dialer = Dialer::new(&config.access, profile, &env)?;
+
         let address: Arc<str> = config.address().into();
         let has_any_reply = Arc::default();
         let members =
             config.endpoints.iter().map(|endpoint| Member::new(endpoint.clone(), &dialer, &has_any_reply));
         let ensemble = Ensemble::new(&address, members.collect(), Arc::clone(&env));
+
         let dispatch = Dispatch::new(&address, &env);
-        let core =
-            Core::new(ensemble, config.prefix, config.access.reply_timeout(MIN_TIMEOUT), protections, env);
+        let timeout = config.access.reply_timeout(MIN_TIMEOUT);
+        let core = Core::new(ensemble, config.prefix, timeout, protections, env);
         let wakeups = Arc::new(Wakeups::new(&core));
         let node = Arc::new(Self { address, core, dispatch, wakeups });
+
         // This only opens a connection for the first request.
         let probe = Arc::clone(&node).probe();
         node.core.env.spawn(Box::pin(async move { drop(probe.await) }));
@@ -206,24 +209,29 @@ impl Node for EtcdNode {
     }
 
     fn acquire(self: Arc<Self>, request: AcquireRequest) -> NodeFuture<Reply> {
-        let (name, until) = (request.name.clone(), self.until(Some(request.deadline)));
+        let name = request.name.clone();
+        let until = self.until(Some(request.deadline));
         self.run(Some(name), until, |core, until| core.acquire(request, until))
     }
 
     fn extend(self: Arc<Self>, request: ExtendRequest) -> NodeFuture<Reply> {
         // A holder with a long TTL can wait for a slow ensemble.
-        let limit = self.core.env.now().saturating_add(self.core.timeout.max(request.ttl.get() / 3));
-        let (name, until) = (request.name.clone(), request.deadline.min(limit));
+        let timeout = self.core.timeout.max(request.ttl.get() / 3);
+        let until = request.deadline.min(self.core.env.now().saturating_add(timeout));
+
+        let name = request.name.clone();
         self.run(Some(name), until, |core, until| core.extend(request, until))
     }
 
     fn raise(self: Arc<Self>, request: RaiseRequest) -> NodeFuture<Reply> {
-        let (name, until) = (request.name.clone(), self.until(Some(request.deadline)));
+        let name = request.name.clone();
+        let until = self.until(Some(request.deadline));
         self.run(Some(name), until, |core, until| core.raise(request, until))
     }
 
     fn release(self: Arc<Self>, request: ReleaseRequest) -> NodeFuture<Released> {
-        let (name, until) = (request.name.clone(), self.until(None));
+        let name = request.name.clone();
+        let until = self.until(None);
         self.run(Some(name), until, |core, until| core.release(request, until))
     }
 
@@ -232,7 +240,8 @@ impl Node for EtcdNode {
     }
 
     fn revoke(self: Arc<Self>, request: RevokeRequest) -> NodeFuture<Reply> {
-        let (name, until) = (request.name.clone(), self.until(Some(request.deadline)));
+        let name = request.name.clone();
+        let until = self.until(Some(request.deadline));
         self.run(Some(name), until, |core, until| core.revoke_owner(request, until))
     }
 
@@ -264,21 +273,27 @@ impl Node for EtcdNode {
 
     fn watch(self: Arc<Self>, name: LockName) -> NodeFuture<Watch> {
         let keys = Keys::of(&self.core.prefix, &name);
-        let (address, wakeups) = (Arc::clone(&self.address), Arc::clone(&self.wakeups));
-        let (until, looked_at) = (self.until(None), keys.clone());
-        let look = self.run(None, until, |core, until| async move { core.look(&looked_at, until).await });
+        let address = Arc::clone(&self.address);
+        let wakeups = Arc::clone(&self.wakeups);
+
+        let until = self.until(None);
+        let read_keys = keys.clone();
+        let read = self.run(None, until, |core, until| async move { core.look(&read_keys, until).await });
+
         Box::pin(async move {
-            let seen = look.await?;
-            let free: Watch = match seen.lock {
-                None => Box::pin(std::future::ready(Ok(()))),
-                Some(_) => {
-                    let key_watch = wakeups.watch(keys.main, seen.revision.saturating_add(1));
-                    Box::pin(async move {
-                        key_watch.deleted().await.map_err(|failure| failure.into_error(&address))
-                    })
-                }
-            };
-            Ok(free)
+            let stored = read.await?;
+            if stored.lock.is_none() {
+                let already_free: Watch = Box::pin(std::future::ready(Ok(())));
+                return Ok(already_free);
+            }
+
+            // The watch begins right after the revision that was read, so it misses no deletion.
+            let key_watch = wakeups.watch(keys.main, stored.revision.saturating_add(1));
+            let deleted: Watch =
+                Box::pin(
+                    async move { key_watch.deleted().await.map_err(|failure| failure.into_error(&address)) },
+                );
+            Ok(deleted)
         })
     }
 

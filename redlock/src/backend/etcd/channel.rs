@@ -18,6 +18,7 @@ use crate::node::NodeErrorKind;
 /// How often a connection is tested while a request or a watch waits on it. etcd closes connections that are
 /// tested more often than every 5 s.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
+/// The minimum time that a member gets to reply to such a test.
 const MIN_KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The address of a client's latest connection. The channel closes when the client is dropped.
@@ -31,34 +32,40 @@ pub(super) async fn connect(
 ) -> Result<(Client, Peer)> {
     let credentials = dialer.credentials(&dialer.access.login, &server.to_string()).await?;
     let (channel, peer) = open(dialer, server).await.map_err(|error| Failure::of(&error, may_need_tls))?;
-    // A member that is cut off from its leader then says so at once, and ends its watches.
+
+    // A member that is cut off from its leader then reports that at once, and ends its watches.
     let mut options = ConnectOptions::new().with_require_leader(true).with_auto_token_refresh(true);
     if let Some(credentials) = &credentials {
         options = options.with_user(credentials.user(), &credentials.password);
     }
+
     let login = async {
         Client::from_channel(channel, Some(options)).await.map_err(|error| Failure::of(&error, may_need_tls))
     };
-    match dialer.step("the login", login).await {
-        Ok(client) => Ok((client, peer)),
-        Err(Failure {
-            kind: kind @ (NodeErrorKind::Denied | NodeErrorKind::Tls), detail, elsewhere, ..
-        }) => {
-            let failure = dialer.on_failure(DialFailure::new(kind, detail).of_login(credentials.as_ref()));
-            Err(Failure { elsewhere, ..failure.into() })
-        }
-        Err(failure) => Err(failure),
+    let failure = match dialer.step("the login", login).await {
+        Ok(client) => return Ok((client, peer)),
+        Err(failure) => failure,
+    };
+    if !matches!(failure.kind, NodeErrorKind::Denied | NodeErrorKind::Tls) {
+        return Err(failure);
     }
+
+    // The dialer manages passwords and certificates, so it must learn that they were refused.
+    let refusal = DialFailure::new(failure.kind, failure.detail).of_login(credentials.as_ref());
+    Err(Failure { elsewhere: failure.elsewhere, ..dialer.on_failure(refusal).into() })
 }
 
+/// Opens a gRPC channel that makes each of its connections through the dialer.
 async fn open(dialer: &Arc<Dialer>, server: &Endpoint) -> Result<(Channel, Peer), Error> {
-    let scheme = if dialer.access.tls.is_some() { "https" } else { "http" };
     // The dialer does the handshake. With `https` in the first URI tonic would do another one.
+    let scheme = if dialer.access.tls.is_some() { "https" } else { "http" };
     let endpoint = tonic::transport::Channel::builder(format!("http://{server}").parse()?)
         .origin(format!("{scheme}://{server}").parse()?)
         .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
         .keep_alive_timeout(dialer.access.reply_timeout(MIN_KEEP_ALIVE_TIMEOUT))
         .keep_alive_while_idle(false);
+
+    // Each new connection publishes its address, so that a moved name can be detected.
     let (sender, peer) = watch::channel(None);
     let target = Arc::new((Arc::clone(dialer), server.clone(), sender));
     let connector = tower::service_fn(move |_: Uri| {
@@ -71,5 +78,7 @@ async fn open(dialer: &Arc<Dialer>, server: &Endpoint) -> Result<(Channel, Peer)
             Ok::<_, DialFailure>(TokioIo::new(stream.boxed()))
         }
     });
-    Ok((Channel::Tonic(endpoint.connect_with_connector(connector).await?), peer))
+
+    let channel = endpoint.connect_with_connector(connector).await?;
+    Ok((Channel::Tonic(channel), peer))
 }

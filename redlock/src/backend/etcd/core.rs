@@ -10,7 +10,7 @@ use super::ensemble::Ensemble;
 use super::failure::{Failure, Result};
 use super::keys::Keys;
 use super::leases::{Holder, Lease, Leases};
-use super::txn::{self, Lock, NameState};
+use super::txn::{self, Lock, NO_LEASE, NameState};
 use crate::backend::common::task::{sleep, until};
 use crate::env::{Env, lock};
 use crate::id::{Incarnation, Instant, LockName, OwnerToken};
@@ -42,8 +42,9 @@ pub(super) struct Core {
     pub(super) leases: Leases,
     /// The lease that keeps recent counters.
     counters: Mutex<Option<CounterLease>>,
+    /// Lets only one request at a time make a new counter lease.
     granting: tokio::sync::Mutex<()>,
-    /// Names that were held at the last request. They are looked at first, so that no lease is made in vain.
+    /// Names that were held at the last request. They are read first, so that no lease is made in vain.
     held_names: Mutex<HashSet<LockName>>,
     /// The id of the cluster that has run the latest transaction.
     cluster: Mutex<Option<Incarnation>>,
@@ -66,9 +67,10 @@ pub(super) struct LockRequest {
 }
 
 impl LockRequest {
-    /// A request that only looks. One that takes the lock also needs a TTL and a deadline.
+    /// A request that only reads. One that takes the lock also needs a TTL and a deadline.
     pub(super) fn new(core: Arc<Core>, name: LockName, owner: OwnerToken, until: Instant) -> Self {
-        let (keys, holder) = (Keys::of(&core.prefix, &name), Holder { name, owner });
+        let keys = Keys::of(&core.prefix, &name);
+        let holder = Holder { name, owner };
         Self { core, holder, keys, ttl: Duration::ZERO, deadline: Instant::default(), until }
     }
 
@@ -82,9 +84,13 @@ impl LockRequest {
 
     /// Makes a lease for the request. Its time counts from before it was requested.
     pub(super) async fn grant(&self, ttl: Duration) -> Result<NewLease> {
-        let (core, holder) = (Arc::clone(&self.core), self.holder.clone());
-        let (now, seconds) = (core.env.now(), whole_seconds(ttl));
+        let core = Arc::clone(&self.core);
+        let holder = self.holder.clone();
+
+        let now = core.env.now();
+        let seconds = whole_seconds(ttl);
         let id = core.grant_lease(seconds, 0, self.until).await?;
+
         let lease = Lease { id, ends: now.saturating_add(Duration::from_secs(seconds)) };
         core.leases.begun(&holder, lease, now);
         Ok(NewLease { core, holder, lease, keep: false })
@@ -93,13 +99,16 @@ impl LockRequest {
     /// The refusal of a lock that another owner has.
     pub(super) async fn held(&self, lock: &Lock) -> Reply {
         self.core.note_held(&self.holder.name);
+
         let remaining = match lock.lease {
-            0 => None,
+            NO_LEASE => None,
             lease => self.core.remaining(lease, self.until).await,
         };
         // etcd rounds it down to whole seconds.
         let remaining = remaining.map(|left| left.saturating_add(Duration::from_secs(1)));
-        Reply::Refused(Refusal::new(RefusalReason::Held, remaining).of_owner(OwnerId::of_stored(&lock.owner)))
+
+        let refusal = Refusal::new(RefusalReason::Held, remaining);
+        Reply::Refused(refusal.of_owner(OwnerId::of_stored(&lock.owner)))
     }
 }
 
@@ -131,8 +140,10 @@ impl RequestedIds {
     fn draw(&self, bits: i64) -> Result<i64, Error> {
         let mut bytes = [0; 8];
         self.core.env.fill_random(&mut bytes).map_err(|error| Error::Internal(error.to_string()))?;
+        let random = i64::from_be_bytes(bytes) & (COUNTERS_BIT - 1);
+
         // With 0, etcd would choose an id.
-        let id = (i64::from_be_bytes(bytes) & (COUNTERS_BIT - 1)).max(1) | bits;
+        let id = random.max(1) | bits;
         lock(&self.ids).push(id);
         Ok(id)
     }
@@ -153,18 +164,17 @@ impl Core {
         protections: Protections,
         env: Arc<dyn Env>,
     ) -> Arc<Self> {
-        let (leases, counters, granting, held_names, cluster) = Default::default();
         Arc::new(Self {
             env,
             ensemble,
             prefix,
             timeout,
             protections,
-            leases,
-            counters,
-            granting,
-            held_names,
-            cluster,
+            leases: Leases::default(),
+            counters: Mutex::default(),
+            granting: tokio::sync::Mutex::default(),
+            held_names: Mutex::default(),
+            cluster: Mutex::default(),
         })
     }
 
@@ -192,7 +202,8 @@ impl Core {
 
     /// Reads a name.
     pub(super) async fn look(&self, keys: &Keys, until: Instant) -> Result<NameState> {
-        txn::seen(&self.txn(txn::look(keys), until).await.map_err(Failure::harmless)?)
+        let reply = self.txn(txn::look(keys), until).await.map_err(Failure::harmless)?;
+        txn::name_state(&reply)
     }
 
     /// Makes a lease whose id has these bits set. Every copy of the request asks for an id of its own. An id
@@ -207,6 +218,8 @@ impl Core {
                 client.lease_client().grant(ttl, Some(options)).await
             }
         };
+
+        // Dropping `copies` revokes the ids that are still in it.
         match self.ensemble.call(until, request).await {
             Ok(reply) => {
                 lock(&copies.ids).retain(|&id| id != reply.id());
@@ -216,6 +229,8 @@ impl Core {
                 if failure.effect == Effect::None {
                     lock(&copies.ids).clear();
                 }
+
+                // A lease without a key is no lock, even if it was granted.
                 Err(failure.harmless())
             }
         }
@@ -226,13 +241,19 @@ impl Core {
         if let Some(id) = self.use_counter_lease(keep) {
             return Ok(id);
         }
+
+        // Another request may make a lease while this one waits.
         let _granting = self.granting.lock().await;
         if let Some(id) = self.use_counter_lease(keep) {
             return Ok(id);
         }
-        let seconds = whole_seconds(keep.saturating_add(COUNTERS_SHARE_FOR.max(keep / 8)));
+
+        // The lease lasts longer than needed, so that later counters can share it.
+        let shared_for = COUNTERS_SHARE_FOR.max(keep / 8);
+        let seconds = whole_seconds(keep.saturating_add(shared_for));
         let ends = self.env.now().saturating_add(Duration::from_secs(seconds));
         let id = self.grant_lease(seconds, COUNTERS_BIT, until).await?;
+
         *lock(&self.counters) = Some(CounterLease { lease: Lease { id, ends }, uses: 1 });
         Ok(id)
     }
@@ -242,12 +263,15 @@ impl Core {
         self.grant_lease(whole_seconds(keep), COUNTERS_BIT, until).await
     }
 
+    /// Counts a use of the shared counter lease. `None`: a new lease is needed.
     fn use_counter_lease(&self, keep: Duration) -> Option<i64> {
         let needed = self.env.now().saturating_add(keep);
         let mut counters = lock(&self.counters);
-        let current = counters
-            .as_mut()
-            .filter(|current| current.lease.ends >= needed && current.uses < MAX_COUNTER_USES)?;
+        let current = counters.as_mut()?;
+        if current.lease.ends < needed || current.uses >= MAX_COUNTER_USES {
+            return None;
+        }
+
         current.uses += 1;
         Some(current.lease.id)
     }
@@ -280,30 +304,22 @@ impl Core {
         self.revoke_in_background(Some(holder.clone()), ids);
     }
 
-    /// `of`: the owner of the leases. Without one they may never have been granted, or a member that hangs
-    /// may still grant them. Nothing was ever on them.
-    fn revoke_in_background(self: &Arc<Self>, of: Option<Holder>, mut ids: Vec<i64>) {
+    /// Revokes leases in several attempts. Without a `holder` they may never have been granted, or a member that
+    /// hangs may still grant them. Nothing was ever on such leases.
+    fn revoke_in_background(self: &Arc<Self>, holder: Option<Holder>, mut ids: Vec<i64>) {
         if ids.is_empty() {
             return;
         }
+
         let core = Arc::clone(self);
         self.env.spawn(Box::pin(async move {
-            let pauses = if of.is_some() { &REVOKE_PAUSES[..] } else { &STRAY_PAUSES };
+            let pauses = if holder.is_some() { &REVOKE_PAUSES[..] } else { &STRAY_PAUSES };
             for &pause in pauses {
                 if pause > 0 {
                     sleep(&*core.env, Duration::from_millis(pause)).await;
                 }
-                let mut left = Vec::new();
-                for id in ids {
-                    let deadline = core.env.now().saturating_add(core.timeout);
-                    let revoked = until(&*core.env, deadline, core.revoke_lease(id, deadline)).await;
-                    match (revoked, &of) {
-                        (Some(Ok(_)), Some(holder)) => core.leases.ended(holder, id),
-                        (Some(Ok(true)), None) => {}
-                        _ => left.push(id),
-                    }
-                }
-                ids = left;
+
+                ids = core.revoke_each(holder.as_ref(), ids).await;
                 if ids.is_empty() {
                     return;
                 }
@@ -311,7 +327,28 @@ impl Core {
         }));
     }
 
-    /// The least remaining time of a lease. `None`: the lease is gone, or nobody can tell.
+    /// Tries once to revoke each lease. Returns those that need another attempt.
+    async fn revoke_each(&self, holder: Option<&Holder>, ids: Vec<i64>) -> Vec<i64> {
+        let mut left = Vec::new();
+        for id in ids {
+            let deadline = self.env.now().saturating_add(self.timeout);
+            let revoked = until(&*self.env, deadline, self.revoke_lease(id, deadline)).await;
+            let Some(Ok(existed)) = revoked else {
+                left.push(id);
+                continue;
+            };
+
+            if let Some(holder) = holder {
+                self.leases.ended(holder, id);
+            } else if !existed {
+                // A member that hangs may still grant it.
+                left.push(id);
+            }
+        }
+        left
+    }
+
+    /// The least remaining time of a lease. `None`: the lease is gone, or the request has failed.
     pub(super) async fn remaining(&self, lease: i64, until: Instant) -> Option<Duration> {
         self.time_to_live(lease, until).await.ok()?
     }

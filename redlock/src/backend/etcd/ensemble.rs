@@ -25,8 +25,10 @@ use crate::id::Instant;
 use crate::node::{Effect, NodeErrorKind};
 use crate::telemetry;
 
-/// The shortest and the longest time after which another member is asked besides.
-const PATIENCE: (Duration, Duration) = (Duration::from_millis(12), Duration::from_millis(250));
+/// The shortest wait for a reply before the request also goes to the next member.
+const MIN_HEDGE_DELAY: Duration = Duration::from_millis(12);
+/// The longest such wait.
+const MAX_HEDGE_DELAY: Duration = Duration::from_millis(250);
 /// The assumed round trip of the first request.
 const FIRST_ROUND_TRIP: Duration = Duration::from_millis(10);
 
@@ -46,8 +48,11 @@ type Attempt<T> = (usize, Duration, Result<T>);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Health {
+    /// No request has ended yet.
     Unknown,
+    /// The latest request got a reply.
     Works,
+    /// No member served the latest request, for this reason.
     Fails(String),
 }
 
@@ -70,11 +75,15 @@ impl Ensemble {
         if *self.health.borrow() != Health::Unknown {
             return Ok(());
         }
+
+        // The attempts start one after the other, so a healthy first member gets the only connection.
         let connect = |(member, position): (Arc<Member>, u32)| async move {
             sleep(&*self.env, FIRST_ROUND_TRIP * 3 * position).await;
             member.client().await.map(drop)
         };
         let mut attempts: FuturesUnordered<_> = self.members.iter().cloned().zip(0..).map(connect).collect();
+
+        // The first success ends the loop.
         while let Some(Err(failure)) = attempts.next().await {
             if !failure.elsewhere || attempts.is_empty() {
                 self.fails(&failure.detail);
@@ -94,11 +103,15 @@ impl Ensemble {
     /// The member does not reply, so others are asked first from now on.
     pub(super) fn avoid(&self, member: &Arc<Member>) {
         self.preferred.send_if_modified(|preferred| {
-            let is_it = self.members.get(*preferred).is_some_and(|known| Arc::ptr_eq(known, member));
-            if is_it {
-                *preferred = (*preferred + 1) % self.members.len();
+            let is_preferred = self.members.get(*preferred).is_some_and(|known| Arc::ptr_eq(known, member));
+            if !is_preferred {
+                return false;
             }
-            is_it && self.members.len() > 1
+
+            *preferred = (*preferred + 1) % self.members.len();
+
+            // A single member stays the preferred one, so there is no change to report.
+            self.members.len() > 1
         });
     }
 
@@ -133,51 +146,67 @@ impl Ensemble {
         let mut worst: Option<Failure> = None;
         let patience = self.patience(deadline);
         let mut pending = Pending { ensemble: self, has_ended: false };
+
         loop {
-            if let Some(index) = (!waiting.is_empty()).then(|| waiting.remove(0)) {
+            if !waiting.is_empty() {
+                let index = waiting.remove(0);
                 asked += 1;
                 attempts.push(Box::pin(self.attempt(index, &request)));
             }
-            let timer = match waiting.is_empty() {
-                false => sleep(&*self.env, patience),
-                true => Box::pin(std::future::pending()),
+
+            let timer = if waiting.is_empty() {
+                Box::pin(std::future::pending())
+            } else {
+                sleep(&*self.env, patience)
             };
-            match select(attempts.next(), timer).await {
-                // The request takes too long, so the next member is asked as well.
-                Either::Right(_) => {}
-                Either::Left((None, _)) => {
-                    let failure = worst.unwrap_or_else(|| self.all_rest());
-                    pending.has_ended = true;
-                    self.fails(&failure.detail);
-                    return Err(self.of_all(failure));
-                }
-                Either::Left((Some((index, took, Ok(reply))), _)) => {
+            let Either::Left((finished, _timer)) = select(attempts.next(), timer).await else {
+                // The request takes too long, so it goes to the next member as well.
+                continue;
+            };
+
+            let Some((index, took, result)) = finished else {
+                // No member is left to try.
+                let failure = worst.unwrap_or_else(|| self.all_rest());
+                pending.has_ended = true;
+                self.fails(&failure.detail);
+                return Err(self.of_all(failure));
+            };
+
+            let failure = match result {
+                Ok(reply) => {
                     pending.has_ended = true;
                     self.replied(index, took);
                     return Ok((reply, asked));
                 }
-                Either::Left((Some((index, took, Err(failure))), _)) => {
-                    if !failure.elsewhere {
-                        pending.has_ended = true;
-                        self.replied(index, took);
-                        // Another copy of the request may still run.
-                        let may_have_run = !attempts.is_empty()
-                            || worst.is_some_and(|worst| worst.effect == Effect::Unknown);
-                        let effect = if may_have_run { Effect::Unknown } else { failure.effect };
-                        return Err(Failure { effect, ..failure });
-                    }
-                    if let Some(member) = self.members.get(index) {
-                        member.failed(&failure);
-                    }
-                    let is_worse = |known: &Failure| known.effect == Effect::None;
-                    if worst.as_ref().is_none_or(is_worse) {
-                        worst = Some(failure);
-                    }
+                Err(failure) => failure,
+            };
+
+            // The other members would fail in the same way.
+            if !failure.elsewhere {
+                pending.has_ended = true;
+                self.replied(index, took);
+
+                // Another copy of the request may have run, or may still run.
+                let may_have_run =
+                    !attempts.is_empty() || worst.is_some_and(|worst| worst.effect == Effect::Unknown);
+                if may_have_run {
+                    return Err(failure.with_unknown_effect());
                 }
+                return Err(failure);
+            }
+
+            if let Some(member) = self.members.get(index) {
+                member.failed(&failure);
+            }
+
+            // A later failure must not hide that an earlier copy may have taken effect.
+            if worst.as_ref().is_none_or(|known| known.effect == Effect::None) {
+                worst = Some(failure);
             }
         }
     }
 
+    /// Runs a request on one member, and repeats it once if it needs a new login.
     async fn attempt<T, F>(&self, index: usize, request: &(impl Fn(Client) -> F + Sync)) -> Attempt<T>
     where
         F: Future<Output = Result<T, Error>> + Send,
@@ -216,52 +245,77 @@ impl Ensemble {
     /// The members to ask, in order. Those that failed a moment ago are left out. If all have failed, those
     /// that did reply are asked again, since their problem may be over.
     fn order(&self) -> Vec<usize> {
-        let (first, count) = (*self.preferred.borrow(), self.members.len());
+        let first = *self.preferred.borrow();
+        let count = self.members.len();
         let all = (0..count).map(|step| (first + step) % count);
-        let rested: Vec<_> = all.clone().filter(|&index| !self.members[index].rests()).collect();
-        match rested.is_empty() {
-            false => rested,
-            true => all.filter(|&index| self.members[index].has_replied()).collect(),
+
+        let available: Vec<_> = all.clone().filter(|&index| !self.members[index].rests()).collect();
+        if !available.is_empty() {
+            return available;
         }
+
+        all.filter(|&index| self.members[index].has_replied()).collect()
     }
 
     /// Makes one member's own failure transient while most members may recover.
     fn of_all(&self, failure: Failure) -> Failure {
+        if !failure.elsewhere || failure.kind.is_transient() {
+            return failure;
+        }
+
         let kinds = self.members.iter().filter_map(|member| Some(member.latest_failure()?.kind));
-        let may_pass = failure.elsewhere && !failure.kind.is_transient() && permanent_kind(kinds).is_none();
-        if may_pass { Failure { kind: NodeErrorKind::NotReady, ..failure } } else { failure }
+        if permanent_kind(kinds).is_some() {
+            return failure;
+        }
+
+        Failure { kind: NodeErrorKind::NotReady, ..failure }
     }
 
+    /// The failure of a request that was not sent, because all members are in their backoff.
     fn all_rest(&self) -> Failure {
-        let mut failures = self.members.iter().filter_map(|member| member.latest_failure());
-        let failure = failures.next_back().unwrap_or_else(|| {
-            Failure::unreachable(
-                NodeErrorKind::Unreachable,
-                "no member answers; the next attempt is due soon",
-            )
-        });
-        failure.harmless()
+        if let Some(failure) = self.members.iter().rev().find_map(|member| member.latest_failure()) {
+            return failure.harmless();
+        }
+
+        Failure::unreachable(NodeErrorKind::Unreachable, "no member answers; the next attempt is due soon")
     }
 
+    /// Records a reply. Its member gets the next request first.
     fn replied(&self, index: usize, took: Duration) {
         if let Some(member) = self.members.get(index) {
             member.works();
         }
+
+        // The new sample has a weight of one eighth in the moving average.
         let old = self.round_trip.load(Ordering::Relaxed);
         self.round_trip.store(old - old / 8 + micros(took) / 8, Ordering::Relaxed);
-        self.preferred.send_if_modified(|preferred| std::mem::replace(preferred, index) != index);
-        self.health.send_if_modified(|health| std::mem::replace(health, Health::Works) != Health::Works);
+
+        publish_if_changed(&self.preferred, index);
+        publish_if_changed(&self.health, Health::Works);
     }
 
     fn fails(&self, reason: &str) {
         self.health.send_replace(Health::Fails(reason.to_owned()));
     }
 
+    /// The wait for a reply before the request also goes to the next member.
     fn patience(&self, deadline: Instant) -> Duration {
-        let usual = Duration::from_micros(self.round_trip.load(Ordering::Relaxed).saturating_mul(3));
+        let three_round_trips =
+            Duration::from_micros(self.round_trip.load(Ordering::Relaxed).saturating_mul(3));
+
+        // The other members need time to reply before the deadline, too.
         let share = deadline.saturating_since(self.env.now()) / 5;
-        usual.clamp(PATIENCE.0, PATIENCE.1).min(share.max(PATIENCE.0))
+        three_round_trips.min(share).clamp(MIN_HEDGE_DELAY, MAX_HEDGE_DELAY)
     }
+}
+
+/// Stores a value, and wakes the receivers only if it is new.
+fn publish_if_changed<T: PartialEq>(sender: &watch::Sender<T>, value: T) {
+    sender.send_if_modified(|current| {
+        let is_new = *current != value;
+        *current = value;
+        is_new
+    });
 }
 
 /// Reports that the ensemble does not work if a request is given up without a reply.

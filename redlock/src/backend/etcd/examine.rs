@@ -14,8 +14,9 @@ use crate::backend::common::version_numbers;
 use crate::id::Instant;
 use crate::node::{Effect, Examination, FindingKind, Identity, NodeErrorKind, Severity};
 
-/// The oldest version that is accepted, and the newest one that is known to us.
+/// The oldest version that is accepted.
 const OLDEST: (u32, u32) = (3, 4);
+/// The newest major version that this library knows.
 const NEWEST_MAJOR: u32 = 3;
 /// etcd's default quota. Versions 3.4 and 3.5 do not tell theirs.
 const DEFAULT_QUOTA: u64 = 2 << 30;
@@ -27,8 +28,13 @@ impl Core {
     pub(super) async fn probe(self: Arc<Self>, until: Instant) -> Result<Identity> {
         let status = self.status(until).await?;
         let version = status.map(|status| supported(status.version())).transpose()?;
+
         let top = self.ensemble.call(until, read_top).await.map_err(Failure::harmless)?;
-        let counter_bound = top.kvs().first().map(|key| txn::number(key.value())).transpose()?.unwrap_or(0);
+        let counter_bound = match top.kvs().first() {
+            Some(key) => txn::number(key.value())?,
+            None => 0,
+        };
+
         let instance = top.header().map(|header| format!("{:016x}", header.cluster_id()));
         Ok(Identity { instance, version, ceiling: Some(counter_bound), ..Identity::default() })
     }
@@ -40,30 +46,30 @@ impl Core {
 
     pub(super) async fn examine(self: Arc<Self>, until: Instant) -> Result<Examination> {
         let status = self.status(until).await?;
-        let mut findings = vec![match &status {
+        let version = match &status {
             Some(status) => self.version(status),
             None => FindingKind::Unreadable {
                 what: vec!["its version".to_owned(), "the size of its data".to_owned()],
                 reason: "this etcd shows its status to the root role only; locks do not need it".to_owned(),
             },
-        }];
-        findings.push(other(
-            Severity::Good,
-            "a majority of the members has a lock on disk before it is granted".to_owned(),
-            None,
-        ));
+        };
+        let durability = "a majority of the members has a lock on disk before it is granted";
+        let mut findings = vec![version, other(Severity::Good, durability.to_owned(), None)];
+
         let absent_members = self.members_found(until, &mut findings).await;
-        self.rights_found(until, &mut findings).await;
+        findings.push(self.rights_found(until).await);
         findings.extend(status.as_ref().map(size));
         self.alarms_found(until, &mut findings).await;
         if self.ensemble.members().iter().all(|member| member.may_need_tls()) {
             findings.push(FindingKind::Encrypted);
         }
         let mut examination = Examination { absent_members, ..Examination::new(findings) };
+
         // The members share their TLS settings.
         if let Some(member) = self.ensemble.members().first() {
             examination.expiring = member.dialer.expiring_certificates();
         }
+
         for _ in 0..ROUND_TRIPS {
             let sent = self.env.now();
             if self.status(until).await.is_ok() {
@@ -92,19 +98,11 @@ impl Core {
             Ok(list) => findings.push(count(list.members().len(), self.ensemble.members().len())),
             Err(failure) => findings.push(unreadable("its members", &failure)),
         }
+
         let mut absent = Vec::new();
         for member in self.ensemble.members() {
-            let (problem, advice) = match self.has_leader(member, until).await {
-                Ok(true) => continue,
-                Ok(false) => (
-                    "has no leader: it is cut off, or a majority of the members is down".to_owned(),
-                    "check its connection to the other members",
-                ),
-                Err(failure) => (
-                    format!("does not answer: {}", failure.detail),
-                    "start it, or check its address and the network",
-                ),
-            };
+            let Some((problem, advice)) = self.member_problem(member, until).await else { continue };
+
             let what = format!("its member {} {problem}", member.address);
             findings.push(other(Severity::Warning, what.clone(), Some(advice.to_owned())));
             absent.push(what);
@@ -112,76 +110,90 @@ impl Core {
         absent
     }
 
+    /// The reason why a member does not serve, with advice. `None`: it serves.
+    async fn member_problem(&self, member: &Arc<Member>, until: Instant) -> Option<(String, &'static str)> {
+        match self.has_leader(member, until).await {
+            Ok(true) => None,
+            Ok(false) => Some((
+                "has no leader: it is cut off, or a majority of the members is down".to_owned(),
+                "check its connection to the other members",
+            )),
+            Err(failure) => Some((
+                format!("does not answer: {}", failure.detail),
+                "start it, or check its address and the network",
+            )),
+        }
+    }
+
     async fn has_leader(&self, member: &Arc<Member>, until: Instant) -> Result<bool> {
-        let share = until.saturating_since(self.env.now()) / 4;
-        let asked = async {
+        let check = async {
             let client = member.client().await?;
             let failed = |error| Failure::of(&error, member.may_need_tls());
-            match read_status(client.clone()).await.map_err(failed)? {
-                Some(status) => Ok(status.leader() != 0),
-                // A linearizable read needs a leader.
-                None => read_top(client).await.map(|_| true).map_err(failed),
+            if let Some(status) = read_status(client.clone()).await.map_err(failed)? {
+                return Ok(status.leader() != 0);
             }
+
+            // The user may not read the status. A linearizable read needs a leader too.
+            read_top(client).await.map_err(failed)?;
+            Ok(true)
         };
-        within(&*self.env, share, asked).await.unwrap_or_else(|| {
+
+        // A member that hangs must leave time for the other checks.
+        let share = until.saturating_since(self.env.now()) / 4;
+        within(&*self.env, share, check).await.unwrap_or_else(|| {
             Err(Failure::unreachable(NodeErrorKind::Timeout, format!("no reply within {share:.1?}")))
         })
     }
 
     /// Checks that the user may read our keys. Whether it may write them shows only with the first lock.
-    async fn rights_found(&self, until: Instant, findings: &mut Vec<FindingKind>) {
-        let lead = match self.prefix.as_str() {
+    async fn rights_found(&self, until: Instant) -> FindingKind {
+        let lock_prefix = match self.prefix.as_str() {
             "" => "redlock".to_owned(),
             prefix => format!("{prefix}:"),
         };
-        for prefix in [lead, "#redlock:".to_owned()] {
+
+        for prefix in [lock_prefix, "#redlock:".to_owned()] {
             let request = |client: Client| {
                 let prefix = prefix.clone();
                 let options = GetOptions::new().with_prefix().with_count_only();
                 async move { client.kv_client().get(prefix, Some(options)).await }
             };
-            match self.ensemble.call(until, request).await {
-                Ok(_) => {}
-                Err(failure) if failure.kind == NodeErrorKind::Denied => {
-                    findings.push(other(
-                        Severity::Error,
-                        format!("this user may not read keys that begin with {prefix}"),
-                        Some(format!(
-                            "etcdctl role grant-permission ROLE --prefix=true readwrite '{prefix}'"
-                        )),
-                    ));
-                    return;
-                }
-                Err(failure) => {
-                    findings.push(unreadable("the permissions of this user", &failure));
-                    return;
-                }
+            let Err(failure) = self.ensemble.call(until, request).await else { continue };
+            if failure.kind != NodeErrorKind::Denied {
+                return unreadable("the permissions of this user", &failure);
             }
+
+            let what = format!("this user may not read keys that begin with {prefix}");
+            let advice = format!("etcdctl role grant-permission ROLE --prefix=true readwrite '{prefix}'");
+            return other(Severity::Error, what, Some(advice));
         }
-        findings.push(other(Severity::Good, "this user may read all that is needed".to_owned(), None));
+
+        other(Severity::Good, "this user may read all that is needed".to_owned(), None)
     }
 
     async fn alarms_found(&self, until: Instant, findings: &mut Vec<FindingKind>) {
         let request = |client: Client| async move {
             client.maintenance_client().alarm(AlarmAction::Get, AlarmType::None, None).await
         };
-        let alarms = match self.ensemble.call(until, request).await {
-            Ok(alarms) => alarms,
-            Err(failure) => return findings.push(unreadable("its alarms", &failure)),
-        };
-        for alarm in alarms.alarms() {
-            findings.push(match alarm.alarm() {
-                AlarmType::Nospace => {
-                    FindingKind::RefusesWrites { reason: NO_SPACE.to_owned(), setting: None }
-                }
-                AlarmType::Corrupt => other(
-                    Severity::Error,
-                    "a member's data is corrupt".to_owned(),
-                    Some("restore that member".to_owned()),
-                ),
-                AlarmType::None => continue,
-            });
+
+        match self.ensemble.call(until, request).await {
+            Ok(reply) => {
+                findings.extend(reply.alarms().iter().filter_map(|alarm| alarm_finding(alarm.alarm())))
+            }
+            Err(failure) => findings.push(unreadable("its alarms", &failure)),
         }
+    }
+}
+
+fn alarm_finding(alarm: AlarmType) -> Option<FindingKind> {
+    match alarm {
+        AlarmType::Nospace => Some(FindingKind::RefusesWrites { reason: NO_SPACE.to_owned(), setting: None }),
+        AlarmType::Corrupt => Some(other(
+            Severity::Error,
+            "a member's data is corrupt".to_owned(),
+            Some("restore that member".to_owned()),
+        )),
+        AlarmType::None => None,
     }
 }
 
@@ -207,37 +219,45 @@ fn supported(version: &str) -> Result<String> {
     }
 }
 
+/// Rates the number of members. The client's configuration names `given` of them.
 fn count(members: usize, given: usize) -> FindingKind {
-    let tolerates = members.saturating_sub(1) / 2;
-    let advice = match (members, given) {
-        (1, _) => Some("no lock can be acquired while it is down; run three or five members"),
-        _ if members.is_multiple_of(2) => {
-            Some("an odd number survives as many failures with one member less")
-        }
-        _ if given < members => Some("name all members, so that clients can fail over"),
-        _ => None,
+    let advice = if members == 1 {
+        Some("no lock can be acquired while it is down; run three or five members")
+    } else if members.is_multiple_of(2) {
+        Some("an odd number survives as many failures with one member less")
+    } else if given < members {
+        Some("name all members, so that clients can fail over")
+    } else {
+        None
     };
     let severity = if advice.is_some() { Severity::Note } else { Severity::Good };
+
+    let tolerates = members.saturating_sub(1) / 2;
     let s = if members == 1 { "" } else { "s" };
     let what = format!("it has {members} member{s}, of which {tolerates} may fail ({given} configured here)");
     other(severity, what, advice.map(str::to_owned))
 }
 
+/// Reports the size of the data, with a warning above 80 % of the quota.
 fn size(status: &StatusResponse) -> FindingKind {
+    const MIB: u64 = 1 << 20;
+
     let used = u64::try_from(status.db_size()).unwrap_or(0);
-    let told = u64::try_from(status.db_size_quota()).ok().filter(|&quota| quota > 0);
-    let quota = told.unwrap_or(DEFAULT_QUOTA);
-    let mib = |bytes: u64| bytes >> 20;
-    if used > quota / 5 * 4 {
-        let whose =
-            if told.is_some() { "its quota" } else { "etcd's default quota; it does not report its own" };
-        return other(
-            Severity::Warning,
-            format!("its data takes {} MiB of {} MiB ({whose})", mib(used), mib(quota)),
-            Some("compact and defragment it, and set auto-compaction-retention".to_owned()),
-        );
+    let reported_quota = u64::try_from(status.db_size_quota()).ok().filter(|&quota| quota > 0);
+    let quota = reported_quota.unwrap_or(DEFAULT_QUOTA);
+    if used <= quota / 5 * 4 {
+        return other(Severity::Good, format!("its data takes {} MiB", used / MIB), None);
     }
-    other(Severity::Good, format!("its data takes {} MiB", mib(used)), None)
+
+    let whose = match reported_quota {
+        Some(_) => "its quota",
+        None => "etcd's default quota; it does not report its own",
+    };
+    other(
+        Severity::Warning,
+        format!("its data takes {} MiB of {} MiB ({whose})", used / MIB, quota / MIB),
+        Some("compact and defragment it, and set auto-compaction-retention".to_owned()),
+    )
 }
 
 fn unreadable(what: &str, failure: &Failure) -> FindingKind {

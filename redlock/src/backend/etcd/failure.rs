@@ -9,6 +9,7 @@ use crate::node::{Effect, NodeError, NodeErrorKind};
 
 pub(super) type Result<T, E = Failure> = std::result::Result<T, E>;
 
+/// The advice for an ensemble whose storage is full.
 pub(super) const NO_SPACE: &str =
     "its quota is used up: compact and defragment it, raise quota-backend-bytes, then `etcdctl alarm disarm`";
 
@@ -30,8 +31,14 @@ pub(super) struct Failure {
 impl Failure {
     /// A failure that has changed nothing, and that other members would repeat.
     pub(super) fn new(kind: NodeErrorKind, detail: impl Into<String>) -> Self {
-        let (effect, detail) = (Effect::None, detail.into());
-        Self { kind, effect, detail, is_lease_gone: false, elsewhere: false, log_in_again: false }
+        Self {
+            kind,
+            effect: Effect::None,
+            detail: detail.into(),
+            is_lease_gone: false,
+            elsewhere: false,
+            log_in_again: false,
+        }
     }
 
     fn elsewhere(self) -> Self {
@@ -113,91 +120,110 @@ fn dial_failure(error: &Error) -> Option<&DialFailure> {
 /// for its own proposal. `database space exceeded` may also come for a request that was just applied.
 fn of_server(said: &str) -> Failure {
     use NodeErrorKind::{Denied, NotReady, ReadOnly, Unsupported};
-    let has = |part: &str| said.contains(part);
-    let told = |kind, advice: &str| {
-        let advice = if advice.is_empty() { String::new() } else { format!("; {advice}") };
-        Failure::new(kind, format!("etcd refuses: {said}{advice}"))
-    };
-    if has("requested lease not found") {
-        return Failure { is_lease_gone: true, ..told(NotReady, "") };
+
+    if said.contains("requested lease not found") {
+        return Failure { is_lease_gone: true, ..refusal(NotReady, said, "") };
     }
-    if has("database space exceeded") {
-        return told(ReadOnly, NO_SPACE).with_unknown_effect();
+    if said.contains("database space exceeded") {
+        return refusal(ReadOnly, said, NO_SPACE).with_unknown_effect();
     }
-    if has("permission denied") {
-        return told(Denied, "grant the user's role readwrite on the prefixes of EtcdNode's documentation");
+
+    if said.contains("permission denied") {
+        return refusal(
+            Denied,
+            said,
+            "grant the user's role readwrite on the prefixes of EtcdNode's documentation",
+        );
     }
-    if has("user name is empty") || has("user name not found") {
-        return told(Denied, "it requires a login: give user and password");
+    if contains_any(said, &["user name is empty", "user name not found"]) {
+        return refusal(Denied, said, "it requires a login: give user and password");
     }
-    if has("authentication is not enabled") {
-        return told(Denied, "a user is configured: run `etcdctl auth enable`, or leave the user out");
+    if said.contains("authentication is not enabled") {
+        return refusal(
+            Denied,
+            said,
+            "a user is configured: run `etcdctl auth enable`, or leave the user out",
+        );
     }
-    if has("authentication failed") {
+    if said.contains("authentication failed") {
         // The client renews its token with the password that it was built with. There may be a newer one.
-        return Failure { log_in_again: true, ..told(Denied, "check user and password") };
+        return Failure { log_in_again: true, ..refusal(Denied, said, "check user and password") };
     }
-    if has("too large lease TTL") || has("unknown method") {
-        return told(Unsupported, "");
+
+    if contains_any(said, &["too large lease TTL", "unknown method"]) {
+        return refusal(Unsupported, said, "");
     }
-    of_member(said, told)
+
+    of_member(said).elsewhere()
 }
 
-/// Classifies an error about a member's own state or settings. Another member may do better.
-fn of_member(said: &str, told: impl Fn(NodeErrorKind, &str) -> Failure) -> Failure {
+/// Classifies an error about a member's own state or settings.
+fn of_member(said: &str) -> Failure {
     use NodeErrorKind::{NotReady, Overloaded, Unsupported};
-    let has = |part: &str| said.contains(part);
-    if has("invalid auth token") || has("revision of auth store is old") {
-        return Failure { log_in_again: true, ..told(NotReady, "logging in again").elsewhere() };
+
+    if contains_any(said, &["invalid auth token", "revision of auth store is old"]) {
+        return Failure { log_in_again: true, ..refusal(NotReady, said, "logging in again") };
     }
-    if has("too many requests") {
-        return told(Overloaded, "this member lags behind the others").elsewhere();
+
+    if said.contains("too many requests") {
+        return refusal(Overloaded, said, "this member lags behind the others");
     }
-    if has("too many operations") {
-        return told(Unsupported, "raise its max-txn-ops to the default, 128").elsewhere();
+    if said.contains("too many operations") {
+        return refusal(Unsupported, said, "raise its max-txn-ops to the default, 128");
     }
-    if has("request is too large") {
-        return told(Unsupported, "raise its max-request-bytes to the default, 1.5 MiB").elsewhere();
+    if said.contains("request is too large") {
+        return refusal(Unsupported, said, "raise its max-request-bytes to the default, 1.5 MiB");
     }
-    // `not capable`: the member has just started, and does not know yet which version the members have agreed
-    // on.
-    if has("no leader") || has("learner") || has("not capable") {
-        return told(NotReady, "").elsewhere();
+
+    // `not capable`: the member has just started, and does not know the agreed version yet.
+    if contains_any(said, &["no leader", "learner", "not capable"]) {
+        return refusal(NotReady, said, "");
     }
-    told(NotReady, "").elsewhere().with_unknown_effect()
+
+    // Any other error may have come after the request was proposed.
+    refusal(NotReady, said, "").with_unknown_effect()
+}
+
+/// A failure that quotes etcd's message. The advice may be empty.
+fn refusal(kind: NodeErrorKind, said: &str, advice: &str) -> Failure {
+    let separator = if advice.is_empty() { "" } else { "; " };
+    Failure::new(kind, format!("etcd refuses: {said}{separator}{advice}"))
+}
+
+fn contains_any(text: &str, parts: &[&str]) -> bool {
+    parts.iter().any(|part| text.contains(part))
+}
+
+fn wrong_protocol(text: &str) -> Failure {
+    let detail = format!("the server does not speak etcd's protocol, 3.4 or later: {text}");
+    Failure::unreachable(NodeErrorKind::Unsupported, detail)
 }
 
 /// A connection that broke during a request. With TLS 1.3 a refusal of the client's certificate comes only
 /// then.
 fn of_transport(text: &str, causes: &str, may_need_tls: bool) -> Failure {
     let all = format!("{text}: {causes}");
-    let has = |part: &str| all.contains(part);
-    if has("certificate")
-        || has("BadCertificate")
-        || has("HandshakeFailure")
-        || has("corrupt message")
-        || has("alert")
+    if contains_any(&all, &["certificate", "BadCertificate", "HandshakeFailure", "corrupt message", "alert"])
     {
         #[cfg(feature = "_tls")]
         return Failure::unreachable(NodeErrorKind::Tls, crate::backend::common::handshake::failed(causes));
         #[cfg(not(feature = "_tls"))]
         return Failure::unreachable(NodeErrorKind::Tls, format!("TLS failed: {causes}"));
     }
-    let speaks_otherwise = || {
-        let detail = format!("the server does not speak etcd's protocol, 3.4 or later: {text}");
-        Failure::unreachable(NodeErrorKind::Unsupported, detail)
-    };
-    if has("unknown service") || has("unknown method") {
-        return speaks_otherwise();
+
+    if contains_any(&all, &["unknown service", "unknown method"]) {
+        return wrong_protocol(text);
     }
+
     // A gateway may give the next replies although a member has the request already.
-    if has("HTTP status code 5") || has("HTTP status code 429") {
+    if contains_any(&all, &["HTTP status code 5", "HTTP status code 429"]) {
         let detail = format!("a gateway cannot reach the member: {text}");
         return Failure::unreachable(NodeErrorKind::Unreachable, detail).with_unknown_effect();
     }
-    if has("grpc-status header missing") || has("content-type") {
-        return speaks_otherwise().with_unknown_effect();
+    if contains_any(&all, &["grpc-status header missing", "content-type"]) {
+        return wrong_protocol(text).with_unknown_effect();
     }
+
     let hint = if may_need_tls { "; the server may be restarting, or may accept only TLS" } else { "" };
     let detail = format!("the connection ended before the reply: {text}{hint}");
     Failure::unreachable(NodeErrorKind::Disconnected, detail).with_unknown_effect()

@@ -6,8 +6,11 @@
 use crate::backend::common::main_key;
 use crate::id::LockName;
 
+/// Begins the key of a fencing counter.
 const AUXILIARY: &[u8] = b"#redlock:aux:";
+/// Begins the key of a period record.
 pub(super) const PERIOD: &[u8] = b"#redlock:period:";
+/// Begins the key of an owner's description.
 const SAID: &[u8] = b"#redlock:said:";
 /// The key of the common counter bound, which no fencing counter exceeds.
 pub(super) const TOP: &str = "#redlock:top";
@@ -42,7 +45,8 @@ pub(super) fn listed(prefix: &str) -> Vec<u8> {
 
 /// The name that such a key belongs to.
 pub(super) fn name_of(prefix: &str, key: &[u8]) -> Option<LockName> {
-    main_key::name_of(prefix, if prefix.is_empty() { key.strip_prefix(AUXILIARY)? } else { key })
+    let main = if prefix.is_empty() { key.strip_prefix(AUXILIARY)? } else { key };
+    main_key::name_of(prefix, main)
 }
 
 /// The key of a name's period record.

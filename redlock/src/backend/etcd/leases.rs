@@ -56,7 +56,7 @@ impl Leases {
         lock(&self.table).owners.get(holder)?.current
     }
 
-    /// A lease is about to be asked for.
+    /// Records a new lease, before the lock is put on it.
     pub(super) fn begun(&self, holder: &Holder, lease: Lease, now: Instant) {
         let mut table = lock(&self.table);
         table.make_room(now);
@@ -88,9 +88,10 @@ impl Leases {
     /// All leases of an owner that has released.
     pub(super) fn released(&self, holder: &Holder) -> Vec<i64> {
         self.unset_current(holder);
+
         let table = lock(&self.table);
-        let owned = table.owners.get(holder);
-        owned.map(|owned| owned.others.iter().map(|other| other.id).collect()).unwrap_or_default()
+        let Some(owned) = table.owners.get(holder) else { return Vec::new() };
+        owned.others.iter().map(|other| other.id).collect()
     }
 
     /// A lease is gone.
@@ -109,8 +110,18 @@ impl Owned {
     /// Notes that the lock is on this lease now.
     fn put_on(&mut self, lease: Lease) {
         self.others.retain(|other| other.id != lease.id);
-        let before = self.current.replace(lease).filter(|before| before.id != lease.id);
-        self.others.extend(before);
+
+        let before = self.current.replace(lease);
+        if let Some(before) = before
+            && before.id != lease.id
+        {
+            self.others.push(before);
+        }
+    }
+
+    /// Whether any of the leases may still exist.
+    fn may_last(&self, now: Instant) -> bool {
+        self.current.iter().chain(&self.others).any(|lease| now < lease.ends.saturating_add(SLACK))
     }
 }
 
@@ -120,8 +131,8 @@ impl Table {
         if self.owners.len() < self.sweep_at.max(SMALLEST_SWEEP) {
             return;
         }
-        let lasts = |lease: &Lease| now < lease.ends.saturating_add(SLACK);
-        self.owners.retain(|_, owned| owned.current.iter().chain(&owned.others).any(lasts));
+
+        self.owners.retain(|_, owned| owned.may_last(now));
         self.sweep_at = self.owners.len().saturating_mul(2);
     }
 }

@@ -15,7 +15,9 @@ const STEP: i64 = 2_000;
 
 #[derive(Clone, Copy)]
 pub(super) enum Listed {
+    /// The names that are in use as locks.
     Locks,
+    /// The names that have a period record.
     Periods,
 }
 
@@ -44,21 +46,30 @@ impl Core {
             Listed::Periods => keys::PERIOD.to_vec(),
         };
         let from = from.unwrap_or_else(|| end.clone());
-        let name_of = match listed {
-            Listed::Locks => keys::name_of,
-            Listed::Periods => keys::name_of_period,
-        };
+
         // The lead ends with a colon, so this is the key behind all that begin with it.
         if let Some(last) = end.last_mut() {
             *last += 1;
         }
+
         let request = |client: Client| {
             let options = GetOptions::new().with_range(end.clone()).with_limit(STEP).with_keys_only();
             let from = from.clone();
             async move { client.kv_client().get(from, Some(options)).await }
         };
         let reply = self.ensemble.call(until, request).await.map_err(Failure::harmless)?;
+
+        let name_of = match listed {
+            Listed::Locks => keys::name_of,
+            Listed::Periods => keys::name_of_period,
+        };
         let names = reply.kvs().iter().filter_map(|key| name_of(&self.prefix, key.key())).collect();
-        Ok((names, reply.kvs().last().filter(|_| reply.more()).map(|last| [last.key(), b"\0"].concat())))
+        if !reply.more() {
+            return Ok((names, None));
+        }
+
+        // An added zero byte gives the smallest key after the last one.
+        let next = reply.kvs().last().map(|last| [last.key(), b"\0"].concat());
+        Ok((names, next))
     }
 }

@@ -43,6 +43,7 @@ struct MemberState {
 enum Connection {
     /// Nobody has used the member yet, or it has failed.
     Idle,
+    /// A background task connects and logs in.
     Connecting,
     /// The client, and when it has logged in. It reconnects by itself.
     Ready(Box<Client>, Instant),
@@ -100,14 +101,17 @@ impl Member {
         self.connect_if(|connection| matches!(connection, Connection::Ready(_, at) if *at <= since));
     }
 
+    /// Starts to connect if `is_due`. The check and the change are atomic, so concurrent callers start one attempt.
     fn connect_if(self: &Arc<Self>, is_due: impl Fn(&Connection) -> bool) {
         let is_begun = self.state.send_if_modified(|state| {
-            let is_due = is_due(&state.connection);
-            if is_due {
-                state.connection = Connection::Connecting;
+            if !is_due(&state.connection) {
+                return false;
             }
-            is_due
+
+            state.connection = Connection::Connecting;
+            true
         });
+
         if is_begun {
             self.env.spawn(Box::pin(Arc::clone(self).connect_and_follow()));
         }
@@ -117,9 +121,13 @@ impl Member {
     /// ended, so another address of the same member disturbs no request.
     async fn connect_and_follow(self: Arc<Self>) {
         let mut peer = self.connect().await;
-        let (dialer, server) = (Arc::clone(&self.dialer), self.server.clone());
+        let dialer = Arc::clone(&self.dialer);
+        let server = self.server.clone();
+
+        // This task must not keep the member alive.
         let member = Arc::downgrade(&self);
         drop(self);
+
         while let Some(current) = &mut peer {
             let known = Vec::from_iter(*current.borrow_and_update());
             tokio::select! {
@@ -157,7 +165,9 @@ impl Member {
         self.has_any_reply.store(true, Ordering::Relaxed);
         self.state.send_if_modified(|state| {
             let changed = state.failures > 0;
-            (state.failures, state.rests_until) = (0, Instant::from_nanos(0));
+            state.failures = 0;
+            state.rests_until = Instant::from_nanos(0);
+
             // Keep a login failure until a connection is ready, because other callers may still need it.
             if matches!(state.connection, Connection::Ready(..)) {
                 state.latest = None;

@@ -19,7 +19,7 @@ use super::core::{Core, LockRequest, NewLease};
 use super::failure::{Failure, Result};
 use super::keys::Keys;
 use super::leases::Lease;
-use super::txn::{self, Change, Changed, Count, Counter, Created, Least, Lock, NameState};
+use super::txn::{self, Change, Changed, Count, Counter, Created, Least, NO_LEASE, NameState};
 use crate::backend::common::refused;
 use crate::id::{FencingToken, Instant, LockName};
 use crate::node::fence::{keep_for, next_counter};
@@ -39,12 +39,15 @@ impl Core {
         if request.is_late() {
             return Ok(refused(RefusalReason::Stale));
         }
+
+        // A name that was held last time is probably still held. A read shows that without a lease.
         if request.core.was_held(&request.holder.name)
             && let Some(lock) = request.look().await?.lock
             && !lock.is_of(&owner)
         {
             return Ok(request.held(&lock).await);
         }
+
         request.create(fence, description).await
     }
 
@@ -61,10 +64,13 @@ impl Core {
         if request.is_late() {
             return Ok(refused(RefusalReason::Stale));
         }
+
         let least = request.least(Some(fence)).await?;
-        let reply = request.txn(txn::change(&request.keys, &owner, Change::None, least, None, true)).await?;
+        let txn = txn::change(&request.keys, &owner, Change::None, least, None, true);
+        let reply = request.txn(txn).await?;
+
         match txn::changed(&reply, least)? {
-            Changed::Done(counter) => Ok(granted(request.settle_counter(counter, Some(fence)).await?)),
+            Changed::Done(counter) => request.settle_counter(counter, Some(fence)).await.map(granted),
             Changed::Not(None) => Ok(refused(RefusalReason::Missing)),
             Changed::Not(Some(lock)) => Ok(request.held(&lock).await),
         }
@@ -79,23 +85,36 @@ impl Core {
         let LockRequest { holder, keys, .. } = LockRequest::new(Arc::clone(&self), name, owner, until);
         let check_owner = self.protections.release_owner_check();
         let held_until = self.leases.current(&holder).map(|lease| lease.ends);
+
         let (reply, asked) = self.txn_counted(txn::delete(&keys, &owner, check_owner), until).await?;
-        let gone = txn::deleted(&reply);
+        let lease_of_deleted = txn::deleted(&reply);
+
         // Another copy of the request may have deleted the key. The lease cannot have ended yet, so the owner
         // had the lock.
         let by_another_copy = asked > 1 && held_until.is_some_and(|ends| self.env.now() < ends);
-        let was_held = gone.is_some() || by_another_copy;
+        let was_held = lease_of_deleted.is_some() || by_another_copy;
+
+        // The key may have been on a lease that another client has made.
         let mut leases = self.leases.released(&holder);
-        leases.extend(gone.filter(|lease| *lease != 0 && !leases.contains(lease)));
+        if let Some(lease) = lease_of_deleted
+            && lease != NO_LEASE
+            && !leases.contains(&lease)
+        {
+            leases.push(lease);
+        }
+
         if unsettled.is_none() {
             self.revoke_later(&holder, leases);
             return Ok(Released::new(was_held, true));
         }
+
         // A pending transaction can take effect until its lease is gone. If the lease was never granted,
         // the transaction was never sent.
         let mut settled = true;
         for lease in leases {
-            settled &= self.revoke(&holder, lease, until).await.is_ok();
+            if self.revoke(&holder, lease, until).await.is_err() {
+                settled = false;
+            }
         }
         Ok(Released::new(was_held, settled))
     }
@@ -110,26 +129,33 @@ impl Core {
         let tombstone = owner.tombstone();
         let request = LockRequest::new(Arc::clone(&self), name, tombstone, until);
         let request = LockRequest { ttl: ttl.get(), deadline, ..request };
+
         for _ in 0..TRIES {
             if request.is_late() {
                 return Ok(refused(RefusalReason::Stale));
             }
+
+            // A lock that has passed to another owner stays.
             let lock = request.look().await?.lock;
-            let is_meant = |lock: &Lock| lock.is_of(&owner) || lock.is_of(&tombstone);
             if let Some(lock) = &lock
-                && !is_meant(lock)
+                && !lock.is_of(&owner)
+                && !lock.is_of(&tombstone)
                 && self.protections.revoke_seen()
             {
                 return Ok(request.held(lock).await);
             }
+
+            // The owner may still rely on its lease, so the tombstone must last at least as long.
             let left = match lock.as_ref().map(|lock| lock.lease) {
-                None | Some(0) => Duration::ZERO,
+                None | Some(NO_LEASE) => Duration::ZERO,
                 // The remaining time comes in whole seconds, rounded down.
                 Some(lease) => {
                     self.time_to_live(lease, until).await?.unwrap_or_default() + Duration::from_secs(1)
                 }
             };
             let mut made = request.grant(left.max(request.ttl)).await?;
+
+            // The transaction fails if the lock has changed since the read.
             let txn =
                 txn::replace(&request.keys, lock.as_ref(), &tombstone, made.lease.id, description.as_ref());
             if request.txn(txn).await?.succeeded() {
@@ -137,197 +163,250 @@ impl Core {
                 return Ok(granted(None));
             }
         }
+
         Err(too_often())
     }
 
     pub(super) async fn inspect(self: Arc<Self>, name: LockName, until: Instant) -> Result<Inspection> {
         let keys = Keys::of(&self.prefix, &name);
         let NameState { lock, counter, said, .. } = self.look(&keys, until).await?;
-        let remaining = match lock.as_ref().map(|lock| lock.lease) {
-            None | Some(0) => None,
-            Some(lease) => Some(self.time_to_live(lease, until).await?.unwrap_or_default()),
+        let counter = counter.map(|counter| counter.value);
+        let Some(lock) = lock else {
+            return Ok(Inspection::new(false, None).with_counter(counter));
         };
-        let look =
-            Inspection::new(lock.is_some(), remaining).with_counter(counter.map(|counter| counter.value));
-        Ok(match lock {
-            Some(lock) => look.of_owner(OwnerId::of_stored(&lock.owner), said),
-            None => look,
-        })
+
+        let remaining = match lock.lease {
+            NO_LEASE => None,
+            lease => Some(self.time_to_live(lease, until).await?.unwrap_or_default()),
+        };
+
+        let inspection = Inspection::new(true, remaining).with_counter(counter);
+        Ok(inspection.of_owner(OwnerId::of_stored(&lock.owner), said))
     }
 }
 
 impl LockRequest {
-    /// Takes the lock if it is free, or if its owner asks for it again.
+    /// Takes the lock if it is free, or if its owner requests it again.
     async fn create(&self, fence: Option<Fence>, said: Option<Description>) -> Result<Reply> {
         let owner = &self.holder.owner;
-        let (mut known, mut made): (u64, Option<NewLease>) = (0, None);
-        for _ in 0..TRIES {
-            let Ok(next) = fence.map(|fence| self.next(known, &fence).ok_or(())).transpose() else {
-                return Ok(refused(RefusalReason::Exhausted));
-            };
-            let earlier = made.take();
-            let lease = async {
-                match earlier {
-                    Some(made) => Ok(made),
-                    None => self.grant(self.ttl).await,
-                }
-            };
-            let (lease, count) = try_join(lease, self.count(next, fence)).await?;
-            let id = lease.lease.id;
-            let reply = self.txn(txn::create(&self.keys, owner, id, count, said.as_ref())).await?;
-            match txn::created(&reply)? {
-                Created::Done => return self.confirm(lease, count.map(|count| count.next)),
-                Created::TooHigh(counter) => (known, made) = (counter, Some(lease)),
-                Created::Taken(NameState { lock: Some(lock), counter, .. }) if lock.is_of(owner) => {
-                    if lock.lease == id {
-                        return self.confirm(
-                            lease,
-                            counter.map(|counter| counter.value).filter(|_| count.is_some()),
-                        );
-                    }
-                    // The owner has the lock already. The next step makes a lease of its own.
-                    drop(lease);
-                    let reply = self.acquire_again(fence, counter, said.clone()).await?;
-                    if reply != refused(RefusalReason::Missing) {
-                        return Ok(reply);
-                    }
 
-                    // The lock has ended between the two steps, so the next try takes it anew.
-                    if self.is_late() {
-                        return Ok(refused(RefusalReason::Stale));
-                    }
+        // The first attempt does not read the counter. Its transaction reports one that is too high.
+        let mut known_counter = 0;
+        let mut unused_lease = None;
+
+        for _ in 0..TRIES {
+            let next = fence.and_then(|fence| self.next(known_counter, &fence));
+            if fence.is_some() && next.is_none() {
+                return Ok(refused(RefusalReason::Exhausted));
+            }
+
+            let granting = self.reuse_or_grant(unused_lease.take());
+            let (made, count) = try_join(granting, self.count(next, fence)).await?;
+            let id = made.lease.id;
+            let reply = self.txn(txn::create(&self.keys, owner, id, count, said.as_ref())).await?;
+
+            let stored = match txn::created(&reply)? {
+                Created::Done => return self.confirm(made, count.map(|count| count.next)),
+                Created::TooHigh(counter) => {
+                    known_counter = counter;
+                    unused_lease = Some(made);
+                    continue;
                 }
-                Created::Taken(NameState { lock: Some(lock), .. }) => {
-                    drop(lease);
-                    return Ok(self.held(&lock).await);
+                Created::Taken(stored) => stored,
+            };
+            let Some(lock) = stored.lock else {
+                return Err(Failure::unexpected("the key of a held lock is missing"));
+            };
+
+            if !lock.is_of(owner) {
+                drop(made);
+                return Ok(self.held(&lock).await);
+            }
+
+            // Another copy of this transaction has created the lock.
+            if lock.lease == id {
+                if count.is_none() {
+                    return self.confirm(made, None);
                 }
-                Created::Taken(_) => return Err(Failure::unexpected("the key of a held lock is missing")),
+                return self.confirm(made, stored.counter.map(|counter| counter.value));
+            }
+
+            // The owner has the lock already. The next step makes a lease of its own.
+            drop(made);
+            let reply = self.acquire_again(fence, stored.counter, said.clone()).await?;
+            if reply != refused(RefusalReason::Missing) {
+                return Ok(reply);
+            }
+
+            // The lock has ended between the two steps, so the next try takes it anew.
+            if self.is_late() {
+                return Ok(refused(RefusalReason::Stale));
             }
         }
+
         Err(too_often())
+    }
+
+    async fn reuse_or_grant(&self, unused: Option<NewLease>) -> Result<NewLease> {
+        match unused {
+            Some(lease) => Ok(lease),
+            None => self.grant(self.ttl).await,
+        }
     }
 
     /// Grants the lock, which is on this lease.
     fn confirm(&self, mut made: NewLease, counter: Option<u64>) -> Result<Reply> {
         let core = &self.core;
         if core.env.now() >= made.lease.ends {
-            // The lease may have ended by now. What is left of it is revoked.
             let detail = "the lease may have ended before the reply came";
             return Err(Failure::new(NodeErrorKind::Timeout, detail).with_unknown_effect());
         }
+
+        // Only the new lease carries the lock from now on.
         made.keep = true;
-        // The earlier leases held the lock until now.
-        core.revoke_later(&self.holder, core.leases.attached(&self.holder, made.lease));
+        let earlier_leases = core.leases.attached(&self.holder, made.lease);
+        core.revoke_later(&self.holder, earlier_leases);
+
         core.note_free(&self.holder.name);
         Ok(granted(counter))
     }
 
-    /// Prolongs a lock that its owner asks for again. Its counter stays.
+    /// Prolongs a lock that its owner requests again. Its counter stays.
     async fn acquire_again(
         &self,
         fence: Option<Fence>,
         counter: Option<Counter>,
         said: Option<Description>,
     ) -> Result<Reply> {
-        let raise = match (fence, counter) {
-            (None, _) => None,
-            (Some(fence), Some(counter)) if self.core.protections.fence_once() => {
-                Some(Raise::new(counter.value, fence.retention))
-            }
-            // A counter that was lost under its lock is begun anew.
-            (Some(fence), counter) => match self.next(counter.map_or(0, |counter| counter.value), &fence) {
-                Some(next) => Some(Raise::new(next, fence.retention)),
-                None => return Ok(refused(RefusalReason::Exhausted)),
-            },
-        };
+        let mut raise = None;
+        if let Some(fence) = fence {
+            let Some(value) = self.repeated_counter(counter, &fence) else {
+                return Ok(refused(RefusalReason::Exhausted));
+            };
+            raise = Some(Raise::new(value, fence.retention));
+        }
+
         self.prolong(raise, false, said).await
     }
 
-    /// Moves the owner's lock to a new lease that ends no sooner than its present one.
+    /// The counter for an owner that has the lock already. `None`: the counter is exhausted.
+    fn repeated_counter(&self, stored: Option<Counter>, fence: &Fence) -> Option<u64> {
+        let Some(stored) = stored else {
+            // A counter that was lost under its lock is begun anew.
+            return self.next(0, fence);
+        };
+        if self.core.protections.fence_once() {
+            return Some(stored.value);
+        }
+
+        self.next(stored.value, fence)
+    }
+
+    /// Moves the owner's lock to a new lease that ends no sooner than its present one. With `restore`, a missing
+    /// lock is created.
     async fn prolong(&self, raise: Option<Raise>, restore: bool, said: Option<Description>) -> Result<Reply> {
         let Self { core, holder, keys, ttl, .. } = self;
         for _ in 0..TRIES {
             if self.is_late() {
                 return Ok(refused(RefusalReason::Stale));
             }
-            let from = match core.leases.current(holder) {
-                Some(lease) => Some(lease),
-                None => match self.find().await? {
-                    Found::Ours(lease) => Some(lease),
-                    Found::Nothing if restore => None,
-                    Found::Nothing => return Ok(self.lost(refused(RefusalReason::Missing))),
-                    Found::Refused(reply) => return Ok(self.lost(reply)),
-                },
+
+            let from = match self.find().await? {
+                Found::Ours(lease) => Some(lease),
+                Found::Nothing if restore => None,
+                Found::Nothing => return Ok(self.lost(refused(RefusalReason::Missing))),
+                Found::Refused(reply) => return Ok(self.lost(reply)),
             };
             let left = from.map_or(Duration::ZERO, |lease| lease.ends.saturating_since(core.env.now()));
             let lasts = if core.protections.never_shorten() { left.max(*ttl) } else { *ttl };
+
             // Without a new description the stored one moves along with the lock.
-            let said = match (&said, from) {
-                (None, Some(from)) => self.said_on(from.id).await?,
-                (said, _) => said.clone(),
+            let said = match from {
+                Some(from) if said.is_none() => self.said_on(from.id).await?,
+                _ => said.clone(),
             };
+
             let (mut made, least) = try_join(self.grant(lasts), self.least(raise)).await?;
             let to = made.lease.id;
-            let change = from.map_or(Change::Create { to }, |from| Change::Attach { from: from.id, to });
+            let change = match from {
+                Some(from) => Change::Attach { from: from.id, to },
+                None => Change::Create { to },
+            };
             let check_owner = core.protections.extend_owner_check();
             let txn = txn::change(keys, &holder.owner, change, least, said.as_ref(), check_owner);
+
             // From here on the lock may move to the new lease while its owner still counts on the old one's
             // end. So the new lease is revoked only when that can no longer happen.
             made.keep = true;
-            match self.txn(txn).await.and_then(|reply| txn::changed(&reply, least)) {
+            let changed = self.txn(txn).await.and_then(|reply| txn::changed(&reply, least));
+            let lock = match changed {
                 Ok(Changed::Done(counter)) => {
-                    // The lock has moved to the new lease.
+                    // The lock has moved to the new lease, whatever fails now.
                     let counter = self.settle_counter(counter, raise).await;
                     return self.confirm(made, counter.map_err(Failure::with_unknown_effect)?);
                 }
-                Ok(Changed::Not(Some(lock))) if lock.is_of(&holder.owner) && lock.lease == to => {
-                    let counter = self.look().await.map_err(Failure::with_unknown_effect)?.counter;
-                    return self
-                        .confirm(made, counter.map(|counter| counter.value).filter(|_| raise.is_some()));
-                }
-                Ok(Changed::Not(lock)) => {
-                    made.keep = false;
-                    // The next try looks for the lock.
-                    core.leases.unset_current(holder);
-                    match lock {
-                        Some(lock) if !lock.is_of(&holder.owner) => {
-                            let reply = self.held(&lock).await;
-                            return Ok(self.lost(reply));
-                        }
-                        None if !restore => return Ok(self.lost(refused(RefusalReason::Missing))),
-                        _ => {}
-                    }
-                }
+                Ok(Changed::Not(lock)) => lock,
                 Err(failure) => {
                     made.keep = failure.effect != Effect::None;
                     return Err(failure);
                 }
+            };
+
+            // Another copy of this transaction has moved the lock.
+            if lock.as_ref().is_some_and(|lock| lock.is_of(&holder.owner) && lock.lease == to) {
+                let counter = self.look().await.map_err(Failure::with_unknown_effect)?.counter;
+                if raise.is_none() {
+                    return self.confirm(made, None);
+                }
+                return self.confirm(made, counter.map(|counter| counter.value));
+            }
+
+            // The lock was not where this client expected it, so the next try reads it from the store.
+            made.keep = false;
+            core.leases.unset_current(holder);
+
+            if let Some(lock) = &lock
+                && !lock.is_of(&holder.owner)
+            {
+                let reply = self.held(lock).await;
+                return Ok(self.lost(reply));
+            }
+            if lock.is_none() && !restore {
+                return Ok(self.lost(refused(RefusalReason::Missing)));
             }
         }
+
         Err(too_often())
     }
 
     /// Revokes the leases of an owner that does not have the lock. None of them carries a lock that was reported as
     /// granted.
     fn lost(&self, reply: Reply) -> Reply {
-        self.core.revoke_later(&self.holder, self.core.leases.released(&self.holder));
+        let leases = self.core.leases.released(&self.holder);
+        self.core.revoke_later(&self.holder, leases);
         reply
     }
 
-    /// Looks for the owner's lock in the store.
+    /// Finds the lease of the owner's lock. The store is read only if this client knows none.
     async fn find(&self) -> Result<Found> {
-        let (core, holder) = (&self.core, &self.holder);
+        let Self { core, holder, .. } = self;
+        if let Some(lease) = core.leases.current(holder) {
+            return Ok(Found::Ours(lease));
+        }
+
         let Some(lock) = self.look().await?.lock else { return Ok(Found::Nothing) };
         if !lock.is_of(&holder.owner) && core.protections.extend_owner_check() {
             return Ok(Found::Refused(self.held(&lock).await));
         }
-        // A leader that was replaced without knowing it may tell a wrong time. Only the length of the new
+
+        // A leader that was replaced without knowing it may report a wrong time. Only the length of the new
         // lease depends on it. The time comes in whole seconds, rounded down.
         let left = core.remaining(lock.lease, self.until).await.unwrap_or_default();
         let now = core.env.now();
         let ends = now.saturating_add(left).saturating_add(Duration::from_secs(1));
         let lease = Lease { id: lock.lease, ends };
-        if lock.is_of(&holder.owner) && lock.lease != 0 {
+
+        if lock.is_of(&holder.owner) && lock.lease != NO_LEASE {
             core.leases.found(holder, lease, now);
         }
         Ok(Found::Ours(lease))
@@ -351,16 +430,24 @@ impl LockRequest {
         self.core.counter_lease(keep, self.until).await
     }
 
+    /// Prepares the counter's step to `next` for a new lock. `None`: the request has no fence.
     async fn count(&self, next: Option<u64>, fence: Option<Fence>) -> Result<Option<Count>> {
-        let (Some(next), Some(fence)) = (next, fence) else { return Ok(None) };
+        let Some(next) = next else { return Ok(None) };
+        let Some(fence) = fence else { return Ok(None) };
         let lease = self.counter_lease(next, fence.retention).await?;
-        Ok(Some(Count { next, most: next.saturating_sub(fence.span.max(1)), lease }))
+
+        // The counter must rise by the whole span, and by one at least.
+        let most = next.saturating_sub(fence.span.max(1));
+        Ok(Some(Count { next, most, lease }))
     }
 
+    /// Prepares a raise of the counter: its target, and a lease that keeps it.
     async fn least(&self, raise: Option<Raise>) -> Result<Option<Least>> {
         let Some(raise) = raise else { return Ok(None) };
+
         let to = raise.to.clamp(1, FencingToken::MAX);
-        Ok(Some(Least { to, lease: self.counter_lease(to, raise.retention).await? }))
+        let lease = self.counter_lease(to, raise.retention).await?;
+        Ok(Some(Least { to, lease }))
     }
 
     /// Makes sure that a counter above the requested value is kept for long enough, too.
@@ -369,11 +456,13 @@ impl LockRequest {
         counter: Option<Result<u64, Counter>>,
         raise: Option<Raise>,
     ) -> Result<Option<u64>> {
-        let (Some(counter), Some(raise)) = (counter, raise) else { return Ok(None) };
+        let Some(raise) = raise else { return Ok(None) };
         let counter = match counter {
-            Ok(value) => return Ok(Some(value)),
-            Err(higher) => higher,
+            None => return Ok(None),
+            Some(Ok(value)) => return Ok(Some(value)),
+            Some(Err(higher)) => higher,
         };
+
         let lease = self.counter_lease(counter.value, raise.retention).await?;
         if lease != counter.lease {
             let least = Least { to: counter.value, lease };
@@ -384,22 +473,26 @@ impl LockRequest {
 
     /// Runs a transaction that puts the lock on a lease, or the counter.
     async fn txn(&self, txn: Txn) -> Result<TxnResponse> {
-        let reply = self.core.txn(txn, self.until).await;
-        reply.map_err(|failure| match failure.is_lease_gone {
-            false => failure,
-            true => {
+        match self.core.txn(txn, self.until).await {
+            Err(failure) if failure.is_lease_gone => {
                 // The missing lease may be that of the lock, or that of the counters.
                 self.core.forget_counter_lease();
+
                 let detail = "the lease has ended before it was used; the lock was not taken";
-                Failure { effect: failure.effect, ..Failure::new(NodeErrorKind::NotReady, detail) }
+                Err(Failure { effect: failure.effect, ..Failure::new(NodeErrorKind::NotReady, detail) })
             }
-        })
+            result => result,
+        }
     }
 }
 
+/// The result of the search for an owner's lock.
 enum Found {
+    /// The lock is on this lease.
     Ours(Lease),
+    /// Nobody has the lock.
     Nothing,
+    /// Another owner has the lock.
     Refused(Reply),
 }
 

@@ -13,6 +13,7 @@ use crate::id::Instant;
 use crate::node::{PeriodRecord, PeriodRequest};
 
 impl Core {
+    /// Stores the request's record unless the same or a newer version is there. Returns the stored record.
     pub(super) async fn period(
         self: Arc<Self>,
         request: PeriodRequest,
@@ -32,9 +33,13 @@ impl Core {
                 Txn::new().when([is_newer]).and_then([read()]).or_else([put, read()])
             }
         };
-        let Some(TxnOpResponse::Get(found)) = self.txn(txn, until).await?.op_responses().pop() else {
+
+        let last_result = self.txn(txn, until).await?.op_responses().pop();
+        let Some(TxnOpResponse::Get(found)) = last_result else {
             return Err(Failure::unexpected("the period record was not read"));
         };
-        Ok(found.kvs().first().map(|stored| parse(&key, stored.value())).transpose()?)
+
+        let Some(stored) = found.kvs().first() else { return Ok(None) };
+        Ok(Some(parse(&key, stored.value())?))
     }
 }

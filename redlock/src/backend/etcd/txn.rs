@@ -16,12 +16,14 @@ use crate::node::{Description, NodeErrorKind};
 /// The common counter bound is set this far above a counter, in microseconds, so that not every lock has to write
 /// it.
 const STEP: u64 = 10_000_000;
+/// The lease id of a key that never expires.
+pub(super) const NO_LEASE: i64 = 0;
 
 /// The content of a lock's key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Lock {
     pub(super) owner: Vec<u8>,
-    /// 0: the key is on no lease.
+    /// The id of the key's lease, or [`NO_LEASE`].
     pub(super) lease: i64,
 }
 
@@ -80,6 +82,7 @@ pub(super) enum Change {
 /// The result of an attempt to create a lock.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Created {
+    /// The lock was created.
     Done,
     /// The lock is free, but its counter is higher than expected. Nothing was done.
     TooHigh(u64),
@@ -109,6 +112,18 @@ fn is_above(key: impl Into<Vec<u8>>, counter: u64) -> Compare {
     Compare::value(key, CompareOp::Greater, digits(counter))
 }
 
+fn is_free(keys: &Keys) -> Compare {
+    Compare::create_revision(&keys.main[..], CompareOp::Equal, 0)
+}
+
+fn has_owner(keys: &Keys, owner: impl Into<Vec<u8>>) -> Compare {
+    Compare::value(&keys.main[..], CompareOp::Equal, owner)
+}
+
+fn is_on_lease(key: &[u8], lease: i64) -> Compare {
+    Compare::lease(key, CompareOp::Equal, lease)
+}
+
 /// Keeps the common counter bound above every counter.
 fn raise_top(counter: u64) -> TxnOp {
     let counter_bound = digits(counter.saturating_add(STEP).min(FencingToken::MAX));
@@ -118,10 +133,10 @@ fn raise_top(counter: u64) -> TxnOp {
 
 /// Reads a name. The read is linearizable: a majority has agreed to what it shows.
 pub(super) fn look(keys: &Keys) -> Txn {
-    Txn::new().and_then(read(keys))
+    Txn::new().and_then(get_all(keys))
 }
 
-fn read(keys: &Keys) -> [TxnOp; 3] {
+fn get_all(keys: &Keys) -> [TxnOp; 3] {
     [&keys.main, &keys.counter, &keys.said].map(|key| TxnOp::get(&key[..], None))
 }
 
@@ -140,21 +155,23 @@ pub(super) fn create(
 ) -> Txn {
     let lock = put(&keys.main, &owner.to_hex(), lease);
     let said = say(keys, said, lease);
-    let grant = match count {
-        None => [lock].into_iter().chain(said).collect::<Vec<_>>(),
+
+    let grant: Vec<_> = match count {
+        None => [lock].into_iter().chain(said).collect(),
         Some(count) => {
             let counter = put(&keys.counter, &digits(count.next), count.lease);
-            let inner = Txn::new()
+            let writes: Vec<_> = [lock, counter, raise_top(count.next)].into_iter().chain(said).collect();
+
+            // A counter that is too high is only read, so that the next attempt can go above it.
+            let fenced = Txn::new()
                 .when([is_above(&keys.counter[..], count.most)])
                 .and_then([TxnOp::get(&keys.counter[..], None)])
-                .or_else([lock, counter, raise_top(count.next)].into_iter().chain(said).collect::<Vec<_>>());
-            vec![TxnOp::txn(inner)]
+                .or_else(writes);
+            vec![TxnOp::txn(fenced)]
         }
     };
-    Txn::new()
-        .when([Compare::create_revision(&keys.main[..], CompareOp::Equal, 0)])
-        .and_then(grant)
-        .or_else(read(keys))
+
+    Txn::new().when([is_free(keys)]).and_then(grant).or_else(get_all(keys))
 }
 
 /// Changes an owner's lock. Without `check_owner` it may be anybody's lock.
@@ -166,30 +183,28 @@ pub(super) fn change(
     said: Option<&Description>,
     check_owner: bool,
 ) -> Txn {
-    let text = owner.to_hex();
-    let is_owners = Compare::value(&keys.main[..], CompareOp::Equal, text.as_bytes());
-    let (mut compares, lock) = match change {
-        Change::None => (vec![is_owners], None),
-        Change::Attach { from, to } => {
-            // The lease is compared too, so that an extension that was given up cannot take effect after a
-            // later one.
-            let is_on = Compare::lease(&keys.main[..], CompareOp::Equal, from);
-            (vec![is_on, is_owners], Some(put(&keys.main, &text, to)))
+    let owner = owner.to_hex();
+    let compares = match change {
+        Change::None => vec![has_owner(keys, owner.as_bytes())],
+        // The lease is compared too, so that an extension that was given up cannot take effect after a
+        // later one.
+        Change::Attach { from, .. } if check_owner => {
+            vec![is_on_lease(&keys.main, from), has_owner(keys, owner.as_bytes())]
         }
-        Change::Create { to } => {
-            let is_free = Compare::create_revision(&keys.main[..], CompareOp::Equal, 0);
-            (vec![is_free], Some(put(&keys.main, &text, to)))
-        }
+        Change::Attach { from, .. } => vec![is_on_lease(&keys.main, from)],
+        Change::Create { .. } => vec![is_free(keys)],
     };
-    if !check_owner && compares.len() > 1 {
-        compares.truncate(1);
+
+    // `changed` expects the counter's result first.
+    let mut operations = Vec::new();
+    if let Some(least) = least {
+        operations.push(raise(keys, least));
     }
-    let said = match change {
-        Change::None => None,
-        Change::Attach { to, .. } | Change::Create { to } => say(keys, said, to),
-    };
-    let operations: Vec<_> =
-        least.map(|least| raise(keys, least)).into_iter().chain(lock).chain(said).collect();
+    if let Change::Attach { to, .. } | Change::Create { to } = change {
+        operations.push(put(&keys.main, &owner, to));
+        operations.extend(say(keys, said, to));
+    }
+
     Txn::new().when(compares).and_then(operations).or_else([TxnOp::get(&keys.main[..], None)])
 }
 
@@ -197,26 +212,25 @@ pub(super) fn change(
 /// returned, since it may have to be kept for longer.
 fn raise(keys: &Keys, least: Least) -> TxnOp {
     let key = &keys.counter[..];
-    let is_there = Compare::value(key, CompareOp::Equal, digits(least.to));
-    let lower = [put(key, &digits(least.to), least.lease), raise_top(least.to)];
-    let not_there =
-        Txn::new().when([is_above(key, least.to)]).and_then([TxnOp::get(key, None)]).or_else(lower);
-    let there = Txn::new().when([Compare::lease(key, CompareOp::Equal, least.lease)]).or_else([put(
-        key,
-        &digits(least.to),
-        least.lease,
-    )]);
-    TxnOp::txn(Txn::new().when([is_there]).and_then([TxnOp::txn(there)]).or_else([TxnOp::txn(not_there)]))
+    let target = digits(least.to);
+
+    let if_lower = [put(key, &target, least.lease), raise_top(least.to)];
+    let if_different =
+        Txn::new().when([is_above(key, least.to)]).and_then([TxnOp::get(key, None)]).or_else(if_lower);
+    let if_equal = Txn::new().when([is_on_lease(key, least.lease)]).or_else([put(key, &target, least.lease)]);
+
+    let is_equal = Compare::value(key, CompareOp::Equal, target);
+    let txn =
+        Txn::new().when([is_equal]).and_then([TxnOp::txn(if_equal)]).or_else([TxnOp::txn(if_different)]);
+    TxnOp::txn(txn)
 }
 
 /// Moves a counter to another lease, if it still has this value.
 pub(super) fn keep(keys: &Keys, least: Least) -> Txn {
     let key = &keys.counter[..];
-    Txn::new().when([Compare::value(key, CompareOp::Equal, digits(least.to))]).and_then([put(
-        key,
-        &digits(least.to),
-        least.lease,
-    )])
+    let is_unchanged = Compare::value(key, CompareOp::Equal, digits(least.to));
+    let move_to_lease = put(key, &digits(least.to), least.lease);
+    Txn::new().when([is_unchanged]).and_then([move_to_lease])
 }
 
 /// Replaces the owner that was read. `None` means that the name was free.
@@ -229,100 +243,125 @@ pub(super) fn replace(
 ) -> Txn {
     let compares = match seen {
         // An extension moves the lock to another lease, which may last longer.
-        Some(lock) => vec![
-            Compare::lease(&keys.main[..], CompareOp::Equal, lock.lease),
-            Compare::value(&keys.main[..], CompareOp::Equal, &lock.owner[..]),
-        ],
-        None => vec![Compare::create_revision(&keys.main[..], CompareOp::Equal, 0)],
+        Some(lock) => vec![is_on_lease(&keys.main, lock.lease), has_owner(keys, &lock.owner[..])],
+        None => vec![is_free(keys)],
     };
-    let puts: Vec<_> =
-        [put(&keys.main, &owner.to_hex(), lease)].into_iter().chain(say(keys, said, lease)).collect();
+
+    let mut puts = vec![put(&keys.main, &owner.to_hex(), lease)];
+    puts.extend(say(keys, said, lease));
     Txn::new().when(compares).and_then(puts)
 }
 
 /// Takes a lock from its owner.
 pub(super) fn delete(keys: &Keys, owner: &OwnerToken, check_owner: bool) -> Txn {
-    let is_owners = Compare::value(&keys.main[..], CompareOp::Equal, owner.to_hex());
-    let is_held = Compare::create_revision(&keys.main[..], CompareOp::Greater, 0);
+    let may_delete = if check_owner {
+        has_owner(keys, owner.to_hex())
+    } else {
+        Compare::create_revision(&keys.main[..], CompareOp::Greater, 0)
+    };
+
+    // The deleted key names its lease, which the caller revokes.
     let options = etcd_client::DeleteOptions::new().with_prev_key();
-    Txn::new()
-        .when([if check_owner { is_owners } else { is_held }])
-        .and_then([TxnOp::delete(&keys.main[..], Some(options)), TxnOp::delete(&keys.said[..], None)])
+    let deletions = [TxnOp::delete(&keys.main[..], Some(options)), TxnOp::delete(&keys.said[..], None)];
+    Txn::new().when([may_delete]).and_then(deletions)
 }
 
 /// Parses the reply to [`look`].
-pub(super) fn seen(reply: &TxnResponse) -> Result<NameState> {
-    let revision = reply.header().map(etcd_client::ResponseHeader::revision);
-    let Some(revision) = revision.filter(|&revision| revision > 0) else {
+pub(super) fn name_state(reply: &TxnResponse) -> Result<NameState> {
+    let revision = reply.header().map_or(0, etcd_client::ResponseHeader::revision);
+    if revision <= 0 {
         return Err(Failure::unexpected("it has no revision"));
-    };
-    match &reply.op_responses()[..] {
-        [TxnOpResponse::Get(lock), TxnOpResponse::Get(counter), TxnOpResponse::Get(said)] => {
-            let lock = lock_of(lock);
-            let said = lock.as_ref().and_then(|lock| said_on(said, lock.lease));
-            Ok(NameState { lock, counter: counter_of(counter)?, said, revision })
-        }
-        _ => Err(Failure::unexpected("unexpected result of a read")),
     }
+
+    let results = reply.op_responses();
+    let [TxnOpResponse::Get(lock), TxnOpResponse::Get(counter), TxnOpResponse::Get(said)] = &results[..]
+    else {
+        return Err(Failure::unexpected("unexpected result of a read"));
+    };
+
+    let lock = lock_of(lock);
+    let said = lock.as_ref().and_then(|lock| said_on(said, lock.lease));
+    Ok(NameState { lock, counter: counter_of(counter)?, said, revision })
 }
 
 /// A description, if it belongs to the lock on this lease.
 pub(super) fn said_on(reply: &GetResponse, lease: i64) -> Option<Description> {
-    let said = reply.kvs().first().filter(|said| lease != 0 && said.lease() == lease)?;
-    Description::from_stored(said.value())
+    let stored = reply.kvs().first()?;
+    if lease == NO_LEASE || stored.lease() != lease {
+        return None;
+    }
+
+    Description::from_stored(stored.value())
 }
 
 /// Parses the reply to [`create`].
 pub(super) fn created(reply: &TxnResponse) -> Result<Created> {
     if !reply.succeeded() {
-        return seen(reply).map(Created::Taken);
+        return name_state(reply).map(Created::Taken);
     }
-    match &reply.op_responses()[..] {
-        [TxnOpResponse::Put(_), ..] => Ok(Created::Done),
-        [TxnOpResponse::Txn(inner)] if !inner.succeeded() => Ok(Created::Done),
-        [TxnOpResponse::Txn(inner)] => match &inner.op_responses()[..] {
-            [TxnOpResponse::Get(counter)] => {
-                Ok(Created::TooHigh(counter_of(counter)?.map_or(0, |counter| counter.value)))
-            }
-            _ => Err(Failure::unexpected("unexpected result of an acquire")),
-        },
-        _ => Err(Failure::unexpected("unexpected result of an acquire")),
+
+    let results = reply.op_responses();
+    let is_too_high = match &results[..] {
+        // A request without a fence compares no counter.
+        [TxnOpResponse::Put(_), ..] => return Ok(Created::Done),
+        [TxnOpResponse::Txn(inner)] => inner,
+        _ => return Err(Failure::unexpected("unexpected result of an acquire")),
+    };
+    if !is_too_high.succeeded() {
+        return Ok(Created::Done);
     }
+
+    let [TxnOpResponse::Get(counter)] = &is_too_high.op_responses()[..] else {
+        return Err(Failure::unexpected("unexpected result of an acquire"));
+    };
+    Ok(Created::TooHigh(counter_of(counter)?.map_or(0, |counter| counter.value)))
 }
 
 /// Parses the reply to [`change`].
 pub(super) fn changed(reply: &TxnResponse, least: Option<Least>) -> Result<Changed> {
-    let operations = reply.op_responses();
+    let results = reply.op_responses();
     if !reply.succeeded() {
-        return match &operations[..] {
-            [TxnOpResponse::Get(lock)] => Ok(Changed::Not(lock_of(lock))),
-            _ => Err(Failure::unexpected("unexpected result of an update")),
+        let [TxnOpResponse::Get(lock)] = &results[..] else {
+            return Err(Failure::unexpected("unexpected result of an update"));
         };
+        return Ok(Changed::Not(lock_of(lock)));
     }
+
     let Some(least) = least else { return Ok(Changed::Done(None)) };
-    let Some(TxnOpResponse::Txn(outer)) = operations.first() else {
-        return Err(Failure::unexpected("unexpected result of a counter update"));
+    let counter = match higher_counter(results.first())? {
+        Some(higher) => Err(higher),
+        None => Ok(least.to),
     };
-    match &outer.op_responses()[..] {
-        [TxnOpResponse::Txn(_)] if outer.succeeded() => Ok(Changed::Done(Some(Ok(least.to)))),
-        [TxnOpResponse::Txn(inner)] if !inner.succeeded() => Ok(Changed::Done(Some(Ok(least.to)))),
-        [TxnOpResponse::Txn(inner)] => match &inner.op_responses()[..] {
-            [TxnOpResponse::Get(counter)] => match counter_of(counter)? {
-                Some(counter) => Ok(Changed::Done(Some(Err(counter)))),
-                None => Err(Failure::unexpected("the key of a compared counter is missing")),
-            },
-            _ => Err(Failure::unexpected("unexpected result of a counter update")),
-        },
-        _ => Err(Failure::unexpected("unexpected result of a counter update")),
+    Ok(Changed::Done(Some(counter)))
+}
+
+/// Parses the result of [`raise`]. `None`: the counter stands at its target.
+fn higher_counter(result: Option<&TxnOpResponse>) -> Result<Option<Counter>> {
+    let malformed = || Failure::unexpected("unexpected result of a counter update");
+    let Some(TxnOpResponse::Txn(outer)) = result else { return Err(malformed()) };
+    let [TxnOpResponse::Txn(inner)] = &outer.op_responses()[..] else { return Err(malformed()) };
+
+    let was_equal = outer.succeeded();
+    let was_higher = !was_equal && inner.succeeded();
+    if !was_higher {
+        return Ok(None);
+    }
+
+    let [TxnOpResponse::Get(counter)] = &inner.op_responses()[..] else { return Err(malformed()) };
+    match counter_of(counter)? {
+        Some(counter) => Ok(Some(counter)),
+        None => Err(Failure::unexpected("the key of a compared counter is missing")),
     }
 }
 
-/// Whether [`delete`] has found the lock, and the lease that it was on.
+/// The lease of the lock that [`delete`] has removed. `None`: it has removed nothing.
 pub(super) fn deleted(reply: &TxnResponse) -> Option<i64> {
-    match (reply.succeeded(), &reply.op_responses()[..]) {
-        (true, [TxnOpResponse::Delete(gone), ..]) => Some(gone.prev_kvs().first().map_or(0, KeyValue::lease)),
-        _ => None,
+    if !reply.succeeded() {
+        return None;
     }
+
+    let [TxnOpResponse::Delete(gone), ..] = &reply.op_responses()[..] else { return None };
+    Some(gone.prev_kvs().first().map_or(NO_LEASE, KeyValue::lease))
 }
 
 fn lock_of(reply: &GetResponse) -> Option<Lock> {
@@ -337,12 +376,16 @@ fn counter_of(reply: &GetResponse) -> Result<Option<Counter>> {
 /// A counter as it is stored.
 pub(super) fn number(text: &[u8]) -> Result<u64> {
     let is_ours = text.len() == 16 && text.iter().all(u8::is_ascii_digit);
-    let number = std::str::from_utf8(text).ok().filter(|_| is_ours).and_then(|text| text.parse().ok());
-    number.ok_or_else(|| {
-        let detail = "the key of its fencing counter (#redlock:aux:...) has an invalid value; delete that \
-             key while nobody holds the lock";
-        Failure::new(NodeErrorKind::WrongType, detail)
-    })
+    if is_ours
+        && let Ok(text) = std::str::from_utf8(text)
+        && let Ok(number) = text.parse()
+    {
+        return Ok(number);
+    }
+
+    let detail = "the key of its fencing counter (#redlock:aux:...) has an invalid value; delete that \
+         key while nobody holds the lock";
+    Err(Failure::new(NodeErrorKind::WrongType, detail))
 }
 
 #[cfg(test)]

@@ -14,26 +14,37 @@ pub(super) fn parse(text: &str) -> Result<EtcdConfig, EtcdConfigError> {
         "etcds" => Some(TlsFiles::platform()),
         _ => return Err(EtcdConfigError::Scheme),
     };
+
     if url.repeats_scheme() {
         return Err(EtcdConfigError::Trailing {
             part: "second scheme (members share one, as in etcd://A,B,C)",
         });
     }
-    let has_path = !matches!(url.path, "" | "/");
-    if let Some(part) = url.trailing.or(has_path.then_some("path (/)")) {
+    if let Some(part) = url.trailing {
         return Err(EtcdConfigError::Trailing { part });
+    }
+    if !matches!(url.path, "" | "/") {
+        return Err(EtcdConfigError::Trailing { part: "path (/)" });
     }
     if url.endpoints.is_empty() {
         return Err(EtcdConfigError::NoEndpoints);
     }
+
     let mut config = EtcdConfig::new(url.endpoints.split(','))?;
     config.access.tls = tls;
-    let decode = |text, part| decode(text).ok_or(EtcdConfigError::Encoding { part });
-    match url.login.map(|(user, password)| (user, password.unwrap_or_default())) {
-        None | Some(("", "")) => Ok(config),
-        Some(("", _) | (_, "")) => Err(EtcdConfigError::LoginIncomplete),
-        Some((user, password)) => Ok(config.login(decode(user, "user")?, decode(password, "password")?)),
+
+    let (user, password) = url.login.unwrap_or_default();
+    let password = password.unwrap_or_default();
+    if user.is_empty() && password.is_empty() {
+        return Ok(config);
     }
+    if user.is_empty() || password.is_empty() {
+        return Err(EtcdConfigError::LoginIncomplete);
+    }
+
+    let user = decode(user).ok_or(EtcdConfigError::Encoding { part: "user" })?;
+    let password = decode(password).ok_or(EtcdConfigError::Encoding { part: "password" })?;
+    Ok(config.login(user, password))
 }
 
 #[cfg(test)]

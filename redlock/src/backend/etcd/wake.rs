@@ -28,8 +28,11 @@ const IDLE: Duration = Duration::from_secs(10);
 /// Notifies a waiter that its wait has ended.
 type Tell = oneshot::Sender<Result<()>>;
 
+/// A command for the task that serves the stream.
 enum WatchOrder {
+    /// Begins a watch under this id.
     Watch { id: i64, waiter: Waiter },
+    /// Ends the watch of a waiter that has gone.
     Cancel { id: i64 },
 }
 
@@ -90,6 +93,8 @@ impl Wakeups {
                 Err(back) => order = back.0,
             }
         }
+
+        // No task serves a stream, so this watch starts one.
         let (orders, receiver) = mpsc::unbounded_channel();
         // The receiver is here, so that this cannot fail.
         let _ = orders.send(order);
@@ -103,6 +108,8 @@ impl Wakeups {
 async fn serve(core: Arc<Core>, mut orders: mpsc::UnboundedReceiver<WatchOrder>) {
     let mut waiting: HashMap<i64, Waiter> = HashMap::new();
     let failure = serve_until_failure(&core, &mut orders, &mut waiting).await;
+
+    // Waiters whose commands are still queued must get the failure too.
     orders.close();
     while let Ok(order) = orders.try_recv() {
         if let WatchOrder::Watch { id, waiter } = order {
@@ -115,6 +122,7 @@ async fn serve(core: Arc<Core>, mut orders: mpsc::UnboundedReceiver<WatchOrder>)
     }
 }
 
+/// Passes commands to the stream, and its events to the waiters. Returns why the stream has ended.
 async fn serve_until_failure(
     core: &Arc<Core>,
     orders: &mut mpsc::UnboundedReceiver<WatchOrder>,
@@ -123,13 +131,13 @@ async fn serve_until_failure(
     let (member, mut moves) = core.ensemble.preferred();
     let mut name_moved = std::pin::pin!(member.moved.notified());
     let mut stream: Option<WatchStream> = None;
-    // When the stream was opened, and whether it has a fresh token that has not served yet.
-    let (mut opened, mut is_fresh) = (core.env.now(), false);
+    let mut opened = core.env.now();
+    // Whether the stream has a fresh token that has not served yet.
+    let mut is_fresh = false;
+
     loop {
-        let idle = match waiting.is_empty() {
-            true => sleep(&*core.env, IDLE),
-            false => Box::pin(std::future::pending()),
-        };
+        let idle =
+            if waiting.is_empty() { sleep(&*core.env, IDLE) } else { Box::pin(std::future::pending()) };
         let next = tokio::select! {
             order = orders.recv() => Next::WatchOrder(order),
             message = next_message(&mut stream) => Next::Message(message),
@@ -137,32 +145,37 @@ async fn serve_until_failure(
             () = &mut name_moved => return ended("the member has another address"),
             () = idle => return ended("nobody needed it"),
         };
+
         match next {
             Next::WatchOrder(None) => return ended("the node has been dropped"),
             Next::WatchOrder(Some(WatchOrder::Watch { id, waiter })) => {
                 let is_first = stream.is_none();
                 let begun = begin(core, &member, &mut stream, id, &waiter).await;
+
+                // The waiter is recorded even after a failure, so that it learns the reason.
                 waiting.insert(id, waiter);
                 if let Err(failure) = begun {
                     return failure;
                 }
+
                 if is_first {
                     opened = core.env.now();
                 }
             }
             Next::WatchOrder(Some(WatchOrder::Cancel { id })) => {
-                // A watch whose waiter has been told is cancelled already.
-                if waiting.remove(&id).is_some()
-                    && let Some(stream) = &mut stream
-                    && let Err(error) = stream.cancel(id).await
-                {
+                // A watch whose waiter has been notified is cancelled already.
+                let was_waiting = waiting.remove(&id).is_some();
+                if was_waiting && let Err(error) = cancel(&mut stream, id).await {
                     return failed(&error, &member);
                 }
             }
+            // etcd has refused a new watch.
             Next::Message(Ok(Some(message))) if message.created() && message.canceled() => {
                 if is_fresh {
                     return ended(&format!("etcd refuses to watch: {}", message.cancel_reason()));
                 }
+
+                // The token may have expired, so all watches move to a stream with a new one.
                 member.log_in_again(opened);
                 stream = None;
                 for (&id, waiter) in waiting.iter() {
@@ -170,13 +183,15 @@ async fn serve_until_failure(
                         return failure;
                     }
                 }
-                (opened, is_fresh) = (core.env.now(), stream.is_some());
+
+                opened = core.env.now();
+                is_fresh = stream.is_some();
             }
             Next::Message(Ok(Some(message))) => {
                 is_fresh = false;
-                if let Some(id) = tell(&message, waiting)
-                    && let Some(stream) = &mut stream
-                    && let Err(error) = stream.cancel(id).await
+                let finished = tell(&message, waiting);
+                if let Some(id) = finished
+                    && let Err(error) = cancel(&mut stream, id).await
                 {
                     return failed(&error, &member);
                 }
@@ -187,8 +202,16 @@ async fn serve_until_failure(
     }
 }
 
+async fn cancel(stream: &mut Option<WatchStream>, id: i64) -> Result<(), Error> {
+    let Some(stream) = stream else { return Ok(()) };
+    stream.cancel(id).await
+}
+
+/// The next input of the task that serves the stream.
 enum Next {
+    /// A waiter's command. `None`: the node was dropped.
     WatchOrder(Option<WatchOrder>),
+    /// A message from etcd. `Ok(None)`: the stream has ended.
     Message(Result<Option<WatchResponse>, Error>),
 }
 
@@ -213,13 +236,13 @@ async fn begin(
         .with_start_revision(waiter.from)
         .with_filters([WatchFilterType::NoPut]);
     let key = waiter.key.clone();
-    match stream {
-        Some(stream) => stream.watch(key, Some(options)).await.map_err(|error| failed(&error, member)),
-        None => {
-            *stream = Some(open(core, member, key, options).await?);
-            Ok(())
-        }
+
+    if let Some(stream) = stream {
+        return stream.watch(key, Some(options)).await.map_err(|error| failed(&error, member));
     }
+
+    *stream = Some(open(core, member, key, options).await?);
+    Ok(())
 }
 
 /// Opens the stream with its first watch.
@@ -252,8 +275,13 @@ fn tell(message: &WatchResponse, waiting: &mut HashMap<i64, Waiter>) -> Option<i
         }
         return None;
     }
-    let is_gone = message.events().iter().any(|event| event.event_type() == EventType::Delete);
-    let waiter = is_gone.then(|| waiting.remove(&id)).flatten()?;
+
+    let is_deleted = message.events().iter().any(|event| event.event_type() == EventType::Delete);
+    if !is_deleted {
+        return None;
+    }
+
+    let waiter = waiting.remove(&id)?;
     let _ = waiter.tell.send(Ok(()));
     Some(id)
 }
