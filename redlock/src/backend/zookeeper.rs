@@ -166,9 +166,15 @@ impl ZooKeeperNode {
     fn vote(self: Arc<Self>, request: LockRequest) -> NodeFuture<Reply> {
         self.run(Some(request.name.clone()), Some(request.deadline), |core| async move {
             opening::prepare_write(&core).await?;
-            let name = matches!(request.kind, RequestKind::Acquire(_)).then(|| request.name.clone());
+
+            let acquired_name = match request.kind {
+                RequestKind::Acquire(_) => Some(request.name.clone()),
+                RequestKind::Extend { .. } | RequestKind::Raise(_) => None,
+            };
             let reply = request.run(&core).await;
-            if let Some(name) = name {
+
+            // Woken waiters have kept their places in the queue for this attempt.
+            if let Some(name) = acquired_name {
                 core.woken.replied(&name);
             }
             reply
@@ -223,8 +229,8 @@ impl Node for ZooKeeperNode {
 
     fn raise(self: Arc<Self>, request: RaiseRequest) -> NodeFuture<Reply> {
         let RaiseRequest { name, owner, ttl, deadline, fence, .. } = request;
-        let (description, kind) = (None, RequestKind::Raise(fence));
-        self.vote(LockRequest { name, owner, ttl, deadline, description, kind })
+        let kind = RequestKind::Raise(fence);
+        self.vote(LockRequest { name, owner, ttl, deadline, description: None, kind })
     }
 
     fn release(self: Arc<Self>, request: ReleaseRequest) -> NodeFuture<Released> {

@@ -23,7 +23,7 @@ use crate::node::{
 };
 
 /// How often a request is tried when others change the name in between.
-const TRIES: usize = 8;
+pub(super) const TRIES: usize = 8;
 /// Added to a TTL for the time that the reply takes.
 const REPLY_TIME: Duration = Duration::from_millis(200);
 /// The bound of all counters is set this far ahead, so that not every lock has to write it.
@@ -41,8 +41,11 @@ pub(super) struct LockRequest {
 }
 
 pub(super) enum RequestKind {
+    /// Takes a free lock. With a fence, the counter advances.
     Acquire(Option<Fence>),
+    /// Prolongs the owner's lock. With `restore`, a missing lock is created.
     Extend { fence: Option<Raise>, restore: bool },
+    /// Raises the counter, and leaves the owner's lock as it is.
     Raise(Raise),
 }
 
@@ -68,6 +71,7 @@ struct Attempt<'a> {
 
 /// The result of an attempt's transaction.
 enum Written {
+    /// The transaction has succeeded.
     Done(Reply),
     /// The name has changed since the look.
     Conflict,
@@ -80,14 +84,20 @@ impl LockRequest {
         let session = &*core.session().await?;
         core.check_ttl(session, self.ttl.get())?;
         let paths = &core.tree.name(&self.name);
-        let (mut pinning, mut pin) = (None::<Pinning<'_>>, None);
+
+        // A pin is needed only after a sweep has made an attempt fail.
+        let mut pinning: Option<Pinning<'_>> = None;
+        let mut pin = None;
+
         for _ in 0..TRIES {
+            // The version of the sweeps must be older than the counter, so that read is sent first.
             let swept = Swept::read(core, session);
             let seen = session.look(paths).await.map_err(|error| core.failed(error))?;
             let swept = swept.await.map_err(|error| core.failed(error))?;
             if let Some(reply) = pinning.take() {
                 pin = reply.await;
             }
+
             let attempt = Attempt { request: &self, core, session, paths, seen, swept, pin: pin.as_ref() };
             if let Some(refusal) = attempt.refusal() {
                 if !self.is_raise() {
@@ -96,6 +106,7 @@ impl LockRequest {
                 }
                 return refusal;
             }
+
             let count = match attempt.count() {
                 Ok(count) => count,
                 Err(refusal) => return Ok(refusal),
@@ -104,90 +115,113 @@ impl LockRequest {
                 attempt.end_open_sweep().await.map_err(|error| core.failed(error))?;
                 continue;
             }
+
+            // The lock ends with the session, so the session must outlast the TTL.
             if !self.is_raise() {
                 session.prove(self.ttl.get().saturating_add(REPLY_TIME)).await;
             }
             if core.protections.stale_deadline() && core.env.now() > self.deadline {
                 return Ok(refused(RefusalReason::Stale));
             }
+
             match attempt.write(count).await? {
                 Written::Done(reply) => return Ok(reply),
                 Written::Conflict => {}
                 Written::Swept => {
-                    pinning = Some(attempt.pin_name(session).map_err(|error| core.failed(error))?)
+                    pinning = Some(attempt.pin_name(session).map_err(|error| core.failed(error))?);
                 }
             }
         }
-        let detail = format!("gave up after {TRIES} write conflicts on the lock's znode; try again");
-        Err(core.error(NodeErrorKind::NotReady, detail))
+
+        Err(too_many_conflicts(core))
     }
 
     fn is_raise(&self) -> bool {
         matches!(self.kind, RequestKind::Raise(_))
     }
+
+    fn may_create(&self) -> bool {
+        matches!(self.kind, RequestKind::Acquire(_) | RequestKind::Extend { restore: true, .. })
+    }
 }
 
 impl Attempt<'_> {
-    /// The refusal, if another owner has the lock.
+    /// The refusal or error that the stored lock leads to. `None`: the request may go on.
     fn refusal(&self) -> Option<Result<Reply, NodeError>> {
         let Self { request, core, paths, seen, .. } = self;
-        let may_create =
-            matches!(request.kind, RequestKind::Acquire(_) | RequestKind::Extend { restore: true, .. });
         let Some(lock) = &seen.lock else {
-            return match may_create {
-                true => clash::refusal(core, paths, seen).map(Err),
-                false => Some(Ok(refused(RefusalReason::Missing))),
-            };
+            if !request.may_create() {
+                return Some(Ok(refused(RefusalReason::Missing)));
+            }
+            return clash::refusal(core, paths, seen).map(Err);
         };
         let Some(holder) = &lock.holder else { return Some(Err(wrong_type(core, paths))) };
-        let is_anybodys =
-            matches!(request.kind, RequestKind::Extend { .. }) && !core.protections.extend_owner_check();
-        (holder.owner != request.owner.to_hex() && !is_anybodys).then(|| {
-            let refusal = Refusal::new(RefusalReason::Held, left(core, lock));
-            Ok(Reply::Refused(refusal.of_owner(OwnerId::of_stored(holder.owner.as_bytes()))))
-        })
-    }
 
-    /// The value of the name's counter, if it has one.
-    fn stored_value(&self) -> Option<u64> {
-        self.seen.counter.map(|(counter, _)| counter.value).filter(|&value| value > 0)
+        let skips_owner_check =
+            matches!(request.kind, RequestKind::Extend { .. }) && !core.protections.extend_owner_check();
+        if holder.owner == request.owner.to_hex() || skips_owner_check {
+            return None;
+        }
+
+        let refusal = Refusal::new(RefusalReason::Held, remaining(core, lock));
+        let owner = OwnerId::of_stored(holder.owner.as_bytes());
+        Some(Ok(Reply::Refused(refusal.of_owner(owner))))
     }
 
     /// Whether a sweep can outdate the value that the counter goes on from. A lock keeps its counter from being
     /// removed, so sweeps do not disturb renewals.
     fn depends_on_sweeps(&self) -> bool {
-        self.seen.lock.is_none() || self.stored_value().is_none()
+        self.seen.lock.is_none() || self.seen.counter_value().is_none()
     }
 
+    /// Whether an old client's unfinished sweep may remove the counter unnoticed. See [`Swept`].
     fn is_in_open_sweep(&self) -> bool {
-        self.depends_on_sweeps()
-            && self.pin.is_none()
-            && self.seen.counter.is_some_and(|(counter, _)| self.swept.may_remove(counter.value))
+        if !self.depends_on_sweeps() || self.pin.is_some() {
+            return false;
+        }
+
+        self.seen.counter.is_some_and(|(counter, _)| self.swept.may_remove(counter.value))
     }
 
     async fn end_open_sweep(&self) -> Result<(), Error> {
-        match self.swept.advance(self.core, self.session, 0)?.commit().await.map_err(Error::from) {
-            Err(error) if !is_conflict(&error) => Err(error),
-            _ => Ok(()),
+        let mut writer = self.swept.advance(self.core, self.session, 0)?;
+        match writer.commit().await.map_err(Error::from) {
+            Ok(_) => Ok(()),
+            // The next attempt reads the new state.
+            Err(error) if is_conflict(&error) => Ok(()),
+            Err(error) => Err(error),
         }
     }
 
     /// The new state of the counter. `None`: it stays as it is. `Err`: there is no higher value.
     fn count(&self) -> Result<Option<Count>, Reply> {
-        let base = self.stored_value().unwrap_or(self.swept.value);
-        let (now, protections) = (self.core.leader_micros(), &self.core.protections);
+        // A missing counter may have been swept, so it goes on from the highest swept value.
+        let base = self.seen.counter_value().unwrap_or(self.swept.value);
+        let now = self.core.leader_micros();
+
         let (value, retention) = match &self.request.kind {
             RequestKind::Acquire(None) | RequestKind::Extend { fence: None, .. } => return Ok(None),
             RequestKind::Acquire(Some(fence)) => {
-                let stays = self.seen.lock.is_some() && base > 0 && protections.fence_once();
-                let next = if stays { Some(base) } else { next_counter(base, fence, now, protections) };
-                (next.ok_or_else(|| refused(RefusalReason::Exhausted))?, fence.retention)
+                (self.counter_for_acquire(base, fence, now)?, fence.retention)
             }
             RequestKind::Extend { fence: Some(raise), .. } | RequestKind::Raise(raise) => {
                 (base.max(raise.to), raise.retention)
             }
         };
-        Ok(Some(Count { value, keep: keep_for(value, now, self.request.ttl.get(), retention) }))
+
+        let keep = keep_for(value, now, self.request.ttl.get(), retention);
+        Ok(Some(Count { value, keep }))
+    }
+
+    fn counter_for_acquire(&self, base: u64, fence: &Fence, now: u64) -> Result<u64, Reply> {
+        let protections = &self.core.protections;
+
+        // An owner that repeats its acquire keeps its token.
+        if self.seen.lock.is_some() && base > 0 && protections.fence_once() {
+            return Ok(base);
+        }
+
+        next_counter(base, fence, now, protections).ok_or_else(|| refused(RefusalReason::Exhausted))
     }
 
     /// Pins the name's znode, and creates it without a counter if it was missing.
@@ -199,32 +233,42 @@ impl Attempt<'_> {
         Pin::send(&*self.core.env, session, writer, &self.paths.name)
     }
 
-    /// Runs the transaction.
+    /// The end that this client has noted for the existing lock.
+    fn noted_end(&self) -> Option<Instant> {
+        match self.seen.lock {
+            Some(_) => self.core.leases.end(&self.request.name, self.request.owner),
+            // For a lock that is created now, only an earlier try of this request can have noted an end.
+            None => None,
+        }
+    }
+
+    /// Runs the transaction. A lock is granted only if the session is certain to outlast its TTL.
     async fn write(&self, count: Option<Count>) -> Result<Written, NodeError> {
-        /// The check for sweeps follows that of the session.
+        /// The index of the check for sweeps, which follows that of the session.
         const SWEEP_CHECK: usize = 1;
+
         let Self { request, core, session, seen, .. } = self;
         let LockRequest { name, owner, .. } = request;
         let ttl = request.ttl.get();
-        let creates = seen.lock.is_none();
-        // For a lock that is created now, only an earlier try of this request can have noted an end.
-        let known = core.leases.end(name, *owner).filter(|_| !creates);
+        let earlier_end = self.noted_end();
+
         // The end is noted before the request is sent, so that the lock ends even if no reply comes.
-        if creates {
+        if seen.lock.is_none() {
             core.leases.keep(name, *owner, request.deadline.saturating_add(ttl));
         }
+
         let top = match count {
             Some(Count { value, .. }) if value > core.top() => self.top(value).await?,
             _ => None,
         };
+
         let sent = core.env.now();
         let lives_until = session.lives_until(sent);
         let mut writer = self.transaction(count, top).map_err(|error| core.failed(error))?;
         let result = writer.commit().await;
-        if count.is_some()
-            && self.depends_on_sweeps()
-            && result.as_ref().is_err_and(|error| failed_at(error, SWEEP_CHECK))
-        {
+
+        let checks_sweeps = count.is_some() && self.depends_on_sweeps();
+        if checks_sweeps && result.as_ref().is_err_and(|error| failed_at(error, SWEEP_CHECK)) {
             return Ok(Written::Swept);
         }
         match result.map_err(Error::from) {
@@ -232,17 +276,22 @@ impl Attempt<'_> {
             Err(error) if is_conflict(&error) => return Ok(Written::Conflict),
             Err(error) => return Err(Failure::from(error).to_error(&core.address)),
         }
+
         if let Some((_, value)) = top {
             core.saw_top(value);
         }
         let now = core.env.now();
         core.used.note(name, now, ttl, count.map_or(Duration::ZERO, |count| count.keep));
+
         let grant = count.map_or_else(Grant::default, |count| Grant::with_counter(count.value));
         if request.is_raise() {
             return Ok(Written::Done(Reply::Granted(grant)));
         }
+
+        // The owner may still rely on an earlier grant, so a shorter TTL does not shorten the lock.
         let end = now.saturating_add(ttl);
-        core.leases.set(name, *owner, known.map_or(end, |known| known.max(end)));
+        core.leases.set(name, *owner, earlier_end.map_or(end, |earlier| earlier.max(end)));
+
         if lives_until < end {
             let detail = "the reply came so late that the session may end before the TTL";
             return Err(NodeError::with_unknown_effect(&core.address, NodeErrorKind::NotReady, detail));
@@ -255,46 +304,68 @@ impl Attempt<'_> {
         let found = self.session.client.get_data(&self.core.tree.top()).await;
         let (data, stat) = found.map_err(|error| self.core.failed(error))?;
         self.core.saw_top(number(&data));
-        Ok((value > self.core.top()).then(|| (stat.version, value.saturating_add(TOP_LEAD))))
+
+        // Another request may have moved it far enough.
+        if value <= self.core.top() {
+            return Ok(None);
+        }
+
+        Ok(Some((stat.version, value.saturating_add(TOP_LEAD))))
     }
 
+    /// Builds the transaction, which checks the versions that were read.
     fn transaction(&self, count: Option<Count>, top: Option<(i32, u64)>) -> Result<MultiWriter<'_>, Error> {
         let Self { request, core, session, paths, seen, swept, pin } = self;
         let mut writer = session.begin()?;
+
+        // The check fails if a sweep may have removed this name's counter meanwhile.
         if count.is_some() && self.depends_on_sweeps() {
-            // The check fails if a sweep may have removed this name's counter meanwhile.
             match pin {
                 Some(pin) => pin.check(&mut writer)?,
                 None => writer.add_check_version(&core.tree.swept(), swept.version)?,
             }
         }
+
         if let Some((version, top)) = top {
             writer.add_set_data(&core.tree.top(), top.to_string().as_bytes(), Some(version))?;
         }
-        let counter = count.map(|Count { value, keep }| {
-            let keep_until = Duration::from_micros(core.leader_micros()).saturating_add(keep).as_millis();
-            let known = seen.counter.map_or(0, |(counter, _)| counter.keep_until);
-            Counter { value, keep_until: u64::try_from(keep_until).unwrap_or(u64::MAX).max(known) }
-        });
-        // A lock that moves to this session begins with version 0 again. Others notice by the version of the name.
-        let holder = seen.lock.as_ref().and_then(|lock| lock.holder.as_ref());
-        let moves = holder.is_some_and(|holder| holder.session != session.id);
-        let counter = counter.or(seen.counter.filter(|_| moves).map(|(same, _)| same));
-        match (seen.counter, counter) {
-            (Some((_, version)), Some(counter)) => {
-                writer.add_set_data(&paths.name, counter.text().as_bytes(), Some(version))?;
-            }
-            (Some((_, version)), None) => writer.add_check_version(&paths.name, version)?,
-            (None, counter) => self.add_name(&mut writer, counter.unwrap_or_default())?,
-        }
+        self.add_counter(&mut writer, count)?;
+
         match &seen.lock {
+            // A raise only checks that the owner still has the lock.
             Some(lock) if request.is_raise() => {
                 check_holder(&mut writer, core, session, lock)?;
                 writer.add_check_version(&paths.lock, lock.version)?;
             }
-            lock => self.add_lock(&mut writer, lock.as_ref())?,
+            _ => self.add_lock(&mut writer)?,
         }
         Ok(writer)
+    }
+
+    /// Creates, writes or only checks the name's znode, which holds the counter.
+    fn add_counter(&self, writer: &mut MultiWriter<'_>, count: Option<Count>) -> Result<(), Error> {
+        let Self { session, paths, seen, .. } = self;
+        let new = count.map(|count| self.counter_record(count));
+        let Some((stored, version)) = seen.counter else {
+            return self.add_name(writer, new.unwrap_or_default());
+        };
+
+        // A lock that moves to this session begins with version 0 again. Others notice by the version of the name,
+        // so the counter is written even if it stays the same.
+        let is_of_other_session = seen.holder().is_some_and(|holder| holder.session != session.id);
+        if new.is_none() && !is_of_other_session {
+            return writer.add_check_version(&paths.name, version);
+        }
+
+        writer.add_set_data(&paths.name, new.unwrap_or(stored).text().as_bytes(), Some(version))
+    }
+
+    /// The counter to store. Its retention never ends sooner than the stored one.
+    fn counter_record(&self, count: Count) -> Counter {
+        let now = Duration::from_micros(self.core.leader_micros());
+        let needed = u64::try_from(now.saturating_add(count.keep).as_millis()).unwrap_or(u64::MAX);
+        let stored = self.seen.counter.map_or(0, |(counter, _)| counter.keep_until);
+        Counter { value: count.value, keep_until: needed.max(stored) }
     }
 
     /// Creates the name's znode.
@@ -308,19 +379,21 @@ impl Attempt<'_> {
     }
 
     /// Writes the lock in this session. It lasts for the TTL, or longer if its owner was granted more before.
-    fn add_lock(&self, writer: &mut MultiWriter<'_>, lock: Option<&StoredLock>) -> Result<(), Error> {
-        let Self { request, core, session, paths, .. } = self;
-        let known = core.leases.end(&request.name, request.owner).filter(|_| lock.is_some());
-        let left = known.map_or(Duration::ZERO, |end| end.saturating_since(core.env.now()));
-        let before = lock.and_then(|lock| lock.holder.as_ref()?.description.as_ref());
-        let description = request.description.as_ref().or(before).cloned();
-        let holder = Holder::new(&request.owner, request.ttl.get().max(left), &session.id, description);
-        let text = holder.text();
+    fn add_lock(&self, writer: &mut MultiWriter<'_>) -> Result<(), Error> {
+        let Self { request, core, session, paths, seen, .. } = self;
+        let left = self.noted_end().map_or(Duration::ZERO, |end| end.saturating_since(core.env.now()));
+        let ttl = request.ttl.get().max(left);
+
+        let stored_description = seen.holder().and_then(|holder| holder.description.as_ref());
+        let description = request.description.as_ref().or(stored_description).cloned();
+        let text = Holder::new(&request.owner, ttl, &session.id, description).text();
+
         let options = session.options(CreateMode::Ephemeral);
-        let Some(lock) = lock else { return writer.add_create(&paths.lock, text.as_bytes(), &options) };
+        let Some(lock) = &seen.lock else { return writer.add_create(&paths.lock, text.as_bytes(), &options) };
         if lock.holder.as_ref().is_some_and(|holder| holder.session == session.id) {
             return writer.add_set_data(&paths.lock, text.as_bytes(), Some(lock.version));
         }
+
         // The znode would end with the session that created it. So it moves to this session, in one
         // transaction.
         check_holder(writer, core, session, lock)?;
@@ -337,24 +410,41 @@ pub(super) fn check_holder(
     session: &Session,
     lock: &StoredLock,
 ) -> Result<(), Error> {
-    const ANY: i32 = -1;
-    match &lock.holder {
-        Some(holder) if holder.session != session.id => {
-            writer.add_check_version(&core.tree.session(&holder.session), ANY)
-        }
-        _ => Ok(()),
+    /// With this version, a check only requires that the znode exists.
+    const ANY_VERSION: i32 = -1;
+
+    let Some(holder) = &lock.holder else { return Ok(()) };
+    if holder.session == session.id {
+        // The transaction checks its own session already.
+        return Ok(());
     }
+
+    writer.add_check_version(&core.tree.session(&holder.session), ANY_VERSION)
 }
 
 /// How long the lock lasts if nobody changes it. `None`: its TTL is over, but the session of its holder is
 /// not.
-pub(super) fn left(core: &Core, lock: &StoredLock) -> Option<Duration> {
+pub(super) fn remaining(core: &Core, lock: &StoredLock) -> Option<Duration> {
     let holder = lock.holder.as_ref()?;
     let written = Duration::from_millis(u64::try_from(lock.written).ok()?);
-    // Only writes show the clock of the ensemble, so a reader estimates it by its own.
-    let now = core.clock().map_or_else(|| core.env.wall_micros(), |clock| clock.at(core.env.now()));
-    let now = Duration::from_micros(now);
-    written.saturating_add(holder.ttl).checked_sub(now).filter(|left| !left.is_zero())
+    let end = written.saturating_add(holder.ttl);
+
+    let now_micros = match core.clock() {
+        Some(clock) => clock.at(core.env.now()),
+        // Only writes show the clock of the ensemble, so a reader estimates it by its own.
+        None => core.env.wall_micros(),
+    };
+    let now = Duration::from_micros(now_micros);
+    if end <= now {
+        return None;
+    }
+
+    Some(end - now)
+}
+
+pub(super) fn too_many_conflicts(core: &Core) -> NodeError {
+    let detail = format!("gave up after {TRIES} write conflicts on the lock's znode; try again");
+    core.error(NodeErrorKind::NotReady, detail)
 }
 
 pub(super) fn wrong_type(core: &Core, paths: &NamePaths) -> NodeError {

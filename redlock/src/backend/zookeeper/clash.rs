@@ -29,17 +29,25 @@ impl Above {
 /// Why a name cannot be locked: its znode is another prefix's lock, or would be taken for it.
 pub(super) fn refusal(core: &Core, paths: &NamePaths, seen: &NameState) -> Option<NodeError> {
     let would_clash = seen.counter.is_none() && seen.above.is_some_and(|above| above.is_name);
-    (seen.is_anothers_lock || would_clash).then(|| core.error(NodeErrorKind::WrongType, explain(&paths.name)))
+    if !seen.is_anothers_lock && !would_clash {
+        return None;
+    }
+
+    Some(core.error(NodeErrorKind::WrongType, explain(&paths.name)))
 }
 
 /// The same for the folders of the prefix, before they are created.
 pub(super) async fn check_folders(core: &Core, client: &Client) -> Result<(), Failure> {
     for (above, folder) in core.tree.folders_like_locks() {
-        let is_name =
-            found(client.get_data(&above).await)?.is_some_and(|(data, _)| Counter::parse(&data).is_some());
-        let stat = client.check_stat(&folder).await?;
-        let is_lock = stat.is_some_and(|stat| stat.ephemeral_owner != 0);
-        if is_lock || (is_name && stat.is_none()) {
+        let parent = found(client.get_data(&above).await)?;
+        let is_below_name = parent.is_some_and(|(data, _)| Counter::parse(&data).is_some());
+
+        let clashes = match client.check_stat(&folder).await? {
+            // An ephemeral znode is a lock or a waiter. A persistent one was there first.
+            Some(stat) => stat.ephemeral_owner != 0,
+            None => is_below_name,
+        };
+        if clashes {
             return Err(Failure::new(NodeErrorKind::Unsupported, explain(&folder)));
         }
     }

@@ -12,6 +12,11 @@ use crate::backend::common::spelling;
 use crate::backend::common::tls_files::TlsProblem;
 use crate::id::debug_as_message;
 
+/// The lower limit of each configured duration.
+const MIN_DURATION: Duration = Duration::from_millis(10);
+/// The upper limit of the connect timeout and of the touch delay.
+const MAX_DURATION: Duration = Duration::from_secs(366 * 86_400);
+
 /// How to reach a ZooKeeper ensemble: all its members are one node. `Debug` shows no password.
 #[derive(Clone, PartialEq)]
 pub struct ZooKeeperConfig {
@@ -196,7 +201,8 @@ impl ZooKeeperConfig {
     #[must_use]
     pub fn client_certificate(mut self, certificate: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
         let tls = self.access.tls.get_or_insert_default();
-        (tls.cert, tls.key) = (Some(certificate.into()), Some(key.into()));
+        tls.cert = Some(certificate.into());
+        tls.key = Some(key.into());
         self
     }
 
@@ -256,48 +262,61 @@ impl ZooKeeperConfig {
 
     /// Validates all that needs no file and no server.
     pub(crate) fn validate(&self) -> Result<(), ZooKeeperConfigError> {
-        const DAY: Duration = Duration::from_secs(86_400);
-        let within = |what, value: Duration, least: Duration, expected| {
-            let is_good = (least..=DAY * 366).contains(&value);
-            is_good.then_some(()).ok_or(ZooKeeperConfigError::Duration { what, expected })
-        };
-        let milli = Duration::from_millis(1);
-        within("connectTimeout", self.access.connect_timeout, milli * 10, "10 ms to 366 days")?;
-        within("touchDelay", self.touch_delay, milli * 10, "10 ms to 366 days")?;
-        let timeout = self.requested();
+        validate_duration("connectTimeout", self.access.connect_timeout)?;
+        validate_duration("touchDelay", self.touch_delay)?;
+
         // The protocol has 32 bits for milliseconds.
-        if timeout < milli * 10 || timeout.as_millis() > i32::MAX as u128 {
-            let (what, expected) = ("the session timeout", "10 ms to 24 days");
-            return Err(ZooKeeperConfigError::Duration { what, expected });
+        let timeout = self.requested();
+        if timeout < MIN_DURATION || timeout.as_millis() > i32::MAX as u128 {
+            return Err(ZooKeeperConfigError::Duration {
+                what: "the session timeout",
+                expected: "10 ms to 24 days",
+            });
         }
+
+        // The scheme `digest` separates user and password by a colon.
         let login = &self.access.login;
-        if login.username.as_ref().is_some_and(|user| user.is_empty() || user.contains(':'))
-            || login.fixed_password() == Some("")
-        {
+        let is_bad_user = login.username.as_ref().is_some_and(|user| user.is_empty() || user.contains(':'));
+        if is_bad_user || login.fixed_password() == Some("") {
             return Err(ZooKeeperConfigError::Login);
         }
-        for (part, path) in [("path", self.folder.strip_prefix('/').unwrap_or("")), ("prefix", &self.prefix)]
-        {
-            if path.len() > Self::MAX_PREFIX {
-                return Err(ZooKeeperConfigError::PathTooLong { part, len: path.len() });
-            }
-            if !path.is_empty() && path.split('/').any(str::is_empty) {
-                return Err(ZooKeeperConfigError::Path { part });
-            }
+
+        validate_path("path", self.folder.strip_prefix('/').unwrap_or(""))?;
+        validate_path("prefix", &self.prefix)?;
+        self.validate_tls()
+    }
+
+    fn validate_tls(&self) -> Result<(), ZooKeeperConfigError> {
+        let Some(tls) = &self.access.tls else { return Ok(()) };
+
+        if cfg!(not(feature = "_tls")) {
+            return Err(ZooKeeperConfigError::NoTls);
         }
-        if let Some(tls) = &self.access.tls {
-            if cfg!(not(feature = "_tls")) {
-                return Err(ZooKeeperConfigError::NoTls);
-            }
-            if tls.incomplete().is_some() {
-                return Err(ZooKeeperConfigError::TlsIncomplete);
-            }
-            if tls.ca.is_none() {
-                return Err(ZooKeeperConfigError::TlsWithoutCa);
-            }
+        if tls.incomplete().is_some() {
+            return Err(ZooKeeperConfigError::TlsIncomplete);
+        }
+        if tls.ca.is_none() {
+            return Err(ZooKeeperConfigError::TlsWithoutCa);
         }
         Ok(())
     }
+}
+
+fn validate_duration(what: &'static str, value: Duration) -> Result<(), ZooKeeperConfigError> {
+    if !(MIN_DURATION..=MAX_DURATION).contains(&value) {
+        return Err(ZooKeeperConfigError::Duration { what, expected: "10 ms to 366 days" });
+    }
+    Ok(())
+}
+
+fn validate_path(part: &'static str, path: &str) -> Result<(), ZooKeeperConfigError> {
+    if path.len() > ZooKeeperConfig::MAX_PREFIX {
+        return Err(ZooKeeperConfigError::PathTooLong { part, len: path.len() });
+    }
+    if !path.is_empty() && path.split('/').any(str::is_empty) {
+        return Err(ZooKeeperConfigError::Path { part });
+    }
+    Ok(())
 }
 
 impl fmt::Debug for ZooKeeperConfig {

@@ -31,11 +31,17 @@ pub(super) async fn credentials(core: &Core) -> Result<Option<Credentials>, Fail
 /// The silence after which the client leaves a member. Without another one to turn to, the member gets the node timeout.
 fn silence_limit(core: &Core, targets: usize) -> Duration {
     let access = &core.config.access;
-    let Some(node_timeout) = access.node_timeout.filter(|_| targets == 1) else {
+    let Some(node_timeout) = access.node_timeout else { return access.connect_timeout };
+    if targets != 1 {
         return access.connect_timeout;
-    };
-    // Up to half of the limit passes between two pings. The client ignores a limit above 3/5 of the session timeout.
-    node_timeout.saturating_mul(2).min(core.config.requested() / 5 * 3).max(access.connect_timeout)
+    }
+
+    // Up to half of the limit passes between two pings.
+    let wanted = node_timeout.saturating_mul(2);
+
+    // The client ignores a limit above 3/5 of the session timeout.
+    let max_limit = core.config.requested() / 5 * 3;
+    wanted.min(max_limit).max(access.connect_timeout)
 }
 
 pub(super) async fn connect(
@@ -43,8 +49,9 @@ pub(super) async fn connect(
     addresses: &Addresses,
     credentials: Option<&Credentials>,
 ) -> Result<Client, Failure> {
-    let timeout = core.config.access.connect_timeout;
-    let targets = targets(core, trusted_members(core, addresses).await?);
+    let trusted = trusted_members(core, addresses).await?;
+    let targets = targets(core, trusted);
+
     let mut connector = Client::connector()
         .with_session_timeout(core.config.requested())
         .with_connection_timeout(silence_limit(core, targets.len()))
@@ -57,19 +64,24 @@ pub(super) async fn connect(
     if let Some(options) = core.certificates.refresh(&core.dialer).await? {
         connector = connector.with_tls(options);
     }
+
     // Each target is tried once, with one timeout to connect and one to reply.
     let steps = u32::try_from(targets.len() * 2 + 1).unwrap_or(u32::MAX);
-    let cluster = targets.join(",");
+    let timeout = core.config.access.connect_timeout.saturating_mul(steps);
+
     // The first client of a process starts a reactor, and panics if that lacks a thread or a descriptor.
+    let cluster = targets.join(",");
     let connecting = AssertUnwindSafe(connector.connect(&cluster)).catch_unwind();
-    let connected =
-        within(&*core.env, timeout.saturating_mul(steps), connecting).await.transpose().map_err(|_| {
-            Failure::new(
-                NodeErrorKind::NotReady,
-                "the client cannot start; does the process lack threads or file descriptors?",
-            )
-        })?;
-    match connected.unwrap_or(Err(Error::Timeout)) {
+    let connected = match within(&*core.env, timeout, connecting).await {
+        Some(Ok(connected)) => connected,
+        Some(Err(_panic)) => {
+            let detail = "the client cannot start; does the process lack threads or file descriptors?";
+            return Err(Failure::new(NodeErrorKind::NotReady, detail));
+        }
+        None => Err(Error::Timeout),
+    };
+
+    match connected {
         Ok(client) => Ok(client),
         Err(error @ (Error::NoHosts | Error::Timeout | Error::ConnectionLoss | Error::Custom(_))) => {
             Err(diagnose(core, error).await)
@@ -87,13 +99,17 @@ async fn trusted_members<'a>(
     if core.config.access.greeting.is_none() {
         return Ok(members.collect());
     }
-    let greeted =
-        join_all(members.map(|member| core.dialer.open(member.0).map(move |opened| opened.map(|_| member))));
-    let greeted = greeted.await;
-    match greeted.first() {
-        Some(Err(failure)) if greeted.iter().all(Result::is_err) => Err(failure.clone()),
-        _ => Ok(greeted.into_iter().flatten().collect()),
+
+    // The dialer checks the greeting of each connection that it opens.
+    let attempts = members.map(|member| core.dialer.open(member.0).map(move |opened| opened.map(|_| member)));
+    let greeted = join_all(attempts).await;
+
+    let have_all_failed = greeted.iter().all(Result::is_err);
+    if have_all_failed && let Some(Err(failure)) = greeted.first() {
+        return Err(failure.clone());
     }
+
+    Ok(greeted.into_iter().flatten().collect())
 }
 
 /// The client library resolves a name at each attempt, but never gets past an address that drops packets. So
@@ -103,10 +119,14 @@ fn targets(core: &Core, trusted: Vec<(&Endpoint, &Vec<SocketAddr>)>) -> Vec<Stri
     if core.config.access.tls.is_some() {
         return members.map(|member| format!("tcp+tls://{member}")).collect();
     }
-    let several =
-        trusted.iter().map(|&(_, addresses)| addresses).filter(|addresses| addresses.len() > 1).flatten();
-    let targets = members.map(Endpoint::to_string).chain(several.map(SocketAddr::to_string));
-    targets.map(|target| format!("tcp://{target}")).collect()
+
+    let mut targets: Vec<_> = members.map(|member| format!("tcp://{member}")).collect();
+    for (_, addresses) in trusted {
+        if addresses.len() > 1 {
+            targets.extend(addresses.iter().map(|address| format!("tcp://{address}")));
+        }
+    }
+    targets
 }
 
 /// Finds out why no member could be reached, since the client library does not report it.
@@ -121,31 +141,47 @@ async fn diagnose(core: &Core, error: Error) -> Failure {
              ZooKeeper without TLS?"
         }
     };
+
     let attempts = core.config.members.iter().map(|member| async move {
-        let failure = reach(&core.dialer, member).await.err();
-        failure
-            .unwrap_or_else(|| Failure::new(NodeErrorKind::NotReady, no_session))
-            .about(&member.to_string())
+        let failure = match reach(&core.dialer, member).await {
+            Ok(()) => Failure::new(NodeErrorKind::NotReady, no_session),
+            Err(failure) => failure,
+        };
+        failure.about(&member.to_string())
     });
     let failures = join_all(attempts).await;
-    let kinds = || failures.iter().map(|failure| failure.kind);
-    let kind = permanent_kind(kinds()).or_else(|| kinds().find(|&kind| kind == NodeErrorKind::NotReady));
+
+    // The members' own failures are more precise than the error of the client library.
+    let reported = Failure::from(error);
+    let is_any_not_ready = failures.iter().any(|failure| failure.kind == NodeErrorKind::NotReady);
+    let kind = match permanent_kind(failures.iter().map(|failure| failure.kind)) {
+        Some(permanent) => permanent,
+        None if is_any_not_ready => NodeErrorKind::NotReady,
+        None => reported.kind,
+    };
+
     let reasons: Vec<_> = failures.into_iter().map(|failure| failure.detail).collect();
-    let Failure { kind: otherwise, detail, .. } = Failure::from(error);
-    Failure::new(kind.unwrap_or(otherwise), format!("{detail} ({})", reasons.join("; ")))
+    Failure::new(kind, format!("{} ({})", reported.detail, reasons.join("; ")))
 }
 
 /// Opens a connection and closes it. A ZooKeeper without TLS ends a handshake by closing the connection. So does
 /// one at its connection limit, so that counts as an error of TLS only until a session has worked.
 async fn reach(dialer: &Dialer, member: &Endpoint) -> Result<(), Failure> {
-    let (_stream, _) = dialer.open_tcp(dialer.resolve(member).await?).await?;
+    let addresses = dialer.resolve(member).await?;
+    let (_stream, _) = dialer.open_tcp(addresses).await?;
+
     #[cfg(feature = "_tls")]
     if let Some(tls) = dialer.current_tls().await {
         let handshake = crate::backend::common::tls::handshake(tls.config.clone(), &member.host, _stream);
-        let refused = |failure| {
-            if dialer.was_accepted() { failure } else { Failure { kind: NodeErrorKind::Tls, ..failure } }
+        let classified = async {
+            match handshake.await {
+                Err(failure) if !dialer.was_accepted() => {
+                    Err(Failure { kind: NodeErrorKind::Tls, ..failure })
+                }
+                result => result,
+            }
         };
-        dialer.step("the TLS handshake", async { handshake.await.map_err(refused) }).await?;
+        dialer.step("the TLS handshake", classified).await?;
     }
     Ok(())
 }
@@ -159,7 +195,10 @@ pub(super) async fn until_moved(core: &Core, addresses: Addresses) -> Failure {
 }
 
 async fn is_same_ensemble(core: &Core) -> Result<bool, Failure> {
-    let client = connect(core, &resolve(core).await, credentials(core).await?.as_ref()).await?;
+    let addresses = resolve(core).await;
+    let credentials = credentials(core).await?;
+    let client = connect(core, &addresses, credentials.as_ref()).await?;
+
     // The session's own marker is the proof. A copy of the ensemble's data would have its id too.
     let Some(marker) = core.state.now().session().map(|session| core.tree.session(&session.id)) else {
         return Ok(false);

@@ -72,14 +72,13 @@ impl Core {
 
     /// Returns the connected session. Waits only for the first attempt to connect.
     pub(super) async fn session(&self) -> Result<Arc<Session>, NodeError> {
-        match self.state.first().await {
-            Ok(session) if session.is_connected() => Ok(session),
-            Ok(_) => {
-                let detail = "not connected to any member of the ensemble at the moment";
-                Err(self.error(NodeErrorKind::Unreachable, detail))
-            }
-            Err(failure) => Err(failure.to_error(&self.address)),
+        let session = self.state.first().await.map_err(|failure| failure.to_error(&self.address))?;
+        if !session.is_connected() {
+            let detail = "not connected to any member of the ensemble at the moment";
+            return Err(self.error(NodeErrorKind::Unreachable, detail));
         }
+
+        Ok(session)
     }
 
     /// An error of a request that was not sent.
@@ -128,23 +127,25 @@ impl Core {
     pub(super) fn saw_time(&self, millis: i64, sent: Instant) {
         let Ok(millis) = u64::try_from(millis) else { return };
         let received = self.env.now();
-        let (early, late) = (millis.saturating_mul(1_000), millis.saturating_mul(1_000).saturating_add(999));
+
+        // The leader has cut off the microseconds, so the reading covers that whole millisecond.
+        let early = millis.saturating_mul(1_000);
+        let late = early.saturating_add(999);
         let least = ClockReading::new(early, sent, received).least;
         let most = ClockReading::new(late, sent, received).most;
+
         *lock(&self.clock) = Some(ClockReading { least, most, taken: received });
     }
 
+    /// Notes the leader's time from the first result of a transaction that has one.
     pub(super) fn saw_results(&self, results: &[MultiWriteResult], sent: Instant) {
-        let time = results.iter().find_map(|result| match result {
-            MultiWriteResult::Create { stat, .. } | MultiWriteResult::SetData { stat }
-                if !stat.is_invalid() =>
+        for result in results {
+            if let MultiWriteResult::Create { stat, .. } | MultiWriteResult::SetData { stat } = result
+                && !stat.is_invalid()
             {
-                Some(stat.mtime)
+                self.saw_time(stat.mtime, sent);
+                return;
             }
-            _ => None,
-        });
-        if let Some(millis) = time {
-            self.saw_time(millis, sent);
         }
     }
 
@@ -154,13 +155,18 @@ impl Core {
 
     /// Reads the bound of all fencing counters.
     pub(super) async fn counter_bound(&self) -> Result<u64, NodeError> {
-        let (session, path) = (self.session().await?, self.tree.top());
+        let session = self.session().await?;
+        let path = self.tree.top();
+
+        // A follower must catch up with its leader first.
         let (synced, found) = join(session.client.sync(&path), session.client.get_data(&path)).await;
         match synced.and(found) {
+            Ok((data, _)) => self.saw_top(number(&data)),
             // No client has used this prefix yet.
             Err(zookeeper_client::Error::NoNode) if !session.registered.initialized() => {}
-            found => self.saw_top(number(&found.map_err(|error| self.failed(error))?.0)),
+            Err(error) => return Err(self.failed(error)),
         }
+
         Ok(self.top())
     }
 

@@ -9,46 +9,52 @@ impl From<Error> for Failure {
     /// A refusal by the server means that nothing has changed.
     fn from(error: Error) -> Self {
         use NodeErrorKind as Kind;
-        let (kind, detail, is_refused) = match &error {
+
+        let (kind, effect, detail) = match &error {
             Error::NoAuth => (
                 Kind::Denied,
-                "the server denies it: the znodes below the prefix belong to another user; give the user and password that \
-                 created them, or another prefix",
-                true,
+                Effect::None,
+                "the server denies it: the znodes below the prefix belong to another user; give the user \
+                 and password that created them, or another prefix",
             ),
             Error::AuthFailed => (
                 Kind::Denied,
+                Effect::Unknown,
                 "the server refuses these credentials; it must allow the scheme `digest`",
-                false,
             ),
             Error::InvalidAcl => (
                 Kind::Denied,
+                Effect::None,
                 "the server takes no ACL for this user; it must allow the scheme `digest`",
-                true,
             ),
             Error::NotReadOnly => {
-                (Kind::ReadOnly, "the server is cut off from its leader and only reads", true)
+                (Kind::ReadOnly, Effect::None, "the server is cut off from its leader and only reads")
             }
-            Error::QuotaExceeded => (Kind::ReadOnly, "the quota of the path is used up; raise it", true),
-            Error::Throttled => (Kind::Overloaded, "the server is overloaded", true),
+            Error::QuotaExceeded => {
+                (Kind::ReadOnly, Effect::None, "the quota of the path is used up; raise it")
+            }
+            Error::Throttled => (Kind::Overloaded, Effect::None, "the server is overloaded"),
             Error::Unimplemented | Error::MarshallingError => {
                 let detail = format!("the server does not know a request ({error}); 3.5 or later is needed");
                 return Self::new(Kind::Unsupported, detail);
             }
-            Error::NoHosts => (Kind::Unreachable, "no member of the ensemble can be reached", true),
-            Error::Timeout => (Kind::Timeout, "no reply in time", false),
-            Error::SessionMoved => (Kind::Disconnected, "the session has moved to another member", true),
-            Error::SessionExpired => (Kind::Disconnected, "the session has ended", false),
-            Error::ClientClosed => (Kind::Disconnected, "the session was closed", false),
+            Error::NoHosts => (Kind::Unreachable, Effect::None, "no member of the ensemble can be reached"),
+            Error::Timeout => (Kind::Timeout, Effect::Unknown, "no reply in time"),
+            Error::SessionMoved => {
+                (Kind::Disconnected, Effect::None, "the session has moved to another member")
+            }
+            Error::SessionExpired => (Kind::Disconnected, Effect::Unknown, "the session has ended"),
+            Error::ClientClosed => (Kind::Disconnected, Effect::Unknown, "the session was closed"),
             Error::ConnectionLoss | Error::Custom(_) => {
-                (Kind::Disconnected, "the connection broke while the reply was awaited", false)
+                (Kind::Disconnected, Effect::Unknown, "the connection broke while the reply was awaited")
             }
             error => {
                 let detail = format!("unexpected reply: {error}");
                 return Self::new(Kind::Protocol, detail).with_effect(Effect::Unknown);
             }
         };
-        Self::new(kind, detail).with_effect(if is_refused { Effect::None } else { Effect::Unknown })
+
+        Self::new(kind, detail).with_effect(effect)
     }
 }
 

@@ -18,14 +18,10 @@ pub(super) async fn version(core: &Core) -> Result<String, String> {
     if core.config.access.tls.is_some() {
         return Err("four-letter words are not asked for over TLS".to_owned());
     }
+
     let mut reason = String::new();
     for member in &core.config.members {
-        let reply =
-            match within(&*core.env, core.config.access.connect_timeout, ask(core, member, b"srvr")).await {
-                Some(reply) => reply.map_err(|error| error.to_string()),
-                None => Err("no reply in time".to_owned()),
-            };
-        match reply.and_then(|text| parse(&text)) {
+        match version_of(core, member).await {
             Ok(version) => return Ok(version),
             Err(problem) => reason = format!("{member}: {problem}"),
         }
@@ -33,28 +29,44 @@ pub(super) async fn version(core: &Core) -> Result<String, String> {
     Err(reason)
 }
 
+async fn version_of(core: &Core, member: &Endpoint) -> Result<String, String> {
+    let timeout = core.config.access.connect_timeout;
+    match within(&*core.env, timeout, ask(core, member, b"srvr")).await {
+        Some(Ok(text)) => parse(&text),
+        Some(Err(error)) => Err(error.to_string()),
+        None => Err("no reply in time".to_owned()),
+    }
+}
+
 /// The reasons of the members that do not serve. Empty with TLS, because the ports then take no four-letter words.
 pub(super) async fn absent_members(core: &Core) -> Vec<String> {
-    /// Leaves time for the rest of an examination.
-    const TIMEOUT: Duration = Duration::from_secs(1);
-    let members = core.config.members.iter().filter(|_| core.config.access.tls.is_none());
-    let reasons = members.map(|member| async move {
-        let problem = match within(&*core.env, TIMEOUT, ask(core, member, b"srvr")).await {
-            Some(Ok(text)) if text.contains("not currently serving") => {
-                "has not joined the others".to_owned()
-            }
-            Some(Ok(_)) => return None,
-            Some(Err(error)) => format!("does not answer: {error}"),
-            None => format!("does not answer within {TIMEOUT:?}"),
-        };
-        Some(format!("its member {member} {problem}"))
-    });
+    if core.config.access.tls.is_some() {
+        return Vec::new();
+    }
+
+    let reasons = core.config.members.iter().map(|member| absence(core, member));
     join_all(reasons).await.into_iter().flatten().collect()
 }
 
+/// The reason why a member does not serve. `None`: it serves.
+async fn absence(core: &Core, member: &Endpoint) -> Option<String> {
+    /// Leaves time for the rest of an examination.
+    const TIMEOUT: Duration = Duration::from_secs(1);
+
+    let problem = match within(&*core.env, TIMEOUT, ask(core, member, b"srvr")).await {
+        Some(Ok(text)) if text.contains("not currently serving") => "has not joined the others".to_owned(),
+        Some(Ok(_)) => return None,
+        Some(Err(error)) => format!("does not answer: {error}"),
+        None => format!("does not answer within {TIMEOUT:?}"),
+    };
+    Some(format!("its member {member} {problem}"))
+}
+
 async fn ask(core: &Core, member: &Endpoint, word: &[u8]) -> std::io::Result<String> {
-    let mut stream = core.dialer.open(member).await.map_err(std::io::Error::other)?.0.boxed();
+    let (stream, _) = core.dialer.open(member).await.map_err(std::io::Error::other)?;
+    let mut stream = stream.boxed();
     stream.write_all(word).await?;
+
     let mut reply = Vec::new();
     stream.take(LONGEST).read_to_end(&mut reply).await?;
     Ok(String::from_utf8_lossy(&reply).into_owned())
@@ -64,8 +76,10 @@ async fn ask(core: &Core, member: &Endpoint, word: &[u8]) -> std::io::Result<Str
 fn parse(text: &str) -> Result<String, String> {
     let line = text.lines().find_map(|line| line.strip_prefix("Zookeeper version: "));
     let version = line.and_then(|line| line.trim().split([',', '-', ' ']).next());
-    let version = version.filter(|version| !version.is_empty()).map(str::to_owned);
-    version.ok_or_else(|| "it does not answer `srvr` (4lw.commands.whitelist)".to_owned())
+    match version {
+        None | Some("") => Err("it does not answer `srvr` (4lw.commands.whitelist)".to_owned()),
+        Some(version) => Ok(version.to_owned()),
+    }
 }
 
 #[cfg(test)]

@@ -49,9 +49,16 @@ impl Heartbeats {
 
     /// Until when the session lives if a write that is sent at `sent` succeeds.
     pub(super) fn lives_until(&self, sent: Instant) -> Instant {
-        let is_known = |&&sign: &&Instant| sign.saturating_add(self.delay) <= sent;
-        let known = self.confirmed.iter().rev().find(is_known).copied();
-        known.map_or(self.opened, |sign| sign.max(self.opened)).saturating_add(self.timeout)
+        let counts_from = match self.latest_known_to_leader(sent) {
+            Some(heartbeat) => heartbeat.max(self.opened),
+            None => self.opened,
+        };
+        counts_from.saturating_add(self.timeout)
+    }
+
+    /// The latest heartbeat that is certain to have reached the leader at this time.
+    fn latest_known_to_leader(&self, at: Instant) -> Option<Instant> {
+        self.confirmed.iter().copied().rfind(|heartbeat| heartbeat.saturating_add(self.delay) <= at)
     }
 }
 

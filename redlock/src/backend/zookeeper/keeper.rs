@@ -58,15 +58,19 @@ async fn connect(core: &Core, link: &Link) -> Failure {
         Ok(session) => Arc::new(session),
         Err(failure) => return core.dialer.on_failure(failure.with_effect(Effect::None)),
     };
+
     core.dialer.on_accepted();
     core.leases.note_session(&session.id);
     core.state.set(ConnectionState::Connected(Arc::clone(&session)));
+
+    // Only `follow` reports the end of the session. In the other cases it still lives, but is of no use.
     let failure = tokio::select! {
         biased;
         reason = follow(core, link, &session) => return Failure::new(NodeErrorKind::Disconnected, reason),
         deleted = send_heartbeats(core, &session) => deleted,
         moved = until_moved(core, addresses) => moved,
     };
+
     // Closing the session would free its locks at once, while their holders still rely on them.
     let expired = sleep(&*core.env, session.timeout);
     core.env.spawn(Box::pin(async move {
@@ -80,21 +84,30 @@ async fn connect(core: &Core, link: &Link) -> Failure {
 async fn follow(core: &Core, link: &Link, session: &Session) -> &'static str {
     let mut states = session.client.state_watcher();
     let mut state = session.client.state();
+    // The link is reported as connected while this guard exists.
     let mut up = None;
+
     loop {
         match state {
             SessionState::Expired => return "the session has ended: it was without a connection for too long",
             SessionState::AuthFailed => return "the server refuses the credentials",
             SessionState::Closed => return "the session was closed",
-            SessionState::SyncConnected if up.is_none() => up = Some(link.up()),
-            SessionState::SyncConnected => {}
-            _ if up.take().is_some() => link.failed("the connection broke; another member is tried"),
+            SessionState::SyncConnected => {
+                if up.is_none() {
+                    up = Some(link.up());
+                }
+                state = states.changed().await;
+                continue;
+            }
             _ => {}
         }
+
         if up.is_some() {
-            state = states.changed().await;
-            continue;
+            up = None;
+            link.failed("the connection broke; another member is tried");
         }
+
+        // The client library reconnects by itself, and may need renewed certificates for that.
         // The earlier certificates stay in use if this fails.
         #[cfg(feature = "_tls")]
         drop(core.certificates.refresh(&core.dialer).await);

@@ -42,7 +42,8 @@ impl Leases {
 
     /// The lock is kept at least until then.
     pub(super) fn keep(&self, name: &LockName, owner: OwnerToken, until: Instant) {
-        self.set(name, owner, self.end(name, owner).map_or(until, |end| end.max(until)));
+        let end = self.end(name, owner).map_or(until, |end| end.max(until));
+        self.set(name, owner, end);
     }
 
     /// The lock was granted, and is kept until then and no longer.

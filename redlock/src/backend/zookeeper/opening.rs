@@ -20,13 +20,16 @@ use crate::node::{Identity, NodeError, NodeErrorKind};
 pub(super) async fn open(core: &Core, addresses: &Addresses) -> Result<Session, Failure> {
     /// The first session below a prefix takes about a dozen round trips.
     const SET_UP_TIMEOUTS: u32 = 4;
+
     let credentials = connect::credentials(core).await?;
+
     // The session's life counts from here, before anything is sent.
     let opened = core.env.now();
     let client = connect::connect(core, addresses, credentials.as_ref()).await?;
-    let session =
-        core.dialer.long_step(SET_UP_TIMEOUTS, "the set-up of the session", set_up(core, client, opened));
-    session.await.map_err(|failure| failure.of_login(credentials.as_ref()))
+
+    let setting_up = set_up(core, client, opened);
+    let session = core.dialer.long_step(SET_UP_TIMEOUTS, "the set-up of the session", setting_up).await;
+    session.map_err(|failure| failure.of_login(credentials.as_ref()))
 }
 
 async fn set_up(core: &Core, client: Client, opened: Instant) -> Result<Session, Failure> {
@@ -34,18 +37,22 @@ async fn set_up(core: &Core, client: Client, opened: Instant) -> Result<Session,
     let marker = core.tree.session(&id);
     let heartbeats = Heartbeats::new(opened, client.session_timeout(), core.config.touch_delay);
     let session = Session::new(client, Arc::clone(&core.env), marker, id, core.acls(), heartbeats);
-    match core.config.for_reader {
-        true => check_access(core, &session).await?,
-        false => register(core, &session).await?,
+
+    if core.config.for_reader {
+        check_access(core, &session).await?;
+    } else {
+        register(core, &session).await?;
     }
     Ok(session)
 }
 
 /// Fails as [`register`] would if the user may not write, and reads the id of the ensemble. Changes nothing.
 async fn check_access(core: &Core, session: &Session) -> Result<(), Failure> {
-    let (client, marker) = (&session.client, core.tree.session(&session.id));
+    let client = &session.client;
     clash::check_folders(core, client).await?;
+
     // Try to create the first missing znode of the path, in a transaction whose second step always fails.
+    let marker = core.tree.session(&session.id);
     let mut path = marker.as_str();
     while let Some((parent, _)) = path.rsplit_once('/') {
         let mut trial = client.new_multi_writer();
@@ -57,6 +64,7 @@ async fn check_access(core: &Core, session: &Session) -> Result<(), Failure> {
             Err(error) => return Err(error.into()),
         }
     }
+
     let id = found(client.get_data(&core.tree.identity()).await)?;
     let instance = id.map(|(data, _)| String::from_utf8_lossy(&data).into_owned());
     core.saw_identity(Identity { instance, ..Identity::default() });
@@ -72,6 +80,7 @@ pub(super) async fn prepare_write(core: &Core) -> Result<(), NodeError> {
     register(core, &session).await.map_err(|failure| failure.to_error(&core.address))
 }
 
+/// Makes a session ready for writes, unless that was done before.
 async fn register(core: &Core, session: &Session) -> Result<(), Failure> {
     session.registered.get_or_try_init(|| register_once(core, session)).await.copied()
 }
@@ -98,18 +107,22 @@ async fn register_once(core: &Core, session: &Session) -> Result<(), Failure> {
 async fn create_marker(core: &Core, client: &Client, marker: String) -> Result<(), Failure> {
     // The marker is noted first. If this session fails, the next one has to fence it off.
     core.former().push(marker.clone());
+
     let options = CreateMode::Ephemeral.with_acls(core.acls());
     let mut sent = core.env.now();
-    let stat = match client.create(&marker, b"", &options).await {
-        Err(Error::NoNode) => {
-            clash::check_folders(core, client).await?;
-            let lasting = CreateMode::Persistent.with_acls(core.acls());
-            client.mkdir(&core.tree.sessions(), &lasting).await?;
-            sent = core.env.now();
-            client.create(&marker, b"", &options).await?.0
-        }
-        created => created?.0,
-    };
+    let mut created = client.create(&marker, b"", &options).await;
+
+    // The first client of a prefix has to create its folders.
+    if matches!(created, Err(Error::NoNode)) {
+        clash::check_folders(core, client).await?;
+        let persistent = CreateMode::Persistent.with_acls(core.acls());
+        client.mkdir(&core.tree.sessions(), &persistent).await?;
+
+        sent = core.env.now();
+        created = client.create(&marker, b"", &options).await;
+    }
+
+    let (stat, _) = created?;
     core.saw_time(stat.mtime, sent);
     fence_off(core, client, &marker).await
 }
@@ -154,13 +167,15 @@ async fn identify(core: &Core, client: &Client) -> Result<(), Failure> {
         if let Some(found) = found(client.get_data(&path).await)? {
             break found;
         }
-        let id = fresh_owner(&*core.env)
-            .map_err(|error| Failure::new(NodeErrorKind::NotReady, error.to_string()))?
-            .to_hex();
-        create_if_missing(core, client, &path, id.as_bytes()).await?;
+
+        // Another client may be first, so the id is read again afterwards.
+        let random = fresh_owner(&*core.env)
+            .map_err(|error| Failure::new(NodeErrorKind::NotReady, error.to_string()))?;
+        create_if_missing(core, client, &path, random.to_hex().as_bytes()).await?;
     };
-    let id = String::from_utf8_lossy(&data).into_owned();
+
     // The version is read only when somebody wants to know it.
+    let id = String::from_utf8_lossy(&data).into_owned();
     core.saw_identity(Identity { instance: Some(id), ..Identity::default() });
     Ok(())
 }

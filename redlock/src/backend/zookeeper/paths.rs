@@ -1,6 +1,6 @@
 //! Where things lie in the tree, and how names become parts of paths.
 
-use percent_encoding::percent_decode_str;
+use percent_encoding::{percent_decode_str, percent_encode_byte};
 
 use crate::id::LockName;
 
@@ -23,7 +23,11 @@ impl Tree {
 
     /// The folder of all znodes, to be created. `None`: it is the root, which always exists.
     pub(super) fn root(&self) -> Option<&str> {
-        Some(self.root.as_str()).filter(|root| !root.is_empty())
+        if self.root.is_empty() {
+            return None;
+        }
+
+        Some(&self.root)
     }
 
     /// The same folder, to be read.
@@ -37,8 +41,12 @@ impl Tree {
 
     /// The paths of a name as it is listed in the tree. `None`: the library uses this name itself.
     pub(super) fn listed(&self, part: &str) -> Option<NamePaths> {
-        let reserved = part.starts_with(OWN) || (self.root.is_empty() && part == "zookeeper");
-        (!reserved).then(|| self.paths(part))
+        let is_reserved = part.starts_with(OWN) || (self.root.is_empty() && part == "zookeeper");
+        if is_reserved {
+            return None;
+        }
+
+        Some(self.paths(part))
     }
 
     /// Decodes the name of a znode. Returns `None` if it names no lock.
@@ -49,19 +57,25 @@ impl Tree {
 
     fn paths(&self, part: &str) -> NamePaths {
         let name = format!("{}/{part}", self.root);
-        let above = self.root().filter(|_| is_like_lock(part)).map(str::to_owned);
+        let above = if is_like_lock(part) { self.root().map(str::to_owned) } else { None };
         NamePaths { lock: format!("{name}/{LOCK}"), name, above }
     }
 
     /// Folders of the prefix whose names look like locks, each with the folder that it lies in.
     pub(super) fn folders_like_locks(&self) -> Vec<(String, String)> {
-        let ends = self.root.match_indices('/').map(|(at, _)| at).skip(1);
-        let folders = ends.filter_map(|at| {
-            let (above, rest) = self.root.split_at_checked(at)?;
-            let part = rest.split('/').nth(1)?;
-            is_like_lock(part).then(|| (above.to_owned(), format!("{above}/{part}")))
-        });
-        folders.collect()
+        let mut folders = Vec::new();
+        let mut parent = String::new();
+
+        for part in self.root.split('/').skip(1) {
+            let folder = format!("{parent}/{part}");
+
+            // The root of the tree is no name, so its children are no locks.
+            if !parent.is_empty() && is_like_lock(part) {
+                folders.push((parent, folder.clone()));
+            }
+            parent = folder;
+        }
+        folders
     }
 
     /// Tells ensembles apart.
@@ -104,7 +118,12 @@ pub(super) fn pin(parent: &str, number: u64) -> String {
 
 /// Whether a lock or a waiter below a name of another prefix could have this name.
 fn is_like_lock(part: &str) -> bool {
-    part == LOCK || part.strip_prefix(NamePaths::WAITER).is_some_and(|number| number.parse::<i64>().is_ok())
+    part == LOCK || waiter_number(part).is_some()
+}
+
+/// The sequence number in the name of a waiter's znode. `None`: the znode is no waiter.
+pub(super) fn waiter_number(part: &str) -> Option<i64> {
+    part.strip_prefix(NamePaths::WAITER)?.parse().ok()
 }
 
 /// The paths of one name.
@@ -137,30 +156,33 @@ impl NamePaths {
 /// the separator, becomes `%XX` byte by byte. The longest part has three times [`LockName::MAX_BYTES`], which
 /// ZooKeeper accepts.
 pub(super) fn escape(name: &[u8]) -> String {
+    // These names have a meaning of their own. Escaping their first character takes it away.
+    let is_reserved = matches!(name, b"." | b".." | b"zookeeper") || name.starts_with(OWN.as_bytes());
+
     let mut part = String::with_capacity(name.len());
-    let hex = |part: &mut String, bytes: &[u8]| {
-        for byte in bytes {
-            part.push_str(&format!("%{byte:02X}"));
-        }
-    };
-    // These names have a meaning of their own.
-    let special = name == b"." || name == b".." || name == b"zookeeper" || name.starts_with(OWN.as_bytes());
     for chunk in name.utf8_chunks() {
-        for c in chunk.valid().chars() {
-            let mut buffer = [0; 4];
-            let bytes = c.encode_utf8(&mut buffer).as_bytes();
-            // From U+D800 on, characters of Java are surrogates, private or special. ZooKeeper accepts none
-            // of them.
-            let is_plain = c != '/' && c != '%' && !c.is_control() && u32::from(c) < 0xD800;
-            if is_plain && !(special && part.is_empty()) {
-                part.push(c);
+        for character in chunk.valid().chars() {
+            let begins_reserved_name = is_reserved && part.is_empty();
+            if is_plain(character) && !begins_reserved_name {
+                part.push(character);
             } else {
-                hex(&mut part, bytes);
+                push_escaped(&mut part, character.encode_utf8(&mut [0; 4]).as_bytes());
             }
         }
-        hex(&mut part, chunk.invalid());
+        push_escaped(&mut part, chunk.invalid());
     }
     part
+}
+
+/// Whether a character needs no escaping.
+fn is_plain(character: char) -> bool {
+    // From U+D800 on, characters of Java are surrogates, private or special. ZooKeeper accepts none of them.
+    let is_accepted = !character.is_control() && u32::from(character) < 0xD800;
+    is_accepted && character != '/' && character != '%'
+}
+
+fn push_escaped(part: &mut String, bytes: &[u8]) {
+    part.extend(bytes.iter().copied().map(percent_encode_byte));
 }
 
 #[cfg(test)]

@@ -33,15 +33,21 @@ impl Core {
         self.apply_period(&session, request).await.map_err(|failure| failure.to_error(&self.address))
     }
 
+    /// Stores the request's record if it replaces the stored one. Returns the record that is stored afterwards.
     async fn apply_period(
         self: &Arc<Self>,
         session: &Arc<Session>,
         request: PeriodRequest,
     ) -> Result<Option<PeriodRecord>, Failure> {
-        let (client, folder) = (&session.client, self.tree.periods());
+        let client = &session.client;
+        let folder = self.tree.periods();
         let path = format!("{folder}/{}", escape(request.name.as_bytes()));
         let persistent = session.options(CreateMode::Persistent);
-        let (mut pinning, mut pin) = (None::<Pinning<'_>>, None);
+
+        // A pin is needed only after a deletion has made an attempt fail.
+        let mut pinning: Option<Pinning<'_>> = None;
+        let mut pin = None;
+
         for _ in 0..MAX_ATTEMPTS {
             // A follower must catch up with its leader first.
             let (synced, parent, data) =
@@ -49,33 +55,38 @@ impl Core {
             if let Some(reply) = pinning.take() {
                 pin = reply.await;
             }
+
             let znode = found(synced.and(data))?;
             let stored = znode.as_ref().map(|(data, _)| parse(&path, data)).transpose()?;
-            let Some(write) = request.write.as_ref().filter(|write| write.replaces(stored.as_ref())) else {
+            let Some(write) = &request.write else { return Ok(stored) };
+            if !write.replaces(stored.as_ref()) {
                 return Ok(stored);
-            };
+            }
+
             let text = write.record.to_text();
-            let written = match znode {
-                Some((_, stat)) => {
-                    let mut writer = client.new_multi_writer();
-                    let version = found(parent)?.map_or(0, |(_, parent)| parent.version);
-                    match &pin {
-                        Some(pin) => pin.check(&mut writer)?,
-                        None => writer.add_check_version(&folder, version)?,
-                    }
-                    writer.add_set_data(&path, text.as_bytes(), Some(stat.version))?;
-                    let result = writer.commit().await;
-                    if result.as_ref().is_err_and(|error| failed_at(error, 0)) {
-                        pinning = Some(Pin::send(&*self.env, session, client.new_multi_writer(), &path)?);
-                    }
-                    result.map(drop).map_err(Error::from)
+            let written = if let Some((_, stat)) = znode {
+                // The first step fails if the record may have been deleted since the read.
+                let mut writer = client.new_multi_writer();
+                let folder_version = found(parent)?.map_or(0, |(_, parent)| parent.version);
+                match &pin {
+                    Some(pin) => pin.check(&mut writer)?,
+                    None => writer.add_check_version(&folder, folder_version)?,
                 }
-                None => client.create(&path, text.as_bytes(), &persistent).await.map(|_| {
-                    let sweep = Arc::clone(self).sweep_periods(Arc::clone(session), write.clone());
-                    // The next new record repeats a sweep that fails.
-                    self.env.spawn(Box::pin(async move { drop(sweep.await) }));
-                }),
+                writer.add_set_data(&path, text.as_bytes(), Some(stat.version))?;
+
+                let result = writer.commit().await;
+                if result.as_ref().is_err_and(|error| failed_at(error, 0)) {
+                    pinning = Some(Pin::send(&*self.env, session, client.new_multi_writer(), &path)?);
+                }
+                result.map(drop).map_err(Error::from)
+            } else {
+                let result = client.create(&path, text.as_bytes(), &persistent).await;
+                if result.is_ok() {
+                    self.spawn_period_sweep(session, write);
+                }
+                result.map(drop)
             };
+
             match written {
                 Ok(()) => return Ok(Some(write.record.clone())),
                 Err(Error::NoNode) => client.mkdir(&folder, &persistent).await?,
@@ -83,37 +94,56 @@ impl Core {
                 Err(error) => return Err(error.into()),
             }
         }
+
         Err(Failure::new(NodeErrorKind::NotReady, "other clients keep changing the period record"))
+    }
+
+    /// Sweeps in the background. The next new record repeats a sweep that fails.
+    fn spawn_period_sweep(self: &Arc<Self>, session: &Arc<Session>, write: &PeriodWrite) {
+        let sweep = Arc::clone(self).sweep_periods(Arc::clone(session), write.clone());
+        self.env.spawn(Box::pin(async move { drop(sweep.await) }));
     }
 
     /// Deletes a few obsolete records.
     async fn sweep_periods(self: Arc<Self>, session: Arc<Session>, write: PeriodWrite) -> Result<(), Error> {
-        let (client, folder) = (&session.client, self.tree.periods());
-        if client.check_stat(&folder).await?.is_none_or(|stat| stat.num_children > MAX_SWEPT_CHILDREN) {
+        let client = &session.client;
+        let folder = self.tree.periods();
+        let Some(stat) = client.check_stat(&folder).await? else { return Ok(()) };
+        if stat.num_children > MAX_SWEPT_CHILDREN {
             return Ok(());
         }
-        for child in sweep_sample(&*self.env, client.list_children(&folder).await?) {
+
+        let children = client.list_children(&folder).await?;
+        for child in sweep_sample(&*self.env, children) {
             let path = format!("{folder}/{child}");
             let (_, parent) = client.get_data(&folder).await?;
             let (data, stat) = client.get_data(&path).await?;
-            if PeriodRecord::parse(&data).is_some_and(|record| write.may_delete(&record)) {
-                let mut writer = client.new_multi_writer();
-                writer.add_set_data(&folder, b"", Some(parent.version))?;
-                writer.add_delete(&path, Some(stat.version))?;
-                writer.commit().await?;
+            let is_obsolete = PeriodRecord::parse(&data).is_some_and(|record| write.may_delete(&record));
+            if !is_obsolete {
+                continue;
             }
+
+            // The folder's new version shows the deletion to concurrent writers.
+            let mut writer = client.new_multi_writer();
+            writer.add_set_data(&folder, b"", Some(parent.version))?;
+            writer.add_delete(&path, Some(stat.version))?;
+            writer.commit().await?;
         }
         Ok(())
     }
 
     pub(super) async fn list_periods(self: Arc<Self>) -> Result<NamePage, NodeError> {
-        let (session, folder) = (self.session().await?, self.tree.periods());
+        let session = self.session().await?;
+        let folder = self.tree.periods();
+
         let (synced, children) =
             join(session.client.sync(&folder), session.client.list_children(&folder)).await;
         let children = match synced.and(children) {
+            Ok(children) => children,
             Err(Error::NoNode) => Vec::new(),
-            listed => listed.map_err(|error| self.failed(error))?,
+            Err(error) => return Err(self.failed(error)),
         };
+
         let names =
             children.iter().filter_map(|child| LockName::new(Vec::from_iter(percent_decode_str(child))).ok());
         Ok(NamePage::new(names.collect(), None))

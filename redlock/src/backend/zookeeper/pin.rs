@@ -29,8 +29,14 @@ impl<'a> Pin<'a> {
     ) -> Result<Pinning<'a>, Error> {
         let path = paths::pin(parent, random_number(env));
         writer.add_create(&path, b"", &session.options(CreateMode::Ephemeral))?;
-        let (reply, pin) = (writer.commit(), Self { session, path });
-        Ok(Box::pin(async move { reply.await.is_ok().then_some(pin) }))
+        let reply = writer.commit();
+
+        // The guard exists before the reply, so the znode is deleted even if the caller gives up.
+        let pin = Self { session, path };
+        Ok(Box::pin(async move {
+            reply.await.ok()?;
+            Some(pin)
+        }))
     }
 
     /// Makes a transaction fail unless the parent has existed ever since the pin was sent.
@@ -48,5 +54,6 @@ impl Drop for Pin<'_> {
 
 /// Whether a transaction has failed at the check with this index.
 pub(super) fn failed_at(error: &MultiWriteError, check: usize) -> bool {
-    matches!(error, MultiWriteError::OperationFailed { index, source: Error::BadVersion | Error::NoNode } if *index == check)
+    let MultiWriteError::OperationFailed { index, source } = error else { return false };
+    *index == check && matches!(source, Error::BadVersion | Error::NoNode)
 }

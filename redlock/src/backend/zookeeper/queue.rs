@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 use zookeeper_client::{CreateMode, Error, EventType, OneshotWatcher, SessionState};
 
 use super::core::Core;
-use super::paths::NamePaths;
+use super::paths::{NamePaths, waiter_number};
 use super::record::Counter;
 use super::session::Session;
 use crate::backend::common::reconnect::ConnectionState;
@@ -21,6 +21,8 @@ use crate::node::{NodeError, NodeErrorKind, Watch};
 
 /// How long a woken waiter keeps its place without asking for the lock.
 const KEEPS_PLACE: Duration = Duration::from_millis(500);
+/// The pause between two attempts to leave the queue.
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// Woken waiters, which keep their places until their client's next acquire for the name has got its reply.
 #[derive(Debug, Default)]
@@ -35,19 +37,21 @@ impl WokenWaiters {
         drop(lock(&self.woken).remove(name));
     }
 
+    /// Records a woken waiter. The receiver completes when that waiter may leave the queue.
     fn wake(&self, name: &LockName) -> oneshot::Receiver<()> {
         let (sender, replied) = oneshot::channel();
         lock(&self.woken).entry(name.clone()).or_default().push(sender);
         replied
     }
 
+    /// Forgets the waiters that have left.
     fn tidy(&self, name: &LockName) {
         let mut woken = lock(&self.woken);
-        if let Some(places) = woken.get_mut(name) {
-            places.retain(|waiter| !waiter.is_closed());
-            if places.is_empty() {
-                woken.remove(name);
-            }
+        let Some(places) = woken.get_mut(name) else { return };
+
+        places.retain(|waiter| !waiter.is_closed());
+        if places.is_empty() {
+            woken.remove(name);
         }
     }
 }
@@ -56,20 +60,24 @@ impl WokenWaiters {
 pub(super) async fn watch(core: Arc<Core>, name: LockName) -> Result<Watch, NodeError> {
     let (watching, watches) = oneshot::channel();
     let (tell, told) = oneshot::channel();
-    let gone = {
-        let node = Arc::clone(&core.address);
-        move || NodeError::without_effect(&node, NodeErrorKind::Disconnected, "the session has ended")
-    };
-    let task = Arc::clone(&core);
+    let address = Arc::clone(&core.address);
+
+    // A task of its own can still leave the queue after the caller has gone.
+    let task_core = Arc::clone(&core);
     core.env.spawn(Box::pin(async move {
-        let mut waiter = Waiter { core: task, name, watching: Some(watching), tell };
+        let mut waiter = Waiter { core: task_core, name, watching: Some(watching), tell };
         if let Err(error) = waiter.wait().await {
             waiter.fail(error);
         }
     }));
+
     // Dropping this future also drops `told`, which ends the task.
-    watches.await.unwrap_or_else(|_| Err(gone()))?;
-    Ok(Box::pin(async move { told.await.unwrap_or_else(|_| Err(gone())) }))
+    watches.await.unwrap_or_else(|_| Err(session_ended(&address)))?;
+    Ok(Box::pin(async move { told.await.unwrap_or_else(|_| Err(session_ended(&address))) }))
+}
+
+fn session_ended(address: &Arc<str>) -> NodeError {
+    NodeError::without_effect(address, NodeErrorKind::Disconnected, "the session has ended")
 }
 
 struct Waiter {
@@ -83,6 +91,7 @@ struct Waiter {
 
 /// The event that came first.
 enum Turn {
+    /// The watched znode has changed, or is gone.
     Changed,
     /// Nobody waits any more.
     Dropped,
@@ -91,21 +100,16 @@ enum Turn {
 }
 
 impl Waiter {
+    /// Joins the queue, notifies the caller when it is its turn, and leaves.
     async fn wait(&mut self) -> Result<(), NodeError> {
         let session = self.core.session().await?;
         let paths = self.core.tree.name(&self.name);
         let mine = self.line_up(&session, &paths).await.map_err(|error| self.core.failed(error))?;
         let path = paths.child(&mine);
+
         let turn = self.until_first(&session, &paths, &mine).await;
         match turn {
-            Ok(Turn::Changed) => {
-                let replied = self.core.woken.wake(&self.name);
-                let tell = std::mem::replace(&mut self.tell, oneshot::channel().0);
-                if tell.send(Ok(())).is_ok() {
-                    within(&*self.core.env, KEEPS_PLACE, replied).await;
-                }
-                self.core.woken.tidy(&self.name);
-            }
+            Ok(Turn::Changed) => self.wake_caller().await,
             Ok(Turn::Dropped) => {}
             Ok(Turn::Ended) => {
                 let detail = "the session has ended, and the place in the queue with it";
@@ -116,18 +120,35 @@ impl Waiter {
                 return Err(self.core.failed(error));
             }
         }
+
         remove(&self.core, session, path).await;
         Ok(())
     }
 
-    fn fail(&mut self, error: NodeError) {
-        match self.watching.take() {
-            Some(watching) => drop(watching.send(Err(error))),
-            None => {
-                let tell = std::mem::replace(&mut self.tell, oneshot::channel().0);
-                drop(tell.send(Err(error)));
-            }
+    /// Notifies the caller, and waits for its acquire. Leaving at once would wake the next waiter too.
+    async fn wake_caller(&mut self) {
+        let replied = self.core.woken.wake(&self.name);
+        let is_delivered = self.take_sender().send(Ok(())).is_ok();
+        if is_delivered {
+            within(&*self.core.env, KEEPS_PLACE, replied).await;
         }
+
+        self.core.woken.tidy(&self.name);
+    }
+
+    /// Passes an error to the channel on which the caller waits now.
+    fn fail(&mut self, error: NodeError) {
+        let sender = match self.watching.take() {
+            Some(watching) => watching,
+            None => self.take_sender(),
+        };
+        drop(sender.send(Err(error)));
+    }
+
+    /// Takes `tell`, and leaves a closed channel in its place.
+    fn take_sender(&mut self) -> oneshot::Sender<Result<(), NodeError>> {
+        let (closed, _) = oneshot::channel();
+        std::mem::replace(&mut self.tell, closed)
     }
 
     /// Joins the queue's end; returns the last part of the path.
@@ -138,21 +159,23 @@ impl Waiter {
                 Ok((_, number)) => return Ok(format!("{}{number}", NamePaths::WAITER)),
                 // The next acquire creates the name, after a check of its parent.
                 Err(Error::NoNode) if paths.above.is_some() => return Err(Error::NoNode),
-                Err(Error::NoNode) => {
-                    let (text, lasting) =
-                        (Counter::default().text(), session.options(CreateMode::Persistent));
-                    match session.client.create(&paths.name, text.as_bytes(), &lasting).await {
-                        Ok(_) => {
-                            let now = self.core.env.now();
-                            self.core.used.note(&self.name, now, Duration::ZERO, Duration::ZERO);
-                        }
-                        Err(Error::NodeExists) => {}
-                        Err(error) => return Err(error),
-                    }
-                }
+                Err(Error::NoNode) => self.create_name(session, paths).await?,
                 Err(error) => return Err(error),
             }
         }
+    }
+
+    /// Creates the name's znode without a counter, and notes it for the sweep.
+    async fn create_name(&self, session: &Session, paths: &NamePaths) -> Result<(), Error> {
+        let text = Counter::default().text();
+        let persistent = session.options(CreateMode::Persistent);
+
+        match session.client.create(&paths.name, text.as_bytes(), &persistent).await {
+            Ok(_) => self.core.used.note(&self.name, self.core.env.now(), Duration::ZERO, Duration::ZERO),
+            Err(Error::NodeExists) => {}
+            Err(error) => return Err(error),
+        }
+        Ok(())
     }
 
     /// Waits until this waiter is the first, and the lock is free.
@@ -165,42 +188,50 @@ impl Waiter {
         loop {
             let children = session.client.list_children(&paths.name).await?;
             let before = before(&children, mine);
-            let watched = before.map_or_else(|| paths.lock.clone(), |child| paths.child(child));
+            let watched = match before {
+                Some(waiter) => paths.child(waiter),
+                None => paths.lock.clone(),
+            };
+
             let (stat, watcher) = session.client.check_and_watch_stat(&watched).await?;
-            match (stat, before) {
-                // The lock is free, and it is our turn.
-                (None, None) => {
-                    self.confirm();
-                    return Ok(Turn::Changed);
-                }
+            if stat.is_none() && before.is_some() {
                 // The waiter before us has just left.
-                (None, Some(_)) => continue,
-                (Some(_), _) => self.confirm(),
+                continue;
             }
+
+            self.confirm();
+            if stat.is_none() {
+                // The lock is free, and it is our turn.
+                return Ok(Turn::Changed);
+            }
+
             match self.event(session, watcher).await {
-                // The lock was extended or is gone. The next look shows which.
+                // The znode was written or is gone. The next read shows which.
                 Turn::Changed => {}
                 turn => return Ok(turn),
             }
         }
     }
 
+    /// Reports to the caller, once, that no release can be missed from now on.
     fn confirm(&mut self) {
         if let Some(watching) = self.watching.take() {
             drop(watching.send(Ok(())));
         }
     }
 
+    /// Waits for a change of the watched znode, the end of the session, or the caller's departure.
     async fn event(&mut self, session: &Arc<Session>, watcher: OneshotWatcher) -> Turn {
         let replaced = std::pin::pin!(self.core.state.wait_for(|state| !is_of(state, session)));
         let changed = std::pin::pin!(watcher.changed());
-        let ended = select(changed, replaced);
-        match select(ended, std::pin::pin!(self.tell.closed())).await {
-            Either::Left((Either::Left((event, _)), _)) if event.event_type != EventType::Session => {
-                Turn::Changed
-            }
-            Either::Left(_) => Turn::Ended,
-            Either::Right(_) => Turn::Dropped,
+        let dropped = std::pin::pin!(self.tell.closed());
+
+        let Either::Left((first, _)) = select(select(changed, replaced), dropped).await else {
+            return Turn::Dropped;
+        };
+        match first {
+            Either::Left((event, _)) if event.event_type != EventType::Session => Turn::Changed,
+            _ => Turn::Ended,
         }
     }
 }
@@ -212,10 +243,10 @@ fn is_of(state: &ConnectionState<Session>, session: &Arc<Session>) -> bool {
 
 /// The waiter before `mine`: the last one with a lower number.
 fn before<'a>(children: &'a [String], mine: &str) -> Option<&'a String> {
-    let number = |child: &str| child.strip_prefix(NamePaths::WAITER)?.parse::<i64>().ok();
-    let own = number(mine)?;
-    let lower = children.iter().filter_map(|child| Some((number(child)?, child)));
-    lower.filter(|&(number, _)| number < own).max().map(|(_, child)| child)
+    let own = waiter_number(mine)?;
+    let waiters = children.iter().filter_map(|child| Some((waiter_number(child)?, child)));
+    let (_, nearest) = waiters.filter(|&(number, _)| number < own).max()?;
+    Some(nearest)
 }
 
 /// Leaves the queue as soon as there is a connection. Without the session the place is gone anyway.
@@ -228,7 +259,8 @@ async fn remove(core: &Core, session: Arc<Session>, path: String) {
         if !is_of(&core.state.now(), &session) || session.client.state() == SessionState::Expired {
             return;
         }
-        sleep(&*core.env, Duration::from_millis(200)).await;
+
+        sleep(&*core.env, RETRY_DELAY).await;
     }
 }
 

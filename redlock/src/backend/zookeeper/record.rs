@@ -49,21 +49,24 @@ impl Holder {
     }
 
     pub(super) fn parse(data: &[u8]) -> Option<Self> {
-        let line = data.iter().position(|&byte| byte == b'\n');
-        let (data, description) = match line.and_then(|end| data.split_at_checked(end)) {
-            Some((line, said)) => (line, said.get(1..).and_then(Description::from_stored)),
-            None => (data, None),
-        };
-        let mut words = std::str::from_utf8(data).ok()?.split(' ');
-        let (owner, ttl, session) = (words.next()?, words.next()?.parse().ok()?, words.next()?);
-        let is_session = !session.is_empty() && session.bytes().all(|byte| byte.is_ascii_hexdigit());
-        let owner = owner.to_owned();
-        (is_session && words.next().is_none()).then(|| Self {
-            owner,
-            ttl: Duration::from_millis(ttl),
-            session: session.to_owned(),
-            description,
-        })
+        let mut parts = data.splitn(2, |&byte| byte == b'\n');
+        let first_line = std::str::from_utf8(parts.next()?).ok()?;
+        let description = parts.next().and_then(Description::from_stored);
+
+        let mut fields = first_line.split(' ');
+        let owner = fields.next()?;
+        let ttl = Duration::from_millis(fields.next()?.parse().ok()?);
+        let session = fields.next()?;
+        if fields.next().is_some() {
+            return None;
+        }
+
+        // The session becomes part of a path.
+        if session.is_empty() || !session.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+            return None;
+        }
+
+        Some(Self { owner: owner.to_owned(), ttl, session: session.to_owned(), description })
     }
 
     pub(super) fn text(&self) -> String {

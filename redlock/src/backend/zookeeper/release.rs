@@ -4,19 +4,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{join_all, select};
-use zookeeper_client::Error;
+use zookeeper_client::{Error, MultiWriter};
 
-use super::change::{check_holder, left, wrong_type};
+use super::change::{TRIES, check_holder, remaining, too_many_conflicts, wrong_type};
 use super::core::Core;
 use super::failure::is_conflict;
+use super::paths::NamePaths;
 use super::record::Holder;
-use super::session::StoredLock;
+use super::session::{NameState, Session, StoredLock};
 use crate::backend::common::failure::Failure;
 use crate::id::{Instant, LockName, OwnerToken};
-use crate::node::{Inspection, NodeError, NodeErrorKind, OwnerId, Released};
+use crate::node::{Inspection, NodeError, OwnerId, Released};
 
-/// How often a release is tried when others change the name in between.
-const TRIES: usize = 8;
+/// The pause before another attempt to remove an expired lock.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// How many expired locks are removed at a time.
 const AT_ONCE: usize = 64;
 
@@ -28,6 +29,7 @@ impl Core {
         self.release_if(name, owner, |_| true).await
     }
 
+    /// Removes the owner's lock if its record also passes `is_meant`.
     async fn release_if(
         &self,
         name: &LockName,
@@ -36,28 +38,21 @@ impl Core {
     ) -> Result<Released, NodeError> {
         let session = self.session().await?;
         let paths = self.tree.name(name);
+
         for _ in 0..TRIES {
             let seen = session.look(&paths).await.map_err(|error| self.failed(error))?;
-            let is_owners = |lock: &&StoredLock| match &lock.holder {
-                Some(holder) if is_meant(holder) => {
-                    holder.owner == owner.to_hex() || !self.protections.release_owner_check()
+            let may_remove =
+                seen.holder().is_some_and(|holder| is_meant(holder) && self.is_owner(holder, owner));
+            let lock = match &seen.lock {
+                Some(lock) if may_remove => lock,
+                _ => {
+                    self.leases.forget(name, owner);
+                    return Ok(Released::new(false, true));
                 }
-                _ => false,
             };
-            let Some(lock) = seen.lock.as_ref().filter(is_owners) else {
-                self.leases.forget(name, owner);
-                return Ok(Released::new(false, true));
-            };
-            let transaction = || {
-                let mut writer = session.begin()?;
-                check_holder(&mut writer, self, &session, lock)?;
-                if let Some((_, version)) = seen.counter {
-                    writer.add_check_version(&paths.name, version)?;
-                }
-                writer.add_delete(&paths.lock, Some(lock.version))?;
-                Ok(writer)
-            };
-            let mut writer = transaction().map_err(|error| self.failed(error))?;
+
+            let mut writer =
+                self.deletion(&session, &paths, &seen, lock).map_err(|error| self.failed(error))?;
             match writer.commit().await.map_err(Error::from) {
                 Ok(_) => {
                     self.leases.forget(name, owner);
@@ -67,43 +62,66 @@ impl Core {
                 Err(error) => return Err(Failure::from(error).to_error(&self.address)),
             }
         }
-        let detail = format!("gave up after {TRIES} write conflicts on the lock's znode; try again");
-        Err(self.error(NodeErrorKind::NotReady, detail))
+
+        Err(too_many_conflicts(self))
+    }
+
+    /// Whether `owner` may release this holder's lock.
+    fn is_owner(&self, holder: &Holder, owner: OwnerToken) -> bool {
+        holder.owner == owner.to_hex() || !self.protections.release_owner_check()
+    }
+
+    /// Builds a transaction that deletes the lock only if it is still the one that was read.
+    fn deletion<'a>(
+        &self,
+        session: &'a Session,
+        paths: &NamePaths,
+        seen: &NameState,
+        lock: &StoredLock,
+    ) -> Result<MultiWriter<'a>, Error> {
+        let mut writer = session.begin()?;
+        check_holder(&mut writer, self, session, lock)?;
+
+        // A lock that has moved to another session restarts its versions. The name's version shows that.
+        if let Some((_, version)) = seen.counter {
+            writer.add_check_version(&paths.name, version)?;
+        }
+
+        writer.add_delete(&paths.lock, Some(lock.version))?;
+        Ok(writer)
     }
 
     pub(super) async fn inspect(&self, name: &LockName) -> Result<Inspection, NodeError> {
         let session = self.session().await?;
         let paths = self.tree.name(name);
         let seen = session.look(&paths).await.map_err(|error| self.failed(error))?;
-        let remaining = match &seen.lock {
-            Some(StoredLock { holder: None, .. }) => return Err(wrong_type(self, &paths)),
-            Some(lock) => left(self, lock),
-            None => None,
+
+        let counter = seen.counter_value();
+        let Some(lock) = seen.lock else {
+            return Ok(Inspection::new(false, None).with_counter(counter));
         };
-        let counter = seen.counter.map(|(counter, _)| counter.value).filter(|&value| value > 0);
-        let look = Inspection::new(seen.lock.is_some(), remaining).with_counter(counter);
-        Ok(match seen.lock.and_then(|lock| lock.holder) {
-            Some(holder) => look.of_owner(OwnerId::of_stored(holder.owner.as_bytes()), holder.description),
-            None => look,
-        })
+
+        let inspection = Inspection::new(true, remaining(self, &lock)).with_counter(counter);
+        let Some(holder) = lock.holder else { return Err(wrong_type(self, &paths)) };
+        Ok(inspection.of_owner(OwnerId::of_stored(holder.owner.as_bytes()), holder.description))
     }
 
     /// When a request without a deadline of its own is given up.
     pub(super) fn patience(&self) -> Instant {
-        self.env
-            .now()
-            .saturating_add(self.config.access.connect_timeout * 2)
-            .saturating_add(Duration::from_secs(5))
+        let connected_by = self.env.now().saturating_add(self.config.access.connect_timeout * 2);
+        connected_by.saturating_add(Duration::from_secs(5))
     }
 
     /// Ends a lock whose time is up, unless it was extended meanwhile.
     async fn end(&self, name: &LockName, owner: OwnerToken) -> Result<(), NodeError> {
-        // Another client that extends the lock moves it to its own session, and sees to its end.
-        let is_ours = |holder: &Holder| self.leases.is_own_session(&holder.session);
-        match self.leases.end(name, owner) {
-            Some(end) if end <= self.env.now() => self.release_if(name, owner, is_ours).await.map(drop),
-            _ => Ok(()),
+        let Some(end) = self.leases.end(name, owner) else { return Ok(()) };
+        if end > self.env.now() {
+            return Ok(());
         }
+
+        // Another client that extends the lock moves it to its own session, and sees to its end.
+        self.release_if(name, owner, |holder| self.leases.is_own_session(&holder.session)).await?;
+        Ok(())
     }
 }
 
@@ -120,20 +138,26 @@ pub(super) async fn end_in_time(core: Arc<Core>) {
             select(core.env.sleep_until(next), std::pin::pin!(core.leases.changed())).await;
             continue;
         }
+
         due.truncate(AT_ONCE);
-        let ends = due.into_iter().map(|(name, owner)| {
-            let (work, same) = (Arc::clone(&core), name.clone());
-            let ended = core
-                .dispatch
-                .run(Some(name.clone()), core.patience(), async move { work.end(&same, owner).await });
-            let core = &core;
-            async move {
-                if ended.await.is_err() {
-                    let again = core.env.now().saturating_add(Duration::from_millis(500));
-                    core.leases.put_off(&name, owner, again);
-                }
-            }
-        });
-        join_all(ends).await;
+        let removals = due.into_iter().map(|(name, owner)| end_or_postpone(&core, name, owner));
+        join_all(removals).await;
+    }
+}
+
+/// Queues the removal of an expired lock behind the other requests about its name. A failed one is due again later.
+fn end_or_postpone(core: &Arc<Core>, name: LockName, owner: OwnerToken) -> impl Future<Output = ()> {
+    let removal = {
+        let core = Arc::clone(core);
+        let name = name.clone();
+        async move { core.end(&name, owner).await }
+    };
+    let ended = core.dispatch.run(Some(name.clone()), core.patience(), removal);
+
+    async move {
+        if ended.await.is_err() {
+            let retry_at = core.env.now().saturating_add(RETRY_DELAY);
+            core.leases.put_off(&name, owner, retry_at);
+        }
     }
 }

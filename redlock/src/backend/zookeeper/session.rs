@@ -47,6 +47,23 @@ pub(super) struct NameState {
     pub(super) above: Option<Above>,
 }
 
+impl NameState {
+    /// The value of the counter. A znode with the value 0 has none.
+    pub(super) fn counter_value(&self) -> Option<u64> {
+        let (counter, _) = self.counter?;
+        if counter.value == 0 {
+            return None;
+        }
+
+        Some(counter.value)
+    }
+
+    /// The holder. `None`: there is no lock, or its content is invalid.
+    pub(super) fn holder(&self) -> Option<&Holder> {
+        self.lock.as_ref()?.holder.as_ref()
+    }
+}
+
 pub(super) struct StoredLock {
     /// `None`: no lock has written it.
     pub(super) holder: Option<Holder>,
@@ -64,8 +81,18 @@ impl Session {
         acls: Acls<'static>,
         heartbeats: Heartbeats,
     ) -> Self {
-        let (timeout, heartbeats, signed) = (client.session_timeout(), Mutex::new(heartbeats), Notify::new());
-        Self { client, env, marker, id, timeout, acls, heartbeats, signed, registered: OnceCell::new() }
+        let timeout = client.session_timeout();
+        Self {
+            client,
+            env,
+            marker,
+            id,
+            timeout,
+            acls,
+            heartbeats: Mutex::new(heartbeats),
+            signed: Notify::new(),
+            registered: OnceCell::new(),
+        }
     }
 
     /// Whether requests are sent at once. Without a connection the client would keep them and send them
@@ -90,7 +117,8 @@ impl Session {
     pub(super) async fn look(&self, paths: &NamePaths) -> Result<NameState, Error> {
         // All requests are sent at once, and their replies come in order.
         let synced = self.client.sync(&paths.name);
-        let (name, lock) = (self.client.get_data(&paths.name), self.client.get_data(&paths.lock));
+        let name = self.client.get_data(&paths.name);
+        let lock = self.client.get_data(&paths.lock);
         let above = async {
             match &paths.above {
                 Some(path) => found(self.client.get_data(path).await),
@@ -99,12 +127,13 @@ impl Session {
         };
         let (synced, name, lock, above) = join4(synced, name, lock, above).await;
         synced?;
+
         let name = found(name)?;
         let is_anothers_lock = name.as_ref().is_some_and(|(_, stat)| stat.ephemeral_owner != 0);
-        let counter = name.map(|(data, stat)| {
-            // Data that no lock has written counts as no counter, and is overwritten.
-            (Counter::parse(&data).unwrap_or_default(), stat.version)
-        });
+
+        // Data that no lock has written counts as no counter, and is overwritten.
+        let counter = name.map(|(data, stat)| (Counter::parse(&data).unwrap_or_default(), stat.version));
+
         let lock = found(lock)?.map(|(data, stat)| StoredLock {
             holder: Holder::parse(&data),
             version: stat.version,
@@ -134,15 +163,17 @@ impl Session {
 
     /// Sends a sign of life. Fails if the session can never write again, because its marker was deleted.
     pub(super) async fn send_heartbeat(&self) -> Result<(), Error> {
-        let (sent, had_marker) = (self.env.now(), self.registered.initialized());
-        match self.client.check_stat(&self.marker).await {
-            Ok(None) if had_marker => return Err(Error::NoNode),
-            Ok(_) => {
-                lock(&self.heartbeats).confirmed(sent);
-                self.signed.notify_waiters();
-            }
-            Err(_) => {}
+        let sent = self.env.now();
+        let had_marker = self.registered.initialized();
+
+        // A heartbeat without a reply proves nothing, but the session may still live.
+        let Ok(marker) = self.client.check_stat(&self.marker).await else { return Ok(()) };
+        if had_marker && marker.is_none() {
+            return Err(Error::NoNode);
         }
+
+        lock(&self.heartbeats).confirmed(sent);
+        self.signed.notify_waiters();
         Ok(())
     }
 }

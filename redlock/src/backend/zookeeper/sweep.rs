@@ -18,16 +18,17 @@ use crate::id::{Instant, LockName};
 
 /// How many names are remembered. The listing finds the others.
 const MOST_NAMES: usize = 100_000;
-/// How many names are checked in one round, and the pause between two rounds.
+/// How many names are checked in one round.
 const A_ROUND: usize = 200;
+/// The pause between two rounds.
 const PAUSE: Duration = Duration::from_secs(1);
 /// The pause after a removal, unless a full round is due. Each removal costs the acquires in flight an attempt.
 const REST: Duration = Duration::from_secs(15);
 /// When a name that is in use is checked again.
 const AGAIN: Duration = Duration::from_secs(60);
-/// About how often a client lists what other clients may have left, and the largest number of names that it
-/// lists.
+/// About how often a client lists what other clients may have left.
 const LISTING: Duration = Duration::from_secs(600);
+/// With more names than this, that listing is skipped.
 const MOST_LISTED: i32 = 10_000;
 /// One of this many clients sweeps when it starts.
 const STARTS_PER_SWEEP: u16 = 16;
@@ -68,30 +69,38 @@ impl UsedNames {
 
 /// Runs until the node is dropped.
 pub(super) async fn sweep(core: Arc<Core>) {
-    let soon = || {
-        let spread = u64::try_from(LISTING.as_millis()).unwrap_or(u64::MAX).max(1);
-        let wait = LISTING / 2 + Duration::from_millis(core.env.jitter() % spread);
-        core.env.now().saturating_add(wait)
-    };
-    let (mut listing, mut rests_until) = (soon(), core.env.now());
+    let mut listing_at = next_listing(&core);
+    let mut cooldown_until = core.env.now();
+
     loop {
         sleep(&*core.env, PAUSE).await;
+
         let due = core.used.due(core.env.now());
-        let is_time = !core.config.for_reader && core.env.now() >= listing;
-        let enough = if core.env.now() < rests_until { A_ROUND } else { 1 };
-        if due.len() < enough && !is_time {
+        let is_listing_due = !core.config.for_reader && core.env.now() >= listing_at;
+        let min_batch = if core.env.now() < cooldown_until { A_ROUND } else { 1 };
+        if due.len() < min_batch && !is_listing_due {
             continue;
         }
-        // A step that fails is tried again in the next round.
+
+        // A step that fails is tried again in a later round.
         let Ok(session) = core.session().await else { continue };
-        if is_time {
-            listing = soon();
+        if is_listing_due {
+            listing_at = next_listing(&core);
             drop(list(&core, &session).await);
         }
-        if remove_expired(&core, &session, due).await.is_ok_and(|removed| removed > 0) {
-            rests_until = core.env.now().saturating_add(REST);
+
+        let removed = remove_expired(&core, &session, due).await.unwrap_or(0);
+        if removed > 0 {
+            cooldown_until = core.env.now().saturating_add(REST);
         }
     }
+}
+
+/// Draws the time of the next listing, so that clients do not list together.
+fn next_listing(core: &Core) -> Instant {
+    let spread = u64::try_from(LISTING.as_millis()).unwrap_or(u64::MAX).max(1);
+    let wait = LISTING / 2 + Duration::from_millis(core.env.jitter() % spread);
+    core.env.now().saturating_add(wait)
 }
 
 /// Removes counters that earlier clients have left, if it is the turn of this session.
@@ -159,27 +168,33 @@ async fn stored_names(core: &Core, session: &Session, limit: i32) -> Result<Vec<
 async fn remove_expired(core: &Core, session: &Session, due: Vec<String>) -> Result<usize, Error> {
     /// The check of the session and the write of [`Swept`] precede the deletions.
     const FIRST_DELETION: usize = 2;
+
     let swept = Swept::read(core, session);
     let counters = try_join_all(due.into_iter().map(|part| read_expired(core, session, part))).await?;
     let expired: Vec<_> = counters.into_iter().flatten().collect();
     let Some(highest) = expired.iter().map(|counter| counter.value).max() else { return Ok(0) };
+
     // Each transaction makes the acquires in flight start over. So there is one for all counters.
     let mut writer = swept.await?.advance(core, session, highest)?;
     for counter in &expired {
         writer.add_delete(&counter.path, Some(counter.version))?;
     }
-    let result = writer.commit().await;
-    match &result {
-        Ok(_) => expired.iter().for_each(|counter| core.used.forget(&counter.part)),
+
+    if let Err(error) = writer.commit().await {
         // One name must not keep the others from being removed in the next round.
-        Err(MultiWriteError::OperationFailed { index, .. }) => {
-            if let Some(counter) = index.checked_sub(FIRST_DELETION).and_then(|index| expired.get(index)) {
-                core.used.put(counter.part.clone(), core.env.now().saturating_add(AGAIN));
-            }
+        if let MultiWriteError::OperationFailed { index, .. } = &error
+            && let Some(deletion) = index.checked_sub(FIRST_DELETION)
+            && let Some(counter) = expired.get(deletion)
+        {
+            core.used.put(counter.part.clone(), core.env.now().saturating_add(AGAIN));
         }
-        Err(_) => {}
+        return Err(error.into());
     }
-    result.map(|_| expired.len()).map_err(Error::from)
+
+    for counter in &expired {
+        core.used.forget(&counter.part);
+    }
+    Ok(expired.len())
 }
 
 /// A counter whose time is up, and its znode.
@@ -196,7 +211,9 @@ async fn read_expired(core: &Core, session: &Session, part: String) -> Result<Op
         core.used.forget(&part);
         return Ok(None);
     };
-    let wait = match keep_until.checked_sub(core.leader_micros() / 1_000) {
+
+    let now_millis = core.leader_micros() / 1_000;
+    let wait = match keep_until.checked_sub(now_millis) {
         Some(left) => Duration::from_millis(left).saturating_add(PAUSE),
         // The name is in use. ZooKeeper removes no znode that has children.
         None if stat.num_children > 0 => AGAIN,

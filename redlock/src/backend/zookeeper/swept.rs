@@ -20,6 +20,7 @@ pub(super) struct Swept {
     /// No removed counter was higher.
     pub(super) value: u64,
     pub(super) version: i32,
+    /// Whether a client of version 0.2.0 may still be removing counters.
     is_open: bool,
 }
 

@@ -23,15 +23,16 @@ pub(super) fn check(files: &TlsFiles, members: &[Endpoint]) -> Result<(), ZooKee
         let reason = "no certificate can be made out for such a host";
         return Err(ZooKeeperConfigError::Member { position: index + 1, reason });
     }
+
+    // Each session reads the files anew, so that certificates can be renewed. A pipe can be read only once.
     for (path, expected) in [(&files.ca, CA), (&files.cert, CERT), (&files.key, KEY)] {
-        // Each session reads them anew, so that certificates can be renewed. A pipe can be read only once.
-        if let Some(path) = path
-            && path.metadata().is_ok_and(|data| !data.is_file())
-        {
+        let Some(path) = path else { continue };
+        if path.metadata().is_ok_and(|data| !data.is_file()) {
             let reason = "it is not a regular file".to_owned();
             return Err(ZooKeeperConfigError::TlsFile { path: path.clone(), expected, reason });
         }
     }
+
     let provider =
         crypto::provider().map_err(|error| ZooKeeperConfigError::Tls { reason: error.to_string() })?;
     if CryptoProvider::get_default().is_none() {

@@ -18,22 +18,28 @@ pub(super) fn parse(text: &str) -> Result<ZooKeeperConfig, ZooKeeperConfigError>
     if let Some(part) = url.trailing {
         return Err(ZooKeeperConfigError::Trailing { part });
     }
+
     // The rest of a list would become part of the path, and so name other locks.
     if url.path.contains([',', ';', ' ']) || url.repeats_scheme() {
         let reason = "it follows the path or repeats the scheme; write each once, as in zookeeper://A,B,C/PATH (in a \
                       path, %2C is a comma, %3B a semicolon and %20 a space)";
-        let position = url.endpoints.split(',').count() + usize::from(!url.repeats_scheme());
+        let members = url.endpoints.split(',').count();
+        let position = if url.repeats_scheme() { members } else { members + 1 };
         return Err(ZooKeeperConfigError::Member { position, reason });
     }
+
     let login = match url.login {
         None => Login::default(),
         Some((_, None)) => return Err(ZooKeeperConfigError::Login),
         Some((user, Some(password))) => Login::new(decode(user, "user")?, decode(password, "password")?),
     };
     let folder = decode(url.path.trim_end_matches('/'), "path")?;
-    let mut config = ZooKeeperConfig { folder, ..ZooKeeperConfig::new(url.endpoints.split(','))? };
+
+    let mut config = ZooKeeperConfig::new(url.endpoints.split(','))?;
+    config.folder = folder;
     config.access.login = login;
     config.access.tls = tls;
+
     match config.validate() {
         // The CA file is named separately.
         Err(ZooKeeperConfigError::TlsWithoutCa) | Ok(()) => Ok(config),
@@ -42,8 +48,11 @@ pub(super) fn parse(text: &str) -> Result<ZooKeeperConfig, ZooKeeperConfigError>
 }
 
 fn decode(text: &str, part: &'static str) -> Result<String, ZooKeeperConfigError> {
-    let text = decode_strictly(text).and_then(|bytes| String::from_utf8(bytes).ok());
-    text.filter(|text| !text.contains(char::is_control)).ok_or(ZooKeeperConfigError::Encoding { part })
+    let decoded = decode_strictly(text).and_then(|bytes| String::from_utf8(bytes).ok());
+    match decoded {
+        Some(text) if !text.contains(char::is_control) => Ok(text),
+        _ => Err(ZooKeeperConfigError::Encoding { part }),
+    }
 }
 
 #[cfg(test)]
