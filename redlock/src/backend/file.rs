@@ -98,14 +98,16 @@ pub struct FileNode {
 
 /// The number of turns, which names share.
 const TURNS: usize = 64;
-/// How soon a busy file is tried again. The pause doubles up to the second value.
+/// How soon a busy file is tried again.
 const FIRST_PAUSE: Duration = Duration::from_micros(50);
+/// That pause doubles up to this value.
 const LONGEST_PAUSE: Duration = Duration::from_millis(5);
 /// The minimum timeout of a request without a deadline.
 const MIN_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The result of one look at a file.
+/// The result of one attempt on a file.
 enum Step<T> {
+    /// The request has ended with this value.
     Done(T),
     /// Another process has locked the file, or it has changed meanwhile.
     Again,
@@ -144,7 +146,7 @@ impl FileNode {
         Key::new(&self.prefix, name.as_bytes())
     }
 
-    /// Looks at the file of `key` until `step` is done or it is too late. Once begun, this goes on even if
+    /// Repeats `step` on the file of `key` until it is done or too late. Once begun, this goes on even if
     /// nobody polls it, since others wait for its turn to end.
     async fn perform<T: Send + 'static>(
         self: &Arc<Self>,
@@ -157,6 +159,7 @@ impl FileNode {
         done.await.unwrap_or_else(|| Err(open::ended().to_error(&self.address)))
     }
 
+    /// Waits for the earlier requests that share the key's turn, and then repeats `step`.
     async fn take_turn<T>(
         &self,
         key: &Key,
@@ -167,20 +170,24 @@ impl FileNode {
             Some(turn) => Some(turn.lock().await),
             None => None,
         };
+
         let failed = |failure: Failure| failure.to_error(&self.address);
         let give_up_at = deadline.unwrap_or_else(|| self.env.now().saturating_add(self.timeout));
         let mut pause = FIRST_PAUSE;
+
         loop {
             let place = self.opening.place().await.map_err(failed)?;
-            let step = step(self, &place, key);
+            let outcome = step(self, &place, key);
+
+            // Nobody else finds what was written to a moved or removed directory, so that outcome does not count.
             if !place.is_in_place() {
-                // The directory was moved or removed, so nobody else finds what was written there.
                 if self.env.now() > give_up_at {
                     return Err(failed(cannot("use", &place.folder.path)(Errno::NOENT)));
                 }
                 continue;
             }
-            match step.map_err(failed)? {
+
+            match outcome.map_err(failed)? {
                 Step::Done(value) => {
                     self.opening.reserve_ahead(&place, self.env.wall_micros());
                     return Ok(value);
@@ -189,14 +196,9 @@ impl FileNode {
                 Step::Again => {
                     let now = self.env.now();
                     if now > give_up_at {
-                        let path = place.path(key);
-                        let problem = format!(
-                            "{} was locked by another process all the time; is one of them stopped?",
-                            path.display()
-                        );
-                        let kind = NodeErrorKind::Timeout;
-                        return Err(NodeError::without_effect(&self.address, kind, problem));
+                        return Err(self.busy_error(&place, key));
                     }
+
                     self.env.sleep_until(now.saturating_add(pause)).await;
                     pause = (pause * 2).min(LONGEST_PAUSE);
                 }
@@ -204,7 +206,15 @@ impl FileNode {
         }
     }
 
-    /// Writes what `decide` says, by the deadline.
+    fn busy_error(&self, place: &OpenDirectory, key: &Key) -> NodeError {
+        let problem = format!(
+            "{} was locked by another process all the time; is one of them stopped?",
+            place.path(key).display()
+        );
+        NodeError::without_effect(&self.address, NodeErrorKind::Timeout, problem)
+    }
+
+    /// Writes the record that `decide` returns, by the deadline.
     async fn decide(
         self: &Arc<Self>,
         key: Key,
@@ -227,30 +237,37 @@ impl FileNode {
             Found::Nothing => Record::default(),
             Found::Locked(locked) => locked.record.clone(),
         };
+
+        // A missing counter may have been swept, so it begins above all that were removed.
         let floor = if record.counter == 0 { place.floor()? } else { 0 };
-        let (now, wall) = (self.env.now(), self.env.wall_micros());
-        let (value, new) = decide(Rules { now, wall, floor, protections: self.protections }, &record);
+        let clocks = Clocks::read(&*self.env);
+        let rules = Rules { now: clocks.now, wall: clocks.wall, floor, protections: self.protections };
+        let (value, new) = decide(rules, &record);
         let Some(new) = new else { return Ok(Step::Done(value)) };
+
+        // Only the mark survives a power failure, so it must cover a counter before that is granted.
         if new.counter > place.mark() {
             return Ok(Step::Reserve(new.counter));
         }
-        match found {
-            Found::Locked(locked) => locked.write(key, &new)?,
-            _ => {
-                let clocks = Clocks { now, wall };
-                let created = place.with_space(clocks, || place.create(key, new.clone()))?;
-                let Some(made) = created else { return Ok(Step::Again) };
-                if place.floor()? != floor {
-                    // While this process was held up, the lock may have been used and forgotten again.
-                    made.write(key, &Record { written: now, ..Record::default() })?;
-                    return Ok(Step::Again);
-                }
 
-                // The sweep comes last, because it raises the floor.
-                drop(made);
-                place.sweep(clocks);
-            }
+        if let Found::Locked(locked) = found {
+            locked.write(key, &new)?;
+            return Ok(Step::Done(value));
         }
+
+        let created = place.with_space(clocks, || place.create(key, new.clone()))?;
+        let Some(created) = created else { return Ok(Step::Again) };
+
+        // While this process was held up, the lock may have been used and swept. The new counter could then be
+        // too low, so the grant is taken back before anybody can read it.
+        if place.floor()? != floor {
+            created.write(key, &Record { written: clocks.now, ..Record::default() })?;
+            return Ok(Step::Again);
+        }
+
+        // The sweep comes last, because it raises the floor.
+        drop(created);
+        place.sweep(clocks);
         Ok(Step::Done(value))
     }
 
@@ -259,14 +276,16 @@ impl FileNode {
         if self.opening.is_unused().await.map_err(|failure| failure.to_error(&self.address))? {
             return Ok((Record::default(), self.env.now()));
         }
-        self.perform(self.key(name), None, |node, place, key| {
-            Ok(match place.take(key, || node.env.now())? {
-                Found::Busy => Step::Again,
-                Found::Nothing => Step::Done((Record::default(), node.env.now())),
-                Found::Locked(locked) => Step::Done((locked.record, node.env.now())),
-            })
-        })
-        .await
+
+        self.perform(self.key(name), None, Self::try_read).await
+    }
+
+    fn try_read(&self, place: &OpenDirectory, key: &Key) -> Result<Step<(Record, Instant)>> {
+        match place.take(key, || self.env.now())? {
+            Found::Busy => Ok(Step::Again),
+            Found::Nothing => Ok(Step::Done((Record::default(), self.env.now()))),
+            Found::Locked(locked) => Ok(Step::Done((locked.record, self.env.now()))),
+        }
     }
 
     #[cfg(target_os = "linux")]
@@ -284,16 +303,20 @@ impl FileNode {
     ) -> Result<(), NodeError> {
         let mut watcher = self.watchers.watch(name.clone());
         loop {
+            // The file is watched before it is read, so that no change is missed.
             watcher.skip_earlier();
             let ticket = match first.take() {
-                Some(ticket) => ticket,
-                None => match self.ticket(&name).await? {
-                    Some(ticket) => ticket,
-                    None => return Ok(()),
-                },
+                Some(ticket) => Some(ticket),
+                None => self.ticket(&name).await?,
             };
+            let Some(ticket) = ticket else {
+                // A name without a file is free.
+                return Ok(());
+            };
+
             let (record, now) = self.look(&name).await?;
             let Some(left) = record.left(now) else { return Ok(()) };
+
             let expires = self.env.sleep_until(now.saturating_add(left));
             tokio::select! {
                 biased;
@@ -311,13 +334,18 @@ impl FileNode {
         let place = self.opening.for_query().await.map_err(|failure| failure.to_error(&self.address))?;
         let Some(place) = place else { return Ok(None) };
         let path = place.path(&self.key(name));
+
+        // The first waiter starts the notifier.
         let mut notifier = crate::env::lock(&self.notifier);
-        let running = match notifier.take() {
+        let running = match &mut *notifier {
             Some(running) => running,
-            None => notify::Notifier::start(&self.env, &self.watchers)
-                .map_err(|error| self.cannot_tell(&error))?,
+            None => {
+                let started = notify::Notifier::start(&self.env, &self.watchers);
+                notifier.insert(started.map_err(|error| self.cannot_tell(&error))?)
+            }
         };
-        notifier.insert(running).watch(name, &path).map_err(|error| self.cannot_tell(&error))
+
+        running.watch(name, &path).map_err(|error| self.cannot_tell(&error))
     }
 }
 
@@ -358,28 +386,30 @@ impl Node for FileNode {
 
     fn acquire(self: Arc<Self>, request: AcquireRequest) -> NodeFuture<Reply> {
         Box::pin(async move {
-            let (key, deadline) = (self.key(&request.name), request.deadline);
-            self.decide(key, deadline, move |rules, record| rules.acquire(record, &request)).await
+            let key = self.key(&request.name);
+            self.decide(key, request.deadline, move |rules, record| rules.acquire(record, &request)).await
         })
     }
 
     fn extend(self: Arc<Self>, request: ExtendRequest) -> NodeFuture<Reply> {
         Box::pin(async move {
-            let (key, deadline) = (self.key(&request.name), request.deadline);
-            self.decide(key, deadline, move |rules, record| rules.extend(record, &request)).await
+            let key = self.key(&request.name);
+            self.decide(key, request.deadline, move |rules, record| rules.extend(record, &request)).await
         })
     }
 
     fn raise(self: Arc<Self>, request: RaiseRequest) -> NodeFuture<Reply> {
         Box::pin(async move {
-            let (key, deadline) = (self.key(&request.name), request.deadline);
-            self.decide(key, deadline, move |rules, record| rules.raise(record, &request)).await
+            let key = self.key(&request.name);
+            self.decide(key, request.deadline, move |rules, record| rules.raise(record, &request)).await
         })
     }
 
     fn release(self: Arc<Self>, request: ReleaseRequest) -> NodeFuture<Released> {
         Box::pin(async move {
-            let (key, unsettled) = (self.key(&request.name), request.unsettled);
+            let key = self.key(&request.name);
+            let unsettled = request.unsettled;
+
             let step = move |node: &Self, place: &OpenDirectory, key: &Key| {
                 let step = node.change(place, key, |rules, record| rules.release(record, &request))?;
                 if matches!(step, Step::Done(true)) {
@@ -389,9 +419,11 @@ impl Node for FileNode {
                 Ok(step)
             };
             let was_held = self.perform(key, None, step).await?;
+
             // A wrapper around this node may still deliver a delayed request until its deadline.
             let now = self.env.now();
-            Ok(Released::new(was_held, unsettled.is_none_or(|deadline| now > deadline)))
+            let is_settled = unsettled.is_none_or(|deadline| now > deadline);
+            Ok(Released::new(was_held, is_settled))
         })
     }
 
@@ -401,8 +433,8 @@ impl Node for FileNode {
 
     fn revoke(self: Arc<Self>, request: RevokeRequest) -> NodeFuture<Reply> {
         Box::pin(async move {
-            let (key, deadline) = (self.key(&request.name), request.deadline);
-            self.decide(key, deadline, move |rules, record| rules.revoke(record, &request)).await
+            let key = self.key(&request.name);
+            self.decide(key, request.deadline, move |rules, record| rules.revoke(record, &request)).await
         })
     }
 

@@ -14,9 +14,11 @@ pub(super) async fn carried<T: Send + 'static>(
     work: impl Future<Output = T> + Send + 'static,
 ) -> Option<T> {
     let mut work = Box::pin(work);
-    if let Poll::Ready(value) = poll_fn(|context| Poll::Ready(work.as_mut().poll(context))).await {
+    let first_poll = poll_fn(|context| Poll::Ready(work.as_mut().poll(context))).await;
+    if let Poll::Ready(value) = first_poll {
         return Some(value);
     }
+
     let (done, outcome) = oneshot::channel();
     env.spawn(Box::pin(async move {
         // The caller may have gone.

@@ -45,15 +45,21 @@ const STAMP: &str = "boot";
 impl Folders {
     /// Removes the locks of other clocks, and opens the own folder with its stamp.
     pub(super) fn prepare(&self, root: &Folder, machine: &Machine) -> Result<Folder> {
-        self.abandoned.iter().try_for_each(|name| root.remove(name))?;
+        for name in &self.abandoned {
+            root.remove(name)?;
+        }
+
         if self.stamp == Stamp::Outdated {
             // A kill must not leave a part of the records under the name that is in use.
             let old = self.own.with_extension("old");
             renameat(root, &self.own, root, &old).map_err(cannot("remove", &root.path.join(&self.own)))?;
             root.remove(&old)?;
         }
+
         let (own, _) = root.make_folder(&self.own)?;
-        if let Some(boot) = machine.stamp().filter(|_| self.stamp != Stamp::Current) {
+        if self.stamp != Stamp::Current
+            && let Some(boot) = machine.stamp()
+        {
             // The stamp is synced, because the next boot reads it.
             own.replace(STAMP, boot.as_bytes(), true)?;
         }
@@ -64,32 +70,49 @@ impl Folders {
 /// Finds the folder of this clock. A folder of another clock is an error if a process uses it. The caller must have
 /// locked the whole directory.
 pub(super) fn find(root: &Folder, machine: &Machine, file_system: FileSystem) -> Result<Folders> {
-    let own = PathBuf::from(machine.folder());
-    let (mut used, mut unused) = (Vec::new(), Vec::new());
+    let mut used = Vec::new();
+    let mut unused = Vec::new();
     for name in root.names()?.into_iter().map(PathBuf::from) {
-        if name.to_str().is_some_and(|name| name.starts_with(FOLDER)) {
-            if is_in_use(root, &name)? { used.push(name) } else { unused.push(name) }
+        let is_clock_folder = name.to_str().is_some_and(|name| name.starts_with(FOLDER));
+        if !is_clock_folder {
+            continue;
+        }
+
+        if is_in_use(root, &name)? {
+            used.push(name);
+        } else {
+            unused.push(name);
         }
     }
-    // A container may have its own boot id and still share the kernel's clock. A process whose lock we see
-    // runs on this kernel.
-    let is_ours =
-        |path: &PathBuf| *path == own || (file_system.has_own_locks() && machine.shares_time_namespace(path));
-    let found = match used.as_slice() {
-        [] => own,
-        [only] if is_ours(only) => only.clone(),
+
+    let own = match used.as_slice() {
+        [] => PathBuf::from(machine.folder()),
+        [only] if has_our_clock(only, machine, file_system) => only.clone(),
         [other, ..] => return Err(foreign(&root.path, other)),
     };
-    unused.retain(|path| *path != found);
+    unused.retain(|path| *path != own);
+
     let stamp = match machine.stamp() {
         None => Stamp::Current,
-        Some(boot) => judge(read_stamp(root, &found)?.as_deref(), boot, !used.is_empty()),
+        Some(boot) => judge(read_stamp(root, &own)?.as_deref(), boot, !used.is_empty()),
     };
-    Ok(Folders { own: found, abandoned: unused, stamp })
+    Ok(Folders { own, abandoned: unused, stamp })
+}
+
+/// Whether the processes that use this folder have the same clock as this one.
+fn has_our_clock(folder: &Path, machine: &Machine, file_system: FileSystem) -> bool {
+    if folder == Path::new(&machine.folder()) {
+        return true;
+    }
+
+    // A container may have its own boot id and still share the kernel's clock. A process whose lock we see
+    // runs on this kernel.
+    file_system.has_own_locks() && machine.shares_time_namespace(folder)
 }
 
 fn read_stamp(root: &Folder, name: &Path) -> Result<Option<Vec<u8>>> {
-    root.folder(name)?.map_or(Ok(None), |folder| folder.read(STAMP))
+    let Some(folder) = root.folder(name)? else { return Ok(None) };
+    folder.read(STAMP)
 }
 
 /// A folder in use is of this boot, whatever its stamp says.
@@ -106,9 +129,12 @@ fn is_in_use(root: &Folder, name: &Path) -> Result<bool> {
     let Some(folder) = root.folder(name)? else { return Ok(false) };
     // Without that file it was never used.
     let Some(alive) = folder.open("alive", OFlags::RDWR)? else { return Ok(false) };
+
+    // Each user holds a shared lock on it.
     match flock(&alive, FlockOperation::NonBlockingLockExclusive) {
+        Ok(()) => Ok(false),
         Err(Errno::WOULDBLOCK) => Ok(true),
-        locked => locked.map(|()| false).map_err(cannot("lock", &folder.path.join("alive"))),
+        Err(errno) => Err(cannot("lock", &folder.path.join("alive"))(errno)),
     }
 }
 

@@ -100,15 +100,17 @@ impl FileConfig {
         if path.contains(['?', '#']) {
             return Err(refused("it has a query or a fragment (write %3F for ?, %23 for #)"));
         }
+
         // The rest of a list would become part of the path, and so name other locks.
-        let is_url = |rest: &str| rest.starts_with('/') || rest.contains("://");
-        if path.ends_with([',', ';']) || path.split([',', ';', ' ', '\n']).skip(1).any(is_url) {
+        if is_like_list(path) {
             return Err(refused(
                 "it looks like a list; give each directory as a node of its own (in a path, %2C is a comma, %3B a \
                  semicolon and %20 a space)",
             ));
         }
-        Ok(Self::new(decode(path).ok_or_else(|| refused("it has a % without two hexadecimal digits"))?))
+
+        let directory = decode(path).ok_or_else(|| refused("it has a % without two hexadecimal digits"))?;
+        Ok(Self::new(directory))
     }
 
     /// The names of locks in the directory are `prefix:name`, or `name` where it is empty; `redlock` by default. Clients of one
@@ -129,8 +131,11 @@ impl FileConfig {
     /// Where it is: `file:///directory`.
     pub fn address(&self) -> String {
         // Windows only refuses it, and would put another drive before `/C:/locks`.
-        let absolute = std::path::absolute(&self.directory).ok().filter(|_| cfg!(unix));
-        let path = absolute.unwrap_or_else(|| self.directory.clone());
+        let path = match std::path::absolute(&self.directory) {
+            Ok(absolute) if cfg!(unix) => absolute,
+            _ => self.directory.clone(),
+        };
+
         // Characters that would confuse a terminal or a reader are escaped.
         let path = path.display().to_string().escape_debug().to_string();
         format!("file://{path}")
@@ -138,10 +143,10 @@ impl FileConfig {
 
     /// Validates the complete configuration.
     pub(crate) fn validate(&self) -> Result<(), FileConfigError> {
-        match self.prefix.len() {
-            len if len > Self::MAX_PREFIX => Err(FileConfigError::PrefixTooLong { len }),
-            _ => Ok(()),
+        if self.prefix.len() > Self::MAX_PREFIX {
+            return Err(FileConfigError::PrefixTooLong { len: self.prefix.len() });
         }
+        Ok(())
     }
 
     /// The directory, from the root on.
@@ -172,9 +177,23 @@ impl FileConfig {
     }
 }
 
+/// Whether a path ends with a separator, or has another path or URL after one.
+fn is_like_list(path: &str) -> bool {
+    if path.ends_with([',', ';']) {
+        return true;
+    }
+
+    let mut further_items = path.split([',', ';', ' ', '\n']).skip(1);
+    further_items.any(|item| item.starts_with('/') || item.contains("://"))
+}
+
 /// A path without percent-encoding. `None`: it is not encoded well, or no path has such a character.
 fn decode(text: &str) -> Option<PathBuf> {
-    let bytes = decode_strictly(text).filter(|bytes| !bytes.contains(&0))?;
+    let bytes = decode_strictly(text)?;
+    if bytes.contains(&0) {
+        return None;
+    }
+
     #[cfg(unix)]
     let path: std::ffi::OsString = std::os::unix::ffi::OsStringExt::from_vec(bytes);
     #[cfg(windows)]

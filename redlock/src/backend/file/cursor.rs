@@ -10,7 +10,9 @@ use super::folder::Folder;
 use super::number_file::NumberFile;
 use super::record::encode_number;
 
+/// The name of the file that holds the position.
 const FILE: &str = "sweep";
+/// The position before the first name.
 const START: u64 = 0;
 
 pub(super) struct Cursor {

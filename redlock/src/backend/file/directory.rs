@@ -18,15 +18,16 @@
 //! that a power failure has damaged are never read.
 
 use std::fs::File;
+use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use rustix::fs::{FlockOperation, OFlags, flock, fstat, stat};
 use rustix::io::Errno;
 
-use super::clock_folder::{self, Stamp};
+use super::clock_folder::{self, Folders, Stamp};
 use super::failure::{Result, cannot, cannot_io, may_be_full};
 use super::file_system::FileSystem;
-use super::folder::Folder;
+use super::folder::{Folder, is_same_file};
 use super::machine::Machine;
 use super::number_file::{NumberFile, read_number};
 use super::record::encode_number;
@@ -60,6 +61,7 @@ impl Clocks {
 pub(super) enum Access {
     /// For queries. Nothing is created, changed or removed.
     Read,
+    /// For requests that change locks. The directory is set up if necessary.
     Write,
 }
 
@@ -96,14 +98,9 @@ impl OpenDirectory {
         let path = &root.path;
         let machine = match machine {
             Some(machine) => machine.clone(),
-            None => Machine::this().map_err(|error| {
-                if let Some(lack) = lack_of_descriptors(&error.to_string()) {
-                    return cannot_io("open", path)(lack);
-                }
-                let problem = format!("cannot tell one boot of this machine from another: {error}");
-                Failure::new(NodeErrorKind::Unsupported, problem)
-            })?,
+            None => this_machine(path)?,
         };
+
         let Some(root) = root.open(root.may_be_created)? else {
             let problem = "there is no such directory; the first client creates it";
             return Err(Failure::new(NodeErrorKind::Unreachable, problem));
@@ -120,30 +117,27 @@ impl OpenDirectory {
             rustix::fs::access(path, rustix::fs::Access::WRITE_OK).map_err(cannot("write", path))?;
             return Ok(None);
         }
+
         let _lock = root.lock()?;
         let folders = clock_folder::find(&root, &machine, file_system)?;
         let folder = match access {
-            Access::Read if folders.stamp == Stamp::Outdated => return Ok(None),
-            Access::Read => match root.folder(&folders.own)? {
-                // The floor is written last.
-                Some(folder) if folder.has("floor")? && folder.has("locks")? => folder,
-                _ => return Ok(None),
-            },
-            Access::Write => folders.prepare(&root, &machine)?,
+            Access::Read => complete_folder(&root, &folders)?,
+            Access::Write => Some(folders.prepare(&root, &machine)?),
         };
+        let Some(folder) = folder else { return Ok(None) };
+
         let (new, _) = folder.make_folder("new")?;
         let (locks, is_empty) = folder.make_folder("locks")?;
+
+        // This lock shows processes with another clock that the folder is in use.
         let alive = folder.lock_file("alive")?;
         flock(&alive, FlockOperation::LockShared).map_err(cannot("lock", &folder.path.join("alive")))?;
+
         let mark = read_number(&root, "mark")?;
-        // The highest counters so far. A directory without a mark is new or was cleared. Its counters
-        // followed the clock, and led it by no more than a hint can.
-        let reached = mark.unwrap_or(clocks.wall.saturating_add(LARGEST_LEAD).min(FencingToken::MAX));
         if is_empty || !folder.has("floor")? {
-            // The first sweep needs this file, perhaps when no inode is left.
-            folder.lock_file("floor.lock")?;
-            folder.replace("floor", &encode_number(reached), false)?;
+            write_first_floor(&folder, mark, clocks)?;
         }
+
         let place = Self {
             root,
             folder,
@@ -164,13 +158,20 @@ impl OpenDirectory {
 
     /// Whether others find these locks. The directory may have been removed, replaced or moved away.
     pub(super) fn is_in_place(&self) -> bool {
-        let is_gone = match (stat(self.folder.path.join("alive")), fstat(&self.alive)) {
-            (Err(Errno::NOENT | Errno::NOTDIR), _) => true,
-            (Ok(found), Ok(ours)) => (found.st_dev, found.st_ino) != (ours.st_dev, ours.st_ino),
+        let at_path = stat(self.folder.path.join("alive"));
+        let ours = fstat(&self.alive);
+        let is_gone = match at_path {
+            Ok(found) => ours.is_ok_and(|ours| !is_same_file(&found, &ours)),
+            Err(Errno::NOENT | Errno::NOTDIR) => true,
             // Other errors do not prove that the directory is gone.
-            _ => false,
+            Err(_) => false,
         };
-        !is_gone && fstat(&self.locks).is_ok_and(|locks| locks.st_nlink > 0)
+        if is_gone {
+            return false;
+        }
+
+        // A removed folder has no links.
+        fstat(&self.locks).is_ok_and(|locks| locks.st_nlink > 0)
     }
 
     pub(super) fn mark(&self) -> u64 {
@@ -191,10 +192,14 @@ impl OpenDirectory {
     /// The caller has locked the whole directory, so the changes of other processes are on disk as well.
     fn raise_mark(&self, counter: u64, clocks: Clocks) -> Result<()> {
         let mut mark = self.read_mark()?;
-        if mark < counter.saturating_add(LEAD / 2).min(FencingToken::MAX) {
+
+        // A mark that still has half of its lead saves the sync.
+        let needed = counter.saturating_add(LEAD / 2).min(FencingToken::MAX);
+        if mark < needed {
             mark = counter.saturating_add(LEAD).min(FencingToken::MAX);
             self.with_space(clocks, || self.root.replace("mark", &encode_number(mark), true))?;
         }
+
         self.mark.fetch_max(mark, Ordering::SeqCst);
         Ok(())
     }
@@ -237,7 +242,8 @@ impl OpenDirectory {
     }
 
     fn raise_floor_in_place(&self, counter: u64) -> Result<bool> {
-        NumberFile::open(&self.folder, "floor")?.map_or(Ok(false), |floor| floor.raise(counter))
+        let Some(floor) = NumberFile::open(&self.folder, "floor")? else { return Ok(false) };
+        floor.raise(counter)
     }
 
     /// Removes files that killed processes have left. A file that is still being made is locked.
@@ -250,4 +256,42 @@ impl OpenDirectory {
             }
         }
     }
+}
+
+/// Identifies the clock of this process. `path` only appears in an error.
+fn this_machine(path: &Path) -> Result<Machine> {
+    Machine::this().map_err(|error| {
+        if let Some(lack) = lack_of_descriptors(&error.to_string()) {
+            return cannot_io("open", path)(lack);
+        }
+
+        let problem = format!("cannot tell one boot of this machine from another: {error}");
+        Failure::new(NodeErrorKind::Unsupported, problem)
+    })
+}
+
+/// Opens the folder of this clock for a reader. `None`: no client has finished setting it up during this boot.
+fn complete_folder(root: &Folder, folders: &Folders) -> Result<Option<Folder>> {
+    if folders.stamp == Stamp::Outdated {
+        return Ok(None);
+    }
+    let Some(folder) = root.folder(&folders.own)? else { return Ok(None) };
+
+    // The floor is written last.
+    if !folder.has("floor")? || !folder.has("locks")? {
+        return Ok(None);
+    }
+
+    Ok(Some(folder))
+}
+
+/// Makes the counters of a new folder begin above all earlier ones.
+fn write_first_floor(folder: &Folder, mark: Option<u64>, clocks: Clocks) -> Result<()> {
+    // A directory without a mark is new or was cleared. Its counters followed the clock, and led it by no more
+    // than a hint can.
+    let reached = mark.unwrap_or(clocks.wall.saturating_add(LARGEST_LEAD).min(FencingToken::MAX));
+
+    // The first sweep needs this file, perhaps when no inode is left.
+    folder.lock_file("floor.lock")?;
+    folder.replace("floor", &encode_number(reached), false)
 }

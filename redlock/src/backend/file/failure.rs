@@ -65,6 +65,7 @@ pub(super) fn may_be_full(failure: &Failure) -> bool {
     failure.kind == NodeErrorKind::ReadOnly
 }
 
+/// The kind of an error number, and the advice that ends its message.
 fn judge(errno: Errno) -> (NodeErrorKind, &'static str) {
     match errno {
         Errno::ACCESS | Errno::PERM => (

@@ -58,7 +58,11 @@ impl FileSystem {
             reason = "the type differs between machines"
         )]
         let found = Self(kind as u64 & 0xffff_ffff);
-        found.network_name().map_or(Ok(found), |name| Err(shared(root, name)))
+
+        if let Some(name) = found.network_name() {
+            return Err(shared(root, name));
+        }
+        Ok(found)
     }
 
     /// Refused if other machines may share it. macOS has no magic numbers, so nothing else is known of it.
@@ -67,7 +71,11 @@ impl FileSystem {
         const { assert!(MNT_LOCAL == libc::MNT_LOCAL.cast_unsigned()) };
         let found = rustix::fs::fstatfs(directory).map_err(cannot("inspect", root))?;
         let name = found.f_fstypename.map(i8::cast_unsigned);
-        macos_network_name(&name, found.f_flags).map_or(Ok(Self(0)), |name| Err(shared(root, &name)))
+
+        if let Some(name) = macos_network_name(&name, found.f_flags) {
+            return Err(shared(root, &name));
+        }
+        Ok(Self(0))
     }
 
     #[cfg(any(target_os = "linux", test))]
@@ -86,30 +94,42 @@ impl FileSystem {
 
     /// Reports who clears a directory at `path`, whose files belong to `user`. `has_logind`: users log in and out by systemd-logind.
     pub(super) fn lifetime(self, path: &Path, user: u32, has_logind: bool) -> FindingKind {
-        let is_persons = has_logind && user >= FIRST_PERSON;
-        let cleared_by = if is_persons && path.starts_with("/dev/shm") {
-            Some("RemoveIPC=yes in logind.conf, the default")
-        } else if path.starts_with("/run/user") {
-            Some("it belongs to the login")
-        } else {
-            None
-        };
-        let (severity, what, advice) = match cleared_by {
-            Some(why) => (
-                Severity::Warning,
-                format!("its locks are removed when user {user} logs out, whoever holds them ({why})"),
-                Some("choose a directory below /run/lock or /var/lib"),
-            ),
-            None if self.is_in_memory() => (
-                Severity::Note,
-                "in the memory of this machine: after a reboot, fencing counters restart from the clock"
-                    .to_owned(),
-                Some("choose a directory on a disk if the clock may be wrong while the machine boots"),
-            ),
-            None => (Severity::Good, "in a directory of this machine".to_owned(), None),
-        };
-        FindingKind::Other { severity, what, advice: advice.map(str::to_owned) }
+        if let Some(why) = cleared_at_logout(path, user, has_logind) {
+            return FindingKind::Other {
+                severity: Severity::Warning,
+                what: format!("its locks are removed when user {user} logs out, whoever holds them ({why})"),
+                advice: Some("choose a directory below /run/lock or /var/lib".to_owned()),
+            };
+        }
+
+        if self.is_in_memory() {
+            let what =
+                "in the memory of this machine: after a reboot, fencing counters restart from the clock";
+            let advice = "choose a directory on a disk if the clock may be wrong while the machine boots";
+            return FindingKind::Other {
+                severity: Severity::Note,
+                what: what.to_owned(),
+                advice: Some(advice.to_owned()),
+            };
+        }
+
+        FindingKind::Other {
+            severity: Severity::Good,
+            what: "in a directory of this machine".to_owned(),
+            advice: None,
+        }
     }
+}
+
+/// The reason why the user's logout clears this path. `None`: it does not.
+fn cleared_at_logout(path: &Path, user: u32, has_logind: bool) -> Option<&'static str> {
+    if has_logind && user >= FIRST_PERSON && path.starts_with("/dev/shm") {
+        return Some("RemoveIPC=yes in logind.conf, the default");
+    }
+    if path.starts_with("/run/user") {
+        return Some("it belongs to the login");
+    }
+    None
 }
 
 /// The flag of statfs(2) on macOS for a file system that is stored on this machine.
@@ -121,9 +141,14 @@ const MNT_LOCAL: u32 = 0x1000;
 fn macos_network_name(type_name: &[u8], flags: u32) -> Option<String> {
     /// Parts of the names of file systems that may claim to be local: FUSE, shared folders of virtual machines, Xsan.
     const SHARED: [&str; 6] = ["fuse", "virtiofs", "vmhgfs", "prl_fs", "vboxsf", "acfs"];
+
     let name = String::from_utf8_lossy(type_name.split(|byte| *byte == 0).next().unwrap_or_default());
-    let is_shared = flags & MNT_LOCAL == 0 || SHARED.iter().any(|part| name.to_lowercase().contains(part));
-    is_shared.then(|| name.escape_debug().to_string())
+    let claims_local = flags & MNT_LOCAL != 0;
+    if claims_local && !SHARED.iter().any(|part| name.to_lowercase().contains(part)) {
+        return None;
+    }
+
+    Some(name.escape_debug().to_string())
 }
 
 fn shared(root: &Path, file_system: &str) -> Failure {

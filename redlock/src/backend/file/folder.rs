@@ -75,9 +75,10 @@ impl Folder {
     /// Opens an entry. `None` if it does not exist.
     pub(super) fn open(&self, name: impl AsRef<OsStr>, flags: OFlags) -> Result<Option<File>> {
         let name = name.as_ref();
+
         // A named pipe must not block the call.
-        match openat(self, name, flags | OFlags::CLOEXEC | OFlags::NOFOLLOW | OFlags::NONBLOCK, Mode::empty())
-        {
+        let flags = flags | OFlags::CLOEXEC | OFlags::NOFOLLOW | OFlags::NONBLOCK;
+        match openat(self, name, flags, Mode::empty()) {
             Ok(file) => Ok(Some(file.into())),
             Err(Errno::NOENT) => Ok(None),
             Err(_) if self.kind(name) == Ok(FileType::Symlink) => Err(link(&self.path.join(name))),
@@ -91,8 +92,9 @@ impl Folder {
 
     pub(super) fn has(&self, name: &str) -> Result<bool> {
         match self.kind(name.as_ref()) {
+            Ok(_) => Ok(true),
             Err(Errno::NOENT) => Ok(false),
-            kind => kind.map(|_| true).map_err(cannot("inspect", &self.path.join(name))),
+            Err(errno) => Err(cannot("inspect", &self.path.join(name))(errno)),
         }
     }
 
@@ -104,21 +106,26 @@ impl Folder {
     }
 
     pub(super) fn folder(&self, name: impl AsRef<OsStr>) -> Result<Option<Self>> {
-        let (path, permissions) = (self.path.join(name.as_ref()), self.permissions);
+        let path = self.path.join(name.as_ref());
         let file = self.open(name, OFlags::RDONLY | OFlags::DIRECTORY)?;
-        Ok(file.map(|file| Self { file, path, permissions }))
+        Ok(file.map(|file| Self { file, path, permissions: self.permissions }))
     }
 
     /// Opens a folder, and creates it if it is missing. Also returns whether it is new.
     pub(super) fn make_folder(&self, name: impl AsRef<OsStr>) -> Result<(Self, bool)> {
-        let (name, mode) = (name.as_ref(), self.permissions.mode);
+        let name = name.as_ref();
+        let mode = self.permissions.mode;
         let path = self.path.join(name);
+
         let is_new = match mkdirat(self, name, mode) {
+            Ok(()) => true,
             Err(Errno::EXIST) => false,
-            made => made.map(|()| true).map_err(cannot("create", &path))?,
+            Err(errno) => return Err(cannot("create", &path)(errno)),
         };
         let folder = self.folder(name)?.ok_or_else(|| cannot("open", &path)(Errno::NOENT))?;
+
         if is_new {
+            // The umask may have removed some of the permissions.
             fchmod(&folder, mode).map_err(cannot("set the permissions of", &path))?;
             self.permissions.hand_over(&folder);
         }
@@ -127,11 +134,14 @@ impl Folder {
 
     /// Creates a file. `None` if the name exists.
     pub(super) fn create_new(&self, name: impl AsRef<OsStr>) -> Result<Option<File>> {
-        let (name, flags) = (name.as_ref(), OFlags::RDWR | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC);
+        let name = name.as_ref();
+        let flags = OFlags::RDWR | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
         let file = match openat(self, name, flags, Mode::from_raw_mode(0o600)) {
+            Ok(file) => file,
             Err(Errno::EXIST) => return Ok(None),
-            file => file.map_err(cannot("create", &self.path.join(name)))?,
+            Err(errno) => return Err(cannot("create", &self.path.join(name))(errno)),
         };
+
         // Some file systems have no permissions.
         let _ = fchmod(&file, self.permissions.file_mode());
         self.permissions.hand_over(&file);
@@ -140,21 +150,33 @@ impl Folder {
 
     /// Opens a file that serves only for flock(2), and creates it if it is missing.
     pub(super) fn lock_file(&self, name: &str) -> Result<File> {
-        let Some(file) = self.open(name, OFlags::RDWR)? else {
-            return match self.create_new(name)? {
-                Some(file) => Ok(file),
-                None => self.lock_file(name),
-            };
-        };
-        // The directory may have got other permissions since. A file with content or a second name is not ours.
-        let (wanted, all) = (self.permissions.file_mode(), Mode::from_raw_mode(0o777));
-        if fstat(&file).is_ok_and(|has| {
-            has.st_size == 0 && has.st_nlink == 1 && Mode::from_raw_mode(has.st_mode) & all != wanted
-        }) {
-            // This fails for another user's file, whose permissions that user has set.
-            let _ = fchmod(&file, wanted);
+        if let Some(file) = self.open(name, OFlags::RDWR)? {
+            self.update_permissions(&file);
+            return Ok(file);
         }
-        Ok(file)
+
+        match self.create_new(name)? {
+            Some(file) => Ok(file),
+            // Another caller has just created it.
+            None => self.lock_file(name),
+        }
+    }
+
+    /// Gives a lock file the permissions of the directory, which may have changed since its creation.
+    fn update_permissions(&self, file: &File) {
+        let Ok(stat) = fstat(file) else { return };
+
+        // A file with content or a second name is not ours.
+        if stat.st_size != 0 || stat.st_nlink != 1 {
+            return;
+        }
+
+        let current = Mode::from_raw_mode(stat.st_mode) & Mode::from_raw_mode(0o777);
+        let wanted = self.permissions.file_mode();
+        if current != wanted {
+            // This fails for another user's file, whose permissions that user has set.
+            let _ = fchmod(file, wanted);
+        }
     }
 
     /// Locks the whole folder against others who change it. Waits for them.
@@ -167,9 +189,11 @@ impl Folder {
     /// The content of a small file. `None` if it does not exist.
     pub(super) fn read(&self, name: impl AsRef<OsStr>) -> Result<Option<Vec<u8>>> {
         let Some(file) = self.open(&name, OFlags::RDONLY)? else { return Ok(None) };
+
         let mut bytes = Vec::new();
         let read = file.take(MAX_FILE_BYTES).read_to_end(&mut bytes);
-        read.map(|_| Some(bytes)).map_err(cannot_io("read", &self.path.join(name.as_ref())))
+        read.map_err(cannot_io("read", &self.path.join(name.as_ref())))?;
+        Ok(Some(bytes))
     }
 
     /// Replaces a file. A kill leaves either the old or the new file. With `sync` this also holds for a power
@@ -177,19 +201,27 @@ impl Folder {
     pub(super) fn replace(&self, name: &str, content: &[u8], sync: bool) -> Result<()> {
         let new = Path::new(name).with_extension("new");
         let path = self.path.join(&new);
+
         // A file that is there already may be a hard link to any other.
         self.remove(&new)?;
         let mut file = self.create_new(&new)?.ok_or_else(|| cannot("create", &path)(Errno::EXIST))?;
+
         if let Err(error) = file.write_all(content) {
             // The empty file would keep an inode of a file system that is full.
             let _ = self.remove(&new);
             return Err(cannot_io("write", &path)(error));
         }
+
+        // The content must be on disk before the name leads to it.
         if sync {
             file.sync_all().map_err(cannot_io("sync", &path))?;
         }
+
         renameat(self, &new, self, name).map_err(cannot("replace", &self.path.join(name)))?;
-        if sync { self.sync() } else { Ok(()) }
+        if sync {
+            self.sync()?;
+        }
+        Ok(())
     }
 
     pub(super) fn sync(&self) -> Result<()> {
@@ -207,11 +239,19 @@ impl Folder {
             && depth > 0
             && let Some(folder) = self.folder(name)?
         {
-            folder.names()?.iter().try_for_each(|name| folder.remove_within(name, depth - 1))?;
+            for child in folder.names()? {
+                folder.remove_within(&child, depth - 1)?;
+            }
         }
-        match unlinkat(self, name, if is_folder { AtFlags::REMOVEDIR } else { AtFlags::empty() }) {
-            Err(Errno::NOENT) => Ok(()),
-            removed => removed.map_err(cannot("remove", &self.path.join(name))),
+
+        let flags = if is_folder { AtFlags::REMOVEDIR } else { AtFlags::empty() };
+        match unlinkat(self, name, flags) {
+            Ok(()) | Err(Errno::NOENT) => Ok(()),
+            Err(errno) => Err(cannot("remove", &self.path.join(name))(errno)),
         }
     }
+}
+
+pub(super) fn is_same_file(one: &Stat, other: &Stat) -> bool {
+    one.st_dev == other.st_dev && one.st_ino == other.st_ino
 }

@@ -31,21 +31,24 @@ impl Machine {
     /// Identifies the clock of this process.
     #[cfg(target_os = "linux")]
     pub(super) fn this() -> io::Result<Self> {
+        Self::from_proc().map_err(|error| io::Error::other(format!("{error}; mount /proc")))
+    }
+
+    #[cfg(target_os = "linux")]
+    fn from_proc() -> io::Result<Self> {
         use std::fs;
         use std::os::unix::fs::MetadataExt as _;
 
         const SOURCE: &str = "/proc/sys/kernel/random/boot_id";
-        let read = || {
-            let boot_id = parse_boot_id(&fs::read(SOURCE)?, SOURCE)?;
-            let time_namespace = match fs::metadata("/proc/self/ns/time") {
-                Ok(namespace) => namespace.ino(),
-                // Linux before 5.6 has no time namespaces.
-                Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
-                Err(error) => return Err(error),
-            };
-            Ok(Self { boot_id, time_namespace, stamp: None })
+
+        let boot_id = parse_boot_id(&fs::read(SOURCE)?, SOURCE)?;
+        let time_namespace = match fs::metadata("/proc/self/ns/time") {
+            Ok(namespace) => namespace.ino(),
+            // Linux before 5.6 has no time namespaces.
+            Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
+            Err(error) => return Err(error),
         };
-        read().map_err(|error| io::Error::other(format!("{error}; mount /proc")))
+        Ok(Self { boot_id, time_namespace, stamp: None })
     }
 
     /// Identifies the clock of this process. `kern.boottime` is no usable id, because it changes when the wall clock is
@@ -53,8 +56,10 @@ impl Machine {
     #[cfg(target_os = "macos")]
     #[allow(unsafe_code, reason = "rustix has no sysctl")]
     pub(super) fn this() -> io::Result<Self> {
-        let (name, mut id) = (c"kern.bootsessionuuid", [0_u8; 64]);
+        let name = c"kern.bootsessionuuid";
+        let mut id = [0_u8; 64];
         let mut length = id.len();
+
         // SAFETY: The name ends with a zero byte. The call writes at most `length` bytes to `id`, and sets nothing.
         let status = unsafe {
             libc::sysctlbyname(
@@ -83,9 +88,9 @@ impl Machine {
 
     /// Whether such a folder is of our time namespace, provided that it is of this boot.
     pub(super) fn shares_time_namespace(&self, folder: &Path) -> bool {
-        let name = folder.file_name().and_then(|name| name.to_str());
-        let namespace = name.and_then(|name| name.rsplit_once('-')).map(|(_, namespace)| namespace);
-        namespace == Some(self.time_namespace.to_string().as_str())
+        let Some(name) = folder.file_name().and_then(|name| name.to_str()) else { return false };
+        let Some((_, namespace)) = name.rsplit_once('-') else { return false };
+        namespace == self.time_namespace.to_string()
     }
 }
 

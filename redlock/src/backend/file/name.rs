@@ -1,6 +1,6 @@
 //! From the name of a lock to the name of its file.
 
-use percent_encoding::percent_decode_str;
+use percent_encoding::{percent_decode_str, percent_encode_byte};
 
 use crate::backend::common::main_key;
 use crate::id::LockName;
@@ -30,9 +30,7 @@ impl Key {
             if is_plain || (byte == b'.' && at > 0) {
                 text.push(char::from(byte));
             } else {
-                text.push('%');
-                text.push(hex(byte >> 4));
-                text.push(hex(byte & 15));
+                text.push_str(percent_encode_byte(byte));
             }
         }
         Self::from_text(&text)
@@ -61,10 +59,6 @@ impl Key {
 /// The name whose key has this text. `None`: it has another prefix.
 pub(super) fn name_of(prefix: &str, text: &str) -> Option<LockName> {
     main_key::name_in_plain(prefix, &Vec::from_iter(percent_decode_str(text)))
-}
-
-fn hex(digit: u8) -> char {
-    char::from(b"0123456789ABCDEF"[usize::from(digit & 15)])
 }
 
 /// FNV-1a with 128 bits. Names that were chosen to collide cause an error, since the record has the whole

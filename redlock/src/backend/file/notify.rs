@@ -46,13 +46,17 @@ impl Notifier {
     pub(super) fn watch(&self, name: &LockName, path: &Path) -> io::Result<Option<Ticket>> {
         let changes =
             WatchFlags::MODIFY | WatchFlags::ATTRIB | WatchFlags::DELETE_SELF | WatchFlags::DONT_FOLLOW;
+
         // The table is locked first, since events may come as soon as the watch exists.
         let mut watched = lock(&self.watches.watched);
         let number = match inotify::add_watch(&self.watches.inotify, path, changes) {
             Err(Errno::NOENT) => return Ok(None),
             number => number?,
         };
-        watched.entry(number).or_insert_with(|| (name.clone(), 0)).1 += 1;
+
+        // The kernel returns the same number for all watches of one file.
+        let (_, waiters) = watched.entry(number).or_insert_with(|| (name.clone(), 0));
+        *waiters += 1;
         Ok(Some(Ticket { watches: Arc::clone(&self.watches), number }))
     }
 }
@@ -85,7 +89,9 @@ impl Watches {
                 // The queue of events has overflowed, so all waiters are told.
                 None if number < 0 => {
                     let names: Vec<_> = lock(&self.watched).values().map(|(name, _)| name.clone()).collect();
-                    names.iter().for_each(|name| self.watchers.tell(name, ()));
+                    for name in &names {
+                        self.watchers.tell(name, ());
+                    }
                 }
                 None => {}
             }

@@ -48,7 +48,8 @@ impl LazyDirectory {
 
     /// As `place`, for a query. A node that only reads does not set the directory up, and gets `None` if it is unused.
     pub(super) async fn for_query(self: &Arc<Self>) -> Result<Option<Arc<OpenDirectory>>> {
-        self.open_for(if self.root.may_be_created { Access::Write } else { Access::Read }).await
+        let access = if self.root.may_be_created { Access::Write } else { Access::Read };
+        self.open_for(access).await
     }
 
     /// Whether a node that only reads finds no directory, or an unused one. Neither has any locks.
@@ -56,7 +57,12 @@ impl LazyDirectory {
         if self.root.may_be_created {
             return Ok(false);
         }
-        Ok(matches!(self.root.path.try_exists(), Ok(false)) || self.for_query().await?.is_none())
+
+        if matches!(self.root.path.try_exists(), Ok(false)) {
+            return Ok(true);
+        }
+
+        Ok(self.for_query().await?.is_none())
     }
 
     /// Identifies the directory that was opened last.
@@ -77,17 +83,18 @@ impl LazyDirectory {
     }
 
     async fn open(&self, access: Access) -> Result<Option<Arc<OpenDirectory>>> {
+        // Another task may open the directory while this one waits.
         let _work = self.work.lock().await;
         if let Some(place) = self.opened() {
             return Ok(Some(place));
         }
+
         let root = self.root.clone();
         let machine = self.machine.clone();
         let clocks = Clocks::read(&*self.env);
-        let place = self
-            .run(move || OpenDirectory::open(&root, machine.as_ref(), clocks, access))
-            .await?
-            .map(Arc::new);
+        let opened = self.run(move || OpenDirectory::open(&root, machine.as_ref(), clocks, access)).await?;
+
+        let place = opened.map(Arc::new);
         lock(&self.place).clone_from(&place);
         Ok(place)
     }
@@ -105,10 +112,14 @@ impl LazyDirectory {
 
     /// Reserves more counters in the background before the present ones are used up.
     pub(super) fn reserve_ahead(&self, place: &Arc<OpenDirectory>, wall: u64) {
-        if !self.root.may_be_created || wall.saturating_add(LEAD / 4) < place.mark() {
+        let is_reader = !self.root.may_be_created;
+        if is_reader || wall.saturating_add(LEAD / 4) < place.mark() {
             return;
         }
+
+        // A task that holds this mutex is already opening the directory or reserving.
         let Ok(work) = Arc::clone(&self.work).try_lock_owned() else { return };
+
         let place = Arc::clone(place);
         let clocks = Clocks::read(&*self.env);
         self.env.spawn_blocking(Box::new(move || {
@@ -118,6 +129,7 @@ impl LazyDirectory {
         }));
     }
 
+    /// Runs blocking work on another thread.
     pub(super) async fn run<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> Result<T> + Send + 'static,

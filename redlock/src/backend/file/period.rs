@@ -6,62 +6,89 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::FileNode;
-use super::directory::Clocks;
+use super::directory::{Clocks, OpenDirectory};
 use super::failure::{Result, damaged};
 use super::folder::Folder;
 use super::name::{Key, name_of};
 use crate::backend::common::period::{parse, sweep_sample};
-use crate::node::{NamePage, PeriodRecord, PeriodRequest};
+use crate::env::Env;
+use crate::node::{NamePage, PeriodRecord, PeriodRequest, PeriodWrite};
 
+/// The folder of the records.
 const FOLDER: &str = "periods";
+/// Distinguishes records from the lock file and from unfinished files.
 const EXTENSION: &str = "period";
 
 impl FileNode {
     pub(super) async fn apply_period(&self, request: PeriodRequest) -> Result<Option<PeriodRecord>> {
         let key = self.key(&request.name);
         let Some(write) = request.write else {
-            return self.period_folder()?.map_or(Ok(None), |folder| read_own(&folder, &key));
+            let Some(folder) = self.period_folder()? else { return Ok(None) };
+            return read_own(&folder, &key);
         };
-        let (place, env) = (self.opening.place().await?, Arc::clone(&self.env));
-        let store = move || {
-            let clocks = Clocks::read(&*env);
-            let (folder, is_new) = place.with_space(clocks, || place.root.make_folder(FOLDER))?;
-            if is_new {
-                place.root.sync()?;
-            }
-            let _lock = place.with_space(clocks, || folder.lock())?;
-            let stored = read_own(&folder, &key)?;
-            if !write.replaces(stored.as_ref()) {
-                return Ok(stored);
-            }
-            if stored.is_none() {
-                for other in sweep_sample(&*env, files(&folder)?) {
-                    if matches!(read(&folder, &other), Ok(Some((_, record))) if write.may_delete(&record)) {
-                        // An obsolete record that stays does no harm.
-                        let _ = folder.remove(other);
-                    }
-                }
-            }
-            let text = format!("{}\n{}", key.text, write.record.to_text());
-            place.with_space(clocks, || folder.replace(&file_name(&key), text.as_bytes(), true))?;
-            Ok(Some(write.record))
-        };
-        self.opening.run(store).await
+
+        // A write waits for the disk, so it runs on another thread.
+        let place = self.opening.place().await?;
+        let env = Arc::clone(&self.env);
+        self.opening.run(move || store(&*env, &place, &key, write)).await
     }
 
     pub(super) fn period_names(&self) -> Result<NamePage> {
+        let Some(folder) = self.period_folder()? else { return Ok(NamePage::new(Vec::new(), None)) };
+
         let mut names = Vec::new();
-        if let Some(folder) = self.period_folder()? {
-            for file in files(&folder)? {
-                names.extend(read(&folder, &file)?.and_then(|(key, _)| name_of(&self.prefix, &key)));
-            }
+        for file in files(&folder)? {
+            let Some((key, _)) = read(&folder, &file)? else { continue };
+            names.extend(name_of(&self.prefix, &key));
         }
         Ok(NamePage::new(names, None))
     }
 
     fn period_folder(&self) -> Result<Option<Folder>> {
-        self.opening.root().open(false)?.map_or(Ok(None), |root| root.folder(FOLDER))
+        let Some(root) = self.opening.root().open(false)? else { return Ok(None) };
+        root.folder(FOLDER)
     }
+}
+
+/// Writes a record if it replaces the stored one. Returns the record that is stored afterwards.
+fn store(
+    env: &dyn Env,
+    place: &OpenDirectory,
+    key: &Key,
+    write: PeriodWrite,
+) -> Result<Option<PeriodRecord>> {
+    let clocks = Clocks::read(env);
+    let (folder, is_new) = place.with_space(clocks, || place.root.make_folder(FOLDER))?;
+    if is_new {
+        place.root.sync()?;
+    }
+
+    // No other process may write between the comparison and the replacement.
+    let _lock = place.with_space(clocks, || folder.lock())?;
+    let stored = read_own(&folder, key)?;
+    if !write.replaces(stored.as_ref()) {
+        return Ok(stored);
+    }
+
+    if stored.is_none() {
+        sweep(env, &folder, &write)?;
+    }
+
+    let text = format!("{}\n{}", key.text, write.record.to_text());
+    place.with_space(clocks, || folder.replace(&file_name(key), text.as_bytes(), true))?;
+    Ok(Some(write.record))
+}
+
+/// Removes a few obsolete records, before a new one is added.
+fn sweep(env: &dyn Env, folder: &Folder, write: &PeriodWrite) -> Result<()> {
+    for file in sweep_sample(env, files(folder)?) {
+        let Ok(Some((_, record))) = read(folder, &file) else { continue };
+        if write.may_delete(&record) {
+            // An obsolete record that stays does no harm.
+            let _ = folder.remove(file);
+        }
+    }
+    Ok(())
 }
 
 fn file_name(key: &Key) -> String {
@@ -76,17 +103,21 @@ fn files(folder: &Folder) -> Result<Vec<PathBuf>> {
 /// The text of the key in a file, and its record.
 fn read(folder: &Folder, file: &Path) -> Result<Option<(String, PeriodRecord)>> {
     let Some(bytes) = folder.read(file)? else { return Ok(None) };
-    let (path, text) = (folder.path.join(file), String::from_utf8_lossy(&bytes));
+    let text = String::from_utf8_lossy(&bytes);
     let (key, record) = text.split_once('\n').unwrap_or_default();
-    Ok(Some((key.to_owned(), parse(path.as_os_str().as_encoded_bytes(), record.as_bytes())?)))
+
+    let path = folder.path.join(file);
+    let record = parse(path.as_os_str().as_encoded_bytes(), record.as_bytes())?;
+    Ok(Some((key.to_owned(), record)))
 }
 
+/// Reads the record of a key. A file that names another key is an error.
 fn read_own(folder: &Folder, key: &Key) -> Result<Option<PeriodRecord>> {
     let file = file_name(key);
-    match read(folder, file.as_ref())? {
-        Some((text, _)) if text != key.text => {
-            Err(damaged(&folder.path.join(file), "the period record of this name"))
-        }
-        found => Ok(found.map(|(_, record)| record)),
+    let Some((stored_key, record)) = read(folder, file.as_ref())? else { return Ok(None) };
+    if stored_key != key.text {
+        return Err(damaged(&folder.path.join(file), "the period record of this name"));
     }
+
+    Ok(Some(record))
 }

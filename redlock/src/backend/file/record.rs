@@ -1,11 +1,14 @@
 //! The text of a lock's record. It has a few lines, and always the same length for one name, so that a write
 //! replaces all of it.
 
+use std::str::{FromStr, Lines};
+
 use super::name::{Key, hash};
 use crate::backend::common::rules::Record;
 use crate::id::{Instant, OwnerToken};
 use crate::node::Description;
 
+/// The first line of a record, with the version of its format.
 const TITLE: &str = "redlock lock 2";
 /// The title of records without a description, which other clients may still write.
 const SILENT_TITLE: &str = "redlock lock 1";
@@ -15,14 +18,17 @@ const NOBODY: &str = "----------------------------------------";
 impl Record {
     pub(super) fn encode(&self, key: &Key) -> Vec<u8> {
         let said = self.description.as_ref().map(Description::as_str).unwrap_or_default();
-        let text =
-            format!("said {:04}\n{said}{:pad$}\n", said.len(), "", pad = Description::MAX_BYTES - said.len());
+        let padding = Description::MAX_BYTES - said.len();
+        let text = format!("said {:04}\n{said}{:padding$}\n", said.len(), "");
         checked(self.body(TITLE, key) + &text)
     }
 
     fn body(&self, title: &str, key: &Key) -> String {
         let owner = self.owner.map_or_else(|| NOBODY.to_owned(), |owner| owner.to_hex());
-        let [ends, written, kept] = [self.ends, self.written, self.kept].map(Instant::as_nanos);
+        let ends = self.ends.as_nanos();
+        let written = self.written.as_nanos();
+        let kept = self.kept.as_nanos();
+
         format!(
             "{title}\nname {}\nowner {owner}\nends {ends:020}\nwritten {written:020}\ncounter {:020}\nkept {kept:020}\n",
             key.text, self.counter
@@ -36,37 +42,65 @@ impl Record {
 
     /// The record in a file with this name, whatever its key.
     pub(super) fn decode_any(bytes: &[u8], file: &str) -> Option<Self> {
-        let text = &Self::key_text(bytes)?;
-        Self::decode(bytes, &Key::from_text(text)).filter(|_| Key::from_text(text).file == file)
+        let key = Key::from_text(&Self::key_text(bytes)?);
+        if key.file != file {
+            return None;
+        }
+
+        Self::decode(bytes, &key)
     }
 
     /// `None`: the text is torn, damaged, of another lock, or something else.
     pub(super) fn decode(bytes: &[u8], key: &Key) -> Option<Self> {
         let body = body(bytes)?;
         let mut lines = body.lines();
-        let is_silent = lines.clone().next() == Some(SILENT_TITLE);
-        let mut value = |label: &str| lines.next()?.strip_prefix(label);
-        value(if is_silent { SILENT_TITLE } else { TITLE })?;
-        value("name ").filter(|name| *name == key.text)?;
-        let owner = match value("owner ")? {
+        let has_description = match lines.next()? {
+            TITLE => true,
+            SILENT_TITLE => false,
+            _ => return None,
+        };
+
+        let name = next_value(&mut lines, "name ")?;
+        if name != key.text {
+            return None;
+        }
+
+        let owner = match next_value(&mut lines, "owner ")? {
             NOBODY => None,
             hex => Some(OwnerToken::from_hex(hex.as_bytes())?),
         };
-        let mut number = |label| value(label)?.parse().ok();
-        let (ends, written) = (number("ends ")?, number("written ")?);
-        let (counter, kept) = (number("counter ")?, number("kept ")?);
-        let [ends, written, kept] = [ends, written, kept].map(Instant::from_nanos);
+        let ends = Instant::from_nanos(next_number(&mut lines, "ends ")?);
+        let written = Instant::from_nanos(next_number(&mut lines, "written ")?);
+        let counter = next_number(&mut lines, "counter ")?;
+        let kept = Instant::from_nanos(next_number(&mut lines, "kept ")?);
         let mut record = Self { owner, ends, written, counter, kept, description: None };
-        if is_silent {
-            return (checked(record.body(SILENT_TITLE, key)) == bytes).then_some(record);
+
+        if has_description {
+            // The description may have several lines, so it is found from the end.
+            let length = next_number(&mut lines, "said ")?;
+            let start = body.len().checked_sub(Description::MAX_BYTES + 1)?;
+            let end = start.checked_add(length)?;
+            record.description = Description::from_stored(body.get(start..end)?.as_bytes());
         }
-        let length: usize = value("said ")?.parse().ok()?;
-        // The description may have several lines, so it is found from the end.
-        let from = body.len().checked_sub(Description::MAX_BYTES + 1)?;
-        record.description = Description::from_stored(body.get(from..from.checked_add(length)?)?.as_bytes());
-        // Only the exact text of the record is accepted.
-        (record.encode(key) == bytes).then_some(record)
+
+        // Only the exact text of the record is accepted. This also validates the checksum.
+        let expected =
+            if has_description { record.encode(key) } else { checked(record.body(SILENT_TITLE, key)) };
+        if expected != bytes {
+            return None;
+        }
+
+        Some(record)
     }
+}
+
+/// The rest of the next line, which must begin with `label`.
+fn next_value<'a>(lines: &mut Lines<'a>, label: &str) -> Option<&'a str> {
+    lines.next()?.strip_prefix(label)
+}
+
+fn next_number<T: FromStr>(lines: &mut Lines<'_>, label: &str) -> Option<T> {
+    next_value(lines, label)?.parse().ok()
 }
 
 /// A number that is kept for the whole directory.
@@ -77,7 +111,11 @@ pub(super) fn encode_number(number: u64) -> Vec<u8> {
 /// Parses a stored number. Returns `None` for any other content.
 pub(super) fn decode_number(bytes: &[u8]) -> Option<u64> {
     let number = body(bytes)?.lines().nth(1)?.parse().ok()?;
-    (encode_number(number) == bytes).then_some(number)
+    if encode_number(number) != bytes {
+        return None;
+    }
+
+    Some(number)
 }
 
 fn checked(mut body: String) -> Vec<u8> {

@@ -22,8 +22,9 @@ use super::file_system::FileSystem;
 use super::folder::{Folder, Permissions};
 use crate::node::FindingKind;
 
+/// Opens a folder whose entries are read.
 const READ: OFlags = OFlags::RDONLY.union(OFlags::DIRECTORY).union(OFlags::CLOEXEC);
-/// Root of a user namespace may have no permission to read the folders on the path.
+/// Opens a folder on the path. Root of a user namespace may have no permission to read it.
 #[cfg(target_os = "linux")]
 const PASS: OFlags = READ.union(OFlags::PATH);
 #[cfg(not(target_os = "linux"))]
@@ -40,6 +41,7 @@ pub(super) struct Root {
 
 /// Why root cannot resolve a path.
 enum Obstacle {
+    /// A system call has failed.
     Failed(Errno),
     /// A link of this user.
     Link(u32),
@@ -63,35 +65,44 @@ impl Root {
         if is_missing && !creates {
             return Ok(None);
         }
+
         let directory = if geteuid().is_root() {
-            match resolve(CWD, path, is_missing, MAX_LINKS) {
-                Ok(found) => openat(found, ".", READ, Mode::empty()),
-                Err(Obstacle::Link(user)) => return Err(foreign_link(path, user)),
-                Err(Obstacle::Failed(errno)) if is_missing => return Err(cannot("create", path)(errno)),
-                Err(Obstacle::Failed(errno)) => Err(errno),
-            }
+            open_as_root(path, is_missing)?
         } else {
-            if is_missing {
-                DirBuilder::new()
-                    .recursive(true)
-                    .mode(0o700)
-                    .create(path)
-                    .map_err(cannot_io("create", path))?;
-            }
-            openat(CWD, path, READ, Mode::empty())
+            open_as_user(path, is_missing)?
         };
-        Folder::top(directory.map_err(cannot("open", path))?, path).map(Some)
+        Folder::top(directory, path).map(Some)
     }
 
     /// How long the directory lasts, for preflight.
     pub(super) fn lifetime(&self) -> Result<FindingKind> {
         let directory = self.open(false)?.ok_or_else(|| cannot("open", &self.path)(Errno::NOENT))?;
         let path = self.path.canonicalize().map_err(cannot_io("open", &self.path))?;
+
+        // The owner of the files counts. An unused directory has none yet.
         let user = stat(path.join("lock")).or_else(|_| fstat(&directory)).map_or(0, |found| found.st_uid);
-        // As sd_booted(3) tells it.
+
+        // This is the test of sd_booted(3).
         let has_logind = Path::new("/run/systemd/system").is_dir();
         Ok(FileSystem::of(&directory, &path)?.lifetime(&path, user, has_logind))
     }
+}
+
+fn open_as_root(path: &Path, creates: bool) -> Result<OwnedFd> {
+    match resolve(CWD, path, creates, MAX_LINKS) {
+        Ok(found) => openat(found, ".", READ, Mode::empty()).map_err(cannot("open", path)),
+        Err(Obstacle::Link(user)) => Err(foreign_link(path, user)),
+        Err(Obstacle::Failed(errno)) if creates => Err(cannot("create", path)(errno)),
+        Err(Obstacle::Failed(errno)) => Err(cannot("open", path)(errno)),
+    }
+}
+
+fn open_as_user(path: &Path, creates: bool) -> Result<OwnedFd> {
+    if creates {
+        DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(cannot_io("create", path))?;
+    }
+
+    openat(CWD, path, READ, Mode::empty()).map_err(cannot("open", path))
 }
 
 /// Opens a path for root. A folder that it creates gets the owner of its parent.
@@ -99,36 +110,51 @@ fn resolve(start: BorrowedFd<'_>, path: &Path, creates: bool, links: u32) -> Res
     let mut current: Option<OwnedFd> = None;
     for name in path {
         let parent = current.as_ref().map_or(start, AsFd::as_fd);
-        let made = if creates { mkdirat(parent, name, Mode::RWXU) } else { Err(Errno::NOENT) };
-        let flags = if made.is_ok() { READ } else { PASS };
-        let folder = match openat(parent, name, flags | OFlags::NOFOLLOW, Mode::empty()) {
-            // The parent's owner may have put another folder in its place. A new one lists only `.` and `..`.
-            Ok(folder) if made.is_ok() && Dir::read_from(&folder)?.nth(2).is_none() => {
-                Permissions::of(&statat(parent, ".", AtFlags::empty())?).hand_over(&folder);
-                folder
-            }
-            Ok(folder) => folder,
-            Err(Errno::NOENT) => return Err(made.err().unwrap_or(Errno::NOENT).into()),
-            Err(_) => follow(parent, name.as_ref(), links)?,
-        };
-        current = Some(folder);
+        current = Some(enter(parent, name, creates, links)?);
     }
     current.ok_or(Errno::NOENT.into())
+}
+
+/// Opens one part of the path. With `creates`, a missing folder is created first.
+fn enter(parent: BorrowedFd<'_>, name: &OsStr, creates: bool, links: u32) -> Result<OwnedFd, Obstacle> {
+    let made = if creates { mkdirat(parent, name, Mode::RWXU) } else { Err(Errno::NOENT) };
+    let is_new = made.is_ok();
+
+    let flags = if is_new { READ } else { PASS };
+    let folder = match openat(parent, name, flags | OFlags::NOFOLLOW, Mode::empty()) {
+        Ok(folder) => folder,
+        // The error of the creation explains why the folder is missing.
+        Err(Errno::NOENT) => return Err(made.err().unwrap_or(Errno::NOENT).into()),
+        // The entry may be a symbolic link.
+        Err(_) => return follow(parent, name.as_ref(), links),
+    };
+
+    // The parent's owner may have put another folder in its place. A new one lists only `.` and `..`.
+    if is_new && Dir::read_from(&folder)?.nth(2).is_none() {
+        let parent_stat = statat(parent, ".", AtFlags::empty())?;
+        Permissions::of(&parent_stat).hand_over(&folder);
+    }
+    Ok(folder)
 }
 
 /// Follows a link, unless a user leads root out of that user's own folders with it.
 fn follow(parent: BorrowedFd<'_>, name: &Path, links: u32) -> Result<OwnedFd, Obstacle> {
     let link = statat(parent, name, AtFlags::SYMLINK_NOFOLLOW)?;
+
     // The kernel follows it, because the text of a link in /proc may name another place.
     let target = openat(parent, name, PASS, Mode::empty())?;
-    if link.st_uid != 0 && fstat(&target)?.st_uid != link.st_uid {
+    let is_link_of_root = link.st_uid == 0;
+    if !is_link_of_root && fstat(&target)?.st_uid != link.st_uid {
         return Err(Obstacle::Link(link.st_uid));
     }
     if FileType::from_raw_mode(link.st_mode) != FileType::Symlink || links == 0 {
         return Err(Errno::LOOP.into());
     }
+
+    // The text is resolved only to check the further links that it leads through.
     let text = readlinkat(parent, name, Vec::new())?;
-    match resolve(parent, Path::new(OsStr::from_bytes(text.as_bytes())), false, links - 1) {
+    let linked_path = Path::new(OsStr::from_bytes(text.as_bytes()));
+    match resolve(parent, linked_path, false, links - 1) {
         Err(further @ Obstacle::Link(_)) => Err(further),
         _ => Ok(target),
     }

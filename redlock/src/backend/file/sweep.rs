@@ -11,17 +11,20 @@ use super::directory::{Clocks, LEAD, OpenDirectory};
 use super::failure::{Result, may_be_full};
 use crate::backend::common::rules::Record;
 
-/// A process checks one batch with its first new file, and one for each `FILES_PER_BATCH` further ones.
+/// How many files are checked at a time.
 const BATCH_SIZE: usize = 12;
+/// A process checks one batch with its first new file, and another after this many further ones.
 const FILES_PER_BATCH: u64 = 4;
 /// Space is low with fewer free blocks or inodes than this.
 const MIN_FREE: u64 = 256;
-/// A write to a full file system first removes about this many files, within `MAX_RECLAIM_BATCHES`.
+/// A write to a full file system first removes about this many files.
 const RECLAIM_FILES: usize = 32;
+/// The search for those files ends after this many batches.
 const MAX_RECLAIM_BATCHES: usize = 170;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Space {
+    /// Each file stays for its whole retention.
     Ample,
     /// Released locks lose their files before the end of their retention.
     Low,
@@ -30,7 +33,8 @@ enum Space {
 impl OpenDirectory {
     /// Does the share of the sweep that is due for one new file.
     pub(super) fn sweep(&self, clocks: Clocks) {
-        if !self.added.fetch_add(1, Ordering::Relaxed).is_multiple_of(FILES_PER_BATCH) {
+        let added_before = self.added.fetch_add(1, Ordering::Relaxed);
+        if !added_before.is_multiple_of(FILES_PER_BATCH) {
             return;
         }
 

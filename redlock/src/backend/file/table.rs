@@ -19,6 +19,7 @@ use rustix::io::Errno;
 
 use super::directory::OpenDirectory;
 use super::failure::{Result, cannot, cannot_io, damaged};
+use super::folder::is_same_file;
 use super::name::Key;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::rules::Record;
@@ -37,6 +38,7 @@ pub(super) enum Found {
     Busy,
     /// There is no file: the lock was never used, or was forgotten since.
     Nothing,
+    /// This caller has locked the file, and has read its record.
     Locked(Locked),
 }
 
@@ -60,15 +62,22 @@ impl OpenDirectory {
     pub(super) fn take(&self, key: &Key, now: impl Fn() -> Instant) -> Result<Found> {
         let path = self.path(key);
         let Some(file) = self.locks.open(&key.file, OFlags::RDWR)? else { return Ok(Found::Nothing) };
+
         match flock(&file, FlockOperation::NonBlockingLockExclusive) {
+            Ok(()) => {}
             Err(Errno::WOULDBLOCK | Errno::INTR) => return Ok(Found::Busy),
-            locked => locked.map_err(cannot("lock", &path))?,
+            Err(errno) => return Err(cannot("lock", &path)(errno)),
         }
+
+        // A sweep may have removed the file before it was locked.
         if !self.is_at(&file, &key.file, &path)? {
             return Ok(Found::Busy);
         }
-        let record = Record::decode(&read(&file, &path)?, key)
-            .ok_or_else(|| damaged(&path, "the record of this lock"))?;
+
+        let bytes = read(&file, &path)?;
+        let record = Record::decode(&bytes, key).ok_or_else(|| damaged(&path, "the record of this lock"))?;
+
+        // The times of a record from another clock cannot be compared with ours.
         if record.written > now().saturating_add(MAX_CLOCK_STEP) {
             let problem = format!(
                 "{} has a timestamp in the future (CLOCK_BOOTTIME); run all users of the directory in one \
@@ -83,27 +92,42 @@ impl OpenDirectory {
     /// Writes the first record of `key`, which stays locked. Other processes never see an incomplete one.
     /// `None`: another process was first.
     pub(super) fn create(&self, key: &Key, record: Record) -> Result<Option<Locked>> {
-        let name = format!("{}-{}", process::id(), self.made.fetch_add(1, Ordering::Relaxed));
-        let path = self.new.path.join(&name);
+        let number = self.made.fetch_add(1, Ordering::Relaxed);
+        let name = format!("{}-{number}", process::id());
+
         // A process of another PID namespace, or an earlier one with this number, may have left that name.
         let Some(file) = self.new.create_new(&name)? else { return Ok(None) };
-        let is_there = (|| {
-            match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-                // Another process takes the file for a left-over, and is removing it.
-                Err(Errno::WOULDBLOCK) => return Ok(false),
-                locked => locked.map_err(cannot("lock", &path))?,
-            }
-            file.write_all_at(&record.encode(key), 0).map_err(cannot_io("write", &path))?;
-            match linkat(&self.new, &name, &self.locks, &key.file, AtFlags::empty()) {
-                // There is a lock of this name, or another process has removed the file as a left-over.
-                Err(Errno::EXIST) => Ok(false),
-                Err(Errno::NOENT) if fstat(&self.new).is_ok_and(|stat| stat.st_nlink > 0) => Ok(false),
-                linked => linked.map(|()| true).map_err(cannot("create", &self.path(key))),
-            }
-        })();
+        let is_published = self.publish(&file, &name, key, &record);
+
         // If this fails, the next process that opens the directory removes the temporary name.
         let _ = unlinkat(&self.new, &name, AtFlags::empty());
-        Ok(is_there?.then(|| Locked { file, path: self.path(key), record }))
+
+        if !is_published? {
+            return Ok(None);
+        }
+        Ok(Some(Locked { file, path: self.path(key), record }))
+    }
+
+    /// Locks and fills the temporary file `name`, and links it into `locks/`. `false`: another process was first.
+    fn publish(&self, file: &File, name: &str, key: &Key, record: &Record) -> Result<bool> {
+        let path = self.new.path.join(name);
+        match flock(file, FlockOperation::NonBlockingLockExclusive) {
+            Ok(()) => {}
+            // Another process takes the file for a left-over, and is removing it.
+            Err(Errno::WOULDBLOCK) => return Ok(false),
+            Err(errno) => return Err(cannot("lock", &path)(errno)),
+        }
+
+        file.write_all_at(&record.encode(key), 0).map_err(cannot_io("write", &path))?;
+
+        // Unlike a rename, a link never replaces the file of an existing lock.
+        match linkat(&self.new, name, &self.locks, &key.file, AtFlags::empty()) {
+            Ok(()) => Ok(true),
+            Err(Errno::EXIST) => Ok(false),
+            // Another process has removed the file as a left-over.
+            Err(Errno::NOENT) if fstat(&self.new).is_ok_and(|stat| stat.st_nlink > 0) => Ok(false),
+            Err(errno) => Err(cannot("create", &self.path(key))(errno)),
+        }
     }
 
     /// The texts of all keys that have a record. They never change, so no file is locked for this.
@@ -134,11 +158,9 @@ impl OpenDirectory {
     fn is_at(&self, file: &File, name: &str, path: &Path) -> Result<bool> {
         let ours = fstat(file).map_err(cannot("inspect", path))?;
         match statat(&self.locks, name, AtFlags::SYMLINK_NOFOLLOW) {
+            Ok(found) => Ok(is_same_file(&ours, &found)),
             Err(Errno::NOENT) => Ok(false),
-            there => {
-                let there = there.map_err(cannot("inspect", path))?;
-                Ok((ours.st_dev, ours.st_ino) == (there.st_dev, there.st_ino))
-            }
+            Err(errno) => Err(cannot("inspect", path)(errno)),
         }
     }
 
