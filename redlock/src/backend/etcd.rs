@@ -6,7 +6,6 @@
 
 mod channel;
 mod config;
-mod core;
 mod ensemble;
 mod examine;
 mod failure;
@@ -16,6 +15,7 @@ mod list;
 mod member;
 mod operations;
 mod period;
+mod state;
 #[cfg(all(test, feature = "testing"))]
 mod tests;
 mod txn;
@@ -30,12 +30,12 @@ use futures::TryFutureExt;
 
 pub use config::{EtcdConfig, EtcdConfigError, TlsFiles};
 
-use self::core::Core;
 use ensemble::Ensemble;
 use failure::Failure;
 use keys::Keys;
 use list::Listed;
 use member::Member;
+use state::Core;
 use wake::Wakeups;
 
 use crate::backend::common::dial::Dialer;

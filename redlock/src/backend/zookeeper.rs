@@ -5,7 +5,6 @@ mod change;
 mod clash;
 mod config;
 mod connect;
-mod core;
 mod examine;
 mod failure;
 mod four_letter_words;
@@ -20,6 +19,7 @@ mod queue;
 mod record;
 mod release;
 mod session;
+mod state;
 mod sweep;
 mod swept;
 #[cfg(feature = "_tls")]
@@ -31,7 +31,6 @@ use std::sync::Arc;
 
 pub use config::{ZooKeeperConfig, ZooKeeperConfigError};
 
-use self::core::Core;
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::incarnation_of;
 use crate::backend::common::task::Task;
@@ -45,6 +44,7 @@ use crate::node::{
 };
 use crate::protections::Protections;
 use change::{LockRequest, RequestKind};
+use state::Core;
 
 /// One ZooKeeper ensemble as a node. Version 3.5 or later.
 ///

@@ -60,11 +60,11 @@ mod check;
 mod client;
 mod deadlines;
 mod describing;
+mod durability;
 mod extending;
 mod fencing;
 mod holding;
-mod looking;
-mod memory;
+mod inspecting;
 mod names;
 mod periods;
 mod queueing;
@@ -97,12 +97,12 @@ pub fn suite() -> Vec<Check> {
         deadlines::checks(),
         sending::checks(),
         fencing::checks(),
-        looking::checks(),
+        inspecting::checks(),
         describing::checks(),
         names::checks(),
         watching::checks(),
         silence::checks(),
-        memory::checks(),
+        durability::checks(),
     ]
     .concat()
 }

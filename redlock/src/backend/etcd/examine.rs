@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use etcd_client::{AlarmAction, AlarmType, Client, Error, GetOptions, GetResponse, StatusResponse};
 
-use super::core::Core;
 use super::failure::{Failure, NO_SPACE, Result};
 use super::keys::TOP;
 use super::member::Member;
+use super::state::Core;
 use super::txn;
 use crate::backend::common::task::within;
 use crate::backend::common::version_numbers;

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use etcd_client::{Client, GetOptions};
 
-use super::core::Core;
 use super::failure::{Failure, Result};
+use super::state::Core;
 use super::{EtcdNode, LOOK_LIMIT, keys};
 use crate::id::{Instant, LockName};
 use crate::node::{NamePage, NodeFuture};

@@ -15,10 +15,10 @@ use std::time::Duration;
 use etcd_client::{Client, Txn, TxnResponse};
 use futures::future::try_join;
 
-use super::core::{Core, LockRequest, NewLease};
 use super::failure::{Failure, Result};
 use super::keys::Keys;
 use super::leases::Lease;
+use super::state::{Core, LockRequest, NewLease};
 use super::txn::{self, Change, Changed, Count, Counter, Created, Least, NO_LEASE, NameState};
 use crate::backend::common::refused;
 use crate::id::{FencingToken, Instant, LockName};

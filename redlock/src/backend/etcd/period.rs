@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use etcd_client::{Compare, CompareOp, PutOptions, Txn, TxnOp, TxnOpResponse};
 
-use super::core::Core;
 use super::failure::{Failure, Result};
 use super::keys;
+use super::state::Core;
 use crate::backend::common::period::parse;
 use crate::id::Instant;
 use crate::node::{PeriodRecord, PeriodRequest};

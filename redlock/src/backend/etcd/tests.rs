@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::core::{Core, LockRequest};
+use super::state::{Core, LockRequest};
 use super::txn::{self, Change, Changed, Created};
 use super::{EtcdConfig, EtcdNode};
 use crate::env::{Env, RealEnv};

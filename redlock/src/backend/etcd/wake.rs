@@ -15,9 +15,9 @@ use std::time::Duration;
 use etcd_client::{Error, EventType, WatchFilterType, WatchOptions, WatchResponse, WatchStream};
 use tokio::sync::{mpsc, oneshot};
 
-use super::core::Core;
 use super::failure::{Failure, Result};
 use super::member::Member;
+use super::state::Core;
 use crate::backend::common::task::{sleep, within};
 use crate::env::lock;
 use crate::node::NodeErrorKind;

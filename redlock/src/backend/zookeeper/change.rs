@@ -6,13 +6,13 @@ use std::time::Duration;
 use zookeeper_client::{CreateMode, Error, MultiWriter};
 
 use super::clash;
-use super::core::Core;
 use super::failure::is_conflict;
 use super::opening::number;
 use super::paths::NamePaths;
 use super::pin::{Pin, Pinning, failed_at};
 use super::record::{Counter, Holder};
 use super::session::{NameState, Session, StoredLock};
+use super::state::Core;
 use super::swept::Swept;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::refused;

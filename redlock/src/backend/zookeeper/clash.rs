@@ -4,10 +4,10 @@
 
 use zookeeper_client::Client;
 
-use super::core::Core;
 use super::paths::NamePaths;
 use super::record::Counter;
 use super::session::{NameState, found};
+use super::state::Core;
 use crate::backend::common::failure::Failure;
 use crate::node::{NodeError, NodeErrorKind};
 

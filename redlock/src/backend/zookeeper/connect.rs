@@ -7,8 +7,8 @@ use std::time::Duration;
 use futures::future::{FutureExt as _, join_all, select_all};
 use zookeeper_client::{Client, Error};
 
-use super::core::Core;
 use super::session::found;
+use super::state::Core;
 use crate::backend::common::credentials::Credentials;
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::endpoint::Endpoint;

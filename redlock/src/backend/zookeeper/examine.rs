@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use super::core::Core;
 use super::four_letter_words;
 use super::session::Session;
+use super::state::Core;
 use crate::node::{Examination, FindingKind, NodeError, Severity, is_this_machine};
 
 /// How many round trips are measured.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use super::core::Core;
+use super::state::Core;
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::task::within;
 

@@ -6,9 +6,9 @@ use std::time::Duration;
 use zookeeper_client::SessionState;
 
 use super::connect::{resolve, until_moved};
-use super::core::Core;
 use super::opening::open;
 use super::session::Session;
+use super::state::Core;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::reconnect::{ConnectionState, keep_connected};
 use crate::backend::common::task::{sleep, within};

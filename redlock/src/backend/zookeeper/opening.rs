@@ -7,9 +7,9 @@ use zookeeper_client::{Client, CreateMode, Error};
 
 use super::clash;
 use super::connect::{self, Addresses};
-use super::core::Core;
 use super::heartbeats::Heartbeats;
 use super::session::{Session, found};
+use super::state::Core;
 use super::sweep::sweep_at_start;
 use crate::backend::common::failure::Failure;
 use crate::env::fresh_owner;

@@ -9,11 +9,11 @@ use futures::future::{join, join3};
 use percent_encoding::percent_decode_str;
 use zookeeper_client::{CreateMode, Error};
 
-use super::core::Core;
 use super::failure::is_conflict;
 use super::paths::escape;
 use super::pin::{Pin, Pinning, failed_at};
 use super::session::{Session, found};
+use super::state::Core;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::period::{parse, sweep_sample};
 use crate::id::LockName;

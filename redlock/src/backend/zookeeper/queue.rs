@@ -9,10 +9,10 @@ use futures::future::{Either, select};
 use tokio::sync::oneshot;
 use zookeeper_client::{CreateMode, Error, EventType, OneshotWatcher, SessionState};
 
-use super::core::Core;
 use super::paths::{NamePaths, waiter_number};
 use super::record::Counter;
 use super::session::Session;
+use super::state::Core;
 use crate::backend::common::reconnect::ConnectionState;
 use crate::backend::common::task::{sleep, within};
 use crate::env::lock;

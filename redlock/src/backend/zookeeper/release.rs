@@ -7,11 +7,11 @@ use futures::future::{join_all, select};
 use zookeeper_client::{Error, MultiWriter};
 
 use super::change::{TRIES, check_holder, remaining, too_many_conflicts, wrong_type};
-use super::core::Core;
 use super::failure::is_conflict;
 use super::paths::NamePaths;
 use super::record::Holder;
 use super::session::{NameState, Session, StoredLock};
+use super::state::Core;
 use crate::backend::common::failure::Failure;
 use crate::id::{Instant, LockName, OwnerToken};
 use crate::node::{Inspection, NodeError, OwnerId, Released};

@@ -8,9 +8,9 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use zookeeper_client::{Error, MultiWriteError, Stat};
 
-use super::core::Core;
 use super::record::Counter;
 use super::session::Session;
+use super::state::Core;
 use super::swept::Swept;
 use crate::backend::common::task::sleep;
 use crate::env::lock;

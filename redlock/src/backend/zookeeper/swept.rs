@@ -10,9 +10,9 @@
 use futures::FutureExt as _;
 use zookeeper_client::{Error, MultiWriter};
 
-use super::core::Core;
 use super::opening::number;
 use super::session::Session;
+use super::state::Core;
 
 /// One reading of the znode.
 #[derive(Clone, Copy)]
