@@ -1,7 +1,7 @@
 //! etcd, one ensemble as a node.
 //!
 //! A lock is a key with an owner token, on a lease. Every operation is one transaction; those that take time
-//! also need a lease. This backend decides which member is asked, and which leases are revoked. It does not
+//! also need a lease. This backend decides which member is tried, and which leases are revoked. It does not
 //! use the lock and election calls of etcd-client, which can succeed after the lease has ended.
 
 mod channel;
@@ -35,7 +35,7 @@ use failure::Failure;
 use keys::Keys;
 use list::Listed;
 use member::Member;
-use state::Core;
+use state::EtcdState;
 use wake::Wakeups;
 
 use crate::backend::common::dial::Dialer;
@@ -52,15 +52,15 @@ use crate::protections::Protections;
 
 /// The minimum timeout of a request, unless its own deadline comes first.
 const MIN_TIMEOUT: Duration = Duration::from_secs(2);
-/// The minimum timeout of a look at the whole ensemble.
-const LOOK_LIMIT: Duration = Duration::from_secs(5);
+/// The minimum timeout of an examination, and of one page of a listing.
+const MIN_SCAN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// One etcd ensemble (3.4 or later) as a node.
 ///
-/// The node connects at its start and stays connected. The member that replied last is asked first. If it
+/// The node connects at its start and stays connected. The member that replied last is tried first. If it
 /// does not reply within a few usual round trips (12 to 250 ms, and a fifth of the request's time at most),
-/// the other members are asked as well. So a member that hangs costs one request a fraction of its time. A
-/// member that fails, or says that it cannot serve, is left alone for growing, random times of at most 2 s
+/// the other members are tried as well. So a member that hangs costs one request a fraction of its time. A
+/// member that fails, or reports that it cannot serve, is left alone for growing, random times of at most 2 s
 /// while there are others. All reads are linearizable.
 ///
 /// # What it promises
@@ -78,7 +78,7 @@ const LOOK_LIMIT: Duration = Duration::from_secs(5);
 /// * A request that nobody waits for any more still takes effect, until its release or the end of its TTL.
 ///
 /// # Fencing
-/// The counter of a name is a second key, which the granting transaction raises. etcd tells no time, so
+/// The counter of a name is a second key, which the granting transaction raises. etcd reports no time, so
 /// counters follow the **clients' wall clocks**. A counter is kept for `fencingRetention` beyond the lock's
 /// TTL and its own lead. Counters share leases: each client makes a new one after a minute or 256 uses.
 /// Their ids have bit 62 set.
@@ -113,11 +113,11 @@ const LOOK_LIMIT: Duration = Duration::from_secs(5);
 /// are locked. The node logs in again when its token has expired.
 ///
 /// # Wake-ups
-/// Waiters are told when the key of the lock is deleted, also when its lease ends. All of them share one
+/// Waiters are notified when the key of the lock is deleted, also when its lease ends. All of them share one
 /// watch stream. It is opened for the first waiter and closed some seconds after the last.
 pub struct EtcdNode {
     address: Arc<str>,
-    core: Arc<Core>,
+    shared: Arc<EtcdState>,
     dispatch: Arc<Dispatch>,
     wakeups: Arc<Wakeups>,
 }
@@ -144,19 +144,19 @@ impl EtcdNode {
 
         let dispatch = Dispatch::new(&address, &env);
         let timeout = config.access.reply_timeout(MIN_TIMEOUT);
-        let core = Core::new(ensemble, config.prefix, timeout, protections, env);
-        let wakeups = Arc::new(Wakeups::new(&core));
-        let node = Arc::new(Self { address, core, dispatch, wakeups });
+        let shared = EtcdState::new(ensemble, config.prefix, timeout, protections, env);
+        let wakeups = Arc::new(Wakeups::new(&shared));
+        let node = Arc::new(Self { address, shared, dispatch, wakeups });
 
         // This only opens a connection for the first request.
         let probe = Arc::clone(&node).probe();
-        node.core.env.spawn(Box::pin(async move { drop(probe.await) }));
+        node.shared.env.spawn(Box::pin(async move { drop(probe.await) }));
         Ok(node)
     }
 
     /// When a request is given up.
     fn until(&self, deadline: Option<Instant>) -> Instant {
-        let limit = self.core.env.now().saturating_add(self.core.timeout);
+        let limit = self.shared.env.now().saturating_add(self.shared.timeout);
         deadline.map_or(limit, |deadline| deadline.min(limit))
     }
 
@@ -166,14 +166,14 @@ impl EtcdNode {
         self: Arc<Self>,
         name: Option<LockName>,
         until: Instant,
-        work: impl FnOnce(Arc<Core>, Instant) -> F,
+        work: impl FnOnce(Arc<EtcdState>, Instant) -> F,
     ) -> NodeFuture<T>
     where
         T: Send + 'static,
         F: Future<Output = Result<T, Failure>> + Send + 'static,
     {
         let address = Arc::clone(&self.address);
-        let work = work(Arc::clone(&self.core), until).map_err(move |failure| failure.into_error(&address));
+        let work = work(Arc::clone(&self.shared), until).map_err(move |failure| failure.into_error(&address));
         self.dispatch.run(name, until, work)
     }
 }
@@ -198,41 +198,41 @@ impl Node for EtcdNode {
 
     fn probe(self: Arc<Self>) -> NodeFuture<Identity> {
         Box::pin(async move {
-            self.core
+            self.shared
                 .ensemble
                 .first_connection()
                 .await
                 .map_err(|failure| failure.into_error(&self.address))?;
             let until = self.until(None);
-            self.run(None, until, Core::probe).await
+            self.run(None, until, EtcdState::probe).await
         })
     }
 
     fn acquire(self: Arc<Self>, request: AcquireRequest) -> NodeFuture<Reply> {
         let name = request.name.clone();
         let until = self.until(Some(request.deadline));
-        self.run(Some(name), until, |core, until| core.acquire(request, until))
+        self.run(Some(name), until, |shared, until| shared.acquire(request, until))
     }
 
     fn extend(self: Arc<Self>, request: ExtendRequest) -> NodeFuture<Reply> {
         // A holder with a long TTL can wait for a slow ensemble.
-        let timeout = self.core.timeout.max(request.ttl.get() / 3);
-        let until = request.deadline.min(self.core.env.now().saturating_add(timeout));
+        let timeout = self.shared.timeout.max(request.ttl.get() / 3);
+        let until = request.deadline.min(self.shared.env.now().saturating_add(timeout));
 
         let name = request.name.clone();
-        self.run(Some(name), until, |core, until| core.extend(request, until))
+        self.run(Some(name), until, |shared, until| shared.extend(request, until))
     }
 
     fn raise(self: Arc<Self>, request: RaiseRequest) -> NodeFuture<Reply> {
         let name = request.name.clone();
         let until = self.until(Some(request.deadline));
-        self.run(Some(name), until, |core, until| core.raise(request, until))
+        self.run(Some(name), until, |shared, until| shared.raise(request, until))
     }
 
     fn release(self: Arc<Self>, request: ReleaseRequest) -> NodeFuture<Released> {
         let name = request.name.clone();
         let until = self.until(None);
-        self.run(Some(name), until, |core, until| core.release(request, until))
+        self.run(Some(name), until, |shared, until| shared.release(request, until))
     }
 
     fn can_revoke(&self) -> bool {
@@ -242,7 +242,7 @@ impl Node for EtcdNode {
     fn revoke(self: Arc<Self>, request: RevokeRequest) -> NodeFuture<Reply> {
         let name = request.name.clone();
         let until = self.until(Some(request.deadline));
-        self.run(Some(name), until, |core, until| core.revoke_owner(request, until))
+        self.run(Some(name), until, |shared, until| shared.revoke_owner(request, until))
     }
 
     fn list(self: Arc<Self>) -> NodeFuture<Vec<LockName>> {
@@ -259,7 +259,7 @@ impl Node for EtcdNode {
 
     fn period(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
         let until = self.until(None);
-        self.run(None, until, |core, until| core.period(request, until))
+        self.run(None, until, |shared, until| shared.period(request, until))
     }
 
     fn list_periods(self: Arc<Self>) -> NodeFuture<NamePage> {
@@ -268,17 +268,17 @@ impl Node for EtcdNode {
 
     fn inspect(self: Arc<Self>, name: LockName) -> NodeFuture<Inspection> {
         let until = self.until(None);
-        self.run(Some(name.clone()), until, |core, until| core.inspect(name, until))
+        self.run(Some(name.clone()), until, |shared, until| shared.inspect(name, until))
     }
 
     fn watch(self: Arc<Self>, name: LockName) -> NodeFuture<Watch> {
-        let keys = Keys::of(&self.core.prefix, &name);
+        let keys = Keys::of(&self.shared.prefix, &name);
         let address = Arc::clone(&self.address);
         let wakeups = Arc::clone(&self.wakeups);
 
         let until = self.until(None);
         let read_keys = keys.clone();
-        let read = self.run(None, until, |core, until| async move { core.look(&read_keys, until).await });
+        let read = self.run(None, until, |shared, until| async move { shared.read(&read_keys, until).await });
 
         Box::pin(async move {
             let stored = read.await?;
@@ -298,12 +298,12 @@ impl Node for EtcdNode {
     }
 
     fn examine(self: Arc<Self>) -> NodeFuture<Examination> {
-        let until = self.core.env.now().saturating_add(self.core.timeout.max(LOOK_LIMIT));
-        self.run(None, until, Core::examine)
+        let until = self.shared.env.now().saturating_add(self.shared.timeout.max(MIN_SCAN_TIMEOUT));
+        self.run(None, until, EtcdState::examine)
     }
 
     fn incarnation(&self) -> Option<Incarnation> {
-        self.core.incarnation()
+        self.shared.incarnation()
     }
 
     fn clock(&self) -> Option<ClockReading> {

@@ -24,7 +24,7 @@
 //! [preflight](crate::preflight) warns of it. systemd-tmpfiles removes no old files while a process uses the
 //! directory.
 //!
-//! On Linux inotify(7) wakes waiters. Without it they ask now and then.
+//! On Linux inotify(7) wakes waiters. Without it they poll.
 //!
 //! Files get the permissions of the directory. A directory that the node creates is for its user alone. For
 //! several users, create it beforehand for a group of theirs: `install -d -m 2770 -g GROUP /run/lock/orders`.
@@ -101,7 +101,7 @@ const TURNS: usize = 64;
 /// How soon a busy file is tried again.
 const FIRST_PAUSE: Duration = Duration::from_micros(50);
 /// That pause doubles up to this value.
-const LONGEST_PAUSE: Duration = Duration::from_millis(5);
+const MAX_PAUSE: Duration = Duration::from_millis(5);
 /// The minimum timeout of a request without a deadline.
 const MIN_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -176,40 +176,40 @@ impl FileNode {
         let mut pause = FIRST_PAUSE;
 
         loop {
-            let place = self.opening.place().await.map_err(failed)?;
-            let outcome = step(self, &place, key);
+            let directory = self.opening.directory().await.map_err(failed)?;
+            let outcome = step(self, &directory, key);
 
             // Nobody else finds what was written to a moved or removed directory, so that outcome does not count.
-            if !place.is_in_place() {
+            if !directory.is_in_place() {
                 if self.env.now() > give_up_at {
-                    return Err(failed(cannot("use", &place.folder.path)(Errno::NOENT)));
+                    return Err(failed(cannot("use", &directory.folder.path)(Errno::NOENT)));
                 }
                 continue;
             }
 
             match outcome.map_err(failed)? {
                 Step::Done(value) => {
-                    self.opening.reserve_ahead(&place, self.env.wall_micros());
+                    self.opening.reserve_ahead(&directory, self.env.wall_micros());
                     return Ok(value);
                 }
-                Step::Reserve(counter) => self.opening.reserve(&place, counter).await.map_err(failed)?,
+                Step::Reserve(counter) => self.opening.reserve(&directory, counter).await.map_err(failed)?,
                 Step::Again => {
                     let now = self.env.now();
                     if now > give_up_at {
-                        return Err(self.busy_error(&place, key));
+                        return Err(self.busy_error(&directory, key));
                     }
 
                     self.env.sleep_until(now.saturating_add(pause)).await;
-                    pause = (pause * 2).min(LONGEST_PAUSE);
+                    pause = (pause * 2).min(MAX_PAUSE);
                 }
             }
         }
     }
 
-    fn busy_error(&self, place: &OpenDirectory, key: &Key) -> NodeError {
+    fn busy_error(&self, directory: &OpenDirectory, key: &Key) -> NodeError {
         let problem = format!(
             "{} was locked by another process all the time; is one of them stopped?",
-            place.path(key).display()
+            directory.path(key).display()
         );
         NodeError::without_effect(&self.address, NodeErrorKind::Timeout, problem)
     }
@@ -221,17 +221,18 @@ impl FileNode {
         deadline: Instant,
         decide: impl Fn(Rules, &Record) -> Decision<Reply> + Send + Sync + 'static,
     ) -> Result<Reply, NodeError> {
-        self.perform(key, Some(deadline), move |node, place, key| node.change(place, key, &decide)).await
+        self.perform(key, Some(deadline), move |node, directory, key| node.change(directory, key, &decide))
+            .await
     }
 
     /// Decides on the stored record, and writes the new one.
     fn change<T>(
         &self,
-        place: &OpenDirectory,
+        directory: &OpenDirectory,
         key: &Key,
         decide: impl Fn(Rules, &Record) -> Decision<T>,
     ) -> Result<Step<T>> {
-        let found = place.take(key, || self.env.now())?;
+        let found = directory.take(key, || self.env.now())?;
         let record = match &found {
             Found::Busy => return Ok(Step::Again),
             Found::Nothing => Record::default(),
@@ -239,14 +240,14 @@ impl FileNode {
         };
 
         // A missing counter may have been swept, so it begins above all that were removed.
-        let floor = if record.counter == 0 { place.floor()? } else { 0 };
+        let floor = if record.counter == 0 { directory.floor()? } else { 0 };
         let clocks = Clocks::read(&*self.env);
         let rules = Rules { now: clocks.now, wall: clocks.wall, floor, protections: self.protections };
         let (value, new) = decide(rules, &record);
         let Some(new) = new else { return Ok(Step::Done(value)) };
 
         // Only the mark survives a power failure, so it must cover a counter before that is granted.
-        if new.counter > place.mark() {
+        if new.counter > directory.mark() {
             return Ok(Step::Reserve(new.counter));
         }
 
@@ -255,24 +256,24 @@ impl FileNode {
             return Ok(Step::Done(value));
         }
 
-        let created = place.with_space(clocks, || place.create(key, new.clone()))?;
+        let created = directory.with_space(clocks, || directory.create(key, new.clone()))?;
         let Some(created) = created else { return Ok(Step::Again) };
 
         // While this process was held up, the lock may have been used and swept. The new counter could then be
         // too low, so the grant is taken back before anybody can read it.
-        if place.floor()? != floor {
+        if directory.floor()? != floor {
             created.write(key, &Record { written: clocks.now, ..Record::default() })?;
             return Ok(Step::Again);
         }
 
         // The sweep comes last, because it raises the floor.
         drop(created);
-        place.sweep(clocks);
+        directory.sweep(clocks);
         Ok(Step::Done(value))
     }
 
     /// The stored record, and the present time.
-    async fn look(self: &Arc<Self>, name: &LockName) -> Result<(Record, Instant), NodeError> {
+    async fn read(self: &Arc<Self>, name: &LockName) -> Result<(Record, Instant), NodeError> {
         if self.opening.is_unused().await.map_err(|failure| failure.to_error(&self.address))? {
             return Ok((Record::default(), self.env.now()));
         }
@@ -280,8 +281,8 @@ impl FileNode {
         self.perform(self.key(name), None, Self::try_read).await
     }
 
-    fn try_read(&self, place: &OpenDirectory, key: &Key) -> Result<Step<(Record, Instant)>> {
-        match place.take(key, || self.env.now())? {
+    fn try_read(&self, directory: &OpenDirectory, key: &Key) -> Result<Step<(Record, Instant)>> {
+        match directory.take(key, || self.env.now())? {
             Found::Busy => Ok(Step::Again),
             Found::Nothing => Ok(Step::Done((Record::default(), self.env.now()))),
             Found::Locked(locked) => Ok(Step::Done((locked.record, self.env.now()))),
@@ -289,7 +290,7 @@ impl FileNode {
     }
 
     #[cfg(target_os = "linux")]
-    fn cannot_tell(&self, error: &dyn std::fmt::Display) -> NodeError {
+    fn cannot_watch(&self, error: &dyn std::fmt::Display) -> NodeError {
         let problem = format!("cannot watch files: {error}; waiters poll instead");
         NodeError::without_effect(&self.address, NodeErrorKind::Unsupported, problem)
     }
@@ -314,7 +315,7 @@ impl FileNode {
                 return Ok(());
             };
 
-            let (record, now) = self.look(&name).await?;
+            let (record, now) = self.read(&name).await?;
             let Some(left) = record.left(now) else { return Ok(()) };
 
             let expires = self.env.sleep_until(now.saturating_add(left));
@@ -331,9 +332,9 @@ impl FileNode {
     /// A watch on the file of `name`; `None` if there is none.
     #[cfg(target_os = "linux")]
     async fn ticket(&self, name: &LockName) -> Result<Option<notify::Ticket>, NodeError> {
-        let place = self.opening.for_query().await.map_err(|failure| failure.to_error(&self.address))?;
-        let Some(place) = place else { return Ok(None) };
-        let path = place.path(&self.key(name));
+        let directory = self.opening.for_query().await.map_err(|failure| failure.to_error(&self.address))?;
+        let Some(directory) = directory else { return Ok(None) };
+        let path = directory.path(&self.key(name));
 
         // The first waiter starts the notifier.
         let mut notifier = crate::env::lock(&self.notifier);
@@ -341,11 +342,11 @@ impl FileNode {
             Some(running) => running,
             None => {
                 let started = notify::Notifier::start(&self.env, &self.watchers);
-                notifier.insert(started.map_err(|error| self.cannot_tell(&error))?)
+                notifier.insert(started.map_err(|error| self.cannot_watch(&error))?)
             }
         };
 
-        running.watch(name, &path).map_err(|error| self.cannot_tell(&error))
+        running.watch(name, &path).map_err(|error| self.cannot_watch(&error))
     }
 }
 
@@ -372,12 +373,12 @@ impl Node for FileNode {
     fn probe(self: Arc<Self>) -> NodeFuture<Identity> {
         Box::pin(async move {
             let failed = |failure: Failure| failure.to_error(&self.address);
-            let Some(place) = self.opening.for_query().await.map_err(failed)? else {
+            let Some(directory) = self.opening.for_query().await.map_err(failed)? else {
                 return Ok(Identity::default());
             };
-            let counter_bound = place.read_mark().map_err(failed)?;
+            let counter_bound = directory.read_mark().map_err(failed)?;
             Ok(Identity {
-                instance: Some(format!("directory {}", place.instance)),
+                instance: Some(format!("directory {}", directory.instance)),
                 ceiling: Some(counter_bound),
                 ..Identity::default()
             })
@@ -410,10 +411,10 @@ impl Node for FileNode {
             let key = self.key(&request.name);
             let unsettled = request.unsettled;
 
-            let step = move |node: &Self, place: &OpenDirectory, key: &Key| {
-                let step = node.change(place, key, |rules, record| rules.release(record, &request))?;
+            let step = move |node: &Self, directory: &OpenDirectory, key: &Key| {
+                let step = node.change(directory, key, |rules, record| rules.release(record, &request))?;
                 if matches!(step, Step::Done(true)) {
-                    // Waiters of this process are told at once.
+                    // Waiters of this process are notified at once.
                     node.watchers.tell(&request.name, ());
                 }
                 Ok(step)
@@ -444,8 +445,8 @@ impl Node for FileNode {
             if self.opening.is_unused().await.map_err(failed)? {
                 return Ok(Vec::new());
             }
-            let place = self.opening.place().await.map_err(failed)?;
-            let texts = place.key_texts().map_err(failed)?;
+            let directory = self.opening.directory().await.map_err(failed)?;
+            let texts = directory.key_texts().map_err(failed)?;
             Ok(texts.iter().filter_map(|text| name::name_of(&self.prefix, text)).collect())
         })
     }
@@ -466,7 +467,7 @@ impl Node for FileNode {
 
     fn inspect(self: Arc<Self>, name: LockName) -> NodeFuture<Inspection> {
         Box::pin(async move {
-            let (record, now) = self.look(&name).await?;
+            let (record, now) = self.read(&name).await?;
             Ok(record.inspection(now))
         })
     }

@@ -44,7 +44,7 @@ use crate::node::{
 };
 use crate::protections::Protections;
 use change::{LockRequest, RequestKind};
-use state::Core;
+use state::ZooKeeperState;
 
 /// One ZooKeeper ensemble as a node. Version 3.5 or later.
 ///
@@ -76,10 +76,10 @@ use state::Core;
 /// granted or extended only by a **write that succeeded**, and only while the session is certain to outlast
 /// the TTL.
 ///
-/// The leader ends a session that has shown no sign of life for the session timeout. A sign that a follower
-/// has confirmed may not have reached the leader yet. So only signs count that were sent at least
+/// The leader ends a session that has sent no heartbeat for the session timeout. A heartbeat that a follower
+/// has confirmed may not have reached the leader yet. So only heartbeats count that were sent at least
 /// [`touch_delay`](ZooKeeperConfig::touch_delay) before the write; the session lives for the granted timeout
-/// after the latest of them. A request waits for a fresher sign where that helps. A TTL that does not fit is
+/// after the latest of them. A request waits for a fresher heartbeat where that helps. A TTL that does not fit is
 /// refused (`Unsupported`). All members must have the same bounds of session timeouts.
 ///
 /// While the connection is broken, requests fail. The holder's validity counts from before its request was
@@ -93,9 +93,9 @@ use state::Core;
 /// client lives, its node removes a lock whose TTL is over.
 ///
 /// # Requests
-/// Each request takes two round trips: one look (a `sync` and reads, sent together), and one transaction that
+/// Each request takes two round trips: one read (a `sync` and reads, sent together), and one transaction that
 /// checks the versions that were seen. A late request ends in time ([`LateRequests::EndsInTime`]): the node
-/// that asked for a lock removes it when its time is over, or it ends with the session. A confirmed release
+/// that requested a lock removes it when its time is over, or it ends with the session. A confirmed release
 /// settles everything that was requested before.
 ///
 /// Dropping a request's future leaves it running until its deadline.
@@ -103,8 +103,8 @@ use state::Core;
 /// # Waiting
 /// Waiters of all processes form a queue below the name, so that a release wakes only one of them. A woken
 /// waiter keeps its place until its client's next acquire has got its reply, or for half a second. Clients that
-/// ask without waiting may come first. If a client hangs, those behind it wait until its session has ended,
-/// or until they ask without being told.
+/// acquire without waiting may come first. If a client hangs, those behind it wait until its session has ended,
+/// or until they poll.
 ///
 /// # Counters
 /// Counters follow the leader's clock, which is seen with every write. Clients remove the expired counters of
@@ -116,7 +116,7 @@ use state::Core;
 /// # Drop
 /// Dropping the last handle closes the session, which frees its locks at once.
 pub struct ZooKeeperNode {
-    core: Arc<Core>,
+    shared: Arc<ZooKeeperState>,
     /// These keep the session open, and remove what is not needed any more.
     _tasks: [Task; 3],
 }
@@ -137,13 +137,13 @@ impl ZooKeeperNode {
             tls::check(files, &config.members)?;
         }
         let dialer = Dialer::new(&config.access, TlsProfile::default(), &env)?;
-        let core = Arc::new(Core::new(config, dialer, protections));
+        let shared = Arc::new(ZooKeeperState::new(config, dialer, protections));
         let tasks = [
-            Task::start(&*core.env, keeper::keep(Arc::clone(&core))),
-            Task::start(&*core.env, release::end_in_time(Arc::clone(&core))),
-            Task::start(&*core.env, sweep::sweep(Arc::clone(&core))),
+            Task::start(&*shared.env, keeper::keep(Arc::clone(&shared))),
+            Task::start(&*shared.env, release::end_in_time(Arc::clone(&shared))),
+            Task::start(&*shared.env, sweep::sweep(Arc::clone(&shared))),
         ];
-        Ok(Arc::new(Self { core, _tasks: tasks }))
+        Ok(Arc::new(Self { shared, _tasks: tasks }))
     }
 
     /// Runs a request until `deadline`, or for the default time. It runs behind earlier requests about its name,
@@ -153,10 +153,10 @@ impl ZooKeeperNode {
         self: Arc<Self>,
         name: Option<LockName>,
         deadline: Option<Instant>,
-        work: impl FnOnce(Arc<Core>) -> F,
+        work: impl FnOnce(Arc<ZooKeeperState>) -> F,
     ) -> NodeFuture<T> {
-        let deadline = deadline.unwrap_or_else(|| self.core.patience());
-        let reply = self.core.dispatch.run(name, deadline, work(Arc::clone(&self.core)));
+        let deadline = deadline.unwrap_or_else(|| self.shared.default_deadline());
+        let reply = self.shared.dispatch.run(name, deadline, work(Arc::clone(&self.shared)));
         Box::pin(async move {
             let _node = self;
             reply.await
@@ -164,18 +164,18 @@ impl ZooKeeperNode {
     }
 
     fn vote(self: Arc<Self>, request: LockRequest) -> NodeFuture<Reply> {
-        self.run(Some(request.name.clone()), Some(request.deadline), |core| async move {
-            opening::prepare_write(&core).await?;
+        self.run(Some(request.name.clone()), Some(request.deadline), |shared| async move {
+            opening::prepare_write(&shared).await?;
 
             let acquired_name = match request.kind {
                 RequestKind::Acquire(_) => Some(request.name.clone()),
                 RequestKind::Extend { .. } | RequestKind::Raise(_) => None,
             };
-            let reply = request.run(&core).await;
+            let reply = request.run(&shared).await;
 
             // Woken waiters have kept their places in the queue for this attempt.
             if let Some(name) = acquired_name {
-                core.woken.replied(&name);
+                shared.woken.replied(&name);
             }
             reply
         })
@@ -184,11 +184,11 @@ impl ZooKeeperNode {
 
 impl Node for ZooKeeperNode {
     fn address(&self) -> &str {
-        &self.core.address
+        &self.shared.address
     }
 
     fn abilities(&self) -> Abilities {
-        let config = &self.core.config;
+        let config = &self.shared.config;
         let longest = config.requested().saturating_sub(config.overhead());
         Abilities {
             longest_ttl: Some(longest),
@@ -204,13 +204,13 @@ impl Node for ZooKeeperNode {
     }
 
     fn probe(self: Arc<Self>) -> NodeFuture<Identity> {
-        self.run(None, None, |core| async move {
-            core.session().await?;
-            let counter_bound = Some(core.counter_bound().await?);
-            let mut identity = core.identity();
+        self.run(None, None, |shared| async move {
+            shared.session().await?;
+            let counter_bound = Some(shared.counter_bound().await?);
+            let mut identity = shared.identity();
             if identity.version.is_none() {
-                identity.version = four_letter_words::version(&core).await.ok();
-                core.saw_identity(identity.clone());
+                identity.version = four_letter_words::version(&shared).await.ok();
+                shared.saw_identity(identity.clone());
             }
             Ok(Identity { ceiling: counter_bound, ..identity })
         })
@@ -234,23 +234,23 @@ impl Node for ZooKeeperNode {
     }
 
     fn release(self: Arc<Self>, request: ReleaseRequest) -> NodeFuture<Released> {
-        self.run(Some(request.name.clone()), None, |core| async move {
-            opening::prepare_write(&core).await?;
-            core.release(&request.name, request.owner).await
+        self.run(Some(request.name.clone()), None, |shared| async move {
+            opening::prepare_write(&shared).await?;
+            shared.release(&request.name, request.owner).await
         })
     }
 
     /// Names without a lock whose counters are still kept are listed too.
     fn list(self: Arc<Self>) -> NodeFuture<Vec<LockName>> {
-        self.run(None, None, |core| async move {
-            let session = core.session().await?;
-            let listed = session.client.list_children(core.tree.shown_root()).await;
+        self.run(None, None, |shared| async move {
+            let session = shared.session().await?;
+            let listed = session.client.list_children(shared.tree.shown_root()).await;
             let parts = match listed {
                 // No client has used this prefix yet.
                 Err(zookeeper_client::Error::NoNode) => Vec::new(),
-                listed => listed.map_err(|error| core.failed(error))?,
+                listed => listed.map_err(|error| shared.failed(error))?,
             };
-            Ok(parts.iter().filter_map(|part| core.tree.listed_name(part)).collect())
+            Ok(parts.iter().filter_map(|part| shared.tree.listed_name(part)).collect())
         })
     }
 
@@ -259,43 +259,43 @@ impl Node for ZooKeeperNode {
     }
 
     fn period(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
-        self.run(None, None, |core| core.period(request))
+        self.run(None, None, |shared| shared.period(request))
     }
 
     fn list_periods(self: Arc<Self>) -> NodeFuture<NamePage> {
-        self.run(None, None, Core::list_periods)
+        self.run(None, None, ZooKeeperState::list_periods)
     }
 
     fn inspect(self: Arc<Self>, name: LockName) -> NodeFuture<Inspection> {
-        self.run(Some(name.clone()), None, |core| async move { core.inspect(&name).await })
+        self.run(Some(name.clone()), None, |shared| async move { shared.inspect(&name).await })
     }
 
     fn watch(self: Arc<Self>, name: LockName) -> NodeFuture<Watch> {
-        if self.core.config.for_reader {
+        if self.shared.config.for_reader {
             let detail = "a reader takes no place in the queue of waiters".to_owned();
-            return Box::pin(std::future::ready(Err(self.core.error(NodeErrorKind::Unsupported, detail))));
+            return Box::pin(std::future::ready(Err(self.shared.error(NodeErrorKind::Unsupported, detail))));
         }
-        Box::pin(async move { queue::watch(Arc::clone(&self.core), name).await })
+        Box::pin(async move { queue::watch(Arc::clone(&self.shared), name).await })
     }
 
     fn examine(self: Arc<Self>) -> NodeFuture<Examination> {
-        self.run(None, None, |core| async move {
-            let session = core.session().await?;
-            examine::examine(&core, &session).await
+        self.run(None, None, |shared| async move {
+            let session = shared.session().await?;
+            examine::examine(&shared, &session).await
         })
     }
 
     fn incarnation(&self) -> Option<Incarnation> {
-        self.core.identity().instance.map(incarnation_of)
+        self.shared.identity().instance.map(incarnation_of)
     }
 
     fn clock(&self) -> Option<ClockReading> {
-        self.core.clock()
+        self.shared.clock()
     }
 }
 
 impl fmt::Debug for ZooKeeperNode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ZooKeeperNode").field("address", &self.core.address).finish_non_exhaustive()
+        f.debug_struct("ZooKeeperNode").field("address", &self.shared.address).finish_non_exhaustive()
     }
 }

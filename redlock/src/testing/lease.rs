@@ -55,7 +55,7 @@ impl Lease {
     /// Begins to acquire with `span` fencing tokens; 0 means no fencing. Returns the span to ask every node for.
     pub fn acquire(
         quorum: Quorum,
-        on: Protections,
+        protections: Protections,
         (ttl, drift, node_timeout): (Ttl, DriftFactor, Duration),
         span: u32,
         is_shared: bool,
@@ -65,26 +65,27 @@ impl Lease {
         let (takeover_delay, at_least, renew_limit) = (Duration::ZERO, None, None);
         let terms =
             Terms { ttl, node_timeout, takeover_delay, at_least, renew_limit, handoff, is_shared, is_fenced };
-        let (machine, request) = LeaseMachine::acquire(quorum, on, drift, terms, None, now);
+        let (machine, request) = LeaseMachine::acquire(quorum, protections, drift, terms, None, now);
         (
             Self { machine, terms, drift, rounds: vec![request.round] },
             if is_fenced { request.span } else { 0 },
         )
     }
 
-    /// Begins to extend by the TTL or by half of it. `memories` are the incarnations of the nodes. Returns the
+    /// Begins to extend by the TTL or by half of it. `incarnations` has one entry for each node. Returns the
     /// token that the requests carry, and for each node whether it may create the key.
     pub fn extend(
         &mut self,
         is_half: bool,
-        memories: &[u64],
+        incarnations: &[u64],
         now: Instant,
     ) -> (Option<FencingToken>, Vec<bool>) {
-        let known: Vec<_> = memories.iter().map(|&memory| Some(Incarnation::new(memory))).collect();
+        let known: Vec<_> =
+            incarnations.iter().map(|&incarnation| Some(Incarnation::new(incarnation))).collect();
         let length = if is_half { Length::HalfTtl } else { Length::FullTtl };
         let request = self.machine.extend(length, &known, self.drift, now);
         self.rounds.push(request.round);
-        (request.raise_to, (0..memories.len()).map(|node| request.restore.contains(node)).collect())
+        (request.raise_to, (0..incarnations.len()).map(|node| request.restore.contains(node)).collect())
     }
 
     /// Applies an event. Returns whether it was accepted, and the requests to send.
@@ -94,7 +95,7 @@ impl Lease {
         };
         let event = match event {
             Event::Granted { round, node, counter, created_in } => {
-                let key = created_in.map(|memory| KeyEffect::Key(Some(Incarnation::new(memory))));
+                let key = created_in.map(|incarnation| KeyEffect::Key(Some(Incarnation::new(incarnation))));
                 vote(round, node, Vote::Granted, Some(counter), key)
             }
             Event::TimedOut { round, node, deadline } => {
@@ -163,8 +164,8 @@ impl Lease {
         (self.machine.state(), self.hold(), self.token(), self.rounds(), self.valid_until()).hash(into);
     }
 
-    /// Hashes the state of one node, whose incarnation is `memory`. Valid until the release begins.
-    pub fn hash_node(&self, node: usize, memory: u64, into: &mut impl Hasher) {
-        self.machine.session().hash_node(node, Some(Incarnation::new(memory)), into);
+    /// Hashes the state of one node in this incarnation. Valid until the release begins.
+    pub fn hash_node(&self, node: usize, incarnation: u64, into: &mut impl Hasher) {
+        self.machine.session().hash_node(node, Some(Incarnation::new(incarnation)), into);
     }
 }

@@ -12,23 +12,23 @@ use crate::protocol::{Quorum, ReleaseOutcome, Vote};
 const END: Instant = Instant::from_nanos(10_000_000_000);
 const NOW: Instant = Instant::from_nanos(1_000_000_000);
 
-fn asked(quorum: Quorum) -> (LockSession, RoundId) {
+fn acquiring(quorum: Quorum) -> (LockSession, RoundId) {
     let mut session = LockSession::new(quorum, Protections::default());
-    let ask = RoundRequest { deadline: END, keeps_for: Duration::from_secs(10), valid_until: END };
-    let round = session.acquire(&ask, true);
+    let request = RoundRequest { deadline: END, keeps_for: Duration::from_secs(10), valid_until: END };
+    let round = session.acquire(&request, true);
     (session, round)
 }
 
 /// The decisions of one acquisition: a majority grants, and stores the fencing token.
 pub fn granted_round(quorum: Quorum) -> bool {
-    let (mut session, round) = asked(quorum);
+    let (mut session, round) = acquiring(quorum);
     (0..quorum.size()).for_each(|node| session.on_vote(round, node, Vote::Granted, Some(7)));
     session.conclude(round, true, NOW) == Some(Conclusion::Held { valid_until: END, token: Some(7) })
 }
 
 /// A round in which every node says that another owner has the name.
 pub fn refused_round(quorum: Quorum) -> bool {
-    let (mut session, round) = asked(quorum);
+    let (mut session, round) = acquiring(quorum);
     (0..quorum.nodes()).for_each(|node| session.on_vote(round, node, Vote::Taken, None));
     session.conclude(round, true, NOW) == Some(Conclusion::Failed)
 }
@@ -44,7 +44,7 @@ pub fn confirmed_release(quorum: Quorum) -> bool {
 }
 
 fn released(quorum: Quorum) -> LockSession {
-    let (mut session, _) = asked(quorum);
+    let (mut session, _) = acquiring(quorum);
     (0..quorum.nodes()).for_each(|node| session.record_key_effect(node, KeyEffect::Key(None)));
     session.release(NOW);
     for due in session.next_requests(NOW) {

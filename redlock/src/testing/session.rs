@@ -61,26 +61,27 @@ fn at(step: u64) -> Instant {
 
 impl Session {
     /// Starts to acquire. The caller must ask every node.
-    pub fn acquire(quorum: Quorum, on: Protections, asked: Asked, is_fenced: bool) -> Self {
-        let mut session = LockSession::new(quorum, on);
-        let round = session.acquire(&asked.into(), is_fenced);
+    pub fn acquire(quorum: Quorum, protections: Protections, request: Asked, is_fenced: bool) -> Self {
+        let mut session = LockSession::new(quorum, protections);
+        let round = session.acquire(&request.into(), is_fenced);
         Self { session, rounds: vec![round] }
     }
 
-    /// Starts to extend. The caller must ask every node. `memories` contains the current memory of each node,
+    /// Starts to extend. The caller must ask every node. `incarnations` contains the current incarnation of each node,
     /// as far as the client knows. Returns for each node whether the request may restore a missing key.
-    pub fn extend(&mut self, asked: Asked, memories: &[u64]) -> Vec<bool> {
-        let known: Vec<_> = memories.iter().map(|&memory| Some(Incarnation::new(memory))).collect();
-        let (round, restored) = self.session.extend(&asked.into(), &known);
+    pub fn extend(&mut self, request: Asked, incarnations: &[u64]) -> Vec<bool> {
+        let known: Vec<_> =
+            incarnations.iter().map(|&incarnation| Some(Incarnation::new(incarnation))).collect();
+        let (round, restored) = self.session.extend(&request.into(), &known);
         self.rounds.push(round);
-        (0..memories.len()).map(|node| restored.contains(node)).collect()
+        (0..incarnations.len()).map(|node| restored.contains(node)).collect()
     }
 
     /// A request that may create a key has ended on this node. It was granted in this incarnation, or its reply
     /// was lost (`None`).
     pub fn left(&mut self, node: usize, granted_in: Option<u64>, deadline: u64) {
         let left = match granted_in {
-            Some(memory) => KeyEffect::Key(Some(Incarnation::new(memory))),
+            Some(incarnation) => KeyEffect::Key(Some(Incarnation::new(incarnation))),
             None => KeyEffect::Unknown { until: at(deadline) },
         };
         self.session.record_key_effect(node, left);
@@ -134,16 +135,16 @@ impl Session {
         self.session.grants(self.last())
     }
 
-    /// Hashes everything that matters about one node until the session is closed. `memory` is the node's
-    /// current memory.
-    pub fn hash_node<H: Hasher>(&self, node: usize, memory: u64, into: &mut H) {
-        self.session.hash_node(node, Some(Incarnation::new(memory)), into);
+    /// Hashes everything that matters about one node until the session is closed. `incarnation` is the node's
+    /// current incarnation.
+    pub fn hash_node<H: Hasher>(&self, node: usize, incarnation: u64, into: &mut H) {
+        self.session.hash_node(node, Some(Incarnation::new(incarnation)), into);
     }
 }
 
 impl From<Asked> for RoundRequest {
-    fn from(asked: Asked) -> Self {
-        let Asked { deadline, keeps_for, valid_until } = asked;
+    fn from(request: Asked) -> Self {
+        let Asked { deadline, keeps_for, valid_until } = request;
         Self {
             deadline: at(deadline),
             keeps_for: Duration::from_nanos(keeps_for),
@@ -156,7 +157,7 @@ impl From<Asked> for RoundRequest {
 mod tests {
     use super::*;
 
-    fn asked(at: u64) -> Asked {
+    fn request(at: u64) -> Asked {
         Asked { deadline: at + 2, keeps_for: 10, valid_until: at + 9 }
     }
 
@@ -168,7 +169,7 @@ mod tests {
     #[test]
     fn session_acquires_raises_extends_and_releases() {
         let mut session =
-            Session::acquire(Quorum::majority(3).unwrap(), Protections::default(), asked(0), true);
+            Session::acquire(Quorum::majority(3).unwrap(), Protections::default(), request(0), true);
         grant(&mut session, 0, 0, 7);
         assert_eq!((session.grants(), session.conclude(1)), (1, None));
         grant(&mut session, 0, 1, 3);
@@ -176,7 +177,7 @@ mod tests {
         session.raised(1, 7);
         assert_eq!((session.conclude(1), session.valid_until()), (Some(7), 9));
 
-        assert_eq!(session.extend(asked(4), &[1, 1, 1]).len(), 3);
+        assert_eq!(session.extend(request(4), &[1, 1, 1]).len(), 3);
         (0..2).for_each(|node| grant(&mut session, 1, node, 7));
         assert!(session.conclude(5).is_some());
         assert_eq!((session.rounds(), session.valid_until()), (2, 13));

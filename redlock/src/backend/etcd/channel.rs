@@ -52,7 +52,7 @@ pub(super) async fn connect(
 
     // The dialer manages passwords and certificates, so it must learn that they were refused.
     let refusal = DialFailure::new(failure.kind, failure.detail).of_login(credentials.as_ref());
-    Err(Failure { elsewhere: failure.elsewhere, ..dialer.on_failure(refusal).into() })
+    Err(Failure { try_elsewhere: failure.try_elsewhere, ..dialer.on_failure(refusal).into() })
 }
 
 /// Opens a gRPC channel that makes each of its connections through the dialer.

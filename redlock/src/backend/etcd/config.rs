@@ -39,7 +39,7 @@ impl EtcdConfig {
     pub const DEFAULT_CONNECT_TIMEOUT: Duration = DEFAULT_CONNECT_TIMEOUT;
 
     /// Names an ensemble by its members, each `host[:port]`, with defaults for everything else. Give all
-    /// members: one that is not named is not asked when the others fail. This uses no network.
+    /// members: one that is not named is not tried when the others fail. This uses no network.
     ///
     /// # Errors
     /// [`EtcdConfigError`] if there is none, one is given twice, or one is no address.
@@ -190,7 +190,7 @@ pub enum EtcdConfigError {
     /// No connection can be made in no time.
     #[error("a connect timeout of zero lets no connection succeed; give at least some milliseconds")]
     ZeroConnectTimeout,
-    /// TLS is asked for, and not there.
+    /// TLS is requested, and not there.
     #[error(
         "TLS is configured, but this program was built without the cargo feature `tls` of redlock-quorum"
     )]

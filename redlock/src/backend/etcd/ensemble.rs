@@ -1,7 +1,7 @@
-//! Decides which member is asked, and which one next if that one hangs, is gone or is cut off.
+//! Decides which member is tried, and which one next if that one hangs, is gone or is cut off.
 //!
-//! A member that has replied is asked first until another one replies sooner. If it does not reply within a
-//! few usual round trips, the next member is asked as well, and the first reply counts. So a member that
+//! A member that has replied is tried first until another one replies sooner. If it does not reply within a
+//! few usual round trips, the next member is tried as well, and the first reply counts. So a member that
 //! hangs costs one request a fraction of its time, and later requests nothing. This is safe because a request
 //! that runs twice does nothing the second time: transactions compare first, and all leases but one are
 //! revoked.
@@ -43,7 +43,7 @@ pub(super) struct Ensemble {
     health: watch::Sender<Health>,
 }
 
-/// The member that was asked, how long it took, and the result.
+/// The member that was tried, how long it took, and the result.
 type Attempt<T> = (usize, Duration, Result<T>);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,9 +51,9 @@ enum Health {
     /// No request has ended yet.
     Unknown,
     /// The latest request got a reply.
-    Works,
+    Healthy,
     /// No member served the latest request, for this reason.
-    Fails(String),
+    Failing(String),
 }
 
 impl Ensemble {
@@ -61,7 +61,7 @@ impl Ensemble {
     pub(super) fn new(node: &Arc<str>, members: Vec<Arc<Member>>, env: Arc<dyn Env>) -> Self {
         let round_trip = AtomicU64::new(micros(FIRST_ROUND_TRIP));
         let health = watch::Sender::new(Health::Unknown);
-        env.spawn(Box::pin(tell(telemetry::Link::new(node), health.subscribe())));
+        env.spawn(Box::pin(report_health(telemetry::Link::new(node), health.subscribe())));
         Self { env, members, preferred: watch::Sender::new(0), round_trip, health }
     }
 
@@ -85,22 +85,22 @@ impl Ensemble {
 
         // The first success ends the loop.
         while let Some(Err(failure)) = attempts.next().await {
-            if !failure.elsewhere || attempts.is_empty() {
-                self.fails(&failure.detail);
-                return Err(self.of_all(failure));
+            if !failure.try_elsewhere || attempts.is_empty() {
+                self.record_failure(&failure.detail);
+                return Err(self.ensemble_failure(failure));
             }
         }
         Ok(())
     }
 
-    /// The member that is asked first, and a receiver that reports when it changes.
+    /// The member that is tried first, and a receiver that reports when it changes.
     pub(super) fn preferred(&self) -> (Arc<Member>, watch::Receiver<usize>) {
         let mut changes = self.preferred.subscribe();
         let index = *changes.borrow_and_update();
         (Arc::clone(&self.members[index.min(self.members.len() - 1)]), changes)
     }
 
-    /// The member does not reply, so others are asked first from now on.
+    /// The member does not reply, so others are tried first from now on.
     pub(super) fn avoid(&self, member: &Arc<Member>) {
         self.preferred.send_if_modified(|preferred| {
             let is_preferred = self.members.get(*preferred).is_some_and(|known| Arc::ptr_eq(known, member));
@@ -116,7 +116,7 @@ impl Ensemble {
     }
 
     /// Runs `request` on one member after the other. The request must be harmless when it runs twice. It ends
-    /// by `deadline` at the latest, unless no member has been asked by then.
+    /// by `deadline` at the latest, unless no member has been tried by then.
     pub(super) async fn call<T, F>(
         &self,
         deadline: Instant,
@@ -129,7 +129,7 @@ impl Ensemble {
         self.call_counted(deadline, request).await.map(|(reply, _)| reply)
     }
 
-    /// As [`call`](Self::call), and says how many members were asked. The reply may come from another copy
+    /// As [`call`](Self::call), and returns how many members were tried. The reply may come from another copy
     /// than the one that took effect.
     pub(super) async fn call_counted<T, F>(
         &self,
@@ -140,24 +140,24 @@ impl Ensemble {
         T: Send,
         F: Future<Output = Result<T, Error>> + Send,
     {
-        let mut asked = 0;
+        let mut copies_sent = 0;
         let mut waiting = self.order();
         let mut attempts: FuturesUnordered<BoxFuture<'_, Attempt<T>>> = FuturesUnordered::new();
         let mut worst: Option<Failure> = None;
-        let patience = self.patience(deadline);
+        let hedge_delay = self.hedge_delay(deadline);
         let mut pending = Pending { ensemble: self, has_ended: false };
 
         loop {
             if !waiting.is_empty() {
                 let index = waiting.remove(0);
-                asked += 1;
+                copies_sent += 1;
                 attempts.push(Box::pin(self.attempt(index, &request)));
             }
 
             let timer = if waiting.is_empty() {
                 Box::pin(std::future::pending())
             } else {
-                sleep(&*self.env, patience)
+                sleep(&*self.env, hedge_delay)
             };
             let Either::Left((finished, _timer)) = select(attempts.next(), timer).await else {
                 // The request takes too long, so it goes to the next member as well.
@@ -166,25 +166,25 @@ impl Ensemble {
 
             let Some((index, took, result)) = finished else {
                 // No member is left to try.
-                let failure = worst.unwrap_or_else(|| self.all_rest());
+                let failure = worst.unwrap_or_else(|| self.backoff_failure());
                 pending.has_ended = true;
-                self.fails(&failure.detail);
-                return Err(self.of_all(failure));
+                self.record_failure(&failure.detail);
+                return Err(self.ensemble_failure(failure));
             };
 
             let failure = match result {
                 Ok(reply) => {
                     pending.has_ended = true;
-                    self.replied(index, took);
-                    return Ok((reply, asked));
+                    self.record_reply(index, took);
+                    return Ok((reply, copies_sent));
                 }
                 Err(failure) => failure,
             };
 
             // The other members would fail in the same way.
-            if !failure.elsewhere {
+            if !failure.try_elsewhere {
                 pending.has_ended = true;
-                self.replied(index, took);
+                self.record_reply(index, took);
 
                 // Another copy of the request may have run, or may still run.
                 let may_have_run =
@@ -212,20 +212,20 @@ impl Ensemble {
         F: Future<Output = Result<T, Error>> + Send,
     {
         let Some(member) = self.members.get(index) else {
-            return (index, Duration::ZERO, Err(self.all_rest()));
+            return (index, Duration::ZERO, Err(self.backoff_failure()));
         };
-        let (mut sent, mut result) = self.ask(member, request).await;
+        let (mut sent, mut result) = self.send(member, request).await;
         if result.as_ref().is_err_and(|failure| failure.log_in_again) {
             // Tokens expire, and become invalid when the permissions of any user change. That is no failure of the
             // member.
             member.log_in_again(sent);
-            (sent, result) = self.ask(member, request).await;
+            (sent, result) = self.send(member, request).await;
         }
         (index, self.env.now().saturating_since(sent), result)
     }
 
-    /// Runs a request on one member, and says when it was sent.
-    async fn ask<T, F>(
+    /// Runs a request on one member, and returns when it was sent.
+    async fn send<T, F>(
         &self,
         member: &Arc<Member>,
         request: &(impl Fn(Client) -> F + Sync),
@@ -242,14 +242,14 @@ impl Ensemble {
         (sent, result)
     }
 
-    /// The members to ask, in order. Those that failed a moment ago are left out. If all have failed, those
-    /// that did reply are asked again, since their problem may be over.
+    /// The members to try, in order. Those that failed a moment ago are left out. If all have failed, those
+    /// that did reply are tried again, since their problem may be over.
     fn order(&self) -> Vec<usize> {
         let first = *self.preferred.borrow();
         let count = self.members.len();
         let all = (0..count).map(|step| (first + step) % count);
 
-        let available: Vec<_> = all.clone().filter(|&index| !self.members[index].rests()).collect();
+        let available: Vec<_> = all.clone().filter(|&index| !self.members[index].is_in_backoff()).collect();
         if !available.is_empty() {
             return available;
         }
@@ -258,8 +258,8 @@ impl Ensemble {
     }
 
     /// Makes one member's own failure transient while most members may recover.
-    fn of_all(&self, failure: Failure) -> Failure {
-        if !failure.elsewhere || failure.kind.is_transient() {
+    fn ensemble_failure(&self, failure: Failure) -> Failure {
+        if !failure.try_elsewhere || failure.kind.is_transient() {
             return failure;
         }
 
@@ -272,7 +272,7 @@ impl Ensemble {
     }
 
     /// The failure of a request that was not sent, because all members are in their backoff.
-    fn all_rest(&self) -> Failure {
+    fn backoff_failure(&self) -> Failure {
         if let Some(failure) = self.members.iter().rev().find_map(|member| member.latest_failure()) {
             return failure.harmless();
         }
@@ -281,9 +281,9 @@ impl Ensemble {
     }
 
     /// Records a reply. Its member gets the next request first.
-    fn replied(&self, index: usize, took: Duration) {
+    fn record_reply(&self, index: usize, took: Duration) {
         if let Some(member) = self.members.get(index) {
-            member.works();
+            member.record_reply();
         }
 
         // The new sample has a weight of one eighth in the moving average.
@@ -291,15 +291,15 @@ impl Ensemble {
         self.round_trip.store(old - old / 8 + micros(took) / 8, Ordering::Relaxed);
 
         publish_if_changed(&self.preferred, index);
-        publish_if_changed(&self.health, Health::Works);
+        publish_if_changed(&self.health, Health::Healthy);
     }
 
-    fn fails(&self, reason: &str) {
-        self.health.send_replace(Health::Fails(reason.to_owned()));
+    fn record_failure(&self, reason: &str) {
+        self.health.send_replace(Health::Failing(reason.to_owned()));
     }
 
     /// The wait for a reply before the request also goes to the next member.
-    fn patience(&self, deadline: Instant) -> Duration {
+    fn hedge_delay(&self, deadline: Instant) -> Duration {
         let three_round_trips =
             Duration::from_micros(self.round_trip.load(Ordering::Relaxed).saturating_mul(3));
 
@@ -327,21 +327,21 @@ struct Pending<'a> {
 impl Drop for Pending<'_> {
     fn drop(&mut self) {
         if !self.has_ended {
-            self.ensemble.fails("no reply in time");
+            self.ensemble.record_failure("no reply in time");
         }
     }
 }
 
 /// Reports the state of the ensemble to operators, until the ensemble is dropped.
-async fn tell(link: telemetry::Link, mut health: watch::Receiver<Health>) {
+async fn report_health(link: telemetry::Link, mut health: watch::Receiver<Health>) {
     while health.changed().await.is_ok() {
         let now = health.borrow_and_update().clone();
         match now {
             Health::Unknown => {}
-            Health::Fails(reason) => link.failed(&reason),
-            Health::Works => {
+            Health::Failing(reason) => link.failed(&reason),
+            Health::Healthy => {
                 let _connected = link.up();
-                if health.wait_for(|health| *health != Health::Works).await.is_err() {
+                if health.wait_for(|health| *health != Health::Healthy).await.is_err() {
                     return;
                 }
                 // This change has been seen, but not reported yet.

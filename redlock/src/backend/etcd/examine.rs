@@ -7,7 +7,7 @@ use etcd_client::{AlarmAction, AlarmType, Client, Error, GetOptions, GetResponse
 use super::failure::{Failure, NO_SPACE, Result};
 use super::keys::TOP;
 use super::member::Member;
-use super::state::Core;
+use super::state::EtcdState;
 use super::txn;
 use crate::backend::common::task::within;
 use crate::backend::common::version_numbers;
@@ -15,15 +15,15 @@ use crate::id::Instant;
 use crate::node::{Effect, Examination, FindingKind, Identity, NodeErrorKind, Severity};
 
 /// The oldest version that is accepted.
-const OLDEST: (u32, u32) = (3, 4);
+const MIN_VERSION: (u32, u32) = (3, 4);
 /// The newest major version that this library knows.
-const NEWEST_MAJOR: u32 = 3;
-/// etcd's default quota. Versions 3.4 and 3.5 do not tell theirs.
+const MAX_KNOWN_MAJOR: u32 = 3;
+/// etcd's default quota. Versions 3.4 and 3.5 do not report theirs.
 const DEFAULT_QUOTA: u64 = 2 << 30;
 /// How many round trips are measured.
 const ROUND_TRIPS: usize = 3;
 
-impl Core {
+impl EtcdState {
     /// Identifies the ensemble. Success shows that a majority replies, and that the user may read.
     pub(super) async fn probe(self: Arc<Self>, until: Instant) -> Result<Identity> {
         let status = self.status(until).await?;
@@ -56,10 +56,10 @@ impl Core {
         let durability = "a majority of the members has a lock on disk before it is granted";
         let mut findings = vec![version, other(Severity::Good, durability.to_owned(), None)];
 
-        let absent_members = self.members_found(until, &mut findings).await;
-        findings.push(self.rights_found(until).await);
-        findings.extend(status.as_ref().map(size));
-        self.alarms_found(until, &mut findings).await;
+        let absent_members = self.check_members(until, &mut findings).await;
+        findings.push(self.check_permissions(until).await);
+        findings.extend(status.as_ref().map(size_finding));
+        self.check_alarms(until, &mut findings).await;
         if self.ensemble.members().iter().all(|member| member.may_need_tls()) {
             findings.push(FindingKind::Encrypted);
         }
@@ -82,7 +82,7 @@ impl Core {
     fn version(&self, status: &StatusResponse) -> FindingKind {
         let version = status.version().to_owned();
         match version_numbers(&version) {
-            Some((major, _)) if major > NEWEST_MAJOR => other(
+            Some((major, _)) if major > MAX_KNOWN_MAJOR => other(
                 Severity::Note,
                 format!("it is version {version}, which is newer than this library knows"),
                 Some("look for a newer release of this library".to_owned()),
@@ -92,10 +92,12 @@ impl Core {
     }
 
     /// Finds out how many members there are, and which of the configured ones reply. Returns the reasons of the others.
-    async fn members_found(&self, until: Instant, findings: &mut Vec<FindingKind>) -> Vec<String> {
+    async fn check_members(&self, until: Instant, findings: &mut Vec<FindingKind>) -> Vec<String> {
         let request = |client: Client| async move { client.cluster_client().member_list().await };
         match self.ensemble.call(until, request).await {
-            Ok(list) => findings.push(count(list.members().len(), self.ensemble.members().len())),
+            Ok(list) => {
+                findings.push(member_count_finding(list.members().len(), self.ensemble.members().len()))
+            }
             Err(failure) => findings.push(unreadable("its members", &failure)),
         }
 
@@ -146,7 +148,7 @@ impl Core {
     }
 
     /// Checks that the user may read our keys. Whether it may write them shows only with the first lock.
-    async fn rights_found(&self, until: Instant) -> FindingKind {
+    async fn check_permissions(&self, until: Instant) -> FindingKind {
         let lock_prefix = match self.prefix.as_str() {
             "" => "redlock".to_owned(),
             prefix => format!("{prefix}:"),
@@ -171,7 +173,7 @@ impl Core {
         other(Severity::Good, "this user may read all that is needed".to_owned(), None)
     }
 
-    async fn alarms_found(&self, until: Instant, findings: &mut Vec<FindingKind>) {
+    async fn check_alarms(&self, until: Instant, findings: &mut Vec<FindingKind>) {
         let request = |client: Client| async move {
             client.maintenance_client().alarm(AlarmAction::Get, AlarmType::None, None).await
         };
@@ -211,7 +213,7 @@ async fn read_top(client: Client) -> Result<GetResponse, Error> {
 /// Whether a server of this version can be a node.
 fn supported(version: &str) -> Result<String> {
     match version_numbers(version) {
-        Some(numbers) if numbers >= OLDEST => Ok(version.to_owned()),
+        Some(numbers) if numbers >= MIN_VERSION => Ok(version.to_owned()),
         _ => {
             let detail = format!("the server is etcd {version}; 3.4 or later is needed");
             Err(Failure { effect: Effect::None, ..Failure::new(NodeErrorKind::Unsupported, detail) })
@@ -220,7 +222,7 @@ fn supported(version: &str) -> Result<String> {
 }
 
 /// Rates the number of members. The client's configuration names `given` of them.
-fn count(members: usize, given: usize) -> FindingKind {
+fn member_count_finding(members: usize, given: usize) -> FindingKind {
     let advice = if members == 1 {
         Some("no lock can be acquired while it is down; run three or five members")
     } else if members.is_multiple_of(2) {
@@ -239,7 +241,7 @@ fn count(members: usize, given: usize) -> FindingKind {
 }
 
 /// Reports the size of the data, with a warning above 80 % of the quota.
-fn size(status: &StatusResponse) -> FindingKind {
+fn size_finding(status: &StatusResponse) -> FindingKind {
     const MIB: u64 = 1 << 20;
 
     let used = u64::try_from(status.db_size()).unwrap_or(0);
@@ -284,7 +286,7 @@ mod tests {
 
     #[test]
     fn a_member_alone_or_an_even_number_is_noted() {
-        let severity = |members, given| match count(members, given) {
+        let severity = |members, given| match member_count_finding(members, given) {
             FindingKind::Other { severity, .. } => severity,
             other => panic!("{other:?}"),
         };

@@ -23,7 +23,7 @@ pub(super) struct Failure {
     /// The lease that was named does not exist.
     pub(super) is_lease_gone: bool,
     /// Another member may do better.
-    pub(super) elsewhere: bool,
+    pub(super) try_elsewhere: bool,
     /// The client must log in again.
     pub(super) log_in_again: bool,
 }
@@ -36,13 +36,13 @@ impl Failure {
             effect: Effect::None,
             detail: detail.into(),
             is_lease_gone: false,
-            elsewhere: false,
+            try_elsewhere: false,
             log_in_again: false,
         }
     }
 
-    fn elsewhere(self) -> Self {
-        Self { elsewhere: true, ..self }
+    fn try_elsewhere(self) -> Self {
+        Self { try_elsewhere: true, ..self }
     }
 
     /// The request, or one before it, may have changed something.
@@ -52,7 +52,7 @@ impl Failure {
 
     /// No connection could be made, or it broke.
     pub(super) fn unreachable(kind: NodeErrorKind, detail: impl Into<String>) -> Self {
-        Self::new(kind, detail).elsewhere()
+        Self::new(kind, detail).try_elsewhere()
     }
 
     /// A reply that makes no sense.
@@ -79,7 +79,7 @@ impl Failure {
             Error::GRpcStatus(status) => {
                 let text = status.message();
                 match text.strip_prefix("etcdserver: ") {
-                    Some(said) => of_server(said),
+                    Some(message) => of_server(message),
                     // Errors of etcd's parts that have no code of their own.
                     None if text.starts_with("auth: ") || text.starts_with("raft") => of_server(text),
                     None => of_transport(text, &causes(status), may_need_tls),
@@ -118,76 +118,76 @@ fn dial_failure(error: &Error) -> Option<&DialFailure> {
 /// A reply proves that nothing was done only if etcd gives it before it proposes the request to the other
 /// members, or instead of applying it. Time-outs, `leader changed` and `server stopped` come while etcd waits
 /// for its own proposal. `database space exceeded` may also come for a request that was just applied.
-fn of_server(said: &str) -> Failure {
+fn of_server(message: &str) -> Failure {
     use NodeErrorKind::{Denied, NotReady, ReadOnly, Unsupported};
 
-    if said.contains("requested lease not found") {
-        return Failure { is_lease_gone: true, ..refusal(NotReady, said, "") };
+    if message.contains("requested lease not found") {
+        return Failure { is_lease_gone: true, ..refusal(NotReady, message, "") };
     }
-    if said.contains("database space exceeded") {
-        return refusal(ReadOnly, said, NO_SPACE).with_unknown_effect();
+    if message.contains("database space exceeded") {
+        return refusal(ReadOnly, message, NO_SPACE).with_unknown_effect();
     }
 
-    if said.contains("permission denied") {
+    if message.contains("permission denied") {
         return refusal(
             Denied,
-            said,
+            message,
             "grant the user's role readwrite on the prefixes of EtcdNode's documentation",
         );
     }
-    if contains_any(said, &["user name is empty", "user name not found"]) {
-        return refusal(Denied, said, "it requires a login: give user and password");
+    if contains_any(message, &["user name is empty", "user name not found"]) {
+        return refusal(Denied, message, "it requires a login: give user and password");
     }
-    if said.contains("authentication is not enabled") {
+    if message.contains("authentication is not enabled") {
         return refusal(
             Denied,
-            said,
+            message,
             "a user is configured: run `etcdctl auth enable`, or leave the user out",
         );
     }
-    if said.contains("authentication failed") {
+    if message.contains("authentication failed") {
         // The client renews its token with the password that it was built with. There may be a newer one.
-        return Failure { log_in_again: true, ..refusal(Denied, said, "check user and password") };
+        return Failure { log_in_again: true, ..refusal(Denied, message, "check user and password") };
     }
 
-    if contains_any(said, &["too large lease TTL", "unknown method"]) {
-        return refusal(Unsupported, said, "");
+    if contains_any(message, &["too large lease TTL", "unknown method"]) {
+        return refusal(Unsupported, message, "");
     }
 
-    of_member(said).elsewhere()
+    of_member(message).try_elsewhere()
 }
 
 /// Classifies an error about a member's own state or settings.
-fn of_member(said: &str) -> Failure {
+fn of_member(message: &str) -> Failure {
     use NodeErrorKind::{NotReady, Overloaded, Unsupported};
 
-    if contains_any(said, &["invalid auth token", "revision of auth store is old"]) {
-        return Failure { log_in_again: true, ..refusal(NotReady, said, "logging in again") };
+    if contains_any(message, &["invalid auth token", "revision of auth store is old"]) {
+        return Failure { log_in_again: true, ..refusal(NotReady, message, "logging in again") };
     }
 
-    if said.contains("too many requests") {
-        return refusal(Overloaded, said, "this member lags behind the others");
+    if message.contains("too many requests") {
+        return refusal(Overloaded, message, "this member lags behind the others");
     }
-    if said.contains("too many operations") {
-        return refusal(Unsupported, said, "raise its max-txn-ops to the default, 128");
+    if message.contains("too many operations") {
+        return refusal(Unsupported, message, "raise its max-txn-ops to the default, 128");
     }
-    if said.contains("request is too large") {
-        return refusal(Unsupported, said, "raise its max-request-bytes to the default, 1.5 MiB");
+    if message.contains("request is too large") {
+        return refusal(Unsupported, message, "raise its max-request-bytes to the default, 1.5 MiB");
     }
 
     // `not capable`: the member has just started, and does not know the agreed version yet.
-    if contains_any(said, &["no leader", "learner", "not capable"]) {
-        return refusal(NotReady, said, "");
+    if contains_any(message, &["no leader", "learner", "not capable"]) {
+        return refusal(NotReady, message, "");
     }
 
     // Any other error may have come after the request was proposed.
-    refusal(NotReady, said, "").with_unknown_effect()
+    refusal(NotReady, message, "").with_unknown_effect()
 }
 
 /// A failure that quotes etcd's message. The advice may be empty.
-fn refusal(kind: NodeErrorKind, said: &str, advice: &str) -> Failure {
+fn refusal(kind: NodeErrorKind, message: &str, advice: &str) -> Failure {
     let separator = if advice.is_empty() { "" } else { "; " };
-    Failure::new(kind, format!("etcd refuses: {said}{separator}{advice}"))
+    Failure::new(kind, format!("etcd refuses: {message}{separator}{advice}"))
 }
 
 fn contains_any(text: &str, parts: &[&str]) -> bool {
@@ -251,7 +251,7 @@ mod tests {
     fn etcd_errors_map_to_kind_and_effect() {
         use Effect::{None, Unknown};
         use NodeErrorKind::{Denied, NotReady, Overloaded, ReadOnly};
-        for (said, kind, effect, elsewhere) in [
+        for (message, kind, effect, try_elsewhere) in [
             ("mvcc: database space exceeded", ReadOnly, Unknown, false),
             ("permission denied", Denied, None, false),
             ("authentication failed, invalid user ID or password", Denied, None, false),
@@ -263,11 +263,11 @@ mod tests {
             ("request timed out, possibly due to previous leader failure", NotReady, Unknown, true),
             ("raft: stopped", NotReady, Unknown, true),
         ] {
-            let failure = of_server(said);
+            let failure = of_server(message);
             assert_eq!(
-                (failure.kind, failure.effect, failure.elsewhere),
-                (kind, effect, elsewhere),
-                "{said}"
+                (failure.kind, failure.effect, failure.try_elsewhere),
+                (kind, effect, try_elsewhere),
+                "{message}"
             );
         }
         assert!(of_server("requested lease not found").is_lease_gone);

@@ -11,7 +11,7 @@ const AUXILIARY: &[u8] = b"#redlock:aux:";
 /// Begins the key of a period record.
 pub(super) const PERIOD: &[u8] = b"#redlock:period:";
 /// Begins the key of an owner's description.
-const SAID: &[u8] = b"#redlock:said:";
+const DESCRIPTION: &[u8] = b"#redlock:said:";
 /// The key of the common counter bound, which no fencing counter exceeds.
 pub(super) const TOP: &str = "#redlock:top";
 
@@ -24,13 +24,13 @@ pub(super) struct Keys {
     pub(super) counter: Vec<u8>,
     /// Holds the owner's description, on the lease of its lock. A description on another lease belongs to
     /// another owner.
-    pub(super) said: Vec<u8>,
+    pub(super) description: Vec<u8>,
 }
 
 impl Keys {
     pub(super) fn of(prefix: &str, name: &LockName) -> Self {
         let main = main_key::main(prefix, name);
-        Self { counter: [AUXILIARY, &main].concat(), said: [SAID, &main].concat(), main }
+        Self { counter: [AUXILIARY, &main].concat(), description: [DESCRIPTION, &main].concat(), main }
     }
 }
 

@@ -1,4 +1,4 @@
-//! The leases that this process has asked for on behalf of owners, until they are known to be gone.
+//! The leases that this process has requested on behalf of owners, until they are known to be gone.
 //!
 //! A lock is a key on a lease, and every extension moves it to another one. A request that was given up may
 //! still put the key on the lease that it was made for. So all leases of an owner are remembered. Those that
@@ -46,9 +46,9 @@ struct Owned {
 }
 
 /// Below this number of owners nothing is swept.
-const SMALLEST_SWEEP: usize = 256;
+const MIN_SWEEP_SIZE: usize = 256;
 /// Leases are remembered this long after their earliest end, since an election prolongs them.
-const SLACK: Duration = Duration::from_secs(60);
+const GRACE_PERIOD: Duration = Duration::from_secs(60);
 
 impl Leases {
     /// The lease that the owner's lock is on, as far as is known here.
@@ -59,7 +59,7 @@ impl Leases {
     /// Records a new lease, before the lock is put on it.
     pub(super) fn begun(&self, holder: &Holder, lease: Lease, now: Instant) {
         let mut table = lock(&self.table);
-        table.make_room(now);
+        table.prune(now);
         table.owners.entry(holder.clone()).or_default().others.push(lease);
     }
 
@@ -74,7 +74,7 @@ impl Leases {
     /// The lock was found on this lease, which this process has not made.
     pub(super) fn found(&self, holder: &Holder, lease: Lease, now: Instant) {
         let mut table = lock(&self.table);
-        table.make_room(now);
+        table.prune(now);
         table.owners.entry(holder.clone()).or_default().put_on(lease);
     }
 
@@ -121,14 +121,14 @@ impl Owned {
 
     /// Whether any of the leases may still exist.
     fn may_last(&self, now: Instant) -> bool {
-        self.current.iter().chain(&self.others).any(|lease| now < lease.ends.saturating_add(SLACK))
+        self.current.iter().chain(&self.others).any(|lease| now < lease.ends.saturating_add(GRACE_PERIOD))
     }
 }
 
 impl Table {
     /// Removes ended leases whenever the table has doubled, which is constant work per owner.
-    fn make_room(&mut self, now: Instant) {
-        if self.owners.len() < self.sweep_at.max(SMALLEST_SWEEP) {
+    fn prune(&mut self, now: Instant) {
+        if self.owners.len() < self.sweep_at.max(MIN_SWEEP_SIZE) {
             return;
         }
 

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use etcd_client::{Client, GetOptions};
 
 use super::failure::{Failure, Result};
-use super::state::Core;
-use super::{EtcdNode, LOOK_LIMIT, keys};
+use super::state::EtcdState;
+use super::{EtcdNode, MIN_SCAN_TIMEOUT, keys};
 use crate::id::{Instant, LockName};
 use crate::node::{NamePage, NodeFuture};
 
 /// How many keys one reply may have. A reply has a limited size.
-const STEP: i64 = 2_000;
+const PAGE_SIZE: i64 = 2_000;
 
 #[derive(Clone, Copy)]
 pub(super) enum Listed {
@@ -25,15 +25,15 @@ impl EtcdNode {
     /// The page that begins with this key. Its timeout begins when it is requested.
     pub(super) fn page(self: Arc<Self>, listed: Listed, from: Option<Vec<u8>>) -> NodeFuture<NamePage> {
         Box::pin(async move {
-            let until = self.core.env.now().saturating_add(self.core.timeout.max(LOOK_LIMIT));
+            let until = self.shared.env.now().saturating_add(self.shared.timeout.max(MIN_SCAN_TIMEOUT));
             let (names, next) =
-                Arc::clone(&self).run(None, until, |core, until| core.names(listed, from, until)).await?;
+                Arc::clone(&self).run(None, until, |shared, until| shared.names(listed, from, until)).await?;
             Ok(NamePage::new(names, next.map(|from| self.page(listed, Some(from)))))
         })
     }
 }
 
-impl Core {
+impl EtcdState {
     /// The names of one page, and the first key of the next one.
     async fn names(
         self: Arc<Self>,
@@ -53,7 +53,7 @@ impl Core {
         }
 
         let request = |client: Client| {
-            let options = GetOptions::new().with_range(end.clone()).with_limit(STEP).with_keys_only();
+            let options = GetOptions::new().with_range(end.clone()).with_limit(PAGE_SIZE).with_keys_only();
             let from = from.clone();
             async move { client.kv_client().get(from, Some(options)).await }
         };

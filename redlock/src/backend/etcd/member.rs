@@ -36,7 +36,7 @@ struct MemberState {
     latest: Option<Failure>,
     /// The number of failures in a row, and the end of the pause after them.
     failures: u32,
-    rests_until: Instant,
+    backoff_until: Instant,
 }
 
 #[derive(Clone)]
@@ -51,8 +51,8 @@ enum Connection {
 
 impl Member {
     pub(super) fn new(server: Endpoint, dialer: &Arc<Dialer>, has_any_reply: &Arc<AtomicBool>) -> Arc<Self> {
-        let rests_until = Instant::from_nanos(0);
-        let state = MemberState { connection: Connection::Idle, latest: None, failures: 0, rests_until };
+        let backoff_until = Instant::from_nanos(0);
+        let state = MemberState { connection: Connection::Idle, latest: None, failures: 0, backoff_until };
         Arc::new(Self {
             address: server.to_string(),
             server,
@@ -65,8 +65,8 @@ impl Member {
     }
 
     /// Whether the member has just failed and is left alone for now.
-    pub(super) fn rests(&self) -> bool {
-        self.env.now() < self.state.borrow().rests_until
+    pub(super) fn is_in_backoff(&self) -> bool {
+        self.env.now() < self.state.borrow().backoff_until
     }
 
     /// The latest failure, if the member has not served since.
@@ -161,12 +161,12 @@ impl Member {
     }
 
     /// The member has replied.
-    pub(super) fn works(&self) {
+    pub(super) fn record_reply(&self) {
         self.has_any_reply.store(true, Ordering::Relaxed);
         self.state.send_if_modified(|state| {
             let changed = state.failures > 0;
             state.failures = 0;
-            state.rests_until = Instant::from_nanos(0);
+            state.backoff_until = Instant::from_nanos(0);
 
             // Keep a login failure until a connection is ready, because other callers may still need it.
             if matches!(state.connection, Connection::Ready(..)) {
@@ -176,18 +176,18 @@ impl Member {
         });
     }
 
-    /// The member could not be reached, or says that it cannot serve.
+    /// The member could not be reached, or reports that it cannot serve.
     pub(super) fn failed(&self, failure: &Failure) {
         let now = self.env.now();
         let random = self.env.jitter() % 1_000;
         self.state.send_modify(|state| {
             // Requests that failed together count once.
-            if now >= state.rests_until {
+            if now >= state.backoff_until {
                 let pause = longest_pause(state.failures);
                 state.failures = state.failures.saturating_add(1);
                 // The pause is between half and all of its length, so that clients do not come back together.
                 let pause = pause / 2 + pause.mul_f64(random as f64 / 2_000.0);
-                state.rests_until = now.saturating_add(pause);
+                state.backoff_until = now.saturating_add(pause);
             }
             if failure.log_in_again && matches!(state.connection, Connection::Ready(..)) {
                 state.connection = Connection::Idle;

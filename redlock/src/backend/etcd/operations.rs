@@ -6,7 +6,7 @@
 //! the key on the lease fails if the lease has ended. So a granted lock lasts at least for the TTL, counted
 //! from before the request was sent, unless somebody revokes the lease.
 //!
-//! This client revokes only leases that cannot carry a lock of which an owner was told. It uses no
+//! This client revokes only leases that cannot carry a lock of which an owner was notified. It uses no
 //! keep-alives: a leader that was replaced without knowing it would still confirm them.
 
 use std::sync::Arc;
@@ -18,8 +18,8 @@ use futures::future::try_join;
 use super::failure::{Failure, Result};
 use super::keys::Keys;
 use super::leases::Lease;
-use super::state::{Core, LockRequest, NewLease};
-use super::txn::{self, Change, Changed, Count, Counter, Created, Least, NO_LEASE, NameState};
+use super::state::{EtcdState, LockRequest, NewLease};
+use super::txn::{self, Change, Changed, Counter, CounterMinimum, CounterStep, Created, NO_LEASE, NameState};
 use crate::backend::common::refused;
 use crate::id::{FencingToken, Instant, LockName};
 use crate::node::fence::{keep_for, next_counter};
@@ -29,9 +29,9 @@ use crate::node::{
 };
 
 /// How often a step is repeated because something has changed meanwhile.
-const TRIES: usize = 4;
+const MAX_ATTEMPTS: usize = 4;
 
-impl Core {
+impl EtcdState {
     pub(super) async fn acquire(self: Arc<Self>, request: AcquireRequest, until: Instant) -> Result<Reply> {
         let AcquireRequest { name, owner, ttl, deadline, fence, description, .. } = request;
         let request = LockRequest::new(self, name, owner, until);
@@ -41,8 +41,8 @@ impl Core {
         }
 
         // A name that was held last time is probably still held. A read shows that without a lease.
-        if request.core.was_held(&request.holder.name)
-            && let Some(lock) = request.look().await?.lock
+        if request.shared.was_held(&request.holder.name)
+            && let Some(lock) = request.read().await?.lock
             && !lock.is_of(&owner)
         {
             return Ok(request.held(&lock).await);
@@ -65,11 +65,11 @@ impl Core {
             return Ok(refused(RefusalReason::Stale));
         }
 
-        let least = request.least(Some(fence)).await?;
-        let txn = txn::change(&request.keys, &owner, Change::None, least, None, true);
+        let minimum = request.minimum(Some(fence)).await?;
+        let txn = txn::change(&request.keys, &owner, Change::None, minimum, None, true);
         let reply = request.txn(txn).await?;
 
-        match txn::changed(&reply, least)? {
+        match txn::changed(&reply, minimum)? {
             Changed::Done(counter) => request.settle_counter(counter, Some(fence)).await.map(granted),
             Changed::Not(None) => Ok(refused(RefusalReason::Missing)),
             Changed::Not(Some(lock)) => Ok(request.held(&lock).await),
@@ -86,12 +86,12 @@ impl Core {
         let check_owner = self.protections.release_owner_check();
         let held_until = self.leases.current(&holder).map(|lease| lease.ends);
 
-        let (reply, asked) = self.txn_counted(txn::delete(&keys, &owner, check_owner), until).await?;
+        let (reply, copies_sent) = self.txn_counted(txn::delete(&keys, &owner, check_owner), until).await?;
         let lease_of_deleted = txn::deleted(&reply);
 
         // Another copy of the request may have deleted the key. The lease cannot have ended yet, so the owner
         // had the lock.
-        let by_another_copy = asked > 1 && held_until.is_some_and(|ends| self.env.now() < ends);
+        let by_another_copy = copies_sent > 1 && held_until.is_some_and(|ends| self.env.now() < ends);
         let was_held = lease_of_deleted.is_some() || by_another_copy;
 
         // The key may have been on a lease that another client has made.
@@ -130,13 +130,13 @@ impl Core {
         let request = LockRequest::new(Arc::clone(&self), name, tombstone, until);
         let request = LockRequest { ttl: ttl.get(), deadline, ..request };
 
-        for _ in 0..TRIES {
+        for _ in 0..MAX_ATTEMPTS {
             if request.is_late() {
                 return Ok(refused(RefusalReason::Stale));
             }
 
             // A lock that has passed to another owner stays.
-            let lock = request.look().await?.lock;
+            let lock = request.read().await?.lock;
             if let Some(lock) = &lock
                 && !lock.is_of(&owner)
                 && !lock.is_of(&tombstone)
@@ -153,23 +153,28 @@ impl Core {
                     self.time_to_live(lease, until).await?.unwrap_or_default() + Duration::from_secs(1)
                 }
             };
-            let mut made = request.grant(left.max(request.ttl)).await?;
+            let mut new_lease = request.grant(left.max(request.ttl)).await?;
 
             // The transaction fails if the lock has changed since the read.
-            let txn =
-                txn::replace(&request.keys, lock.as_ref(), &tombstone, made.lease.id, description.as_ref());
+            let txn = txn::replace(
+                &request.keys,
+                lock.as_ref(),
+                &tombstone,
+                new_lease.lease.id,
+                description.as_ref(),
+            );
             if request.txn(txn).await?.succeeded() {
-                made.keep = true;
+                new_lease.keep = true;
                 return Ok(granted(None));
             }
         }
 
-        Err(too_often())
+        Err(too_many_conflicts())
     }
 
     pub(super) async fn inspect(self: Arc<Self>, name: LockName, until: Instant) -> Result<Inspection> {
         let keys = Keys::of(&self.prefix, &name);
-        let NameState { lock, counter, said, .. } = self.look(&keys, until).await?;
+        let NameState { lock, counter, description, .. } = self.read(&keys, until).await?;
         let counter = counter.map(|counter| counter.value);
         let Some(lock) = lock else {
             return Ok(Inspection::new(false, None).with_counter(counter));
@@ -181,35 +186,35 @@ impl Core {
         };
 
         let inspection = Inspection::new(true, remaining).with_counter(counter);
-        Ok(inspection.of_owner(OwnerId::of_stored(&lock.owner), said))
+        Ok(inspection.of_owner(OwnerId::of_stored(&lock.owner), description))
     }
 }
 
 impl LockRequest {
     /// Takes the lock if it is free, or if its owner requests it again.
-    async fn create(&self, fence: Option<Fence>, said: Option<Description>) -> Result<Reply> {
+    async fn create(&self, fence: Option<Fence>, description: Option<Description>) -> Result<Reply> {
         let owner = &self.holder.owner;
 
         // The first attempt does not read the counter. Its transaction reports one that is too high.
         let mut known_counter = 0;
         let mut unused_lease = None;
 
-        for _ in 0..TRIES {
+        for _ in 0..MAX_ATTEMPTS {
             let next = fence.and_then(|fence| self.next(known_counter, &fence));
             if fence.is_some() && next.is_none() {
                 return Ok(refused(RefusalReason::Exhausted));
             }
 
             let granting = self.reuse_or_grant(unused_lease.take());
-            let (made, count) = try_join(granting, self.count(next, fence)).await?;
-            let id = made.lease.id;
-            let reply = self.txn(txn::create(&self.keys, owner, id, count, said.as_ref())).await?;
+            let (new_lease, count) = try_join(granting, self.count(next, fence)).await?;
+            let id = new_lease.lease.id;
+            let reply = self.txn(txn::create(&self.keys, owner, id, count, description.as_ref())).await?;
 
             let stored = match txn::created(&reply)? {
-                Created::Done => return self.confirm(made, count.map(|count| count.next)),
+                Created::Done => return self.confirm(new_lease, count.map(|count| count.next)),
                 Created::TooHigh(counter) => {
                     known_counter = counter;
-                    unused_lease = Some(made);
+                    unused_lease = Some(new_lease);
                     continue;
                 }
                 Created::Taken(stored) => stored,
@@ -219,21 +224,21 @@ impl LockRequest {
             };
 
             if !lock.is_of(owner) {
-                drop(made);
+                drop(new_lease);
                 return Ok(self.held(&lock).await);
             }
 
             // Another copy of this transaction has created the lock.
             if lock.lease == id {
                 if count.is_none() {
-                    return self.confirm(made, None);
+                    return self.confirm(new_lease, None);
                 }
-                return self.confirm(made, stored.counter.map(|counter| counter.value));
+                return self.confirm(new_lease, stored.counter.map(|counter| counter.value));
             }
 
             // The owner has the lock already. The next step makes a lease of its own.
-            drop(made);
-            let reply = self.acquire_again(fence, stored.counter, said.clone()).await?;
+            drop(new_lease);
+            let reply = self.acquire_again(fence, stored.counter, description.clone()).await?;
             if reply != refused(RefusalReason::Missing) {
                 return Ok(reply);
             }
@@ -244,7 +249,7 @@ impl LockRequest {
             }
         }
 
-        Err(too_often())
+        Err(too_many_conflicts())
     }
 
     async fn reuse_or_grant(&self, unused: Option<NewLease>) -> Result<NewLease> {
@@ -255,19 +260,19 @@ impl LockRequest {
     }
 
     /// Grants the lock, which is on this lease.
-    fn confirm(&self, mut made: NewLease, counter: Option<u64>) -> Result<Reply> {
-        let core = &self.core;
-        if core.env.now() >= made.lease.ends {
+    fn confirm(&self, mut new_lease: NewLease, counter: Option<u64>) -> Result<Reply> {
+        let shared = &self.shared;
+        if shared.env.now() >= new_lease.lease.ends {
             let detail = "the lease may have ended before the reply came";
             return Err(Failure::new(NodeErrorKind::Timeout, detail).with_unknown_effect());
         }
 
         // Only the new lease carries the lock from now on.
-        made.keep = true;
-        let earlier_leases = core.leases.attached(&self.holder, made.lease);
-        core.revoke_later(&self.holder, earlier_leases);
+        new_lease.keep = true;
+        let earlier_leases = shared.leases.attached(&self.holder, new_lease.lease);
+        shared.revoke_later(&self.holder, earlier_leases);
 
-        core.note_free(&self.holder.name);
+        shared.note_free(&self.holder.name);
         Ok(granted(counter))
     }
 
@@ -276,7 +281,7 @@ impl LockRequest {
         &self,
         fence: Option<Fence>,
         counter: Option<Counter>,
-        said: Option<Description>,
+        description: Option<Description>,
     ) -> Result<Reply> {
         let mut raise = None;
         if let Some(fence) = fence {
@@ -286,7 +291,7 @@ impl LockRequest {
             raise = Some(Raise::new(value, fence.retention));
         }
 
-        self.prolong(raise, false, said).await
+        self.prolong(raise, false, description).await
     }
 
     /// The counter for an owner that has the lock already. `None`: the counter is exhausted.
@@ -295,7 +300,7 @@ impl LockRequest {
             // A counter that was lost under its lock is begun anew.
             return self.next(0, fence);
         };
-        if self.core.protections.fence_once() {
+        if self.shared.protections.fence_once() {
             return Some(stored.value);
         }
 
@@ -304,9 +309,14 @@ impl LockRequest {
 
     /// Moves the owner's lock to a new lease that ends no sooner than its present one. With `restore`, a missing
     /// lock is created.
-    async fn prolong(&self, raise: Option<Raise>, restore: bool, said: Option<Description>) -> Result<Reply> {
-        let Self { core, holder, keys, ttl, .. } = self;
-        for _ in 0..TRIES {
+    async fn prolong(
+        &self,
+        raise: Option<Raise>,
+        restore: bool,
+        description: Option<Description>,
+    ) -> Result<Reply> {
+        let Self { shared, holder, keys, ttl, .. } = self;
+        for _ in 0..MAX_ATTEMPTS {
             if self.is_late() {
                 return Ok(refused(RefusalReason::Stale));
             }
@@ -317,53 +327,53 @@ impl LockRequest {
                 Found::Nothing => return Ok(self.lost(refused(RefusalReason::Missing))),
                 Found::Refused(reply) => return Ok(self.lost(reply)),
             };
-            let left = from.map_or(Duration::ZERO, |lease| lease.ends.saturating_since(core.env.now()));
-            let lasts = if core.protections.never_shorten() { left.max(*ttl) } else { *ttl };
+            let left = from.map_or(Duration::ZERO, |lease| lease.ends.saturating_since(shared.env.now()));
+            let lasts = if shared.protections.never_shorten() { left.max(*ttl) } else { *ttl };
 
             // Without a new description the stored one moves along with the lock.
-            let said = match from {
-                Some(from) if said.is_none() => self.said_on(from.id).await?,
-                _ => said.clone(),
+            let description = match from {
+                Some(from) if description.is_none() => self.description_on(from.id).await?,
+                _ => description.clone(),
             };
 
-            let (mut made, least) = try_join(self.grant(lasts), self.least(raise)).await?;
-            let to = made.lease.id;
+            let (mut new_lease, minimum) = try_join(self.grant(lasts), self.minimum(raise)).await?;
+            let to = new_lease.lease.id;
             let change = match from {
                 Some(from) => Change::Attach { from: from.id, to },
                 None => Change::Create { to },
             };
-            let check_owner = core.protections.extend_owner_check();
-            let txn = txn::change(keys, &holder.owner, change, least, said.as_ref(), check_owner);
+            let check_owner = shared.protections.extend_owner_check();
+            let txn = txn::change(keys, &holder.owner, change, minimum, description.as_ref(), check_owner);
 
             // From here on the lock may move to the new lease while its owner still counts on the old one's
             // end. So the new lease is revoked only when that can no longer happen.
-            made.keep = true;
-            let changed = self.txn(txn).await.and_then(|reply| txn::changed(&reply, least));
+            new_lease.keep = true;
+            let changed = self.txn(txn).await.and_then(|reply| txn::changed(&reply, minimum));
             let lock = match changed {
                 Ok(Changed::Done(counter)) => {
                     // The lock has moved to the new lease, whatever fails now.
                     let counter = self.settle_counter(counter, raise).await;
-                    return self.confirm(made, counter.map_err(Failure::with_unknown_effect)?);
+                    return self.confirm(new_lease, counter.map_err(Failure::with_unknown_effect)?);
                 }
                 Ok(Changed::Not(lock)) => lock,
                 Err(failure) => {
-                    made.keep = failure.effect != Effect::None;
+                    new_lease.keep = failure.effect != Effect::None;
                     return Err(failure);
                 }
             };
 
             // Another copy of this transaction has moved the lock.
             if lock.as_ref().is_some_and(|lock| lock.is_of(&holder.owner) && lock.lease == to) {
-                let counter = self.look().await.map_err(Failure::with_unknown_effect)?.counter;
+                let counter = self.read().await.map_err(Failure::with_unknown_effect)?.counter;
                 if raise.is_none() {
-                    return self.confirm(made, None);
+                    return self.confirm(new_lease, None);
                 }
-                return self.confirm(made, counter.map(|counter| counter.value));
+                return self.confirm(new_lease, counter.map(|counter| counter.value));
             }
 
             // The lock was not where this client expected it, so the next try reads it from the store.
-            made.keep = false;
-            core.leases.unset_current(holder);
+            new_lease.keep = false;
+            shared.leases.unset_current(holder);
 
             if let Some(lock) = &lock
                 && !lock.is_of(&holder.owner)
@@ -376,78 +386,79 @@ impl LockRequest {
             }
         }
 
-        Err(too_often())
+        Err(too_many_conflicts())
     }
 
     /// Revokes the leases of an owner that does not have the lock. None of them carries a lock that was reported as
     /// granted.
     fn lost(&self, reply: Reply) -> Reply {
-        let leases = self.core.leases.released(&self.holder);
-        self.core.revoke_later(&self.holder, leases);
+        let leases = self.shared.leases.released(&self.holder);
+        self.shared.revoke_later(&self.holder, leases);
         reply
     }
 
     /// Finds the lease of the owner's lock. The store is read only if this client knows none.
     async fn find(&self) -> Result<Found> {
-        let Self { core, holder, .. } = self;
-        if let Some(lease) = core.leases.current(holder) {
+        let Self { shared, holder, .. } = self;
+        if let Some(lease) = shared.leases.current(holder) {
             return Ok(Found::Ours(lease));
         }
 
-        let Some(lock) = self.look().await?.lock else { return Ok(Found::Nothing) };
-        if !lock.is_of(&holder.owner) && core.protections.extend_owner_check() {
+        let Some(lock) = self.read().await?.lock else { return Ok(Found::Nothing) };
+        if !lock.is_of(&holder.owner) && shared.protections.extend_owner_check() {
             return Ok(Found::Refused(self.held(&lock).await));
         }
 
         // A leader that was replaced without knowing it may report a wrong time. Only the length of the new
         // lease depends on it. The time comes in whole seconds, rounded down.
-        let left = core.remaining(lock.lease, self.until).await.unwrap_or_default();
-        let now = core.env.now();
+        let left = shared.remaining(lock.lease, self.until).await.unwrap_or_default();
+        let now = shared.env.now();
         let ends = now.saturating_add(left).saturating_add(Duration::from_secs(1));
         let lease = Lease { id: lock.lease, ends };
 
         if lock.is_of(&holder.owner) && lock.lease != NO_LEASE {
-            core.leases.found(holder, lease, now);
+            shared.leases.found(holder, lease, now);
         }
         Ok(Found::Ours(lease))
     }
 
     /// The description of the owner whose lock is on this lease.
-    async fn said_on(&self, lease: i64) -> Result<Option<Description>> {
-        let request = |client: Client| async move { client.kv_client().get(&self.keys.said[..], None).await };
-        let reply = self.core.ensemble.call(self.until, request).await.map_err(Failure::harmless)?;
-        Ok(txn::said_on(&reply, lease))
+    async fn description_on(&self, lease: i64) -> Result<Option<Description>> {
+        let request =
+            |client: Client| async move { client.kv_client().get(&self.keys.description[..], None).await };
+        let reply = self.shared.ensemble.call(self.until, request).await.map_err(Failure::harmless)?;
+        Ok(txn::description_on(&reply, lease))
     }
 
     /// The next value of a counter that stands at `known`.
     fn next(&self, known: u64, fence: &Fence) -> Option<u64> {
-        next_counter(known, fence, self.core.env.wall_micros(), &self.core.protections)
+        next_counter(known, fence, self.shared.env.wall_micros(), &self.shared.protections)
     }
 
     /// A lease for a counter that is raised to `value`.
     async fn counter_lease(&self, value: u64, retention: Duration) -> Result<i64> {
-        let keep = keep_for(value, self.core.env.wall_micros(), self.ttl, retention);
-        self.core.counter_lease(keep, self.until).await
+        let keep = keep_for(value, self.shared.env.wall_micros(), self.ttl, retention);
+        self.shared.counter_lease(keep, self.until).await
     }
 
     /// Prepares the counter's step to `next` for a new lock. `None`: the request has no fence.
-    async fn count(&self, next: Option<u64>, fence: Option<Fence>) -> Result<Option<Count>> {
+    async fn count(&self, next: Option<u64>, fence: Option<Fence>) -> Result<Option<CounterStep>> {
         let Some(next) = next else { return Ok(None) };
         let Some(fence) = fence else { return Ok(None) };
         let lease = self.counter_lease(next, fence.retention).await?;
 
         // The counter must rise by the whole span, and by one at least.
-        let most = next.saturating_sub(fence.span.max(1));
-        Ok(Some(Count { next, most, lease }))
+        let max_stored = next.saturating_sub(fence.span.max(1));
+        Ok(Some(CounterStep { next, max_stored, lease }))
     }
 
     /// Prepares a raise of the counter: its target, and a lease that keeps it.
-    async fn least(&self, raise: Option<Raise>) -> Result<Option<Least>> {
+    async fn minimum(&self, raise: Option<Raise>) -> Result<Option<CounterMinimum>> {
         let Some(raise) = raise else { return Ok(None) };
 
         let to = raise.to.clamp(1, FencingToken::MAX);
         let lease = self.counter_lease(to, raise.retention).await?;
-        Ok(Some(Least { to, lease }))
+        Ok(Some(CounterMinimum { to, lease }))
     }
 
     /// Makes sure that a counter above the requested value is kept for long enough, too.
@@ -465,18 +476,18 @@ impl LockRequest {
 
         let lease = self.counter_lease(counter.value, raise.retention).await?;
         if lease != counter.lease {
-            let least = Least { to: counter.value, lease };
-            self.core.txn(txn::keep(&self.keys, least), self.until).await?;
+            let minimum = CounterMinimum { to: counter.value, lease };
+            self.shared.txn(txn::keep(&self.keys, minimum), self.until).await?;
         }
         Ok(Some(counter.value))
     }
 
     /// Runs a transaction that puts the lock on a lease, or the counter.
     async fn txn(&self, txn: Txn) -> Result<TxnResponse> {
-        match self.core.txn(txn, self.until).await {
+        match self.shared.txn(txn, self.until).await {
             Err(failure) if failure.is_lease_gone => {
                 // The missing lease may be that of the lock, or that of the counters.
-                self.core.forget_counter_lease();
+                self.shared.forget_counter_lease();
 
                 let detail = "the lease has ended before it was used; the lock was not taken";
                 Err(Failure { effect: failure.effect, ..Failure::new(NodeErrorKind::NotReady, detail) })
@@ -500,6 +511,6 @@ fn granted(counter: Option<u64>) -> Reply {
     Reply::Granted(counter.map_or_else(Grant::default, Grant::with_counter))
 }
 
-fn too_often() -> Failure {
+fn too_many_conflicts() -> Failure {
     Failure::new(NodeErrorKind::NotReady, "the lock and its counter change too often; try again")
 }

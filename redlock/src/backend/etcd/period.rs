@@ -7,12 +7,12 @@ use etcd_client::{Compare, CompareOp, PutOptions, Txn, TxnOp, TxnOpResponse};
 
 use super::failure::{Failure, Result};
 use super::keys;
-use super::state::Core;
+use super::state::EtcdState;
 use crate::backend::common::period::parse;
 use crate::id::Instant;
 use crate::node::{PeriodRecord, PeriodRequest};
 
-impl Core {
+impl EtcdState {
     /// Stores the request's record unless the same or a newer version is there. Returns the stored record.
     pub(super) async fn period(
         self: Arc<Self>,

@@ -22,17 +22,17 @@ const REVOKE_PAUSES: [u64; 7] = [0, 250, 1_000, 3_000, 5_000, 10_000, 10_000];
 /// The same pauses for leases that may never have been granted.
 const STRAY_PAUSES: [u64; 3] = [1_000, 9_000, 20_000];
 /// How long a counter lease is used for further counters.
-const COUNTERS_SHARE_FOR: Duration = Duration::from_secs(60);
+const COUNTER_SHARING_PERIOD: Duration = Duration::from_secs(60);
 /// How often a counter lease is used. At each put, current versions of etcd check the user's permission for
 /// every key on the lease, and apply nothing else meanwhile.
 const MAX_COUNTER_USES: u32 = 256;
 /// This bit is set only in the ids of leases that keep counters or period records, and no lock.
 const COUNTERS_BIT: i64 = 1 << 62;
 /// How many names that were found held are remembered.
-const MOST_HELD: usize = 1_024;
+const MAX_HELD_NAMES: usize = 1_024;
 
 /// The ensemble, and what this process knows of its own leases there.
-pub(super) struct Core {
+pub(super) struct EtcdState {
     pub(super) env: Arc<dyn Env>,
     pub(super) ensemble: Ensemble,
     pub(super) prefix: String,
@@ -57,7 +57,7 @@ struct CounterLease {
 
 /// A request about a lock while it runs.
 pub(super) struct LockRequest {
-    pub(super) core: Arc<Core>,
+    pub(super) shared: Arc<EtcdState>,
     pub(super) holder: Holder,
     pub(super) keys: Keys,
     pub(super) ttl: Duration,
@@ -68,41 +68,41 @@ pub(super) struct LockRequest {
 
 impl LockRequest {
     /// A request that only reads. One that takes the lock also needs a TTL and a deadline.
-    pub(super) fn new(core: Arc<Core>, name: LockName, owner: OwnerToken, until: Instant) -> Self {
-        let keys = Keys::of(&core.prefix, &name);
+    pub(super) fn new(shared: Arc<EtcdState>, name: LockName, owner: OwnerToken, until: Instant) -> Self {
+        let keys = Keys::of(&shared.prefix, &name);
         let holder = Holder { name, owner };
-        Self { core, holder, keys, ttl: Duration::ZERO, deadline: Instant::default(), until }
+        Self { shared, holder, keys, ttl: Duration::ZERO, deadline: Instant::default(), until }
     }
 
     pub(super) fn is_late(&self) -> bool {
-        self.core.protections.stale_deadline() && self.core.env.now() > self.deadline
+        self.shared.protections.stale_deadline() && self.shared.env.now() > self.deadline
     }
 
-    pub(super) async fn look(&self) -> Result<NameState> {
-        self.core.look(&self.keys, self.until).await
+    pub(super) async fn read(&self) -> Result<NameState> {
+        self.shared.read(&self.keys, self.until).await
     }
 
     /// Makes a lease for the request. Its time counts from before it was requested.
     pub(super) async fn grant(&self, ttl: Duration) -> Result<NewLease> {
-        let core = Arc::clone(&self.core);
+        let shared = Arc::clone(&self.shared);
         let holder = self.holder.clone();
 
-        let now = core.env.now();
+        let now = shared.env.now();
         let seconds = whole_seconds(ttl);
-        let id = core.grant_lease(seconds, 0, self.until).await?;
+        let id = shared.grant_lease(seconds, 0, self.until).await?;
 
         let lease = Lease { id, ends: now.saturating_add(Duration::from_secs(seconds)) };
-        core.leases.begun(&holder, lease, now);
-        Ok(NewLease { core, holder, lease, keep: false })
+        shared.leases.begun(&holder, lease, now);
+        Ok(NewLease { shared, holder, lease, keep: false })
     }
 
     /// The refusal of a lock that another owner has.
     pub(super) async fn held(&self, lock: &Lock) -> Reply {
-        self.core.note_held(&self.holder.name);
+        self.shared.note_held(&self.holder.name);
 
         let remaining = match lock.lease {
             NO_LEASE => None,
-            lease => self.core.remaining(lease, self.until).await,
+            lease => self.shared.remaining(lease, self.until).await,
         };
         // etcd rounds it down to whole seconds.
         let remaining = remaining.map(|left| left.saturating_add(Duration::from_secs(1)));
@@ -114,7 +114,7 @@ impl LockRequest {
 
 /// A lease that was made for a request. It is revoked if the request fails or is given up.
 pub(super) struct NewLease {
-    core: Arc<Core>,
+    shared: Arc<EtcdState>,
     holder: Holder,
     pub(super) lease: Lease,
     /// The lease may carry a lock, so it must not be revoked.
@@ -124,14 +124,14 @@ pub(super) struct NewLease {
 impl Drop for NewLease {
     fn drop(&mut self) {
         if !self.keep {
-            self.core.revoke_later(&self.holder, vec![self.lease.id]);
+            self.shared.revoke_later(&self.holder, vec![self.lease.id]);
         }
     }
 }
 
-/// The lease ids that the copies of one request have asked for. Those that are left at the end are revoked.
+/// The lease ids that the copies of one request have requested. Those that are left at the end are revoked.
 struct RequestedIds {
-    core: Arc<Core>,
+    shared: Arc<EtcdState>,
     ids: Mutex<Vec<i64>>,
 }
 
@@ -139,7 +139,7 @@ impl RequestedIds {
     /// Draws a new id. It has enough random bits never to collide.
     fn draw(&self, bits: i64) -> Result<i64, Error> {
         let mut bytes = [0; 8];
-        self.core.env.fill_random(&mut bytes).map_err(|error| Error::Internal(error.to_string()))?;
+        self.shared.env.fill_random(&mut bytes).map_err(|error| Error::Internal(error.to_string()))?;
         let random = i64::from_be_bytes(bytes) & (COUNTERS_BIT - 1);
 
         // With 0, etcd would choose an id.
@@ -152,11 +152,11 @@ impl RequestedIds {
 impl Drop for RequestedIds {
     fn drop(&mut self) {
         let left = std::mem::take(&mut *lock(&self.ids));
-        self.core.revoke_in_background(None, left);
+        self.shared.revoke_in_background(None, left);
     }
 }
 
-impl Core {
+impl EtcdState {
     pub(super) fn new(
         ensemble: Ensemble,
         prefix: String,
@@ -187,30 +187,30 @@ impl Core {
         self.txn_counted(txn, until).await.map(|(reply, _)| reply)
     }
 
-    /// Runs a transaction, and says how many members were asked.
+    /// Runs a transaction, and returns how many members were tried.
     pub(super) async fn txn_counted(&self, txn: Txn, until: Instant) -> Result<(TxnResponse, usize)> {
         let request = |client: Client| {
             let txn = txn.clone();
             async move { client.kv_client().txn(txn).await }
         };
-        let (reply, asked) = self.ensemble.call_counted(until, request).await?;
+        let (reply, copies_sent) = self.ensemble.call_counted(until, request).await?;
         if let Some(header) = reply.header() {
             *lock(&self.cluster) = Some(Incarnation::new(header.cluster_id()));
         }
-        Ok((reply, asked))
+        Ok((reply, copies_sent))
     }
 
     /// Reads a name.
-    pub(super) async fn look(&self, keys: &Keys, until: Instant) -> Result<NameState> {
-        let reply = self.txn(txn::look(keys), until).await.map_err(Failure::harmless)?;
+    pub(super) async fn read(&self, keys: &Keys, until: Instant) -> Result<NameState> {
+        let reply = self.txn(txn::read(keys), until).await.map_err(Failure::harmless)?;
         txn::name_state(&reply)
     }
 
-    /// Makes a lease whose id has these bits set. Every copy of the request asks for an id of its own. An id
+    /// Makes a lease whose id has these bits set. Every copy of the request has an id of its own. An id
     /// that etcd has confirmed is never granted again, so nothing can be put on it after it was revoked.
     async fn grant_lease(self: &Arc<Self>, seconds: u64, bits: i64, until: Instant) -> Result<i64> {
         let ttl = i64::try_from(seconds).unwrap_or(i64::MAX);
-        let copies = RequestedIds { core: Arc::clone(self), ids: Mutex::default() };
+        let copies = RequestedIds { shared: Arc::clone(self), ids: Mutex::default() };
         let request = |client: Client| {
             let id = copies.draw(bits);
             async move {
@@ -249,7 +249,7 @@ impl Core {
         }
 
         // The lease lasts longer than needed, so that later counters can share it.
-        let shared_for = COUNTERS_SHARE_FOR.max(keep / 8);
+        let shared_for = COUNTER_SHARING_PERIOD.max(keep / 8);
         let seconds = whole_seconds(keep.saturating_add(shared_for));
         let ends = self.env.now().saturating_add(Duration::from_secs(seconds));
         let id = self.grant_lease(seconds, COUNTERS_BIT, until).await?;
@@ -288,7 +288,7 @@ impl Core {
         Ok(())
     }
 
-    /// Revokes a lease, and says whether it existed.
+    /// Revokes a lease, and returns whether it existed.
     async fn revoke_lease(&self, id: i64, until: Instant) -> Result<bool> {
         let request = move |client: Client| async move { client.lease_client().revoke(id).await };
         match self.ensemble.call(until, request).await {
@@ -311,15 +311,15 @@ impl Core {
             return;
         }
 
-        let core = Arc::clone(self);
+        let shared = Arc::clone(self);
         self.env.spawn(Box::pin(async move {
             let pauses = if holder.is_some() { &REVOKE_PAUSES[..] } else { &STRAY_PAUSES };
             for &pause in pauses {
                 if pause > 0 {
-                    sleep(&*core.env, Duration::from_millis(pause)).await;
+                    sleep(&*shared.env, Duration::from_millis(pause)).await;
                 }
 
-                ids = core.revoke_each(holder.as_ref(), ids).await;
+                ids = shared.revoke_each(holder.as_ref(), ids).await;
                 if ids.is_empty() {
                     return;
                 }
@@ -353,7 +353,7 @@ impl Core {
         self.time_to_live(lease, until).await.ok()?
     }
 
-    /// As `remaining`, for callers that must tell a lease that is gone (`None`) from a failed request.
+    /// As `remaining`, for callers that must distinguish a lease that is gone (`None`) from a failed request.
     pub(super) async fn time_to_live(&self, lease: i64, until: Instant) -> Result<Option<Duration>> {
         let request =
             move |client: Client| async move { client.lease_client().time_to_live(lease, None).await };
@@ -367,7 +367,7 @@ impl Core {
 
     fn note_held(&self, name: &LockName) {
         let mut held_names = lock(&self.held_names);
-        if held_names.len() >= MOST_HELD {
+        if held_names.len() >= MAX_HELD_NAMES {
             held_names.clear();
         }
         held_names.insert(name.clone());

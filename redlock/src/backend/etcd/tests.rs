@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::state::{Core, LockRequest};
+use super::state::{EtcdState, LockRequest};
 use super::txn::{self, Change, Changed, Created};
 use super::{EtcdConfig, EtcdNode};
 use crate::env::{Env, RealEnv};
@@ -18,14 +18,19 @@ fn soon() -> Instant {
     Instant::now().saturating_add(MINUTE)
 }
 
-fn lock_request(core: &Arc<Core>, lock: &str) -> LockRequest {
-    LockRequest::new(Arc::clone(core), LockName::new(lock).unwrap(), OwnerToken::from_bytes([1; 20]), soon())
+fn lock_request(shared: &Arc<EtcdState>, lock: &str) -> LockRequest {
+    LockRequest::new(
+        Arc::clone(shared),
+        LockName::new(lock).unwrap(),
+        OwnerToken::from_bytes([1; 20]),
+        soon(),
+    )
 }
 
 /// Runs a future on the library's own executor.
-fn run<T: Send + 'static>(core: &Arc<Core>, work: impl Future<Output = T> + Send + 'static) -> T {
+fn run<T: Send + 'static>(shared: &Arc<EtcdState>, work: impl Future<Output = T> + Send + 'static) -> T {
     let (sender, receiver) = tokio::sync::oneshot::channel();
-    core.env.spawn(Box::pin(async move {
+    shared.env.spawn(Box::pin(async move {
         assert!(sender.send(work.await).is_ok());
     }));
     crate::env::block_on(receiver).unwrap()
@@ -37,9 +42,9 @@ fn late_transaction_leaves_no_orphaned_lock() {
     let env: Arc<dyn Env> = Arc::new(RealEnv::start(|_| ()).unwrap());
     let config = EtcdConfig::from_url(&ensemble.url()).unwrap().connect_timeout(MINUTE);
     let node = EtcdNode::start(config, env, Default::default()).unwrap();
-    let core = Arc::clone(&node.core);
-    let work = Arc::clone(&core);
-    run(&core, async move {
+    let shared = Arc::clone(&node.shared);
+    let work = Arc::clone(&shared);
+    run(&shared, async move {
         // The lease has ended between its grant and the transaction: no win.
         let phantom = lock_request(&work, "phantom");
         let fresh = phantom.grant(MINUTE).await.unwrap();
@@ -47,7 +52,7 @@ fn late_transaction_leaves_no_orphaned_lock() {
         let late = txn::create(&phantom.keys, &phantom.holder.owner, fresh.lease.id, None, None);
         let failure = work.txn(late, soon()).await.unwrap_err();
         assert_eq!(failure.kind, NodeErrorKind::NotReady, "{failure:?}");
-        assert_eq!(work.look(&phantom.keys, soon()).await.unwrap().lock, None);
+        assert_eq!(work.read(&phantom.keys, soon()).await.unwrap().lock, None);
 
         // An acquisition that never got a reply: once its release says so, it can no longer take effect.
         let given_up = lock_request(&work, "given-up");
@@ -57,7 +62,7 @@ fn late_transaction_leaves_no_orphaned_lock() {
         let released = Arc::clone(&work).release(request, soon()).await.unwrap();
         assert!(released.settled && !released.was_held, "{released:?}");
         work.txn(late, soon()).await.unwrap_err();
-        assert_eq!(work.look(&given_up.keys, soon()).await.unwrap().lock, None);
+        assert_eq!(work.read(&given_up.keys, soon()).await.unwrap().lock, None);
 
         // The second copy of a transaction that was carried out finds its own lock.
         let twice = lock_request(&work, "twice");
@@ -95,7 +100,7 @@ fn late_transaction_leaves_no_orphaned_lock() {
             // Its lease was revoked already.
             Err(failure) => assert_eq!(failure.kind, NodeErrorKind::NotReady),
         }
-        assert_eq!(work.look(&twice.keys, soon()).await.unwrap().lock.unwrap().lease, current.id);
+        assert_eq!(work.read(&twice.keys, soon()).await.unwrap().lock.unwrap().lease, current.id);
 
         // If an abandoned request takes effect first, the next request continues from its result.
         let mut stray = twice.grant(MINUTE).await.unwrap();

@@ -1,7 +1,7 @@
 //! The transactions: what they compare, what they change, and what their replies mean.
 //!
 //! A counter is stored as 16 decimal digits, so that etcd can compare counters as bytes. Comparing the value
-//! of a missing key is always false. So transactions ask whether a counter is too high, never whether it is
+//! of a missing key is always false. So transactions test whether a counter is too high, never whether it is
 //! low enough.
 
 use etcd_client::{
@@ -15,7 +15,7 @@ use crate::node::{Description, NodeErrorKind};
 
 /// The common counter bound is set this far above a counter, in microseconds, so that not every lock has to write
 /// it.
-const STEP: u64 = 10_000_000;
+const BOUND_LEAD_MICROS: u64 = 10_000_000;
 /// The lease id of a key that never expires.
 pub(super) const NO_LEASE: i64 = 0;
 
@@ -46,24 +46,24 @@ pub(super) struct NameState {
     pub(super) lock: Option<Lock>,
     pub(super) counter: Option<Counter>,
     /// The description of the lock's owner.
-    pub(super) said: Option<Description>,
+    pub(super) description: Option<Description>,
     /// The store's revision at that time.
     pub(super) revision: i64,
 }
 
 /// How the transaction that creates a lock raises the counter.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Count {
-    /// The new value, unless the counter is above `most`.
+pub(super) struct CounterStep {
+    /// The new value, unless the counter is above `max_stored`.
     pub(super) next: u64,
-    pub(super) most: u64,
+    pub(super) max_stored: u64,
     /// The lease that keeps it.
     pub(super) lease: i64,
 }
 
 /// The counter's least value, and the lease that keeps it.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Least {
+pub(super) struct CounterMinimum {
     pub(super) to: u64,
     pub(super) lease: i64,
 }
@@ -126,23 +126,23 @@ fn is_on_lease(key: &[u8], lease: i64) -> Compare {
 
 /// Keeps the common counter bound above every counter.
 fn raise_top(counter: u64) -> TxnOp {
-    let counter_bound = digits(counter.saturating_add(STEP).min(FencingToken::MAX));
+    let counter_bound = digits(counter.saturating_add(BOUND_LEAD_MICROS).min(FencingToken::MAX));
     let is_enough = is_above(TOP, counter.saturating_sub(1));
     TxnOp::txn(Txn::new().when([is_enough]).or_else([TxnOp::put(TOP, counter_bound, None)]))
 }
 
 /// Reads a name. The read is linearizable: a majority has agreed to what it shows.
-pub(super) fn look(keys: &Keys) -> Txn {
+pub(super) fn read(keys: &Keys) -> Txn {
     Txn::new().and_then(get_all(keys))
 }
 
 fn get_all(keys: &Keys) -> [TxnOp; 3] {
-    [&keys.main, &keys.counter, &keys.said].map(|key| TxnOp::get(&key[..], None))
+    [&keys.main, &keys.counter, &keys.description].map(|key| TxnOp::get(&key[..], None))
 }
 
 /// Stores the owner's description beside its lock.
-fn say(keys: &Keys, said: Option<&Description>, lease: i64) -> Option<TxnOp> {
-    said.map(|said| put(&keys.said, said.as_str(), lease))
+fn put_description(keys: &Keys, description: Option<&Description>, lease: i64) -> Option<TxnOp> {
+    description.map(|description| put(&keys.description, description.as_str(), lease))
 }
 
 /// Creates a lock that nobody has.
@@ -150,21 +150,22 @@ pub(super) fn create(
     keys: &Keys,
     owner: &OwnerToken,
     lease: i64,
-    count: Option<Count>,
-    said: Option<&Description>,
+    count: Option<CounterStep>,
+    description: Option<&Description>,
 ) -> Txn {
     let lock = put(&keys.main, &owner.to_hex(), lease);
-    let said = say(keys, said, lease);
+    let description = put_description(keys, description, lease);
 
     let grant: Vec<_> = match count {
-        None => [lock].into_iter().chain(said).collect(),
+        None => [lock].into_iter().chain(description).collect(),
         Some(count) => {
             let counter = put(&keys.counter, &digits(count.next), count.lease);
-            let writes: Vec<_> = [lock, counter, raise_top(count.next)].into_iter().chain(said).collect();
+            let writes: Vec<_> =
+                [lock, counter, raise_top(count.next)].into_iter().chain(description).collect();
 
             // A counter that is too high is only read, so that the next attempt can go above it.
             let fenced = Txn::new()
-                .when([is_above(&keys.counter[..], count.most)])
+                .when([is_above(&keys.counter[..], count.max_stored)])
                 .and_then([TxnOp::get(&keys.counter[..], None)])
                 .or_else(writes);
             vec![TxnOp::txn(fenced)]
@@ -179,8 +180,8 @@ pub(super) fn change(
     keys: &Keys,
     owner: &OwnerToken,
     change: Change,
-    least: Option<Least>,
-    said: Option<&Description>,
+    minimum: Option<CounterMinimum>,
+    description: Option<&Description>,
     check_owner: bool,
 ) -> Txn {
     let owner = owner.to_hex();
@@ -197,27 +198,28 @@ pub(super) fn change(
 
     // `changed` expects the counter's result first.
     let mut operations = Vec::new();
-    if let Some(least) = least {
-        operations.push(raise(keys, least));
+    if let Some(minimum) = minimum {
+        operations.push(raise(keys, minimum));
     }
     if let Change::Attach { to, .. } | Change::Create { to } = change {
         operations.push(put(&keys.main, &owner, to));
-        operations.extend(say(keys, said, to));
+        operations.extend(put_description(keys, description, to));
     }
 
     Txn::new().when(compares).and_then(operations).or_else([TxnOp::get(&keys.main[..], None)])
 }
 
-/// Raises the counter to `least`. If it stands there already, it is put on the new lease. A higher counter is
+/// Raises the counter to `minimum`. If it stands there already, it is put on the new lease. A higher counter is
 /// returned, since it may have to be kept for longer.
-fn raise(keys: &Keys, least: Least) -> TxnOp {
+fn raise(keys: &Keys, minimum: CounterMinimum) -> TxnOp {
     let key = &keys.counter[..];
-    let target = digits(least.to);
+    let target = digits(minimum.to);
 
-    let if_lower = [put(key, &target, least.lease), raise_top(least.to)];
+    let if_lower = [put(key, &target, minimum.lease), raise_top(minimum.to)];
     let if_different =
-        Txn::new().when([is_above(key, least.to)]).and_then([TxnOp::get(key, None)]).or_else(if_lower);
-    let if_equal = Txn::new().when([is_on_lease(key, least.lease)]).or_else([put(key, &target, least.lease)]);
+        Txn::new().when([is_above(key, minimum.to)]).and_then([TxnOp::get(key, None)]).or_else(if_lower);
+    let if_equal =
+        Txn::new().when([is_on_lease(key, minimum.lease)]).or_else([put(key, &target, minimum.lease)]);
 
     let is_equal = Compare::value(key, CompareOp::Equal, target);
     let txn =
@@ -226,10 +228,10 @@ fn raise(keys: &Keys, least: Least) -> TxnOp {
 }
 
 /// Moves a counter to another lease, if it still has this value.
-pub(super) fn keep(keys: &Keys, least: Least) -> Txn {
+pub(super) fn keep(keys: &Keys, minimum: CounterMinimum) -> Txn {
     let key = &keys.counter[..];
-    let is_unchanged = Compare::value(key, CompareOp::Equal, digits(least.to));
-    let move_to_lease = put(key, &digits(least.to), least.lease);
+    let is_unchanged = Compare::value(key, CompareOp::Equal, digits(minimum.to));
+    let move_to_lease = put(key, &digits(minimum.to), minimum.lease);
     Txn::new().when([is_unchanged]).and_then([move_to_lease])
 }
 
@@ -239,7 +241,7 @@ pub(super) fn replace(
     seen: Option<&Lock>,
     owner: &OwnerToken,
     lease: i64,
-    said: Option<&Description>,
+    description: Option<&Description>,
 ) -> Txn {
     let compares = match seen {
         // An extension moves the lock to another lease, which may last longer.
@@ -248,7 +250,7 @@ pub(super) fn replace(
     };
 
     let mut puts = vec![put(&keys.main, &owner.to_hex(), lease)];
-    puts.extend(say(keys, said, lease));
+    puts.extend(put_description(keys, description, lease));
     Txn::new().when(compares).and_then(puts)
 }
 
@@ -262,11 +264,12 @@ pub(super) fn delete(keys: &Keys, owner: &OwnerToken, check_owner: bool) -> Txn 
 
     // The deleted key names its lease, which the caller revokes.
     let options = etcd_client::DeleteOptions::new().with_prev_key();
-    let deletions = [TxnOp::delete(&keys.main[..], Some(options)), TxnOp::delete(&keys.said[..], None)];
+    let deletions =
+        [TxnOp::delete(&keys.main[..], Some(options)), TxnOp::delete(&keys.description[..], None)];
     Txn::new().when([may_delete]).and_then(deletions)
 }
 
-/// Parses the reply to [`look`].
+/// Parses the reply to [`read`].
 pub(super) fn name_state(reply: &TxnResponse) -> Result<NameState> {
     let revision = reply.header().map_or(0, etcd_client::ResponseHeader::revision);
     if revision <= 0 {
@@ -274,18 +277,19 @@ pub(super) fn name_state(reply: &TxnResponse) -> Result<NameState> {
     }
 
     let results = reply.op_responses();
-    let [TxnOpResponse::Get(lock), TxnOpResponse::Get(counter), TxnOpResponse::Get(said)] = &results[..]
+    let [TxnOpResponse::Get(lock), TxnOpResponse::Get(counter), TxnOpResponse::Get(description)] =
+        &results[..]
     else {
         return Err(Failure::unexpected("unexpected result of a read"));
     };
 
     let lock = lock_of(lock);
-    let said = lock.as_ref().and_then(|lock| said_on(said, lock.lease));
-    Ok(NameState { lock, counter: counter_of(counter)?, said, revision })
+    let description = lock.as_ref().and_then(|lock| description_on(description, lock.lease));
+    Ok(NameState { lock, counter: counter_of(counter)?, description, revision })
 }
 
 /// A description, if it belongs to the lock on this lease.
-pub(super) fn said_on(reply: &GetResponse, lease: i64) -> Option<Description> {
+pub(super) fn description_on(reply: &GetResponse, lease: i64) -> Option<Description> {
     let stored = reply.kvs().first()?;
     if lease == NO_LEASE || stored.lease() != lease {
         return None;
@@ -318,7 +322,7 @@ pub(super) fn created(reply: &TxnResponse) -> Result<Created> {
 }
 
 /// Parses the reply to [`change`].
-pub(super) fn changed(reply: &TxnResponse, least: Option<Least>) -> Result<Changed> {
+pub(super) fn changed(reply: &TxnResponse, minimum: Option<CounterMinimum>) -> Result<Changed> {
     let results = reply.op_responses();
     if !reply.succeeded() {
         let [TxnOpResponse::Get(lock)] = &results[..] else {
@@ -327,10 +331,10 @@ pub(super) fn changed(reply: &TxnResponse, least: Option<Least>) -> Result<Chang
         return Ok(Changed::Not(lock_of(lock)));
     }
 
-    let Some(least) = least else { return Ok(Changed::Done(None)) };
+    let Some(minimum) = minimum else { return Ok(Changed::Done(None)) };
     let counter = match higher_counter(results.first())? {
         Some(higher) => Err(higher),
-        None => Ok(least.to),
+        None => Ok(minimum.to),
     };
     Ok(Changed::Done(Some(counter)))
 }

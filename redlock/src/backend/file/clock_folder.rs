@@ -94,7 +94,7 @@ pub(super) fn find(root: &Folder, machine: &Machine, file_system: FileSystem) ->
 
     let stamp = match machine.stamp() {
         None => Stamp::Current,
-        Some(boot) => judge(read_stamp(root, &own)?.as_deref(), boot, !used.is_empty()),
+        Some(boot) => classify(read_stamp(root, &own)?.as_deref(), boot, !used.is_empty()),
     };
     Ok(Folders { own, abandoned: unused, stamp })
 }
@@ -116,7 +116,7 @@ fn read_stamp(root: &Folder, name: &Path) -> Result<Option<Vec<u8>>> {
 }
 
 /// A folder in use is of this boot, whatever its stamp says.
-fn judge(stored: Option<&[u8]>, boot: &str, is_in_use: bool) -> Stamp {
+fn classify(stored: Option<&[u8]>, boot: &str, is_in_use: bool) -> Stamp {
     match stored {
         Some(stored) if stored == boot.as_bytes() => Stamp::Current,
         Some(_) if !is_in_use => Stamp::Outdated,

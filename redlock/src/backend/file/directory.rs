@@ -138,7 +138,7 @@ impl OpenDirectory {
             write_first_floor(&folder, mark, clocks)?;
         }
 
-        let place = Self {
+        let directory = Self {
             root,
             folder,
             locks,
@@ -150,10 +150,10 @@ impl OpenDirectory {
             alive,
         };
         if access == Access::Write {
-            place.clear_new();
-            place.raise_mark(clocks.wall, clocks)?;
+            directory.clear_new();
+            directory.raise_mark(clocks.wall, clocks)?;
         }
-        Ok(Some(place))
+        Ok(Some(directory))
     }
 
     /// Whether others find these locks. The directory may have been removed, replaced or moved away.

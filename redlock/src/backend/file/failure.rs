@@ -43,7 +43,7 @@ pub(super) fn foreign_link(path: &Path, user: u32) -> Failure {
 pub(super) fn cannot(what: &'static str, path: &Path) -> impl FnOnce(Errno) -> Failure {
     let path: PathBuf = path.to_owned();
     move |errno| {
-        let (kind, advice) = judge(errno);
+        let (kind, advice) = classify(errno);
         let error = io::Error::from(errno);
         Failure::new(kind, format!("cannot {what} {}: {error}{advice}", path.display()))
     }
@@ -66,7 +66,7 @@ pub(super) fn may_be_full(failure: &Failure) -> bool {
 }
 
 /// The kind of an error number, and the advice that ends its message.
-fn judge(errno: Errno) -> (NodeErrorKind, &'static str) {
+fn classify(errno: Errno) -> (NodeErrorKind, &'static str) {
     match errno {
         Errno::ACCESS | Errno::PERM => (
             NodeErrorKind::Denied,

@@ -40,7 +40,7 @@ const OF_THIS_KERNEL: &[u64] =
     &[0xef53, 0x5846_5342, 0x9123_683e, 0xf2f5_2010, 0x2fc1_2fc1, 0xca45_1a4e, 0x794c_7630];
 
 /// Users below this number are the system's own. logind leaves their files alone.
-const FIRST_PERSON: u32 = 1_000;
+const MIN_LOGIN_UID: u32 = 1_000;
 
 /// A file system, by its magic number.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -123,7 +123,7 @@ impl FileSystem {
 
 /// The reason why the user's logout clears this path. `None`: it does not.
 fn cleared_at_logout(path: &Path, user: u32, has_logind: bool) -> Option<&'static str> {
-    if has_logind && user >= FIRST_PERSON && path.starts_with("/dev/shm") {
+    if has_logind && user >= MIN_LOGIN_UID && path.starts_with("/dev/shm") {
         return Some("RemoveIPC=yes in logind.conf, the default");
     }
     if path.starts_with("/run/user") {

@@ -6,9 +6,9 @@ use crate::backend::common::main_key;
 use crate::id::LockName;
 
 /// The longest file name. File systems allow 255 bytes.
-const LONGEST: usize = 200;
+const MAX_FILE_NAME_BYTES: usize = 200;
 /// This much of a longer name stays readable.
-const READABLE: usize = 150;
+const READABLE_BYTES: usize = 150;
 
 /// The key of a lock in the directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,11 +38,11 @@ impl Key {
 
     /// The key that has this text.
     pub(super) fn from_text(text: &str) -> Self {
-        let file = if text.len() <= LONGEST {
+        let file = if text.len() <= MAX_FILE_NAME_BYTES {
             text.to_owned()
         } else {
             // No short name has "%-" in it.
-            let readable = text.get(..READABLE).unwrap_or_default();
+            let readable = text.get(..READABLE_BYTES).unwrap_or_default();
             format!("{readable}%-{:032x}", hash(text.as_bytes()))
         };
         Self { text: text.to_owned(), file }
@@ -113,7 +113,9 @@ mod tests {
         let files: BTreeSet<String> = distinct.iter().map(file).collect();
         assert_eq!(files.len(), distinct.len());
         assert!(
-            files.iter().all(|file| file.len() <= LONGEST && !file.contains('/') && !file.starts_with('.'))
+            files.iter().all(|file| file.len() <= MAX_FILE_NAME_BYTES
+                && !file.contains('/')
+                && !file.starts_with('.'))
         );
     }
 }

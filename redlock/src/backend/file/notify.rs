@@ -1,4 +1,4 @@
-//! Tells waiters when the file of their lock changes, whichever process changes it, by inotify(7).
+//! Notifies waiters when the file of their lock changes, whichever process changes it, by inotify(7).
 
 use std::collections::HashMap;
 use std::io;
@@ -42,7 +42,7 @@ impl Notifier {
         Ok(Self { watches, _task: task })
     }
 
-    /// Tells the watchers of `name` about changes to the file. `None`: there is no such file.
+    /// Notifies the watchers of `name` about changes to the file. `None`: there is no such file.
     pub(super) fn watch(&self, name: &LockName, path: &Path) -> io::Result<Option<Ticket>> {
         let changes =
             WatchFlags::MODIFY | WatchFlags::ATTRIB | WatchFlags::DELETE_SELF | WatchFlags::DONT_FOLLOW;
@@ -73,12 +73,12 @@ impl Watches {
             return;
         };
         while let Ok(mut ready) = inotify.readable().await {
-            let _ = ready.try_io(|fd| self.tell(fd.get_ref()));
+            let _ = ready.try_io(|fd| self.dispatch_events(fd.get_ref()));
         }
     }
 
     /// Reads until there is nothing more.
-    fn tell(&self, inotify: &OwnedFd) -> io::Result<()> {
+    fn dispatch_events(&self, inotify: &OwnedFd) -> io::Result<()> {
         let mut buffer = [MaybeUninit::uninit(); 4_096];
         let mut events = Reader::new(inotify, &mut buffer);
         loop {
@@ -86,7 +86,7 @@ impl Watches {
             let name = lock(&self.watched).get(&number).map(|(name, _)| name.clone());
             match name {
                 Some(name) => self.watchers.tell(&name, ()),
-                // The queue of events has overflowed, so all waiters are told.
+                // The queue of events has overflowed, so all waiters are notified.
                 None if number < 0 => {
                     let names: Vec<_> = lock(&self.watched).values().map(|(name, _)| name.clone()).collect();
                     for name in &names {

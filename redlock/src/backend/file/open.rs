@@ -36,17 +36,17 @@ impl LazyDirectory {
     /// there.
     fn opened(&self) -> Option<Arc<OpenDirectory>> {
         let mut current = lock(&self.place);
-        current.take_if(|place| !place.is_in_place());
+        current.take_if(|directory| !directory.is_in_place());
         current.clone()
     }
 
     /// Returns the open directory. All who find it closed wait for one attempt to open it. After a failure
     /// the next caller tries again.
-    pub(super) async fn place(self: &Arc<Self>) -> Result<Arc<OpenDirectory>> {
+    pub(super) async fn directory(self: &Arc<Self>) -> Result<Arc<OpenDirectory>> {
         self.open_for(Access::Write).await?.ok_or_else(|| cannot("use", &self.root.path)(Errno::NOENT))
     }
 
-    /// As `place`, for a query. A node that only reads does not set the directory up, and gets `None` if it is unused.
+    /// As `directory`, for a query. A node that only reads does not set the directory up, and gets `None` if it is unused.
     pub(super) async fn for_query(self: &Arc<Self>) -> Result<Option<Arc<OpenDirectory>>> {
         let access = if self.root.may_be_created { Access::Write } else { Access::Read };
         self.open_for(access).await
@@ -67,7 +67,7 @@ impl LazyDirectory {
 
     /// Identifies the directory that was opened last.
     pub(super) fn incarnation(&self) -> Option<Incarnation> {
-        lock(&self.place).as_ref().map(|place| incarnation_of(&place.instance))
+        lock(&self.place).as_ref().map(|directory| incarnation_of(&directory.instance))
     }
 
     pub(super) fn root(&self) -> &Root {
@@ -75,8 +75,8 @@ impl LazyDirectory {
     }
 
     async fn open_for(self: &Arc<Self>, access: Access) -> Result<Option<Arc<OpenDirectory>>> {
-        if let Some(place) = self.opened() {
-            return Ok(Some(place));
+        if let Some(directory) = self.opened() {
+            return Ok(Some(directory));
         }
         let opening = Arc::clone(self);
         carried(&*self.env, async move { opening.open(access).await }).await.unwrap_or_else(|| Err(ended()))
@@ -85,8 +85,8 @@ impl LazyDirectory {
     async fn open(&self, access: Access) -> Result<Option<Arc<OpenDirectory>>> {
         // Another task may open the directory while this one waits.
         let _work = self.work.lock().await;
-        if let Some(place) = self.opened() {
-            return Ok(Some(place));
+        if let Some(directory) = self.opened() {
+            return Ok(Some(directory));
         }
 
         let root = self.root.clone();
@@ -94,37 +94,37 @@ impl LazyDirectory {
         let clocks = Clocks::read(&*self.env);
         let opened = self.run(move || OpenDirectory::open(&root, machine.as_ref(), clocks, access)).await?;
 
-        let place = opened.map(Arc::new);
-        lock(&self.place).clone_from(&place);
-        Ok(place)
+        let directory = opened.map(Arc::new);
+        lock(&self.place).clone_from(&directory);
+        Ok(directory)
     }
 
     /// Completes when counter values up to `counter` are reserved.
-    pub(super) async fn reserve(&self, place: &Arc<OpenDirectory>, counter: u64) -> Result<()> {
+    pub(super) async fn reserve(&self, directory: &Arc<OpenDirectory>, counter: u64) -> Result<()> {
         let _work = self.work.lock().await;
-        if counter <= place.mark() {
+        if counter <= directory.mark() {
             return Ok(());
         }
-        let place = Arc::clone(place);
+        let directory = Arc::clone(directory);
         let clocks = Clocks::read(&*self.env);
-        self.run(move || place.reserve(counter, clocks)).await
+        self.run(move || directory.reserve(counter, clocks)).await
     }
 
     /// Reserves more counters in the background before the present ones are used up.
-    pub(super) fn reserve_ahead(&self, place: &Arc<OpenDirectory>, wall: u64) {
+    pub(super) fn reserve_ahead(&self, directory: &Arc<OpenDirectory>, wall: u64) {
         let is_reader = !self.root.may_be_created;
-        if is_reader || wall.saturating_add(LEAD / 4) < place.mark() {
+        if is_reader || wall.saturating_add(LEAD / 4) < directory.mark() {
             return;
         }
 
         // A task that holds this mutex is already opening the directory or reserving.
         let Ok(work) = Arc::clone(&self.work).try_lock_owned() else { return };
 
-        let place = Arc::clone(place);
+        let directory = Arc::clone(directory);
         let clocks = Clocks::read(&*self.env);
         self.env.spawn_blocking(Box::new(move || {
             // A later request reports the error if it needs more counters.
-            let _ = place.reserve(wall, clocks);
+            let _ = directory.reserve(wall, clocks);
             drop(work);
         }));
     }

@@ -28,9 +28,9 @@ impl FileNode {
         };
 
         // A write waits for the disk, so it runs on another thread.
-        let place = self.opening.place().await?;
+        let directory = self.opening.directory().await?;
         let env = Arc::clone(&self.env);
-        self.opening.run(move || store(&*env, &place, &key, write)).await
+        self.opening.run(move || store(&*env, &directory, &key, write)).await
     }
 
     pub(super) fn period_names(&self) -> Result<NamePage> {
@@ -53,18 +53,18 @@ impl FileNode {
 /// Writes a record if it replaces the stored one. Returns the record that is stored afterwards.
 fn store(
     env: &dyn Env,
-    place: &OpenDirectory,
+    directory: &OpenDirectory,
     key: &Key,
     write: PeriodWrite,
 ) -> Result<Option<PeriodRecord>> {
     let clocks = Clocks::read(env);
-    let (folder, is_new) = place.with_space(clocks, || place.root.make_folder(FOLDER))?;
+    let (folder, is_new) = directory.with_space(clocks, || directory.root.make_folder(FOLDER))?;
     if is_new {
-        place.root.sync()?;
+        directory.root.sync()?;
     }
 
     // No other process may write between the comparison and the replacement.
-    let _lock = place.with_space(clocks, || folder.lock())?;
+    let _lock = directory.with_space(clocks, || folder.lock())?;
     let stored = read_own(&folder, key)?;
     if !write.replaces(stored.as_ref()) {
         return Ok(stored);
@@ -75,7 +75,7 @@ fn store(
     }
 
     let text = format!("{}\n{}", key.text, write.record.to_text());
-    place.with_space(clocks, || folder.replace(&file_name(key), text.as_bytes(), true))?;
+    directory.with_space(clocks, || folder.replace(&file_name(key), text.as_bytes(), true))?;
     Ok(Some(write.record))
 }
 

@@ -11,16 +11,16 @@ use crate::node::Description;
 /// The first line of a record, with the version of its format.
 const TITLE: &str = "redlock lock 2";
 /// The title of records without a description, which other clients may still write.
-const SILENT_TITLE: &str = "redlock lock 1";
+const TITLE_WITHOUT_DESCRIPTION: &str = "redlock lock 1";
 /// The placeholder for a missing owner.
 const NOBODY: &str = "----------------------------------------";
 
 impl Record {
     pub(super) fn encode(&self, key: &Key) -> Vec<u8> {
-        let said = self.description.as_ref().map(Description::as_str).unwrap_or_default();
-        let padding = Description::MAX_BYTES - said.len();
-        let text = format!("said {:04}\n{said}{:padding$}\n", said.len(), "");
-        checked(self.body(TITLE, key) + &text)
+        let description = self.description.as_ref().map(Description::as_str).unwrap_or_default();
+        let padding = Description::MAX_BYTES - description.len();
+        let text = format!("said {:04}\n{description}{:padding$}\n", description.len(), "");
+        with_checksum(self.body(TITLE, key) + &text)
     }
 
     fn body(&self, title: &str, key: &Key) -> String {
@@ -56,7 +56,7 @@ impl Record {
         let mut lines = body.lines();
         let has_description = match lines.next()? {
             TITLE => true,
-            SILENT_TITLE => false,
+            TITLE_WITHOUT_DESCRIPTION => false,
             _ => return None,
         };
 
@@ -84,8 +84,11 @@ impl Record {
         }
 
         // Only the exact text of the record is accepted. This also validates the checksum.
-        let expected =
-            if has_description { record.encode(key) } else { checked(record.body(SILENT_TITLE, key)) };
+        let expected = if has_description {
+            record.encode(key)
+        } else {
+            with_checksum(record.body(TITLE_WITHOUT_DESCRIPTION, key))
+        };
         if expected != bytes {
             return None;
         }
@@ -105,7 +108,7 @@ fn next_number<T: FromStr>(lines: &mut Lines<'_>, label: &str) -> Option<T> {
 
 /// A number that is kept for the whole directory.
 pub(super) fn encode_number(number: u64) -> Vec<u8> {
-    checked(format!("redlock number 1\n{number:020}\n"))
+    with_checksum(format!("redlock number 1\n{number:020}\n"))
 }
 
 /// Parses a stored number. Returns `None` for any other content.
@@ -118,7 +121,7 @@ pub(super) fn decode_number(bytes: &[u8]) -> Option<u64> {
     Some(number)
 }
 
-fn checked(mut body: String) -> Vec<u8> {
+fn with_checksum(mut body: String) -> Vec<u8> {
     let check = format!("check {:032x}\n", hash(body.as_bytes()));
     body.push_str(&check);
     body.into_bytes()
@@ -156,7 +159,7 @@ mod tests {
             let bytes = record.encode(&key);
             assert_eq!(Record::decode(&bytes, &key), Some(record.clone()));
             let silent = Record { description: None, ..record };
-            let earlier = checked(silent.body(SILENT_TITLE, &key));
+            let earlier = with_checksum(silent.body(TITLE_WITHOUT_DESCRIPTION, &key));
             assert_eq!(Record::decode(&earlier, &key), Some(silent));
             assert_eq!(bytes.len(), Record::default().encode(&key).len());
         }

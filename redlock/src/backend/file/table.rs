@@ -1,4 +1,4 @@
-//! The files of locks, each locked while it is looked at.
+//! The files of locks, each locked while it is read or written.
 //!
 //! A file is locked with flock(2) for some microseconds. It is written in place by one call of less than a
 //! page, which no signal interrupts. Nobody blocks on such a lock: a process that does not get it tries again
@@ -27,7 +27,7 @@ use crate::id::Instant;
 use crate::node::{Effect, NodeErrorKind};
 
 /// Longer than any record.
-const LONGEST: usize = 8_192;
+const MAX_RECORD_BYTES: usize = 8_192;
 /// The clock of macOS can step back by microseconds. That only makes a lock last longer, and is no sign of another clock.
 const MAX_CLOCK_STEP: Duration = Duration::from_millis(10);
 
@@ -170,7 +170,7 @@ impl OpenDirectory {
 }
 
 fn read(file: &File, path: &Path) -> Result<Vec<u8>> {
-    let mut bytes = vec![0; LONGEST];
+    let mut bytes = vec![0; MAX_RECORD_BYTES];
     let length = file.read_at(&mut bytes, 0).map_err(cannot_io("read", path))?;
     bytes.truncate(length);
     Ok(bytes)

@@ -1,4 +1,4 @@
-//! Acquire, extend and raise. Each is a look at the name, and a transaction that takes effect only if nothing
+//! Acquire, extend and raise. Each is a read of the name, and a transaction that takes effect only if nothing
 //! has changed since.
 
 use std::time::Duration;
@@ -12,7 +12,7 @@ use super::paths::NamePaths;
 use super::pin::{Pin, Pinning, failed_at};
 use super::record::{Counter, Holder};
 use super::session::{NameState, Session, StoredLock};
-use super::state::Core;
+use super::state::ZooKeeperState;
 use super::swept::Swept;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::refused;
@@ -23,11 +23,11 @@ use crate::node::{
 };
 
 /// How often a request is tried when others change the name in between.
-pub(super) const TRIES: usize = 8;
+pub(super) const MAX_ATTEMPTS: usize = 8;
 /// Added to a TTL for the time that the reply takes.
 const REPLY_TIME: Duration = Duration::from_millis(200);
 /// The bound of all counters is set this far ahead, so that not every lock has to write it.
-const TOP_LEAD: u64 = 60_000_000;
+const BOUND_LEAD_MICROS: u64 = 60_000_000;
 
 /// A request that wants a vote.
 pub(super) struct LockRequest {
@@ -59,7 +59,7 @@ struct Count {
 /// One attempt to run a request, with what was seen just before.
 struct Attempt<'a> {
     request: &'a LockRequest,
-    core: &'a Core,
+    shared: &'a ZooKeeperState,
     session: &'a Session,
     paths: &'a NamePaths,
     seen: NameState,
@@ -73,36 +73,36 @@ struct Attempt<'a> {
 enum Written {
     /// The transaction has succeeded.
     Done(Reply),
-    /// The name has changed since the look.
+    /// The name has changed since the read.
     Conflict,
-    /// A sweep may have removed the counter since the look.
+    /// A sweep may have removed the counter since the read.
     Swept,
 }
 
 impl LockRequest {
-    pub(super) async fn run(self, core: &Core) -> Result<Reply, NodeError> {
-        let session = &*core.session().await?;
-        core.check_ttl(session, self.ttl.get())?;
-        let paths = &core.tree.name(&self.name);
+    pub(super) async fn run(self, shared: &ZooKeeperState) -> Result<Reply, NodeError> {
+        let session = &*shared.session().await?;
+        shared.check_ttl(session, self.ttl.get())?;
+        let paths = &shared.tree.name(&self.name);
 
         // A pin is needed only after a sweep has made an attempt fail.
         let mut pinning: Option<Pinning<'_>> = None;
         let mut pin = None;
 
-        for _ in 0..TRIES {
+        for _ in 0..MAX_ATTEMPTS {
             // The version of the sweeps must be older than the counter, so that read is sent first.
-            let swept = Swept::read(core, session);
-            let seen = session.look(paths).await.map_err(|error| core.failed(error))?;
-            let swept = swept.await.map_err(|error| core.failed(error))?;
+            let swept = Swept::read(shared, session);
+            let seen = session.read(paths).await.map_err(|error| shared.failed(error))?;
+            let swept = swept.await.map_err(|error| shared.failed(error))?;
             if let Some(reply) = pinning.take() {
                 pin = reply.await;
             }
 
-            let attempt = Attempt { request: &self, core, session, paths, seen, swept, pin: pin.as_ref() };
+            let attempt = Attempt { request: &self, shared, session, paths, seen, swept, pin: pin.as_ref() };
             if let Some(refusal) = attempt.refusal() {
                 if !self.is_raise() {
                     // Every earlier request of the owner has run by now, or never will.
-                    core.leases.forget(&self.name, self.owner);
+                    shared.leases.forget(&self.name, self.owner);
                 }
                 return refusal;
             }
@@ -112,15 +112,15 @@ impl LockRequest {
                 Err(refusal) => return Ok(refusal),
             };
             if count.is_some() && attempt.is_in_open_sweep() {
-                attempt.end_open_sweep().await.map_err(|error| core.failed(error))?;
+                attempt.end_open_sweep().await.map_err(|error| shared.failed(error))?;
                 continue;
             }
 
             // The lock ends with the session, so the session must outlast the TTL.
             if !self.is_raise() {
-                session.prove(self.ttl.get().saturating_add(REPLY_TIME)).await;
+                session.wait_until_outlasts(self.ttl.get().saturating_add(REPLY_TIME)).await;
             }
-            if core.protections.stale_deadline() && core.env.now() > self.deadline {
+            if shared.protections.stale_deadline() && shared.env.now() > self.deadline {
                 return Ok(refused(RefusalReason::Stale));
             }
 
@@ -128,12 +128,12 @@ impl LockRequest {
                 Written::Done(reply) => return Ok(reply),
                 Written::Conflict => {}
                 Written::Swept => {
-                    pinning = Some(attempt.pin_name(session).map_err(|error| core.failed(error))?);
+                    pinning = Some(attempt.pin_name(session).map_err(|error| shared.failed(error))?);
                 }
             }
         }
 
-        Err(too_many_conflicts(core))
+        Err(too_many_conflicts(shared))
     }
 
     fn is_raise(&self) -> bool {
@@ -148,22 +148,22 @@ impl LockRequest {
 impl Attempt<'_> {
     /// The refusal or error that the stored lock leads to. `None`: the request may go on.
     fn refusal(&self) -> Option<Result<Reply, NodeError>> {
-        let Self { request, core, paths, seen, .. } = self;
+        let Self { request, shared, paths, seen, .. } = self;
         let Some(lock) = &seen.lock else {
             if !request.may_create() {
                 return Some(Ok(refused(RefusalReason::Missing)));
             }
-            return clash::refusal(core, paths, seen).map(Err);
+            return clash::refusal(shared, paths, seen).map(Err);
         };
-        let Some(holder) = &lock.holder else { return Some(Err(wrong_type(core, paths))) };
+        let Some(holder) = &lock.holder else { return Some(Err(wrong_type(shared, paths))) };
 
         let skips_owner_check =
-            matches!(request.kind, RequestKind::Extend { .. }) && !core.protections.extend_owner_check();
+            matches!(request.kind, RequestKind::Extend { .. }) && !shared.protections.extend_owner_check();
         if holder.owner == request.owner.to_hex() || skips_owner_check {
             return None;
         }
 
-        let refusal = Refusal::new(RefusalReason::Held, remaining(core, lock));
+        let refusal = Refusal::new(RefusalReason::Held, remaining(shared, lock));
         let owner = OwnerId::of_stored(holder.owner.as_bytes());
         Some(Ok(Reply::Refused(refusal.of_owner(owner))))
     }
@@ -184,7 +184,7 @@ impl Attempt<'_> {
     }
 
     async fn end_open_sweep(&self) -> Result<(), Error> {
-        let mut writer = self.swept.advance(self.core, self.session, 0)?;
+        let mut writer = self.swept.advance(self.shared, self.session, 0)?;
         match writer.commit().await.map_err(Error::from) {
             Ok(_) => Ok(()),
             // The next attempt reads the new state.
@@ -197,7 +197,7 @@ impl Attempt<'_> {
     fn count(&self) -> Result<Option<Count>, Reply> {
         // A missing counter may have been swept, so it goes on from the highest swept value.
         let base = self.seen.counter_value().unwrap_or(self.swept.value);
-        let now = self.core.leader_micros();
+        let now = self.shared.leader_micros();
 
         let (value, retention) = match &self.request.kind {
             RequestKind::Acquire(None) | RequestKind::Extend { fence: None, .. } => return Ok(None),
@@ -214,7 +214,7 @@ impl Attempt<'_> {
     }
 
     fn counter_for_acquire(&self, base: u64, fence: &Fence, now: u64) -> Result<u64, Reply> {
-        let protections = &self.core.protections;
+        let protections = &self.shared.protections;
 
         // An owner that repeats its acquire keeps its token.
         if self.seen.lock.is_some() && base > 0 && protections.fence_once() {
@@ -230,13 +230,13 @@ impl Attempt<'_> {
         if self.seen.counter.is_none() {
             self.add_name(&mut writer, Counter::default())?;
         }
-        Pin::send(&*self.core.env, session, writer, &self.paths.name)
+        Pin::send(&*self.shared.env, session, writer, &self.paths.name)
     }
 
     /// The end that this client has noted for the existing lock.
     fn noted_end(&self) -> Option<Instant> {
         match self.seen.lock {
-            Some(_) => self.core.leases.end(&self.request.name, self.request.owner),
+            Some(_) => self.shared.leases.end(&self.request.name, self.request.owner),
             // For a lock that is created now, only an earlier try of this request can have noted an end.
             None => None,
         }
@@ -247,24 +247,24 @@ impl Attempt<'_> {
         /// The index of the check for sweeps, which follows that of the session.
         const SWEEP_CHECK: usize = 1;
 
-        let Self { request, core, session, seen, .. } = self;
+        let Self { request, shared, session, seen, .. } = self;
         let LockRequest { name, owner, .. } = request;
         let ttl = request.ttl.get();
         let earlier_end = self.noted_end();
 
         // The end is noted before the request is sent, so that the lock ends even if no reply comes.
         if seen.lock.is_none() {
-            core.leases.keep(name, *owner, request.deadline.saturating_add(ttl));
+            shared.leases.keep(name, *owner, request.deadline.saturating_add(ttl));
         }
 
         let top = match count {
-            Some(Count { value, .. }) if value > core.top() => self.top(value).await?,
+            Some(Count { value, .. }) if value > shared.top() => self.top(value).await?,
             _ => None,
         };
 
-        let sent = core.env.now();
+        let sent = shared.env.now();
         let lives_until = session.lives_until(sent);
-        let mut writer = self.transaction(count, top).map_err(|error| core.failed(error))?;
+        let mut writer = self.transaction(count, top).map_err(|error| shared.failed(error))?;
         let result = writer.commit().await;
 
         let checks_sweeps = count.is_some() && self.depends_on_sweeps();
@@ -272,16 +272,16 @@ impl Attempt<'_> {
             return Ok(Written::Swept);
         }
         match result.map_err(Error::from) {
-            Ok(results) => core.saw_results(&results, sent),
+            Ok(results) => shared.saw_results(&results, sent),
             Err(error) if is_conflict(&error) => return Ok(Written::Conflict),
-            Err(error) => return Err(Failure::from(error).to_error(&core.address)),
+            Err(error) => return Err(Failure::from(error).to_error(&shared.address)),
         }
 
         if let Some((_, value)) = top {
-            core.saw_top(value);
+            shared.saw_top(value);
         }
-        let now = core.env.now();
-        core.used.note(name, now, ttl, count.map_or(Duration::ZERO, |count| count.keep));
+        let now = shared.env.now();
+        shared.used.note(name, now, ttl, count.map_or(Duration::ZERO, |count| count.keep));
 
         let grant = count.map_or_else(Grant::default, |count| Grant::with_counter(count.value));
         if request.is_raise() {
@@ -290,51 +290,51 @@ impl Attempt<'_> {
 
         // The owner may still rely on an earlier grant, so a shorter TTL does not shorten the lock.
         let end = now.saturating_add(ttl);
-        core.leases.set(name, *owner, earlier_end.map_or(end, |earlier| earlier.max(end)));
+        shared.leases.set(name, *owner, earlier_end.map_or(end, |earlier| earlier.max(end)));
 
         if lives_until < end {
             let detail = "the reply came so late that the session may end before the TTL";
-            return Err(NodeError::with_unknown_effect(&core.address, NodeErrorKind::NotReady, detail));
+            return Err(NodeError::with_unknown_effect(&shared.address, NodeErrorKind::NotReady, detail));
         }
         Ok(Written::Done(Reply::Granted(grant)))
     }
 
     /// A new bound of all counters, with the version of the old one; `None`: it need not be moved.
     async fn top(&self, value: u64) -> Result<Option<(i32, u64)>, NodeError> {
-        let found = self.session.client.get_data(&self.core.tree.top()).await;
-        let (data, stat) = found.map_err(|error| self.core.failed(error))?;
-        self.core.saw_top(number(&data));
+        let found = self.session.client.get_data(&self.shared.tree.top()).await;
+        let (data, stat) = found.map_err(|error| self.shared.failed(error))?;
+        self.shared.saw_top(number(&data));
 
         // Another request may have moved it far enough.
-        if value <= self.core.top() {
+        if value <= self.shared.top() {
             return Ok(None);
         }
 
-        Ok(Some((stat.version, value.saturating_add(TOP_LEAD))))
+        Ok(Some((stat.version, value.saturating_add(BOUND_LEAD_MICROS))))
     }
 
     /// Builds the transaction, which checks the versions that were read.
     fn transaction(&self, count: Option<Count>, top: Option<(i32, u64)>) -> Result<MultiWriter<'_>, Error> {
-        let Self { request, core, session, paths, seen, swept, pin } = self;
+        let Self { request, shared, session, paths, seen, swept, pin } = self;
         let mut writer = session.begin()?;
 
         // The check fails if a sweep may have removed this name's counter meanwhile.
         if count.is_some() && self.depends_on_sweeps() {
             match pin {
                 Some(pin) => pin.check(&mut writer)?,
-                None => writer.add_check_version(&core.tree.swept(), swept.version)?,
+                None => writer.add_check_version(&shared.tree.swept(), swept.version)?,
             }
         }
 
         if let Some((version, top)) = top {
-            writer.add_set_data(&core.tree.top(), top.to_string().as_bytes(), Some(version))?;
+            writer.add_set_data(&shared.tree.top(), top.to_string().as_bytes(), Some(version))?;
         }
         self.add_counter(&mut writer, count)?;
 
         match &seen.lock {
             // A raise only checks that the owner still has the lock.
             Some(lock) if request.is_raise() => {
-                check_holder(&mut writer, core, session, lock)?;
+                check_holder(&mut writer, shared, session, lock)?;
                 writer.add_check_version(&paths.lock, lock.version)?;
             }
             _ => self.add_lock(&mut writer)?,
@@ -362,7 +362,7 @@ impl Attempt<'_> {
 
     /// The counter to store. Its retention never ends sooner than the stored one.
     fn counter_record(&self, count: Count) -> Counter {
-        let now = Duration::from_micros(self.core.leader_micros());
+        let now = Duration::from_micros(self.shared.leader_micros());
         let needed = u64::try_from(now.saturating_add(count.keep).as_millis()).unwrap_or(u64::MAX);
         let stored = self.seen.counter.map_or(0, |(counter, _)| counter.keep_until);
         Counter { value: count.value, keep_until: needed.max(stored) }
@@ -380,8 +380,8 @@ impl Attempt<'_> {
 
     /// Writes the lock in this session. It lasts for the TTL, or longer if its owner was granted more before.
     fn add_lock(&self, writer: &mut MultiWriter<'_>) -> Result<(), Error> {
-        let Self { request, core, session, paths, seen, .. } = self;
-        let left = self.noted_end().map_or(Duration::ZERO, |end| end.saturating_since(core.env.now()));
+        let Self { request, shared, session, paths, seen, .. } = self;
+        let left = self.noted_end().map_or(Duration::ZERO, |end| end.saturating_since(shared.env.now()));
         let ttl = request.ttl.get().max(left);
 
         let stored_description = seen.holder().and_then(|holder| holder.description.as_ref());
@@ -396,7 +396,7 @@ impl Attempt<'_> {
 
         // The znode would end with the session that created it. So it moves to this session, in one
         // transaction.
-        check_holder(writer, core, session, lock)?;
+        check_holder(writer, shared, session, lock)?;
         writer.add_delete(&paths.lock, Some(lock.version))?;
         writer.add_create(&paths.lock, text.as_bytes(), &options)
     }
@@ -406,7 +406,7 @@ impl Attempt<'_> {
 /// the same version.
 pub(super) fn check_holder(
     writer: &mut MultiWriter<'_>,
-    core: &Core,
+    shared: &ZooKeeperState,
     session: &Session,
     lock: &StoredLock,
 ) -> Result<(), Error> {
@@ -419,20 +419,20 @@ pub(super) fn check_holder(
         return Ok(());
     }
 
-    writer.add_check_version(&core.tree.session(&holder.session), ANY_VERSION)
+    writer.add_check_version(&shared.tree.session(&holder.session), ANY_VERSION)
 }
 
 /// How long the lock lasts if nobody changes it. `None`: its TTL is over, but the session of its holder is
 /// not.
-pub(super) fn remaining(core: &Core, lock: &StoredLock) -> Option<Duration> {
+pub(super) fn remaining(shared: &ZooKeeperState, lock: &StoredLock) -> Option<Duration> {
     let holder = lock.holder.as_ref()?;
     let written = Duration::from_millis(u64::try_from(lock.written).ok()?);
     let end = written.saturating_add(holder.ttl);
 
-    let now_micros = match core.clock() {
-        Some(clock) => clock.at(core.env.now()),
+    let now_micros = match shared.clock() {
+        Some(clock) => clock.at(shared.env.now()),
         // Only writes show the clock of the ensemble, so a reader estimates it by its own.
-        None => core.env.wall_micros(),
+        None => shared.env.wall_micros(),
     };
     let now = Duration::from_micros(now_micros);
     if end <= now {
@@ -442,16 +442,16 @@ pub(super) fn remaining(core: &Core, lock: &StoredLock) -> Option<Duration> {
     Some(end - now)
 }
 
-pub(super) fn too_many_conflicts(core: &Core) -> NodeError {
-    let detail = format!("gave up after {TRIES} write conflicts on the lock's znode; try again");
-    core.error(NodeErrorKind::NotReady, detail)
+pub(super) fn too_many_conflicts(shared: &ZooKeeperState) -> NodeError {
+    let detail = format!("gave up after {MAX_ATTEMPTS} write conflicts on the lock's znode; try again");
+    shared.error(NodeErrorKind::NotReady, detail)
 }
 
-pub(super) fn wrong_type(core: &Core, paths: &NamePaths) -> NodeError {
+pub(super) fn wrong_type(shared: &ZooKeeperState, paths: &NamePaths) -> NodeError {
     let detail = format!(
         "{} holds something that no lock has written, such as a name of another prefix; set another prefix, give the lock \
          another name, or remove it",
         paths.lock
     );
-    core.error(NodeErrorKind::WrongType, detail)
+    shared.error(NodeErrorKind::WrongType, detail)
 }

@@ -7,7 +7,7 @@ use zookeeper_client::Client;
 use super::paths::NamePaths;
 use super::record::Counter;
 use super::session::{NameState, found};
-use super::state::Core;
+use super::state::ZooKeeperState;
 use crate::backend::common::failure::Failure;
 use crate::node::{NodeError, NodeErrorKind};
 
@@ -27,18 +27,18 @@ impl Above {
 }
 
 /// Why a name cannot be locked: its znode is another prefix's lock, or would be taken for it.
-pub(super) fn refusal(core: &Core, paths: &NamePaths, seen: &NameState) -> Option<NodeError> {
+pub(super) fn refusal(shared: &ZooKeeperState, paths: &NamePaths, seen: &NameState) -> Option<NodeError> {
     let would_clash = seen.counter.is_none() && seen.above.is_some_and(|above| above.is_name);
     if !seen.is_anothers_lock && !would_clash {
         return None;
     }
 
-    Some(core.error(NodeErrorKind::WrongType, explain(&paths.name)))
+    Some(shared.error(NodeErrorKind::WrongType, explain(&paths.name)))
 }
 
 /// The same for the folders of the prefix, before they are created.
-pub(super) async fn check_folders(core: &Core, client: &Client) -> Result<(), Failure> {
-    for (above, folder) in core.tree.folders_like_locks() {
+pub(super) async fn check_folders(shared: &ZooKeeperState, client: &Client) -> Result<(), Failure> {
+    for (above, folder) in shared.tree.folders_like_locks() {
         let parent = found(client.get_data(&above).await)?;
         let is_below_name = parent.is_some_and(|(data, _)| Counter::parse(&data).is_some());
 

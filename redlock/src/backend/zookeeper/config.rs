@@ -206,7 +206,7 @@ impl ZooKeeperConfig {
         self
     }
 
-    /// The session timeout to ask for. By default the longest TTL and twice [`touch_delay`](Self::touch_delay). The servers grant
+    /// The session timeout to request. By default the longest TTL and twice [`touch_delay`](Self::touch_delay). The servers grant
     /// what lies within their `minSessionTimeout` and `maxSessionTimeout` (by default 2 and 20 ticks, that is 4 s and 40 s).
     ///
     /// With a shorter timeout the locks of a crashed client are free sooner. The longest TTL is 1.5 x
@@ -216,7 +216,7 @@ impl ZooKeeperConfig {
         Self { session_timeout: Some(timeout), ..self }
     }
 
-    /// How long a sign of life may take from the member that we are connected to until it has certainly
+    /// How long a heartbeat may take from the member that we are connected to until it has certainly
     /// reached the leader. It must be more than `tickTime` x (`syncLimit` + 1/2) of the servers'
     /// configuration. The default is 12 s.
     ///
@@ -234,7 +234,7 @@ impl ZooKeeperConfig {
         self
     }
 
-    /// The longest TTL that will be asked for; sessions must last longer. 30 s by default.
+    /// The longest TTL that will be requested; sessions must last longer. 30 s by default.
     #[must_use]
     pub fn longest_ttl(self, ttl: Duration) -> Self {
         Self { longest_ttl: ttl, ..self }
@@ -249,13 +249,13 @@ impl ZooKeeperConfig {
         format!("{}{}", endpoint::join(&self.members), self.folder)
     }
 
-    /// The session timeout that is asked for.
+    /// The session timeout that is requested.
     pub(super) fn requested(&self) -> Duration {
         self.session_timeout.unwrap_or_else(|| self.longest_ttl.saturating_add(self.touch_delay * 2))
     }
 
     /// How much longer than a TTL a session must last: the touch delay, and half of it for the pause between
-    /// two signs of life.
+    /// two heartbeats.
     pub(super) fn overhead(&self) -> Duration {
         self.touch_delay.saturating_add(self.touch_delay / 2)
     }

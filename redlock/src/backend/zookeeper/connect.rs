@@ -8,7 +8,7 @@ use futures::future::{FutureExt as _, join_all, select_all};
 use zookeeper_client::{Client, Error};
 
 use super::session::found;
-use super::state::Core;
+use super::state::ZooKeeperState;
 use crate::backend::common::credentials::Credentials;
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::endpoint::Endpoint;
@@ -19,18 +19,18 @@ use crate::node::NodeErrorKind;
 /// The addresses of each member. A member whose name does not resolve has none.
 pub(super) type Addresses = Vec<Vec<SocketAddr>>;
 
-pub(super) async fn resolve(core: &Core) -> Addresses {
-    let lookups = join_all(core.config.members.iter().map(|member| core.dialer.resolve(member))).await;
+pub(super) async fn resolve(shared: &ZooKeeperState) -> Addresses {
+    let lookups = join_all(shared.config.members.iter().map(|member| shared.dialer.resolve(member))).await;
     lookups.into_iter().map(Result::unwrap_or_default).collect()
 }
 
-pub(super) async fn credentials(core: &Core) -> Result<Option<Credentials>, Failure> {
-    core.dialer.credentials(&core.config.access.login, &core.address).await
+pub(super) async fn credentials(shared: &ZooKeeperState) -> Result<Option<Credentials>, Failure> {
+    shared.dialer.credentials(&shared.config.access.login, &shared.address).await
 }
 
 /// The silence after which the client leaves a member. Without another one to turn to, the member gets the node timeout.
-fn silence_limit(core: &Core, targets: usize) -> Duration {
-    let access = &core.config.access;
+fn silence_limit(shared: &ZooKeeperState, targets: usize) -> Duration {
+    let access = &shared.config.access;
     let Some(node_timeout) = access.node_timeout else { return access.connect_timeout };
     if targets != 1 {
         return access.connect_timeout;
@@ -40,39 +40,39 @@ fn silence_limit(core: &Core, targets: usize) -> Duration {
     let wanted = node_timeout.saturating_mul(2);
 
     // The client ignores a limit above 3/5 of the session timeout.
-    let max_limit = core.config.requested() / 5 * 3;
+    let max_limit = shared.config.requested() / 5 * 3;
     wanted.min(max_limit).max(access.connect_timeout)
 }
 
 pub(super) async fn connect(
-    core: &Core,
+    shared: &ZooKeeperState,
     addresses: &Addresses,
     credentials: Option<&Credentials>,
 ) -> Result<Client, Failure> {
-    let trusted = trusted_members(core, addresses).await?;
-    let targets = targets(core, trusted);
+    let trusted = trusted_members(shared, addresses).await?;
+    let targets = targets(shared, trusted);
 
     let mut connector = Client::connector()
-        .with_session_timeout(core.config.requested())
-        .with_connection_timeout(silence_limit(core, targets.len()))
+        .with_session_timeout(shared.config.requested())
+        .with_connection_timeout(silence_limit(shared, targets.len()))
         .with_fail_eagerly();
     if let Some(credentials) = credentials {
         let digest = format!("{}:{}", credentials.user(), credentials.password);
         connector = connector.with_auth("digest", digest.as_bytes());
     }
     #[cfg(feature = "_tls")]
-    if let Some(options) = core.certificates.refresh(&core.dialer).await? {
+    if let Some(options) = shared.certificates.refresh(&shared.dialer).await? {
         connector = connector.with_tls(options);
     }
 
     // Each target is tried once, with one timeout to connect and one to reply.
     let steps = u32::try_from(targets.len() * 2 + 1).unwrap_or(u32::MAX);
-    let timeout = core.config.access.connect_timeout.saturating_mul(steps);
+    let timeout = shared.config.access.connect_timeout.saturating_mul(steps);
 
     // The first client of a process starts a reactor, and panics if that lacks a thread or a descriptor.
     let cluster = targets.join(",");
     let connecting = AssertUnwindSafe(connector.connect(&cluster)).catch_unwind();
-    let connected = match within(&*core.env, timeout, connecting).await {
+    let connected = match within(&*shared.env, timeout, connecting).await {
         Some(Ok(connected)) => connected,
         Some(Err(_panic)) => {
             let detail = "the client cannot start; does the process lack threads or file descriptors?";
@@ -84,7 +84,7 @@ pub(super) async fn connect(
     match connected {
         Ok(client) => Ok(client),
         Err(error @ (Error::NoHosts | Error::Timeout | Error::ConnectionLoss | Error::Custom(_))) => {
-            Err(diagnose(core, error).await)
+            Err(diagnose(shared, error).await)
         }
         Err(error) => Err(error.into()),
     }
@@ -92,16 +92,17 @@ pub(super) async fn connect(
 
 /// The members that may get the password, with their addresses. The client library sends it before any reply.
 async fn trusted_members<'a>(
-    core: &'a Core,
+    shared: &'a ZooKeeperState,
     addresses: &'a Addresses,
 ) -> Result<Vec<(&'a Endpoint, &'a Vec<SocketAddr>)>, Failure> {
-    let members = core.config.members.iter().zip(addresses);
-    if core.config.access.greeting.is_none() {
+    let members = shared.config.members.iter().zip(addresses);
+    if shared.config.access.greeting.is_none() {
         return Ok(members.collect());
     }
 
     // The dialer checks the greeting of each connection that it opens.
-    let attempts = members.map(|member| core.dialer.open(member.0).map(move |opened| opened.map(|_| member)));
+    let attempts =
+        members.map(|member| shared.dialer.open(member.0).map(move |opened| opened.map(|_| member)));
     let greeted = join_all(attempts).await;
 
     let have_all_failed = greeted.iter().all(Result::is_err);
@@ -114,9 +115,9 @@ async fn trusted_members<'a>(
 
 /// The client library resolves a name at each attempt, but never gets past an address that drops packets. So
 /// several addresses of a name are also listed one by one, unless TLS needs the name.
-fn targets(core: &Core, trusted: Vec<(&Endpoint, &Vec<SocketAddr>)>) -> Vec<String> {
+fn targets(shared: &ZooKeeperState, trusted: Vec<(&Endpoint, &Vec<SocketAddr>)>) -> Vec<String> {
     let members = trusted.iter().map(|&(member, _)| member);
-    if core.config.access.tls.is_some() {
+    if shared.config.access.tls.is_some() {
         return members.map(|member| format!("tcp+tls://{member}")).collect();
     }
 
@@ -130,10 +131,10 @@ fn targets(core: &Core, trusted: Vec<(&Endpoint, &Vec<SocketAddr>)>) -> Vec<Stri
 }
 
 /// Finds out why no member could be reached, since the client library does not report it.
-async fn diagnose(core: &Core, error: Error) -> Failure {
-    let no_session = match core.config.access.tls {
+async fn diagnose(shared: &ZooKeeperState, error: Error) -> Failure {
+    let no_session = match shared.config.access.tls {
         Some(_) => "TLS works, but no session was granted; does the ensemble have a leader?",
-        None if core.dialer.was_accepted() => {
+        None if shared.dialer.was_accepted() => {
             "it accepts connections but grants no session; does the ensemble have a leader?"
         }
         None => {
@@ -142,8 +143,8 @@ async fn diagnose(core: &Core, error: Error) -> Failure {
         }
     };
 
-    let attempts = core.config.members.iter().map(|member| async move {
-        let failure = match reach(&core.dialer, member).await {
+    let attempts = shared.config.members.iter().map(|member| async move {
+        let failure = match reach(&shared.dialer, member).await {
             Ok(()) => Failure::new(NodeErrorKind::NotReady, no_session),
             Err(failure) => failure,
         };
@@ -187,20 +188,21 @@ async fn reach(dialer: &Dialer, member: &Endpoint) -> Result<(), Failure> {
 }
 
 /// Completes when a member has new addresses, and a new client would not reach the current ensemble.
-pub(super) async fn until_moved(core: &Core, addresses: Addresses) -> Failure {
-    let members = core.config.members.iter().zip(addresses);
-    let moves = members
-        .map(|(member, known)| core.dialer.until_moved(member, known, |_| is_same_ensemble(core)).boxed());
+pub(super) async fn until_moved(shared: &ZooKeeperState, addresses: Addresses) -> Failure {
+    let members = shared.config.members.iter().zip(addresses);
+    let moves = members.map(|(member, known)| {
+        shared.dialer.until_moved(member, known, |_| is_same_ensemble(shared)).boxed()
+    });
     select_all(moves).await.0
 }
 
-async fn is_same_ensemble(core: &Core) -> Result<bool, Failure> {
-    let addresses = resolve(core).await;
-    let credentials = credentials(core).await?;
-    let client = connect(core, &addresses, credentials.as_ref()).await?;
+async fn is_same_ensemble(shared: &ZooKeeperState) -> Result<bool, Failure> {
+    let addresses = resolve(shared).await;
+    let credentials = credentials(shared).await?;
+    let client = connect(shared, &addresses, credentials.as_ref()).await?;
 
     // The session's own marker is the proof. A copy of the ensemble's data would have its id too.
-    let Some(marker) = core.state.now().session().map(|session| core.tree.session(&session.id)) else {
+    let Some(marker) = shared.state.now().session().map(|session| shared.tree.session(&session.id)) else {
         return Ok(false);
     };
     client.sync(&marker).await?;

@@ -4,59 +4,59 @@ use std::time::Duration;
 
 use super::four_letter_words;
 use super::session::Session;
-use super::state::Core;
+use super::state::ZooKeeperState;
 use crate::node::{Examination, FindingKind, NodeError, Severity, is_this_machine};
 
 /// How many round trips are measured.
 const ROUND_TRIPS: usize = 3;
 
-pub(super) async fn examine(core: &Core, session: &Session) -> Result<Examination, NodeError> {
-    let round_trips = measure_round_trips(core, session).await?;
+pub(super) async fn examine(shared: &ZooKeeperState, session: &Session) -> Result<Examination, NodeError> {
+    let round_trips = measure_round_trips(shared, session).await?;
 
-    let version = match four_letter_words::version(core).await {
+    let version = match four_letter_words::version(shared).await {
         Ok(version) => FindingKind::Version { version },
         Err(reason) => FindingKind::Unreadable { what: vec!["its version (srvr)".into()], reason },
     };
     let mut findings = vec![version];
-    findings.extend(check_session_timeout(core, session));
-    check_security(core, &mut findings);
+    findings.extend(check_session_timeout(shared, session));
+    check_security(shared, &mut findings);
 
     let mut examination = Examination::new(findings);
-    if let [only] = &core.config.members[..] {
+    if let [only] = &shared.config.members[..] {
         examination.host = Some(only.host.to_string());
     }
-    examination.clock = core.clock();
+    examination.clock = shared.clock();
     examination.round_trips = round_trips;
 
     // A member that hangs must not delay the start of a client that locks.
-    if core.config.for_reader {
-        examination.absent_members = four_letter_words::absent_members(core).await;
+    if shared.config.for_reader {
+        examination.absent_members = four_letter_words::absent_members(shared).await;
     }
     Ok(examination)
 }
 
-async fn measure_round_trips(core: &Core, session: &Session) -> Result<Vec<Duration>, NodeError> {
+async fn measure_round_trips(shared: &ZooKeeperState, session: &Session) -> Result<Vec<Duration>, NodeError> {
     let mut round_trips = Vec::with_capacity(ROUND_TRIPS);
     for _ in 0..ROUND_TRIPS {
-        let sent = core.env.now();
-        let reply = session.client.check_stat(core.tree.shown_root()).await;
-        reply.map_err(|error| core.failed(error))?;
-        round_trips.push(core.env.now().saturating_since(sent));
+        let sent = shared.env.now();
+        let reply = session.client.check_stat(shared.tree.shown_root()).await;
+        reply.map_err(|error| shared.failed(error))?;
+        round_trips.push(shared.env.now().saturating_since(sent));
     }
     Ok(round_trips)
 }
 
 /// Reports on TLS and on the login. An ensemble on this machine needs neither.
-fn check_security(core: &Core, findings: &mut Vec<FindingKind>) {
-    let is_local = core.config.members.iter().all(|member| is_this_machine(&member.host));
+fn check_security(shared: &ZooKeeperState, findings: &mut Vec<FindingKind>) {
+    let is_local = shared.config.members.iter().all(|member| is_this_machine(&member.host));
 
-    if core.config.access.tls.is_some() {
+    if shared.config.access.tls.is_some() {
         findings.push(FindingKind::Encrypted);
     } else if !is_local {
         findings.push(FindingKind::PlainText);
     }
 
-    if !core.config.access.login.is_set() && !is_local {
+    if !shared.config.access.login.is_set() && !is_local {
         findings.push(FindingKind::Other {
             severity: Severity::Warning,
             what: "anybody who reaches it may change the locks".into(),
@@ -66,10 +66,10 @@ fn check_security(core: &Core, findings: &mut Vec<FindingKind>) {
 }
 
 /// Reports sessions that are too short for the longest locks.
-fn check_session_timeout(core: &Core, session: &Session) -> Option<FindingKind> {
+fn check_session_timeout(shared: &ZooKeeperState, session: &Session) -> Option<FindingKind> {
     let granted = session.timeout;
-    let max_ttl = granted.saturating_sub(core.config.overhead());
-    if max_ttl >= core.config.longest_ttl {
+    let max_ttl = granted.saturating_sub(shared.config.overhead());
+    if max_ttl >= shared.config.longest_ttl {
         return None;
     }
 

@@ -58,7 +58,7 @@ impl From<Error> for Failure {
     }
 }
 
-/// Whether somebody else has changed what the request was based on, so that it must look again.
+/// Whether somebody else has changed what the request was based on, so that it must read again.
 pub(super) fn is_conflict(error: &Error) -> bool {
     matches!(error, Error::BadVersion | Error::NodeExists | Error::NoNode | Error::NotEmpty)
 }

@@ -5,23 +5,23 @@ use std::time::Duration;
 use futures::future::join_all;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
-use super::state::Core;
+use super::state::ZooKeeperState;
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::task::within;
 
 /// Longer replies are cut off.
-const LONGEST: u64 = 64 * 1_024;
+const MAX_REPLY_BYTES: u64 = 64 * 1_024;
 
-/// The version of the first member that tells it.
-pub(super) async fn version(core: &Core) -> Result<String, String> {
+/// The version of the first member that reports it.
+pub(super) async fn version(shared: &ZooKeeperState) -> Result<String, String> {
     // The port takes nothing but TLS then.
-    if core.config.access.tls.is_some() {
+    if shared.config.access.tls.is_some() {
         return Err("four-letter words are not asked for over TLS".to_owned());
     }
 
     let mut reason = String::new();
-    for member in &core.config.members {
-        match version_of(core, member).await {
+    for member in &shared.config.members {
+        match version_of(shared, member).await {
             Ok(version) => return Ok(version),
             Err(problem) => reason = format!("{member}: {problem}"),
         }
@@ -29,9 +29,9 @@ pub(super) async fn version(core: &Core) -> Result<String, String> {
     Err(reason)
 }
 
-async fn version_of(core: &Core, member: &Endpoint) -> Result<String, String> {
-    let timeout = core.config.access.connect_timeout;
-    match within(&*core.env, timeout, ask(core, member, b"srvr")).await {
+async fn version_of(shared: &ZooKeeperState, member: &Endpoint) -> Result<String, String> {
+    let timeout = shared.config.access.connect_timeout;
+    match within(&*shared.env, timeout, send(shared, member, b"srvr")).await {
         Some(Ok(text)) => parse(&text),
         Some(Err(error)) => Err(error.to_string()),
         None => Err("no reply in time".to_owned()),
@@ -39,21 +39,21 @@ async fn version_of(core: &Core, member: &Endpoint) -> Result<String, String> {
 }
 
 /// The reasons of the members that do not serve. Empty with TLS, because the ports then take no four-letter words.
-pub(super) async fn absent_members(core: &Core) -> Vec<String> {
-    if core.config.access.tls.is_some() {
+pub(super) async fn absent_members(shared: &ZooKeeperState) -> Vec<String> {
+    if shared.config.access.tls.is_some() {
         return Vec::new();
     }
 
-    let reasons = core.config.members.iter().map(|member| absence(core, member));
+    let reasons = shared.config.members.iter().map(|member| absence(shared, member));
     join_all(reasons).await.into_iter().flatten().collect()
 }
 
 /// The reason why a member does not serve. `None`: it serves.
-async fn absence(core: &Core, member: &Endpoint) -> Option<String> {
+async fn absence(shared: &ZooKeeperState, member: &Endpoint) -> Option<String> {
     /// Leaves time for the rest of an examination.
     const TIMEOUT: Duration = Duration::from_secs(1);
 
-    let problem = match within(&*core.env, TIMEOUT, ask(core, member, b"srvr")).await {
+    let problem = match within(&*shared.env, TIMEOUT, send(shared, member, b"srvr")).await {
         Some(Ok(text)) if text.contains("not currently serving") => "has not joined the others".to_owned(),
         Some(Ok(_)) => return None,
         Some(Err(error)) => format!("does not answer: {error}"),
@@ -62,13 +62,13 @@ async fn absence(core: &Core, member: &Endpoint) -> Option<String> {
     Some(format!("its member {member} {problem}"))
 }
 
-async fn ask(core: &Core, member: &Endpoint, word: &[u8]) -> std::io::Result<String> {
-    let (stream, _) = core.dialer.open(member).await.map_err(std::io::Error::other)?;
+async fn send(shared: &ZooKeeperState, member: &Endpoint, word: &[u8]) -> std::io::Result<String> {
+    let (stream, _) = shared.dialer.open(member).await.map_err(std::io::Error::other)?;
     let mut stream = stream.boxed();
     stream.write_all(word).await?;
 
     let mut reply = Vec::new();
-    stream.take(LONGEST).read_to_end(&mut reply).await?;
+    stream.take(MAX_REPLY_BYTES).read_to_end(&mut reply).await?;
     Ok(String::from_utf8_lossy(&reply).into_owned())
 }
 

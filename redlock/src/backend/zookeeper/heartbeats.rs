@@ -1,17 +1,17 @@
 //! Calculates until when a session is certain to live. This is pure: time comes in as an argument.
 //!
-//! The leader ends a session that has shown no sign of life for the session timeout, by the leader's clock.
-//! A confirmed sign need not have reached the leader. The member that we are connected to serves reads by
+//! The leader ends a session that has sent no heartbeat for the session timeout, by the leader's clock.
+//! A confirmed heartbeat need not have reached the leader. The member that we are connected to serves reads by
 //! itself. It reports live sessions only with its reply to the leader's next ping, every half tick. From
 //! this follow three rules:
 //!
-//! * A sign has reached the leader once the *touch delay* has passed: by then the member has either reported
+//! * A heartbeat has reached the leader once the *touch delay* has passed: by then the member has either reported
 //!   it or lost the leader, and us with it. The delay is at most `tickTime` x (`syncLimit` + 1/2). A leader
 //!   that stands still for a shorter time sends no pings meanwhile, and may end sessions right afterwards by
 //!   what it knew before.
 //! * A successful write was ordered by the leader, so the session lived at that moment.
-//! * So after a successful write that was sent at `t`, take the latest sign that was sent before `t` minus
-//!   the touch delay. The session lives at least for the session timeout after that sign.
+//! * So after a successful write that was sent at `t`, take the latest heartbeat that was sent before `t` minus
+//!   the touch delay. The session lives at least for the session timeout after that heartbeat.
 //!
 //! If the connection moves or another leader is elected, sessions are renewed, which only makes them live
 //! longer. Opening a session is a write, so it counts from its sending without any delay.
@@ -21,27 +21,27 @@ use std::time::Duration;
 
 use crate::id::Instant;
 
-/// This many signs are remembered. Four of them are sent in one touch delay.
-const MOST: usize = 16;
+/// This many heartbeats are remembered. Four of them are sent in one touch delay.
+const MAX_HEARTBEATS: usize = 16;
 
 #[derive(Debug)]
 pub(super) struct Heartbeats {
-    /// Before the session was asked for.
+    /// Before the session was requested.
     opened: Instant,
     timeout: Duration,
     delay: Duration,
-    /// When the confirmed signs were sent, the latest last.
+    /// When the confirmed heartbeats were sent, the latest last.
     confirmed: VecDeque<Instant>,
 }
 
 impl Heartbeats {
     pub(super) fn new(opened: Instant, timeout: Duration, delay: Duration) -> Self {
-        Self { opened, timeout, delay, confirmed: VecDeque::with_capacity(MOST) }
+        Self { opened, timeout, delay, confirmed: VecDeque::with_capacity(MAX_HEARTBEATS) }
     }
 
     /// A request that was sent at this time has got its reply.
     pub(super) fn confirmed(&mut self, sent: Instant) {
-        if self.confirmed.len() >= MOST {
+        if self.confirmed.len() >= MAX_HEARTBEATS {
             self.confirmed.pop_front();
         }
         self.confirmed.push_back(sent);
@@ -93,10 +93,10 @@ mod tests {
     #[test]
     fn history_is_bounded_and_covers_the_delay() {
         let mut heartbeats = heartbeats();
-        for sign in 0..1_000 {
-            heartbeats.confirmed(at(sign * 250));
+        for heartbeat in 0..1_000 {
+            heartbeats.confirmed(at(heartbeat * 250));
         }
-        assert_eq!(heartbeats.confirmed.len(), MOST);
+        assert_eq!(heartbeats.confirmed.len(), MAX_HEARTBEATS);
         assert_eq!(heartbeats.lives_until(at(249_750)), at(248_750 + 10_000));
     }
 }

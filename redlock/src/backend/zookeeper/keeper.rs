@@ -8,7 +8,7 @@ use zookeeper_client::SessionState;
 use super::connect::{resolve, until_moved};
 use super::opening::open;
 use super::session::Session;
-use super::state::Core;
+use super::state::ZooKeeperState;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::reconnect::{ConnectionState, keep_connected};
 use crate::backend::common::task::{sleep, within};
@@ -16,21 +16,21 @@ use crate::node::{Effect, NodeErrorKind};
 use crate::telemetry::Link;
 
 /// How long the closing of a session is waited for.
-const CLOSING: Duration = Duration::from_secs(3);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How often the TLS files are read while a session has no connection.
 const RELOAD_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Runs until the node is dropped.
-pub(super) async fn keep(core: Arc<Core>) {
-    let _closing = CloseOnDrop(Arc::clone(&core));
-    let link = Link::new(&core.address);
-    let timeout = core.config.access.connect_timeout;
-    keep_connected(&*core.env, timeout, &link, &core.state, || connect(&core, &link)).await;
+pub(super) async fn keep(shared: Arc<ZooKeeperState>) {
+    let _closing = CloseOnDrop(Arc::clone(&shared));
+    let link = Link::new(&shared.address);
+    let timeout = shared.config.access.connect_timeout;
+    keep_connected(&*shared.env, timeout, &link, &shared.state, || connect(&shared, &link)).await;
 }
 
 /// Closes the session when the node is dropped. Dropping the last handle of a session closes it, which
 /// removes all its znodes.
-struct CloseOnDrop(Arc<Core>);
+struct CloseOnDrop(Arc<ZooKeeperState>);
 
 impl Drop for CloseOnDrop {
     fn drop(&mut self) {
@@ -46,34 +46,34 @@ impl Drop for CloseOnDrop {
                     states.changed().await;
                 }
             };
-            within(&*env, CLOSING, closed).await;
+            within(&*env, CLOSE_TIMEOUT, closed).await;
         }));
     }
 }
 
 /// Opens a session and serves it until it has ended; returns why it did.
-async fn connect(core: &Core, link: &Link) -> Failure {
-    let addresses = resolve(core).await;
-    let session = match open(core, &addresses).await {
+async fn connect(shared: &ZooKeeperState, link: &Link) -> Failure {
+    let addresses = resolve(shared).await;
+    let session = match open(shared, &addresses).await {
         Ok(session) => Arc::new(session),
-        Err(failure) => return core.dialer.on_failure(failure.with_effect(Effect::None)),
+        Err(failure) => return shared.dialer.on_failure(failure.with_effect(Effect::None)),
     };
 
-    core.dialer.on_accepted();
-    core.leases.note_session(&session.id);
-    core.state.set(ConnectionState::Connected(Arc::clone(&session)));
+    shared.dialer.on_accepted();
+    shared.leases.note_session(&session.id);
+    shared.state.set(ConnectionState::Connected(Arc::clone(&session)));
 
     // Only `follow` reports the end of the session. In the other cases it still lives, but is of no use.
     let failure = tokio::select! {
         biased;
-        reason = follow(core, link, &session) => return Failure::new(NodeErrorKind::Disconnected, reason),
-        deleted = send_heartbeats(core, &session) => deleted,
-        moved = until_moved(core, addresses) => moved,
+        reason = follow(shared, link, &session) => return Failure::new(NodeErrorKind::Disconnected, reason),
+        deleted = send_heartbeats(shared, &session) => deleted,
+        moved = until_moved(shared, addresses) => moved,
     };
 
     // Closing the session would free its locks at once, while their holders still rely on them.
-    let expired = sleep(&*core.env, session.timeout);
-    core.env.spawn(Box::pin(async move {
+    let expired = sleep(&*shared.env, session.timeout);
+    shared.env.spawn(Box::pin(async move {
         expired.await;
         drop(session);
     }));
@@ -81,7 +81,7 @@ async fn connect(core: &Core, link: &Link) -> Failure {
 }
 
 /// Reports the state of the connection until the session has ended, and returns why it did.
-async fn follow(core: &Core, link: &Link, session: &Session) -> &'static str {
+async fn follow(shared: &ZooKeeperState, link: &Link, session: &Session) -> &'static str {
     let mut states = session.client.state_watcher();
     let mut state = session.client.state();
     // The link is reported as connected while this guard exists.
@@ -110,13 +110,13 @@ async fn follow(core: &Core, link: &Link, session: &Session) -> &'static str {
         // The client library reconnects by itself, and may need renewed certificates for that.
         // The earlier certificates stay in use if this fails.
         #[cfg(feature = "_tls")]
-        drop(core.certificates.refresh(&core.dialer).await);
-        state = within(&*core.env, RELOAD_INTERVAL, states.changed()).await.unwrap_or(state);
+        drop(shared.certificates.refresh(&shared.dialer).await);
+        state = within(&*shared.env, RELOAD_INTERVAL, states.changed()).await.unwrap_or(state);
     }
 }
 
-/// Sends signs of life, so that there is always a recent one. Completes if the session has lost its marker.
-async fn send_heartbeats(core: &Core, session: &Session) -> Failure {
+/// Sends heartbeats, so that there is always a recent one. Completes if the session has lost its marker.
+async fn send_heartbeats(shared: &ZooKeeperState, session: &Session) -> Failure {
     loop {
         if session.is_connected() && session.send_heartbeat().await.is_err() {
             return Failure::new(
@@ -124,6 +124,6 @@ async fn send_heartbeats(core: &Core, session: &Session) -> Failure {
                 "the znode of the session was deleted; opening another session",
             );
         }
-        sleep(&*core.env, core.config.touch_delay / 4).await;
+        sleep(&*shared.env, shared.config.touch_delay / 4).await;
     }
 }

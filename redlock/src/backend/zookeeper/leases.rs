@@ -9,7 +9,7 @@ use crate::env::lock;
 use crate::id::{Instant, LockName, OwnerToken};
 
 /// The number of sessions that are remembered. Locks of older ones end with their session.
-const SESSIONS: usize = 16;
+const MAX_SESSIONS: usize = 16;
 
 /// The locks that this node may have. Each is noted before it is requested.
 #[derive(Debug, Default)]
@@ -24,15 +24,15 @@ pub(super) struct Leases {
 #[derive(Debug, Default)]
 struct Ends {
     of: HashMap<(LockName, OwnerToken), Instant>,
-    /// The next end, as [`Leases::due`] has said it.
-    told: Option<Instant>,
+    /// The next end, as [`Leases::due`] has returned it.
+    next_due: Option<Instant>,
 }
 
 impl Leases {
     pub(super) fn note_session(&self, marker: &str) {
         let mut sessions = lock(&self.sessions);
         sessions.push_front(marker.to_owned());
-        sessions.truncate(SESSIONS);
+        sessions.truncate(MAX_SESSIONS);
     }
 
     /// Whether the ends that are noted here count for a lock of this session.
@@ -50,7 +50,7 @@ impl Leases {
     pub(super) fn set(&self, name: &LockName, owner: OwnerToken, until: Instant) {
         let mut ends = lock(&self.ends);
         ends.of.insert((name.clone(), owner), until);
-        if ends.told.is_none_or(|told| until < told) {
+        if ends.next_due.is_none_or(|next_due| until < next_due) {
             self.changed.notify_one();
         }
     }
@@ -66,7 +66,7 @@ impl Leases {
     }
 
     /// The lock could not be removed. It is tried again at that time.
-    pub(super) fn put_off(&self, name: &LockName, owner: OwnerToken, until: Instant) {
+    pub(super) fn postpone(&self, name: &LockName, owner: OwnerToken, until: Instant) {
         if let Some(end) = lock(&self.ends).of.get_mut(&(name.clone(), owner)) {
             *end = (*end).max(until);
         }
@@ -76,11 +76,11 @@ impl Leases {
     pub(super) fn due(&self, now: Instant) -> (Vec<(LockName, OwnerToken)>, Option<Instant>) {
         let mut ends = lock(&self.ends);
         let due = ends.of.iter().filter(|&(_, &end)| end <= now).map(|(key, _)| key.clone()).collect();
-        ends.told = ends.of.values().filter(|&&end| end > now).min().copied();
-        (due, ends.told)
+        ends.next_due = ends.of.values().filter(|&&end| end > now).min().copied();
+        (due, ends.next_due)
     }
 
-    /// Completes when something may be due earlier than [`due`](Self::due) has said. Cancel safe.
+    /// Completes when something may be due earlier than [`due`](Self::due) has returned. Cancel safe.
     pub(super) async fn changed(&self) {
         self.changed.notified().await;
     }
@@ -100,7 +100,7 @@ mod tests {
         leases.keep(&name, two, at(30));
         assert_eq!(leases.due(at(15)), (vec![], Some(at(20))));
         assert_eq!(leases.due(at(20)), (vec![(name.clone(), one)], Some(at(30))));
-        leases.put_off(&name, one, at(40));
+        leases.postpone(&name, one, at(40));
         leases.forget(&name, two);
         assert_eq!(leases.due(at(30)), (vec![], Some(at(40))));
         assert_eq!(leases.end(&name, two), None);

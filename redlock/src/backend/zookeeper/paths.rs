@@ -5,7 +5,7 @@ use percent_encoding::{percent_decode_str, percent_encode_byte};
 use crate::id::LockName;
 
 /// Znodes of the library itself begin like this. A lock's name that does is escaped.
-const OWN: &str = "#redlock:";
+const RESERVED_PREFIX: &str = "#redlock:";
 
 /// The paths of one prefix.
 #[derive(Debug, Clone)]
@@ -41,7 +41,7 @@ impl Tree {
 
     /// The paths of a name as it is listed in the tree. `None`: the library uses this name itself.
     pub(super) fn listed(&self, part: &str) -> Option<NamePaths> {
-        let is_reserved = part.starts_with(OWN) || (self.root.is_empty() && part == "zookeeper");
+        let is_reserved = part.starts_with(RESERVED_PREFIX) || (self.root.is_empty() && part == "zookeeper");
         if is_reserved {
             return None;
         }
@@ -80,31 +80,31 @@ impl Tree {
 
     /// Tells ensembles apart.
     pub(super) fn identity(&self) -> String {
-        format!("{}/{OWN}id", self.root)
+        format!("{}/{RESERVED_PREFIX}id", self.root)
     }
 
     /// No fencing counter is above its value.
     pub(super) fn top(&self) -> String {
-        format!("{}/{OWN}top", self.root)
+        format!("{}/{RESERVED_PREFIX}top", self.root)
     }
 
     /// No counter that was removed was above its value.
     pub(super) fn swept(&self) -> String {
-        format!("{}/{OWN}swept", self.root)
+        format!("{}/{RESERVED_PREFIX}swept", self.root)
     }
 
     /// The parent of the period records.
     pub(super) fn periods(&self) -> String {
-        format!("{}/{OWN}periods", self.root)
+        format!("{}/{RESERVED_PREFIX}periods", self.root)
     }
 
     /// The parent of the sessions' markers.
     pub(super) fn sessions(&self) -> String {
-        format!("{}/{OWN}sessions", self.root)
+        format!("{}/{RESERVED_PREFIX}sessions", self.root)
     }
 
     pub(super) fn session(&self, id: &str) -> String {
-        format!("{}/{OWN}sessions/{id}", self.root)
+        format!("{}/{RESERVED_PREFIX}sessions/{id}", self.root)
     }
 }
 
@@ -113,7 +113,7 @@ const LOCK: &str = "lock";
 
 /// The path of a pin. No name of a nested prefix can have it.
 pub(super) fn pin(parent: &str, number: u64) -> String {
-    format!("{parent}/{OWN}pin-{number}")
+    format!("{parent}/{RESERVED_PREFIX}pin-{number}")
 }
 
 /// Whether a lock or a waiter below a name of another prefix could have this name.
@@ -157,7 +157,8 @@ impl NamePaths {
 /// ZooKeeper accepts.
 pub(super) fn escape(name: &[u8]) -> String {
     // These names have a meaning of their own. Escaping their first character takes it away.
-    let is_reserved = matches!(name, b"." | b".." | b"zookeeper") || name.starts_with(OWN.as_bytes());
+    let is_reserved =
+        matches!(name, b"." | b".." | b"zookeeper") || name.starts_with(RESERVED_PREFIX.as_bytes());
 
     let mut part = String::with_capacity(name.len());
     for chunk in name.utf8_chunks() {

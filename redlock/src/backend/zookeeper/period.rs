@@ -13,7 +13,7 @@ use super::failure::is_conflict;
 use super::paths::escape;
 use super::pin::{Pin, Pinning, failed_at};
 use super::session::{Session, found};
-use super::state::Core;
+use super::state::ZooKeeperState;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::period::{parse, sweep_sample};
 use crate::id::LockName;
@@ -24,7 +24,7 @@ const MAX_ATTEMPTS: usize = 8;
 /// A longer list of children may exceed the size limit of a reply.
 const MAX_SWEPT_CHILDREN: i32 = 10_000;
 
-impl Core {
+impl ZooKeeperState {
     pub(super) async fn period(
         self: Arc<Self>,
         request: PeriodRequest,

@@ -12,15 +12,15 @@ use zookeeper_client::{CreateMode, Error, EventType, OneshotWatcher, SessionStat
 use super::paths::{NamePaths, waiter_number};
 use super::record::Counter;
 use super::session::Session;
-use super::state::Core;
+use super::state::ZooKeeperState;
 use crate::backend::common::reconnect::ConnectionState;
 use crate::backend::common::task::{sleep, within};
 use crate::env::lock;
 use crate::id::LockName;
 use crate::node::{NodeError, NodeErrorKind, Watch};
 
-/// How long a woken waiter keeps its place without asking for the lock.
-const KEEPS_PLACE: Duration = Duration::from_millis(500);
+/// How long a woken waiter keeps its place without requesting the lock.
+const WOKEN_TIMEOUT: Duration = Duration::from_millis(500);
 /// The pause between two attempts to leave the queue.
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 
@@ -33,7 +33,7 @@ pub(super) struct WokenWaiters {
 impl WokenWaiters {
     /// An acquire for the name has got its reply, so its woken waiters may leave the queue.
     pub(super) fn replied(&self, name: &LockName) {
-        // Dropping the senders tells the waiters.
+        // Dropping the senders notifies the waiters.
         drop(lock(&self.woken).remove(name));
     }
 
@@ -45,7 +45,7 @@ impl WokenWaiters {
     }
 
     /// Forgets the waiters that have left.
-    fn tidy(&self, name: &LockName) {
+    fn prune(&self, name: &LockName) {
         let mut woken = lock(&self.woken);
         let Some(places) = woken.get_mut(name) else { return };
 
@@ -57,23 +57,23 @@ impl WokenWaiters {
 }
 
 /// Takes a place in the queue. Completes once no release can be missed.
-pub(super) async fn watch(core: Arc<Core>, name: LockName) -> Result<Watch, NodeError> {
+pub(super) async fn watch(shared: Arc<ZooKeeperState>, name: LockName) -> Result<Watch, NodeError> {
     let (watching, watches) = oneshot::channel();
-    let (tell, told) = oneshot::channel();
-    let address = Arc::clone(&core.address);
+    let (wake_sender, wake_receiver) = oneshot::channel();
+    let address = Arc::clone(&shared.address);
 
     // A task of its own can still leave the queue after the caller has gone.
-    let task_core = Arc::clone(&core);
-    core.env.spawn(Box::pin(async move {
-        let mut waiter = Waiter { core: task_core, name, watching: Some(watching), tell };
+    let task_state = Arc::clone(&shared);
+    shared.env.spawn(Box::pin(async move {
+        let mut waiter = Waiter { shared: task_state, name, watching: Some(watching), wake_sender };
         if let Err(error) = waiter.wait().await {
             waiter.fail(error);
         }
     }));
 
-    // Dropping this future also drops `told`, which ends the task.
+    // Dropping this future also drops `wake_receiver`, which ends the task.
     watches.await.unwrap_or_else(|_| Err(session_ended(&address)))?;
-    Ok(Box::pin(async move { told.await.unwrap_or_else(|_| Err(session_ended(&address))) }))
+    Ok(Box::pin(async move { wake_receiver.await.unwrap_or_else(|_| Err(session_ended(&address))) }))
 }
 
 fn session_ended(address: &Arc<str>) -> NodeError {
@@ -81,12 +81,12 @@ fn session_ended(address: &Arc<str>) -> NodeError {
 }
 
 struct Waiter {
-    core: Arc<Core>,
+    shared: Arc<ZooKeeperState>,
     name: LockName,
     /// Signals that the waiter has joined the queue, and that its watch is active.
     watching: Option<oneshot::Sender<Result<(), NodeError>>>,
     /// Closed when nobody waits any more.
-    tell: oneshot::Sender<Result<(), NodeError>>,
+    wake_sender: oneshot::Sender<Result<(), NodeError>>,
 }
 
 /// The event that came first.
@@ -102,9 +102,9 @@ enum Turn {
 impl Waiter {
     /// Joins the queue, notifies the caller when it is its turn, and leaves.
     async fn wait(&mut self) -> Result<(), NodeError> {
-        let session = self.core.session().await?;
-        let paths = self.core.tree.name(&self.name);
-        let mine = self.line_up(&session, &paths).await.map_err(|error| self.core.failed(error))?;
+        let session = self.shared.session().await?;
+        let paths = self.shared.tree.name(&self.name);
+        let mine = self.enqueue(&session, &paths).await.map_err(|error| self.shared.failed(error))?;
         let path = paths.child(&mine);
 
         let turn = self.until_first(&session, &paths, &mine).await;
@@ -113,27 +113,27 @@ impl Waiter {
             Ok(Turn::Dropped) => {}
             Ok(Turn::Ended) => {
                 let detail = "the session has ended, and the place in the queue with it";
-                return Err(self.core.error(NodeErrorKind::Disconnected, detail));
+                return Err(self.shared.error(NodeErrorKind::Disconnected, detail));
             }
             Err(error) => {
-                remove(&self.core, session, path).await;
-                return Err(self.core.failed(error));
+                remove(&self.shared, session, path).await;
+                return Err(self.shared.failed(error));
             }
         }
 
-        remove(&self.core, session, path).await;
+        remove(&self.shared, session, path).await;
         Ok(())
     }
 
     /// Notifies the caller, and waits for its acquire. Leaving at once would wake the next waiter too.
     async fn wake_caller(&mut self) {
-        let replied = self.core.woken.wake(&self.name);
+        let replied = self.shared.woken.wake(&self.name);
         let is_delivered = self.take_sender().send(Ok(())).is_ok();
         if is_delivered {
-            within(&*self.core.env, KEEPS_PLACE, replied).await;
+            within(&*self.shared.env, WOKEN_TIMEOUT, replied).await;
         }
 
-        self.core.woken.tidy(&self.name);
+        self.shared.woken.prune(&self.name);
     }
 
     /// Passes an error to the channel on which the caller waits now.
@@ -145,14 +145,14 @@ impl Waiter {
         drop(sender.send(Err(error)));
     }
 
-    /// Takes `tell`, and leaves a closed channel in its place.
+    /// Takes `wake_sender`, and leaves a closed channel in its place.
     fn take_sender(&mut self) -> oneshot::Sender<Result<(), NodeError>> {
         let (closed, _) = oneshot::channel();
-        std::mem::replace(&mut self.tell, closed)
+        std::mem::replace(&mut self.wake_sender, closed)
     }
 
     /// Joins the queue's end; returns the last part of the path.
-    async fn line_up(&self, session: &Session, paths: &NamePaths) -> Result<String, Error> {
+    async fn enqueue(&self, session: &Session, paths: &NamePaths) -> Result<String, Error> {
         let options = session.options(CreateMode::EphemeralSequential);
         loop {
             match session.client.create(&paths.waiter(), b"", &options).await {
@@ -171,7 +171,7 @@ impl Waiter {
         let persistent = session.options(CreateMode::Persistent);
 
         match session.client.create(&paths.name, text.as_bytes(), &persistent).await {
-            Ok(_) => self.core.used.note(&self.name, self.core.env.now(), Duration::ZERO, Duration::ZERO),
+            Ok(_) => self.shared.used.note(&self.name, self.shared.env.now(), Duration::ZERO, Duration::ZERO),
             Err(Error::NodeExists) => {}
             Err(error) => return Err(error),
         }
@@ -222,9 +222,9 @@ impl Waiter {
 
     /// Waits for a change of the watched znode, the end of the session, or the caller's departure.
     async fn event(&mut self, session: &Arc<Session>, watcher: OneshotWatcher) -> Turn {
-        let replaced = std::pin::pin!(self.core.state.wait_for(|state| !is_of(state, session)));
+        let replaced = std::pin::pin!(self.shared.state.wait_for(|state| !is_of(state, session)));
         let changed = std::pin::pin!(watcher.changed());
-        let dropped = std::pin::pin!(self.tell.closed());
+        let dropped = std::pin::pin!(self.wake_sender.closed());
 
         let Either::Left((first, _)) = select(select(changed, replaced), dropped).await else {
             return Turn::Dropped;
@@ -250,17 +250,17 @@ fn before<'a>(children: &'a [String], mine: &str) -> Option<&'a String> {
 }
 
 /// Leaves the queue as soon as there is a connection. Without the session the place is gone anyway.
-async fn remove(core: &Core, session: Arc<Session>, path: String) {
+async fn remove(shared: &ZooKeeperState, session: Arc<Session>, path: String) {
     loop {
         match session.client.delete(&path, None).await {
             Err(Error::ConnectionLoss | Error::Timeout | Error::Custom(_)) => {}
             _ => return,
         }
-        if !is_of(&core.state.now(), &session) || session.client.state() == SessionState::Expired {
+        if !is_of(&shared.state.now(), &session) || session.client.state() == SessionState::Expired {
             return;
         }
 
-        sleep(&*core.env, RETRY_DELAY).await;
+        sleep(&*shared.env, RETRY_DELAY).await;
     }
 }
 

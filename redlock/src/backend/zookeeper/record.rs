@@ -74,7 +74,7 @@ impl Holder {
         let millis = self.ttl.as_nanos().div_ceil(1_000_000);
         let line = format!("{} {millis} {}", self.owner, self.session);
         match &self.description {
-            Some(said) => format!("{line}\n{}", said.as_str()),
+            Some(description) => format!("{line}\n{}", description.as_str()),
             None => line,
         }
     }
@@ -89,12 +89,12 @@ mod tests {
         let counter = Counter { value: u64::MAX, keep_until: 1_700_000_000_000 };
         assert_eq!(Counter::parse(counter.text().as_bytes()), Some(counter));
         let owner = OwnerToken::from_bytes([7; 20]);
-        let said = Description::new("web-3 1 2\nand more\n");
-        let holder = Holder::new(&owner, Duration::from_micros(1_500), "1f", Some(said.clone()));
+        let description = Description::new("web-3 1 2\nand more\n");
+        let holder = Holder::new(&owner, Duration::from_micros(1_500), "1f", Some(description.clone()));
         let read = Holder::parse(holder.text().as_bytes()).unwrap();
         assert_eq!((read.ttl, read.session.as_str()), (Duration::from_millis(2), "1f"));
         assert_eq!(read.owner, owner.to_hex());
-        assert_eq!(read.description, Some(said));
+        assert_eq!(read.description, Some(description));
         let silent = Holder { description: None, ..holder };
         assert_eq!(Holder::parse(silent.text().as_bytes()).unwrap().description, None);
         assert!(Holder::parse(b"owner 1 1f\n\xff").unwrap().description.is_some());

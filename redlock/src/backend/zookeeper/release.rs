@@ -6,12 +6,12 @@ use std::time::Duration;
 use futures::future::{join_all, select};
 use zookeeper_client::{Error, MultiWriter};
 
-use super::change::{TRIES, check_holder, remaining, too_many_conflicts, wrong_type};
+use super::change::{MAX_ATTEMPTS, check_holder, remaining, too_many_conflicts, wrong_type};
 use super::failure::is_conflict;
 use super::paths::NamePaths;
 use super::record::Holder;
 use super::session::{NameState, Session, StoredLock};
-use super::state::Core;
+use super::state::ZooKeeperState;
 use crate::backend::common::failure::Failure;
 use crate::id::{Instant, LockName, OwnerToken};
 use crate::node::{Inspection, NodeError, OwnerId, Released};
@@ -19,11 +19,11 @@ use crate::node::{Inspection, NodeError, OwnerId, Released};
 /// The pause before another attempt to remove an expired lock.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 /// How many expired locks are removed at a time.
-const AT_ONCE: usize = 64;
+const BATCH_SIZE: usize = 64;
 
-impl Core {
+impl ZooKeeperState {
     /// Takes the name from `owner`. Nothing that the owner has requested before can take effect afterwards:
-    /// requests of this session run in order, before the look, and earlier sessions were fenced off before
+    /// requests of this session run in order, before the read, and earlier sessions were fenced off before
     /// this one was opened.
     pub(super) async fn release(&self, name: &LockName, owner: OwnerToken) -> Result<Released, NodeError> {
         self.release_if(name, owner, |_| true).await
@@ -39,8 +39,8 @@ impl Core {
         let session = self.session().await?;
         let paths = self.tree.name(name);
 
-        for _ in 0..TRIES {
-            let seen = session.look(&paths).await.map_err(|error| self.failed(error))?;
+        for _ in 0..MAX_ATTEMPTS {
+            let seen = session.read(&paths).await.map_err(|error| self.failed(error))?;
             let may_remove =
                 seen.holder().is_some_and(|holder| is_meant(holder) && self.is_owner(holder, owner));
             let lock = match &seen.lock {
@@ -94,7 +94,7 @@ impl Core {
     pub(super) async fn inspect(&self, name: &LockName) -> Result<Inspection, NodeError> {
         let session = self.session().await?;
         let paths = self.tree.name(name);
-        let seen = session.look(&paths).await.map_err(|error| self.failed(error))?;
+        let seen = session.read(&paths).await.map_err(|error| self.failed(error))?;
 
         let counter = seen.counter_value();
         let Some(lock) = seen.lock else {
@@ -107,7 +107,7 @@ impl Core {
     }
 
     /// When a request without a deadline of its own is given up.
-    pub(super) fn patience(&self) -> Instant {
+    pub(super) fn default_deadline(&self) -> Instant {
         let connected_by = self.env.now().saturating_add(self.config.access.connect_timeout * 2);
         connected_by.saturating_add(Duration::from_secs(5))
     }
@@ -129,35 +129,39 @@ impl Core {
 /// they would live as long as the session.
 ///
 /// The holder's validity counts from before its request was sent, on the same clock. So it is over by then.
-pub(super) async fn end_in_time(core: Arc<Core>) {
+pub(super) async fn end_in_time(shared: Arc<ZooKeeperState>) {
     loop {
-        let now = core.env.now();
-        let (mut due, next) = core.leases.due(now);
+        let now = shared.env.now();
+        let (mut due, next) = shared.leases.due(now);
         if due.is_empty() {
             let next = next.unwrap_or(Instant::from_nanos(u64::MAX));
-            select(core.env.sleep_until(next), std::pin::pin!(core.leases.changed())).await;
+            select(shared.env.sleep_until(next), std::pin::pin!(shared.leases.changed())).await;
             continue;
         }
 
-        due.truncate(AT_ONCE);
-        let removals = due.into_iter().map(|(name, owner)| end_or_postpone(&core, name, owner));
+        due.truncate(BATCH_SIZE);
+        let removals = due.into_iter().map(|(name, owner)| end_or_postpone(&shared, name, owner));
         join_all(removals).await;
     }
 }
 
 /// Queues the removal of an expired lock behind the other requests about its name. A failed one is due again later.
-fn end_or_postpone(core: &Arc<Core>, name: LockName, owner: OwnerToken) -> impl Future<Output = ()> {
+fn end_or_postpone(
+    shared: &Arc<ZooKeeperState>,
+    name: LockName,
+    owner: OwnerToken,
+) -> impl Future<Output = ()> {
     let removal = {
-        let core = Arc::clone(core);
+        let shared = Arc::clone(shared);
         let name = name.clone();
-        async move { core.end(&name, owner).await }
+        async move { shared.end(&name, owner).await }
     };
-    let ended = core.dispatch.run(Some(name.clone()), core.patience(), removal);
+    let ended = shared.dispatch.run(Some(name.clone()), shared.default_deadline(), removal);
 
     async move {
         if ended.await.is_err() {
-            let retry_at = core.env.now().saturating_add(RETRY_DELAY);
-            core.leases.put_off(&name, owner, retry_at);
+            let retry_at = shared.env.now().saturating_add(RETRY_DELAY);
+            shared.leases.postpone(&name, owner, retry_at);
         }
     }
 }

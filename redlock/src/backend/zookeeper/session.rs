@@ -30,8 +30,8 @@ pub(super) struct Session {
     pub(super) timeout: Duration,
     acls: Acls<'static>,
     heartbeats: Mutex<Heartbeats>,
-    /// Another sign of life was confirmed.
-    signed: Notify,
+    /// Another heartbeat was confirmed.
+    heartbeat_confirmed: Notify,
     /// Set once the marker exists. A reader creates it only before its first write.
     pub(super) registered: OnceCell<()>,
 }
@@ -43,7 +43,7 @@ pub(super) struct NameState {
     pub(super) lock: Option<StoredLock>,
     /// The name's znode belongs to a session: it is a lock of another prefix.
     pub(super) is_anothers_lock: bool,
-    /// Looked at only where the name could be taken for a lock.
+    /// Read only where the name could be taken for a lock.
     pub(super) above: Option<Above>,
 }
 
@@ -90,7 +90,7 @@ impl Session {
             timeout,
             acls,
             heartbeats: Mutex::new(heartbeats),
-            signed: Notify::new(),
+            heartbeat_confirmed: Notify::new(),
             registered: OnceCell::new(),
         }
     }
@@ -112,9 +112,9 @@ impl Session {
         Ok(writer)
     }
 
-    /// Looks at a name. The member catches up with its leader first. So the look shows everything that this
+    /// Reads a name. The member catches up with its leader first. So the read shows everything that this
     /// session has requested before.
-    pub(super) async fn look(&self, paths: &NamePaths) -> Result<NameState, Error> {
+    pub(super) async fn read(&self, paths: &NamePaths) -> Result<NameState, Error> {
         // All requests are sent at once, and their replies come in order.
         let synced = self.client.sync(&paths.name);
         let name = self.client.get_data(&paths.name);
@@ -149,19 +149,19 @@ impl Session {
     }
 
     /// Waits until a write that is sent now would prove that the session lives for this long.
-    pub(super) async fn prove(&self, lasts: Duration) {
+    pub(super) async fn wait_until_outlasts(&self, lasts: Duration) {
         loop {
-            let signed = self.signed.notified();
+            let heartbeat_confirmed = self.heartbeat_confirmed.notified();
             let now = self.env.now();
             if self.lives_until(now) >= now.saturating_add(lasts) {
                 return;
             }
-            // An earlier sign may begin to count without another one being sent.
-            within(&*self.env, Duration::from_millis(20), signed).await;
+            // An earlier heartbeat may begin to count without another one being sent.
+            within(&*self.env, Duration::from_millis(20), heartbeat_confirmed).await;
         }
     }
 
-    /// Sends a sign of life. Fails if the session can never write again, because its marker was deleted.
+    /// Sends a heartbeat. Fails if the session can never write again, because its marker was deleted.
     pub(super) async fn send_heartbeat(&self) -> Result<(), Error> {
         let sent = self.env.now();
         let had_marker = self.registered.initialized();
@@ -173,7 +173,7 @@ impl Session {
         }
 
         lock(&self.heartbeats).confirmed(sent);
-        self.signed.notify_waiters();
+        self.heartbeat_confirmed.notify_waiters();
         Ok(())
     }
 }

@@ -23,7 +23,7 @@ use crate::id::Instant;
 use crate::node::{ClockReading, Effect, Identity, NodeError, NodeErrorKind};
 use crate::protections::Protections;
 
-pub(super) struct Core {
+pub(super) struct ZooKeeperState {
     pub(super) address: Arc<str>,
     pub(super) env: Arc<dyn Env>,
     pub(super) config: ZooKeeperConfig,
@@ -45,7 +45,7 @@ pub(super) struct Core {
     former: Mutex<Vec<String>>,
 }
 
-impl Core {
+impl ZooKeeperState {
     pub(super) fn new(config: ZooKeeperConfig, dialer: Arc<Dialer>, protections: Protections) -> Self {
         let env = Arc::clone(&dialer.env);
         let address: Arc<str> = config.address().into();
@@ -118,7 +118,7 @@ impl Core {
         *lock(&self.clock)
     }
 
-    /// The leader's time in microseconds; 0 before it has told any.
+    /// The leader's time in microseconds; 0 before it has reported any.
     pub(super) fn leader_micros(&self) -> u64 {
         self.clock().map_or(0, |clock| clock.at(self.env.now()))
     }

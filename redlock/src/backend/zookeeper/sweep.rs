@@ -10,26 +10,26 @@ use zookeeper_client::{Error, MultiWriteError, Stat};
 
 use super::record::Counter;
 use super::session::Session;
-use super::state::Core;
+use super::state::ZooKeeperState;
 use super::swept::Swept;
 use crate::backend::common::task::sleep;
 use crate::env::lock;
 use crate::id::{Instant, LockName};
 
 /// How many names are remembered. The listing finds the others.
-const MOST_NAMES: usize = 100_000;
+const MAX_NAMES: usize = 100_000;
 /// How many names are checked in one round.
-const A_ROUND: usize = 200;
+const BATCH_SIZE: usize = 200;
 /// The pause between two rounds.
-const PAUSE: Duration = Duration::from_secs(1);
+const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after a removal, unless a full round is due. Each removal costs the acquires in flight an attempt.
-const REST: Duration = Duration::from_secs(15);
+const REMOVAL_COOLDOWN: Duration = Duration::from_secs(15);
 /// When a name that is in use is checked again.
-const AGAIN: Duration = Duration::from_secs(60);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(60);
 /// About how often a client lists what other clients may have left.
-const LISTING: Duration = Duration::from_secs(600);
+const LISTING_INTERVAL: Duration = Duration::from_secs(600);
 /// With more names than this, that listing is skipped.
-const MOST_LISTED: i32 = 10_000;
+const MAX_LISTED_NAMES: i32 = 10_000;
 /// One of this many clients sweeps when it starts.
 const STARTS_PER_SWEEP: u16 = 16;
 /// No lock request waits behind that listing, so it may be longer.
@@ -47,12 +47,12 @@ impl UsedNames {
     pub(super) fn note(&self, name: &LockName, now: Instant, ttl: Duration, keep: Duration) {
         // The name is noted as it stands in the tree.
         let key = super::paths::escape(name.as_bytes());
-        self.put(key, now.saturating_add(keep.max(ttl)).saturating_add(PAUSE));
+        self.put(key, now.saturating_add(keep.max(ttl)).saturating_add(ROUND_INTERVAL));
     }
 
     fn put(&self, part: String, due: Instant) {
         let mut names = lock(&self.names);
-        if names.len() < MOST_NAMES || names.contains_key(&part) {
+        if names.len() < MAX_NAMES || names.contains_key(&part) {
             names.insert(part, due);
         }
     }
@@ -63,63 +63,63 @@ impl UsedNames {
 
     fn due(&self, now: Instant) -> Vec<String> {
         let names = lock(&self.names);
-        names.iter().filter(|&(_, &due)| due <= now).take(A_ROUND).map(|(part, _)| part.clone()).collect()
+        names.iter().filter(|&(_, &due)| due <= now).take(BATCH_SIZE).map(|(part, _)| part.clone()).collect()
     }
 }
 
 /// Runs until the node is dropped.
-pub(super) async fn sweep(core: Arc<Core>) {
-    let mut listing_at = next_listing(&core);
-    let mut cooldown_until = core.env.now();
+pub(super) async fn sweep(shared: Arc<ZooKeeperState>) {
+    let mut listing_at = next_listing(&shared);
+    let mut cooldown_until = shared.env.now();
 
     loop {
-        sleep(&*core.env, PAUSE).await;
+        sleep(&*shared.env, ROUND_INTERVAL).await;
 
-        let due = core.used.due(core.env.now());
-        let is_listing_due = !core.config.for_reader && core.env.now() >= listing_at;
-        let min_batch = if core.env.now() < cooldown_until { A_ROUND } else { 1 };
+        let due = shared.used.due(shared.env.now());
+        let is_listing_due = !shared.config.for_reader && shared.env.now() >= listing_at;
+        let min_batch = if shared.env.now() < cooldown_until { BATCH_SIZE } else { 1 };
         if due.len() < min_batch && !is_listing_due {
             continue;
         }
 
         // A step that fails is tried again in a later round.
-        let Ok(session) = core.session().await else { continue };
+        let Ok(session) = shared.session().await else { continue };
         if is_listing_due {
-            listing_at = next_listing(&core);
-            drop(list(&core, &session).await);
+            listing_at = next_listing(&shared);
+            drop(list(&shared, &session).await);
         }
 
-        let removed = remove_expired(&core, &session, due).await.unwrap_or(0);
+        let removed = remove_expired(&shared, &session, due).await.unwrap_or(0);
         if removed > 0 {
-            cooldown_until = core.env.now().saturating_add(REST);
+            cooldown_until = shared.env.now().saturating_add(REMOVAL_COOLDOWN);
         }
     }
 }
 
 /// Draws the time of the next listing, so that clients do not list together.
-fn next_listing(core: &Core) -> Instant {
-    let spread = u64::try_from(LISTING.as_millis()).unwrap_or(u64::MAX).max(1);
-    let wait = LISTING / 2 + Duration::from_millis(core.env.jitter() % spread);
-    core.env.now().saturating_add(wait)
+fn next_listing(shared: &ZooKeeperState) -> Instant {
+    let spread = u64::try_from(LISTING_INTERVAL.as_millis()).unwrap_or(u64::MAX).max(1);
+    let wait = LISTING_INTERVAL / 2 + Duration::from_millis(shared.env.jitter() % spread);
+    shared.env.now().saturating_add(wait)
 }
 
 /// Removes counters that earlier clients have left, if it is the turn of this session.
 ///
 /// A short-lived client ends before its own counters expire, and before [`sweep`] lists any others.
-pub(super) async fn sweep_at_start(core: &Core, session: &Session) -> Result<(), Error> {
+pub(super) async fn sweep_at_start(shared: &ZooKeeperState, session: &Session) -> Result<(), Error> {
     if !has_turn(session.client.session_id().0) {
         return Ok(());
     }
 
-    let max_delay = MAX_START_DELAY.min(core.config.access.connect_timeout / 8);
-    let deadline = core.env.now().saturating_add(max_delay);
-    let parts = stored_names(core, session, MAX_LISTED_AT_START).await?;
+    let max_delay = MAX_START_DELAY.min(shared.config.access.connect_timeout / 8);
+    let deadline = shared.env.now().saturating_add(max_delay);
+    let parts = stored_names(shared, session, MAX_LISTED_AT_START).await?;
 
-    for batch in parts.chunks(A_ROUND) {
-        let removed = remove_expired(core, session, batch.to_vec()).await?;
+    for batch in parts.chunks(BATCH_SIZE) {
+        let removed = remove_expired(shared, session, batch.to_vec()).await?;
 
         // Only a backlog is worth a further round.
-        if removed < A_ROUND / 2 || core.env.now() >= deadline {
+        if removed < BATCH_SIZE / 2 || shared.env.now() >= deadline {
             break;
         }
     }
@@ -138,44 +138,48 @@ fn has_turn(session_id: i64) -> bool {
 }
 
 /// Notes some of the existing names, whoever has used them: clients that crash remove nothing.
-async fn list(core: &Core, session: &Session) -> Result<(), Error> {
-    let parts = stored_names(core, session, MOST_LISTED).await?;
+async fn list(shared: &ZooKeeperState, session: &Session) -> Result<(), Error> {
+    let parts = stored_names(shared, session, MAX_LISTED_NAMES).await?;
 
-    let now = core.env.now();
-    for part in parts.into_iter().take(A_ROUND) {
-        if !lock(&core.used.names).contains_key(&part) {
-            core.used.put(part, now);
+    let now = shared.env.now();
+    for part in parts.into_iter().take(BATCH_SIZE) {
+        if !lock(&shared.used.names).contains_key(&part) {
+            shared.used.put(part, now);
         }
     }
     Ok(())
 }
 
 /// Lists all names, beginning at a random one. ZooKeeper has no pages, so this lists none above `limit`.
-async fn stored_names(core: &Core, session: &Session, limit: i32) -> Result<Vec<String>, Error> {
-    let root = core.tree.shown_root();
+async fn stored_names(shared: &ZooKeeperState, session: &Session, limit: i32) -> Result<Vec<String>, Error> {
+    let root = shared.tree.shown_root();
     let stat = session.client.check_stat(root).await?;
     if stat.is_none_or(|stat| stat.num_children > limit) {
         return Ok(Vec::new());
     }
 
     let mut parts = session.client.list_children(root).await?;
-    let first = (core.env.jitter() as usize).checked_rem(parts.len()).unwrap_or(0);
+    let first = (shared.env.jitter() as usize).checked_rem(parts.len()).unwrap_or(0);
     parts.rotate_left(first);
     Ok(parts)
 }
 
 /// Removes the counters whose time is up, unless somebody has the name or waits for it. Returns their number.
-async fn remove_expired(core: &Core, session: &Session, due: Vec<String>) -> Result<usize, Error> {
+async fn remove_expired(
+    shared: &ZooKeeperState,
+    session: &Session,
+    due: Vec<String>,
+) -> Result<usize, Error> {
     /// The check of the session and the write of [`Swept`] precede the deletions.
     const FIRST_DELETION: usize = 2;
 
-    let swept = Swept::read(core, session);
-    let counters = try_join_all(due.into_iter().map(|part| read_expired(core, session, part))).await?;
+    let swept = Swept::read(shared, session);
+    let counters = try_join_all(due.into_iter().map(|part| read_expired(shared, session, part))).await?;
     let expired: Vec<_> = counters.into_iter().flatten().collect();
     let Some(highest) = expired.iter().map(|counter| counter.value).max() else { return Ok(0) };
 
     // Each transaction makes the acquires in flight start over. So there is one for all counters.
-    let mut writer = swept.await?.advance(core, session, highest)?;
+    let mut writer = swept.await?.advance(shared, session, highest)?;
     for counter in &expired {
         writer.add_delete(&counter.path, Some(counter.version))?;
     }
@@ -186,13 +190,13 @@ async fn remove_expired(core: &Core, session: &Session, due: Vec<String>) -> Res
             && let Some(deletion) = index.checked_sub(FIRST_DELETION)
             && let Some(counter) = expired.get(deletion)
         {
-            core.used.put(counter.part.clone(), core.env.now().saturating_add(AGAIN));
+            shared.used.put(counter.part.clone(), shared.env.now().saturating_add(RECHECK_INTERVAL));
         }
         return Err(error.into());
     }
 
     for counter in &expired {
-        core.used.forget(&counter.part);
+        shared.used.forget(&counter.part);
     }
     Ok(expired.len())
 }
@@ -206,30 +210,35 @@ struct Expired {
 }
 
 /// Reads a counter. Forgets its name if it is gone, and postpones it if it must stay.
-async fn read_expired(core: &Core, session: &Session, part: String) -> Result<Option<Expired>, Error> {
-    let Some((path, Counter { value, keep_until }, stat)) = read_counter(core, session, &part).await? else {
-        core.used.forget(&part);
+async fn read_expired(
+    shared: &ZooKeeperState,
+    session: &Session,
+    part: String,
+) -> Result<Option<Expired>, Error> {
+    let Some((path, Counter { value, keep_until }, stat)) = read_counter(shared, session, &part).await?
+    else {
+        shared.used.forget(&part);
         return Ok(None);
     };
 
-    let now_millis = core.leader_micros() / 1_000;
+    let now_millis = shared.leader_micros() / 1_000;
     let wait = match keep_until.checked_sub(now_millis) {
-        Some(left) => Duration::from_millis(left).saturating_add(PAUSE),
+        Some(left) => Duration::from_millis(left).saturating_add(ROUND_INTERVAL),
         // The name is in use. ZooKeeper removes no znode that has children.
-        None if stat.num_children > 0 => AGAIN,
+        None if stat.num_children > 0 => RECHECK_INTERVAL,
         None => return Ok(Some(Expired { part, path, version: stat.version, value })),
     };
-    core.used.put(part, core.env.now().saturating_add(wait));
+    shared.used.put(part, shared.env.now().saturating_add(wait));
     Ok(None)
 }
 
 /// Reads a counter with its path. `None`: the znode is gone, or belongs to another user or program.
 async fn read_counter(
-    core: &Core,
+    shared: &ZooKeeperState,
     session: &Session,
     part: &str,
 ) -> Result<Option<(String, Counter, Stat)>, Error> {
-    let Some(paths) = core.tree.listed(part) else { return Ok(None) };
+    let Some(paths) = shared.tree.listed(part) else { return Ok(None) };
     let (data, stat) = match session.client.get_data(&paths.name).await {
         Err(Error::NoNode | Error::NoAuth) => return Ok(None),
         reply => reply?,

@@ -12,7 +12,7 @@ use zookeeper_client::{Error, MultiWriter};
 
 use super::opening::number;
 use super::session::Session;
-use super::state::Core;
+use super::state::ZooKeeperState;
 
 /// One reading of the znode.
 #[derive(Clone, Copy)]
@@ -26,8 +26,11 @@ pub(super) struct Swept {
 
 impl Swept {
     /// Sends the read at once, so that it runs before the session's later requests.
-    pub(super) fn read(core: &Core, session: &Session) -> impl Future<Output = Result<Self, Error>> {
-        session.client.get_data(&core.tree.swept()).map(|reply| {
+    pub(super) fn read(
+        shared: &ZooKeeperState,
+        session: &Session,
+    ) -> impl Future<Output = Result<Self, Error>> {
+        session.client.get_data(&shared.tree.swept()).map(|reply| {
             let (data, stat) = reply?;
             let is_open = stat.version != 0 && !data.starts_with(b"+");
             Ok(Self { value: number(&data), version: stat.version, is_open })
@@ -42,13 +45,13 @@ impl Swept {
     /// Begins a transaction that may remove counters up to `highest`. It ends any open sweep.
     pub(super) fn advance<'a>(
         self,
-        core: &Core,
+        shared: &ZooKeeperState,
         session: &'a Session,
         highest: u64,
     ) -> Result<MultiWriter<'a>, Error> {
         let text = format!("+{}", self.value.max(highest));
         let mut writer = session.begin()?;
-        writer.add_set_data(&core.tree.swept(), text.as_bytes(), Some(self.version))?;
+        writer.add_set_data(&shared.tree.swept(), text.as_bytes(), Some(self.version))?;
         Ok(writer)
     }
 }

@@ -60,7 +60,7 @@ async fn of_many_at_once_one_gets_it(bench: Bench) -> TestResult {
 /// Takes a name in one of three ways, because a store may have separate code for each.
 async fn take_free_name(racer: Racer, bench: Bench, claim: Claim, round: u32) -> TestResult<Reply> {
     let reply = match round % 3 {
-        0 => racer.client.ask_to_acquire(bench.fenced(&claim, bench.long())).await?,
+        0 => racer.client.send_acquire(bench.fenced(&claim, bench.long())).await?,
         1 => racer.client.acquire(&claim, bench.long()).await?,
         _ => racer.client.restore(&claim, bench.long()).await?,
     };
@@ -94,7 +94,7 @@ async fn race_with_changes_of_owner(bench: &Bench, operation: Operation) -> Test
         let owner = bench.claim()?;
         let next = bench.rival(&owner)?;
         let acquire = bench.fenced(&owner, next_ttl);
-        let grant = bench.one().ask_to_acquire(acquire).await?.granted("a name that nobody has")?;
+        let grant = bench.one().send_acquire(acquire).await?.granted("a name that nobody has")?;
         let extension = ExtendRequest {
             fence: grant.value.counter.map(to),
             ..bench.one().extension(&owner, bench.long())
@@ -132,7 +132,7 @@ async fn time_operation(
     let started = client.env.now();
     match operation {
         Operation::Extend => {
-            client.ask_to_extend(extension).await?;
+            client.send_extend(extension).await?;
         }
         Operation::Release => {
             client.release(&Claim { name: extension.name, owner: extension.owner }).await?;
@@ -152,7 +152,7 @@ async fn poll_for_name(racer: Racer, mut request: AcquireRequest, interval: Dura
         racer.pause(interval).await;
 
         request.deadline = racer.client.in_time();
-        let reply = racer.client.ask_to_acquire(request.clone()).await?;
+        let reply = racer.client.send_acquire(request.clone()).await?;
         if matches!(reply.value, Reply::Granted(_)) {
             return Ok(true);
         }

@@ -66,7 +66,7 @@ impl Bench {
     /// A claim that was granted with this TTL, and its fencing counter.
     pub(super) async fn counted(&self, ttl: Ttl) -> TestResult<(Claim, u64)> {
         let claim = self.claim()?;
-        let reply = self.one().ask_to_acquire(self.fenced(&claim, ttl)).await?;
+        let reply = self.one().send_acquire(self.fenced(&claim, ttl)).await?;
         let counter = reply.granted("a name that nobody has")?.counter()?;
         Ok((claim, counter))
     }
@@ -125,8 +125,8 @@ impl Bench {
     async fn stays(&self, claim: &Claim, held: bool, expected: &str) -> TestResult {
         for _ in 0..4 {
             for client in [self.one(), self.other()] {
-                let look = client.inspect(&claim.name).await?.value;
-                demand!(look.held == held, expected; "a look shows {look:?}");
+                let inspection = client.inspect(&claim.name).await?.value;
+                demand!(inspection.held == held, expected; "a look shows {inspection:?}");
             }
             self.sleep(MOMENT / 4).await;
         }
@@ -138,13 +138,13 @@ impl Bench {
         let started = self.now();
         let step = until.saturating_since(started) / 24;
         loop {
-            let look = self.other().inspect(&claim.name).await?;
+            let inspection = self.other().inspect(&claim.name).await?;
             // An inspection whose reply came later says nothing of the time before.
-            if look.received >= until {
+            if inspection.received >= until {
                 return Ok(());
             }
-            let early = until.saturating_since(look.received);
-            demand!(look.value.held, expected; "it was free {early:?} too early");
+            let early = until.saturating_since(inspection.received);
+            demand!(inspection.value.held, expected; "it was free {early:?} too early");
             self.sleep(step.max(Duration::from_millis(1))).await;
         }
     }
@@ -152,11 +152,11 @@ impl Bench {
     /// Checks that the name is held at least until the distant time `until`, by its remaining TTL. If the node reports
     /// none, checks only that the name outlasts shorter TTLs.
     pub(super) async fn held_for_long(&self, claim: &Claim, until: Instant, expected: &str) -> TestResult {
-        let look = self.other().inspect(&claim.name).await?;
-        match look.value.remaining {
-            Some(left) if look.value.held => {
+        let inspection = self.other().inspect(&claim.name).await?;
+        match inspection.value.remaining {
+            Some(left) if inspection.value.held => {
                 let slack = self.stage.abilities.ttl_granularity.saturating_add(Duration::from_millis(5));
-                let ends = look.received.saturating_add(left).saturating_add(slack);
+                let ends = inspection.received.saturating_add(left).saturating_add(slack);
                 demand!(ends >= until, expected; "a look shows that {left:?} are left");
                 Ok(())
             }
@@ -178,8 +178,8 @@ impl Bench {
     /// Polls until the name is free.
     pub(super) async fn becomes_free(&self, claim: &Claim, expected: &str) -> TestResult {
         self.eventually(expected, async || {
-            let look = self.other().inspect(&claim.name).await?.value;
-            Ok(if look.held { Err(format!("a look shows {look:?}")) } else { Ok(()) })
+            let inspection = self.other().inspect(&claim.name).await?.value;
+            Ok(if inspection.held { Err(format!("a look shows {inspection:?}")) } else { Ok(()) })
         })
         .await
     }
@@ -188,9 +188,9 @@ impl Bench {
     pub(super) async fn eventually(
         &self,
         expected: &str,
-        look: impl AsyncFnMut() -> TestResult<Result<(), String>>,
+        condition: impl AsyncFnMut() -> TestResult<Result<(), String>>,
     ) -> TestResult {
-        self.one().eventually(expected, look).await
+        self.one().eventually(expected, condition).await
     }
 
     /// Waits until both clients can use the store, and it grants.

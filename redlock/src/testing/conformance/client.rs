@@ -14,7 +14,7 @@ use crate::node::{
 };
 
 /// The timeout for an expected event. It is long because test machines are busy.
-pub(super) const PATIENCE: Duration = Duration::from_secs(20);
+pub(super) const EVENT_TIMEOUT: Duration = Duration::from_secs(20);
 /// For how long counters are kept after their locks.
 const RETENTION: Duration = Duration::from_secs(600);
 
@@ -64,14 +64,14 @@ impl Client {
     pub(super) async fn eventually(
         &self,
         expected: &str,
-        mut look: impl AsyncFnMut() -> TestResult<Result<(), String>>,
+        mut condition: impl AsyncFnMut() -> TestResult<Result<(), String>>,
     ) -> TestResult {
         // Allow for the node's rounding of TTLs.
-        let patience = PATIENCE.saturating_add(4 * self.node.abilities().ttl_granularity);
+        let patience = EVENT_TIMEOUT.saturating_add(4 * self.node.abilities().ttl_granularity);
         let end = self.env.now().saturating_add(patience);
         let mut pause = Duration::from_millis(2);
         loop {
-            let Err(found) = look().await? else { return Ok(()) };
+            let Err(found) = condition().await? else { return Ok(()) };
             demand!(self.env.now() < end, expected; "{found}, still so after {patience:?}");
             self.sleep(pause).await;
             pause = (2 * pause).min(Duration::from_millis(50));
@@ -80,7 +80,7 @@ impl Client {
 
     /// A deadline that is late enough for any request.
     pub(super) fn in_time(&self) -> Instant {
-        self.env.now().saturating_add(PATIENCE)
+        self.env.now().saturating_add(EVENT_TIMEOUT)
     }
 
     /// The node's own time in microseconds, as far as it is known, and how far it may be wrong.
@@ -95,13 +95,13 @@ impl Client {
     pub(super) async fn reply<T>(&self, to: &str, future: NodeFuture<T>) -> TestResult<Timed<T>> {
         let expected = || format!("an answer to {to}");
         let sent = self.env.now();
-        match select(future, self.env.sleep_until(sent.saturating_add(PATIENCE))).await {
+        match select(future, self.env.sleep_until(sent.saturating_add(EVENT_TIMEOUT))).await {
             Either::Left((Ok(value), _)) => Ok(Timed { sent, received: self.env.now(), value }),
             Either::Left((Err(error), _)) => {
                 let found = format!("the error \"{error}\" ({:?}, effect: {:?})", error.kind, error.effect);
                 Err(Stop::new(expected(), found))
             }
-            Either::Right(_) => Err(Stop::new(expected(), format!("none after {PATIENCE:?}"))),
+            Either::Right(_) => Err(Stop::new(expected(), format!("none after {EVENT_TIMEOUT:?}"))),
         }
     }
 
@@ -122,7 +122,7 @@ impl Client {
     }
 
     pub(super) async fn acquire(&self, claim: &Claim, ttl: Ttl) -> TestResult<Timed<Reply>> {
-        self.ask_to_acquire(self.acquisition(claim, ttl)).await
+        self.send_acquire(self.acquisition(claim, ttl)).await
     }
 
     pub(super) async fn acquire_fenced(
@@ -132,14 +132,16 @@ impl Client {
         fence: Fence,
     ) -> TestResult<Timed<Reply>> {
         let request = AcquireRequest { fence: Some(fence), ..self.acquisition(claim, ttl) };
-        self.ask_to_acquire(request).await
+        self.send_acquire(request).await
     }
 
-    pub(super) async fn ask_to_acquire(&self, request: AcquireRequest) -> TestResult<Timed<Reply>> {
+    pub(super) async fn send_acquire(&self, request: AcquireRequest) -> TestResult<Timed<Reply>> {
         let sent = self.env.now();
         let reply = self.reply("an acquire", self.node().acquire(request.clone())).await;
         // A store that stalls for a whole TTL may rightly fail, because its grant could have ended.
-        if reply.is_err() && (request.ttl.get()..PATIENCE).contains(&self.env.now().saturating_since(sent)) {
+        if reply.is_err()
+            && (request.ttl.get()..EVENT_TIMEOUT).contains(&self.env.now().saturating_since(sent))
+        {
             return self.reply("an acquire", self.node().acquire(request)).await;
         }
         reply
@@ -150,26 +152,26 @@ impl Client {
     }
 
     pub(super) async fn extend(&self, claim: &Claim, ttl: Ttl) -> TestResult<Timed<Reply>> {
-        self.ask_to_extend(self.extension(claim, ttl)).await
+        self.send_extend(self.extension(claim, ttl)).await
     }
 
     pub(super) async fn restore(&self, claim: &Claim, ttl: Ttl) -> TestResult<Timed<Reply>> {
-        self.ask_to_extend(ExtendRequest { restore: true, ..self.extension(claim, ttl) }).await
+        self.send_extend(ExtendRequest { restore: true, ..self.extension(claim, ttl) }).await
     }
 
-    pub(super) async fn ask_to_extend(&self, request: ExtendRequest) -> TestResult<Timed<Reply>> {
+    pub(super) async fn send_extend(&self, request: ExtendRequest) -> TestResult<Timed<Reply>> {
         self.reply("an extension", self.node().extend(request)).await
     }
 
     pub(super) async fn raise(&self, claim: &Claim, ttl: Ttl, counter: u64) -> TestResult<Timed<Reply>> {
-        self.ask_to_raise(self.raising(claim, ttl, counter)).await
+        self.send_raise(self.raising(claim, ttl, counter)).await
     }
 
     pub(super) fn raising(&self, claim: &Claim, ttl: Ttl, counter: u64) -> RaiseRequest {
         RaiseRequest::new(claim.name.clone(), claim.owner, ttl, self.in_time(), to(counter))
     }
 
-    pub(super) async fn ask_to_raise(&self, request: RaiseRequest) -> TestResult<Timed<Reply>> {
+    pub(super) async fn send_raise(&self, request: RaiseRequest) -> TestResult<Timed<Reply>> {
         self.reply("a raise", self.node().raise(request)).await
     }
 

@@ -29,7 +29,7 @@ async fn a_late_acquire_is_refused(bench: Bench) -> TestResult {
         let claim = bench.claim()?;
         let mut request = AcquireRequest { deadline: past(&bench), ..bench.fenced(&claim, bench.long()) };
         request.fence = request.fence.filter(|_| is_fenced);
-        client.ask_to_acquire(request).await?.refused(RefusalReason::Stale, LATE)?;
+        client.send_acquire(request).await?.refused(RefusalReason::Stale, LATE)?;
         bench.stays_free(&claim, "behind an acquire that came too late").await?;
     }
     Ok(())
@@ -39,13 +39,13 @@ async fn a_late_extension_is_refused(bench: Bench) -> TestResult {
     let gone = bench.claim()?;
     let mut request = bench.one().extension(&gone, bench.long());
     (request.deadline, request.restore) = (past(&bench), true);
-    bench.one().ask_to_extend(request).await?.refused(RefusalReason::Stale, LATE)?;
+    bench.one().send_extend(request).await?.refused(RefusalReason::Stale, LATE)?;
     bench.stays_free(&gone, "behind an extension that came too late").await?;
 
     let (claim, _) = bench.held_by(bench.one(), bench.short()).await?;
     let mut request = bench.one().extension(&claim, bench.long());
     request.deadline = past(&bench);
-    bench.one().ask_to_extend(request).await?.refused(RefusalReason::Stale, LATE)?;
+    bench.one().send_extend(request).await?.refused(RefusalReason::Stale, LATE)?;
     bench.becomes_free(&claim, "an extension that came too late prolongs nothing").await
 }
 
@@ -53,10 +53,10 @@ async fn a_late_raise_is_refused(bench: Bench) -> TestResult {
     let (claim, counter) = bench.counted(bench.long()).await?;
     let mut request = bench.one().raising(&claim, bench.long(), counter + 5);
     request.deadline = past(&bench);
-    bench.one().ask_to_raise(request).await?.refused(RefusalReason::Stale, LATE)?;
-    let look = bench.one().inspect(&claim.name).await?.value;
-    demand!(look.counter == Some(counter), "a late raise leaves the counter where it stood";
-        "{look:?} instead of {counter}");
+    bench.one().send_raise(request).await?.refused(RefusalReason::Stale, LATE)?;
+    let inspection = bench.one().inspect(&claim.name).await?.value;
+    demand!(inspection.counter == Some(counter), "a late raise leaves the counter where it stood";
+        "{inspection:?} instead of {counter}");
     bench.one().release(&claim).await.map(drop)
 }
 

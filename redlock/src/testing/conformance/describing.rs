@@ -17,7 +17,7 @@ checks! {
     what_is_restored_brings_its_description [Descriptions]: "An extension that restores a name brings its description.";
 }
 
-fn said(text: impl AsRef<str>) -> Option<Description> {
+fn description_of(text: impl AsRef<str>) -> Option<Description> {
     Some(Description::new(text))
 }
 
@@ -25,15 +25,15 @@ fn said(text: impl AsRef<str>) -> Option<Description> {
 async fn shows(bench: &Bench, claim: &Claim, description: Option<&Description>, when: &str) -> TestResult {
     let expected = format!("{when}, a look shows {description:?}");
     for client in [bench.one(), bench.other()] {
-        let look = client.inspect(&claim.name).await?.value;
-        demand!(look.description.as_ref() == description, expected; "{:?}", look.description);
+        let inspection = client.inspect(&claim.name).await?.value;
+        demand!(inspection.description.as_ref() == description, expected; "{:?}", inspection.description);
     }
     Ok(())
 }
 
 async fn described(bench: &Bench, client: &Client, claim: &Claim, text: Option<Description>) -> TestResult {
     let request = AcquireRequest { description: text, ..bench.fenced(claim, bench.long()) };
-    client.ask_to_acquire(request).await?.granted("a name that nobody has").map(drop)
+    client.send_acquire(request).await?.granted("a name that nobody has").map(drop)
 }
 
 /// Extends it with a description, and a fence where there are counters.
@@ -46,8 +46,8 @@ async fn extended(
 ) -> TestResult {
     let fence = bench.stage.abilities.fencing.then(|| to(1));
     let plain = client.extension(claim, bench.long());
-    let request = ExtendRequest { fence, description: text.and_then(said), restore, ..plain };
-    client.ask_to_extend(request).await?.granted("an owner's extension, or one that restores").map(drop)
+    let request = ExtendRequest { fence, description: text.and_then(description_of), restore, ..plain };
+    client.send_extend(request).await?.granted("an owner's extension, or one that restores").map(drop)
 }
 
 async fn a_look_says_whose_it_is(bench: Bench) -> TestResult {
@@ -72,11 +72,11 @@ async fn a_description_is_shown_to_all(bench: Bench) -> TestResult {
     let odd = "a\0b\r\nEND\r\n 7 %s {\u{1b}[2J} \u{e9}\u{1f512} ".to_owned();
     for text in ["web-3 812 1700000000000 nightly".to_owned(), odd, " ".to_owned(), "é".repeat(512)] {
         let claim = bench.claim()?;
-        described(&bench, bench.one(), &claim, said(&text)).await?;
-        shows(&bench, &claim, said(&text).as_ref(), "behind a grant").await?;
+        described(&bench, bench.one(), &claim, description_of(&text)).await?;
+        shows(&bench, &claim, description_of(&text).as_ref(), "behind a grant").await?;
         // A repeated acquire is granted, and stores its description.
-        described(&bench, bench.other(), &claim, said("again")).await?;
-        shows(&bench, &claim, said("again").as_ref(), "behind a repeated acquire").await?;
+        described(&bench, bench.other(), &claim, description_of("again")).await?;
+        shows(&bench, &claim, description_of("again").as_ref(), "behind a repeated acquire").await?;
         bench.other().release(&claim).await?;
     }
     Ok(())
@@ -84,7 +84,7 @@ async fn a_description_is_shown_to_all(bench: Bench) -> TestResult {
 
 async fn a_description_goes_with_its_lock(bench: Bench) -> TestResult {
     let claim = bench.claim()?;
-    described(&bench, bench.one(), &claim, said("the first")).await?;
+    described(&bench, bench.one(), &claim, description_of("the first")).await?;
     bench.one().release(&claim).await?;
     shows(&bench, &claim, None, "behind a release").await?;
     let second = bench.rival(&claim)?;
@@ -96,8 +96,9 @@ async fn a_description_goes_with_its_lock(bench: Bench) -> TestResult {
     shows(&bench, &claim, None, "with an owner who says nothing, and counts nothing").await?;
     bench.other().release(&second).await?;
     let third = bench.rival(&claim)?;
-    let request = AcquireRequest { description: said("the third"), ..bench.fenced(&third, bench.short()) };
-    bench.one().ask_to_acquire(request).await?.granted("a free name")?;
+    let request =
+        AcquireRequest { description: description_of("the third"), ..bench.fenced(&third, bench.short()) };
+    bench.one().send_acquire(request).await?.granted("a free name")?;
     bench.becomes_free(&third, "a lock that ends some time after its TTL").await?;
     shows(&bench, &claim, None, "behind the end of a lock").await?;
     bench.other().acquire(&second, bench.long()).await?.granted("a name whose lock has ended")?;
@@ -107,31 +108,33 @@ async fn a_description_goes_with_its_lock(bench: Bench) -> TestResult {
 
 async fn an_extension_leaves_or_changes_a_description(bench: Bench) -> TestResult {
     let claim = bench.claim()?;
-    described(&bench, bench.one(), &claim, said("the first")).await?;
+    described(&bench, bench.one(), &claim, description_of("the first")).await?;
     for client in [bench.one(), bench.other()] {
         extended(&bench, client, &claim, None, false).await?;
-        shows(&bench, &claim, said("the first").as_ref(), "behind an extension that says nothing").await?;
+        shows(&bench, &claim, description_of("the first").as_ref(), "behind an extension that says nothing")
+            .await?;
     }
     if bench.stage.abilities.fencing {
         let counter = bench.one().inspect(&claim.name).await?.value.counter.unwrap_or_default();
         bench.other().raise(&claim, bench.long(), counter + 5).await?.granted("an owner's raise")?;
-        shows(&bench, &claim, said("the first").as_ref(), "behind a raise").await?;
+        shows(&bench, &claim, description_of("the first").as_ref(), "behind a raise").await?;
     }
     for (client, text) in [(bench.one(), "the second"), (bench.other(), "the third, and longer")] {
         extended(&bench, client, &claim, Some(text), false).await?;
-        shows(&bench, &claim, said(text).as_ref(), "behind an extension that says something else").await?;
+        shows(&bench, &claim, description_of(text).as_ref(), "behind an extension that says something else")
+            .await?;
     }
     bench.one().release(&claim).await.map(drop)
 }
 
 async fn what_is_restored_brings_its_description(bench: Bench) -> TestResult {
     let earlier = bench.claim()?;
-    described(&bench, bench.other(), &earlier, said("an earlier owner")).await?;
+    described(&bench, bench.other(), &earlier, description_of("an earlier owner")).await?;
     bench.other().release(&earlier).await?;
     for text in [None, Some("restored")] {
         let claim = bench.rival(&earlier)?;
         extended(&bench, bench.one(), &claim, text, true).await?;
-        shows(&bench, &claim, text.and_then(said).as_ref(), "behind a restoring extension").await?;
+        shows(&bench, &claim, text.and_then(description_of).as_ref(), "behind a restoring extension").await?;
         bench.one().release(&claim).await?;
     }
     Ok(())

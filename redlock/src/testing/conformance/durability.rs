@@ -243,11 +243,11 @@ async fn a_node_that_forgot_grants_nothing(bench: Bench) -> TestResult {
     }
     let is_unmarked = |client: &Client| matches!(client.node.standing(), MemoryStatus::Unmarked(_));
     for client in [bench.one(), bench.other()] {
-        let looked = async || {
+        let condition = async || {
             let probed = client.probe().await.map(drop).map_err(|stop| stop.found);
             Ok(probed.and(if is_unmarked(client) { Ok(()) } else { Err("a marker".to_owned()) }))
         };
-        client.eventually("a client that sees that the marker has gone", looked).await?;
+        client.eventually("a client that sees that the marker has gone", condition).await?;
     }
     for client in [bench.one(), bench.other()] {
         let granted = is_granted(&bench, client, &bench.rival(&claim)?).await?;
@@ -260,21 +260,21 @@ async fn locks_outlive_a_restart(bench: Bench) -> TestResult {
     let claim = bench.claim()?;
     let request = bench.fenced(&claim, bench.long());
     let fence = request.fence;
-    let before = bench.one().ask_to_acquire(request).await?.granted("a name that nobody has")?.value;
+    let before = bench.one().send_acquire(request).await?.granted("a name that nobody has")?.value;
     if let Some(restart) = &bench.stage.subject.restart {
         restart();
     }
     bench.be_ready().await?;
     for client in [bench.one(), bench.other()].repeat(4) {
-        let look = until_reply(&bench, async || client.inspect(&claim.name).await).await?;
-        demand!(look.value.held, "a lock that is held after a restart"; "{look:?}");
+        let inspection = until_reply(&bench, async || client.inspect(&claim.name).await).await?;
+        demand!(inspection.value.held, "a lock that is held after a restart"; "{inspection:?}");
         bench.sleep(MOMENT / 8).await;
     }
     let rival = bench.rival(&claim)?;
     let acquire = async || {
         let mut request = bench.other().acquisition(&rival, bench.long());
         request.fence = fence;
-        bench.other().ask_to_acquire(request).await
+        bench.other().send_acquire(request).await
     };
     until_reply(&bench, &acquire).await?.refused(RefusalReason::Held, "what was held before a restart")?;
     until_reply(&bench, async || bench.one().release(&claim).await).await?;

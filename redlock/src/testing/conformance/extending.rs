@@ -32,13 +32,13 @@ async fn an_owner_prolongs_what_it_has(bench: Bench) -> TestResult {
 async fn an_extension_never_shortens(bench: Bench) -> TestResult {
     let claim = bench.claim()?;
     let acquire = bench.fenced(&claim, bench.long());
-    let grant = bench.one().ask_to_acquire(acquire).await?.granted("a name that nobody has")?;
+    let grant = bench.one().send_acquire(acquire).await?.granted("a name that nobody has")?;
 
     // A store may have separate code for each kind of extension.
     let raise = grant.value.counter.map(to);
     for (fence, restore) in [(None, false), (raise, false), (raise, true)] {
         let request = ExtendRequest { fence, restore, ..bench.one().extension(&claim, bench.short()) };
-        bench.one().ask_to_extend(request).await?.granted("an owner's extension")?;
+        bench.one().send_extend(request).await?.granted("an owner's extension")?;
 
         let until = bench.lasts_until(grant.sent, bench.long());
         bench.held_for_long(&claim, until, "an extension by less than is left takes nothing").await?;

@@ -38,9 +38,9 @@ async fn acquired(bench: &Bench, client: &Client, claim: &Claim, fence: Fence) -
 
 /// Checks that an inspection returns this counter.
 async fn stands_at(client: &Client, claim: &Claim, counter: u64, when: &str) -> TestResult {
-    let look = client.inspect(&claim.name).await?.value;
+    let inspection = client.inspect(&claim.name).await?.value;
     let expected = format!("{when}, the counter stands at {counter}");
-    demand!(look.counter == Some(counter), expected; "a look shows {look:?}");
+    demand!(inspection.counter == Some(counter), expected; "a look shows {inspection:?}");
     Ok(())
 }
 
@@ -52,8 +52,8 @@ async fn a_grant_says_where_the_counter_stands(bench: Bench) -> TestResult {
         let is_token = FencingToken::new(counter).is_some();
         demand!(is_token && counter >= hint, "a counter at the hint at least, and below 2^53";
             "{counter} with the hint {hint}");
-        for looking in [bench.one(), bench.other()] {
-            stands_at(looking, &claim, counter, "behind a grant").await?;
+        for observer in [bench.one(), bench.other()] {
+            stands_at(observer, &claim, counter, "behind a grant").await?;
         }
         client.release(&claim).await?;
     }
@@ -164,14 +164,14 @@ async fn an_extension_raises_the_counter(bench: Bench) -> TestResult {
     for (wanted, stands) in [(above, above), (counter, above)] {
         let mut request = bench.other().extension(&claim, bench.long());
         request.fence = Some(to(wanted));
-        let grant = bench.other().ask_to_extend(request).await?.granted("an owner's extension")?;
+        let grant = bench.other().send_extend(request).await?.granted("an owner's extension")?;
         demand!(grant.counter()? == stands, "an extension says where the counter stands";
             "{:?} behind an extension with {wanted}, from {counter} and {above}", grant.value);
     }
     bench.one().release(&claim).await?;
     let mut request = bench.one().extension(&claim, bench.long());
     (request.fence, request.restore) = (Some(to(above + 5)), true);
-    let grant = bench.one().ask_to_extend(request).await?.granted("a restoring extension")?;
+    let grant = bench.one().send_extend(request).await?.granted("a restoring extension")?;
     demand!(grant.counter()? == above + 5, "a restoring extension raises too"; "{grant:?}");
     stands_at(bench.one(), &claim, above + 5, "behind a restoring extension").await?;
     bench.one().release(&claim).await?;
@@ -179,7 +179,7 @@ async fn an_extension_raises_the_counter(bench: Bench) -> TestResult {
     let mut request = bench.one().extension(&claim, bench.long());
     request.fence = Some(to(counter));
     request.restore = true;
-    bench.one().ask_to_extend(request).await?.granted("a restoring extension")?;
+    bench.one().send_extend(request).await?.granted("a restoring extension")?;
     stands_at(bench.one(), &claim, above + 5, "behind a restoring extension with a lower token").await?;
     bench.one().release(&claim).await.map(drop)
 }

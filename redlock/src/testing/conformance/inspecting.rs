@@ -26,11 +26,11 @@ async fn a_look_agrees_with_what_was_done(bench: Bench) -> TestResult {
     demand!(is_free, "a look at what nobody ever had shows nothing"; "{free:?}");
     let sent = bench.one().acquire(&claim, bench.long()).await?.granted("a name that nobody has")?.sent;
     for client in [bench.one(), bench.other()] {
-        let look = client.inspect(&claim.name).await?;
-        let is_right = |left| bench.is_left(left, look.received, sent, bench.long());
-        let is_held = look.value.held && look.value.remaining.is_some_and(is_right);
+        let inspection = client.inspect(&claim.name).await?;
+        let is_right = |left| bench.is_left(left, inspection.received, sent, bench.long());
+        let is_held = inspection.value.held && inspection.value.remaining.is_some_and(is_right);
         demand!(is_held, "a look shows that the name is held, and for how long";
-            "{:?}, after {:?}", look.value, look.received.saturating_since(sent));
+            "{:?}, after {:?}", inspection.value, inspection.received.saturating_since(sent));
     }
     bench.one().release(&claim).await?;
     let free = bench.other().inspect(&claim.name).await?.value;

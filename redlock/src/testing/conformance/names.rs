@@ -63,21 +63,21 @@ async fn any_bytes_are_a_name(bench: Bench) -> TestResult {
         join_all(released).await.into_iter().collect::<TestResult<()>>()?;
     }
     for some in even.chunks(40) {
-        let looks = some.iter().map(async |(_, (claim, counter))| {
-            let look = bench.other().inspect(&claim.name).await?.value;
-            let is_right = look.held && (counter.is_none() || look.counter == **counter);
+        let inspections = some.iter().map(async |(_, (claim, counter))| {
+            let inspection = bench.other().inspect(&claim.name).await?.value;
+            let is_right = inspection.held && (counter.is_none() || inspection.counter == **counter);
             let expected = format!("{} is as it was when others are released", claim.name);
-            demand!(is_right, expected; "{look:?}, and it was counted to {counter:?}");
+            demand!(is_right, expected; "{inspection:?}, and it was counted to {counter:?}");
             bench.one().gives_back(claim, true, &expected).await?;
             Ok(())
         });
-        join_all(looks).await.into_iter().collect::<TestResult<()>>()?;
+        join_all(inspections).await.into_iter().collect::<TestResult<()>>()?;
     }
     Ok(())
 }
 
 async fn take(bench: &Bench, claim: &Claim) -> TestResult<Grant> {
-    let granted = bench.one().ask_to_acquire(bench.fenced(claim, bench.long())).await?;
+    let granted = bench.one().send_acquire(bench.fenced(claim, bench.long())).await?;
     Ok(granted.granted(&format!("the name {}, which nobody has,", claim.name))?.value)
 }
 

@@ -16,7 +16,7 @@ fn record(version: u64) -> PeriodRecord {
     PeriodRecord { version, started: 0, due: MINUTE, expires: MINUTE, holder: "two\r\nlines \u{e9}".into() }
 }
 
-async fn ask(client: &Client, claim: &Claim, version: Option<u64>) -> TestResult<Option<PeriodRecord>> {
+async fn send(client: &Client, claim: &Claim, version: Option<u64>) -> TestResult<Option<PeriodRecord>> {
     let write = version.map(|version| PeriodWrite { record: record(version), now: 0 });
     let request = PeriodRequest { name: claim.name.clone(), write };
     Ok(client.reply("a period request", client.node.clone().period(request)).await?.value)
@@ -24,10 +24,10 @@ async fn ask(client: &Client, claim: &Claim, version: Option<u64>) -> TestResult
 
 async fn the_greatest_period_record_stays(bench: Bench) -> TestResult {
     let claim = bench.claim()?;
-    demand!(ask(bench.one(), &claim, None).await?.is_none(), "a new name has no record"; "a record");
+    demand!(send(bench.one(), &claim, None).await?.is_none(), "a new name has no record"; "a record");
     for (written, expected) in [(8, 8), (8, 8), (11, 11), (10, 11), (9, 11)] {
         for (client, write) in [(bench.one(), Some(written)), (bench.other(), None)] {
-            let stored = ask(client, &claim, write).await?;
+            let stored = send(client, &claim, write).await?;
             demand!(stored == Some(record(expected)), "the greatest version so far"; "{stored:?}");
         }
     }
@@ -36,7 +36,7 @@ async fn the_greatest_period_record_stays(bench: Bench) -> TestResult {
 
 async fn period_records_are_listed(bench: Bench) -> TestResult {
     let claim = bench.claim()?;
-    ask(bench.one(), &claim, Some(2)).await?;
+    send(bench.one(), &claim, Some(2)).await?;
     let first = bench.other().node.clone().list_periods();
     let list = Box::pin(async move {
         match first.await {

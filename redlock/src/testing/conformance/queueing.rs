@@ -22,10 +22,10 @@ fn place(claim: &Claim, rank: u64) -> QueuePlace {
 }
 
 /// Asks for the name of `claim` as a new owner with this rank. Returns the refusal, if any.
-async fn ask(bench: &Bench, claim: &Claim, rank: u64, ttl: Ttl) -> TestResult<Option<Refusal>> {
+async fn send(bench: &Bench, claim: &Claim, rank: u64, ttl: Ttl) -> TestResult<Option<Refusal>> {
     let mut request = bench.fenced(&bench.rival(claim)?, ttl);
     request.place = Some(place(claim, rank));
-    Ok(match bench.one().ask_to_acquire(request).await?.value {
+    Ok(match bench.one().send_acquire(request).await?.value {
         Reply::Granted(_) => None,
         Reply::Refused(refusal) => Some(refusal),
     })
@@ -40,7 +40,7 @@ async fn leave(bench: &Bench, claim: &Claim, rank: u64) -> TestResult {
 async fn queue_of(bench: &Bench, ranks: &[u64], ttl: Ttl) -> TestResult<Claim> {
     let (claim, _) = bench.held_by(bench.one(), bench.long()).await?;
     for &rank in ranks {
-        demand!(ask(bench, &claim, rank, ttl).await?.is_some(), "a held name is refused"; "a grant");
+        demand!(send(bench, &claim, rank, ttl).await?.is_some(), "a held name is refused"; "a grant");
     }
     bench.one().release(&claim).await?;
     Ok(claim)
@@ -50,7 +50,7 @@ async fn waiters_are_served_by_ticket(bench: Bench) -> TestResult {
     let since = bench.now();
     let claim = queue_of(&bench, &[3, 1, 2], bench.long()).await?;
     for ahead in [2, 1] {
-        let refusal = ask(&bench, &claim, 3, bench.long()).await?;
+        let refusal = send(&bench, &claim, 3, bench.long()).await?;
         if bench.may_have_left_queue(since) {
             return Ok(());
         }
@@ -61,8 +61,8 @@ async fn waiters_are_served_by_ticket(bench: Bench) -> TestResult {
         demand!(named == Some(Ticket::new(ahead, 0)), "a refusal that names the nearest ticket"; "{refusal:?}");
         leave(&bench, &claim, ahead).await?;
     }
-    ask(&bench, &claim, 4, bench.long()).await?;
-    let refusal = ask(&bench, &claim, 3, bench.long()).await?;
+    send(&bench, &claim, 4, bench.long()).await?;
+    let refusal = send(&bench, &claim, 3, bench.long()).await?;
     if bench.may_have_left_queue(since) {
         return Ok(());
     }
@@ -82,7 +82,7 @@ async fn an_acquire_without_a_ticket_ignores_the_queue(bench: Bench) -> TestResu
 async fn an_entry_expires(bench: Bench) -> TestResult {
     let claim = queue_of(&bench, &[1, 2], bench.short()).await?;
     bench.sleep(QueuePlace::lifetime(bench.short()) + MOMENT).await;
-    let refusal = ask(&bench, &claim, 3, bench.short()).await?;
+    let refusal = send(&bench, &claim, 3, bench.short()).await?;
     demand!(refusal.is_none(), "a grant after the earlier entries have expired"; "{refusal:?}");
     Ok(())
 }

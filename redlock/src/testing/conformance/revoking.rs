@@ -79,7 +79,7 @@ async fn every_name_that_is_held_is_listed(bench: Bench) -> TestResult {
     for claim in &claims {
         bench
             .one()
-            .ask_to_acquire(bench.fenced(claim, bench.long()))
+            .send_acquire(bench.fenced(claim, bench.long()))
             .await?
             .granted("a name that nobody has")?;
     }

@@ -52,8 +52,8 @@ async fn the_first_poll_sends(bench: Bench) -> TestResult {
     let expected = "a request that takes effect though it is polled only once";
     bench
         .eventually(expected, async || {
-            let look = bench.other().inspect(&claim.name).await?.value;
-            Ok(if look.held { Ok(()) } else { Err(format!("a look shows {look:?}")) })
+            let inspection = bench.other().inspect(&claim.name).await?.value;
+            Ok(if inspection.held { Ok(()) } else { Err(format!("a look shows {inspection:?}")) })
         })
         .await?;
     drop(acquire);
@@ -92,8 +92,8 @@ async fn requests_run_in_the_order_of_their_first_polls(bench: Bench) -> TestRes
         if round >= 12 {
             bench.stays_free(&claim, "behind a release that was sent behind an acquire").await?;
         } else {
-            let look = bench.one().inspect(&claim.name).await?.value;
-            demand!(!look.held, "a release behind an acquire leaves nothing"; "{look:?}");
+            let inspection = bench.one().inspect(&claim.name).await?.value;
+            demand!(!inspection.held, "a release behind an acquire leaves nothing"; "{inspection:?}");
         }
     }
     Ok(())
@@ -128,7 +128,7 @@ async fn any_executor_will_do(bench: Bench) -> TestResult {
     client.probe().await?;
     client.reply("an examination", node().examine()).await?;
     let claim = bench.claim()?;
-    let granted = client.ask_to_acquire(bench.fenced(&claim, bench.long())).await?;
+    let granted = client.send_acquire(bench.fenced(&claim, bench.long())).await?;
     granted.granted("a name that nobody has")?;
     client.extend(&claim, bench.long()).await?.granted("an owner's extension")?;
     if bench.stage.abilities.fencing {

@@ -27,26 +27,26 @@ checks! {
     a_shared_name_does_not_block_a_reader [Sharing]: "The watch of a writer completes if readers have followed it.";
 }
 
-async fn ask(bench: &Bench, claim: &Claim, ttl: Ttl) -> TestResult<Timed<Reply>> {
-    bench.one().ask_to_acquire(AcquireRequest { mode: Shared, ..bench.fenced(claim, ttl) }).await
+async fn send(bench: &Bench, claim: &Claim, ttl: Ttl) -> TestResult<Timed<Reply>> {
+    bench.one().send_acquire(AcquireRequest { mode: Shared, ..bench.fenced(claim, ttl) }).await
 }
 
 /// A new reader of the name of `claim`.
 async fn reader(bench: &Bench, claim: &Claim, ttl: Ttl) -> TestResult<Claim> {
     let reader = bench.rival(claim)?;
-    ask(bench, &reader, ttl).await?.granted("a reader without a writer").map(|_| reader)
+    send(bench, &reader, ttl).await?.granted("a reader without a writer").map(|_| reader)
 }
 
 async fn extend(bench: &Bench, claim: &Claim) -> TestResult<Timed<Reply>> {
     bench
         .one()
-        .ask_to_extend(ExtendRequest { mode: Shared, ..bench.one().extension(claim, bench.short()) })
+        .send_extend(ExtendRequest { mode: Shared, ..bench.one().extension(claim, bench.short()) })
         .await
 }
 
 async fn restore(bench: &Bench, claim: &Claim) -> TestResult<Timed<Reply>> {
     let extension = bench.one().extension(claim, bench.long());
-    bench.one().ask_to_extend(ExtendRequest { mode: Shared, restore: true, ..extension }).await
+    bench.one().send_extend(ExtendRequest { mode: Shared, restore: true, ..extension }).await
 }
 
 async fn release(bench: &Bench, claim: &Claim, had_entry: bool) -> TestResult {
@@ -66,7 +66,7 @@ async fn readers_exclude_only_writers(bench: Bench) -> TestResult {
         release(&bench, reader, false).await?;
     }
     bench.other().acquire(&writer, ttl).await?.granted("a writer after the last reader")?;
-    ask(&bench, &readers[0], ttl).await?.refused(Held, "a reader beside a writer")?;
+    send(&bench, &readers[0], ttl).await?.refused(Held, "a reader beside a writer")?;
     release(&bench, &readers[0], false).await
 }
 
@@ -103,7 +103,7 @@ async fn a_reader_yields_to_earlier_writers(bench: Bench) -> TestResult {
         let request = bench.fenced(&bench.rival(&first)?, bench.long());
         bench
             .one()
-            .ask_to_acquire(AcquireRequest { mode: ticket.mode(), place: Some(place(ticket)), ..request })
+            .send_acquire(AcquireRequest { mode: ticket.mode(), place: Some(place(ticket)), ..request })
             .await
     };
     let writer = Ticket::new(2, 0);
@@ -115,7 +115,7 @@ async fn a_reader_yields_to_earlier_writers(bench: Bench) -> TestResult {
     };
     queue(writer).await?.refused(Held, "a writer beside a reader")?;
     waits(queue(later).await?, "a reader behind a writer")?;
-    waits(ask(&bench, &bench.rival(&first)?, bench.long()).await?, "a reader without a ticket")?;
+    waits(send(&bench, &bench.rival(&first)?, bench.long()).await?, "a reader without a ticket")?;
     queue(earlier).await?.granted("a reader ahead of the writer")?;
     extend(&bench, &first).await?.granted("a renewal while a writer waits")?;
     bench.one().reply("a leave", bench.one().node.clone().leave_queue(place(writer))).await?;
@@ -132,15 +132,15 @@ async fn readers_and_writers_use_one_counter(bench: Bench) -> TestResult {
     client.release(&writer).await?;
     let reader = bench.rival(&writer)?;
     let raise =
-        || client.ask_to_raise(RaiseRequest { mode: Shared, ..client.raising(&reader, ttl, before + 9) });
+        || client.send_raise(RaiseRequest { mode: Shared, ..client.raising(&reader, ttl, before + 9) });
     raise().await?.refused(Missing, "a raise without an entry")?;
     for _ in 0..2 {
-        let token = ask(&bench, &reader, ttl).await?.granted("a reader")?.counter()?;
+        let token = send(&bench, &reader, ttl).await?.granted("a reader")?.counter()?;
         demand!(token == before + 1, "the next token, also for a repeated request"; "{token} after {before}");
     }
     raise().await?.granted("the raise of a reader")?;
     release(&bench, &reader, true).await?;
-    let after = client.ask_to_acquire(bench.fenced(&writer, ttl)).await?.granted("a writer")?.counter()?;
+    let after = client.send_acquire(bench.fenced(&writer, ttl)).await?.granted("a writer")?.counter()?;
     demand!(after > before + 9, "a token above that of the reader"; "{after}");
     Ok(())
 }

@@ -6,7 +6,7 @@ use futures::FutureExt;
 
 use super::bench::Bench;
 use super::check::{Stop, TestResult, checks, demand};
-use super::client::{Claim, Client, PATIENCE};
+use super::client::{Claim, Client, EVENT_TIMEOUT};
 use super::releasing::is_gone_when_settled;
 use super::subject::Hook;
 use crate::id::Instant;
@@ -27,9 +27,9 @@ checks! {
 }
 
 /// The deadline of requests that get no reply.
-const VAIN: Duration = Duration::from_millis(150);
+const UNANSWERED_TIMEOUT: Duration = Duration::from_millis(150);
 /// More requests than any node should keep.
-const MANY: usize = 100_000;
+const FLOOD_SIZE: usize = 100_000;
 
 /// Drop guard: resumes the paused store.
 struct Stopped(Option<Hook>);
@@ -50,45 +50,45 @@ impl Drop for Stopped {
     }
 }
 
-type Asked = NodeFuture<Reply>;
+type PendingReply = NodeFuture<Reply>;
 type EarlyReply = Option<Result<Reply, NodeError>>;
 
 /// Sends requests while the store is paused, and resumes it after `deadline`.
-async fn ask_in_vain<const N: usize>(
+async fn send_unanswered<const N: usize>(
     bench: &Bench,
     deadline: Instant,
-    mut asked: [Asked; N],
-) -> [(Asked, EarlyReply); N] {
+    mut pending: [PendingReply; N],
+) -> [(PendingReply, EarlyReply); N] {
     let stopped = Stopped::new(bench);
-    let first = asked.each_mut().map(|asked| asked.now_or_never());
+    let first = pending.each_mut().map(|pending| pending.now_or_never());
     bench.sleep(deadline.saturating_since(bench.now()) + Duration::from_millis(20)).await;
     let mut first = first.into_iter();
-    let asked = asked.map(|mut asked| {
+    let pending = pending.map(|mut pending| {
         let early = first.next().flatten();
-        let reply = if early.is_some() { early } else { (&mut asked).now_or_never() };
-        (asked, reply)
+        let reply = if early.is_some() { early } else { (&mut pending).now_or_never() };
+        (pending, reply)
     });
     drop(stopped);
-    asked
+    pending
 }
 
-fn acquire(client: &Client, request: AcquireRequest) -> Asked {
+fn acquire(client: &Client, request: AcquireRequest) -> PendingReply {
     client.node.clone().acquire(request)
 }
 
 async fn a_silent_store_gives_no_vote(bench: Bench) -> TestResult {
     let (held, _) = bench.held_by(bench.one(), bench.long()).await?;
     let (free, rival) = (bench.claim()?, bench.rival(&held)?);
-    let deadline = bench.now().saturating_add(VAIN);
+    let deadline = bench.now().saturating_add(UNANSWERED_TIMEOUT);
     let taking = AcquireRequest { deadline, ..bench.one().acquisition(&free, bench.long()) };
     let contending = AcquireRequest { deadline, ..bench.other().acquisition(&rival, bench.long()) };
     let mut extension = bench.one().extension(&held, bench.long());
     extension.deadline = deadline;
     let extending = bench.one().node.clone().extend(extension);
-    let asked = [acquire(bench.one(), taking), acquire(bench.other(), contending), extending];
-    let asked = ask_in_vain(&bench, deadline, asked).await;
+    let pending = [acquire(bench.one(), taking), acquire(bench.other(), contending), extending];
+    let pending = send_unanswered(&bench, deadline, pending).await;
     let mut has_no_effect = false;
-    for (number, (_, reply)) in asked.iter().enumerate() {
+    for (number, (_, reply)) in pending.iter().enumerate() {
         match reply {
             None => {}
             Some(Err(error)) => has_no_effect |= number == 0 && error.effect == Effect::None,
@@ -99,7 +99,7 @@ async fn a_silent_store_gives_no_vote(bench: Bench) -> TestResult {
             }
         }
     }
-    drop(asked);
+    drop(pending);
     bench.be_ready().await?;
     if has_no_effect {
         bench.stays_free(&free, "behind an error without effect").await?;
@@ -115,20 +115,20 @@ async fn what_has_queued_up_takes_nothing_late(bench: Bench) -> TestResult {
         LateRequests::EndsInTime => bench.short(),
     };
     let sent = bench.now();
-    let deadline = sent.saturating_add(VAIN);
+    let deadline = sent.saturating_add(UNANSWERED_TIMEOUT);
     let request = |claim| AcquireRequest { deadline, ..bench.one().acquisition(claim, ttl) };
     let mut restoring = bench.one().extension(&claims[2], ttl);
     (restoring.deadline, restoring.restore) = (deadline, true);
     let mut extension = bench.one().extension(&held, ttl);
     extension.deadline = deadline;
     let node = || bench.one().node.clone();
-    let asked = [
+    let pending = [
         acquire(bench.one(), request(&claims[0])),
         acquire(bench.one(), request(&claims[1])),
         node().extend(restoring),
         node().extend(extension),
     ];
-    let asked = ask_in_vain(&bench, deadline, asked).await;
+    let pending = send_unanswered(&bench, deadline, pending).await;
     bench.be_ready().await?;
     match bench.stage.abilities.late_requests {
         LateRequests::Refused => {
@@ -141,39 +141,39 @@ async fn what_has_queued_up_takes_nothing_late(bench: Bench) -> TestResult {
         LateRequests::EndsInTime => {
             // Allow for two roundings, and for a stall before the store notices.
             let end = sent.saturating_add(ttl.get() + 3 * bench.stage.abilities.ttl_granularity);
-            let end = end.saturating_add(PATIENCE);
+            let end = end.saturating_add(EVENT_TIMEOUT);
             for claim in claims.iter().chain([&held]) {
                 ends_until(&bench, claim, end).await?;
             }
         }
     }
-    drop(asked);
+    drop(pending);
     Ok(())
 }
 
 /// Checks that the name is free for an inspection that is sent at `end` or earlier, and stays free.
 async fn ends_until(bench: &Bench, claim: &Claim, end: Instant) -> TestResult {
     loop {
-        let look = bench.other().inspect(&claim.name).await?;
-        if !look.value.held {
+        let inspection = bench.other().inspect(&claim.name).await?;
+        if !inspection.value.held {
             return bench.stays_free(claim, "when what ran late has ended").await;
         }
         let expected = "what ran late ends as if it had run in time";
-        demand!(look.sent < end, expected; "a look shows {:?}", look.value);
+        demand!(inspection.sent < end, expected; "a look shows {:?}", inspection.value);
         bench.sleep(Duration::from_millis(20)).await;
     }
 }
 
 async fn a_silent_store_is_released_behind(bench: Bench) -> TestResult {
     let claim = bench.claim()?;
-    let deadline = bench.now().saturating_add(2 * VAIN);
+    let deadline = bench.now().saturating_add(2 * UNANSWERED_TIMEOUT);
     let request = AcquireRequest { deadline, ..bench.one().acquisition(&claim, bench.long()) };
     let stopped = Stopped::new(&bench);
     // Both are sent, and given up.
     let _ = acquire(bench.one(), request).now_or_never();
     let release = ReleaseRequest::new(claim.name.clone(), claim.owner, Some(deadline));
     let _ = bench.one().node.clone().release(release).now_or_never();
-    bench.sleep(VAIN / 3).await;
+    bench.sleep(UNANSWERED_TIMEOUT / 3).await;
     drop(stopped);
     bench.be_ready().await?;
     is_gone_when_settled(&bench, &claim, deadline).await
@@ -184,7 +184,7 @@ async fn what_waits_is_bounded(bench: Bench) -> TestResult {
     let stopped = Stopped::new(&bench);
     let mut waiting = Vec::new();
     let mut refused = None;
-    for _ in 0..MANY {
+    for _ in 0..FLOOD_SIZE {
         let request = ReleaseRequest::new(claim.name.clone(), claim.owner, None);
         let mut release = bench.one().node.clone().release(request);
         match (&mut release).now_or_never() {
@@ -198,7 +198,7 @@ async fn what_waits_is_bounded(bench: Bench) -> TestResult {
             break;
         }
     }
-    let (many, waits) = (waiting.len() == MANY, waiting.len());
+    let (many, waits) = (waiting.len() == FLOOD_SIZE, waiting.len());
     drop(waiting);
     drop(stopped);
     bench.be_ready().await?;

@@ -19,9 +19,9 @@ use crate::env::fresh_owner;
 use crate::node::{Abilities, Incarnation, Mark, MarkRequest, MemoryStatus, NodeSetConfig};
 
 /// The timeout of one check.
-const LIMIT: Duration = Duration::from_secs(60);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(60);
 /// The number of concurrent checks. A slow store still serves them all within their timeouts.
-const AT_ONCE: usize = 24;
+const MAX_CONCURRENT_CHECKS: usize = 24;
 
 /// Two clients of one store, and one of another namespace of it.
 pub(super) struct Stage {
@@ -90,10 +90,10 @@ impl Stage {
         let applies: Vec<_> = checks.iter().map(|check| self.applies(check)).collect();
         let ready = |at: usize| applies[at].is_none();
         let together = (0..checks.len()).filter(|&at| ready(at) && !checks[at].is_alone());
-        let together = together.map(async |at| (at, self.look(&checks[at]).await));
-        let mut done: Vec<_> = stream::iter(together).buffer_unordered(AT_ONCE).collect().await;
+        let together = together.map(async |at| (at, self.run_check(&checks[at]).await));
+        let mut done: Vec<_> = stream::iter(together).buffer_unordered(MAX_CONCURRENT_CHECKS).collect().await;
         for at in (0..checks.len()).filter(|&at| ready(at) && checks[at].is_alone()) {
-            done.push((at, self.look(&checks[at]).await));
+            done.push((at, self.run_check(&checks[at]).await));
         }
         let or_not = |why: Option<String>| (why.map_or(Outcome::Ok, Outcome::NotApplicable), Duration::ZERO);
         let mut outcomes: Vec<_> = applies.into_iter().map(or_not).collect();
@@ -107,10 +107,10 @@ impl Stage {
         check.needs.iter().find(unmet).map(ToString::to_string)
     }
 
-    async fn look(self: &Arc<Self>, check: &Check) -> (Outcome, Duration) {
+    async fn run_check(self: &Arc<Self>, check: &Check) -> (Outcome, Duration) {
         let bench = Bench::new(self, check.name);
         let (body, is_alone) = (check.body, check.is_alone());
-        let looked = guarded(async {
+        let running = guarded(async {
             if is_alone {
                 bench.be_ready().await?;
             }
@@ -118,10 +118,12 @@ impl Stage {
         });
         let env = &self.subject.env;
         let started = env.now();
-        let late = env.sleep_until(started.saturating_add(LIMIT));
-        let result = match select(Box::pin(looked), late).await {
+        let late = env.sleep_until(started.saturating_add(CHECK_TIMEOUT));
+        let result = match select(Box::pin(running), late).await {
             Either::Left((result, _)) => result,
-            Either::Right(_) => Err(Stop::new("the check ends", format!("it had not after {LIMIT:?}"))),
+            Either::Right(_) => {
+                Err(Stop::new("the check ends", format!("it had not after {CHECK_TIMEOUT:?}")))
+            }
         };
         (result.into(), env.now().saturating_since(started))
     }
@@ -144,10 +146,10 @@ async fn guarded<T>(work: impl Future<Output = TestResult<T>>) -> TestResult<T> 
     AssertUnwindSafe(work)
         .catch_unwind()
         .await
-        .unwrap_or_else(|panic| Err(Stop::new("no panic", format!("a panic: {}", words(&*panic)))))
+        .unwrap_or_else(|panic| Err(Stop::new("no panic", format!("a panic: {}", panic_message(&*panic)))))
 }
 
-fn words(panic: &(dyn Any + Send)) -> &str {
+fn panic_message(panic: &(dyn Any + Send)) -> &str {
     let owned = panic.downcast_ref::<String>().map(String::as_str);
     owned.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("it says nothing")
 }

@@ -24,7 +24,7 @@ async fn stands(client: &Client, name: &LockName) -> TestResult<Watch> {
     Ok(client.reply("a watch", client.node.clone().watch(name.clone())).await?.value)
 }
 
-async fn told(client: &Client, watch: Watch) -> TestResult {
+async fn notified(client: &Client, watch: Watch) -> TestResult {
     client.reply("a watch on a name that has become free", watch).await.map(drop)
 }
 
@@ -32,7 +32,7 @@ async fn a_watch_on_a_free_name_completes(bench: Bench) -> TestResult {
     let claim = bench.claim()?;
     for client in [bench.one(), bench.other()] {
         let watch = stands(client, &claim.name).await?;
-        told(client, watch).await?;
+        notified(client, watch).await?;
     }
     Ok(())
 }
@@ -43,18 +43,18 @@ async fn a_watch_tells_of_a_release(bench: Bench) -> TestResult {
             let (claim, _) = bench.held_by(holder, bench.long()).await?;
             let watch = stands(waiter, &claim.name).await?;
             holder.release(&claim).await?;
-            told(waiter, watch).await?;
+            notified(waiter, watch).await?;
         }
         // Again on a name that was watched already, and released by a client that did not acquire it.
         let (claim, _) = bench.held_by(holder, bench.long()).await?;
         let watch = stands(waiter, &claim.name).await?;
         waiter.release(&claim).await?;
-        told(waiter, watch).await?;
+        notified(waiter, watch).await?;
         let rival = bench.rival(&claim)?;
         holder.acquire(&rival, bench.long()).await?.granted("what was released")?;
         let watch = stands(waiter, &claim.name).await?;
         holder.release(&rival).await?;
-        told(waiter, watch).await?;
+        notified(waiter, watch).await?;
     }
     Ok(())
 }
@@ -62,7 +62,7 @@ async fn a_watch_tells_of_a_release(bench: Bench) -> TestResult {
 async fn a_watch_tells_of_the_end(bench: Bench) -> TestResult {
     let (claim, _) = bench.held_by(bench.one(), bench.short()).await?;
     let watch = stands(bench.other(), &claim.name).await?;
-    told(bench.other(), watch).await
+    notified(bench.other(), watch).await
 }
 
 async fn a_watch_is_silent_while_the_name_is_held(bench: Bench) -> TestResult {
@@ -85,8 +85,8 @@ async fn watches_do_not_know_of_each_other(bench: Bench) -> TestResult {
     let third = stands(bench.one(), &claim.name).await?;
     drop(second);
     bench.one().release(&claim).await?;
-    told(bench.other(), first).await?;
-    told(bench.one(), third).await
+    notified(bench.other(), first).await?;
+    notified(bench.one(), third).await
 }
 
 async fn a_watch_takes_nothing(bench: Bench) -> TestResult {

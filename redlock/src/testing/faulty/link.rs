@@ -11,7 +11,7 @@ use super::FaultyNode;
 use crate::id::Instant;
 
 /// More requests than this do not wait on one connection.
-const MOST_QUEUED: usize = 4_096;
+const MAX_QUEUED_REQUESTS: usize = 4_096;
 
 /// A request on its way.
 pub(super) struct Job {
@@ -55,7 +55,7 @@ impl Links {
     /// Puts a request on the current connection; `None` if it is full.
     pub(super) fn send(&mut self, job: Job) -> Option<Sent> {
         let link = self.links.entry(self.current).or_insert_with(Link::new);
-        if link.queue.len() >= MOST_QUEUED {
+        if link.queue.len() >= MAX_QUEUED_REQUESTS {
             return None;
         }
         link.queue.push_back(job);

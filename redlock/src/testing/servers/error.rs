@@ -68,7 +68,7 @@ pub enum ServerError {
 debug_as_message!(ServerError);
 
 /// How long servers may take to find each other. It is long because the machine may be busy with other tests.
-const LIMIT: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Waits until a condition is true.
 pub(super) fn eventually(
@@ -76,7 +76,7 @@ pub(super) fn eventually(
     server: &str,
     mut holds: impl FnMut() -> Result<bool, ServerError>,
 ) -> Result<(), ServerError> {
-    let deadline = Instant::now() + LIMIT;
+    let deadline = Instant::now() + TIMEOUT;
     while !holds()? {
         if Instant::now() >= deadline {
             let server = format!("redis on {server}");

@@ -8,7 +8,7 @@ pub(super) const NAME: &str = "locker";
 
 /// The default permissions of this user.
 #[cfg(feature = "redis")]
-pub(super) fn documented_rights(trust_aof: bool) -> Option<String> {
+pub(super) fn documented_permissions(trust_aof: bool) -> Option<String> {
     Some(
         crate::backend::redis::RedisConfig::new("localhost")
             .restart_guard(true)
@@ -19,7 +19,7 @@ pub(super) fn documented_rights(trust_aof: bool) -> Option<String> {
 
 /// Without the Redis backend there is no such user.
 #[cfg(not(feature = "redis"))]
-pub(super) fn documented_rights(_trust_aof: bool) -> Option<String> {
+pub(super) fn documented_permissions(_trust_aof: bool) -> Option<String> {
     None
 }
 
@@ -31,8 +31,8 @@ pub(super) fn new_password() -> io::Result<String> {
 }
 
 /// The line for the server's configuration file.
-pub(super) fn directive(rights: &str, password: &str) -> String {
+pub(super) fn directive(permissions: &str, password: &str) -> String {
     let quoted = |word: &str| format!(" \"{}\"", word.replace('\\', "\\\\").replace('"', "\\\""));
-    let rights: String = rights.split_ascii_whitespace().map(quoted).collect();
-    format!("user {NAME} reset on >{password}{rights}\n")
+    let permissions: String = permissions.split_ascii_whitespace().map(quoted).collect();
+    format!("user {NAME} reset on >{password}{permissions}\n")
 }

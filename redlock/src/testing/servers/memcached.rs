@@ -18,8 +18,8 @@ use super::{ServerError, port, program};
 pub use options::MemcachedOptions;
 
 /// How long a server may take to get ready. It is long because the machine may be busy with other tests.
-const START_LIMIT: Duration = Duration::from_secs(30);
-const COMMAND_LIMIT: Duration = Duration::from_secs(5);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A memcached server for a test. Dropping it kills the process and removes its directory.
 pub struct MemcachedServer {
@@ -95,7 +95,7 @@ impl MemcachedServer {
         let mut command = Command::new(&self.program);
         command.args(self.options.command_line(self.port, self.directory()));
         command.env("MEMCACHED_PORT_FILENAME", &ready_file);
-        self.home.start(&self.name(), &mut command, START_LIMIT, || ready_file.exists())
+        self.home.start(&self.name(), &mut command, START_TIMEOUT, || ready_file.exists())
     }
 
     /// Changes its wall clock. memcached reads this clock only when it starts, and then counts with a
@@ -124,7 +124,7 @@ impl MemcachedServer {
     pub fn talk(&self, request: &str, end: &str) -> Result<String, ServerError> {
         let run = || -> io::Result<String> {
             let mut stream = TcpStream::connect(self.address())?;
-            stream.set_read_timeout(Some(COMMAND_LIMIT))?;
+            stream.set_read_timeout(Some(COMMAND_TIMEOUT))?;
             stream.write_all(request.as_bytes())?;
             let mut reply = Vec::new();
             let mut part = [0; 4096];

@@ -27,8 +27,8 @@ pub struct RedisOptions {
     /// The configuration of a sentinel. If it is set, a sentinel is started instead of a server.
     pub(super) sentinel: Option<String>,
     pub(super) clock_shim: Option<PathBuf>,
-    pub(super) rights: Option<String>,
-    has_custom_rights: bool,
+    pub(super) permissions: Option<String>,
+    has_custom_permissions: bool,
     /// The password of the user with these permissions. A random one by default.
     pub(super) lock_password: Option<String>,
     args: Vec<String>,
@@ -51,8 +51,8 @@ impl RedisOptions {
     /// Adds arguments to the command line, for directives with several values:
     /// `.args(["--replicaof", "127.0.0.1", "7001"])`.
     #[must_use]
-    pub fn args<I: IntoIterator<Item: Into<String>>>(mut self, words: I) -> Self {
-        self.args.extend(words.into_iter().map(Into::into));
+    pub fn args<I: IntoIterator<Item: Into<String>>>(mut self, args: I) -> Self {
+        self.args.extend(args.into_iter().map(Into::into));
         self
     }
 
@@ -61,8 +61,8 @@ impl RedisOptions {
     #[must_use]
     pub fn persistent(mut self) -> Self {
         self.persistent = true;
-        if !self.has_custom_rights {
-            self.rights = lock_user::documented_rights(true);
+        if !self.has_custom_permissions {
+            self.permissions = lock_user::documented_permissions(true);
         }
         self
     }
@@ -106,8 +106,8 @@ impl RedisOptions {
     /// `RedisConfig::acl_rule` returns the permissions for other configurations.
     #[must_use]
     pub fn rights(mut self, rule: impl Into<String>) -> Self {
-        self.rights = Some(rule.into());
-        self.has_custom_rights = true;
+        self.permissions = Some(rule.into());
+        self.has_custom_permissions = true;
         self
     }
 
@@ -130,8 +130,8 @@ impl RedisOptions {
             tls: None,
             sentinel: None,
             clock_shim: None,
-            rights: lock_user::documented_rights(false),
-            has_custom_rights: false,
+            permissions: lock_user::documented_permissions(false),
+            has_custom_permissions: false,
             lock_password: None,
             args: Vec::new(),
         }
@@ -141,7 +141,7 @@ impl RedisOptions {
     /// changes its configuration while it runs.
     pub(super) fn sentinel(configuration: String, of: &Self) -> Self {
         let (program, tls) = (of.program.clone(), of.tls.clone());
-        Self { program, sentinel: Some(configuration), tls, rights: None, ..Self::new() }
+        Self { program, sentinel: Some(configuration), tls, permissions: None, ..Self::new() }
     }
 
     pub(super) fn chosen_program(&self) -> Result<PathBuf, ServerError> {
@@ -187,7 +187,7 @@ impl RedisOptions {
 impl fmt::Debug for RedisOptions {
     /// Omits the command line, which may contain a password.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { program, host, port, persistent, tls, clock_shim, rights, .. } = self;
+        let Self { program, host, port, persistent, tls, clock_shim, permissions, .. } = self;
         f.debug_struct("RedisOptions")
             .field("program", program)
             .field("host", host)
@@ -195,7 +195,7 @@ impl fmt::Debug for RedisOptions {
             .field("persistent", persistent)
             .field("tls", tls)
             .field("clock_shim", clock_shim)
-            .field("rights", rights)
+            .field("rights", permissions)
             .finish_non_exhaustive()
     }
 }

@@ -16,9 +16,9 @@ use super::{ServerError, home};
 /// The range is below the ports that Linux and macOS use for outgoing connections, so none of those takes the
 /// port of a server that is down. It is also below 55535, because the cluster bus of Redis uses the port +
 /// 10000.
-const FIRST: u16 = 20_000;
-const LAST: u16 = 32_767;
-const TRIES: u32 = 100;
+const MIN_PORT: u16 = 20_000;
+const MAX_PORT: u16 = 32_767;
+const MAX_ATTEMPTS: u32 = 100;
 
 /// Finds a port on which nobody listens, outside of the range for outgoing connections.
 ///
@@ -30,9 +30,9 @@ const TRIES: u32 = 100;
 /// If there is no free port, or no random number to choose one.
 pub fn free(host: &str) -> io::Result<u16> {
     let mut last_error = io::Error::from(io::ErrorKind::AddrInUse);
-    for _ in 0..TRIES {
+    for _ in 0..MAX_ATTEMPTS {
         let random = SysRng.try_next_u32().map_err(io::Error::other)?;
-        let port = FIRST + (random % u32::from(LAST - FIRST + 1)) as u16;
+        let port = MIN_PORT + (random % u32::from(MAX_PORT - MIN_PORT + 1)) as u16;
         match TcpListener::bind((host, port)) {
             Ok(_) if reserve(port) => return Ok(port),
             Ok(_) => {}
@@ -52,10 +52,10 @@ pub(super) fn retry_if_taken<T>(
     fixed: Option<u16>,
     start: impl Fn() -> Result<T, ServerError>,
 ) -> Result<T, ServerError> {
-    const STARTS: u32 = 20;
+    const MAX_STARTS: u32 = 20;
     // ZooKeeper logs the second text if its port for elections is taken.
     let is_taken = |log: &str| log.contains("already in use") || log.contains("Leaving listener");
-    for _ in 1..STARTS {
+    for _ in 1..MAX_STARTS {
         match start() {
             Err(ServerError::NotStarted { log, .. }) if fixed.is_none() && is_taken(&log) => {}
             result => return result,

@@ -13,8 +13,8 @@ use super::resp::Connection;
 use super::{RedisOptions, Reply, ServerError, lock_user, port};
 
 /// How long a server may take to get ready. It is long because the machine may be busy with other tests.
-const START_LIMIT: Duration = Duration::from_secs(30);
-const COMMAND_LIMIT: Duration = Duration::from_secs(5);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A Redis or Valkey server for a test. Dropping it kills the process and removes its directory.
 pub struct RedisServer {
@@ -100,7 +100,7 @@ impl RedisServer {
     }
 
     fn log_in(&self) -> String {
-        match &self.options.rights {
+        match &self.options.permissions {
             Some(_) => format!("{}:{}@", lock_user::NAME, self.password),
             None => String::new(),
         }
@@ -126,7 +126,7 @@ impl RedisServer {
             None => "Ready to accept connections",
             Some(_) => "+monitor master",
         };
-        self.home.start(&self.name(), &mut command, START_LIMIT, || self.home.log().contains(ready))
+        self.home.start(&self.name(), &mut command, START_TIMEOUT, || self.home.log().contains(ready))
     }
 
     /// Changes its wall clock immediately. Expiry and TIME use the new time from the next command on. The
@@ -162,7 +162,7 @@ impl RedisServer {
     /// [`ServerError::Refused`] if the server replies with an error, [`ServerError::Io`] if there is no
     /// reply in time.
     pub fn command(&self, command: &[&str]) -> Result<Reply, ServerError> {
-        self.command_within(COMMAND_LIMIT, command)
+        self.command_within(COMMAND_TIMEOUT, command)
     }
 
     /// As [`command`](Self::command), with another time limit for each wait.
@@ -223,10 +223,12 @@ impl RedisServer {
             return Ok(path);
         }
         let path = self.directory().join("redis.conf");
-        let rights = self.options.rights.as_deref();
+        let permissions = self.options.permissions.as_deref();
         fs::write(
             &path,
-            rights.map(|rights| lock_user::directive(rights, &self.password)).unwrap_or_default(),
+            permissions
+                .map(|permissions| lock_user::directive(permissions, &self.password))
+                .unwrap_or_default(),
         )?;
         Ok(path)
     }

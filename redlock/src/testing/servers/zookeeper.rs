@@ -12,7 +12,7 @@ use super::{ServerError, port, program};
 pub use member::ZooKeeperMember;
 
 /// How long an ensemble may take to get ready. It is long because the machine may be busy with other tests.
-const START_LIMIT: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Where distributions install the jars. `ZOOKEEPER_HOME` takes precedence.
 const USUAL_JARS: &[&str] =
@@ -89,7 +89,7 @@ impl ZooKeeperOptions {
             .collect::<Result<Vec<_>, _>>()?;
         // Start all members before waiting, because none is ready without a majority.
         members.iter().try_for_each(ZooKeeperMember::launch)?;
-        members.iter().try_for_each(|member| member.wait_until_ready(START_LIMIT))?;
+        members.iter().try_for_each(|member| member.wait_until_ready(START_TIMEOUT))?;
         Ok(ZooKeeperEnsemble { members })
     }
 }
@@ -158,7 +158,7 @@ impl ZooKeeperEnsemble {
     /// # Errors
     /// [`ServerError::Io`] if no member replies within a few seconds.
     pub fn children(&self, path: &str) -> Result<Vec<String>, ServerError> {
-        let mut children = self.ask(|member| member.children(path))?.unwrap_or_default();
+        let mut children = self.query(|member| member.children(path))?.unwrap_or_default();
         children.sort_unstable();
         Ok(children)
     }
@@ -168,7 +168,7 @@ impl ZooKeeperEnsemble {
     /// # Errors
     /// As [`children`](Self::children), and if reading it requires credentials.
     pub fn data(&self, path: &str) -> Result<Option<Vec<u8>>, ServerError> {
-        self.ask(|member| member.data(path))
+        self.query(|member| member.data(path))
     }
 
     /// The paths of all ephemeral znodes, which end with the session of their client, sorted.
@@ -176,7 +176,7 @@ impl ZooKeeperEnsemble {
     /// # Errors
     /// As [`children`](Self::children).
     pub fn ephemerals(&self) -> Result<Vec<String>, ServerError> {
-        let dump = self.ask(|member| member.word("dump"))?;
+        let dump = self.query(|member| member.word("dump"))?;
         // The output lists sessions by number, and their znodes by path.
         let mut paths: Vec<_> =
             dump.lines().map(str::trim).filter(|line| line.starts_with('/')).map(str::to_owned).collect();
@@ -186,11 +186,11 @@ impl ZooKeeperEnsemble {
 
     /// Asks the members one after the other, starting with the leader, until one replies. After a kill this
     /// can take a moment.
-    fn ask<T>(
+    fn query<T>(
         &self,
         question: impl Fn(&ZooKeeperMember) -> Result<T, ServerError>,
     ) -> Result<T, ServerError> {
-        let deadline = Instant::now() + START_LIMIT / 4;
+        let deadline = Instant::now() + START_TIMEOUT / 4;
         loop {
             let mut error = None;
             let leader = self.leader().unwrap_or(0);

@@ -23,7 +23,7 @@ type TimerKey = (Instant, u64);
 /// The id of the future given to `block_on`. That future is on the caller's stack, not in the list of tasks.
 const MAIN: TaskId = 0;
 /// More polls than this without time passing count as an endless loop.
-const MOST_POLLS_AT_ONE_TIME: u32 = 1_000_000;
+const MAX_POLLS_PER_INSTANT: u32 = 1_000_000;
 
 pub(super) struct Executor {
     state: Mutex<State>,
@@ -222,7 +222,7 @@ impl Executor {
             };
             polls += 1;
             assert!(
-                polls <= MOST_POLLS_AT_ONE_TIME,
+                polls <= MAX_POLLS_PER_INSTANT,
                 "livelock: {polls} polls at {:?} and time does not pass",
                 self.now(None)
             );

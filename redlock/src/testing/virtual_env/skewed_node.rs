@@ -52,16 +52,16 @@ impl SkewedNode {
     }
 
     /// Sends a request, and reads the node's clock when the reply arrives.
-    async fn ask<T: Clone + Send + Sync + 'static>(
+    async fn send<T: Clone + Send + Sync + 'static>(
         self: &Arc<Self>,
-        asked: NodeFuture<T>,
+        request: NodeFuture<T>,
     ) -> Result<T, NodeError> {
         // The guards that a crash drops must not release their locks.
         if self.executor.has_crashed(self.client) {
             return std::future::pending().await;
         }
         let (node, sent) = (Arc::clone(self), self.now());
-        let mut reply = asked.inspect_ok(move |_| node.sample(sent)).shared();
+        let mut reply = request.inspect_ok(move |_| node.sample(sent)).shared();
         if let Some(reply) = (&mut reply).now_or_never() {
             return reply;
         }
@@ -90,50 +90,50 @@ impl NodeWrapper for SkewedNode {
     }
 
     fn probe(self: Arc<Self>) -> NodeFuture<Identity> {
-        Box::pin(async move { self.ask(Arc::clone(&self.node).probe()).await })
+        Box::pin(async move { self.send(Arc::clone(&self.node).probe()).await })
     }
 
     fn acquire(self: Arc<Self>, mut request: AcquireRequest) -> NodeFuture<Reply> {
         Box::pin(async move {
             request.deadline = self.deadline(request.deadline);
-            self.ask(Arc::clone(&self.node).acquire(request)).await
+            self.send(Arc::clone(&self.node).acquire(request)).await
         })
     }
 
     fn extend(self: Arc<Self>, mut request: ExtendRequest) -> NodeFuture<Reply> {
         Box::pin(async move {
             request.deadline = self.deadline(request.deadline);
-            self.ask(Arc::clone(&self.node).extend(request)).await
+            self.send(Arc::clone(&self.node).extend(request)).await
         })
     }
 
     fn raise(self: Arc<Self>, mut request: RaiseRequest) -> NodeFuture<Reply> {
         Box::pin(async move {
             request.deadline = self.deadline(request.deadline);
-            self.ask(Arc::clone(&self.node).raise(request)).await
+            self.send(Arc::clone(&self.node).raise(request)).await
         })
     }
 
     fn release(self: Arc<Self>, mut request: ReleaseRequest) -> NodeFuture<Released> {
         Box::pin(async move {
             request.unsettled = request.unsettled.map(|at| self.settled_after(at));
-            self.ask(Arc::clone(&self.node).release(request)).await
+            self.send(Arc::clone(&self.node).release(request)).await
         })
     }
 
     fn revoke(self: Arc<Self>, mut request: RevokeRequest) -> NodeFuture<Reply> {
         Box::pin(async move {
             request.deadline = self.deadline(request.deadline);
-            self.ask(Arc::clone(&self.node).revoke(request)).await
+            self.send(Arc::clone(&self.node).revoke(request)).await
         })
     }
 
     fn period(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
-        Box::pin(async move { self.ask(Arc::clone(&self.node).period(request)).await })
+        Box::pin(async move { self.send(Arc::clone(&self.node).period(request)).await })
     }
 
     fn period_by_key(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
-        Box::pin(async move { self.ask(Arc::clone(&self.node).period_by_key(request)).await })
+        Box::pin(async move { self.send(Arc::clone(&self.node).period_by_key(request)).await })
     }
 
     fn clock(&self) -> Option<ClockReading> {
@@ -141,11 +141,11 @@ impl NodeWrapper for SkewedNode {
     }
 
     fn mark(self: Arc<Self>, request: MarkRequest) -> NodeFuture<MemoryStatus> {
-        Box::pin(async move { self.ask(Arc::clone(&self.node).mark(request)).await })
+        Box::pin(async move { self.send(Arc::clone(&self.node).mark(request)).await })
     }
 
     fn swap_roster(self: Arc<Self>, expected: Vec<u8>, new: Vec<u8>) -> NodeFuture<Vec<u8>> {
-        Box::pin(async move { self.ask(Arc::clone(&self.node).swap_roster(expected, new)).await })
+        Box::pin(async move { self.send(Arc::clone(&self.node).swap_roster(expected, new)).await })
     }
 }
 

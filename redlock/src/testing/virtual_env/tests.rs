@@ -306,14 +306,14 @@ fn a_clients_deadlines_reach_a_node_in_the_nodes_own_time() {
     sim.block_on(node.clone().probe()).unwrap();
     let name = LockName::new("x").unwrap();
     let owner = OwnerToken::from_bytes([1; OwnerToken::BYTES]);
-    let ask = |deadline| {
+    let acquire_by = |deadline| {
         let request = AcquireRequest::new(name.clone(), owner, Ttl::new(SECOND).unwrap(), deadline);
         sim.block_on(node.clone().acquire(request)).unwrap()
     };
     let now = client.now();
-    assert!(matches!(ask(now.saturating_sub(ms(1))), Reply::Refused(_)));
+    assert!(matches!(acquire_by(now.saturating_sub(ms(1))), Reply::Refused(_)));
     let deadline = now.saturating_add(ms(1));
-    assert!(matches!(ask(deadline), Reply::Granted(_)));
+    assert!(matches!(acquire_by(deadline), Reply::Granted(_)));
     let release = || {
         let request = ReleaseRequest::new(name.clone(), owner, Some(deadline));
         sim.block_on(node.clone().release(request)).unwrap()

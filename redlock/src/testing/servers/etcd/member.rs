@@ -12,7 +12,7 @@ use crate::testing::servers::home::{Home, impl_process_control};
 use crate::testing::servers::{ServerError, program};
 
 /// How long a member may take to get ready. It is long because the machine may be busy with other tests.
-const START_LIMIT: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// One member of an [`EtcdEnsemble`](super::EtcdEnsemble).
 pub struct EtcdMember {
@@ -91,7 +91,7 @@ impl EtcdMember {
     /// # Errors
     /// As [`EtcdOptions::start`]. The member is not running then.
     pub fn wait_until_ready(&self) -> Result<(), ServerError> {
-        self.home.wait_until_ready(&self.name(), START_LIMIT, || self.is_healthy().unwrap_or(false))
+        self.home.wait_until_ready(&self.name(), START_TIMEOUT, || self.is_healthy().unwrap_or(false))
     }
 
     /// Whether it can read with the consent of a majority.

@@ -51,8 +51,8 @@ impl EtcdOptions {
 
     /// Adds words to the command line of every member, for example `.args(["--unsafe-no-fsync"])`.
     #[must_use]
-    pub fn args<I: IntoIterator<Item: Into<String>>>(mut self, words: I) -> Self {
-        self.args.extend(words.into_iter().map(Into::into));
+    pub fn args<I: IntoIterator<Item: Into<String>>>(mut self, args: I) -> Self {
+        self.args.extend(args.into_iter().map(Into::into));
         self
     }
 

@@ -26,8 +26,8 @@ impl MemcachedOptions {
 
     /// Adds arguments to the command line, for example `.args(["-m", "1"])`.
     #[must_use]
-    pub fn args<I: IntoIterator<Item: Into<String>>>(mut self, words: I) -> Self {
-        self.args.extend(words.into_iter().map(Into::into));
+    pub fn args<I: IntoIterator<Item: Into<String>>>(mut self, args: I) -> Self {
+        self.args.extend(args.into_iter().map(Into::into));
         self
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use super::super::ServerError;
 use super::super::home::{self, Home, impl_process_control};
-use super::START_LIMIT;
+use super::START_TIMEOUT;
 use super::operator;
 
 /// Keeps the server small: little memory, little JIT compilation, no forced writes and a small log file.
@@ -68,7 +68,7 @@ impl ZooKeeperMember {
     /// As [`ZooKeeperOptions::start`](super::ZooKeeperOptions::start). The member is not running then.
     pub fn restart(&self) -> Result<(), ServerError> {
         self.launch()?;
-        self.wait_until_ready(START_LIMIT)
+        self.wait_until_ready(START_TIMEOUT)
     }
 
     /// `leader`, `follower` or `standalone`, as reported by the server. `None` if it does not accept clients.
