@@ -1,7 +1,7 @@
-//! Decides which member is asked, and which one next if that one hangs, is gone or is cut off.
+//! Decides which member is tried, and which one next if that one hangs, is gone or is cut off.
 //!
-//! A member that has replied is asked first until another one replies sooner. If it does not reply within a
-//! few usual round trips, the next member is asked as well, and the first reply counts. So a member that
+//! A member that has replied is tried first until another one replies sooner. If it does not reply within a
+//! few usual round trips, the next member is tried as well, and the first reply counts. So a member that
 //! hangs costs one request a fraction of its time, and later requests nothing. This is safe because a request
 //! that runs twice does nothing the second time: transactions compare first, and all leases but one are
 //! revoked.
@@ -25,8 +25,10 @@ use crate::id::Instant;
 use crate::node::{Effect, NodeErrorKind};
 use crate::telemetry;
 
-/// The shortest and the longest time after which another member is asked besides.
-const PATIENCE: (Duration, Duration) = (Duration::from_millis(12), Duration::from_millis(250));
+/// The shortest wait for a reply before the request also goes to the next member.
+const MIN_HEDGE_DELAY: Duration = Duration::from_millis(12);
+/// The longest such wait.
+const MAX_HEDGE_DELAY: Duration = Duration::from_millis(250);
 /// The assumed round trip of the first request.
 const FIRST_ROUND_TRIP: Duration = Duration::from_millis(10);
 
@@ -41,14 +43,17 @@ pub(super) struct Ensemble {
     health: watch::Sender<Health>,
 }
 
-/// The member that was asked, how long it took, and the result.
+/// The member that was tried, how long it took, and the result.
 type Attempt<T> = (usize, Duration, Result<T>);
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 enum Health {
+    /// No request has ended yet.
     Unknown,
-    Works,
-    Fails(String),
+    /// The latest request got a reply.
+    Healthy,
+    /// No member served the latest request, for this reason.
+    Failing(String),
 }
 
 impl Ensemble {
@@ -56,7 +61,7 @@ impl Ensemble {
     pub(super) fn new(node: &Arc<str>, members: Vec<Arc<Member>>, env: Arc<dyn Env>) -> Self {
         let round_trip = AtomicU64::new(micros(FIRST_ROUND_TRIP));
         let health = watch::Sender::new(Health::Unknown);
-        env.spawn(Box::pin(tell(telemetry::Link::new(node), health.subscribe())));
+        env.spawn(Box::pin(report_health(telemetry::Link::new(node), health.subscribe())));
         Self { env, members, preferred: watch::Sender::new(0), round_trip, health }
     }
 
@@ -70,40 +75,48 @@ impl Ensemble {
         if *self.health.borrow() != Health::Unknown {
             return Ok(());
         }
+
+        // The attempts start one after the other, so a healthy first member gets the only connection.
         let connect = |(member, position): (Arc<Member>, u32)| async move {
             sleep(&*self.env, FIRST_ROUND_TRIP * 3 * position).await;
             member.client().await.map(drop)
         };
         let mut attempts: FuturesUnordered<_> = self.members.iter().cloned().zip(0..).map(connect).collect();
+
+        // The first success ends the loop.
         while let Some(Err(failure)) = attempts.next().await {
-            if !failure.elsewhere || attempts.is_empty() {
-                self.fails(&failure.detail);
-                return Err(self.of_all(failure));
+            if !failure.try_elsewhere || attempts.is_empty() {
+                self.record_failure(&failure.detail);
+                return Err(self.ensemble_failure(failure));
             }
         }
         Ok(())
     }
 
-    /// The member that is asked first, and a receiver that reports when it changes.
+    /// The member that is tried first, and a receiver that reports when it changes.
     pub(super) fn preferred(&self) -> (Arc<Member>, watch::Receiver<usize>) {
         let mut changes = self.preferred.subscribe();
         let index = *changes.borrow_and_update();
         (Arc::clone(&self.members[index.min(self.members.len() - 1)]), changes)
     }
 
-    /// The member does not reply, so others are asked first from now on.
+    /// The member does not reply, so others are tried first from now on.
     pub(super) fn avoid(&self, member: &Arc<Member>) {
         self.preferred.send_if_modified(|preferred| {
-            let is_it = self.members.get(*preferred).is_some_and(|known| Arc::ptr_eq(known, member));
-            if is_it {
-                *preferred = (*preferred + 1) % self.members.len();
+            let is_preferred = self.members.get(*preferred).is_some_and(|known| Arc::ptr_eq(known, member));
+            if !is_preferred {
+                return false;
             }
-            is_it && self.members.len() > 1
+
+            *preferred = (*preferred + 1) % self.members.len();
+
+            // A single member stays the preferred one, so there is no change to report.
+            self.members.len() > 1
         });
     }
 
     /// Runs `request` on one member after the other. The request must be harmless when it runs twice. It ends
-    /// by `deadline` at the latest, unless no member has been asked by then.
+    /// by `deadline` at the latest, unless no member has been tried by then.
     pub(super) async fn call<T, F>(
         &self,
         deadline: Instant,
@@ -116,7 +129,7 @@ impl Ensemble {
         self.call_counted(deadline, request).await.map(|(reply, _)| reply)
     }
 
-    /// As [`call`](Self::call), and says how many members were asked. The reply may come from another copy
+    /// As [`call`](Self::call), and returns how many members were tried. The reply may come from another copy
     /// than the one that took effect.
     pub(super) async fn call_counted<T, F>(
         &self,
@@ -127,76 +140,92 @@ impl Ensemble {
         T: Send,
         F: Future<Output = Result<T, Error>> + Send,
     {
-        let mut asked = 0;
+        let mut copies_sent = 0;
         let mut waiting = self.order();
         let mut attempts: FuturesUnordered<BoxFuture<'_, Attempt<T>>> = FuturesUnordered::new();
         let mut worst: Option<Failure> = None;
-        let patience = self.patience(deadline);
+        let hedge_delay = self.hedge_delay(deadline);
         let mut pending = Pending { ensemble: self, has_ended: false };
+
         loop {
-            if let Some(index) = (!waiting.is_empty()).then(|| waiting.remove(0)) {
-                asked += 1;
+            if !waiting.is_empty() {
+                let index = waiting.remove(0);
+                copies_sent += 1;
                 attempts.push(Box::pin(self.attempt(index, &request)));
             }
-            let timer = match waiting.is_empty() {
-                false => sleep(&*self.env, patience),
-                true => Box::pin(std::future::pending()),
+
+            let timer = if waiting.is_empty() {
+                Box::pin(std::future::pending())
+            } else {
+                sleep(&*self.env, hedge_delay)
             };
-            match select(attempts.next(), timer).await {
-                // The request takes too long, so the next member is asked as well.
-                Either::Right(_) => {}
-                Either::Left((None, _)) => {
-                    let failure = worst.unwrap_or_else(|| self.all_rest());
+            let Either::Left((finished, _timer)) = select(attempts.next(), timer).await else {
+                // The request takes too long, so it goes to the next member as well.
+                continue;
+            };
+
+            let Some((index, took, result)) = finished else {
+                // No member is left to try.
+                let failure = worst.unwrap_or_else(|| self.backoff_failure());
+                pending.has_ended = true;
+                self.record_failure(&failure.detail);
+                return Err(self.ensemble_failure(failure));
+            };
+
+            let failure = match result {
+                Ok(reply) => {
                     pending.has_ended = true;
-                    self.fails(&failure.detail);
-                    return Err(self.of_all(failure));
+                    self.record_reply(index, took);
+                    return Ok((reply, copies_sent));
                 }
-                Either::Left((Some((index, took, Ok(reply))), _)) => {
-                    pending.has_ended = true;
-                    self.replied(index, took);
-                    return Ok((reply, asked));
+                Err(failure) => failure,
+            };
+
+            // The other members would fail in the same way.
+            if !failure.try_elsewhere {
+                pending.has_ended = true;
+                self.record_reply(index, took);
+
+                // Another copy of the request may have run, or may still run.
+                let may_have_run =
+                    !attempts.is_empty() || worst.is_some_and(|worst| worst.effect == Effect::Unknown);
+                if may_have_run {
+                    return Err(failure.with_unknown_effect());
                 }
-                Either::Left((Some((index, took, Err(failure))), _)) => {
-                    if !failure.elsewhere {
-                        pending.has_ended = true;
-                        self.replied(index, took);
-                        // Another copy of the request may still run.
-                        let may_have_run = !attempts.is_empty()
-                            || worst.is_some_and(|worst| worst.effect == Effect::Unknown);
-                        let effect = if may_have_run { Effect::Unknown } else { failure.effect };
-                        return Err(Failure { effect, ..failure });
-                    }
-                    if let Some(member) = self.members.get(index) {
-                        member.failed(&failure);
-                    }
-                    let is_worse = |known: &Failure| known.effect == Effect::None;
-                    if worst.as_ref().is_none_or(is_worse) {
-                        worst = Some(failure);
-                    }
-                }
+                return Err(failure);
+            }
+
+            if let Some(member) = self.members.get(index) {
+                member.failed(&failure);
+            }
+
+            // A later failure must not hide that an earlier copy may have taken effect.
+            if worst.as_ref().is_none_or(|known| known.effect == Effect::None) {
+                worst = Some(failure);
             }
         }
     }
 
+    /// Runs a request on one member, and repeats it once if it needs a new login.
     async fn attempt<T, F>(&self, index: usize, request: &(impl Fn(Client) -> F + Sync)) -> Attempt<T>
     where
         F: Future<Output = Result<T, Error>> + Send,
     {
         let Some(member) = self.members.get(index) else {
-            return (index, Duration::ZERO, Err(self.all_rest()));
+            return (index, Duration::ZERO, Err(self.backoff_failure()));
         };
-        let (mut sent, mut result) = self.ask(member, request).await;
+        let (mut sent, mut result) = self.send(member, request).await;
         if result.as_ref().is_err_and(|failure| failure.log_in_again) {
             // Tokens expire, and become invalid when the permissions of any user change. That is no failure of the
             // member.
             member.log_in_again(sent);
-            (sent, result) = self.ask(member, request).await;
+            (sent, result) = self.send(member, request).await;
         }
         (index, self.env.now().saturating_since(sent), result)
     }
 
-    /// Runs a request on one member, and says when it was sent.
-    async fn ask<T, F>(
+    /// Runs a request on one member, and returns when it was sent.
+    async fn send<T, F>(
         &self,
         member: &Arc<Member>,
         request: &(impl Fn(Client) -> F + Sync),
@@ -213,55 +242,80 @@ impl Ensemble {
         (sent, result)
     }
 
-    /// The members to ask, in order. Those that failed a moment ago are left out. If all have failed, those
-    /// that did reply are asked again, since their problem may be over.
+    /// The members to try, in order. Those that failed a moment ago are left out. If all have failed, those
+    /// that did reply are tried again, since their problem may be over.
     fn order(&self) -> Vec<usize> {
-        let (first, count) = (*self.preferred.borrow(), self.members.len());
+        let first = *self.preferred.borrow();
+        let count = self.members.len();
         let all = (0..count).map(|step| (first + step) % count);
-        let rested: Vec<_> = all.clone().filter(|&index| !self.members[index].rests()).collect();
-        match rested.is_empty() {
-            false => rested,
-            true => all.filter(|&index| self.members[index].has_replied()).collect(),
+
+        let available: Vec<_> = all.clone().filter(|&index| !self.members[index].is_in_backoff()).collect();
+        if !available.is_empty() {
+            return available;
         }
+
+        all.filter(|&index| self.members[index].has_replied()).collect()
     }
 
     /// Makes one member's own failure transient while most members may recover.
-    fn of_all(&self, failure: Failure) -> Failure {
-        let kinds = self.members.iter().filter_map(|member| Some(member.latest_failure()?.kind));
-        let may_pass = failure.elsewhere && !failure.kind.is_transient() && permanent_kind(kinds).is_none();
-        if may_pass { Failure { kind: NodeErrorKind::NotReady, ..failure } } else { failure }
-    }
-
-    fn all_rest(&self) -> Failure {
-        let mut failures = self.members.iter().filter_map(|member| member.latest_failure());
-        let failure = failures.next_back().unwrap_or_else(|| {
-            Failure::unreachable(
-                NodeErrorKind::Unreachable,
-                "no member answers; the next attempt is due soon",
-            )
-        });
-        failure.harmless()
-    }
-
-    fn replied(&self, index: usize, took: Duration) {
-        if let Some(member) = self.members.get(index) {
-            member.works();
+    fn ensemble_failure(&self, failure: Failure) -> Failure {
+        if !failure.try_elsewhere || failure.kind.is_transient() {
+            return failure;
         }
+
+        let kinds = self.members.iter().filter_map(|member| Some(member.latest_failure()?.kind));
+        if permanent_kind(kinds).is_some() {
+            return failure;
+        }
+
+        Failure { kind: NodeErrorKind::NotReady, ..failure }
+    }
+
+    /// The failure of a request that was not sent, because all members are in their backoff.
+    fn backoff_failure(&self) -> Failure {
+        if let Some(failure) = self.members.iter().rev().find_map(|member| member.latest_failure()) {
+            return failure.harmless();
+        }
+
+        Failure::unreachable(NodeErrorKind::Unreachable, "no member answers; the next attempt is due soon")
+    }
+
+    /// Records a reply. Its member gets the next request first.
+    fn record_reply(&self, index: usize, took: Duration) {
+        if let Some(member) = self.members.get(index) {
+            member.record_reply();
+        }
+
+        // The new sample has a weight of one eighth in the moving average.
         let old = self.round_trip.load(Ordering::Relaxed);
         self.round_trip.store(old - old / 8 + micros(took) / 8, Ordering::Relaxed);
-        self.preferred.send_if_modified(|preferred| std::mem::replace(preferred, index) != index);
-        self.health.send_if_modified(|health| std::mem::replace(health, Health::Works) != Health::Works);
+
+        publish_if_changed(&self.preferred, index);
+        publish_if_changed(&self.health, Health::Healthy);
     }
 
-    fn fails(&self, reason: &str) {
-        self.health.send_replace(Health::Fails(reason.to_owned()));
+    fn record_failure(&self, reason: &str) {
+        self.health.send_replace(Health::Failing(reason.to_owned()));
     }
 
-    fn patience(&self, deadline: Instant) -> Duration {
-        let usual = Duration::from_micros(self.round_trip.load(Ordering::Relaxed).saturating_mul(3));
+    /// The wait for a reply before the request also goes to the next member.
+    fn hedge_delay(&self, deadline: Instant) -> Duration {
+        let three_round_trips =
+            Duration::from_micros(self.round_trip.load(Ordering::Relaxed).saturating_mul(3));
+
+        // The other members need time to reply before the deadline, too.
         let share = deadline.saturating_since(self.env.now()) / 5;
-        usual.clamp(PATIENCE.0, PATIENCE.1).min(share.max(PATIENCE.0))
+        three_round_trips.min(share).clamp(MIN_HEDGE_DELAY, MAX_HEDGE_DELAY)
     }
+}
+
+/// Stores a value, and wakes the receivers only if it is new.
+fn publish_if_changed<T: PartialEq>(sender: &watch::Sender<T>, value: T) {
+    sender.send_if_modified(|current| {
+        let is_new = *current != value;
+        *current = value;
+        is_new
+    });
 }
 
 /// Reports that the ensemble does not work if a request is given up without a reply.
@@ -273,21 +327,21 @@ struct Pending<'a> {
 impl Drop for Pending<'_> {
     fn drop(&mut self) {
         if !self.has_ended {
-            self.ensemble.fails("no reply in time");
+            self.ensemble.record_failure("no reply in time");
         }
     }
 }
 
 /// Reports the state of the ensemble to operators, until the ensemble is dropped.
-async fn tell(link: telemetry::Link, mut health: watch::Receiver<Health>) {
+async fn report_health(link: telemetry::Link, mut health: watch::Receiver<Health>) {
     while health.changed().await.is_ok() {
         let now = health.borrow_and_update().clone();
         match now {
             Health::Unknown => {}
-            Health::Fails(reason) => link.failed(&reason),
-            Health::Works => {
+            Health::Failing(reason) => link.failed(&reason),
+            Health::Healthy => {
                 let _connected = link.up();
-                if health.wait_for(|health| *health != Health::Works).await.is_err() {
+                if health.wait_for(|health| *health != Health::Healthy).await.is_err() {
                     return;
                 }
                 // This change has been seen, but not reported yet.

@@ -1,4 +1,4 @@
-//! The leases that this process has asked for on behalf of owners, until they are known to be gone.
+//! The leases that this process has requested on behalf of owners, until they are known to be gone.
 //!
 //! A lock is a key on a lease, and every extension moves it to another one. A request that was given up may
 //! still put the key on the lease that it was made for. So all leases of an owner are remembered. Those that
@@ -46,9 +46,9 @@ struct Owned {
 }
 
 /// Below this number of owners nothing is swept.
-const SMALLEST_SWEEP: usize = 256;
+const MIN_SWEEP_SIZE: usize = 256;
 /// Leases are remembered this long after their earliest end, since an election prolongs them.
-const SLACK: Duration = Duration::from_secs(60);
+const GRACE_PERIOD: Duration = Duration::from_secs(60);
 
 impl Leases {
     /// The lease that the owner's lock is on, as far as is known here.
@@ -56,10 +56,10 @@ impl Leases {
         lock(&self.table).owners.get(holder)?.current
     }
 
-    /// A lease is about to be asked for.
+    /// Records a new lease, before the lock is put on it.
     pub(super) fn begun(&self, holder: &Holder, lease: Lease, now: Instant) {
         let mut table = lock(&self.table);
-        table.make_room(now);
+        table.prune(now);
         table.owners.entry(holder.clone()).or_default().others.push(lease);
     }
 
@@ -74,7 +74,7 @@ impl Leases {
     /// The lock was found on this lease, which this process has not made.
     pub(super) fn found(&self, holder: &Holder, lease: Lease, now: Instant) {
         let mut table = lock(&self.table);
-        table.make_room(now);
+        table.prune(now);
         table.owners.entry(holder.clone()).or_default().put_on(lease);
     }
 
@@ -88,9 +88,10 @@ impl Leases {
     /// All leases of an owner that has released.
     pub(super) fn released(&self, holder: &Holder) -> Vec<i64> {
         self.unset_current(holder);
+
         let table = lock(&self.table);
-        let owned = table.owners.get(holder);
-        owned.map(|owned| owned.others.iter().map(|other| other.id).collect()).unwrap_or_default()
+        let Some(owned) = table.owners.get(holder) else { return Vec::new() };
+        owned.others.iter().map(|other| other.id).collect()
     }
 
     /// A lease is gone.
@@ -109,19 +110,29 @@ impl Owned {
     /// Notes that the lock is on this lease now.
     fn put_on(&mut self, lease: Lease) {
         self.others.retain(|other| other.id != lease.id);
-        let before = self.current.replace(lease).filter(|before| before.id != lease.id);
-        self.others.extend(before);
+
+        let before = self.current.replace(lease);
+        if let Some(before) = before
+            && before.id != lease.id
+        {
+            self.others.push(before);
+        }
+    }
+
+    /// Whether any of the leases may still exist.
+    fn may_last(&self, now: Instant) -> bool {
+        self.current.iter().chain(&self.others).any(|lease| now < lease.ends.saturating_add(GRACE_PERIOD))
     }
 }
 
 impl Table {
     /// Removes ended leases whenever the table has doubled, which is constant work per owner.
-    fn make_room(&mut self, now: Instant) {
-        if self.owners.len() < self.sweep_at.max(SMALLEST_SWEEP) {
+    fn prune(&mut self, now: Instant) {
+        if self.owners.len() < self.sweep_at.max(MIN_SWEEP_SIZE) {
             return;
         }
-        let lasts = |lease: &Lease| now < lease.ends.saturating_add(SLACK);
-        self.owners.retain(|_, owned| owned.current.iter().chain(&owned.others).any(lasts));
+
+        self.owners.retain(|_, owned| owned.may_last(now));
         self.sweep_at = self.owners.len().saturating_mul(2);
     }
 }

@@ -1,14 +1,14 @@
 //! From the name of a lock to the name of its file.
 
-use percent_encoding::percent_decode_str;
+use percent_encoding::{percent_decode_str, percent_encode_byte};
 
 use crate::backend::common::main_key;
 use crate::id::LockName;
 
 /// The longest file name. File systems allow 255 bytes.
-const LONGEST: usize = 200;
+const MAX_FILE_NAME_BYTES: usize = 200;
 /// This much of a longer name stays readable.
-const READABLE: usize = 150;
+const READABLE_BYTES: usize = 150;
 
 /// The key of a lock in the directory.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -30,9 +30,7 @@ impl Key {
             if is_plain || (byte == b'.' && at > 0) {
                 text.push(char::from(byte));
             } else {
-                text.push('%');
-                text.push(hex(byte >> 4));
-                text.push(hex(byte & 15));
+                text.push_str(percent_encode_byte(byte));
             }
         }
         Self::from_text(&text)
@@ -40,11 +38,11 @@ impl Key {
 
     /// The key that has this text.
     pub(super) fn from_text(text: &str) -> Self {
-        let file = if text.len() <= LONGEST {
+        let file = if text.len() <= MAX_FILE_NAME_BYTES {
             text.to_owned()
         } else {
             // No short name has "%-" in it.
-            let readable = text.get(..READABLE).unwrap_or_default();
+            let readable = text.get(..READABLE_BYTES).unwrap_or_default();
             format!("{readable}%-{:032x}", hash(text.as_bytes()))
         };
         Self { text: text.to_owned(), file }
@@ -61,10 +59,6 @@ impl Key {
 /// The name whose key has this text. `None`: it has another prefix.
 pub(super) fn name_of(prefix: &str, text: &str) -> Option<LockName> {
     main_key::name_in_plain(prefix, &Vec::from_iter(percent_decode_str(text)))
-}
-
-fn hex(digit: u8) -> char {
-    char::from(b"0123456789ABCDEF"[usize::from(digit & 15)])
 }
 
 /// FNV-1a with 128 bits. Names that were chosen to collide cause an error, since the record has the whole
@@ -119,7 +113,9 @@ mod tests {
         let files: BTreeSet<String> = distinct.iter().map(file).collect();
         assert_eq!(files.len(), distinct.len());
         assert!(
-            files.iter().all(|file| file.len() <= LONGEST && !file.contains('/') && !file.starts_with('.'))
+            files.iter().all(|file| file.len() <= MAX_FILE_NAME_BYTES
+                && !file.contains('/')
+                && !file.starts_with('.'))
         );
     }
 }

@@ -12,6 +12,11 @@ use crate::backend::common::spelling;
 use crate::backend::common::tls_files::TlsProblem;
 use crate::id::debug_as_message;
 
+/// The lower limit of each configured duration.
+const MIN_DURATION: Duration = Duration::from_millis(10);
+/// The upper limit of the connect timeout and of the touch delay.
+const MAX_DURATION: Duration = Duration::from_secs(366 * 86_400);
+
 /// How to reach a ZooKeeper ensemble: all its members are one node. `Debug` shows no password.
 #[derive(Clone, PartialEq)]
 pub struct ZooKeeperConfig {
@@ -196,11 +201,12 @@ impl ZooKeeperConfig {
     #[must_use]
     pub fn client_certificate(mut self, certificate: impl Into<PathBuf>, key: impl Into<PathBuf>) -> Self {
         let tls = self.access.tls.get_or_insert_default();
-        (tls.cert, tls.key) = (Some(certificate.into()), Some(key.into()));
+        tls.cert = Some(certificate.into());
+        tls.key = Some(key.into());
         self
     }
 
-    /// The session timeout to ask for. By default the longest TTL and twice [`touch_delay`](Self::touch_delay). The servers grant
+    /// The session timeout to request. By default the longest TTL and twice [`touch_delay`](Self::touch_delay). The servers grant
     /// what lies within their `minSessionTimeout` and `maxSessionTimeout` (by default 2 and 20 ticks, that is 4 s and 40 s).
     ///
     /// With a shorter timeout the locks of a crashed client are free sooner. The longest TTL is 1.5 x
@@ -210,7 +216,7 @@ impl ZooKeeperConfig {
         Self { session_timeout: Some(timeout), ..self }
     }
 
-    /// How long a sign of life may take from the member that we are connected to until it has certainly
+    /// How long a heartbeat may take from the member that we are connected to until it has certainly
     /// reached the leader. It must be more than `tickTime` x (`syncLimit` + 1/2) of the servers'
     /// configuration. The default is 12 s.
     ///
@@ -228,7 +234,7 @@ impl ZooKeeperConfig {
         self
     }
 
-    /// The longest TTL that will be asked for; sessions must last longer. 30 s by default.
+    /// The longest TTL that will be requested; sessions must last longer. 30 s by default.
     #[must_use]
     pub fn longest_ttl(self, ttl: Duration) -> Self {
         Self { longest_ttl: ttl, ..self }
@@ -243,61 +249,74 @@ impl ZooKeeperConfig {
         format!("{}{}", endpoint::join(&self.members), self.folder)
     }
 
-    /// The session timeout that is asked for.
+    /// The session timeout that is requested.
     pub(super) fn requested(&self) -> Duration {
         self.session_timeout.unwrap_or_else(|| self.longest_ttl.saturating_add(self.touch_delay * 2))
     }
 
     /// How much longer than a TTL a session must last: the touch delay, and half of it for the pause between
-    /// two signs of life.
+    /// two heartbeats.
     pub(super) fn overhead(&self) -> Duration {
         self.touch_delay.saturating_add(self.touch_delay / 2)
     }
 
     /// Validates all that needs no file and no server.
     pub(crate) fn validate(&self) -> Result<(), ZooKeeperConfigError> {
-        const DAY: Duration = Duration::from_secs(86_400);
-        let within = |what, value: Duration, least: Duration, expected| {
-            let is_good = (least..=DAY * 366).contains(&value);
-            is_good.then_some(()).ok_or(ZooKeeperConfigError::Duration { what, expected })
-        };
-        let milli = Duration::from_millis(1);
-        within("connectTimeout", self.access.connect_timeout, milli * 10, "10 ms to 366 days")?;
-        within("touchDelay", self.touch_delay, milli * 10, "10 ms to 366 days")?;
-        let timeout = self.requested();
+        validate_duration("connectTimeout", self.access.connect_timeout)?;
+        validate_duration("touchDelay", self.touch_delay)?;
+
         // The protocol has 32 bits for milliseconds.
-        if timeout < milli * 10 || timeout.as_millis() > i32::MAX as u128 {
-            let (what, expected) = ("the session timeout", "10 ms to 24 days");
-            return Err(ZooKeeperConfigError::Duration { what, expected });
+        let timeout = self.requested();
+        if timeout < MIN_DURATION || timeout.as_millis() > i32::MAX as u128 {
+            return Err(ZooKeeperConfigError::Duration {
+                what: "the session timeout",
+                expected: "10 ms to 24 days",
+            });
         }
+
+        // The scheme `digest` separates user and password by a colon.
         let login = &self.access.login;
-        if login.username.as_ref().is_some_and(|user| user.is_empty() || user.contains(':'))
-            || login.fixed_password() == Some("")
-        {
+        let is_bad_user = login.username.as_ref().is_some_and(|user| user.is_empty() || user.contains(':'));
+        if is_bad_user || login.fixed_password() == Some("") {
             return Err(ZooKeeperConfigError::Login);
         }
-        for (part, path) in [("path", self.folder.strip_prefix('/').unwrap_or("")), ("prefix", &self.prefix)]
-        {
-            if path.len() > Self::MAX_PREFIX {
-                return Err(ZooKeeperConfigError::PathTooLong { part, len: path.len() });
-            }
-            if !path.is_empty() && path.split('/').any(str::is_empty) {
-                return Err(ZooKeeperConfigError::Path { part });
-            }
+
+        validate_path("path", self.folder.strip_prefix('/').unwrap_or(""))?;
+        validate_path("prefix", &self.prefix)?;
+        self.validate_tls()
+    }
+
+    fn validate_tls(&self) -> Result<(), ZooKeeperConfigError> {
+        let Some(tls) = &self.access.tls else { return Ok(()) };
+
+        if cfg!(not(feature = "_tls")) {
+            return Err(ZooKeeperConfigError::NoTls);
         }
-        if let Some(tls) = &self.access.tls {
-            if cfg!(not(feature = "_tls")) {
-                return Err(ZooKeeperConfigError::NoTls);
-            }
-            if tls.incomplete().is_some() {
-                return Err(ZooKeeperConfigError::TlsIncomplete);
-            }
-            if tls.ca.is_none() {
-                return Err(ZooKeeperConfigError::TlsWithoutCa);
-            }
+        if tls.incomplete().is_some() {
+            return Err(ZooKeeperConfigError::TlsIncomplete);
+        }
+        if tls.ca.is_none() {
+            return Err(ZooKeeperConfigError::TlsWithoutCa);
         }
         Ok(())
     }
+}
+
+fn validate_duration(what: &'static str, value: Duration) -> Result<(), ZooKeeperConfigError> {
+    if !(MIN_DURATION..=MAX_DURATION).contains(&value) {
+        return Err(ZooKeeperConfigError::Duration { what, expected: "10 ms to 366 days" });
+    }
+    Ok(())
+}
+
+fn validate_path(part: &'static str, path: &str) -> Result<(), ZooKeeperConfigError> {
+    if path.len() > ZooKeeperConfig::MAX_PREFIX {
+        return Err(ZooKeeperConfigError::PathTooLong { part, len: path.len() });
+    }
+    if !path.is_empty() && path.split('/').any(str::is_empty) {
+        return Err(ZooKeeperConfigError::Path { part });
+    }
+    Ok(())
 }
 
 impl fmt::Debug for ZooKeeperConfig {

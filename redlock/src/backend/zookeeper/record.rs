@@ -49,21 +49,24 @@ impl Holder {
     }
 
     pub(super) fn parse(data: &[u8]) -> Option<Self> {
-        let line = data.iter().position(|&byte| byte == b'\n');
-        let (data, description) = match line.and_then(|end| data.split_at_checked(end)) {
-            Some((line, said)) => (line, said.get(1..).and_then(Description::from_stored)),
-            None => (data, None),
-        };
-        let mut words = std::str::from_utf8(data).ok()?.split(' ');
-        let (owner, ttl, session) = (words.next()?, words.next()?.parse().ok()?, words.next()?);
-        let is_session = !session.is_empty() && session.bytes().all(|byte| byte.is_ascii_hexdigit());
-        let owner = owner.to_owned();
-        (is_session && words.next().is_none()).then(|| Self {
-            owner,
-            ttl: Duration::from_millis(ttl),
-            session: session.to_owned(),
-            description,
-        })
+        let mut parts = data.splitn(2, |&byte| byte == b'\n');
+        let first_line = std::str::from_utf8(parts.next()?).ok()?;
+        let description = parts.next().and_then(Description::from_stored);
+
+        let mut fields = first_line.split(' ');
+        let owner = fields.next()?;
+        let ttl = Duration::from_millis(fields.next()?.parse().ok()?);
+        let session = fields.next()?;
+        if fields.next().is_some() {
+            return None;
+        }
+
+        // The session becomes part of a path.
+        if session.is_empty() || !session.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+            return None;
+        }
+
+        Some(Self { owner: owner.to_owned(), ttl, session: session.to_owned(), description })
     }
 
     pub(super) fn text(&self) -> String {
@@ -71,7 +74,7 @@ impl Holder {
         let millis = self.ttl.as_nanos().div_ceil(1_000_000);
         let line = format!("{} {millis} {}", self.owner, self.session);
         match &self.description {
-            Some(said) => format!("{line}\n{}", said.as_str()),
+            Some(description) => format!("{line}\n{}", description.as_str()),
             None => line,
         }
     }
@@ -86,12 +89,12 @@ mod tests {
         let counter = Counter { value: u64::MAX, keep_until: 1_700_000_000_000 };
         assert_eq!(Counter::parse(counter.text().as_bytes()), Some(counter));
         let owner = OwnerToken::from_bytes([7; 20]);
-        let said = Description::new("web-3 1 2\nand more\n");
-        let holder = Holder::new(&owner, Duration::from_micros(1_500), "1f", Some(said.clone()));
+        let description = Description::new("web-3 1 2\nand more\n");
+        let holder = Holder::new(&owner, Duration::from_micros(1_500), "1f", Some(description.clone()));
         let read = Holder::parse(holder.text().as_bytes()).unwrap();
         assert_eq!((read.ttl, read.session.as_str()), (Duration::from_millis(2), "1f"));
         assert_eq!(read.owner, owner.to_hex());
-        assert_eq!(read.description, Some(said));
+        assert_eq!(read.description, Some(description));
         let silent = Holder { description: None, ..holder };
         assert_eq!(Holder::parse(silent.text().as_bytes()).unwrap().description, None);
         assert!(Holder::parse(b"owner 1 1f\n\xff").unwrap().description.is_some());

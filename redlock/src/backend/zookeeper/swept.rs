@@ -10,9 +10,9 @@
 use futures::FutureExt as _;
 use zookeeper_client::{Error, MultiWriter};
 
-use super::core::Core;
 use super::opening::number;
 use super::session::Session;
+use super::state::ZooKeeperState;
 
 /// One reading of the znode.
 #[derive(Clone, Copy)]
@@ -20,13 +20,17 @@ pub(super) struct Swept {
     /// No removed counter was higher.
     pub(super) value: u64,
     pub(super) version: i32,
+    /// Whether a client of version 0.2.0 may still be removing counters.
     is_open: bool,
 }
 
 impl Swept {
     /// Sends the read at once, so that it runs before the session's later requests.
-    pub(super) fn read(core: &Core, session: &Session) -> impl Future<Output = Result<Self, Error>> {
-        session.client.get_data(&core.tree.swept()).map(|reply| {
+    pub(super) fn read(
+        shared: &ZooKeeperState,
+        session: &Session,
+    ) -> impl Future<Output = Result<Self, Error>> {
+        session.client.get_data(&shared.tree.swept()).map(|reply| {
             let (data, stat) = reply?;
             let is_open = stat.version != 0 && !data.starts_with(b"+");
             Ok(Self { value: number(&data), version: stat.version, is_open })
@@ -41,13 +45,13 @@ impl Swept {
     /// Begins a transaction that may remove counters up to `highest`. It ends any open sweep.
     pub(super) fn advance<'a>(
         self,
-        core: &Core,
+        shared: &ZooKeeperState,
         session: &'a Session,
         highest: u64,
     ) -> Result<MultiWriter<'a>, Error> {
         let text = format!("+{}", self.value.max(highest));
         let mut writer = session.begin()?;
-        writer.add_set_data(&core.tree.swept(), text.as_bytes(), Some(self.version))?;
+        writer.add_set_data(&shared.tree.swept(), text.as_bytes(), Some(self.version))?;
         Ok(writer)
     }
 }
