@@ -60,7 +60,7 @@ impl EtcdState {
         findings.push(self.check_permissions(until).await);
         findings.extend(status.as_ref().map(size_finding));
         self.check_alarms(until, &mut findings).await;
-        if self.ensemble.members().iter().all(|member| member.may_need_tls()) {
+        if self.ensemble.members().iter().all(|member| member.dialer.access.tls.is_some()) {
             findings.push(FindingKind::Encrypted);
         }
         let mut examination = Examination { absent_members, ..Examination::new(findings) };

@@ -54,6 +54,8 @@ fn with_tls_both_sides_must_trust_each_other() {
     let identity = block_on(Arc::clone(&node).probe()).unwrap();
     assert!(identity.version.unwrap().starts_with("3."));
     lock_once(&node, "a", 1);
+    let findings = block_on(Arc::clone(&node).examine()).unwrap().findings;
+    assert!(findings.iter().any(|finding| finding.to_string() == "encrypted"), "{findings:?}");
 
     let unknown = denied(config.clone().tls(trusting.clone()));
     assert!(!matches!(unknown.kind, NodeErrorKind::Protocol), "{unknown}");
