@@ -3,12 +3,12 @@
 
 mod deployed;
 mod pages;
-mod words;
+mod shell;
 
 use clap::error::ErrorKind;
 use clap::{Command, CommandFactory as _, Parser as _};
 
-use crate::Cli;
+use crate::commands::Cli;
 
 /// A use of the command in some text.
 #[derive(Debug, Clone, PartialEq, Eq)]

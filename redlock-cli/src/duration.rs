@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use redlock::config::parse_duration;
 
-use crate::typed;
+use crate::parse;
 
 /// Parses numbers with units, as the configuration file has them. A bare number is seconds.
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {
-    let text = typed::trim(text);
+    let text = parse::trim(text);
     let unit = if text.chars().all(|c| c.is_ascii_digit() || c == '.') { "s" } else { "" };
     parse_duration(&format!("{text}{unit}")).map_err(|error| format!("{error}, or a number of seconds"))
 }
@@ -20,6 +20,17 @@ pub(crate) fn whole_seconds(duration: Duration) -> u64 {
 
 pub(crate) fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Such as `4.2 s` or `3 min 5 s`.
+pub(crate) fn readable(time: Duration) -> String {
+    let seconds = time.as_secs();
+    match seconds {
+        0..60 => format!("{:.1} s", time.as_millis() as f64 / 1_000.0),
+        60..3_600 => format!("{} min {} s", seconds / 60, seconds % 60),
+        3_600..86_400 => format!("{} h {} min", seconds / 3_600, seconds / 60 % 60),
+        _ => format!("{} d {} h", seconds / 86_400, seconds / 3_600 % 24),
+    }
 }
 
 #[cfg(test)]

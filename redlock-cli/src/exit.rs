@@ -1,7 +1,7 @@
 //! How the command ends: exit codes and error messages.
 
 use std::future::Future;
-use std::io::{self, Write as _};
+use std::io::{self, ErrorKind, Write as _};
 use std::process::ExitCode;
 use std::time::Duration;
 use std::{env, fmt};
@@ -11,10 +11,10 @@ use redlock::{AcquireError, BuildError};
 use rustix::io::Errno;
 use tracing::Level;
 
+use crate::environment::{LOCK_NAME, PASSWORD};
+use crate::hints;
+use crate::log;
 use crate::output;
-use crate::source::{PASSWORD, hints};
-use crate::supervise::LOCK_NAME;
-use crate::telemetry::log;
 use crate::terminal;
 
 // The codes are those of sysexits.h, which names them EX_USAGE, EX_UNAVAILABLE, EX_TEMPFAIL and EX_CONFIG.
@@ -56,30 +56,9 @@ fn without_login(text: String, argument: &str) -> String {
     }
 }
 
-/// Tells the user what happens.
-pub(crate) fn say(text: impl fmt::Display) {
-    tell(Level::INFO, text);
-}
-
-/// Tells the user of a problem.
-pub(crate) fn warn(text: impl fmt::Display) {
-    tell(Level::WARN, text);
-}
-
-/// Writes to the log if there is one. Control characters are escaped: names, paths and servers may contain some.
-fn tell(level: Level, text: impl fmt::Display) {
-    let text = terminal::escape(&text.to_string());
-    match level {
-        _ if !log::is_on() => log::write(format!("redlock: {text}\n").as_bytes()),
-        Level::ERROR => tracing::error!(target: "redlock::command", "{text}"),
-        Level::WARN => tracing::warn!(target: "redlock::command", "{text}"),
-        _ => tracing::info!(target: "redlock::command", "{text}"),
-    }
-}
-
 /// Says why the command has failed.
 pub(crate) fn failure(error: impl fmt::Display) -> ExitCode {
-    tell(Level::ERROR, error);
+    log::tell(Level::ERROR, error);
     ExitCode::FAILURE
 }
 
@@ -177,8 +156,8 @@ impl CliError {
     /// Prints the message and returns the exit code.
     pub(crate) fn report(self) -> ExitCode {
         if !matches!(self, Self::Interrupted(_)) {
-            tell(Level::ERROR, format_args!("{}{}", self.message(), nested_login_hint(self.message())));
-            hints::for_text(self.message()).into_iter().for_each(say);
+            log::tell(Level::ERROR, format_args!("{}{}", self.message(), nested_login_hint(self.message())));
+            hints::for_text(self.message()).into_iter().for_each(log::say);
         }
         self.exit_code()
     }
@@ -231,4 +210,13 @@ fn names_lack_of_descriptors(message: &str) -> bool {
 /// The exit code of a process that this signal has ended, as shells have it.
 pub(crate) fn signal_code(number: i32) -> u8 {
     u8::try_from(number).unwrap_or(u8::MAX).saturating_add(128)
+}
+
+/// Reports lost output, and turns success into failure. A reader that has gone (`| head`) is no error.
+pub(crate) fn finish(code: ExitCode) -> ExitCode {
+    let Some(error) = output::failure().filter(|error| error.kind() != ErrorKind::BrokenPipe) else {
+        return code;
+    };
+    let failure = failure(format_args!("cannot write the output: {error}"));
+    if code == ExitCode::SUCCESS { failure } else { code }
 }

@@ -8,7 +8,7 @@ use std::thread;
 use tokio::sync::oneshot;
 
 use crate::exit::CliError;
-use crate::supervise::without_signals;
+use crate::signal_mask::without_signals;
 
 /// The thread ends with the last clone.
 #[derive(Clone)]

@@ -1,15 +1,12 @@
 //! Standard output. A failed write makes the command fail, but only after it has finished its work.
 
 use std::fmt;
-use std::io::{self, ErrorKind, Write as _};
+use std::io::{self, Write as _};
 use std::os::fd::AsFd as _;
-use std::process::ExitCode;
 use std::sync::OnceLock;
 
 use tokio::io::Interest;
 use tokio::net::unix::pipe;
-
-use crate::exit;
 
 /// The first write that has failed.
 static FAILURE: OnceLock<io::Error> = OnceLock::new();
@@ -30,8 +27,9 @@ pub(crate) fn check(written: io::Result<()>) {
     }
 }
 
-pub(crate) fn has_failed() -> bool {
-    FAILURE.get().is_some()
+/// The error of the first write that has failed.
+pub(crate) fn failure() -> Option<&'static io::Error> {
+    FAILURE.get()
 }
 
 /// Completes when the reader of a pipe has gone. Never completes for a file.
@@ -41,13 +39,4 @@ pub(crate) async fn closed() {
         Ok(stdout) if stdout.ready(Interest::ERROR).await.is_ok() => {}
         _ => std::future::pending().await,
     }
-}
-
-/// Reports lost output, and turns success into failure. A reader that has gone (`| head`) is no error.
-pub(crate) fn finish(code: ExitCode) -> ExitCode {
-    let Some(error) = FAILURE.get().filter(|error| error.kind() != ErrorKind::BrokenPipe) else {
-        return code;
-    };
-    let failure = exit::failure(format_args!("cannot write the output: {error}"));
-    if code == ExitCode::SUCCESS { failure } else { code }
 }

@@ -5,10 +5,10 @@ use std::time::Duration;
 use redlock::{Period, PeriodError, Ttl};
 use serde_json::{Value, json};
 
-use crate::duration::{self, millis};
+use crate::duration::{self, millis, readable};
 use crate::exit::CliError;
-use crate::status::json::{hex, holder};
-use crate::status::table::{align, readable};
+use crate::lock_json::{hex, holder};
+use crate::table::align;
 
 pub(crate) fn parse(text: &str) -> Result<Duration, String> {
     Ttl::new(duration::parse(text)?).map(Ttl::get).map_err(|_| "expected 10ms to 365d".to_owned())

@@ -1,7 +1,6 @@
 //! The options that name the nodes. Most subcommands share them.
 
 mod access;
-pub(crate) mod hints;
 mod local;
 pub(crate) mod variables;
 
@@ -13,16 +12,14 @@ use redlock::node::MemoryStatus;
 use redlock::{BuildError, Locks, LocksBuilder};
 
 use crate::duration;
-use crate::exit::{self, CliError};
+use crate::exit::CliError;
+use crate::hints;
+use crate::log;
+use crate::parse::{self, Lenient};
 use crate::supervise::Margins;
-use crate::telemetry::log;
-use crate::typed::{self, Lenient};
 
 /// The library's default `maxExpiration`.
 pub(crate) const DEFAULT_MAX_TTL: Duration = Duration::from_secs(30);
-
-/// The variable with the password of nodes whose URL has none.
-pub(crate) const PASSWORD: &str = "REDLOCK_PASSWORD";
 
 /// The variable that stands for `--max-ttl`.
 const MAX_EXPIRATION: &str = "REDLOCK_MAX_EXPIRATION";
@@ -126,7 +123,7 @@ impl Source {
 
     /// The value of `--trust-aof` or of its variable, and the name of the one that has set it.
     fn stated_trust_aof(&self) -> Result<Option<(bool, &'static str)>, CliError> {
-        match env::var_os(TRUST_AOF).map(|text| typed::boolean(&text)) {
+        match env::var_os(TRUST_AOF).map(|text| parse::boolean(&text)) {
             _ if self.trust_aof => Ok(Some((true, "--trust-aof"))),
             None => Ok(None),
             Some(Some(on)) => Ok(Some((on, TRUST_AOF))),
@@ -220,7 +217,7 @@ impl LockSource {
         let asked = Margins::new(self.ttl.unwrap_or(valid), grace).map_err(CliError::Usage)?;
         Margins::new(valid, grace).or_else(|_| {
             let grace = Margins::max_grace(valid);
-            exit::say(format_args!(
+            log::say(format_args!(
                 "--grace is shortened from {:?} to {grace:?}: without --max-ttl or {MAX_EXPIRATION}, a lock is \
                  valid for {valid:?} after each renewal",
                 asked.grace

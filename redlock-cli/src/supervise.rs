@@ -56,7 +56,7 @@ use std::process::Command;
 pub(crate) use descendants::is_ancestor;
 pub(crate) use exec::{Args as ExecArgs, exec};
 pub(crate) use front::{front, kill_orphans};
-pub(crate) use job::{FENCING_TOKEN, Job, LOCK_NAME, program_name};
+pub(crate) use job::{Job, program_name};
 pub(crate) use keeper::Keeper;
 pub(crate) use listener::listener;
 pub(crate) use margins::Margins;
@@ -64,7 +64,6 @@ pub(crate) use options::SignalArgs;
 pub(crate) use rule::Workload;
 #[cfg(feature = "demo")]
 pub(crate) use signals::Signals;
-pub(crate) use signals::without_signals;
 pub(crate) use supervisor::{EndReason, Outcome};
 pub(crate) use witness::witness;
 

@@ -1,6 +1,5 @@
 //! Metrics and logs of commands that run under a lock.
 
-pub(crate) mod log;
 #[cfg(feature = "metrics")]
 mod metrics_file;
 pub(crate) mod warnings;
@@ -15,9 +14,10 @@ use redlock::LockName;
 use rustix::io::Errno;
 use tokio::time::{sleep, timeout};
 
-use crate::exit::{self, CliError};
+use crate::exit::CliError;
 use crate::file_thread::FileThread;
-use crate::typed::Lenient;
+use crate::log;
+use crate::parse::Lenient;
 #[cfg(feature = "metrics")]
 use metrics_file::MetricsFile;
 
@@ -82,7 +82,7 @@ impl TelemetryArgs {
         let thread = FileThread::start("--metrics-file")?;
         match timeout(WRITE_TIMEOUT, thread.run(move || lock(&shared).write_first())).await {
             Ok(Ok(written)) => written.map_err(refused)?,
-            _ => exit::warn(format_args!(
+            _ => log::warn(format_args!(
                 "--metrics-file: {}: not written within {WRITE_TIMEOUT:?}; going on. Check that it is a regular file, \
                  and that no other process locks its directory",
                 path.display()
@@ -132,7 +132,7 @@ impl Writer {
         let was_failing = std::mem::replace(&mut self.is_failing, written.is_err());
         if let (Err(error), false) = (written, was_failing) {
             let (path, advice) = (self.path.display(), advice(&error));
-            exit::warn(format_args!("--metrics-file: {path}: metrics were not written: {error}{advice}"));
+            log::warn(format_args!("--metrics-file: {path}: metrics were not written: {error}{advice}"));
         }
     }
 }

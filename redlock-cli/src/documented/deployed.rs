@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use saphyr::{LoadableYamlNode as _, Yaml};
 
-use super::{Usage, pages, words};
+use super::{Usage, pages, shell};
 
 fn deploy() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples/deploy")
@@ -49,7 +49,7 @@ fn in_yaml(at: &str, node: &Yaml<'_>, usages: &mut Vec<Usage>) {
         list.into_iter().flatten().filter_map(|word| word.as_str().map(str::to_owned)).collect()
     };
     let line = [list("command"), list("args")].concat();
-    if let Some(words) = words::after_redlock(&line) {
+    if let Some(words) = shell::after_redlock(&line) {
         usages.push(Usage { at: format!("{at}: {}", line.join(" ")), words: words.to_vec(), is_whole: true });
     }
     map.iter().for_each(|(_, node)| in_yaml(at, node, usages));
@@ -59,8 +59,8 @@ fn in_unit(at: &str, text: &str) -> Vec<Usage> {
     let text = text.replace("\\\n", " ");
     let lines = text.lines().filter_map(|line| line.strip_prefix("Exec")?.split_once('='));
     let usages = lines.filter_map(|(_, line)| {
-        let words = words::split(line.trim_start_matches(['-', '+', '!', ':', '@']));
-        let words = words::after_redlock(&words)?.to_vec();
+        let words = shell::split(line.trim_start_matches(['-', '+', '!', ':', '@']));
+        let words = shell::after_redlock(&words)?.to_vec();
         Some(Usage { at: format!("{at}: {line}"), words, is_whole: true })
     });
     usages.collect()

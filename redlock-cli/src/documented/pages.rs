@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::Path;
 
-use super::{Usage, words};
+use super::{Usage, shell};
 
 pub(super) fn usages() -> Vec<Usage> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
@@ -35,8 +35,8 @@ pub(super) fn in_block(at: &str, block: &str) -> Vec<Usage> {
     let usages = commands.filter_map(|line| {
         // An explanation may follow after a wide gap.
         let line = line.trim().split("   ").next().unwrap_or_default();
-        let words = words::split(line);
-        let words = words::after_redlock(&words)?.to_vec();
+        let words = shell::split(line);
+        let words = shell::after_redlock(&words)?.to_vec();
         Some(Usage { at: format!("{at}: {line}"), words, is_whole: !is_pattern(line) })
     });
     usages.collect()
@@ -54,7 +54,7 @@ fn is_pattern(line: &str) -> bool {
 fn in_prose(page: &str, line: &str) -> Vec<Usage> {
     let code = line.split('`').skip(1).step_by(2);
     let usages = code.filter_map(|code| {
-        let words = words::split(code.strip_prefix("redlock ")?);
+        let words = shell::split(code.strip_prefix("redlock ")?);
         (!words.is_empty()).then(|| Usage { at: format!("{page}: {code}"), words, is_whole: false })
     });
     usages.collect()

@@ -7,10 +7,12 @@ use std::path::PathBuf;
 use redlock::config::Reader;
 use redlock::{LocksBuilder, TlsFiles};
 
+use super::Source;
 use super::variables::Ignored;
-use super::{PASSWORD, Source};
-use crate::exit::{self, CliError};
-use crate::typed;
+use crate::environment::PASSWORD;
+use crate::exit::CliError;
+use crate::log;
+use crate::parse;
 
 const CA_FILE: &str = "REDLOCK_CA_FILE";
 const PASSWORD_FILE: &str = "REDLOCK_PASSWORD_FILE";
@@ -36,7 +38,7 @@ impl Source {
             // This is no error yet, because each node may have its own password.
             (_, _, Some(path)) => Ok(reader.password_file(path).unwrap_or_else(|error| {
                 // The path may be a password in the wrong variable.
-                exit::warn(error.to_string().replacen(error.origin(), PASSWORD_FILE, 1));
+                log::warn(error.to_string().replacen(error.origin(), PASSWORD_FILE, 1));
                 Reader::new()
             })),
             _ => Ok(reader),
@@ -58,7 +60,7 @@ impl Source {
 
     fn username(&self) -> Option<String> {
         let name = filled(USERNAME).filter(|_| self.nodes.as_deref().is_some_and(has_no_login))?;
-        Some(typed::trim(&name.to_string_lossy()).to_owned())
+        Some(parse::trim(&name.to_string_lossy()).to_owned())
     }
 
     /// A sentence for each of these variables that has no effect. `is_local` means that there are no servers.
@@ -97,7 +99,7 @@ fn password() -> Option<String> {
 }
 
 fn filled(name: &str) -> Option<OsString> {
-    env::var_os(name).filter(|value| !typed::trim(&value.to_string_lossy()).is_empty())
+    env::var_os(name).filter(|value| !parse::trim(&value.to_string_lossy()).is_empty())
 }
 
 fn has_no_login(list: &str) -> bool {

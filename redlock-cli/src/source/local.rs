@@ -14,7 +14,8 @@ use std::path::{Path, PathBuf};
 use redlock::backend::file::FileConfig;
 use rustix::process::geteuid;
 
-use crate::exit::{self, CliError};
+use crate::exit::CliError;
+use crate::log;
 use crate::mounts::{self, Mount};
 
 const PREFERRED: &str = "/run/lock";
@@ -28,7 +29,7 @@ pub(super) fn directory() -> Result<FileConfig, CliError> {
     let directory = parent.join(format!("redlock-{user}"));
     let [own, first] = ["self", "1"].map(|process| mounts::containing(parent, process));
     if own.is_some_and(|own| is_private_mount(parent, &own, first.as_ref())) {
-        exit::warn(format_args!(
+        log::warn(format_args!(
             "--local: this process has a private {}, as with systemd's PrivateTmp, so processes outside do not see its locks \
              and can hold them too; give all of them --nodes file:///DIRECTORY with a directory that they share",
             parent.display()

@@ -3,7 +3,7 @@
 use std::env;
 use std::sync::{Once, OnceLock};
 
-use crate::exit;
+use crate::log;
 
 /// A sentence about a variable that has no effect, and the advice. Both omit the value, which may be a secret.
 pub(crate) type Ignored = (String, &'static str);
@@ -45,7 +45,7 @@ static WARNED: Once = Once::new();
 /// Warns of them, unless they were reported already.
 pub(super) fn warn() {
     WARNED.call_once(|| {
-        ignored().iter().for_each(|(what, advice)| exit::warn(format_args!("{what}; {advice}")))
+        ignored().iter().for_each(|(what, advice)| log::warn(format_args!("{what}; {advice}")))
     });
 }
 

@@ -8,8 +8,7 @@ use std::process::{Command, ExitCode};
 use rustix::process::{Pid, Signal, getppid};
 
 use super::{channel, foreground, signals};
-use crate::exit;
-use crate::telemetry::log;
+use crate::log;
 
 const CANNOT_EXECUTE: u8 = 126;
 const NOT_FOUND: u8 = 127;
@@ -34,7 +33,7 @@ pub(crate) fn exec(args: Args) -> ExitCode {
         Err(error) => error,
     };
     log::start_writer();
-    exit::say(format_args!("{}: {error}", program.display()));
+    log::say(format_args!("{}: {error}", program.display()));
     ExitCode::from(if error.kind() == ErrorKind::NotFound { NOT_FOUND } else { CANNOT_EXECUTE })
 }
 

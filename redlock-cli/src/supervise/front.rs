@@ -22,11 +22,12 @@ use super::notify::Notifier;
 use super::options::SignalArgs;
 use super::process::Process;
 use super::rule::{self, Workload};
-use super::signals::{SignalSet, Signals, without_signals};
+use super::signals::{SignalSet, Signals};
 use super::witness::Witness;
 use super::{adopt_orphans, descendants, foreground, this_program};
 use crate::exit::{self, CliError};
-use crate::telemetry::log;
+use crate::log;
+use crate::signal_mask::without_signals;
 use caller::Death;
 
 /// The shortest pause between two checks of the keeper.
@@ -203,8 +204,8 @@ impl Front {
                 Some(ToFront::Free) => {
                     (self.until, self.command) = (None, None);
                 }
-                Some(ToFront::Say(text)) => exit::say(text),
-                Some(ToFront::Warn(text)) => exit::warn(text),
+                Some(ToFront::Say(text)) => log::say(text),
+                Some(ToFront::Warn(text)) => log::warn(text),
                 Some(ToFront::Stopped { number, resumes }) => self.suspend(number, resumes),
                 Some(ToFront::Relay(number)) => self.relay(number),
                 Some(ToFront::Interrupted) => self.witness.clear_recent(),
@@ -254,7 +255,7 @@ impl Front {
         // One overdue check proves nothing: a report may be on its way.
         if self.overdue_checks > 1 {
             if !self.is_lost {
-                exit::warn("the process that renews the lock has stalled; killing the command");
+                log::warn("the process that renews the lock has stalled; killing the command");
             }
             self.is_lost = true;
             descendants::signal_all(Signal::KILL);
@@ -271,8 +272,8 @@ impl Front {
             let refused = kill_orphans(self.command);
             self.reclaim_terminal();
             match &refused[..] {
-                [] => exit::warn("the process that held the lock was killed, and the command with it"),
-                refused => exit::warn(descendants::cannot_kill(refused)),
+                [] => log::warn("the process that held the lock was killed, and the command with it"),
+                refused => log::warn(descendants::cannot_kill(refused)),
             }
             return Ok(exit::TRY_LATER);
         }

@@ -16,11 +16,8 @@ use rustix::termios::isatty;
 use super::listener::Listener;
 use super::terminal::Terminal;
 use super::{channel, foreground, pipeline, this_program};
-use crate::source::PASSWORD;
+use crate::environment::{FENCING_TOKEN, LOCK_NAME, PASSWORD};
 
-/// The variable that tells a command the name of its lock.
-pub(crate) const LOCK_NAME: &str = "REDLOCK_NAME";
-pub(crate) const FENCING_TOKEN: &str = "REDLOCK_FENCING_TOKEN";
 /// The variable with the slot of a semaphore's permit.
 const SLOT: &str = "REDLOCK_SLOT";
 

@@ -14,7 +14,8 @@ use super::messages::{Received, ToFront, ToKeeper};
 use super::options::SignalArgs;
 use super::rule::{Context, Meaning, Rule, Workload};
 use super::signals::Signals;
-use super::{LOCK_NAME, adopt_orphans, descendants, foreground, notify};
+use super::{adopt_orphans, descendants, foreground, notify};
+use crate::environment::LOCK_NAME;
 use crate::exit::{self, CliError};
 
 pub(crate) struct Keeper {

@@ -12,8 +12,9 @@ use std::process::{ExitCode, Stdio};
 use rustix::process::{Pid, Signal, WaitOptions, kill_current_process_group, waitpid};
 
 use super::channel::Channel;
-use super::signals::{self, without_signals};
+use super::signals;
 use super::{foreground, rule, this_program};
+use crate::signal_mask::without_signals;
 
 /// The signals that a terminal sends.
 const FROM_TERMINAL: [Signal; 7] =

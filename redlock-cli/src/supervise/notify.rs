@@ -20,8 +20,8 @@ use std::{env, io, thread};
 
 use redlock::Instant;
 
-use super::signals::without_signals;
-use crate::exit;
+use crate::log;
+use crate::signal_mask::without_signals;
 use watchdog::{DEFAULT_TIMEOUT, Phase};
 
 const SOCKET: &str = "NOTIFY_SOCKET";
@@ -46,7 +46,7 @@ impl Notifier {
         let name = env::var_os(SOCKET).filter(|name| !name.is_empty())?;
         let started = Self::connect(name.as_bytes(), keeper, stop_timeout);
         let warn = |error: &io::Error| {
-            exit::warn(format_args!(
+            log::warn(format_args!(
                 "cannot notify the service manager at {SOCKET}={}: {error}",
                 name.display()
             ));

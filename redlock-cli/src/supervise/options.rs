@@ -49,12 +49,12 @@ impl SignalArgs {
 
 /// Parses signals that are separated by commas. A comma may follow the last one.
 fn parse_list(text: &str, parse: fn(&str) -> Result<Signal, String>) -> Result<Signals, String> {
-    crate::typed::trim(text).trim_end_matches(',').split(',').map(parse).collect()
+    crate::parse::trim(text).trim_end_matches(',').split(',').map(parse).collect()
 }
 
 /// Parses a name in any case, with or without `SIG`, or a number. The signals of job control keep their meaning.
 fn parse(text: &str) -> Result<Signal, String> {
-    let text = crate::typed::trim(text);
+    let text = crate::parse::trim(text);
     let upper = text.to_ascii_uppercase();
     let wanted = upper.strip_prefix("SIG").unwrap_or(&upper);
     let allowed = || HANDLED.into_iter().filter(|(_, signal)| ![Signal::TSTP, Signal::CONT].contains(signal));

@@ -7,12 +7,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
 
 use nix::libc::siginfo_t;
-use nix::sys::signal::{self as system, SaFlags, SigAction, SigHandler, SigSet, SigmaskHow};
+use nix::sys::signal::{self as system, SaFlags, SigAction, SigHandler, SigSet};
 use rustix::process::Signal;
 use tokio::signal::unix::{SignalKind, signal};
 
 use super::process::Process;
 use super::rule::HANDLED;
+use crate::signal_mask::without_signals;
 
 /// Signals that are caught as long as the process lives.
 pub(crate) struct Signals {
@@ -70,16 +71,6 @@ impl Signals {
         })
         .await
     }
-}
-
-/// Delays signals to this thread until `work` is done. Threads that `work` starts never get any.
-pub(crate) fn without_signals<T>(work: impl FnOnce() -> T) -> T {
-    let mask = SigSet::all().thread_swap_mask(SigmaskHow::SIG_BLOCK);
-    let result = work();
-    if let Ok(mask) = mask {
-        let _ = mask.thread_set_mask();
-    }
-    result
 }
 
 /// Runs `send`, which sends this signal. The signal then has its default action, although this process catches it.

@@ -12,8 +12,7 @@ use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 
-use super::log;
-use crate::exit;
+use crate::log;
 
 /// The messages of two events, and the start of the third one's reason.
 const SETTINGS_CONFLICT: &str = "settings conflict";
@@ -49,7 +48,7 @@ pub(super) fn collect() {
 pub(crate) fn show() {
     let deferred = state().deferred.take();
     for warning in deferred.unwrap_or_default() {
-        exit::warn(warning);
+        log::warn(warning);
     }
 }
 
@@ -73,7 +72,7 @@ impl<S: Subscriber> Layer<S> for WarningLayer {
 
         match &mut state.deferred {
             Some(deferred) => deferred.push(warning),
-            None => exit::warn(warning),
+            None => log::warn(warning),
         }
     }
 }

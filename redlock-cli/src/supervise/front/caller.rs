@@ -3,10 +3,11 @@
 use rustix::process::{Signal, getpid, kill_current_process_group, kill_process};
 
 use super::super::messages::{Received, Target, ToKeeper};
-use super::super::signals::{ignoring, with_default_action, without_signals};
+use super::super::signals::{ignoring, with_default_action};
 use super::super::{descendants, foreground, listener, rule};
 use super::Front;
 use crate::exit;
+use crate::signal_mask::without_signals;
 
 /// The signal that the front dies of. A shell ends a loop only if its child has died of Ctrl-C, and shows 128 + N for that too.
 #[derive(Debug, Clone, Copy)]

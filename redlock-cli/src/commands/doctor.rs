@@ -1,0 +1,226 @@
+//! `redlock doctor`: examines the nodes, and says what is wrong with them and what to do about it.
+
+mod attempt;
+mod files;
+mod markers;
+mod restart;
+mod space;
+mod text;
+mod trial;
+
+use std::io;
+use std::process::ExitCode;
+use std::sync::Arc;
+
+use redlock::node::NodeErrorKind;
+use redlock::preflight::{Finding, FindingKind, Report, Severity};
+use redlock::{LocksBuilder, Obstacle, ObstacleKind, Readiness};
+use serde_json::{Value, json};
+
+use crate::exit::{self, CliError};
+use crate::output;
+use crate::parse::Lenient;
+use crate::readiness;
+use crate::source::{LockSource, variables};
+use crate::terminal::{self, Colours};
+use attempt::Attempt;
+
+/// Check the nodes, and say what is wrong and what to do
+///
+/// The command checks how each node is set up, and whether the nodes fit together. The worst findings come first, each with advice. Then it says what a
+/// restart of each node costs, and which change avoids that. The last line says whether a lock can be acquired now, or why not. Settings that this user may not read are reported as unknown. Without --try the command changes nothing, so you can
+/// run it at any time.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Without --nodes and --config, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES. Use the configuration of the clients: the checks use its TTL, maxExpiration, trustAof and node timeout.
+
+Examples:
+  redlock doctor --config etc/etc.toml
+  redlock doctor --nodes redis://10.0.0.1,redis://10.0.0.2,redis://10.0.0.3 --fail-on error
+  redlock doctor --try
+  redlock doctor --json
+
+Exit codes: 0 nothing to do, 1 errors or warnings were found (see --fail-on), or no lock can be acquired now, 64 usage, \
+69 too few nodes reply, 78 the configuration is wrong or missing, or a setting keeps too many nodes from being used")]
+pub(crate) struct Args {
+    #[command(flatten)]
+    source: LockSource,
+    /// Print one JSON object, which `redlock man doctor` describes
+    #[arg(long)]
+    json: bool,
+    /// The least severity that makes the command fail. Clients refuse to start on errors
+    #[arg(long, value_name = "SEVERITY", value_parser = Lenient(clap::value_parser!(Threshold)), default_value = "warning")]
+    fail_on: Threshold,
+    /// Also acquire and release a lock under a name of its own, and try a renewal, wake-ups, the wait queue and a
+    /// shared lock on each node
+    #[arg(long = "try")]
+    tries: bool,
+}
+
+/// The least severity that counts as a failure.
+#[derive(Debug, Clone, Copy, clap::ValueEnum)]
+enum Threshold {
+    Error,
+    Warning,
+    /// Also settings that could not be read
+    Unknown,
+}
+
+impl From<Threshold> for Severity {
+    fn from(threshold: Threshold) -> Self {
+        match threshold {
+            Threshold::Error => Self::Error,
+            Threshold::Warning => Self::Warning,
+            Threshold::Unknown => Self::Unknown,
+        }
+    }
+}
+
+/// Examines the nodes and prints the report.
+pub(crate) fn run(args: Args) -> ExitCode {
+    exit::block_on(args.run())
+}
+
+/// The result of the examination.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Diagnosis {
+    Good,
+    /// There are findings that count as a failure.
+    Bad,
+    /// Too few nodes reply.
+    Unreachable,
+    /// Too few nodes can be used, and somebody must change a setting.
+    Misconfigured,
+}
+
+async fn examine(builder: &LocksBuilder, is_json: bool) -> Result<(Report, Readiness), CliError> {
+    let nodes = builder.look().await?;
+    let mut report = builder.preflight(&nodes).await?;
+    let readiness = report.readiness();
+    // A node that this client cannot use gets no quarantine from it.
+    let is_unusable = |node: &Option<Arc<str>>| {
+        report
+            .findings()
+            .iter()
+            .any(|found| found.node == *node && matches!(found.kind, FindingKind::Unusable { .. }))
+    };
+    // A fault may concern the fleet of a node, so the text then names it.
+    let is_normal = !markers::has_markers(&nodes) || readiness.is_ready() && readiness.obstacles.is_empty();
+    let mut findings = markers::findings(&nodes, is_normal && !is_json);
+    findings.retain(|finding| finding.severity() == Severity::Good || !is_unusable(&finding.node));
+    findings.extend(readiness.obstacles.iter().filter_map(|obstacle| lost_vote(obstacle, &report)));
+    findings.extend(nodes.iter().filter_map(|node| files::finding(node.address())));
+    findings.extend(nodes.iter().filter_map(|node| space::finding(node.address())));
+    if has_none_to_spare(&readiness) {
+        let advice = "bring the other nodes back, and restart none until `redlock wait` ends";
+        findings.push(warning(format!("no node to spare: {readiness}"), advice));
+    }
+    findings.into_iter().for_each(|finding| report.add(finding));
+    Ok((report, readiness))
+}
+
+/// Whether faults have left exactly a quorum.
+fn has_none_to_spare(readiness: &Readiness) -> bool {
+    readiness.is_ready() && !readiness.obstacles.is_empty() && readiness.granting() == readiness.quorum.size()
+}
+
+fn warning(what: String, advice: &str) -> Finding {
+    Finding::new(
+        None,
+        FindingKind::Other { severity: Severity::Warning, what, advice: Some(advice.to_owned()) },
+    )
+}
+
+impl Args {
+    async fn run(&self) -> Result<ExitCode, CliError> {
+        variables::skip_warning();
+        let builder = self.source.builder()?;
+        let (mut report, mut readiness) = examine(&builder, self.json).await?;
+        let attempt = if self.tries { Some(Attempt::make(builder.clone(), &report).await) } else { None };
+        // The trial's client may have created a directory, freed space, or ended a quarantine.
+        let may_be_outdated = !readiness.is_ready() || space::is_reported(&report);
+        if may_be_outdated && attempt.as_ref().is_some_and(|attempt| attempt.error().is_none()) {
+            (report, readiness) = examine(&builder, self.json).await?;
+        }
+        attempt.iter().flat_map(Attempt::findings).for_each(|finding| report.add(finding));
+        variables::ignored().into_iter().for_each(|(what, advice)| report.add(warning(what, advice)));
+        let diagnosis = diagnose(&report, &readiness, self.fail_on.into());
+        let out = io::stdout();
+        if self.json {
+            output::line(format_args!("{:#}", to_json(&report, &readiness, diagnosis, attempt.as_ref())));
+        } else {
+            let (colours, width) = (Colours::of(&out), Some(text::width(&out)));
+            let report_text = text::report(&report, colours, width);
+            let summary = text::summary(&report, &readiness, attempt.as_ref(), colours, width);
+            let attempt =
+                attempt.as_ref().map(|attempt| terminal::wrap(&attempt.sentence(), width, "       ") + "\n");
+            output::print(format_args!("{report_text}\n{}{summary}\n", attempt.unwrap_or_default()));
+        }
+        if let Some(error) = attempt.as_ref().and_then(Attempt::error) {
+            return Ok(error.exit_code());
+        }
+        Ok(match diagnosis {
+            Diagnosis::Good => ExitCode::SUCCESS,
+            Diagnosis::Bad => ExitCode::FAILURE,
+            Diagnosis::Unreachable => exit::UNAVAILABLE.into(),
+            Diagnosis::Misconfigured => exit::CONFIGURATION.into(),
+        })
+    }
+}
+
+/// A warning for a node whose vote does not count, unless the report has the cause. Other obstacles follow from
+/// findings, or from the node's [`markers`].
+fn lost_vote(obstacle: &Obstacle, report: &Report) -> Option<Finding> {
+    let ObstacleKind::Failed(error) = &obstacle.kind else { return None };
+    let is_cause = |found: &Finding| match &found.kind {
+        FindingKind::Unusable { error: known } | FindingKind::Unreachable { error: known } => known == error,
+        FindingKind::SameServer { second, .. } => *second == obstacle.node,
+        FindingKind::ClockOff { .. } => {
+            error.kind == NodeErrorKind::Clock && found.node.as_ref() == Some(&obstacle.node)
+        }
+        _ => false,
+    };
+    if !matches!(error.kind, NodeErrorKind::Foreign | NodeErrorKind::Clock)
+        || report.findings().iter().any(is_cause)
+    {
+        return None;
+    }
+    let kind = FindingKind::Other { severity: Severity::Warning, what: error.detail.clone(), advice: None };
+    Some(Finding::new(Some(Arc::clone(&obstacle.node)), kind))
+}
+
+fn diagnose(report: &Report, readiness: &Readiness, threshold: Severity) -> Diagnosis {
+    let has =
+        |wanted: fn(&FindingKind) -> bool| report.findings().iter().any(|finding| wanted(&finding.kind));
+    let no_quorum = has(|kind| matches!(kind, FindingKind::NoQuorum { .. }));
+    match no_quorum {
+        true if has(|kind| matches!(kind, FindingKind::Unreachable { .. })) => Diagnosis::Unreachable,
+        true => Diagnosis::Misconfigured,
+        false if report.worst() >= threshold => Diagnosis::Bad,
+        // New nodes are not ready either, but nothing is wrong with them.
+        false if !readiness.is_ready() && !readiness.is_new() => Diagnosis::Bad,
+        false => Diagnosis::Good,
+    }
+}
+
+fn to_json(report: &Report, readiness: &Readiness, diagnosis: Diagnosis, attempt: Option<&Attempt>) -> Value {
+    let quorum = report.quorum();
+    let finding = |finding: &Finding| {
+        json!({
+            "node": finding.node.as_deref(),
+            "severity": finding.severity().to_string(),
+            "found": finding.kind.to_string(),
+            "advice": finding.advice(),
+        })
+    };
+    json!({
+        "ok": diagnosis == Diagnosis::Good && attempt.and_then(Attempt::error).is_none(),
+        "nodes": quorum.nodes(),
+        "quorum": quorum.size(),
+        "worst": report.worst().to_string(),
+        "findings": report.findings().iter().map(finding).collect::<Vec<_>>(),
+        "readiness": readiness::json(readiness),
+        "restart": restart::json(report),
+        "try": attempt.map(Attempt::json),
+    })
+}

@@ -1,0 +1,78 @@
+//! Findings about the nodes' markers: which fleet they belong to, and which of them grant no new locks yet.
+
+use std::sync::Arc;
+
+use redlock::node::{MemoryStatus, Node, Stage};
+use redlock::preflight::{Finding, FindingKind, Severity};
+
+use crate::listing;
+
+/// A finding for each node that has a marker, or should have one. `is_brief` leaves out the details of normal states.
+pub(super) fn findings(nodes: &[Arc<dyn Node>], is_brief: bool) -> Vec<Finding> {
+    let has_markers = has_markers(nodes);
+    let finding = |node: &Arc<dyn Node>| {
+        let (severity, advice) = judge(node.standing(), has_markers)?;
+        let what = match brief(node.standing(), has_markers) {
+            Some(words) if is_brief => words.to_owned(),
+            _ => listing::describe(node.standing(), node.clock()),
+        };
+        let advice = advice.map(str::to_owned);
+        Some(Finding::new(Some(node.address().into()), FindingKind::Other { severity, what, advice }))
+    };
+    nodes.iter().filter_map(finding).collect()
+}
+
+fn brief(memory: MemoryStatus, has_markers: bool) -> Option<&'static str> {
+    match memory {
+        MemoryStatus::Unmarked(None) if !has_markers => Some("is new, and grants no locks yet"),
+        MemoryStatus::Marked(marker) if marker.floor.is_some() && !marker.provisional => {
+            (marker.charter.stage == Stage::Settled).then_some("ready to grant locks")
+        }
+        _ => None,
+    }
+}
+
+/// Whether a client has used any of the nodes.
+pub(super) fn has_markers(nodes: &[Arc<dyn Node>]) -> bool {
+    nodes
+        .iter()
+        .any(|node| matches!(node.standing(), MemoryStatus::Marked(_) | MemoryStatus::Unmarked(Some(_))))
+}
+
+fn judge(memory: MemoryStatus, has_markers: bool) -> Option<(Severity, Option<&'static str>)> {
+    const WAIT: &str = "keep the other nodes up until `redlock wait` ends, and find out whether this one \
+         was restarted, flushed or promoted";
+    Some(match memory {
+        MemoryStatus::Marked(marker) if marker.floor.is_some() => (Severity::Good, None),
+        MemoryStatus::Unmarked(None) if !has_markers => (
+            Severity::Note,
+            Some("run `redlock wait`, or the first client waits for maxExpiration (30 s by default)"),
+        ),
+        MemoryStatus::Marked(_) | MemoryStatus::Unmarked(_) => (Severity::Warning, Some(WAIT)),
+        // The node keeps no marker, or another finding says what is wrong with it.
+        _ => return None,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use redlock::node::{Incarnation, Marker, NodeSetConfig};
+
+    use super::*;
+
+    #[test]
+    fn data_loss_warns_but_a_new_fleet_does_not() {
+        let config = NodeSetConfig::new(1, 0, 3, 2, Duration::from_secs(30));
+        let marked = |floor| MemoryStatus::Marked(Marker::new(Incarnation::new(1), config, 0, floor));
+        let severity = |memory, has_markers| judge(memory, has_markers).map(|(severity, _)| severity);
+        assert_eq!(severity(marked(Some(1)), true), Some(Severity::Good));
+        assert_eq!(severity(marked(None), true), Some(Severity::Warning));
+        assert_eq!(severity(MemoryStatus::Unmarked(Some(config)), true), Some(Severity::Warning));
+        assert_eq!(severity(MemoryStatus::Unmarked(None), true), Some(Severity::Warning));
+        assert_eq!(severity(MemoryStatus::Unmarked(None), false), Some(Severity::Note));
+        assert_eq!(severity(MemoryStatus::Unguarded, true), None);
+        assert_eq!(severity(MemoryStatus::Unknown, true), None);
+    }
+}

@@ -1,0 +1,141 @@
+//! The cost of a restart: for each node, and for the locks of the fleet.
+
+use std::time::Duration;
+
+use redlock::node::Persistence;
+use redlock::preflight::{Finding, FindingKind, Report, RestartCost, RestartEffect};
+use serde_json::{Value, json};
+
+use crate::duration::{millis, readable};
+
+/// Paragraphs in the format of the report. Nodes with the same cost share one.
+pub(super) fn text(report: &Report) -> String {
+    let costs = report.restart_costs();
+    let mut groups: Vec<(&RestartCost, Vec<&str>)> = Vec::new();
+    for cost in costs.iter().filter(|cost| cost.effect != RestartEffect::Unknown) {
+        let is_same = |known: &RestartCost| {
+            (known.effect, &known.reason, &known.advice) == (cost.effect, &cost.reason, &cost.advice)
+        };
+        match groups.iter_mut().find(|(known, _)| is_same(known)) {
+            Some((_, nodes)) => nodes.push(&cost.node),
+            None => groups.push((cost, vec![&cost.node])),
+        }
+    }
+    let mut text = String::new();
+    for (cost, nodes) in groups {
+        let whom = match nodes[..] {
+            [one] => one.to_owned(),
+            _ if nodes.len() == costs.len() => format!("each of the {} nodes", nodes.len()),
+            _ => format!("each of {}", nodes.join(", ")),
+        };
+        let effect = match cost.effect {
+            RestartEffect::Nothing => "grants at once after a restart".to_owned(),
+            RestartEffect::Quarantine { lasts, .. } => {
+                format!("grants no new locks for {} after a restart", readable(lasts))
+            }
+            RestartEffect::LostLocks => "can grant a held lock again after a restart".to_owned(),
+            _ => "cannot be used".to_owned(),
+        };
+        text += &format!("restart  {whom}\n         {effect}: {}\n", cost.reason);
+        text.extend(cost.advice.iter().map(|advice| format!("         -> {advice}\n")));
+    }
+    // The figures of the fleet assume that all other nodes vote.
+    let all = Quarantines::of(report).filter(|_| costs.iter().all(is_known));
+    text.extend(all.map(|all| format!("restart  {}\n", all.sentence(report))));
+    if forgets_periods(report) {
+        text +=
+            "restart  Jobs of --once-per can run again after all nodes have restarted, even one at a time.\n";
+        text += "         -> use servers with `appendonly yes`\n";
+    }
+    text
+}
+
+pub(super) fn json(report: &Report) -> Value {
+    let node = |cost: &RestartCost| {
+        let (effect, quarantine) = match cost.effect {
+            RestartEffect::Nothing => ("nothing", Some(Duration::ZERO)),
+            RestartEffect::Quarantine { lasts, .. } => ("quarantine", Some(lasts)),
+            RestartEffect::LostLocks => ("lost_locks", Some(Duration::ZERO)),
+            RestartEffect::Unusable => ("unusable", None),
+            _ => ("unknown", None),
+        };
+        json!({
+            "address": &*cost.node,
+            "effect": effect,
+            "quarantine_ms": quarantine.map(millis),
+            "why": cost.reason,
+            "advice": cost.advice,
+        })
+    };
+    let all = Quarantines::of(report).unwrap_or_default();
+    let known = |time| report.restart_costs().iter().all(is_known).then(|| millis(time));
+    json!({
+        "outage_ms": known(all.outage(report)),
+        "paced_ms": known(all.sum),
+        "nodes": report.restart_costs().iter().map(node).collect::<Vec<_>>(),
+    })
+}
+
+fn is_known(cost: &RestartCost) -> bool {
+    !matches!(cost.effect, RestartEffect::Unknown | RestartEffect::Unusable)
+}
+
+/// Whether every node may restart empty. Holders restore their locks then, but nobody restores a period.
+fn forgets_periods(report: &Report) -> bool {
+    let has_no_log = |finding: &&Finding| match &finding.kind {
+        FindingKind::ForgetsOnRestart { persistence } => {
+            !matches!(persistence, Persistence::AppendOnly { .. })
+        }
+        _ => false,
+    };
+    report.findings().iter().filter(has_no_log).count() == report.quorum().nodes()
+}
+
+/// The quarantines of a restart of all nodes.
+#[derive(Default)]
+struct Quarantines {
+    count: usize,
+    each: Duration,
+    /// The length of a quarantine while too few other nodes reply.
+    at_most: Duration,
+    sum: Duration,
+}
+
+impl Quarantines {
+    /// `None` if no restart costs one.
+    fn of(report: &Report) -> Option<Self> {
+        let mut all = Self::default();
+        for cost in report.restart_costs() {
+            if let RestartEffect::Quarantine { lasts, at_most } = cost.effect {
+                all = Self { count: all.count + 1, each: lasts, at_most, sum: all.sum.saturating_add(lasts) };
+            }
+        }
+        (all.count > 0).then_some(all)
+    }
+
+    /// The time without new locks if all nodes restart at once.
+    fn outage(&self, report: &Report) -> Duration {
+        if self.count > spare(report) { self.each } else { Duration::ZERO }
+    }
+
+    fn sentence(&self, report: &Report) -> String {
+        let (each, sum) = (readable(self.each), readable(self.sum));
+        let pace = format!("Run `redlock wait` after each restart: all of them take at least {sum}.");
+        match spare(report) {
+            0 => format!(
+                "Each such restart stops all new locks for {each}. `redlock wait` ends when they work again."
+            ),
+            _ if self.outage(report).is_zero() => format!("The other nodes are a quorum meanwhile. {pace}"),
+            spare => format!(
+                "{} restarts without a pause stop all new locks for up to {each}, or {} while a node is down. {pace}",
+                spare + 1,
+                readable(self.at_most)
+            ),
+        }
+    }
+}
+
+/// The number of nodes that a quorum does not need.
+fn spare(report: &Report) -> usize {
+    report.quorum().nodes().saturating_sub(report.quorum().size())
+}

@@ -1,0 +1,357 @@
+//! `redlock elect`: runs a command while this process is the leader.
+//!
+//! Without `--restart` it exits with its command, and leaves backoff and restart limits to the service
+//! manager.
+
+mod check;
+mod executable;
+mod explain;
+mod priority;
+mod reporter;
+
+use std::ffi::OsString;
+use std::ops::ControlFlow;
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use redlock::{AcquireError, CampaignError, Election, Health, Leadership, LockName, ReleaseError, Term};
+use tokio::time::{sleep, timeout};
+
+use crate::duration;
+use crate::exit::{self, CliError};
+use crate::health::{self, State};
+use crate::source::LockSource;
+use crate::supervise::{self, EndReason, Job, Keeper, Margins, Outcome, SignalArgs, Workload};
+use crate::telemetry::{TelemetryArgs, warnings};
+use check::CheckArgs;
+pub(crate) use check::{CheckProcessArgs, run_check_process};
+use reporter::Reporter;
+
+/// The pause before the next campaign. After a resignation it lets another candidate win.
+const PAUSE: Duration = Duration::from_secs(1);
+/// For how many such pauses in a row the nodes may refuse the settings of a candidate.
+const MAX_REFUSALS: u32 = 4;
+
+/// Run a command while this process is the leader
+///
+/// Of all processes that use the same election name, one leads at a time. It runs the command, and the others wait. The command finds the
+/// election's name in REDLOCK_NAME, and the epoch of the leadership in REDLOCK_FENCING_TOKEN.
+///
+/// If the leadership cannot be renewed, the command is stopped before the next leader starts, as by `redlock run`. Then this process
+/// campaigns again.
+///
+/// If the command exits by itself, this process exits with its code, and another leader takes over at once. A supervisor such as systemd can
+/// restart it. With --restart, this process resigns, waits for a second, and campaigns again.
+///
+/// Signals are passed on to the command. TERM, INT and QUIT ask it to stop, also behind `sh -c`. When it has exited, this process resigns and
+/// exits. That has no time limit, unless you give --stop-timeout. HUP, USR1 and USR2 are reload signals, which a standby ignores.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Without --nodes, --config and --local, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES. While too few of them can be \
+reached, redlock says why and waits.
+
+Examples:
+  redlock elect --config etc/etc.toml --value http://web-3:8080 scheduler -- /usr/bin/scheduler
+  redlock elect --health-file /run/scheduler.health scheduler -- /usr/bin/scheduler
+  redlock elect --check 'curl -fsS localhost:8080/health' --stop-timeout 20s scheduler -- /usr/bin/scheduler
+  redlock elect --probe /run/scheduler.health       (a liveness probe)
+
+Exit codes: that of the command, 128 + N if signal N has ended it or the wait, 0 (with --probe) healthy, 1 (with --probe) not \
+healthy, 64 usage, 75 the check or redlock itself has failed, a process cannot be killed, or the leadership was lost as the command ended, 78 the configuration is wrong or missing, 126 the command \
+cannot be executed, 127 the command does not exist")]
+pub(crate) struct Args {
+    #[command(flatten)]
+    source: LockSource,
+    /// Campaign again after the command has exited by itself
+    #[arg(long)]
+    restart: bool,
+    /// The time between SIGTERM and SIGKILL when the leadership cannot be renewed [default: a quarter of the TTL]
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+    grace: Option<Duration>,
+    #[command(flatten)]
+    signals: SignalArgs,
+    /// How much longer than the TTL others must wait if this leader dies or is cut off [default: that of the configuration, or 0]
+    ///
+    /// Requests that the command has already sent can finish in this time. A leader that resigns is replaced at once. The TTL
+    /// and the delay together must not exceed maxExpiration.
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+    takeover_delay: Option<Duration>,
+    #[command(flatten)]
+    priority: priority::PriorityArgs,
+    /// A text that is shown with the leader's name, such as the leader's address
+    #[arg(long, value_name = "TEXT")]
+    value: Option<String>,
+    /// Write the health of this process to this file about once a second, for --probe and `redlock leading`; best in memory, such as /run
+    #[arg(long, value_name = "FILE")]
+    health_file: Option<PathBuf>,
+    /// Only check the process that writes this health file, as a liveness probe: 0 means healthy, 1 that it should be restarted
+    #[arg(long, value_name = "FILE", exclusive = true)]
+    probe: Option<PathBuf>,
+    #[command(flatten)]
+    check: CheckArgs,
+    #[command(flatten)]
+    telemetry: TelemetryArgs,
+    /// Say what happens
+    #[arg(short, long)]
+    verbose: bool,
+    /// The name of the election
+    #[arg(value_name = "NAME", required_unless_present = "probe")]
+    name: Option<OsString>,
+    /// The command and its arguments
+    #[arg(value_name = "CMD", trailing_var_arg = true, required_unless_present = "probe")]
+    words: Vec<OsString>,
+}
+
+/// Starts the keeper, which does the work.
+pub(crate) fn run(args: &Args) -> ExitCode {
+    if let Some(file) = &args.probe {
+        return health::probe(file);
+    }
+    args.telemetry.start_log(args.verbose);
+    match args.election_name().and_then(|_| args.check.validate()) {
+        Ok(()) if args.value.as_ref().is_some_and(|value| value.len() > Term::MAX_VALUE_BYTES) => {
+            let most = Term::MAX_VALUE_BYTES;
+            CliError::Usage(format!("--value: the text has more than {most} bytes; shorten it")).report()
+        }
+        Ok(()) => supervise::front(&args.signals, Workload::Service, || {
+            args.health_file.iter().for_each(|file| health::withdraw(file));
+        }),
+        Err(error) => error.report(),
+    }
+}
+
+/// Campaigns, and runs the command while it leads.
+pub(crate) fn run_keeper(args: &Args) -> ExitCode {
+    exit::block_on_supervising(async {
+        let mut keeper = Keeper::connect(&args.signals, Workload::Service)?;
+        let name = args.election_name()?;
+        args.telemetry.observe(&name, args.verbose, Box::pin(args.elect(&name, &mut keeper))).await
+    })
+}
+
+impl Args {
+    fn election_name(&self) -> Result<LockName, CliError> {
+        let name = self.name.as_ref().map_or(&[][..], |name| name.as_bytes());
+        LockName::new(name).map_err(|error| CliError::Usage(error.to_string()))
+    }
+
+    async fn elect(&self, name: &LockName, keeper: &mut Keeper) -> Result<ExitCode, CliError> {
+        self.warn_of_missing_program(keeper);
+        // A candidate waits for a quorum. If it exited, a service manager would only start it again.
+        let mut builder = self.source.builder()?.start_without_quorum().holder_pid(keeper.front_pid());
+        if let Some(delay) = self.takeover_delay {
+            builder = self.source.keeping_out(builder, delay);
+        }
+        let locks = keeper.unless_interrupted(|| builder.clone().build()).await??;
+        warnings::show();
+        let margins = self.source.margins(&locks, self.grace)?;
+        let election = locks.election(name.as_bytes()).description(supervise::program_name(&self.words));
+        let election = self.takeover_delay.into_iter().fold(election, Election::takeover_delay);
+        let used = self.health_file.as_ref().and_then(|file| self.priority.used_before(file));
+        let election = self.priority.apply(election, used.is_some(), keeper);
+        let reporter = match &self.health_file {
+            None => Reporter::silent(),
+            Some(file) => Reporter::start(file.clone(), election.clone(), margins.check_interval(), used)?,
+        };
+        let result = tokio::select! {
+            biased;
+            result = self.campaign(&election, &reporter, margins, keeper) => result,
+            never = explain::report_outages(&locks, &election) => match never {},
+        };
+        reporter.set_unless_stalled(State::Ended);
+        reporter.flush().await;
+        locks.shutdown(Duration::from_secs(1)).await;
+        result
+    }
+
+    /// A standby would notice it only at the failover. It is no error, because the program may be installed until then.
+    fn warn_of_missing_program(&self, keeper: &mut Keeper) {
+        let Some(program) = self.words.first().and_then(|program| program.to_str()) else { return };
+        if let Err(why) = executable::require(program, "install it, or correct the command") {
+            keeper.warn(format!("this candidate will fail when it leads: {why}"));
+        }
+    }
+
+    async fn campaign(
+        &self,
+        election: &Election,
+        reporter: &Reporter,
+        margins: Margins,
+        keeper: &mut Keeper,
+    ) -> Result<ExitCode, CliError> {
+        loop {
+            reporter.set(State::Standby);
+            keeper.report_standby();
+            if self.verbose {
+                keeper.say(format!("candidate {} waits to lead", election.candidate()));
+            }
+            let demoted = reporter.has_used_priority().then(|| election.clone().priority(0));
+            let election = demoted.as_ref().unwrap_or(election);
+            let next = match keeper.unless_interrupted(|| campaign_unless_refused(election)).await?? {
+                Ok(leadership) => self.lead(election, leadership, reporter, margins, keeper).await?,
+                Err(error) if is_temporary(&error) => ControlFlow::Continue(()),
+                Err(CampaignError::Acquire(AcquireError::TtlAboveMax { ttl, max })) => {
+                    return Err(CliError::Misconfigured(format!(
+                        "the TTL and the takeover delay add up to {ttl:?}, which exceeds maxExpiration ({max:?}); \
+                         lower --ttl or --takeover-delay by {:?}, or stop all clients and raise their --max-ttl \
+                         (`redlock init --max-ttl {ttl:?}`)",
+                        ttl.saturating_sub(max)
+                    )));
+                }
+                Err(CampaignError::Acquire(error)) => return Err(error.into()),
+                Err(error) => return Err(CliError::Misconfigured(error.to_string())),
+            };
+            if let ControlFlow::Break(code) = next {
+                return Ok(code);
+            }
+            keeper.unless_interrupted(|| sleep(PAUSE)).await?;
+        }
+    }
+
+    /// Runs the command as the leader. Breaks with the exit code if this process is not to campaign again.
+    async fn lead(
+        &self,
+        election: &Election,
+        mut leadership: Leadership,
+        reporter: &Reporter,
+        margins: Margins,
+        keeper: &mut Keeper,
+    ) -> Result<ControlFlow<ExitCode>, CliError> {
+        if let Some(value) = &self.value {
+            match leadership.proclaim(value).await {
+                Ok(()) | Err(redlock::ProclaimError::Extend(_)) => {}
+                Err(error) => return Err(CliError::Usage(format!("--value: {error}"))),
+            }
+        }
+        if !margins.allow_start(leadership.remaining()) && leadership.verify().await.is_err() {
+            keeper.warn("the leadership could not be renewed; the command was not started");
+            return Ok(ControlFlow::Continue(()));
+        }
+        if self.verbose {
+            keeper.say(format!("leads {}, epoch {}", leadership.name(), leadership.epoch()));
+        }
+        let job = Job::new(leadership.name(), self.words.clone());
+        // A process that is killed could not record its failure afterwards.
+        reporter.set_used_priority(self.priority.get());
+        let watch = async {
+            let _leading = reporter.leading();
+            let why = tokio::select! {
+                why = self.check.failure(&leadership, || reporter.set(State::Leading)) => why,
+                why = client_failure(election) => why,
+            };
+            reporter.set(State::Stalled(why.clone()));
+            why
+        };
+        let outcome = job.run_watched(&leadership.term(), margins, keeper, watch).await?;
+        self.settle_priority(&outcome, reporter, keeper);
+        // The file must not name this leader once the next one can begin.
+        reporter.flush().await;
+        let resigned = unless_client_fails(election, leadership.resign()).await?;
+        if self.verbose && !matches!(resigned, Err(ReleaseError::Unconfirmed { .. })) {
+            keeper.say(resigned.as_ref().map_or_else(ToString::to_string, |()| "resigned".to_owned()));
+        }
+        keeper.warn_if_unconfirmed(&resigned);
+        Ok(self.after(&outcome, &resigned, reporter.is_stalled()))
+    }
+
+    /// Decides whether the next campaign gets the priority, in this process or in the next one.
+    fn settle_priority(&self, outcome: &Outcome, reporter: &Reporter, keeper: &mut Keeper) {
+        if outcome.reason != EndReason::Normal {
+            return;
+        }
+        let is_forgotten = self.priority.get().is_some() && self.health_file.is_none() && !self.restart;
+        if !reporter.is_stalled() && (outcome.was_told_to_end || outcome.exit_code == 0) {
+            reporter.set_used_priority(None);
+        } else if is_forgotten && !outcome.was_told_to_end {
+            keeper.warn(
+                "after a restart, --priority puts this failed candidate before healthy ones again; \
+                 give --health-file or --restart",
+            );
+        }
+    }
+
+    /// Whether to campaign again after the command has ended.
+    fn after(
+        &self,
+        outcome: &Outcome,
+        resigned: &Result<(), ReleaseError>,
+        is_stalled: bool,
+    ) -> ControlFlow<ExitCode> {
+        match (outcome.reason, resigned) {
+            _ if outcome.has_survivors => ControlFlow::Break(exit::TRY_LATER.into()),
+            (EndReason::FrontDied, _) => ControlFlow::Break(outcome.exit_code.into()),
+            _ if outcome.was_told_to_end => ControlFlow::Break(outcome.exit_code.into()),
+            (EndReason::LockLost(_), _) => ControlFlow::Continue(()),
+            (EndReason::Normal, _) if self.restart => ControlFlow::Continue(()),
+            (EndReason::Normal, _) if is_stalled => ControlFlow::Break(exit::TRY_LATER.into()),
+            (EndReason::Normal, Err(ReleaseError::NotHeld { .. })) => {
+                ControlFlow::Break(exit::TRY_LATER.into())
+            }
+            (EndReason::Normal, _) => ControlFlow::Break(outcome.exit_code.into()),
+        }
+    }
+}
+
+/// Campaigns, and gives up if the nodes keep refusing the settings of this candidate. A short conflict is normal while an
+/// operator changes the nodes.
+async fn campaign_unless_refused(election: &Election) -> Result<Result<Leadership, CampaignError>, CliError> {
+    let mut campaign = std::pin::pin!(unless_client_fails(election, election.campaign()));
+    let mut refusals = 0;
+    loop {
+        if let Ok(result) = timeout(PAUSE, &mut campaign).await {
+            return result;
+        }
+        match election.why_cannot_win() {
+            None => refusals = 0,
+            Some(_) if refusals < MAX_REFUSALS => refusals += 1,
+            Some(why) => return Err(CliError::Misconfigured(format!("this candidate cannot win: {why}"))),
+        }
+    }
+}
+
+/// Completes with the reason once a background task of the client has ended. Only a new process helps then.
+async fn client_failure(election: &Election) -> String {
+    while election.health() != Health::Panicked {
+        sleep(PAUSE).await;
+    }
+    election.why_cannot_win().unwrap_or_default()
+}
+
+/// Runs a request that a failed client may never complete.
+async fn unless_client_fails<T>(
+    election: &Election,
+    request: impl Future<Output = T>,
+) -> Result<T, CliError> {
+    tokio::select! {
+        biased;
+        why = client_failure(election) => Err(CliError::Internal(why)),
+        result = request => Ok(result),
+    }
+}
+
+/// Whether the next campaign may succeed without an operator.
+fn is_temporary(error: &CampaignError) -> bool {
+    let CampaignError::Acquire(error) = error else { return false };
+    let needs_people = error.readiness().is_some_and(|readiness| readiness.needs_people());
+    matches!(error, AcquireError::Busy { .. } | AcquireError::Unavailable { .. }) && !needs_people
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::runtime::Builder;
+
+    use super::*;
+
+    #[test]
+    fn candidate_exits_without_background_tasks() {
+        let [background, own] = [(); 2].map(|()| Builder::new_current_thread().enable_all().build().unwrap());
+        let build =
+            async { redlock::Locks::builder().memory().env(redlock::testing::tokio_env()).build().await };
+        let election = background.block_on(build).unwrap().election("a");
+        drop(background);
+        let result = own.block_on(campaign_unless_refused(&election));
+        assert!(matches!(result, Err(CliError::Internal(why)) if why.contains("background task")));
+    }
+}

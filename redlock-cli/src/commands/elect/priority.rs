@@ -1,0 +1,58 @@
+//! `redlock elect --priority`.
+
+use std::path::Path;
+
+use redlock::Election;
+
+use crate::health::Report;
+use crate::log;
+use crate::parse::Lenient;
+use crate::supervise::Keeper;
+
+#[derive(Debug, clap::Args)]
+pub(super) struct PriorityArgs {
+    /// Go before waiting candidates with a lower number, such as a build number or a timestamp
+    ///
+    /// The range is 0 to 18446744073709551615. Equals go in order, and a leader is never deposed. With the version as
+    /// the priority, a rollout changes the leader once. It needs the wait queue: with nodes other than Redis or Valkey,
+    /// with waitQueue = false or with acquireMaxRetries, it has no effect and redlock warns.
+    ///
+    /// If the command or its check fails, or the leadership is lost, the candidate waits with priority 0, so that a healthy one
+    /// gets its turn. If a supervisor restarts redlock, give --health-file, in which it remembers that.
+    #[arg(long, value_name = "NUMBER", default_value_t = 0, value_parser = Lenient(parse), allow_negative_numbers = true)]
+    priority: u64,
+}
+
+impl PriorityArgs {
+    pub(super) fn get(&self) -> Option<u64> {
+        Some(self.priority).filter(|&priority| priority > 0)
+    }
+
+    /// The priority, if the health file shows that an earlier process has failed with it.
+    pub(super) fn used_before(&self, health_file: &Path) -> Option<u64> {
+        self.get().filter(|&priority| {
+            health_file.is_file()
+                && Report::read(health_file).is_ok_and(|report| report.used_priority == Some(priority))
+        })
+    }
+
+    /// Sets the priority, and warns if it was used before or has no effect.
+    pub(super) fn apply(&self, election: Election, was_used: bool, keeper: &mut Keeper) -> Election {
+        if was_used {
+            keeper.warn("the last term with this --priority has failed; waiting with priority 0");
+        }
+        let election = election.priority(self.priority);
+        // A log has the library's warning already.
+        if let Some(why) = election.why_priority_is_ignored().filter(|_| !log::is_on()) {
+            keeper.warn(format!("--priority has no effect: {why}"));
+        }
+        election
+    }
+}
+
+fn parse(text: &str) -> Result<u64, String> {
+    text.parse().map_err(|_| {
+        let hint = if text.contains('.') { "; write a version such as 2.14.3 as 2014003" } else { "" };
+        format!("expected a whole number from 0 to {}{hint}", u64::MAX)
+    })
+}

@@ -1,0 +1,184 @@
+//! `redlock init`: lets new nodes grant locks at once. The operator confirms that nobody holds a lock.
+
+mod traces;
+
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use redlock::LocksBuilder;
+use redlock::node::{Durability, MemoryStatus, Node, NodeError, Stage};
+use redlock::preflight::FindingKind;
+
+use crate::duration::whole_seconds;
+use crate::exit::{self, CliError};
+use crate::listing;
+use crate::log;
+use crate::output;
+use crate::prompt::confirm;
+use crate::source::{DEFAULT_MAX_TTL, Source};
+use traces::Traces;
+
+/// The pause between two searches for held locks.
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// Let new nodes grant locks at once: you confirm that nobody holds one
+///
+/// A restarted or flushed node may have forgotten locks. So it grants nothing until the longest TTL (maxExpiration) has passed. New servers
+/// wait too, once. This command ends the wait. Use it in development, and to change maxExpiration or the list of nodes while all clients
+/// are stopped. In production and in deploy scripts, use `redlock wait`: it admits new and restarted nodes safely.
+///
+/// The command changes nothing while it sees a held lock. It waits up to maxExpiration for such locks to end, and then fails.
+/// It cannot see locks that all nodes have forgotten, those of other prefixes, or any on memcached or without the Redis permission +scan.
+/// A second client can get such a lock.
+///
+/// Nodes that are already admitted with the same settings stay unchanged, so the command can be repeated.
+/// Unless a maxExpiration is given, it keeps a stored one above 30 s. Directories, etcd and ZooKeeper need no init.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Without --nodes and --config, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES. Other users of this machine can read the \
+command line, so give passwords in a file or in the environment.
+
+Examples:
+  redlock init --nodes redis://10.0.0.1,redis://10.0.0.2,redis://10.0.0.3
+  redlock init --config etc/etc.toml --yes
+
+Exit codes: 0 all nodes are admitted, 1 not confirmed or a lock is held, 64 usage (also: no terminal and no --yes), 69 not every node \
+reached, 78 the configuration is wrong or missing")]
+pub(crate) struct Args {
+    #[command(flatten)]
+    source: Source,
+    /// Confirm that no client holds a lock, instead of being asked
+    #[arg(long)]
+    yes: bool,
+    /// Change the nodes although they show a held lock, which can then get a second holder
+    #[arg(long)]
+    force: bool,
+}
+
+/// Shows the nodes, asks, and admits them.
+pub(crate) fn run(args: Args) -> ExitCode {
+    exit::block_on(args.run())
+}
+
+impl Args {
+    async fn run(&self) -> Result<ExitCode, CliError> {
+        let builder = self.source.builder()?;
+        let nodes = builder.look().await?;
+        check_guarded(&nodes)?;
+        check_reached(&nodes).await?;
+        output::line("To be admitted at once, as one fleet:");
+        listing::print(&nodes);
+        let mut traces = Traces::find(&builder, &nodes).await?;
+        traces.report(&nodes).await;
+        let refused = "give --yes if no client holds a lock on these nodes";
+        confirm(self.yes, "No client holds a lock on these nodes?", refused)?;
+        if !self.yes {
+            // A client may have acquired a lock while the question was open.
+            traces = Traces::find(&builder, &nodes).await?;
+        }
+        if !self.force && await_holders(&builder, &nodes, traces).await? == Fleet::InUse {
+            output::line("Admitted already, so nothing was changed.");
+            return Ok(ExitCode::SUCCESS);
+        }
+        drop(nodes);
+        let locks = builder.init().await?;
+        output::line("Admitted:");
+        listing::print(locks.nodes());
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+/// The states in which the command succeeds.
+#[derive(PartialEq)]
+enum Fleet {
+    /// No node shows a lock.
+    Idle,
+    /// Locks may be held, and no node needs a change.
+    InUse,
+}
+
+/// Waits while the nodes need a change and show a lock. Fails if the lock outlasts the longest TTL.
+async fn await_holders<'a>(
+    builder: &LocksBuilder,
+    nodes: &'a [Arc<dyn Node>],
+    mut traces: Traces<'a>,
+) -> Result<Fleet, CliError> {
+    let stored = nodes.iter().filter_map(|node| match node.standing() {
+        MemoryStatus::Marked(marker) => Some(marker.charter.max_ttl),
+        MemoryStatus::Unmarked(earlier) => Some(earlier?.max_ttl),
+        _ => None,
+    });
+    let max_ttl = stored.max().unwrap_or(DEFAULT_MAX_TTL);
+    let mut waiting_since: Option<Instant> = None;
+    let mut is_last_search = false;
+    loop {
+        let (obstacle, error): (_, fn(String) -> CliError) = match (traces.held(), traces.missing_reply()) {
+            (Some(held), _) => (held, CliError::Other),
+            (None, Some(error)) => (format!("locks may be held: {error}"), CliError::Unavailable),
+            (None, None) => return Ok(Fleet::Idle),
+        };
+        if are_admitted(builder, nodes).await? {
+            return Ok(Fleet::InUse);
+        }
+        if is_last_search {
+            return Err(error(format!(
+                "nothing was changed: {obstacle}. `redlock wait` admits new and restarted nodes while clients run. \
+                 To change a setting, stop all clients first. --force goes on, at the risk of a second holder"
+            )));
+        }
+        if waiting_since.is_none() {
+            log::say(format_args!("waiting up to {} s: {obstacle}", whole_seconds(max_ttl)));
+            waiting_since = Some(Instant::now());
+        }
+        tokio::time::sleep(PAUSE).await;
+        is_last_search = waiting_since.is_some_and(|since| since.elapsed() > max_ttl);
+        traces = Traces::find(builder, nodes).await?;
+    }
+}
+
+/// Whether every node is admitted, and votes for a client with these settings.
+async fn are_admitted(builder: &LocksBuilder, nodes: &[Arc<dyn Node>]) -> Result<bool, CliError> {
+    let report = builder.preflight(nodes).await?;
+    let is_admitted = |node: &Arc<dyn Node>| match node.standing() {
+        MemoryStatus::Marked(marker) => marker.floor.is_some() && marker.charter.stage == Stage::Settled,
+        status => status == MemoryStatus::Unguarded,
+    };
+    Ok(nodes.iter().all(is_admitted)
+        && report.readiness().start_error.is_none()
+        && !report.findings().iter().any(|found| matches!(found.kind, FindingKind::Unusable { .. })))
+}
+
+/// An error if no node keeps a marker.
+fn check_guarded(nodes: &[Arc<dyn Node>]) -> Result<(), CliError> {
+    if nodes.iter().any(|node| node.standing() != MemoryStatus::Unguarded) {
+        return Ok(());
+    }
+    let why = if nodes.iter().all(|node| node.address().starts_with("file://")) {
+        "a directory needs no init"
+    } else if nodes.iter().all(|node| node.abilities().durability == Durability::Durable) {
+        "etcd and ZooKeeper keep their locks over a restart, and need no init"
+    } else {
+        "these nodes have no restart guard (restartGuard = false, a Redis Cluster, or a sharded memcached)"
+    };
+    Err(CliError::Misconfigured(format!(
+        "nothing to initialise: {why}; there is no wait before the first lock"
+    )))
+}
+
+/// An error unless every node can be reached.
+async fn check_reached(nodes: &[Arc<dyn Node>]) -> Result<(), CliError> {
+    let mut unreached: Vec<NodeError> = Vec::new();
+    for node in nodes.iter().filter(|node| node.standing() == MemoryStatus::Unknown) {
+        unreached.extend(Arc::clone(node).probe().await.err());
+    }
+    if unreached.is_empty() {
+        return Ok(());
+    }
+    let reasons: Vec<String> = unreached.iter().map(ToString::to_string).collect();
+    let why = format!("nothing was changed: init needs every node: {}", reasons.join("; "));
+    match unreached.iter().all(|error| error.kind.is_transient()) {
+        true => Err(CliError::Unavailable(format!("{why}. Start the servers, or correct their addresses"))),
+        false => Err(CliError::Misconfigured(why)),
+    }
+}

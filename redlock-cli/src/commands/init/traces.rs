@@ -1,0 +1,117 @@
+//! Finds what earlier clients have left on the nodes, and says what `init` puts at risk.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use redlock::node::{MemoryStatus, Node, NodeError};
+use redlock::{Holder, LockName, LocksBuilder};
+
+use crate::exit::CliError;
+use crate::log;
+use crate::output;
+use crate::permits::readable_name;
+
+/// The number of locks that are shown.
+const MAX_NAMED: usize = 10;
+/// The time that a node gets to describe a holder.
+const INSPECT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The locks that any node shows.
+pub(super) struct Traces<'a> {
+    /// The held locks, each with one node that has it.
+    held: BTreeMap<LockName, &'a Arc<dyn Node>>,
+    /// The errors of used nodes that have not listed their locks.
+    unlisted: Vec<NodeError>,
+}
+
+impl<'a> Traces<'a> {
+    pub(super) async fn find(builder: &LocksBuilder, nodes: &'a [Arc<dyn Node>]) -> Result<Self, CliError> {
+        let mut traces = Self { held: BTreeMap::new(), unlisted: Vec::new() };
+        for (node, list) in nodes.iter().zip(builder.held_locks(nodes).await?) {
+            match list {
+                Ok(names) => traces.held.extend(names.into_iter().map(|name| (name, node))),
+                // A new node that cannot list is harmless. One that does not reply may have a restored lock.
+                Err(error)
+                    if !error.kind.is_transient() && node.standing() == MemoryStatus::Unmarked(None) => {}
+                Err(error) => traces.unlisted.push(error),
+            }
+        }
+        Ok(traces)
+    }
+
+    /// A sentence that names the held locks, if there are any.
+    pub(super) fn held(&self) -> Option<String> {
+        let names = self.held.keys().take(MAX_NAMED).map(readable_name).collect::<Vec<_>>().join(", ");
+        match self.held.len() {
+            0 => None,
+            1 => Some(format!("the lock {names} is held")),
+            count @ 2..=MAX_NAMED => Some(format!("{count} locks are held: {names}")),
+            count => Some(format!("{count} locks are held, among them {names}")),
+        }
+    }
+
+    /// The error of a node that can list its locks, but has not replied.
+    pub(super) fn missing_reply(&self) -> Option<&NodeError> {
+        self.unlisted.iter().find(|error| error.kind.is_transient())
+    }
+
+    /// Shows the locks with their holders, and warns of the locks that nodes may have forgotten.
+    pub(super) async fn report(&self, nodes: &[Arc<dyn Node>]) {
+        if !self.unlisted.is_empty() {
+            let nodes = self.unlisted.iter().map(|error| &*error.node).collect::<Vec<_>>().join(", ");
+            output::line(format_args!("Locks could not be listed on {nodes}; some may be held there."));
+        }
+        output::line(
+            "Only locks with the prefix of this configuration were looked for; init affects all prefixes.",
+        );
+        if let Some(held) = self.held() {
+            output::line("Held now:");
+            for (name, node) in self.held.iter().take(MAX_NAMED) {
+                output::line(format_args!("  {}  {}", readable_name(name), holder(node, name).await));
+            }
+            log::say(format_args!(
+                "warning: {held}. init changes no node beside a held lock, unless --force is given"
+            ));
+        }
+        warn_of_forgotten_locks(nodes, !self.held.is_empty());
+    }
+}
+
+/// The holder according to one node. A quorum may have forgotten it.
+async fn holder(node: &Arc<dyn Node>, name: &LockName) -> String {
+    let reply = tokio::time::timeout(INSPECT_TIMEOUT, Arc::clone(node).inspect(name.clone())).await;
+    match reply.ok().and_then(Result::ok) {
+        Some(found) if !found.readers.is_empty() => format!("readers: {}", found.readers.len()),
+        found => match found.and_then(|found| found.description) {
+            Some(description) => Holder::from(&description).to_string(),
+            None => "an unidentified client".to_owned(),
+        },
+    }
+}
+
+fn warn_of_forgotten_locks(nodes: &[Arc<dyn Node>], has_holders: bool) {
+    let is_waiting = |node: &&Arc<dyn Node>| match node.standing() {
+        MemoryStatus::Marked(marker) => marker.floor.is_none(),
+        status => matches!(status, MemoryStatus::Unmarked(_)),
+    };
+    let waiting: Vec<_> = nodes.iter().filter(is_waiting).map(|node| node.address()).collect();
+    let has_marker = |node: &Arc<dyn Node>| {
+        matches!(node.standing(), MemoryStatus::Marked(_) | MemoryStatus::Unmarked(Some(_)))
+    };
+    if waiting.is_empty() {
+        return;
+    }
+    if has_holders || nodes.iter().any(has_marker) {
+        log::say(format_args!(
+            "warning: clients have used these nodes, and {} may have forgotten locks that are still held. init cannot \
+             see those locks, and lets a second client take them. Stop all clients first, or use `redlock wait` instead",
+            waiting.join(", ")
+        ));
+    } else {
+        output::line(
+            "Servers that restarted without persistence look new too. If a client still holds a lock from before, \
+             init lets a second client take it.",
+        );
+    }
+}

@@ -1,0 +1,111 @@
+//! `redlock list`: shows all locks that are held.
+
+use std::process::ExitCode;
+
+use redlock::{Holding, LockView};
+use serde_json::json;
+
+use crate::duration::readable;
+use crate::exit::{self, CliError};
+use crate::lock_json;
+use crate::log;
+use crate::output;
+use crate::periods;
+use crate::permits::readable_name;
+use crate::source::LockSource;
+use crate::table::align;
+
+/// Show all locks that are held
+///
+/// Each line is a lock with its holder, how long it has held the lock, and how long the nodes keep the lock if it is not renewed. Nothing is
+/// changed, and no lock is taken. A lock that is taken or released meanwhile may be missing, or shown.
+/// A shared lock has one line for each reader. A second table shows the jobs of --once-per that are not due.
+///
+/// On Redis the ACL user needs the permission +scan, which locking does not need. memcached cannot list its locks. With an empty prefix, Redis and etcd
+/// list only locks with fencing tokens.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Without --nodes, --config and --local, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES. The configuration also sets the \
+prefix of the keys.
+
+Examples:
+  redlock list
+  redlock list --json | jq -r '.locks[].name'
+
+Exit codes: 0 all locks are listed, 64 usage, 69 the list may be incomplete (what was found is printed), 78 the configuration is wrong or missing, or a \
+store cannot list its locks")]
+pub(crate) struct Args {
+    #[command(flatten)]
+    source: LockSource,
+    /// Print one JSON object, which `redlock man list` describes
+    #[arg(long)]
+    json: bool,
+}
+
+/// Prints the locks.
+pub(crate) fn run(args: Args) -> ExitCode {
+    exit::block_on(args.run())
+}
+
+impl Args {
+    async fn run(&self) -> Result<ExitCode, CliError> {
+        let inspector = self.source.builder()?.inspector().await?;
+        let (listed, periods) = tokio::join!(inspector.list(), inspector.periods());
+        let found = listed.as_ref().unwrap_or_else(|error| &error.found);
+        if self.json {
+            let locks: Vec<_> = found.iter().map(lock_json::summary).collect();
+            let periods = periods.as_deref().ok().map(periods::json);
+            let document = json!({ "complete": listed.is_ok(), "locks": locks, "periods": periods });
+            output::line(format_args!("{document:#}"));
+        } else if !found.is_empty() {
+            output::print(table(found));
+        } else if listed.is_ok() {
+            output::line("No lock is held.");
+        }
+        match periods {
+            Ok(periods) if !self.json => output::print(periods::table(&periods)),
+            // The exit code says only whether all locks are listed.
+            Err(error) if listed.is_ok() => log::warn(error),
+            _ => {}
+        }
+        match listed {
+            Ok(_) => Ok(ExitCode::SUCCESS),
+            Err(error) => Err(CliError::of_nodes(&error.nodes, error.to_string())),
+        }
+    }
+}
+
+fn table(locks: &[LockView]) -> String {
+    let heading = ["LOCK", "FOR", "LEFT", "HOLDER"].map(str::to_owned).to_vec();
+    align(&std::iter::once(heading).chain(locks.iter().flat_map(rows)).collect::<Vec<_>>())
+}
+
+/// One row for the holder, or one for each reader.
+fn rows(lock: &LockView) -> Vec<Vec<String>> {
+    match lock.holder() {
+        Some(holding) if holding.readers > 0 => {
+            lock.readers().into_iter().map(|reader| row(lock, Some(reader))).collect()
+        }
+        holding => vec![row(lock, holding)],
+    }
+}
+
+fn row(lock: &LockView, holding: Option<Holding>) -> Vec<String> {
+    let name = readable_name(&lock.name);
+    let Some(holding) = holding else {
+        return [&name, "-", "-", "unknown, somebody may hold it"].map(str::to_owned).to_vec();
+    };
+    let holder = holding.who().unwrap_or_else(|| "-".to_owned());
+    vec![
+        name,
+        holding.held_for.map(readable).unwrap_or_default(),
+        holding.remaining.map_or_else(|| "no end".to_owned(), readable),
+        if holding.is_revoked {
+            format!("revoked by {holder}")
+        } else if holding.readers > 0 {
+            format!("reader {holder}")
+        } else {
+            holder
+        },
+    ]
+}

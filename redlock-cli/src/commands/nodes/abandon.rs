@@ -1,0 +1,30 @@
+//! `--abandon`: deletes the plan of a change that was interrupted before it opened a node.
+
+use std::process::ExitCode;
+
+use redlock::{NodeSetChange, NodeSetError};
+
+use crate::exit::CliError;
+use crate::output;
+use crate::prompt::confirm;
+
+/// Deletes any plan for the set that `change` leads to. `yes` answers the question.
+pub(super) async fn run(change: &NodeSetChange, yes: bool) -> Result<ExitCode, CliError> {
+    let number = change.number();
+    let question =
+        format!("Delete the plan for node set {number}? No other redlock nodes command may run meanwhile.");
+    confirm(yes, &question, "give --yes when no other redlock nodes command runs")?;
+    let was_planned = change.abandon().await.map_err(|error| match error {
+        NodeSetError::TooFew { .. } => CliError::Unavailable(format!(
+            "{error}; start each node and try again, or declare it permanently gone (--gone HOST:PORT)"
+        )),
+        error => error.into(),
+    })?;
+    match was_planned {
+        true => {
+            output::line(format_args!("The plan for node set {number} is deleted. Clients keep their list."))
+        }
+        false => output::line(format_args!("No plan for node set {number} is stored. Nothing was changed.")),
+    }
+    Ok(ExitCode::SUCCESS)
+}

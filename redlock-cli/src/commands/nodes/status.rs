@@ -1,0 +1,116 @@
+//! `redlock nodes status`: which node set is in force.
+
+use std::process::ExitCode;
+
+use redlock::node::{MemoryStatus, NodeErrorKind, NodeSetConfig, Stage};
+use redlock::preflight::FindingKind;
+use redlock::{Obstacle, ObstacleKind};
+
+use crate::exit::CliError;
+use crate::listing;
+use crate::output;
+use crate::source::Source;
+
+/// Show which list of nodes is in force, and how far a change has come
+#[derive(Debug, clap::Args)]
+pub(super) struct Args {
+    #[command(flatten)]
+    source: Source,
+}
+
+impl Args {
+    pub(super) async fn run(&self) -> Result<ExitCode, CliError> {
+        let builder = self.source.builder()?;
+        let nodes = builder.look().await?;
+        listing::print(&nodes);
+        let configs = nodes.iter().filter_map(|node| match node.standing() {
+            MemoryStatus::Marked(marker) => Some(marker.charter),
+            _ => None,
+        });
+        let configs: Vec<NodeSetConfig> = configs.collect();
+        let reached = nodes.iter().filter(|node| node.standing() != MemoryStatus::Unknown).count();
+        if reached <= nodes.len() / 2 {
+            let s = if nodes.len() == 1 { "" } else { "s" };
+            let why =
+                format!("the node set in force is unknown: {reached} of {} node{s} reached", nodes.len());
+            return Err(CliError::Unavailable(why));
+        }
+        output::line(summary(&configs, nodes.len()));
+        let report = builder.preflight(&nodes).await?;
+        for finding in report.findings().iter().filter(|finding| finding.node.is_none()) {
+            if let FindingKind::Other { severity, what, advice: Some(advice) } = &finding.kind {
+                output::line(format_args!("{severity}: {what}; {advice}"));
+            }
+        }
+        // These errors name the addresses of the right list.
+        let obstacles = report.readiness().obstacles;
+        let is_refusal = |one: &&Obstacle| matches!(&one.kind, ObstacleKind::Failed(error) if error.kind == NodeErrorKind::Foreign);
+        for obstacle in obstacles.iter().filter(is_refusal) {
+            output::line(format_args!("This configuration cannot use {obstacle}"));
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+/// Describes the latest state that any marker has. `listed` is the number of configured nodes.
+fn summary(configs: &[NodeSetConfig], listed: usize) -> String {
+    let rank = |stage| match stage {
+        Stage::Open { .. } => 0,
+        Stage::Closed => 1,
+        Stage::Settled => 2,
+    };
+    let Some(latest) = configs.iter().max_by_key(|config| (config.epoch, rank(config.stage))) else {
+        return "No node set is stored: these nodes are new, were restarted, or have no restart guard."
+            .to_owned();
+    };
+    let NodeSetConfig { epoch, nodes, quorum, stage, .. } = *latest;
+    let s = if nodes == 1 { "" } else { "s" };
+    let alike = configs.iter().filter(|config| **config == *latest).count();
+    let before = epoch.saturating_sub(1);
+    match stage {
+        // An added node may be open too, without being listed.
+        Stage::Open { .. } if alike + (nodes as usize).saturating_sub(listed) < quorum as usize => format!(
+            "Node set {epoch} ({nodes} node{s}) is being made, but only {alike} of the nodes here confirmed that, and its \
+             clients need {quorum}. Bring missing nodes back, and run the command that began the change again."
+        ),
+        Stage::Open { .. } => format!(
+            "Node set {epoch} ({nodes} node{s}) is being made: clients of node sets {before} and {epoch} work. Restart all clients \
+             with node set {epoch}; then run the command that began the change again."
+        ),
+        Stage::Settled if alike < quorum as usize && configs.len() == alike => format!(
+            "Node set {epoch} ({nodes} node{s}) is the latest one found, but only {alike} of its nodes can confirm it."
+        ),
+        // Without a quorum the new set is not in force yet.
+        _ if alike < quorum as usize || stage == Stage::Closed => format!(
+            "Clients of node set {before} are being shut out: run the command that began the change to node set {epoch} \
+             ({nodes} node{s}) again, to its end."
+        ),
+        _ => format!("Node set {epoch} ({nodes} node{s}) is in force: clients have nodeSet = {epoch}."),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn summary_names_the_set_and_the_next_step() {
+        let four = NodeSetConfig::new(1, 1, 4, 3, Duration::from_secs(30));
+        let five = NodeSetConfig::new(1, 0, 5, 3, Duration::from_secs(30));
+        let open = four.at(Stage::Open { nodes: 5, quorum: 3 });
+        for (configs, expected) in [
+            (&[][..], "No node set"),
+            (&[five; 2], "only 2 of its nodes can confirm it"),
+            (&[five; 5], "Node set 0 (5 nodes) is in force"),
+            (&[five, open, open, open, open], "clients of node sets 0 and 1 work"),
+            (&[five, open, open], "its clients need 3"),
+            (&[five, four.at(Stage::Closed), four.at(Stage::Closed)], "node set 0 are being shut out"),
+            (&[four.at(Stage::Closed), four.at(Stage::Closed), four], "node set 0 are being shut out"),
+            (&[four; 3], "Node set 1 (4 nodes) is in force"),
+        ] {
+            assert!(summary(configs, 5).contains(expected), "{}", summary(configs, 5));
+        }
+    }
+}

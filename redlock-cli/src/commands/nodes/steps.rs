@@ -1,0 +1,208 @@
+//! The numbered steps of a change. Clients are restarted between two steps.
+
+use std::process::ExitCode;
+use std::sync::Arc;
+
+use redlock::node::{MemoryStatus, Node};
+use redlock::{NodeSetChange, Progress};
+
+use crate::duration::whole_seconds;
+use crate::exit::{self, CliError};
+use crate::listing;
+use crate::output;
+use crate::prompt::confirm;
+
+/// The state of an operator's change.
+pub(super) struct Position {
+    /// The addition or removal that is under way, or comes first.
+    pub(super) change: NodeSetChange,
+    pub(super) progress: Progress,
+    /// The step that opens `change`. The following one finishes it.
+    pub(super) opening_step: u8,
+    /// The addition of a replacement, which the step that finishes `change` opens.
+    pub(super) following: Option<NodeSetChange>,
+}
+
+impl Position {
+    /// The first step that is not complete, or else the last one.
+    fn next_step(&self) -> u8 {
+        self.opening_step + u8::from(!matches!(self.progress, Progress::NotBegun | Progress::Opening))
+    }
+
+    /// Runs this step, or the next one. `yes` answers all questions.
+    pub(super) async fn run(self, step: Option<u8>, yes: bool) -> Result<ExitCode, CliError> {
+        let next = self.next_step();
+        if let Some(step) = step.filter(|&step| step > next) {
+            let why = match self.progress {
+                Progress::Opening => ", because too few of the new set's nodes reply and are open",
+                _ => "",
+            };
+            let down = self.change.new_nodes().filter(|node| node.standing() == MemoryStatus::Unknown);
+            let repair = match down.map(|node| node.address()).collect::<Vec<_>>().join(", ") {
+                down if down.is_empty() => down,
+                down => format!("{down} cannot be reached: start each, and "),
+            };
+            return Err(CliError::Usage(format!(
+                "nothing was changed: step {step} is too early{why}; {repair}run this command with --step {next}"
+            )));
+        }
+        listing::print(self.change.nodes());
+        match step.filter(|&step| step < next) {
+            Some(step) => self.repeat(step).await,
+            None => self.advance(yes).await,
+        }
+    }
+
+    /// Repeats a step that is complete. Shuts out no client.
+    async fn repeat(&self, step: u8) -> Result<ExitCode, CliError> {
+        let (change, next) = (&self.change, self.next_step());
+        output::line(format_args!("Step {step} is complete."));
+        match self.progress {
+            Progress::Done if self.following.is_none() => {
+                print_in_force(change);
+                return Ok(ExitCode::SUCCESS);
+            }
+            Progress::Open => {
+                if step == self.opening_step {
+                    // This updates nodes that were away before.
+                    change.open().await?;
+                    copy_periods(change).await;
+                }
+                print_new_configuration(change, next);
+            }
+            _ => output::line(format_args!(
+                "Step {next} has begun. Run this command again, with --step {next}."
+            )),
+        }
+        Ok(exit::TRY_LATER.into())
+    }
+
+    /// Takes the change as far as possible without a restart of clients.
+    async fn advance(&self, yes: bool) -> Result<ExitCode, CliError> {
+        let (change, next) = (&self.change, self.next_step());
+        let opened = match self.progress {
+            Progress::NotBegun | Progress::Opening => {
+                open(change, yes).await?;
+                // A removed node may be stopped from now on.
+                copy_periods(change).await;
+                change
+            }
+            Progress::Open | Progress::Closing | Progress::Done => {
+                self.finish(yes).await?;
+                let Some(following) = &self.following else { return Ok(ExitCode::SUCCESS) };
+                open(following, yes).await?;
+                following
+            }
+            _ => {
+                let unknown = "the nodes are in a state that this version does not know; upgrade redlock";
+                return Err(CliError::Other(unknown.to_owned()));
+            }
+        };
+        print_new_configuration(opened, next + 1);
+        Ok(exit::TRY_LATER.into())
+    }
+
+    async fn finish(&self, yes: bool) -> Result<(), CliError> {
+        let (change, number) = (&self.change, self.change.number());
+        if self.progress == Progress::Open {
+            let hint = format!("--step {} prints its list", self.opening_step);
+            let question = format!("Have all clients been restarted with node set {number} ({hint})?");
+            let advice =
+                format!("give --yes when all clients have been restarted with node set {number} ({hint})");
+            confirm(yes, &question, &advice)?;
+        }
+        if self.progress != Progress::Done {
+            for node in removed_nodes(change).filter(|node| node.standing() == MemoryStatus::Unknown) {
+                output::line(format_args!(
+                    "{} cannot be reached: it must never come back with its data.",
+                    node.address()
+                ));
+            }
+            output::line(format_args!(
+                "Clients of node set {} are shut out. Waiting for {} s, until their locks have expired ...",
+                number - 1,
+                whole_seconds(change.wait())
+            ));
+        }
+        // If the change is done, this updates nodes that were away before.
+        change.finish().await?;
+        print_in_force(change);
+        copy_periods(change).await;
+        output::line(
+            "Stop every client that still has an earlier list, permanently. If nodes of that list restart empty, it can \
+             hold locks beside all other clients.",
+        );
+        for node in removed_nodes(change) {
+            output::line(format_args!(
+                "Shut {} down permanently. If it restarts empty, it can serve forgotten clients again.",
+                node.address()
+            ));
+        }
+        Ok(())
+    }
+}
+
+async fn open(change: &NodeSetChange, yes: bool) -> Result<(), CliError> {
+    let (number, before) = (change.number(), change.number() - 1);
+    let takes = change.time_to_open().await?;
+    output::line(format_args!(
+        "Node set {number} will replace node set {before}. Clients keep working meanwhile."
+    ));
+    if let Some(node) = needed_as_gone(change) {
+        output::line(format_args!(
+            "{node} cannot be reached, and the other nodes are no majority. Shut it down permanently now, before you go \
+             on: if it is only cut off, another change can run on it, and locks get two holders."
+        ));
+    }
+    confirm(yes, "Open the nodes to clients of the new set?", "give --yes to begin")?;
+    if !takes.is_zero() {
+        output::line(format_args!(
+            "Clients of node set {number} need the new node, which grants nothing at first. Waiting for {} s ...",
+            whole_seconds(takes)
+        ));
+    }
+    change.open().await?;
+    output::line(format_args!("Opened: clients of node sets {before} and {number} work side by side."));
+    Ok(())
+}
+
+async fn copy_periods(change: &NodeSetChange) {
+    match change.copy_periods().await {
+        Ok(0) => {}
+        Ok(1) => output::line("Its nodes have the record of 1 job of --once-per."),
+        Ok(jobs) => output::line(format_args!("Its nodes have the records of {jobs} jobs of --once-per.")),
+        Err(error) => output::line(format_args!(
+            "If you use --once-per with any prefix on these nodes, start each job once with node set {}, \
+             before you stop or remove a server: a skipped run copies its record. This command could not copy \
+             them all: {error}",
+            change.number()
+        )),
+    }
+}
+
+fn removed_nodes(change: &NodeSetChange) -> impl Iterator<Item = &Arc<dyn Node>> {
+    change.nodes().iter().filter(|node| change.new_nodes().all(|new| new.address() != node.address()))
+}
+
+/// The removed node, if the plan excludes other changes only because that node is assumed to be gone.
+fn needed_as_gone(change: &NodeSetChange) -> Option<&str> {
+    let removed = removed_nodes(change).find(|node| node.standing() == MemoryStatus::Unknown)?;
+    let is_admitted = |node: &&Arc<dyn Node>| matches!(node.standing(), MemoryStatus::Marked(marker) if marker.floor.is_some());
+    (change.new_nodes().filter(is_admitted).count() <= change.nodes().len() / 2).then(|| removed.address())
+}
+
+fn print_in_force(change: &NodeSetChange) {
+    output::line(format_args!("Node set {} is in force.", change.number()));
+}
+
+/// Prints the configuration that clients need before the step `next`. The list is no TOML on purpose: an address
+/// has no scheme, so a pasted list could turn TLS off.
+fn print_new_configuration(change: &NodeSetChange, next: u8) {
+    output::line("Restart the clients, one after the other, with this number:");
+    output::line(format_args!("  nodeSet = {}", change.number()));
+    output::line(
+        "and with the URLs of these nodes. Keep the scheme (such as rediss://), user and password of each:",
+    );
+    change.new_nodes().for_each(|node| output::line(format_args!("  {}", node.address())));
+    output::line(format_args!("Then run this command again, with --step {next}."));
+}

@@ -1,0 +1,119 @@
+//! `redlock revoke`: tells the holder of a lock to stop.
+
+use std::collections::BTreeSet;
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStrExt as _;
+use std::process::ExitCode;
+
+use redlock::{BuildError, LockName, Locks, RevokeError};
+use tokio::task::JoinSet;
+
+use crate::duration::whole_seconds;
+use crate::exit::{self, CliError};
+use crate::log;
+use crate::parse::Lenient;
+use crate::source::LockSource;
+use crate::{output, permits};
+
+/// Tell the holder of a lock to stop, and wait until the lock has ended
+///
+/// Use it for a holder that hangs, if you cannot log in to its machine. It loses the lock at its next renewal: `redlock run` then ends its command,
+/// and a program that uses the library is told so. Nobody else gets the lock before the holder's validity has ended, so this
+/// takes up to a TTL. If more than a minute and more than three times --ttl is left, the holder is told, but the command does not wait.
+///
+/// On a shared lock, all current readers are revoked. New readers can still join.
+///
+/// The lock of a dead holder expires by itself, and revoking does not speed that up. A holder with version 0.1 of redlock cannot
+/// renew the lock any more, and stops when it ends.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Without --nodes, --config and --local, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES.
+
+Examples:
+  redlock revoke nightly
+  redlock revoke --slot 2 import
+
+Exit codes: 0 the lock was revoked and has ended, or nobody held it, 1 its holder uses another library, which cannot be told, 64 usage, \
+69 too few nodes can revoke the lock or confirm its end, 75 it was revoked but has not ended yet, \
+78 the configuration is wrong or missing, or a store cannot revoke (ZooKeeper)")]
+pub(crate) struct Args {
+    #[command(flatten)]
+    source: LockSource,
+    /// Revoke the permit of a semaphore that has this slot; `redlock list` shows them
+    #[arg(long, value_name = "NUMBER", value_parser = Lenient(clap::value_parser!(u32)))]
+    slot: Option<u32>,
+    /// The name of the lock
+    #[arg(value_name = "NAME")]
+    name: OsString,
+}
+
+/// Revokes the lock, and prints the result.
+pub(crate) fn run(args: Args) -> ExitCode {
+    exit::block_on(args.run())
+}
+
+impl Args {
+    async fn run(&self) -> Result<ExitCode, CliError> {
+        let usage = |error: redlock::InvalidName| CliError::Usage(error.to_string());
+        let name = LockName::new(self.name.as_bytes()).map_err(usage)?;
+        let name = self.slot.map_or(Ok(name.clone()), |slot| name.with_slot(slot)).map_err(usage)?;
+        let builder = self.source.builder()?;
+        let locks = match builder.clone().build().await {
+            // Fewer nodes than a quorum may be enough to stop a holder.
+            Err(BuildError::NoQuorum { .. }) => builder.start_without_quorum().build().await?,
+            built => built?,
+        };
+        let holding = locks.look(&name).await.ok().and_then(|view| view.holder());
+        if let Some(holding) = &holding {
+            let whom = if holding.readers > 1 { "them" } else { "it" };
+            log::say(format_args!("{} is {holding}; telling {whom} to stop", permits::readable_name(&name)));
+        }
+        match locks.revoke(&name).await {
+            Ok(Some(_)) if holding.is_some_and(|holding| holding.readers > 0) => {
+                output::line("revoked: these readers have ended, and new ones may have joined");
+            }
+            Ok(Some(_)) => output::line("revoked: the lock has ended"),
+            Ok(None) if self.slot.is_some() => output::line(format_args!(
+                "nobody holds the lock {}; `redlock list` shows what is held",
+                permits::readable_name(&name)
+            )),
+            Ok(None) => {
+                refuse_semaphore(&locks, &name).await?;
+                output::line("nobody holds the lock");
+            }
+            Err(error @ RevokeError::TooLong { remaining, .. }) => {
+                log::warn(format_args!(
+                    "{error}; to wait for its end, add --ttl {}",
+                    whole_seconds(remaining)
+                ));
+                return Ok(exit::TRY_LATER.into());
+            }
+            Err(error) => return Err(of(error)),
+        }
+        Ok(ExitCode::SUCCESS)
+    }
+}
+
+/// An error if permits of a semaphore with this name are in use: the user means one of those.
+async fn refuse_semaphore(locks: &Locks, name: &LockName) -> Result<(), CliError> {
+    let looks: JoinSet<_> = permits::names(name).map(|permit| locks.look(permit)).collect();
+    let in_use = looks.join_all().await.into_iter().flatten().filter(permits::is_in_use);
+    let slots: BTreeSet<u32> = in_use.filter_map(|view| Some(view.name.permit()?.1)).collect();
+    if slots.is_empty() {
+        return Ok(());
+    }
+    let options = slots.iter().map(|slot| format!("--slot {slot}")).collect::<Vec<_>>().join(" or ");
+    Err(CliError::Usage(format!("nothing was revoked: {name} is a semaphore in use; add {options}")))
+}
+
+fn of(error: RevokeError) -> CliError {
+    let message = error.to_string();
+    match error {
+        RevokeError::InvalidName(_) => CliError::Usage(message),
+        RevokeError::Unsupported { .. } => CliError::Misconfigured(message),
+        RevokeError::TooFewNodes { nodes, .. } | RevokeError::Unconfirmed { nodes, .. } => {
+            CliError::of_nodes(&nodes, message)
+        }
+        _ => CliError::Other(message),
+    }
+}

@@ -1,0 +1,354 @@
+//! `redlock run`: runs a command while holding a lock.
+
+mod counters;
+mod explain;
+mod retry;
+
+use std::env;
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStrExt as _;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use redlock::{
+    AcquireError, BuildError, Instant, Lock, LockGuard, LockName, Locks, Permit, ReleaseError, Semaphore,
+};
+
+use crate::duration;
+use crate::exit::{self, CliError};
+use crate::log;
+use crate::parse::Lenient;
+use crate::source::LockSource;
+use crate::supervise::{self, EndReason, Job, Keeper, Margins, Outcome, SignalArgs, Workload};
+use crate::telemetry::{TelemetryArgs, warnings};
+
+/// Run a command while holding a lock
+///
+/// Waits for the lock, runs the command, and releases the lock. The command finds the lock's name in REDLOCK_NAME, and its fencing token in
+/// REDLOCK_FENCING_TOKEN. Send the token with every read and write of the protected data. The data store must
+/// record it each time, and refuse smaller tokens.
+///
+/// If the lock cannot be renewed, the command gets SIGTERM, and SIGKILL after --grace. Both happen before another client can get the lock.
+/// Processes that the command has started are stopped too.
+///
+/// If the command exits and leaves processes running, they have --grace to exit too. Then they are stopped, and the lock is released.
+/// If any process needs SIGKILL, an exit code of 0 becomes 137.
+/// With --close they go on, and the lock is released at once. If redlock itself is killed, so are the command and all that it has started (on
+/// macOS, its process group).
+///
+/// Signals are passed on to the command. TERM, INT and QUIT ask it to stop, also behind `sh -c`. It has no time limit for that, unless you
+/// give --stop-timeout. These signals end the wait for the lock, and so do HUP, USR1, USR2 and ALRM.
+///
+/// The command has a process group of its own. On a terminal, keys and pipelines work as under flock(1). A command that is stopped
+/// with Ctrl-Z keeps its lock. So does one that cleans up after Ctrl-C, even if the caller kills redlock at that key.
+///
+/// redlock cannot stop a process of another user, so write `sudo redlock run NAME COMMAND`, not `redlock run NAME sudo COMMAND`.
+/// Nor can it stop work that the command has started elsewhere, as with curl, ssh or `docker exec`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Without --nodes, --config and --local, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES. Other users of this machine \
+can read the command line, so give passwords in a file or in the environment.
+
+The options of flock(1) have the same meaning here.
+
+--local locks between the processes of one user. It stores its locks in /run/lock/redlock-UID, or in /var/tmp/redlock-UID if only \
+root may write to /run/lock. For several users, give --nodes file:///DIRECTORY with a directory that all of them may use.
+
+Examples:
+  redlock run --config etc/etc.toml nightly -- /usr/bin/backup --all
+  redlock run -n --local cleanup -- find /tmp/scratch -delete
+  redlock run -w 30 -E 0 report -c 'make report > report.txt'
+  redlock run --at-least 30s nightly -- /usr/local/bin/send-report
+  redlock run --once-per 20h --retry-failed -E 0 nightly -- /usr/local/bin/send-report
+  redlock run --max-time 1h --stop-timeout 30s backup -- /usr/bin/backup --all
+  redlock run -s catalog -- ./export-catalog
+  redlock run --slots 3 import -c './import --shard $REDLOCK_SLOT'
+
+Exit codes: that of the command, 128 + N if signal N has ended it, 1 (or -E) the lock is held by another client or the job is not due, 64 usage, \
+69 too few nodes can be reached (with -w, at the end of the wait), 75 the lock was lost while the command ran, whatever its own \
+exit code was, or redlock itself has failed, 78 the configuration is wrong or missing, or the key is not a lock, 124 the command has run for --max-time, \
+126 the command cannot be executed, 127 the command does not exist")]
+pub(crate) struct Args {
+    #[command(flatten)]
+    source: LockSource,
+    /// Do not wait for the lock, even with --wait
+    #[arg(short, long, visible_aliases = ["nonblock", "nb"])]
+    no_wait: bool,
+    /// How long to wait for the lock and for nodes that are down: 30s, 1m30s; a plain number is seconds
+    ///
+    /// Without this option, redlock waits for the lock without a limit, but does not wait for nodes.
+    #[arg(short, long, value_name = "SECS", visible_alias = "timeout", value_parser = duration::parse)]
+    wait: Option<Duration>,
+    /// Keep everybody else out for this time, however early the command ends: 30s, 5m; a plain number is seconds
+    ///
+    /// So a job that several machines start within a few seconds runs once. Unless --wait is given, redlock does not wait for the lock: whoever
+    /// waits longer than this runs the job again. The longest time is maxExpiration (30 s by default). ZooKeeper cannot do this.
+    /// With -s, only writers are kept out. For hours or days, use --once-per.
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+    at_least: Option<Duration>,
+    /// Start the command at most once in this time, on all machines together: 20h, 7d, up to 365d
+    ///
+    /// The period counts from the start, so choose it shorter than the schedule: 20h for a daily job. A skipped
+    /// run exits as with -n, and -v says who ran the job and when it is due. Only --wait waits for the lock, and
+    /// nothing waits for the period. A command that fails has used its period, until `redlock reset`, unless
+    /// you give --retry-failed. With --local, a reboot usually ends the period.
+    #[arg(long, value_name = "DURATION", value_parser = crate::periods::parse, conflicts_with_all = ["slots", "shared"])]
+    once_per: Option<Duration>,
+    #[command(flatten)]
+    retry: retry::RetryArgs,
+    /// Let this many commands run at the same time: 1 to 64
+    ///
+    /// The command finds its slot in REDLOCK_SLOT: a number from 0 that no other running command has. All callers must give the same number. A
+    /// lock with slots and one without do not exclude each other.
+    #[arg(long, value_name = "NUMBER", value_parser = Lenient(clap::value_parser!(u32).range(1..=64)))]
+    slots: Option<u32>,
+    /// The exit code if another client holds the lock
+    #[arg(short = 'E', long, value_name = "CODE", default_value_t = 1, value_parser = Lenient(clap::value_parser!(u8)))]
+    conflict_exit_code: u8,
+    /// The time between SIGTERM and SIGKILL when the lock cannot be renewed [default: a quarter of the TTL]
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+    grace: Option<Duration>,
+    /// Stop the command if it still runs after this time, and exit with 124: 90s, 1h; 0 is no limit
+    ///
+    /// The time counts from the start of the command. Its processes get SIGTERM, and SIGKILL after --stop-timeout, or else
+    /// after --grace. The lock is released when all its processes have ended, even with --close.
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+    max_time: Option<Duration>,
+    #[command(flatten)]
+    signals: SignalArgs,
+    /// Release the lock as soon as the command has ended, and let the processes that it has started go on
+    #[arg(short = 'o', long)]
+    close: bool,
+    /// Take a shared (read) lock: run beside other commands with -s, but never beside one without it
+    ///
+    /// A new reader lets a waiting writer go first. Up to 128 readers run at a time. All nodes must be Redis or
+    /// Valkey, so --local cannot do this.
+    #[arg(short = 's', long, overrides_with = "exclusive", conflicts_with = "slots")]
+    shared: bool,
+    /// Take an exclusive (write) lock, which is the default
+    #[arg(short = 'x', visible_short_alias = 'e', long)]
+    exclusive: bool,
+    /// No effect, since signals and the exit code are always passed on: for command lines written for flock
+    #[arg(short = 'F', long, conflicts_with = "close")]
+    no_fork: bool,
+    #[command(flatten)]
+    telemetry: TelemetryArgs,
+    /// Say what happens, and what the command waits for
+    #[arg(short, long)]
+    verbose: bool,
+    /// A command for the shell ($SHELL or /bin/sh), instead of CMD
+    #[arg(short = 'c', long = "command", value_name = "SHELL COMMAND", conflicts_with = "words")]
+    shell: Option<OsString>,
+    /// The name of the lock
+    #[arg(value_name = "NAME")]
+    name: OsString,
+    /// The command and its arguments
+    #[arg(value_name = "CMD", trailing_var_arg = true, required_unless_present = "shell")]
+    words: Vec<OsString>,
+}
+
+/// Starts the keeper, which does the work.
+pub(crate) fn run(args: &Args) -> ExitCode {
+    args.telemetry.start_log(args.verbose);
+    match args.lock_name() {
+        Ok(_) => supervise::front(&args.signals, Workload::Job, || ()),
+        Err(error) => error.report(),
+    }
+}
+
+/// Takes the lock and runs the command.
+pub(crate) fn run_keeper(args: &Args) -> ExitCode {
+    exit::block_on_supervising(async {
+        let mut keeper = Keeper::connect(&args.signals, Workload::Job)?;
+        let name = args.lock_name()?;
+        args.telemetry.observe(&name, args.verbose, args.run_locked(&name, &mut keeper)).await
+    })
+}
+
+impl Args {
+    fn lock_name(&self) -> Result<LockName, CliError> {
+        LockName::new(self.name.as_bytes()).map_err(|error| CliError::Usage(error.to_string()))
+    }
+
+    async fn run_locked(&self, name: &LockName, keeper: &mut Keeper) -> Result<ExitCode, CliError> {
+        let started = Instant::now();
+        let mut builder = self.source.builder()?.holder_pid(keeper.front_pid());
+        if self.wait_limit().is_some() {
+            // The wait for the lock includes the wait for nodes.
+            builder = builder.start_without_quorum();
+        }
+        if let Some(time) = self.at_least {
+            builder = self.source.keeping_out(builder, time);
+        }
+        let (locks, margins, acquired) = loop {
+            let built = keeper.unless_interrupted(|| builder.clone().build()).await?;
+            if matches!(built, Err(BuildError::NoQuorum { .. })) {
+                counters::count_unavailable(Instant::now().saturating_since(started));
+            }
+
+            let locks = built?;
+            warnings::show();
+            let margins = self.source.margins(&locks, self.grace)?;
+            let waited = Instant::now().saturating_since(started);
+            let limit = self.wait_limit().map(|limit| limit.saturating_sub(waited));
+            let acquire = || async {
+                tokio::select! {
+                    biased;
+                    acquired = self.acquire_and_explain_delays(&locks, name, limit) => Some(acquired),
+                    () = self.source.max_ttl_outdated(&locks) => None,
+                }
+            };
+            if let Some(acquired) = keeper.standing_by(self.standby_after(), acquire).await.transpose() {
+                break (locks, margins, acquired);
+            }
+            locks.shutdown(Duration::from_secs(1)).await;
+        };
+        let mut released = Ok(());
+        let result = match acquired {
+            Ok(Ok(Some(guard))) => self.run_command(guard, margins, keeper).await.map(|(code, release)| {
+                released = release;
+                code
+            }),
+            Ok(Ok(None)) => Ok(self.not_acquired(&self.explain_skip(&locks, name).await)),
+            Ok(Err(error)) if error.is_busy() => Ok(self.not_acquired(&error.to_string())),
+            Ok(Err(error)) => Err(error.into()),
+            Err(interrupted) => Err(interrupted),
+        };
+        // Nodes may have granted the lock too late, or not have confirmed its release. This releases it there.
+        if locks.shutdown(Duration::from_secs(1)).await.unsettled > 0 {
+            keeper.warn_if_unconfirmed(&released);
+        } else if self.verbose && matches!(released, Err(ReleaseError::Unconfirmed { .. })) {
+            keeper.say("released");
+        }
+        result
+    }
+
+    /// How long to wait, if the wait has a limit and is allowed at all.
+    fn wait_limit(&self) -> Option<Duration> {
+        self.wait.filter(|limit| !limit.is_zero() && !self.no_wait)
+    }
+
+    /// How long a wait must last until the service manager learns that this process is a standby. A command that
+    /// starts at once reports its readiness itself.
+    fn standby_after(&self) -> Duration {
+        if self.waits_forever() { Duration::from_secs(1) } else { Duration::MAX }
+    }
+
+    fn waits_forever(&self) -> bool {
+        !self.no_wait && self.wait.is_none() && self.at_least.is_none() && self.once_per.is_none()
+    }
+
+    async fn acquire(
+        &self,
+        locks: &Locks,
+        name: &LockName,
+        limit: Option<Duration>,
+    ) -> Result<Option<LockGuard>, AcquireError> {
+        let (program, least) =
+            (supervise::program_name(&self.command_line()), self.at_least.unwrap_or_default());
+        let limit = limit.filter(|limit| !limit.is_zero());
+        let waits = limit.is_some() || self.waits_forever();
+        if let Some(slots) = self.slots {
+            let semaphore = locks.semaphore(name.as_bytes(), slots).description(program).hold_at_least(least);
+            let semaphore = limit.into_iter().fold(semaphore, Semaphore::wait_at_most);
+            let permit =
+                if waits { semaphore.acquire().await.map(Some) } else { semaphore.try_acquire().await };
+            return Ok(permit?.map(Permit::into_guard));
+        }
+        let lock = locks.lock(name.as_bytes()).description(program).hold_at_least(least);
+        let lock = self.once_per.into_iter().fold(lock, Lock::once_per);
+        let lock = if self.shared { lock.shared() } else { lock };
+        let lock = limit.into_iter().fold(lock, Lock::wait_at_most);
+        if waits { lock.acquire().await.map(Some) } else { lock.try_acquire().await }
+    }
+
+    /// The program and its arguments.
+    fn command_line(&self) -> Vec<OsString> {
+        match &self.shell {
+            Some(command) => {
+                let shell = env::var_os("SHELL").filter(|shell| !shell.is_empty());
+                vec![shell.unwrap_or_else(|| "/bin/sh".into()), "-c".into(), command.clone()]
+            }
+            None => self.words.clone(),
+        }
+    }
+
+    /// Prints nothing by default, like `flock`.
+    fn not_acquired(&self, why: &str) -> ExitCode {
+        if log::is_on() {
+            log::say(format_args!("the command is skipped: {why}"));
+        } else if self.verbose {
+            log::say(why);
+        }
+        self.conflict_exit_code.into()
+    }
+
+    /// Returns the exit code, and the result of the release.
+    async fn run_command(
+        &self,
+        guard: LockGuard,
+        margins: Margins,
+        keeper: &mut Keeper,
+    ) -> Result<(ExitCode, Result<(), ReleaseError>), CliError> {
+        let outcome = self.run_job(&guard, margins, keeper).await;
+        self.retry.give_back_if_failed(&guard, &outcome, keeper, self.verbose).await;
+        let outcome = outcome?;
+        let released = guard.release().await;
+        if is_uncounted_loss(&outcome, &released) {
+            counters::count_expiry();
+        }
+
+        if self.verbose && released.is_ok() {
+            let whom = if self.shared { "writers" } else { "others" };
+            let kept =
+                self.at_least.map(|time| format!("; {whom} are kept out until {time:?} after the start"));
+            let kept = kept.unwrap_or_default();
+            keeper.say(format!("released{kept}"));
+        }
+        let code = match (outcome.reason, &released) {
+            // Another holder may have had the lock while the command still ran.
+            (EndReason::Normal, Err(error @ ReleaseError::NotHeld { .. })) => {
+                log::warn(error);
+                exit::TRY_LATER.into()
+            }
+            (EndReason::LockLost(_), _) => exit::TRY_LATER.into(),
+            (EndReason::Normal | EndReason::FrontDied, _) => outcome.exit_code.into(),
+        };
+        Ok((code, released))
+    }
+
+    async fn run_job(
+        &self,
+        guard: &LockGuard,
+        margins: Margins,
+        keeper: &mut Keeper,
+    ) -> Result<Outcome, CliError> {
+        if !margins.allow_start(guard.remaining()) {
+            // The nodes took long to reply.
+            guard.extend().await.map_err(|error| CliError::Unavailable(error.to_string()))?;
+        }
+        if self.verbose {
+            let token =
+                guard.fencing_token().map(|token| format!(", fencing token {token}")).unwrap_or_default();
+            let slot = guard.name().permit().map(|(_, slot)| format!(", slot {slot}")).unwrap_or_default();
+            let mode = if self.shared { " as a reader" } else { "" };
+            keeper.say(format!("{} is held{mode}{slot}{token}", self.name.to_string_lossy()));
+        }
+        let job =
+            Job::new(guard.name(), self.command_line()).leaving_services(self.close).max_time(self.max_time);
+        Ok(job.run(&guard.held(), margins, keeper).await?)
+    }
+}
+
+/// Whether an outage has stopped the command while its lock was still valid.
+fn is_uncounted_loss(outcome: &Outcome, released: &Result<(), ReleaseError>) -> bool {
+    if outcome.reason != EndReason::LockLost(None) {
+        return false;
+    }
+
+    match released {
+        // The nodes are back, or the lock has only reached its renewLimit.
+        Ok(()) => outcome.was_cut_off,
+        Err(error) => matches!(error, ReleaseError::Unconfirmed { .. }),
+    }
+}

@@ -1,0 +1,81 @@
+//! `redlock status`: shows the nodes, and who holds which lock.
+
+mod json;
+mod table;
+
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStrExt as _;
+use std::process::ExitCode;
+
+use redlock::{LockName, Occupancy};
+
+use crate::exit::{self, CliError};
+use crate::output;
+use crate::periods;
+use crate::permits;
+use crate::source::LockSource;
+use crate::terminal;
+
+/// Show every node, and who holds a lock
+///
+/// The first lines say whether locks can be acquired now. If not, they name the nodes that prevent it, and say why and until when. For each
+/// NAME, it shows who holds the lock and for how long, according to the holder. Without a NAME, it shows only the nodes. Nothing is changed,
+/// and no lock is taken.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Without --nodes and --config, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES. The configuration also sets the prefix of the keys.
+
+Examples:
+  redlock status
+  redlock status invoice:42 nightly
+  redlock status --json invoice:42
+
+Exit codes: 0 a quorum of nodes has replied, 64 usage, 69 no quorum has replied or the holder of a NAME is unknown \
+(what is known is printed), \
+78 the configuration is wrong or missing")]
+pub(crate) struct Args {
+    #[command(flatten)]
+    source: LockSource,
+    /// The locks, semaphores or elections to inspect
+    #[arg(value_name = "NAME")]
+    names: Vec<OsString>,
+    /// Print one JSON object, which `redlock man status` describes
+    #[arg(long)]
+    json: bool,
+}
+
+/// Prints the nodes and locks.
+pub(crate) fn run(args: Args) -> ExitCode {
+    exit::block_on(args.run())
+}
+
+impl Args {
+    async fn run(&self) -> Result<ExitCode, CliError> {
+        let names = self.names.iter().map(|name| LockName::new(name.as_bytes()));
+        let names: Vec<_> =
+            names.collect::<Result<_, _>>().map_err(|error| CliError::Usage(error.to_string()))?;
+        let all: Vec<_> = names.iter().cloned().chain(names.iter().flat_map(permits::names)).collect();
+        let mut view = self.source.builder()?.view(&all).await?;
+        let slots = view.locks.split_off(names.len());
+        view.locks.extend(slots.into_iter().filter(permits::is_in_use));
+        let width = terminal::width(&std::io::stdout());
+        output::print(if self.json { json::render(&view) } else { table::render(&view, width) });
+        if !self.json {
+            output::print(periods::table(view.periods.as_deref().unwrap_or_default()));
+        }
+        if view.has_quorum() {
+            let Some(lock) = view.locks.iter().find(|lock| lock.occupancy() == Occupancy::Unknown) else {
+                return view.periods.map(|_| ExitCode::SUCCESS).map_err(periods::error);
+            };
+            let name = permits::readable_name(&lock.name);
+            return Err(CliError::Unavailable(format!("the nodes cannot tell whether {name} is held")));
+        }
+        Err(CliError::Unavailable(format!(
+            "no quorum: {} of {} node{} reached, {} needed",
+            view.reached(),
+            view.quorum.nodes(),
+            if view.quorum.nodes() == 1 { "" } else { "s" },
+            view.quorum.size()
+        )))
+    }
+}

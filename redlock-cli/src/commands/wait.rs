@@ -1,0 +1,152 @@
+//! `redlock wait`: waits until every node can grant.
+
+mod progress;
+mod state;
+mod watcher;
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::duration::{self, millis, readable};
+use crate::exit::{self, CliError};
+use crate::output;
+use crate::source::Source;
+use progress::ProgressDisplay;
+use state::{FleetState, NodeState};
+use watcher::Watcher;
+
+/// The pause between two checks.
+const PAUSE: Duration = Duration::from_millis(200);
+/// The part of the default timeout in which servers can start.
+const TIME_TO_START: Duration = Duration::from_secs(60);
+
+/// Wait until every node can grant, for example between two restarts
+///
+/// A node can grant if it replies, is a member of the node set, and is not in quarantine. Each configured member of an etcd or
+/// ZooKeeper ensemble must serve too. The command acts as a client: it starts the quarantine of a new or restarted node, and admits
+/// the node afterwards. It never shortens a quarantine, and takes no lock. You can interrupt it at any time.
+///
+/// A terminal shows the progress. Otherwise stderr gets a line whenever the state of a node changes.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Without --nodes and --config, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES. Use the configuration of the clients, above all their maxExpiration and trustAof.
+
+Examples:
+  redlock wait --config etc/etc.toml
+  redlock wait --timeout 10m
+  redlock wait --timeout 0 --json
+
+Exit codes: 0 every node can grant, 64 usage, 69 a node cannot grant after the timeout, \
+78 the configuration is wrong or missing, or clients cannot start until a setting is changed")]
+pub(crate) struct Args {
+    #[command(flatten)]
+    source: Source,
+    /// Give up after this time: 90s, 10m; a plain number is seconds, and 0 checks once [default: twice maxExpiration, plus a minute]
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+    timeout: Option<Duration>,
+    /// Print one JSON object at the end, which `redlock man wait` describes
+    #[arg(long)]
+    json: bool,
+}
+
+/// Waits, and prints the result.
+pub(crate) fn run(args: Args) -> ExitCode {
+    exit::block_on(async {
+        tokio::select! {
+            code = Box::pin(args.run()) => code,
+            error = interrupted() => Err(error),
+        }
+    })
+}
+
+impl Args {
+    async fn run(&self) -> Result<ExitCode, CliError> {
+        let started = Instant::now();
+        let mut watcher = Watcher::new(self.source.builder()?, self.source.reads_max_ttl());
+        let mut progress = ProgressDisplay::new();
+        // The first check is never cut short, so that every node has a reason.
+        let mut fleet = watcher.check().await?;
+        let limit = loop {
+            let limit = self
+                .timeout
+                .unwrap_or_else(|| watcher.max_ttl().saturating_mul(2).saturating_add(TIME_TO_START));
+            progress.warn(&fleet.warnings);
+            let left = limit.saturating_sub(started.elapsed());
+            if fleet.is_ready() || fleet.refusal.is_some() || left.is_zero() {
+                break limit;
+            }
+            progress.show(&fleet, started.elapsed(), limit);
+            let next = async {
+                sleep(PAUSE).await;
+                watcher.check().await
+            };
+            match timeout(left, next).await {
+                Ok(next) => fleet = next?,
+                Err(_) => break limit,
+            }
+        };
+        drop(progress);
+        let waited = started.elapsed();
+        watcher.close().await;
+        let error = failure(&fleet, limit);
+        if self.json {
+            output::line(format_args!("{:#}", to_json(&fleet, waited, limit, error.as_ref())));
+        } else if error.is_none() {
+            output::line(format_args!(
+                "Every node can grant: {}, after {}.",
+                fleet.count(),
+                readable(waited)
+            ));
+        }
+        error.map_or(Ok(ExitCode::SUCCESS), Err)
+    }
+}
+
+fn failure(fleet: &FleetState, limit: Duration) -> Option<CliError> {
+    if let Some(refusal) = &fleet.refusal {
+        return Some(CliError::Misconfigured(format!("waiting does not help: {refusal}")));
+    }
+    let reasons: Vec<&str> = fleet.nodes.iter().filter_map(|node| node.why.as_deref()).collect();
+    let message =
+        format!("{} nodes can grant after {}: {}", fleet.count(), readable(limit), reasons.join("; "));
+    (!fleet.is_ready()).then_some(CliError::Unavailable(message))
+}
+
+fn to_json(fleet: &FleetState, waited: Duration, limit: Duration, error: Option<&CliError>) -> Value {
+    let node = |node: &NodeState| {
+        json!({
+            "address": &*node.address,
+            "ready": node.is_ready(),
+            "state": node.phase.name(),
+            "quarantined_for_ms": node.quarantined_for.map(millis),
+            "why": node.why,
+        })
+    };
+    json!({
+        "ok": error.is_none(),
+        "waited_ms": millis(waited),
+        "timeout_ms": millis(limit),
+        "error": error.map(CliError::message),
+        "nodes": fleet.nodes.iter().map(node).collect::<Vec<_>>(),
+    })
+}
+
+/// Completes on SIGINT or SIGTERM in the first process of a container, which ignores signals without a handler. Any
+/// other process must die of the signal: only then does a shell leave its loop of restarts.
+async fn interrupted() -> CliError {
+    let next = |kind: SignalKind| async move {
+        match (std::process::id() == 1).then(|| signal(kind)) {
+            Some(Ok(mut signals)) => signals.recv().await,
+            _ => std::future::pending().await,
+        };
+        CliError::Interrupted(exit::signal_code(kind.as_raw_value()).into())
+    };
+    tokio::select! {
+        error = next(SignalKind::interrupt()) => error,
+        error = next(SignalKind::terminate()) => error,
+    }
+}

@@ -1,0 +1,58 @@
+//! Locks and holders as JSON, for `status` and `list`. Keys are never renamed or removed.
+
+use redlock::{FencingToken, Holder, Holding, LockView};
+use serde_json::{Value, json};
+
+use crate::duration::millis;
+
+/// The holder of a lock, according to all nodes together.
+pub(crate) fn summary(lock: &LockView) -> Value {
+    let holding = lock.holder();
+    let state = match &holding {
+        Some(holding) if holding.is_revoked => "revoked",
+        Some(_) => "held",
+        None if !lock.is_held_by_nobody() => "unknown",
+        None if lock.is_free() => "free",
+        None => "undecided",
+    };
+    let permit = lock.name.permit();
+    json!({
+        // A name that is not UTF-8 is escaped here. `name_hex` has its bytes.
+        "name": str::from_utf8(lock.name.as_bytes()).map_or_else(|_| lock.name.to_string(), str::to_owned),
+        "name_hex": hex(lock.name.as_bytes()),
+        "semaphore": permit.as_ref().map(|(semaphore, _)| semaphore.to_string()),
+        "slot": permit.map(|(_, slot)| slot),
+        "state": state,
+        "leader": lock.leader().map(|leader| json!({
+            "candidate": leader.candidate.as_str(),
+            "epoch": leader.epoch.get(),
+            "value": leader.value,
+        })),
+        "holder": holding.as_ref().and_then(|holding| holding.holder.as_ref()).map(holder),
+        "held_for_ms": holding.as_ref().and_then(|holding| holding.held_for).map(millis),
+        "remaining_ms": holding.as_ref().and_then(|holding| holding.remaining).map(millis),
+        "token": holding.as_ref().and_then(|holding| holding.token).map(FencingToken::get),
+        "votes": holding.as_ref().map_or(0, |holding| holding.votes),
+        "shared": holding.as_ref().is_some_and(|holding| holding.readers > 0),
+        "readers": lock.readers().iter().map(reader).collect::<Vec<_>>(),
+        "waiters": lock.waiters(),
+    })
+}
+
+fn reader(reader: &Holding) -> Value {
+    json!({
+        "state": if reader.is_revoked { "revoked" } else { "held" },
+        "holder": reader.holder.as_ref().map(holder),
+        "held_for_ms": reader.held_for.map(millis),
+        "remaining_ms": reader.remaining.map(millis),
+        "votes": reader.votes,
+    })
+}
+
+pub(crate) fn hex(bytes: &[u8]) -> String {
+    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+}
+
+pub(crate) fn holder(holder: &Holder) -> Value {
+    json!({ "host": holder.host, "pid": holder.pid, "since_ms": holder.since, "text": holder.text })
+}

@@ -1,0 +1,16 @@
+//! Tables with aligned columns.
+
+/// Aligns the columns, each after two spaces. Lines do not end with spaces.
+pub(crate) fn align(rows: &[Vec<String>]) -> String {
+    let count = rows.iter().map(Vec::len).max().unwrap_or(0);
+    let width =
+        |column: usize| rows.iter().filter_map(|row| row.get(column)).map(|text| text.chars().count()).max();
+    let widths: Vec<usize> = (0..count).map(|column| width(column).unwrap_or(0)).collect();
+    let mut text = String::new();
+    for row in rows {
+        let cells = row.iter().zip(&widths).map(|(cell, width)| format!("  {cell:width$}"));
+        text += cells.collect::<String>().trim_end();
+        text.push('\n');
+    }
+    text
+}
