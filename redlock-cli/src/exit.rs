@@ -56,9 +56,9 @@ fn without_login(text: String, argument: &str) -> String {
     }
 }
 
-/// Says why the command has failed.
+/// Explains why the command has failed.
 pub(crate) fn failure(error: impl fmt::Display) -> ExitCode {
-    log::tell(Level::ERROR, error);
+    log::message(Level::ERROR, error);
     ExitCode::FAILURE
 }
 
@@ -156,8 +156,11 @@ impl CliError {
     /// Prints the message and returns the exit code.
     pub(crate) fn report(self) -> ExitCode {
         if !matches!(self, Self::Interrupted(_)) {
-            log::tell(Level::ERROR, format_args!("{}{}", self.message(), nested_login_hint(self.message())));
-            hints::for_text(self.message()).into_iter().for_each(log::say);
+            log::message(
+                Level::ERROR,
+                format_args!("{}{}", self.message(), nested_login_hint(self.message())),
+            );
+            hints::for_text(self.message()).into_iter().for_each(log::info);
         }
         self.exit_code()
     }

@@ -18,7 +18,7 @@ use redlock::Instant;
 use crate::{atomic_file, exit, output};
 
 /// The longest validity of a report. Much longer than the time between two writes, because a machine may be busy.
-pub(crate) const VALID_FOR: Duration = Duration::from_secs(10);
+pub(crate) const MAX_VALIDITY: Duration = Duration::from_secs(10);
 
 const USED_PRIORITY: &str = " used-priority=";
 
@@ -122,7 +122,7 @@ impl Report {
             let ago = now.saturating_since(self.until);
             return Err(format!("the candidate has not written it in time; it expired {ago:.0?} ago"));
         }
-        if self.until > now.saturating_add(VALID_FOR) {
+        if self.until > now.saturating_add(MAX_VALIDITY) {
             return Err("it was written before this machine restarted, or on another machine".to_owned());
         }
         role.map_err(str::to_owned)
@@ -146,18 +146,18 @@ impl Report {
     }
 }
 
-/// Says whether the candidate that writes this file is healthy.
+/// Reports whether the candidate that writes this file is healthy.
 pub(crate) fn probe(file: &Path) -> ExitCode {
-    answer(file, Report::role)
+    run_probe(file, Report::role)
 }
 
-/// Says whether the candidate that writes this file leads and runs its command.
+/// Reports whether the candidate that writes this file leads and runs its command.
 pub(crate) fn probe_leading(file: &Path, must_be_ready: bool) -> ExitCode {
-    answer(file, if must_be_ready { Report::ready } else { Report::leading })
+    run_probe(file, if must_be_ready { Report::ready } else { Report::leading })
 }
 
-fn answer(file: &Path, ask: fn(&Report, Instant) -> Result<&'static str, String>) -> ExitCode {
-    match Report::read(file).and_then(|report| ask(&report, Instant::now())) {
+fn run_probe(file: &Path, judge: fn(&Report, Instant) -> Result<&'static str, String>) -> ExitCode {
+    match Report::read(file).and_then(|report| judge(&report, Instant::now())) {
         Ok(role) => {
             output::line(role);
             ExitCode::SUCCESS

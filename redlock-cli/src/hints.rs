@@ -8,7 +8,7 @@ const FILE_ONLY_KEYS: [&str; 3] = ["restartGuard", "waitQueue", "certFile"];
 static USES_LIST: AtomicBool = AtomicBool::new(false);
 
 /// Records that the nodes come from `--nodes` or its variable.
-pub(crate) fn note_list() {
+pub(crate) fn record_node_list() {
     USES_LIST.store(true, Ordering::Relaxed);
 }
 

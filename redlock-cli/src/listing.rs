@@ -21,8 +21,8 @@ pub(crate) fn print(nodes: &[Arc<dyn Node>]) {
 }
 
 /// The node's clock tells how much of a quarantine is left.
-pub(crate) fn describe(memory: MemoryStatus, clock: Option<ClockReading>) -> String {
-    match memory {
+pub(crate) fn describe(status: MemoryStatus, clock: Option<ClockReading>) -> String {
+    match status {
         MemoryStatus::Unmarked(None) => "new".to_owned(),
         MemoryStatus::Unmarked(Some(config)) => {
             format!(
@@ -85,7 +85,7 @@ mod tests {
         let now = Instant::now();
         let clock = Some(ClockReading::new(1_000_000, now, now));
         let fleet = "fleet 0000000000000abc (3 nodes, maxExpiration 30s)";
-        for (memory, words) in [
+        for (status, words) in [
             (MemoryStatus::Unknown, "not reached".to_owned()),
             (MemoryStatus::Unguarded, "without a restart guard".to_owned()),
             (MemoryStatus::Unmarked(None), "new".to_owned()),
@@ -101,7 +101,7 @@ mod tests {
             // Some of it may have passed since.
             (marker(3_600_000_000, None), "quarantined for another 3".to_owned()),
         ] {
-            let found = describe(memory, clock);
+            let found = describe(status, clock);
             assert!(found.starts_with(&words), "{found} instead of {words}");
         }
         let second = NodeSetConfig::new(0xabc, 2, 3, 2, Duration::from_secs(30));

@@ -113,18 +113,18 @@ impl Write for QueueWriter {
     }
 }
 
-/// Tells the user what happens.
-pub(crate) fn say(text: impl fmt::Display) {
-    tell(Level::INFO, text);
+/// Prints a message for the user.
+pub(crate) fn info(text: impl fmt::Display) {
+    message(Level::INFO, text);
 }
 
-/// Tells the user of a problem.
+/// Prints a warning.
 pub(crate) fn warn(text: impl fmt::Display) {
-    tell(Level::WARN, text);
+    message(Level::WARN, text);
 }
 
 /// Writes to the log if there is one. Control characters are escaped: names, paths and servers may contain some.
-pub(crate) fn tell(level: Level, text: impl fmt::Display) {
+pub(crate) fn message(level: Level, text: impl fmt::Display) {
     let text = terminal::escape(&text.to_string());
     match level {
         _ if !is_on() => write(format!("redlock: {text}\n").as_bytes()),

@@ -9,7 +9,7 @@ use crate::environment::LOCK_NAME;
 use crate::log;
 use crate::supervise;
 
-/// Says so if this process runs under the very lock that it waits for: the wait would never end.
+/// Warns if this process runs under the very lock that it waits for: the wait would never end.
 pub(crate) async fn warn_of_self_deadlock(locks: &Locks, name: &LockName, is_reader: bool, advice: &str) {
     if env::var_os(LOCK_NAME).is_none_or(|outer| outer.as_bytes() != name.as_bytes()) {
         return;
@@ -22,7 +22,7 @@ pub(crate) async fn warn_of_self_deadlock(locks: &Locks, name: &LockName, is_rea
     if let Some(pid) =
         blockers.filter_map(|holding| holding.holder?.pid).find(|&pid| supervise::is_ancestor(pid))
     {
-        log::say(format_args!(
+        log::info(format_args!(
             "waits for itself: it runs under {name} already, which `redlock run` (pid {pid}) holds until this ends; \
              {advice}"
         ));

@@ -80,14 +80,14 @@ impl Source {
     }
 
     fn configured(&self) -> Result<Option<LocksBuilder>, CliError> {
-        variables::note(self.unused_variables(false));
+        variables::record_unused(self.unused_variables(false));
         // The library logs them if it reads the environment.
         if !log::is_on() || self.has_node_option() {
             variables::warn();
         }
         // The hints describe the table for independent servers.
         if !self.is_file() && !self.cluster {
-            hints::note_list();
+            hints::record_node_list();
         }
         let reader = self.reader()?;
         let config = match (&self.nodes, &self.config) {
@@ -166,7 +166,7 @@ impl LockSource {
     /// The configured locks, with the TTL of `--ttl` if it is given.
     pub(crate) fn builder(&self) -> Result<LocksBuilder, CliError> {
         let builder = if self.local {
-            variables::note(self.source.unused_variables(true));
+            variables::record_unused(self.source.unused_variables(true));
             variables::warn();
             Locks::builder().file(local::directory()?)
         } else {
@@ -187,13 +187,13 @@ impl LockSource {
 
     /// Allows this minimum hold time or takeover delay. Local locks have no other clients to agree with on
     /// the longest TTL.
-    pub(crate) fn keeping_out(&self, builder: LocksBuilder, time: Duration) -> LocksBuilder {
+    pub(crate) fn allow_extra_time(&self, builder: LocksBuilder, time: Duration) -> LocksBuilder {
         if !self.local {
             return builder;
         }
 
-        let longest = self.ttl.unwrap_or(DEFAULT_MAX_TTL).saturating_add(time);
-        builder.max_ttl(longest.clamp(DEFAULT_MAX_TTL, redlock::Ttl::MAX))
+        let needed = self.ttl.unwrap_or(DEFAULT_MAX_TTL).saturating_add(time);
+        builder.max_ttl(needed.clamp(DEFAULT_MAX_TTL, redlock::Ttl::MAX))
     }
 
     /// Completes when the longest TTL must be read again: the nodes were down at the start, or were initialised
@@ -204,7 +204,7 @@ impl LockSource {
         }
         loop {
             tokio::time::sleep(Duration::from_millis(500)).await;
-            if with_other_max_ttl(locks) >= locks.quorum().size() {
+            if count_other_max_ttl(locks) >= locks.quorum().size() {
                 return;
             }
         }
@@ -214,13 +214,13 @@ impl LockSource {
     /// the validity is shorter than that.
     pub(crate) fn margins(&self, locks: &Locks, grace: Option<Duration>) -> Result<Margins, CliError> {
         let valid = locks.ttl();
-        let asked = Margins::new(self.ttl.unwrap_or(valid), grace).map_err(CliError::Usage)?;
+        let requested = Margins::new(self.ttl.unwrap_or(valid), grace).map_err(CliError::Usage)?;
         Margins::new(valid, grace).or_else(|_| {
             let grace = Margins::max_grace(valid);
-            log::say(format_args!(
+            log::info(format_args!(
                 "--grace is shortened from {:?} to {grace:?}: without --max-ttl or {MAX_EXPIRATION}, a lock is \
                  valid for {valid:?} after each renewal",
-                asked.grace
+                requested.grace
             ));
             Margins::new(valid, Some(grace)).map_err(CliError::Usage)
         })
@@ -228,7 +228,7 @@ impl LockSource {
 }
 
 /// The number of nodes that store another longest TTL than this client has. Sends no request.
-pub(crate) fn with_other_max_ttl(locks: &Locks) -> usize {
+pub(crate) fn count_other_max_ttl(locks: &Locks) -> usize {
     let differs = |memory: &MemoryStatus| match memory {
         MemoryStatus::Marked(marker) => marker.charter.max_ttl != locks.max_ttl(),
         MemoryStatus::Unmarked(Some(earlier)) => earlier.max_ttl != locks.max_ttl(),

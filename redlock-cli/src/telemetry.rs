@@ -118,17 +118,17 @@ impl Writer {
             Err(error) if is_wrong_path(error, &self.path) => {
                 return Err(format!("{error}{}", advice(error)));
             }
-            _ => self.note(written),
+            _ => self.record_result(written),
         }
         Ok(())
     }
 
     fn write(&mut self, write: fn(&mut MetricsFile) -> io::Result<()>) {
         let written = write(&mut self.file);
-        self.note(written);
+        self.record_result(written);
     }
 
-    fn note(&mut self, written: io::Result<()>) {
+    fn record_result(&mut self, written: io::Result<()>) {
         let was_failing = std::mem::replace(&mut self.is_failing, written.is_err());
         if let (Err(error), false) = (written, was_failing) {
             let (path, advice) = (self.path.display(), advice(&error));

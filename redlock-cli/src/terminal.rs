@@ -63,10 +63,10 @@ pub(crate) fn width(out: &impl AsFd) -> Option<usize> {
 
 /// Escapes control and invisible characters, and shortens very long lines. For text that may come from anybody.
 pub(crate) fn escape(text: &str) -> String {
-    const MAX_LINE: usize = 2_000;
+    const MAX_LINE_CHARS: usize = 2_000;
     let line = |line: &str| {
         let mut shown = Readable(line).to_string();
-        if let Some((end, _)) = shown.char_indices().nth(MAX_LINE) {
+        if let Some((end, _)) = shown.char_indices().nth(MAX_LINE_CHARS) {
             shown.truncate(end);
             shown.push('\u{2026}');
         }
@@ -80,11 +80,11 @@ pub(crate) fn wrap(line: &str, width: Option<usize>, indent: &str) -> String {
     let width = width.unwrap_or(usize::MAX);
     let (mut done, mut rest) = (String::new(), line.to_owned());
     while rest.chars().count() > width {
-        let room = rest.char_indices().nth(width + 1).map_or(rest.len(), |(index, _)| index);
+        let limit = rest.char_indices().nth(width + 1).map_or(rest.len(), |(index, _)| index);
         // A gap inside the indent would not shorten the line, and the loop would never end.
         let gaps = || rest.match_indices(' ').map(|(gap, _)| gap).filter(|gap| *gap > indent.len());
         // A word that is too long gets a line of its own.
-        let gap = gaps().rfind(|gap| *gap < room).or_else(|| gaps().next());
+        let gap = gaps().rfind(|gap| *gap < limit).or_else(|| gaps().next());
         let Some((start, behind)) = gap.and_then(|gap| rest.split_at_checked(gap)) else { break };
         done += start;
         done.push('\n');

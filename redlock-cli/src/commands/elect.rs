@@ -30,7 +30,7 @@ pub(crate) use check::{CheckProcessArgs, run_check_process};
 use reporter::Reporter;
 
 /// The pause before the next campaign. After a resignation it lets another candidate win.
-const PAUSE: Duration = Duration::from_secs(1);
+const CAMPAIGN_PAUSE: Duration = Duration::from_secs(1);
 /// For how many such pauses in a row the nodes may refuse the settings of a candidate.
 const MAX_REFUSALS: u32 = 4;
 
@@ -142,7 +142,7 @@ impl Args {
         // A candidate waits for a quorum. If it exited, a service manager would only start it again.
         let mut builder = self.source.builder()?.start_without_quorum().holder_pid(keeper.front_pid());
         if let Some(delay) = self.takeover_delay {
-            builder = self.source.keeping_out(builder, delay);
+            builder = self.source.allow_extra_time(builder, delay);
         }
         let locks = keeper.unless_interrupted(|| builder.clone().build()).await??;
         warnings::show();
@@ -185,7 +185,7 @@ impl Args {
             reporter.set(State::Standby);
             keeper.report_standby();
             if self.verbose {
-                keeper.say(format!("candidate {} waits to lead", election.candidate()));
+                keeper.info(format!("candidate {} waits to lead", election.candidate()));
             }
             let demoted = reporter.has_used_priority().then(|| election.clone().priority(0));
             let election = demoted.as_ref().unwrap_or(election);
@@ -206,7 +206,7 @@ impl Args {
             if let ControlFlow::Break(code) = next {
                 return Ok(code);
             }
-            keeper.unless_interrupted(|| sleep(PAUSE)).await?;
+            keeper.unless_interrupted(|| sleep(CAMPAIGN_PAUSE)).await?;
         }
     }
 
@@ -230,7 +230,7 @@ impl Args {
             return Ok(ControlFlow::Continue(()));
         }
         if self.verbose {
-            keeper.say(format!("leads {}, epoch {}", leadership.name(), leadership.epoch()));
+            keeper.info(format!("leads {}, epoch {}", leadership.name(), leadership.epoch()));
         }
         let job = Job::new(leadership.name(), self.words.clone());
         // A process that is killed could not record its failure afterwards.
@@ -250,10 +250,10 @@ impl Args {
         reporter.flush().await;
         let resigned = unless_client_fails(election, leadership.resign()).await?;
         if self.verbose && !matches!(resigned, Err(ReleaseError::Unconfirmed { .. })) {
-            keeper.say(resigned.as_ref().map_or_else(ToString::to_string, |()| "resigned".to_owned()));
+            keeper.info(resigned.as_ref().map_or_else(ToString::to_string, |()| "resigned".to_owned()));
         }
         keeper.warn_if_unconfirmed(&resigned);
-        Ok(self.after(&outcome, &resigned, reporter.is_stalled()))
+        Ok(self.next_step(&outcome, &resigned, reporter.is_stalled()))
     }
 
     /// Decides whether the next campaign gets the priority, in this process or in the next one.
@@ -262,9 +262,9 @@ impl Args {
             return;
         }
         let is_forgotten = self.priority.get().is_some() && self.health_file.is_none() && !self.restart;
-        if !reporter.is_stalled() && (outcome.was_told_to_end || outcome.exit_code == 0) {
+        if !reporter.is_stalled() && (outcome.was_stop_requested || outcome.exit_code == 0) {
             reporter.set_used_priority(None);
-        } else if is_forgotten && !outcome.was_told_to_end {
+        } else if is_forgotten && !outcome.was_stop_requested {
             keeper.warn(
                 "after a restart, --priority puts this failed candidate before healthy ones again; \
                  give --health-file or --restart",
@@ -273,7 +273,7 @@ impl Args {
     }
 
     /// Whether to campaign again after the command has ended.
-    fn after(
+    fn next_step(
         &self,
         outcome: &Outcome,
         resigned: &Result<(), ReleaseError>,
@@ -282,7 +282,7 @@ impl Args {
         match (outcome.reason, resigned) {
             _ if outcome.has_survivors => ControlFlow::Break(exit::TRY_LATER.into()),
             (EndReason::FrontDied, _) => ControlFlow::Break(outcome.exit_code.into()),
-            _ if outcome.was_told_to_end => ControlFlow::Break(outcome.exit_code.into()),
+            _ if outcome.was_stop_requested => ControlFlow::Break(outcome.exit_code.into()),
             (EndReason::LockLost(_), _) => ControlFlow::Continue(()),
             (EndReason::Normal, _) if self.restart => ControlFlow::Continue(()),
             (EndReason::Normal, _) if is_stalled => ControlFlow::Break(exit::TRY_LATER.into()),
@@ -300,7 +300,7 @@ async fn campaign_unless_refused(election: &Election) -> Result<Result<Leadershi
     let mut campaign = std::pin::pin!(unless_client_fails(election, election.campaign()));
     let mut refusals = 0;
     loop {
-        if let Ok(result) = timeout(PAUSE, &mut campaign).await {
+        if let Ok(result) = timeout(CAMPAIGN_PAUSE, &mut campaign).await {
             return result;
         }
         match election.why_cannot_win() {
@@ -314,7 +314,7 @@ async fn campaign_unless_refused(election: &Election) -> Result<Result<Leadershi
 /// Completes with the reason once a background task of the client has ended. Only a new process helps then.
 async fn client_failure(election: &Election) -> String {
     while election.health() != Health::Panicked {
-        sleep(PAUSE).await;
+        sleep(CAMPAIGN_PAUSE).await;
     }
     election.why_cannot_win().unwrap_or_default()
 }
@@ -334,8 +334,8 @@ async fn unless_client_fails<T>(
 /// Whether the next campaign may succeed without an operator.
 fn is_temporary(error: &CampaignError) -> bool {
     let CampaignError::Acquire(error) = error else { return false };
-    let needs_people = error.readiness().is_some_and(|readiness| readiness.needs_people());
-    matches!(error, AcquireError::Busy { .. } | AcquireError::Unavailable { .. }) && !needs_people
+    let needs_operator = error.readiness().is_some_and(|readiness| readiness.needs_people());
+    matches!(error, AcquireError::Busy { .. } | AcquireError::Unavailable { .. }) && !needs_operator
 }
 
 #[cfg(test)]

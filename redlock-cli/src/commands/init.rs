@@ -20,7 +20,7 @@ use crate::source::{DEFAULT_MAX_TTL, Source};
 use traces::Traces;
 
 /// The pause between two searches for held locks.
-const PAUSE: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Let new nodes grant locks at once: you confirm that nobody holds one
 ///
@@ -128,10 +128,10 @@ async fn await_holders<'a>(
             )));
         }
         if waiting_since.is_none() {
-            log::say(format_args!("waiting up to {} s: {obstacle}", whole_seconds(max_ttl)));
+            log::info(format_args!("waiting up to {} s: {obstacle}", whole_seconds(max_ttl)));
             waiting_since = Some(Instant::now());
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         is_last_search = waiting_since.is_some_and(|since| since.elapsed() > max_ttl);
         traces = Traces::find(builder, nodes).await?;
     }

@@ -13,7 +13,7 @@ pub(crate) struct Args {
     _words: Vec<OsString>,
 }
 
-/// Says how to build it.
+/// Explains how to build it.
 pub(crate) fn run(_: Args) -> ExitCode {
     let advice = "this redlock was built without the demo: install it with `cargo install --path redlock-cli --locked`";
     CliError::Unavailable(advice.to_owned()).report()

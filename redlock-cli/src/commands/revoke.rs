@@ -1,4 +1,4 @@
-//! `redlock revoke`: tells the holder of a lock to stop.
+//! `redlock revoke`: makes the holder of a lock stop.
 
 use std::collections::BTreeSet;
 use std::ffi::OsString;
@@ -66,7 +66,7 @@ impl Args {
         let holding = locks.look(&name).await.ok().and_then(|view| view.holder());
         if let Some(holding) = &holding {
             let whom = if holding.readers > 1 { "them" } else { "it" };
-            log::say(format_args!("{} is {holding}; telling {whom} to stop", permits::readable_name(&name)));
+            log::info(format_args!("{} is {holding}; telling {whom} to stop", permits::readable_name(&name)));
         }
         match locks.revoke(&name).await {
             Ok(Some(_)) if holding.is_some_and(|holding| holding.readers > 0) => {
@@ -88,7 +88,7 @@ impl Args {
                 ));
                 return Ok(exit::TRY_LATER.into());
             }
-            Err(error) => return Err(of(error)),
+            Err(error) => return Err(to_cli_error(error)),
         }
         Ok(ExitCode::SUCCESS)
     }
@@ -96,8 +96,8 @@ impl Args {
 
 /// An error if permits of a semaphore with this name are in use: the user means one of those.
 async fn refuse_semaphore(locks: &Locks, name: &LockName) -> Result<(), CliError> {
-    let looks: JoinSet<_> = permits::names(name).map(|permit| locks.look(permit)).collect();
-    let in_use = looks.join_all().await.into_iter().flatten().filter(permits::is_in_use);
+    let inspections: JoinSet<_> = permits::names(name).map(|permit| locks.look(permit)).collect();
+    let in_use = inspections.join_all().await.into_iter().flatten().filter(permits::is_in_use);
     let slots: BTreeSet<u32> = in_use.filter_map(|view| Some(view.name.permit()?.1)).collect();
     if slots.is_empty() {
         return Ok(());
@@ -106,7 +106,7 @@ async fn refuse_semaphore(locks: &Locks, name: &LockName) -> Result<(), CliError
     Err(CliError::Usage(format!("nothing was revoked: {name} is a semaphore in use; add {options}")))
 }
 
-fn of(error: RevokeError) -> CliError {
+fn to_cli_error(error: RevokeError) -> CliError {
     let message = error.to_string();
     match error {
         RevokeError::InvalidName(_) => CliError::Usage(message),

@@ -178,7 +178,7 @@ impl Args {
             builder = builder.start_without_quorum();
         }
         if let Some(time) = self.at_least {
-            builder = self.source.keeping_out(builder, time);
+            builder = self.source.allow_extra_time(builder, time);
         }
         let (locks, margins, acquired) = loop {
             let built = keeper.unless_interrupted(|| builder.clone().build()).await?;
@@ -218,7 +218,7 @@ impl Args {
         if locks.shutdown(Duration::from_secs(1)).await.unsettled > 0 {
             keeper.warn_if_unconfirmed(&released);
         } else if self.verbose && matches!(released, Err(ReleaseError::Unconfirmed { .. })) {
-            keeper.say("released");
+            keeper.info("released");
         }
         result
     }
@@ -276,9 +276,9 @@ impl Args {
     /// Prints nothing by default, like `flock`.
     fn not_acquired(&self, why: &str) -> ExitCode {
         if log::is_on() {
-            log::say(format_args!("the command is skipped: {why}"));
+            log::info(format_args!("the command is skipped: {why}"));
         } else if self.verbose {
-            log::say(why);
+            log::info(why);
         }
         self.conflict_exit_code.into()
     }
@@ -303,7 +303,7 @@ impl Args {
             let kept =
                 self.at_least.map(|time| format!("; {whom} are kept out until {time:?} after the start"));
             let kept = kept.unwrap_or_default();
-            keeper.say(format!("released{kept}"));
+            keeper.info(format!("released{kept}"));
         }
         let code = match (outcome.reason, &released) {
             // Another holder may have had the lock while the command still ran.
@@ -332,7 +332,7 @@ impl Args {
                 guard.fencing_token().map(|token| format!(", fencing token {token}")).unwrap_or_default();
             let slot = guard.name().permit().map(|(_, slot)| format!(", slot {slot}")).unwrap_or_default();
             let mode = if self.shared { " as a reader" } else { "" };
-            keeper.say(format!("{} is held{mode}{slot}{token}", self.name.to_string_lossy()));
+            keeper.info(format!("{} is held{mode}{slot}{token}", self.name.to_string_lossy()));
         }
         let job =
             Job::new(guard.name(), self.command_line()).leaving_services(self.close).max_time(self.max_time);

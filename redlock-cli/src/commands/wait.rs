@@ -20,7 +20,7 @@ use state::{FleetState, NodeState};
 use watcher::Watcher;
 
 /// The pause between two checks.
-const PAUSE: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The part of the default timeout in which servers can start.
 const TIME_TO_START: Duration = Duration::from_secs(60);
 
@@ -81,7 +81,7 @@ impl Args {
             }
             progress.show(&fleet, started.elapsed(), limit);
             let next = async {
-                sleep(PAUSE).await;
+                sleep(POLL_INTERVAL).await;
                 watcher.check().await
             };
             match timeout(left, next).await {

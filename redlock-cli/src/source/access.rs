@@ -28,7 +28,7 @@ impl Source {
             return Err(CliError::Misconfigured(format!("{PASSWORD}: it is not UTF-8")));
         }
         let reader = Reader::new();
-        match (&self.password_file, password(), filled(PASSWORD_FILE)) {
+        match (&self.password_file, password(), non_blank_variable(PASSWORD_FILE)) {
             _ if self.username().is_some() => Ok(reader),
             (Some(path), ..) => reader
                 .password_file(path)
@@ -47,11 +47,13 @@ impl Source {
 
     /// Adds the user and the CA file to the nodes of `--nodes`.
     pub(super) fn with_access(&self, mut builder: LocksBuilder) -> LocksBuilder {
-        if let Some(path) = filled(CA_FILE).filter(|_| self.nodes.as_deref().is_some_and(has_only_tls)) {
+        if let Some(path) =
+            non_blank_variable(CA_FILE).filter(|_| self.nodes.as_deref().is_some_and(has_only_tls))
+        {
             builder = builder.tls(TlsFiles::platform().ca(path));
         }
         let Some(username) = self.username() else { return builder };
-        match (self.password_file.clone(), password(), filled(PASSWORD_FILE).map(PathBuf::from)) {
+        match (self.password_file.clone(), password(), non_blank_variable(PASSWORD_FILE).map(PathBuf::from)) {
             (Some(path), ..) | (None, None, Some(path)) => builder.username(username).password_file(path),
             (None, Some(password), _) => builder.login(username, password),
             (None, None, None) => builder,
@@ -59,7 +61,8 @@ impl Source {
     }
 
     fn username(&self) -> Option<String> {
-        let name = filled(USERNAME).filter(|_| self.nodes.as_deref().is_some_and(has_no_login))?;
+        let name =
+            non_blank_variable(USERNAME).filter(|_| self.nodes.as_deref().is_some_and(has_no_login))?;
         Some(parse::trim(&name.to_string_lossy()).to_owned())
     }
 
@@ -71,7 +74,7 @@ impl Source {
             .or_else(|| env::var("REDLOCK_NODES").ok())
             .filter(|_| !is_local && !self.is_file());
         let has_other_password = self.password_file.is_some() || password().is_some();
-        let has_password = has_other_password || filled(PASSWORD_FILE).is_some();
+        let has_password = has_other_password || non_blank_variable(PASSWORD_FILE).is_some();
         [
             (PASSWORD_FILE, !has_other_password, "beside another password", "unset one of them"),
             (
@@ -88,7 +91,7 @@ impl Source {
             ),
         ]
         .into_iter()
-        .filter(|(name, is_used, ..)| !is_used && filled(name).is_some())
+        .filter(|(name, is_used, ..)| !is_used && non_blank_variable(name).is_some())
         .map(|(name, _, condition, advice)| (format!("{name} is set, but has no effect {condition}"), advice))
         .collect()
     }
@@ -98,7 +101,7 @@ fn password() -> Option<String> {
     env::var(PASSWORD).ok().filter(|password| !password.is_empty())
 }
 
-fn filled(name: &str) -> Option<OsString> {
+fn non_blank_variable(name: &str) -> Option<OsString> {
     env::var_os(name).filter(|value| !parse::trim(&value.to_string_lossy()).is_empty())
 }
 

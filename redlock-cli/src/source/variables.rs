@@ -36,7 +36,7 @@ pub(crate) fn ignored() -> Vec<Ignored> {
 static UNUSED: OnceLock<Vec<Ignored>> = OnceLock::new();
 
 /// Adds the sentences for variables that are read, but do not apply to the given nodes.
-pub(super) fn note(unused: Vec<Ignored>) {
+pub(super) fn record_unused(unused: Vec<Ignored>) {
     UNUSED.get_or_init(|| unused);
 }
 

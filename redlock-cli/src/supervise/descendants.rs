@@ -14,7 +14,7 @@ use rustix::process::{Pid, Signal, WaitId, WaitIdOptions, kill_process_group, wa
 use super::process::{self, Process};
 
 /// The name of a child that no search has found.
-const UNKNOWN: &str = "a process that /proc hides";
+const UNKNOWN_PROCESS: &str = "a process that /proc hides";
 /// How long such a child is searched. It may be about to die of a signal to its group.
 const SEARCH_TIME: Duration = Duration::from_secs(1);
 
@@ -27,9 +27,9 @@ pub(super) struct Delivery {
 
 /// The message for processes that have refused SIGKILL.
 pub(super) fn cannot_kill(refused: &[String]) -> String {
-    if refused == [UNKNOWN] {
+    if refused == [UNKNOWN_PROCESS] {
         return format!(
-            "cannot kill {UNKNOWN}, which keeps running without the lock. Mount /proc without hidepid; \
+            "cannot kill {UNKNOWN_PROCESS}, which keeps running without the lock. Mount /proc without hidepid; \
              under systemd, remove ProtectProc"
         );
     }
@@ -80,7 +80,7 @@ pub(super) fn signal_all(signal: Signal) -> Delivery {
 #[derive(Debug, Default)]
 pub(super) struct Killer {
     /// The time since which every attempt has missed a remaining child.
-    blind_since: Option<Instant>,
+    missed_since: Option<Instant>,
 }
 
 impl Killer {
@@ -89,9 +89,9 @@ impl Killer {
         let mut delivery = signal_all(Signal::KILL);
         let is_blind = delivery.signalled.is_empty() && delivery.refused.is_empty() && has_child(WaitId::All);
         let now = Instant::now();
-        self.blind_since = is_blind.then(|| self.blind_since.unwrap_or(now));
-        if self.blind_since.is_some_and(|since| now.saturating_since(since) >= SEARCH_TIME) {
-            delivery.refused.push(UNKNOWN.to_owned());
+        self.missed_since = is_blind.then(|| self.missed_since.unwrap_or(now));
+        if self.missed_since.is_some_and(|since| now.saturating_since(since) >= SEARCH_TIME) {
+            delivery.refused.push(UNKNOWN_PROCESS.to_owned());
         }
         delivery
     }

@@ -33,7 +33,7 @@ pub(crate) fn exec(args: Args) -> ExitCode {
         Err(error) => error,
     };
     log::start_writer();
-    log::say(format_args!("{}: {error}", program.display()));
+    log::info(format_args!("{}: {error}", program.display()));
     ExitCode::from(if error.kind() == ErrorKind::NotFound { NOT_FOUND } else { CANNOT_EXECUTE })
 }
 

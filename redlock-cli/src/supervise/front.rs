@@ -35,11 +35,11 @@ const MIN_PAUSE: Duration = Duration::from_millis(10);
 /// The longest such pause. Timers do not count the time that the machine sleeps, so the clock is read this often.
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// How long the keeper has to send what it could not send while this process was stopped.
-const CATCH_UP: Duration = Duration::from_secs(1);
+const CATCH_UP_TIME: Duration = Duration::from_secs(1);
 /// No keeper can start with fewer open files, and the runtime panics with very few.
 const MIN_OPEN_FILES: u64 = 15;
 /// The exit code of a Rust program that has panicked.
-const PANICKED: u8 = 101;
+const PANIC_EXIT_CODE: u8 = 101;
 
 /// Starts the keeper, which is a hidden subcommand with the same arguments, and exits as it does. Calls `clean_up` before
 /// that, because the process may die of a signal instead.
@@ -98,7 +98,7 @@ async fn run(workload: Workload, stop_timeout: Option<Duration>) -> Result<(u8, 
             let code = front.finish(status)?;
             return Ok((code, front.death(code)));
         }
-        front.notice_a_stop();
+        front.detect_own_suspension();
         front.ping_watchdog();
         let pause = front.pause();
         tokio::select! {
@@ -204,7 +204,7 @@ impl Front {
                 Some(ToFront::Free) => {
                     (self.until, self.command) = (None, None);
                 }
-                Some(ToFront::Say(text)) => log::say(text),
+                Some(ToFront::Info(text)) => log::info(text),
                 Some(ToFront::Warn(text)) => log::warn(text),
                 Some(ToFront::Stopped { number, resumes }) => self.suspend(number, resumes),
                 Some(ToFront::Relay(number)) => self.relay(number),
@@ -231,10 +231,10 @@ impl Front {
     }
 
     /// The loop turns at least once in [`MAX_PAUSE`], unless this process was stopped. The keeper could not send everything then.
-    fn notice_a_stop(&mut self) {
+    fn detect_own_suspension(&mut self) {
         let now = Instant::now();
         if now.saturating_since(self.ran_at) > MAX_PAUSE + MAX_PAUSE / 2 {
-            self.catching_up_until = now.saturating_add(CATCH_UP);
+            self.catching_up_until = now.saturating_add(CATCH_UP_TIME);
         }
         self.ran_at = now;
     }
@@ -266,8 +266,8 @@ impl Front {
     fn finish(&mut self, keeper: WaitStatus) -> Result<u8, CliError> {
         // A keeper that died without saying that the lock is free has not released it.
         let code = keeper.exit_status().and_then(|code| u8::try_from(code).ok());
-        self.is_lost |=
-            code.is_none_or(|code| code == PANICKED) && (self.until.is_some() || self.command.is_some());
+        self.is_lost |= code.is_none_or(|code| code == PANIC_EXIT_CODE)
+            && (self.until.is_some() || self.command.is_some());
         if self.is_lost {
             let refused = kill_orphans(self.command);
             self.reclaim_terminal();

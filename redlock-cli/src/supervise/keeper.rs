@@ -28,7 +28,7 @@ pub(crate) struct Keeper {
     resumes: u64,
     /// Until when the command may run.
     until: Option<Instant>,
-    /// The value of `until` that the front was last told.
+    /// The value of `until` that was last sent to the front.
     reported: Option<Instant>,
     /// `killall redlock` signals the keeper as well as the front, which forwards the signal. So the keeper itself ignores it.
     signals: Signals,
@@ -149,7 +149,7 @@ impl Keeper {
         }
     }
 
-    /// Tells the service manager that this process has started, and waits for the lock. A script that calls
+    /// Notifies the service manager that this process has started, and waits for the lock. A script that calls
     /// `redlock run` decides itself when its unit has started.
     pub(crate) fn report_standby(&mut self) {
         if self.rule.workload == Workload::Service || notify::is_main_process(self.front_pid) {
@@ -157,12 +157,12 @@ impl Keeper {
         }
     }
 
-    /// Tells the front that this signal has suspended the command or the wait.
+    /// Notifies the front that this signal has suspended the command or the wait.
     pub(super) fn report_stop(&mut self, number: i32) {
         self.send(&ToFront::Stopped { number, resumes: self.resumes });
     }
 
-    /// Tells the front until when the command may run.
+    /// Reports to the front until when the command may run.
     pub(super) fn set_until(&mut self, until: Instant) {
         self.until = Some(until);
         self.report_until();
@@ -179,18 +179,18 @@ impl Keeper {
         }
     }
 
-    /// Tells the front that nothing runs under the lock any more.
+    /// Notifies the front that nothing runs under the lock any more.
     pub(super) fn set_free(&mut self) {
         (self.until, self.reported) = (None, None);
         self.send(&ToFront::Free);
     }
 
     /// Asks the front to print a message.
-    pub(crate) fn say(&mut self, text: impl Into<String>) {
-        self.send(&ToFront::Say(text.into()));
+    pub(crate) fn info(&mut self, text: impl Into<String>) {
+        self.send(&ToFront::Info(text.into()));
     }
 
-    /// As `say`, for a problem.
+    /// As `info`, for a problem.
     pub(crate) fn warn(&mut self, text: impl Into<String>) {
         self.send(&ToFront::Warn(text.into()));
     }

@@ -84,7 +84,7 @@ fn parse(line: &str) -> Option<(Signal, i32)> {
     Some((Signal::from_named_raw(number.parse().ok()?)?, sender.parse().ok()?))
 }
 
-/// Tells the terminal's signals from others, such as the command's `kill -INT 0`. Those must not reach the caller.
+/// Distinguishes the terminal's signals from others, such as the command's `kill -INT 0`. Those must not reach the caller.
 #[derive(Debug, Default)]
 struct Filter {
     /// The front of a nested run, which relays the terminal's signals.
@@ -111,7 +111,7 @@ impl Filter {
     }
 }
 
-/// Tells the listener of an outer run that this process relays the terminal's signals to its group.
+/// Notifies the listener of an outer run that this process relays the terminal's signals to its group.
 pub(super) fn announce_relay() {
     let _ = kill_current_process_group(ANNOUNCEMENT);
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 /// The shortest time between SIGKILL and the end of the validity.
-const MIN_KILL: Duration = Duration::from_millis(50);
+const MIN_KILL_MARGIN: Duration = Duration::from_millis(50);
 
 /// When a command gets SIGTERM and SIGKILL, counted back from the end of the validity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,12 +36,12 @@ impl Margins {
 
     /// A TTL that allows this grace.
     fn ttl_for(grace: Duration) -> Duration {
-        let with_min_kill = grace.saturating_add(MIN_KILL).saturating_mul(2);
+        let with_min_kill = grace.saturating_add(MIN_KILL_MARGIN).saturating_mul(2);
         with_min_kill.max(grace.saturating_mul(5) / 2)
     }
 
     fn kill(ttl: Duration) -> Duration {
-        (ttl / 10).clamp(MIN_KILL, Duration::from_secs(1))
+        (ttl / 10).clamp(MIN_KILL_MARGIN, Duration::from_secs(1))
     }
 
     pub(crate) fn max_grace(ttl: Duration) -> Duration {

@@ -66,8 +66,8 @@ pub(super) enum ToFront {
     /// The command has got the SIGINT of the whole job, so its exit code is its answer.
     Interrupted,
     /// Print this. The keeper does not print it itself, so that the messages keep their order.
-    Say(String),
-    /// As `Say`, for a problem.
+    Info(String),
+    /// As `Info`, for a problem.
     Warn(String),
 }
 
@@ -95,7 +95,7 @@ impl fmt::Display for ToFront {
             Self::Stopped { number, resumes } => write!(f, "stopped {number} {resumes}"),
             Self::Relay(number) => write!(f, "relay {number}"),
             Self::Warn(text) => write!(f, "warn {}", text.replace('\n', " ")),
-            Self::Say(text) => write!(f, "say {}", text.replace('\n', " ")),
+            Self::Info(text) => write!(f, "say {}", text.replace('\n', " ")),
         }
     }
 }
@@ -132,7 +132,7 @@ impl ToFront {
             }
             Some(("relay", number)) => number.parse().ok().map(Self::Relay),
             Some(("warn", text)) => Some(Self::Warn(text.to_owned())),
-            Some(("say", text)) => Some(Self::Say(text.to_owned())),
+            Some(("say", text)) => Some(Self::Info(text.to_owned())),
             None if line == "standby" => Some(Self::Standby),
             None if line == "stopping" => Some(Self::Stopping),
             None if line == "interrupted" => Some(Self::Interrupted),
@@ -170,11 +170,11 @@ mod tests {
             ToFront::Relay(2),
             ToFront::Interrupted,
             ToFront::Warn("lost".to_owned()),
-            ToFront::Say("two words".to_owned()),
+            ToFront::Info("two words".to_owned()),
         ] {
             assert_eq!(ToFront::parse(&message.to_string()), Some(message));
         }
-        assert_eq!(ToFront::Say("a\nb".to_owned()).to_string(), "say a b");
+        assert_eq!(ToFront::Info("a\nb".to_owned()).to_string(), "say a b");
         assert_eq!((ToKeeper::parse("signal x"), ToFront::parse("")), (None, None));
     }
 }

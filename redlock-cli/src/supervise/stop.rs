@@ -32,7 +32,7 @@ pub(super) enum Stage {
     /// The command has exited by itself. The processes that it left have until then to do the same.
     Orphans(Instant),
     /// The service was asked to stop.
-    Asked,
+    Requested,
     /// The steps of scripts got SIGTERM. A shell runs its trap only when its current step has ended.
     StepsTerminated,
     AllTerminated,
@@ -83,7 +83,7 @@ impl Stop {
 
     /// Whether the command runs, or stops its workers itself.
     pub(super) fn is_up_to_service(&self) -> bool {
-        matches!(self.stage, Stage::Running | Stage::Asked | Stage::StepsTerminated)
+        matches!(self.stage, Stage::Running | Stage::Requested | Stage::StepsTerminated)
     }
 
     /// Records a request to stop. The caller signals the service.
@@ -97,13 +97,13 @@ impl Stop {
             (Cause::Signal, None) => {}
         }
         if self.stage == Stage::Running {
-            self.stage = Stage::Asked;
+            self.stage = Stage::Requested;
         }
     }
 
     /// Treats the processes that an exited command has left as orphans, if the wait for them has no limit.
     pub(super) fn limit_wait(&mut self, now: Instant) {
-        if self.stage == Stage::Asked && self.limit.is_none() {
+        if self.stage == Stage::Requested && self.limit.is_none() {
             self.stage = Stage::Orphans(now.saturating_add(self.grace));
         }
     }
@@ -122,7 +122,7 @@ impl Stop {
                 self.stage = Stage::Orphans(now.saturating_add(self.grace));
                 return None;
             }
-            (Stage::Asked | Stage::StepsTerminated, Alive::Others, _) => Action::TerminateAll,
+            (Stage::Requested | Stage::StepsTerminated, Alive::Others, _) => Action::TerminateAll,
             _ => due?,
         };
         self.stage = match action {
@@ -149,7 +149,7 @@ impl Stop {
         let kill = self.limit.map(|limit| (limit.end, Action::Kill(limit)));
         let actions = match self.stage {
             Stage::Orphans(until) => [Some((until, Action::TerminateOrphans)), all, kill],
-            Stage::Asked => [steps, all, kill],
+            Stage::Requested => [steps, all, kill],
             Stage::StepsTerminated => [None, all, kill],
             Stage::AllTerminated => [None, None, kill],
             Stage::Running | Stage::Killed => [None; 3],

@@ -37,7 +37,7 @@ pub(crate) struct Outcome {
     pub(crate) exit_code: u8,
     pub(crate) reason: EndReason,
     /// Whether a signal has asked redlock to stop.
-    pub(crate) was_told_to_end: bool,
+    pub(crate) was_stop_requested: bool,
     /// Whether processes run on, because they could not be killed.
     pub(crate) has_survivors: bool,
     /// Whether a renewal had failed when the command was stopped for its lock.
@@ -72,7 +72,7 @@ impl Job {
     }
 
     /// As [`run`](Self::run), but stops the command when `watch` completes with a reason. `watch` is dropped as soon as the command
-    /// ends or is told to.
+    /// ends or gets a request to stop.
     pub(crate) async fn run_watched<L: Lease>(
         &self,
         lease: &L,
@@ -103,7 +103,7 @@ impl Job {
             unkillable: Vec::new(),
             is_given_up: false,
             was_cut_off: false,
-            was_told_to_end: false,
+            was_stop_requested: false,
             fatal_signals: SignalSet::default(),
             service: Vec::new(),
             steps: Vec::new(),
@@ -142,7 +142,7 @@ impl Job {
                     supervisor.stop_before_expiry(None, warning);
                     supervisor.report_renewal_error();
                 }
-                Some(heard) = async { Some(supervisor.listener.as_mut()?.next().await) } => match heard {
+                Some(received) = async { Some(supervisor.listener.as_mut()?.next().await) } => match received {
                     Some(signal) => supervisor.handle_terminal_signal(signal),
                     None => supervisor.listener = None,
                 },
@@ -188,7 +188,7 @@ struct Supervisor<'a, L> {
     /// Only such processes are left, and the lock is lost anyway.
     is_given_up: bool,
     was_cut_off: bool,
-    was_told_to_end: bool,
+    was_stop_requested: bool,
     /// The forwarded signals that count as a request to stop if the command dies of them.
     fatal_signals: SignalSet,
     /// The processes behind the command that got a request to stop.
@@ -317,7 +317,7 @@ impl<L: Lease> Supervisor<'_, L> {
         Outcome {
             exit_code,
             reason: self.reason,
-            was_told_to_end: self.was_told_to_end,
+            was_stop_requested: self.was_stop_requested,
             has_survivors: self.is_given_up,
             was_cut_off: self.was_cut_off,
         }

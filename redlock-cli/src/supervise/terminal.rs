@@ -15,9 +15,9 @@ use super::process::Process;
 /// The longest time that a request waits for busy processes.
 const MAX_SETTLE_TIME: Duration = Duration::from_secs(1);
 
-/// The answer to a request for the terminal.
+/// The reply to a request for the terminal.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Answer {
+pub(super) enum Reply {
     Granted,
     /// The caller's job is in the background. The signal is that of the request.
     Refused(Signal),
@@ -83,8 +83,8 @@ impl Terminal {
         self.request.is_some() || self.readers.is_some()
     }
 
-    /// Moves the terminal if that is due, and returns the answer to a request.
-    pub(super) fn poll(&mut self) -> Option<Answer> {
+    /// Moves the terminal if that is due, and returns the reply to a request.
+    pub(super) fn poll(&mut self) -> Option<Reply> {
         if self.readers.as_ref().is_some_and(Paused::have_input) {
             self.give_back();
         }
@@ -97,13 +97,13 @@ impl Terminal {
 
         self.request = None;
         if !foreground::pass_within_job(self.caller, Some(self.command)) {
-            return Some(Answer::Refused(request.signal));
+            return Some(Reply::Refused(request.signal));
         }
 
         if self.readers.is_none() {
             self.readers = Paused::new(&all);
         }
-        Some(Answer::Granted)
+        Some(Reply::Granted)
     }
 
     /// ssh and sudo catch the signal and then stop themselves, so an early SIGCONT would be lost. A reader may still be

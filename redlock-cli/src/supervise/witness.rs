@@ -1,4 +1,4 @@
-//! Tells signals to the front's whole process group, such as Ctrl-C or `kill %1`, from signals to the front alone.
+//! Distinguishes signals to the front's whole process group, such as Ctrl-C or `kill %1`, from signals to the front alone.
 //!
 //! The kernel does not say which it was. So a child in the same group records the signals that it gets. It runs only on a terminal.
 //!
@@ -20,7 +20,7 @@ use super::this_program;
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The pause between two checks of the keeper.
-const CHECK_EVERY: Duration = Duration::from_millis(250);
+const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The front's side. Without the process, every signal counts as one to the front alone.
 #[derive(Debug, Default)]
@@ -130,7 +130,7 @@ pub(crate) fn witness() -> ExitCode {
     let serve = || -> io::Result<()> {
         signals::record_handled()?;
         let (mut socket, mut keeper) = (UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?), [0; 4]);
-        socket.set_read_timeout(Some(CHECK_EVERY))?;
+        socket.set_read_timeout(Some(CHECK_INTERVAL))?;
         loop {
             match socket.read_exact(&mut keeper) {
                 Ok(()) => socket.write_all(&signals::take_recorded().to_ne_bytes())?,

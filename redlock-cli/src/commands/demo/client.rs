@@ -88,7 +88,7 @@ struct Contender {
 impl Contender {
     async fn increment(&self, rounds: u32) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
         for _ in 0..rounds {
-            let asked = Instant::now();
+            let requested_at = Instant::now();
             let guard = match &self.lock {
                 Some(lock) => Some(lock.acquire().await?),
                 None => None,
@@ -103,7 +103,7 @@ impl Contender {
                 None => Ok(()),
             };
             incremented?;
-            let waited = start.saturating_since(asked);
+            let waited = start.saturating_since(requested_at);
             self.report(Event::Hold(Hold { contender: self.number, waited, start, end, token }));
             match released {
                 // The lock was held to the end. Nodes that have not confirmed the release get it again in the background.

@@ -15,7 +15,7 @@ use super::votes::Votes;
 /// Further problems are counted, but not printed.
 const MAX_PRINTED_PROBLEMS: usize = 10;
 /// The longest time between two updates of the view.
-const TICK: Duration = Duration::from_millis(100);
+const REFRESH_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The settings of a run.
 #[derive(Debug, Clone, Copy)]
@@ -86,7 +86,7 @@ impl Contest {
     /// Follows the run until all clients have ended or the time is up.
     pub(super) async fn run(&mut self, clients: &mut Clients, fleet: &Fleet, screen: &mut Screen) {
         let limit = time::sleep(self.plan.limit);
-        let mut ticks = time::interval(TICK);
+        let mut ticks = time::interval(REFRESH_INTERVAL);
         tokio::pin!(limit);
         while !self.clients.iter().all(|client| client.ended) {
             tokio::select! {

@@ -30,7 +30,7 @@ struct Figures {
     /// How many fencing tokens were not greater than all earlier ones.
     repeats: usize,
     mean_wait: Duration,
-    longest_wait: Duration,
+    max_wait: Duration,
 }
 
 impl Report {
@@ -57,7 +57,7 @@ impl Report {
 
     /// Times are in seconds.
     pub(super) fn to_json(&self) -> Value {
-        let Figures { time, rate, overlaps, repeats, mean_wait, longest_wait } = self.figures();
+        let Figures { time, rate, overlaps, repeats, mean_wait, max_wait } = self.figures();
         let node = |(index, (address, votes)): (usize, (&String, &Votes))| {
             let Votes { granted, refused, failed } = votes;
             let state = if index < self.contest.killed { self.killed_state } else { UP };
@@ -77,7 +77,7 @@ impl Report {
             "time": time.as_secs_f64(),
             "cyclesPerSecond": rate,
             "meanWait": mean_wait.as_secs_f64(),
-            "longestWait": longest_wait.as_secs_f64(),
+            "longestWait": max_wait.as_secs_f64(),
             "nodes": nodes,
         })
     }
@@ -92,13 +92,13 @@ impl Report {
             overlaps: overlaps(holds),
             repeats: repeats(holds),
             mean_wait: waits().sum::<Duration>() / u32::try_from(holds.len().max(1)).unwrap_or(u32::MAX),
-            longest_wait: waits().max().unwrap_or_default(),
+            max_wait: waits().max().unwrap_or_default(),
         }
     }
 
     fn print_figures(&self, screen: &mut Screen) {
-        let Figures { time, rate, overlaps, repeats, mean_wait, longest_wait } = self.figures();
-        let (time, mean, longest) = (readable(time), readable(mean_wait), readable(longest_wait));
+        let Figures { time, rate, overlaps, repeats, mean_wait, max_wait } = self.figures();
+        let (time, mean, longest) = (readable(time), readable(mean_wait), readable(max_wait));
         let counter = match &self.counter {
             Ok(value) => format!("{value}, expected {}", self.expected),
             Err(why) => why.clone(),

@@ -14,7 +14,7 @@ pub(super) use crate::terminal::Tone;
 /// People cannot read faster changes.
 const MIN_REDRAW_INTERVAL: Duration = Duration::from_millis(80);
 /// How many events the view shows.
-const RECENT_EVENTS: usize = 5;
+const MAX_SHOWN_EVENTS: usize = 5;
 /// For terminals that do not tell their width.
 const DEFAULT_WIDTH: usize = 80;
 
@@ -109,7 +109,7 @@ impl Screen {
         // Terminals differ in where the cursor is after text in the last column.
         let width = columns.saturating_sub(1);
         let mut lines = view.lines(width, self.colours);
-        let recent = live.events.iter().skip(live.events.len().saturating_sub(RECENT_EVENTS));
+        let recent = live.events.iter().skip(live.events.len().saturating_sub(MAX_SHOWN_EVENTS));
         for (stamp, tone, what) in recent {
             lines.push(fit(
                 vec![(None, format!("{stamp} ")), (Some(*tone), what.clone())],

@@ -8,9 +8,9 @@ use crate::terminal::{Colours, Tone};
 /// The state of a node that was not killed.
 pub(super) const UP: &str = "up";
 /// The width of the progress bar. A narrow terminal has none.
-const BAR: usize = 30;
+const BAR_WIDTH: usize = 30;
 /// The width of the first column.
-const LABEL: usize = 12;
+const LABEL_WIDTH: usize = 12;
 
 /// The state of a run.
 #[derive(Debug, Clone)]
@@ -30,10 +30,12 @@ impl View {
     /// No line is wider than `width`.
     pub(super) fn lines(&self, width: usize, colours: Colours) -> Vec<String> {
         let (made, all) = self.increments;
-        let filled = usize::try_from(made.saturating_mul(BAR as u64) / all.max(1)).unwrap_or(BAR).min(BAR);
-        let bar = format!("[{}{}] ", "#".repeat(filled), ".".repeat(BAR - filled));
+        let filled = usize::try_from(made.saturating_mul(BAR_WIDTH as u64) / all.max(1))
+            .unwrap_or(BAR_WIDTH)
+            .min(BAR_WIDTH);
+        let bar = format!("[{}{}] ", "#".repeat(filled), ".".repeat(BAR_WIDTH - filled));
         let counter = format!("{made} of {all}");
-        let bar = if LABEL + bar.len() + counter.len() <= width { bar } else { String::new() };
+        let bar = if LABEL_WIDTH + bar.len() + counter.len() <= width { bar } else { String::new() };
         let (done, contenders) = self.contenders;
         let holder = match &self.holder {
             Some((who, 0)) => vec![(None, format!("{who}, without the lock"))],
@@ -42,7 +44,7 @@ impl View {
             }
             None => vec![(Some(Tone::Faint), "nobody".to_owned())],
         };
-        let label = |text: &str| (None, format!("{text:LABEL$}"));
+        let label = |text: &str| (None, format!("{text:LABEL_WIDTH$}"));
         let lines = [
             vec![
                 label(timestamp(self.elapsed).trim_end()),
@@ -62,7 +64,7 @@ impl View {
         let each = self.nodes.iter().enumerate();
         let each: Vec<Span> =
             each.map(|(index, state)| (tone(state), format!("{} {state}   ", index + 1))).collect();
-        if LABEL + each.iter().map(|(_, text)| text.len()).sum::<usize>() <= width {
+        if LABEL_WIDTH + each.iter().map(|(_, text)| text.len()).sum::<usize>() <= width {
             return each;
         }
         let up = self.nodes.iter().filter(|state| **state == UP).count();
@@ -78,11 +80,11 @@ type Span = (Option<Tone>, String);
 
 /// Cuts a line to the width: a wrapped one would take two rows, and the view could not be redrawn.
 pub(super) fn fit(spans: Vec<Span>, width: usize, colours: Colours) -> String {
-    let mut room = width;
+    let mut remaining = width;
     let mut line = String::new();
     for (tone, text) in spans {
-        let text: String = text.chars().filter(|character| !character.is_control()).take(room).collect();
-        room -= text.chars().count();
+        let text: String = text.chars().filter(|character| !character.is_control()).take(remaining).collect();
+        remaining -= text.chars().count();
         match tone {
             Some(tone) if !text.is_empty() => line += &colours.paint(tone, text),
             _ => line += &text,

@@ -10,7 +10,7 @@ use rustix::io::Errno;
 use rustix::process::geteuid;
 
 /// How many files a finding names.
-const NAMED: usize = 5;
+const MAX_NAMED_FILES: usize = 5;
 
 /// Precedes the command that mends the files.
 pub(super) const RUN_AS_ROOT: &str = "run as root:";
@@ -30,11 +30,11 @@ pub(super) fn finding(address: &str) -> Option<Finding> {
     let mut files = Vec::new();
     entries(&directory).filter(|path| is_ours(path)).for_each(|path| collect(path, &top, &mut files));
     files.sort();
-    let names: Vec<_> = files.iter().take(NAMED).map(|file| file.display().to_string()).collect();
+    let names: Vec<_> = files.iter().take(MAX_NAMED_FILES).map(|file| file.display().to_string()).collect();
     let more = match files.len() {
         0 => return None,
-        1..=NAMED => String::new(),
-        count => format!(" and {} more", count - NAMED),
+        1..=MAX_NAMED_FILES => String::new(),
+        count => format!(" and {} more", count - MAX_NAMED_FILES),
     };
     let (severity, user) = match geteuid() {
         user if user.is_root() => (Severity::Warning, top.uid()),

@@ -22,8 +22,8 @@ pub(super) fn findings(nodes: &[Arc<dyn Node>], is_brief: bool) -> Vec<Finding> 
     nodes.iter().filter_map(finding).collect()
 }
 
-fn brief(memory: MemoryStatus, has_markers: bool) -> Option<&'static str> {
-    match memory {
+fn brief(status: MemoryStatus, has_markers: bool) -> Option<&'static str> {
+    match status {
         MemoryStatus::Unmarked(None) if !has_markers => Some("is new, and grants no locks yet"),
         MemoryStatus::Marked(marker) if marker.floor.is_some() && !marker.provisional => {
             (marker.charter.stage == Stage::Settled).then_some("ready to grant locks")
@@ -39,10 +39,10 @@ pub(super) fn has_markers(nodes: &[Arc<dyn Node>]) -> bool {
         .any(|node| matches!(node.standing(), MemoryStatus::Marked(_) | MemoryStatus::Unmarked(Some(_))))
 }
 
-fn judge(memory: MemoryStatus, has_markers: bool) -> Option<(Severity, Option<&'static str>)> {
+fn judge(status: MemoryStatus, has_markers: bool) -> Option<(Severity, Option<&'static str>)> {
     const WAIT: &str = "keep the other nodes up until `redlock wait` ends, and find out whether this one \
          was restarted, flushed or promoted";
-    Some(match memory {
+    Some(match status {
         MemoryStatus::Marked(marker) if marker.floor.is_some() => (Severity::Good, None),
         MemoryStatus::Unmarked(None) if !has_markers => (
             Severity::Note,
@@ -66,7 +66,7 @@ mod tests {
     fn data_loss_warns_but_a_new_fleet_does_not() {
         let config = NodeSetConfig::new(1, 0, 3, 2, Duration::from_secs(30));
         let marked = |floor| MemoryStatus::Marked(Marker::new(Incarnation::new(1), config, 0, floor));
-        let severity = |memory, has_markers| judge(memory, has_markers).map(|(severity, _)| severity);
+        let severity = |status, has_markers| judge(status, has_markers).map(|(severity, _)| severity);
         assert_eq!(severity(marked(Some(1)), true), Some(Severity::Good));
         assert_eq!(severity(marked(None), true), Some(Severity::Warning));
         assert_eq!(severity(MemoryStatus::Unmarked(Some(config)), true), Some(Severity::Warning));

@@ -1,6 +1,6 @@
 //! Tries the features that can fail although a plain lock works.
 //!
-//! A client hides such failures: waiters poll, and a quorum outvotes one node. So each node is asked directly.
+//! A client hides such failures: waiters poll, and a quorum outvotes one node. So each node gets the requests directly.
 
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
@@ -209,7 +209,7 @@ impl Trial {
         );
     }
 
-    /// Says whether the owner had the name.
+    /// Returns whether the owner had the name.
     async fn release(&self, owner: usize, mode: LockMode) -> Result<bool, String> {
         let mut request = ReleaseRequest::new(self.name.clone(), self.owners[owner], None);
         request.mode = mode;

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use rustix::fs::{Access, access};
 
-/// Says why the program cannot start, followed by the advice.
+/// Explains why the program cannot start, followed by the advice.
 pub(super) fn require(program: &str, advice: &str) -> Result<(), String> {
     let search_path = env::var_os("PATH").unwrap_or_else(|| "/usr/local/bin:/bin:/usr/bin".into());
     let (files, place) = match program.contains('/') {

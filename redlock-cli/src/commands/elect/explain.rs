@@ -1,4 +1,4 @@
-//! Says why a candidate waits, unless another leader is the cause.
+//! Explains why a candidate waits, unless another leader is the cause.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -9,13 +9,13 @@ use tokio::time::sleep;
 
 use crate::log;
 
-const INTERVAL: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
-/// Warns once of each outage. Asks the nodes only after the start, and when too few are known to be admitted.
+/// Warns once of each outage. Inspects the nodes only after the start, and when too few are known to be admitted.
 pub(super) async fn report_outages(locks: &Locks, election: &Election) -> Infallible {
     let mut is_start = true;
     loop {
-        sleep(INTERVAL).await;
+        sleep(POLL_INTERVAL).await;
         let needs_check = std::mem::take(&mut is_start) || !has_quorum(locks);
         if !needs_check || election.health() != Health::Standby {
             continue;
@@ -24,7 +24,7 @@ pub(super) async fn report_outages(locks: &Locks, election: &Election) -> Infall
         if !readiness.is_ready() {
             log::warn(format_args!("waits: {readiness}"));
             while !has_quorum(locks) {
-                sleep(INTERVAL).await;
+                sleep(POLL_INTERVAL).await;
             }
         }
     }

@@ -9,10 +9,10 @@ use tokio::time::timeout;
 
 use crate::exit::CliError;
 use crate::file_thread::FileThread;
-use crate::health::{Report, State, VALID_FOR};
+use crate::health::{MAX_VALIDITY, Report, State};
 
 /// How long a resignation or an exit waits for the disk.
-const FLUSH_LIMIT: Duration = Duration::from_secs(1);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The part of a report that does not come from the election.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -92,7 +92,7 @@ impl Reporter {
     /// Waits until the file has the latest state.
     pub(super) async fn flush(&self) {
         let (wanted, mut written) = (self.wanted.borrow().clone(), self.written.clone());
-        let _ = timeout(FLUSH_LIMIT, written.wait_for(|state| *state == wanted)).await;
+        let _ = timeout(FLUSH_TIMEOUT, written.wait_for(|state| *state == wanted)).await;
     }
 }
 
@@ -109,13 +109,13 @@ fn report(Status { state, used_priority }: &Status, election: &Election) -> Repo
     let now = Instant::now();
     let (state, valid_for) = match (state, election.health()) {
         (State::Starting | State::Leading, Health::Leading { remaining }) => {
-            (state.clone(), remaining.min(VALID_FOR))
+            (state.clone(), remaining.min(MAX_VALIDITY))
         }
-        (State::Stalled(_) | State::Ended, _) | (_, Health::Leading { .. }) => (state.clone(), VALID_FOR),
-        (_, Health::Standby) => (State::Standby, VALID_FOR),
-        (_, Health::Overdue { .. }) => (State::Overdue, VALID_FOR),
-        (_, Health::CannotWin) => (State::Refused, VALID_FOR),
-        _ => (State::Wedged, VALID_FOR),
+        (State::Stalled(_) | State::Ended, _) | (_, Health::Leading { .. }) => (state.clone(), MAX_VALIDITY),
+        (_, Health::Standby) => (State::Standby, MAX_VALIDITY),
+        (_, Health::Overdue { .. }) => (State::Overdue, MAX_VALIDITY),
+        (_, Health::CannotWin) => (State::Refused, MAX_VALIDITY),
+        _ => (State::Wedged, MAX_VALIDITY),
     };
     Report { until: now.saturating_add(valid_for), state, used_priority: *used_priority }
 }

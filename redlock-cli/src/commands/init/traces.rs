@@ -13,7 +13,7 @@ use crate::output;
 use crate::permits::readable_name;
 
 /// The number of locks that are shown.
-const MAX_NAMED: usize = 10;
+const MAX_NAMED_LOCKS: usize = 10;
 /// The time that a node gets to describe a holder.
 const INSPECT_TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -42,11 +42,11 @@ impl<'a> Traces<'a> {
 
     /// A sentence that names the held locks, if there are any.
     pub(super) fn held(&self) -> Option<String> {
-        let names = self.held.keys().take(MAX_NAMED).map(readable_name).collect::<Vec<_>>().join(", ");
+        let names = self.held.keys().take(MAX_NAMED_LOCKS).map(readable_name).collect::<Vec<_>>().join(", ");
         match self.held.len() {
             0 => None,
             1 => Some(format!("the lock {names} is held")),
-            count @ 2..=MAX_NAMED => Some(format!("{count} locks are held: {names}")),
+            count @ 2..=MAX_NAMED_LOCKS => Some(format!("{count} locks are held: {names}")),
             count => Some(format!("{count} locks are held, among them {names}")),
         }
     }
@@ -67,10 +67,10 @@ impl<'a> Traces<'a> {
         );
         if let Some(held) = self.held() {
             output::line("Held now:");
-            for (name, node) in self.held.iter().take(MAX_NAMED) {
+            for (name, node) in self.held.iter().take(MAX_NAMED_LOCKS) {
                 output::line(format_args!("  {}  {}", readable_name(name), holder(node, name).await));
             }
-            log::say(format_args!(
+            log::info(format_args!(
                 "warning: {held}. init changes no node beside a held lock, unless --force is given"
             ));
         }
@@ -103,7 +103,7 @@ fn warn_of_forgotten_locks(nodes: &[Arc<dyn Node>], has_holders: bool) {
         return;
     }
     if has_holders || nodes.iter().any(has_marker) {
-        log::say(format_args!(
+        log::info(format_args!(
             "warning: clients have used these nodes, and {} may have forgotten locks that are still held. init cannot \
              see those locks, and lets a second client take them. Stop all clients first, or use `redlock wait` instead",
             waiting.join(", ")

@@ -1,4 +1,4 @@
-//! Says why `redlock run` waits, or has not run its command.
+//! Explains why `redlock run` waits, or has not run its command.
 
 use std::io::{self, IsTerminal as _};
 use std::time::Duration;
@@ -45,7 +45,7 @@ impl Args {
                 biased;
                 acquired = &mut acquired => return acquired,
                 reason = reason, if explains => {
-                    log::say(format_args!("waits: {reason}"));
+                    log::info(format_args!("waits: {reason}"));
                     explains = self.verbose;
                 }
             }

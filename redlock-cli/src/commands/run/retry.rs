@@ -34,7 +34,7 @@ impl RetryArgs {
             return keeper.warn(format!("{} keeps its period, because the command still runs", held.name()));
         }
         match held.give_back_period().await {
-            Ok(()) if verbose => keeper.say(format!("the period of {} was given back", held.name())),
+            Ok(()) if verbose => keeper.info(format!("the period of {} was given back", held.name())),
             Ok(()) => {}
             Err(error) => keeper.warn(format!(
                 "{error}; check with `redlock status`, and use `redlock reset` if the job is not due"

@@ -46,8 +46,8 @@ impl ProgressDisplay {
         for (node, phase) in fleet.nodes.iter().zip(phases).filter(|(node, phase)| node.phase != **phase) {
             *phase = node.phase;
             match &node.why {
-                Some(why) => log::say(format_args!("waiting: {why}")),
-                None => log::say(format_args!("{} can grant", node.address)),
+                Some(why) => log::info(format_args!("waiting: {why}")),
+                None => log::info(format_args!("{} can grant", node.address)),
             }
         }
     }

@@ -29,11 +29,11 @@ impl Watcher {
         self.max_ttl
     }
 
-    /// Asks every node. The result is only ready if both the running client and new connections find it so: the
+    /// Inspects every node. The result is only ready if both the running client and new connections find it so: the
     /// client has watched the clocks, but may still have the marker of a process that has ended.
     pub(super) async fn check(&mut self) -> Result<FleetState, CliError> {
         // Nodes that were down at the start may have come back with another value.
-        let current = self.client.take().filter(|client| source::with_other_max_ttl(client) == 0);
+        let current = self.client.take().filter(|client| source::count_other_max_ttl(client) == 0);
         let mut warnings = Vec::new();
         let client = match current {
             Some(client) => client,
@@ -93,10 +93,10 @@ impl Watcher {
         let known: Vec<_> = nodes
             .iter()
             .map(|node| node.standing())
-            .filter(|memory| *memory != MemoryStatus::Unknown)
+            .filter(|status| *status != MemoryStatus::Unknown)
             .collect();
         Ok(known.len() > nodes.len() / 2
-            && known.iter().all(|memory| *memory == MemoryStatus::Unmarked(None)))
+            && known.iter().all(|status| *status == MemoryStatus::Unmarked(None)))
     }
 
     pub(super) async fn close(self) {

@@ -16,7 +16,7 @@ use super::watchdog::Phase;
 
 /// The assignments that are not relayed. The front stays the main process, and goes on when its command stops
 /// after a lost leadership. The others come with file descriptors, which are closed on receipt.
-const DROPPED: [&str; 4] = ["MAINPID", "STOPPING=", "BARRIER=", "FD"];
+const DROPPED_PREFIXES: [&str; 4] = ["MAINPID", "STOPPING=", "BARRIER=", "FD"];
 
 /// Relays messages to this queue from now on, and updates the phase if there is a watchdog. Returns the socket's name.
 pub(super) fn start(queue: SyncSender<String>, phase: Option<Arc<Mutex<Phase>>>) -> io::Result<String> {
@@ -61,8 +61,10 @@ fn is_trusted(sender: UCred) -> bool {
 }
 
 fn relayed(message: &str, phase: Option<&Mutex<Phase>>) -> String {
-    let mut lines: Vec<&str> =
-        message.lines().filter(|line| !DROPPED.iter().any(|start| line.starts_with(start))).collect();
+    let mut lines: Vec<&str> = message
+        .lines()
+        .filter(|line| !DROPPED_PREFIXES.iter().any(|start| line.starts_with(start)))
+        .collect();
     if let Some(mut phase) = phase.map(super::lock) {
         let before = *phase;
         message.lines().for_each(|line| phase.notified(line, Instant::now()));

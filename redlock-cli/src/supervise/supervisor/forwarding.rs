@@ -66,7 +66,7 @@ impl<L: Lease> Supervisor<'_, L> {
     fn record(&mut self, received: Received, meaning: Meaning) {
         match meaning {
             Meaning::Stop => {
-                self.was_told_to_end = true;
+                self.was_stop_requested = true;
                 self.interrupted_at = is_key(received).then(Instant::now);
                 if received.signal == Signal::HUP && received.has_hung_up {
                     self.is_unattended = true;
@@ -97,13 +97,13 @@ impl<L: Lease> Supervisor<'_, L> {
     }
 
     /// Whether a process has got the signal with the command's group. A second one often aborts a clean-up.
-    pub(super) fn has_got(&self, process: &Process, signal: Signal) -> bool {
+    pub(super) fn has_received(&self, process: &Process, signal: Signal) -> bool {
         self.group_signals.contains(signal) && process.is_in(self.group)
     }
 
     /// Sends a signal unless the process has got it. Returns whether it has it now.
     fn deliver(&self, process: &Process, signal: Signal) -> bool {
-        self.has_got(process, signal) || process.send(signal).is_ok()
+        self.has_received(process, signal) || process.send(signal).is_ok()
     }
 
     /// Stops the processes of a command that died of a forwarded signal. It was probably their wrapper.
@@ -114,7 +114,7 @@ impl<L: Lease> Supervisor<'_, L> {
             self.stop.is_up_to_service() && self.stop_signal == Some(signal) && self.service.is_empty();
         if is_fatal || was_wrapper {
             let signal = if is_fatal { Signal::TERM } else { signal };
-            self.was_told_to_end |= is_fatal;
+            self.was_stop_requested |= is_fatal;
             self.begin_stop(Cause::Signal, signal);
             self.signal_service(signal, Meaning::Stop);
         }
@@ -148,20 +148,20 @@ impl<L: Lease> Supervisor<'_, L> {
         match self.exit_code {
             _ if self.leaves_services && meaning == Meaning::Stop => Recipients::default(),
             None => search.under(self.command_in(tree)),
-            Some(_) => search.under(tops(tree)),
+            Some(_) => search.under(roots(tree)),
         }
     }
 
     /// The running command. It may survive a signal without a handler, if it uses `sigwait` or `signalfd`.
     pub(super) fn command_in<'a>(&self, tree: &'a [Process]) -> Option<&'a Process> {
-        tops(tree).find(|process| self.exit_code.is_none() && process.local_pid() == Some(self.group))
+        roots(tree).find(|process| self.exit_code.is_none() && process.local_pid() == Some(self.group))
     }
 
     pub(super) fn signal_command(&self, signal: Signal) {
-        let has_got =
+        let has_received =
             self.group_signals.contains(signal) && process::group_of(self.group) == Some(self.group);
         // Once the command was waited for, its process id may be used again.
-        if self.exit_code.is_none() && !has_got {
+        if self.exit_code.is_none() && !has_received {
             let _ = kill_process(self.group, signal);
         }
     }
@@ -194,6 +194,6 @@ fn is_key(received: Received) -> bool {
     received.target != Target::Front && matches!(received.signal, Signal::INT | Signal::QUIT)
 }
 
-fn tops(tree: &[Process]) -> impl Iterator<Item = &Process> {
+fn roots(tree: &[Process]) -> impl Iterator<Item = &Process> {
     tree.iter().filter(|process| !tree.iter().any(|parent| parent.pid == process.parent))
 }

@@ -9,7 +9,7 @@ use super::super::lease::Lease;
 use super::super::listener::Listener;
 use super::super::messages::{Received, Target, ToFront, ToKeeper};
 use super::super::stop::Cause;
-use super::super::terminal::Answer;
+use super::super::terminal::Reply;
 use super::super::{foreground, process, rule};
 use super::{EndReason, Supervisor};
 
@@ -78,7 +78,7 @@ impl<L: Lease> Supervisor<'_, L> {
         self.has_front && self.stop.is_up_to_service() && self.reason == EndReason::Normal
     }
 
-    /// Tells an editor that reads Ctrl-Z itself from a pause by a third party. Nobody would continue the caller after a pause.
+    /// Distinguishes an editor that reads Ctrl-Z itself from a pause by a third party. Nobody would continue the caller after a pause.
     fn has_suspended_itself(&self, signal: Signal, is_whole_group: bool) -> bool {
         if !foreground::is(Some(self.group)) {
             return false;
@@ -102,11 +102,11 @@ impl<L: Lease> Supervisor<'_, L> {
 
         match self.terminal.poll() {
             None => {}
-            Some(Answer::Granted) => self.signal_group(Signal::CONT),
-            Some(Answer::Refused(signal)) if self.may_be_suspended() => self.suspend_front(signal),
-            Some(Answer::Refused(_)) if !self.has_front => self.detach(),
+            Some(Reply::Granted) => self.signal_group(Signal::CONT),
+            Some(Reply::Refused(signal)) if self.may_be_suspended() => self.suspend_front(signal),
+            Some(Reply::Refused(_)) if !self.has_front => self.detach(),
             // The time limit of the stop ends this wait.
-            Some(Answer::Refused(_)) => {}
+            Some(Reply::Refused(_)) => {}
         }
     }
 

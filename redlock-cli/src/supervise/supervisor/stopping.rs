@@ -69,8 +69,10 @@ impl<L: Lease> Supervisor<'_, L> {
             self.steps = steps(&tree, &service, Reach::All, Process::is_shell).into_iter().cloned().collect();
         }
         // A signal to the whole group has asked each process in it.
-        let asked: Vec<_> =
-            tree.iter().filter(|process| cause == Cause::Signal && self.has_got(process, signal)).collect();
+        let asked: Vec<_> = tree
+            .iter()
+            .filter(|process| cause == Cause::Signal && self.has_received(process, signal))
+            .collect();
         self.terminated.extend(asked.iter().copied().filter(|_| signal == Signal::TERM).cloned());
         let service =
             service.into_iter().chain(asked.into_iter().filter(|process| !process.ignored.contains(signal)));

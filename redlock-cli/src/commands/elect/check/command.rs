@@ -40,7 +40,7 @@ impl CommandLine {
         }
     }
 
-    /// Says why the check cannot start. It does not run the check.
+    /// Explains why the check cannot start. It does not run the check.
     pub(super) fn validate(&self) -> Result<(), String> {
         const INSTALL: &str = "install it, or correct the check";
         match self {
