@@ -14,7 +14,9 @@ use rustix::stdio::dup2_stdin;
 /// One end of the socket. It never blocks, because the other process may be stopped.
 pub(super) struct Channel {
     socket: tokio::net::UnixStream,
+    /// Bytes that were read, and not yet returned as a line.
     received: Vec<u8>,
+    /// Bytes that the socket has not accepted yet.
     unsent: Vec<u8>,
     is_closed: bool,
 }
@@ -43,10 +45,13 @@ impl Channel {
         self.flush();
     }
 
+    /// Writes as much as the socket accepts without blocking.
     fn flush(&mut self) {
         while !self.unsent.is_empty() {
             match self.socket.try_write(&self.unsent) {
-                Ok(count) => drop(self.unsent.drain(..count)),
+                Ok(count) => {
+                    self.unsent.drain(..count);
+                }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => return,
                 // Reading will find that the socket is closed.
                 Err(_) => self.unsent.clear(),
@@ -90,6 +95,8 @@ pub(super) fn send_file(socket: &UnixStream, file: impl AsFd) -> io::Result<()> 
     if !ancillary.push(SendAncillaryMessage::ScmRights(&files)) {
         return Err(ErrorKind::InvalidInput.into());
     }
+
+    // A stream socket passes a file only together with at least one byte.
     sendmsg(socket, &[IoSlice::new(b"\n")], &mut ancillary, SendFlags::empty())?;
     Ok(())
 }
@@ -106,11 +113,14 @@ fn receive_file(socket: &UnixStream) -> io::Result<OwnedFd> {
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
     let mut ancillary = RecvAncillaryBuffer::new(&mut space);
     let mut byte = [0];
+
+    // Children must not inherit the descriptor. Other systems than Linux set that flag afterwards.
     #[cfg(target_os = "linux")]
     let flags = RecvFlags::CMSG_CLOEXEC;
     #[cfg(not(target_os = "linux"))]
     let flags = RecvFlags::empty();
     recvmsg(socket, &mut [IoSliceMut::new(&mut byte)], &mut ancillary, flags)?;
+
     for message in ancillary.drain() {
         if let RecvAncillaryMessage::ScmRights(mut files) = message
             && let Some(file) = files.next()

@@ -42,8 +42,9 @@ pub(super) fn cannot_kill(refused: &[String]) -> String {
 
 /// The running processes below this one. A parent comes before its children.
 pub(super) fn all() -> Vec<Process> {
-    let mut found =
-        Process::own().map(|own| below(own.pid, &Process::all(), process::children)).unwrap_or_default();
+    let Some(own) = Process::own() else { return Vec::new() };
+
+    let mut found = below(own.pid, &Process::all(), process::children);
     found.retain(|process| !process.is_zombie);
     found
 }
@@ -58,22 +59,25 @@ pub(super) fn signal_all(signal: Signal) -> Delivery {
     let mut delivery = Delivery::default();
     for process in all() {
         match process.send(signal) {
-            Err(rustix::io::Errno::PERM) => delivery.refused.push(process.to_string()),
             Ok(()) => {
-                delivery.signalled.push(process.clone());
                 // The workers of a hidden process would otherwise run until it has freed its memory.
-                if process.is_hidden
-                    && signal == Signal::KILL
-                    && let Some(group) = process.local_pid()
-                {
-                    let _ = kill_process_group(group, signal);
+                if process.is_hidden && signal == Signal::KILL {
+                    kill_group_led_by(&process);
                 }
+                delivery.signalled.push(process);
             }
+            Err(rustix::io::Errno::PERM) => delivery.refused.push(process.to_string()),
             // The process has ended.
             Err(_) => {}
         }
     }
     delivery
+}
+
+fn kill_group_led_by(leader: &Process) {
+    if let Some(group) = leader.local_pid() {
+        let _ = kill_process_group(group, Signal::KILL);
+    }
 }
 
 /// Kills the processes below this one, in repeated attempts.
@@ -87,10 +91,17 @@ impl Killer {
     /// Makes one attempt. A child that cannot be found counts as one that refuses the signal.
     pub(super) fn kill_all(&mut self) -> Delivery {
         let mut delivery = signal_all(Signal::KILL);
-        let is_blind = delivery.signalled.is_empty() && delivery.refused.is_empty() && has_child(WaitId::All);
+
+        let has_found_none = delivery.signalled.is_empty() && delivery.refused.is_empty();
+        let has_missed_child = has_found_none && has_child(WaitId::All);
         let now = Instant::now();
-        self.missed_since = is_blind.then(|| self.missed_since.unwrap_or(now));
-        if self.missed_since.is_some_and(|since| now.saturating_since(since) >= SEARCH_TIME) {
+        if !has_missed_child {
+            self.missed_since = None;
+            return delivery;
+        }
+
+        let missed_since = *self.missed_since.get_or_insert(now);
+        if now.saturating_since(missed_since) >= SEARCH_TIME {
             delivery.refused.push(UNKNOWN_PROCESS.to_owned());
         }
         delivery
@@ -112,31 +123,43 @@ fn has_child(id: WaitId<'_>) -> bool {
 
 /// Whether this process descends from another one.
 pub(crate) fn is_ancestor(pid: u32) -> bool {
-    let (Some(own), all) = (Process::own(), Process::all()) else { return false };
-    own.ancestors(&all)
-        .filter_map(Process::local_pid)
-        .any(|ancestor| u32::try_from(ancestor.as_raw_pid()) == Ok(pid))
+    let Some(own) = Process::own() else { return false };
+    let all = Process::all();
+
+    let mut ancestors = own.ancestors(&all).filter_map(Process::local_pid);
+    ancestors.any(|ancestor| u32::try_from(ancestor.as_raw_pid()) == Ok(pid))
 }
 
-/// Whether no shell could continue this process's group after a stop. A shell with job control is in the same session, but in another
-/// group.
+/// Whether no shell could continue this process's group after a stop.
 pub(super) fn is_orphaned_group() -> bool {
-    let (Some(own), all) = (Process::own(), Process::all()) else { return false };
-    !all.iter().filter(|process| process.group == own.group && !process.is_zombie).any(|member| {
-        let parent = member.parent_in(&all);
-        parent.is_some_and(|parent| parent.group != own.group && parent.session == member.session)
-    })
+    let Some(own) = Process::own() else { return false };
+    let all = Process::all();
+
+    let mut members = all.iter().filter(|process| process.group == own.group && !process.is_zombie);
+    !members.any(|member| has_parent_with_job_control(member, &all))
 }
 
+/// A shell with job control is in the session of its child, but in another group.
+fn has_parent_with_job_control(process: &Process, all: &[Process]) -> bool {
+    let Some(parent) = process.parent_in(all) else { return false };
+    parent.group != process.group && parent.session == process.session
+}
+
+/// The descendants of `root`, parents first. `children` adds those that are missing from `all`.
 fn below(root: i32, all: &[Process], children: fn(i32) -> Vec<i32>) -> Vec<Process> {
     let mut found: Vec<Process> = Vec::new();
     let mut parents = vec![root];
     while let Some(parent) = parents.pop() {
-        let visible = all.iter().filter(|process| process.parent == parent).cloned();
-        let unseen = children(parent).into_iter().filter(|&pid| all.iter().all(|process| process.pid != pid));
-        for child in visible.chain(unseen.map(|pid| Process::child(parent, pid))) {
+        let listed = all.iter().filter(|process| process.parent == parent).cloned();
+        let unlisted = children(parent)
+            .into_iter()
+            .filter(|&pid| all.iter().all(|process| process.pid != pid))
+            .map(|pid| Process::child(parent, pid));
+
+        for child in listed.chain(unlisted) {
             // `/proc` changes while it is read, so this may be no tree.
-            if child.pid != root && !found.iter().any(|seen| seen.pid == child.pid) {
+            let is_known = child.pid == root || found.iter().any(|seen| seen.pid == child.pid);
+            if !is_known {
                 parents.push(child.pid);
                 found.push(child);
             }

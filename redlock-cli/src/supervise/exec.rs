@@ -10,7 +10,9 @@ use rustix::process::{Pid, Signal, getppid};
 use super::{channel, foreground, signals};
 use crate::log;
 
+/// The exit code of shells for a program that exists, but cannot be started.
 const CANNOT_EXECUTE: u8 = 126;
+/// The exit code of shells for a program that does not exist.
 const NOT_FOUND: u8 = 127;
 
 /// Called by the keeper.
@@ -32,14 +34,18 @@ pub(crate) fn exec(args: Args) -> ExitCode {
         Ok(()) => Command::new(program).args(arguments).exec(),
         Err(error) => error,
     };
+
     log::start_writer();
     log::info(format_args!("{}: {error}", program.display()));
     ExitCode::from(if error.kind() == ErrorKind::NotFound { NOT_FOUND } else { CANNOT_EXECUTE })
 }
 
+/// Ties the life of this process to the keeper's, and sets up the signals and the stdin of the command.
 fn prepare(args: &Args) -> io::Result<()> {
     #[cfg(target_os = "linux")]
     rustix::process::set_parent_process_death_signal(Some(Signal::KILL))?;
+
+    // The keeper may have died before that call, and no signal comes then.
     if getppid() != Pid::from_raw(args.keeper) {
         return Err(io::Error::other("the process that holds the lock has exited"));
     }

@@ -57,7 +57,13 @@ pub(super) fn is(group: Option<Pid>) -> bool {
 
 /// Puts the group `to` into the foreground if `from` is there now. Returns whether it did.
 pub(super) fn pass(from: Option<Pid>, to: Option<Pid>) -> bool {
-    is(from) && controlling_terminal().zip(to).is_some_and(|(terminal, to)| tcsetpgrp(&terminal, to).is_ok())
+    if !is(from) {
+        return false;
+    }
+
+    let Some(terminal) = controlling_terminal() else { return false };
+    let Some(to) = to else { return false };
+    tcsetpgrp(&terminal, to).is_ok()
 }
 
 /// Does the same if the group `job` is there, or the command of any run in that group.
@@ -68,7 +74,12 @@ pub(super) fn pass_within_job(job: Option<Pid>, to: Option<Pid>) -> bool {
         return true;
     }
 
-    (holder == job || has_borrowed_from(holder, job)) && pass(Some(holder), to)
+    if holder != job && !has_borrowed_from(holder, job) {
+        // The terminal belongs to another job.
+        return false;
+    }
+
+    pass(Some(holder), to)
 }
 
 /// Whether the leader of this group was started from the group `job`, and not as another job of a shell there.
@@ -76,5 +87,6 @@ fn has_borrowed_from(group: Pid, job: Pid) -> bool {
     let all = Process::all();
     let Some(leader) = all.iter().find(|process| process.local_pid() == Some(group)) else { return false };
 
-    leader.ancestors(&all).find(|ancestor| ancestor.is_in(job)).is_some_and(|lender| !lender.is_shell())
+    let Some(lender) = leader.ancestors(&all).find(|ancestor| ancestor.is_in(job)) else { return false };
+    !lender.is_shell()
 }

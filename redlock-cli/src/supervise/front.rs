@@ -44,20 +44,24 @@ const PANIC_EXIT_CODE: u8 = 101;
 /// Starts the keeper, which is a hidden subcommand with the same arguments, and exits as it does. Calls `clean_up` before
 /// that, because the process may die of a signal instead.
 pub(crate) fn front(options: &SignalArgs, workload: Workload, clean_up: impl FnOnce()) -> ExitCode {
-    if let Some(limit) = getrlimit(Resource::Nofile).current.filter(|&limit| limit < MIN_OPEN_FILES) {
-        return CliError::Misconfigured(format!(
-            "the limit of {limit} open files is too low; raise it: ulimit -n 1024"
-        ))
-        .report();
+    if let Some(limit) = getrlimit(Resource::Nofile).current
+        && limit < MIN_OPEN_FILES
+    {
+        let message = format!("the limit of {limit} open files is too low; raise it: ulimit -n 1024");
+        return CliError::Misconfigured(message).report();
     }
+
     let mut death = None;
     let code = exit::block_on_supervising(async {
+        // Conflicting options are refused before any process starts.
         options.rule(workload)?;
         require_proc()?;
-        let code;
-        (code, death) = run(workload, options.stop_timeout).await?;
+
+        let (code, death_by_signal) = run(workload, options.stop_timeout).await?;
+        death = death_by_signal;
         Ok(code.into())
     });
+
     clean_up();
     if let Some(death) = death {
         log::flush();
@@ -78,28 +82,36 @@ fn require_proc() -> Result<(), CliError> {
     Ok(())
 }
 
+/// Starts the keeper and watches it to its end. Returns the exit code, and any signal to die of instead.
 async fn run(workload: Workload, stop_timeout: Option<Duration>) -> Result<(u8, Option<Death>), CliError> {
     adopt_orphans();
-    let (witness, signals) = without_signals(|| {
-        let witness = foreground::has_terminal().then(Witness::start).and_then(Result::ok);
-        (witness.unwrap_or_default(), Signals::catch_handled())
-    });
+
+    // Signals wait until both the witness and this process can record them.
+    let (witness, signals) = without_signals(|| (start_witness(), Signals::catch_handled()));
     let mut signals = signals?;
     let mut children = signal(SignalKind::child())?;
     let mut front = Front::start(workload, stop_timeout, witness, signals.ignored())?;
+
     // The keeper and the command must inherit the ignored signals, so handlers are installed after the start.
     signals.catch_ignored()?;
     let mut terminal_requests =
         Signals::catch(if front.had_terminal { &[Signal::TTIN, Signal::TTOU] } else { &[] })?;
+
     loop {
         front.reap();
         front.handle_messages();
-        if let (Some(status), true) = (front.keeper_status, front.channel.is_closed()) {
+
+        // Only the closed socket shows that the keeper's last message was read.
+        if let Some(status) = front.keeper_status
+            && front.channel.is_closed()
+        {
             let code = front.finish(status)?;
             return Ok((code, front.death(code)));
         }
+
         front.detect_own_suspension();
         front.ping_watchdog();
+
         let pause = front.pause();
         tokio::select! {
             biased;
@@ -110,6 +122,15 @@ async fn run(workload: Workload, stop_timeout: Option<Duration>) -> Result<(u8, 
             () = sleep(pause) => front.check_keeper(),
         }
     }
+}
+
+/// The witness has no process if there is no terminal, or if its start fails.
+fn start_witness() -> Witness {
+    if !foreground::has_terminal() {
+        return Witness::default();
+    }
+
+    Witness::start().unwrap_or_default()
 }
 
 struct Front {
@@ -125,11 +146,13 @@ struct Front {
     ran_at: Instant,
     /// Until then `until` may be out of date, because this process was stopped.
     catching_up_until: Instant,
+    /// Whether the keeper has stalled or died while the command ran. Nobody renews the lock then.
     is_lost: bool,
     notifier: Option<Notifier>,
     /// The id of the running command, and of its process group.
     command: Option<Pid>,
     witness: Witness,
+    /// Whether the session had a terminal at the start.
     had_terminal: bool,
     /// The signals that this process ignored at its start.
     ignored: SignalSet,
@@ -140,6 +163,7 @@ struct Front {
 }
 
 impl Front {
+    /// Starts the keeper in a process group of its own, and passes it this process's stdin.
     fn start(
         workload: Workload,
         stop_timeout: Option<Duration>,
@@ -149,26 +173,30 @@ impl Front {
         let (ours, theirs) = UnixStream::pair()?;
         let mut program = this_program()?;
         let notifier = Notifier::start(&mut program, stop_timeout);
-        let keeper = match workload {
+
+        let subcommand = match workload {
             Workload::Job => "run-keeper",
             Workload::Service => "elect-keeper",
         };
         let child = program
-            .arg(keeper)
+            .arg(subcommand)
             .args(env::args_os().skip(2))
             .stdin(Stdio::from(OwnedFd::from(theirs)))
             .process_group(0)
             .spawn()?;
-        witness.keeper = Some(Pid::from_child(&child));
+        let keeper = Pid::from_child(&child);
+        witness.keeper = Some(keeper);
+
         // The keeper's end of the socket must close when the keeper ends.
         drop(program);
         match channel::send_file(&ours, io::stdin()) {
-            // The keeper has ended already. Its status says why.
+            // The keeper has ended already. Its status shows why.
             Err(error) if error.kind() == ErrorKind::BrokenPipe => {}
             sent => sent?,
         }
+
         Ok(Self {
-            keeper: Pid::from_child(&child),
+            keeper,
             channel: Channel::new(ours)?,
             keeper_status: None,
             until: None,
@@ -188,29 +216,45 @@ impl Front {
 
     fn handle_messages(&mut self) {
         while let Some(line) = self.channel.next_line() {
-            match ToFront::parse(&line) {
-                Some(ToFront::Until(until)) => {
-                    if self.until.is_none() {
-                        self.notifier.iter().for_each(Notifier::active);
-                    }
-                    self.until = Some(until);
-                }
-                Some(ToFront::Standby) => self.notifier.iter().for_each(Notifier::standby),
-                Some(ToFront::Stopping) => self.notifier.iter().for_each(Notifier::stopping),
-                Some(ToFront::Started(pid)) => {
-                    self.command = Pid::from_raw(pid);
-                    self.witness.clear_recent();
-                }
-                Some(ToFront::Free) => {
-                    (self.until, self.command) = (None, None);
-                }
-                Some(ToFront::Info(text)) => log::info(text),
-                Some(ToFront::Warn(text)) => log::warn(text),
-                Some(ToFront::Stopped { number, resumes }) => self.suspend(number, resumes),
-                Some(ToFront::Relay(number)) => self.relay(number),
-                Some(ToFront::Interrupted) => self.witness.clear_recent(),
-                None => {}
+            if let Some(message) = ToFront::parse(&line) {
+                self.handle_message(message);
             }
+        }
+    }
+
+    fn handle_message(&mut self, message: ToFront) {
+        match message {
+            ToFront::Started(pid) => {
+                self.command = Pid::from_raw(pid);
+                self.witness.clear_recent();
+            }
+            ToFront::Until(until) => {
+                // The first deadline means that a command has begun to run under the lock.
+                if self.until.is_none() {
+                    self.notify(Notifier::active);
+                }
+                self.until = Some(until);
+            }
+            ToFront::Free => {
+                self.until = None;
+                self.command = None;
+            }
+
+            ToFront::Standby => self.notify(Notifier::standby),
+            ToFront::Stopping => self.notify(Notifier::stopping),
+            ToFront::Info(text) => log::info(text),
+            ToFront::Warn(text) => log::warn(text),
+
+            ToFront::Stopped { number, resumes } => self.suspend(number, resumes),
+            ToFront::Relay(number) => self.relay(number),
+            ToFront::Interrupted => self.witness.clear_recent(),
+        }
+    }
+
+    /// Reports a new state to the service manager, if there is one.
+    fn notify(&self, report: fn(&Notifier)) {
+        if let Some(notifier) = &self.notifier {
+            report(notifier);
         }
     }
 
@@ -220,6 +264,7 @@ impl Front {
         }
     }
 
+    /// Collects every child that has ended, and records the status of the keeper.
     fn reap(&mut self) {
         loop {
             match wait(WaitOptions::NOHANG) {
@@ -239,50 +284,83 @@ impl Front {
         self.ran_at = now;
     }
 
+    /// The time until the next ping of the watchdog or the next check of the keeper.
     fn pause(&self) -> Duration {
-        let ping = self.notifier.as_ref().and_then(Notifier::ping_interval);
-        let check = self.until.map(|until| until.saturating_since(Instant::now()));
-        ping.into_iter().chain(check).fold(MAX_PAUSE, Duration::min).max(MIN_PAUSE)
+        let mut pause = MAX_PAUSE;
+        if let Some(interval) = self.notifier.as_ref().and_then(Notifier::ping_interval) {
+            pause = pause.min(interval);
+        }
+        if let Some(until) = self.until {
+            pause = pause.min(until.saturating_since(Instant::now()));
+        }
+
+        pause.max(MIN_PAUSE)
     }
 
     /// Kills everything if the keeper has not reported in time that the lock is valid for longer: it is stopped or hangs.
     fn check_keeper(&mut self) {
         self.channel.read();
         self.handle_messages();
+
         let now = Instant::now();
-        let is_overdue = self.until.is_some_and(|until| now >= until) && now >= self.catching_up_until;
-        self.overdue_checks = if is_overdue { self.overdue_checks + 1 } else { 0 };
-        // One overdue check proves nothing: a report may be on its way.
-        if self.overdue_checks > 1 {
-            if !self.is_lost {
-                log::warn("the process that renews the lock has stalled; killing the command");
-            }
-            self.is_lost = true;
-            descendants::signal_all(Signal::KILL);
+        let is_overdue = self.until.is_some_and(|until| now >= until);
+        if !is_overdue || now < self.catching_up_until {
+            self.overdue_checks = 0;
+            return;
         }
+
+        // One overdue check proves nothing: a report may be on its way.
+        self.overdue_checks += 1;
+        if self.overdue_checks == 1 {
+            return;
+        }
+
+        if !self.is_lost {
+            log::warn("the process that renews the lock has stalled; killing the command");
+        }
+        self.is_lost = true;
+        descendants::signal_all(Signal::KILL);
     }
 
     /// Makes sure that nothing is left running, and returns the exit code.
     fn finish(&mut self, keeper: WaitStatus) -> Result<u8, CliError> {
-        // A keeper that died without saying that the lock is free has not released it.
         let code = keeper.exit_status().and_then(|code| u8::try_from(code).ok());
-        self.is_lost |= code.is_none_or(|code| code == PANIC_EXIT_CODE)
-            && (self.until.is_some() || self.command.is_some());
+
+        // A keeper that died without reporting that the lock is free has not released it.
+        let has_crashed = code.is_none_or(|code| code == PANIC_EXIT_CODE);
+        let had_command = self.until.is_some() || self.command.is_some();
+        if has_crashed && had_command {
+            self.is_lost = true;
+        }
         if self.is_lost {
-            let refused = kill_orphans(self.command);
-            self.reclaim_terminal();
-            match &refused[..] {
-                [] => log::warn("the process that held the lock was killed, and the command with it"),
-                refused => log::warn(descendants::cannot_kill(refused)),
-            }
+            self.kill_abandoned_command();
             return Ok(exit::TRY_LATER);
         }
+
+        if let Some(code) = code {
+            return Ok(code);
+        }
+
         // Ctrl-C reaches the whole group, and so the keeper until it has a group of its own.
-        let signal = keeper
-            .terminating_signal()
-            .filter(|&number| Signal::from_named_raw(number).is_some_and(rule::is_fatal));
-        code.or_else(|| signal.map(exit::signal_code))
-            .ok_or_else(|| CliError::Internal("the process that waited for the lock was killed".to_owned()))
+        if let Some(number) = keeper.terminating_signal()
+            && Signal::from_named_raw(number).is_some_and(rule::is_fatal)
+        {
+            return Ok(exit::signal_code(number));
+        }
+
+        Err(CliError::Internal("the process that waited for the lock was killed".to_owned()))
+    }
+
+    /// Kills the processes that a dead keeper has left, because their lock will expire.
+    fn kill_abandoned_command(&self) {
+        let refused = kill_orphans(self.command);
+        self.reclaim_terminal();
+
+        if refused.is_empty() {
+            log::warn("the process that held the lock was killed, and the command with it");
+        } else {
+            log::warn(descendants::cannot_kill(&refused));
+        }
     }
 }
 
@@ -295,11 +373,14 @@ pub(crate) fn kill_orphans(group: Option<Pid>) -> Vec<String> {
             descendants::signal_group(group, Signal::KILL);
         }
         let delivery = killer.kill_all();
+
         match wait(WaitOptions::NOHANG) {
+            // No child is left.
             Err(Errno::CHILD) => return Vec::new(),
             Ok(None) if !delivery.refused.is_empty() => return delivery.refused,
+            // The killed processes have yet to disappear.
             Ok(None) => std::thread::sleep(Duration::from_millis(5)),
-            _ => {}
+            Ok(Some(_)) | Err(_) => {}
         }
     }
 }

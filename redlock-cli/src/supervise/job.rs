@@ -7,6 +7,7 @@ use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::net::UnixStream;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
 use redlock::{FencingToken, LockName};
@@ -23,8 +24,18 @@ const SLOT: &str = "REDLOCK_SLOT";
 
 /// The name of a command's program. Others may see it, but not the arguments, which may be secrets.
 pub(crate) fn program_name(command_line: &[OsString]) -> String {
-    let program = command_line.first().map(|program| Path::new(program).file_name().unwrap_or(program));
-    program.unwrap_or_default().to_string_lossy().into_owned()
+    let Some(program) = command_line.first() else { return String::new() };
+
+    let name = Path::new(program).file_name().unwrap_or(program);
+    name.to_string_lossy().into_owned()
+}
+
+/// Sets a variable of the command. Without a number it is removed, because it may be that of an outer lock.
+fn set_or_remove(program: &mut Command, variable: &str, number: Option<u64>) {
+    match number {
+        Some(number) => program.env(variable, number.to_string()),
+        None => program.env_remove(variable),
+    };
 }
 
 /// A command with its lock's name.
@@ -49,8 +60,12 @@ pub(super) struct Started {
 impl Job {
     /// The command line is the program and its arguments.
     pub(crate) fn new(lock: &LockName, command_line: Vec<OsString>) -> Self {
-        let permit = lock.permit();
-        let (name, slot) = permit.map_or((lock.clone(), None), |(semaphore, slot)| (semaphore, Some(slot)));
+        // The holder of a permit gets the name of the semaphore, and its slot separately.
+        let (name, slot) = match lock.permit() {
+            Some((semaphore, slot)) => (semaphore, Some(slot)),
+            None => (lock.clone(), None),
+        };
+
         let lock_name = OsStr::from_bytes(name.as_bytes()).to_owned();
         Self { command_line, lock_name, slot, leaves_services: false, max_time: None }
     }
@@ -90,6 +105,7 @@ impl Job {
         Ok(Started { group, terminal, listener })
     }
 
+    /// Starts the process that becomes the command. With a socket, it waits there for its stdin.
     fn spawn(&self, token: Option<FencingToken>, socket: Option<UnixStream>) -> io::Result<Pid> {
         let mut program = this_program()?;
         program.arg("exec-command");
@@ -104,17 +120,9 @@ impl Job {
             .env(LOCK_NAME, &self.lock_name)
             .env_remove(PASSWORD)
             .process_group(0);
-        let numbers = [
-            (FENCING_TOKEN, token.map(|token| token.get().to_string())),
-            (SLOT, self.slot.map(|slot| slot.to_string())),
-        ];
-        for (variable, number) in numbers {
-            match number {
-                Some(number) => program.env(variable, number),
-                // The variable may be that of an outer lock.
-                None => program.env_remove(variable),
-            };
-        }
+        set_or_remove(&mut program, FENCING_TOKEN, token.map(FencingToken::get));
+        set_or_remove(&mut program, SLOT, self.slot.map(u64::from));
+
         Ok(Pid::from_child(&program.spawn()?))
     }
 }

@@ -18,6 +18,7 @@ use super::{adopt_orphans, descendants, foreground, notify};
 use crate::environment::LOCK_NAME;
 use crate::exit::{self, CliError};
 
+/// The state of the process that holds the lock. Its parent, the front, sends it the user's signals.
 pub(crate) struct Keeper {
     channel: Channel,
     front_pid: u32,
@@ -72,8 +73,11 @@ impl Keeper {
     where
         W: Future<Output = T>,
     {
-        let (mut report, mut is_reported) = (pin!(sleep(delay)), false);
+        let mut report = pin!(sleep(delay));
+        let mut is_reported = false;
+
         loop {
+            // The attempt ends with this block, so that a suspended job does not take the lock.
             {
                 let mut attempt = pin!(work());
                 loop {
@@ -88,6 +92,7 @@ impl Keeper {
                     }
                 }
             }
+
             self.report_stop(Signal::TSTP.as_raw());
             self.wait_as_standby(Meaning::Resume).await?;
         }
@@ -112,11 +117,18 @@ impl Keeper {
     /// The meaning of a signal at this moment, with the id of the command if it runs.
     pub(super) fn meaning(&self, received: Received, command: Option<Pid>) -> Meaning {
         let Received { signal, has_hung_up, .. } = received;
-        let is_ignored = self.signals.ignored().contains(signal)
-            && command
-                .and_then(descendants::find)
-                .is_none_or(|command| command.is_hidden || command.ignored.contains(signal));
+        let is_ignored = self.is_ignored(signal, command);
         self.rule.meaning(signal, Context { is_ignored, has_hung_up })
+    }
+
+    /// Whether the signal was ignored at the start, as under `nohup`, and the command is not known to have changed that.
+    fn is_ignored(&self, signal: Signal, command: Option<Pid>) -> bool {
+        if !self.signals.ignored().contains(signal) {
+            return false;
+        }
+
+        let Some(command) = command.and_then(descendants::find) else { return true };
+        command.is_hidden || command.ignored.contains(signal)
     }
 
     /// The next message of the front; `None` once it is dead. Cancel safe.
@@ -129,9 +141,11 @@ impl Keeper {
                 }
                 return Some(message);
             }
+
             if self.channel.is_closed() {
                 return None;
             }
+
             tokio::select! {
                 biased;
                 signal = self.signals.next() => self.warn_of_kill_mode(signal),
@@ -168,20 +182,26 @@ impl Keeper {
         self.report_until();
     }
 
-    /// A stopped front reads nothing. It gets only the latest deadline when it reads again.
+    /// Sends the command's deadline to the front, if it has changed.
     fn report_until(&mut self) {
-        if let Some(until) = self.until
-            && self.reported != self.until
-            && !self.channel.is_blocked()
-        {
-            self.reported = self.until;
-            self.send(&ToFront::Until(until));
+        let Some(until) = self.until else { return };
+        if self.reported == Some(until) {
+            return;
         }
+
+        // A stopped front reads nothing. It gets only the latest deadline when it reads again.
+        if self.channel.is_blocked() {
+            return;
+        }
+
+        self.reported = Some(until);
+        self.send(&ToFront::Until(until));
     }
 
     /// Notifies the front that nothing runs under the lock any more.
     pub(super) fn set_free(&mut self) {
-        (self.until, self.reported) = (None, None);
+        self.until = None;
+        self.reported = None;
         self.send(&ToFront::Free);
     }
 
@@ -221,7 +241,8 @@ impl Keeper {
 
     /// Whether the front is a job of its own, and neither a step of a script nor the command of an outer run.
     pub(super) fn is_front_a_job(&self) -> bool {
-        u32::try_from(Pid::as_raw(self.front_group)) == Ok(self.front_pid) && env::var_os(LOCK_NAME).is_none()
+        let leads_its_group = u32::try_from(Pid::as_raw(self.front_group)) == Ok(self.front_pid);
+        leads_its_group && env::var_os(LOCK_NAME).is_none()
     }
 
     pub(super) fn workload(&self) -> Workload {

@@ -6,8 +6,10 @@ use redlock::{ExtendError, FencingToken, Held, Instant, LeadershipState, LockSta
 
 /// A lock or a leadership. It is renewed until its owner releases it.
 pub(crate) trait Lease {
+    /// The fencing token of the lock, or the epoch of the leadership.
     fn token(&self) -> Option<FencingToken>;
 
+    /// The end of its validity, unless it is renewed before.
     fn valid_until(&self) -> Instant;
 
     /// Whether it is held now.

@@ -63,9 +63,9 @@ impl Listener {
     pub(super) async fn next(&mut self) -> Option<Signal> {
         loop {
             while let Some(line) = self.channel.next_line() {
-                let accepted = parse(&line).and_then(|(signal, sender)| self.filter.accept(signal, sender));
-                if accepted.is_some() {
-                    return accepted;
+                let Some((signal, sender)) = parse(&line) else { continue };
+                if let Some(accepted) = self.filter.accept(signal, sender) {
+                    return Some(accepted);
                 }
             }
 
@@ -79,9 +79,11 @@ impl Listener {
     }
 }
 
+/// Parses a line of the listener: the signal, and the process id of its sender.
 fn parse(line: &str) -> Option<(Signal, i32)> {
     let (number, sender) = line.split_once(' ')?;
-    Some((Signal::from_named_raw(number.parse().ok()?)?, sender.parse().ok()?))
+    let signal = Signal::from_named_raw(number.parse().ok()?)?;
+    Some((signal, sender.parse().ok()?))
 }
 
 /// Distinguishes the terminal's signals from others, such as the command's `kill -INT 0`. Those must not reach the caller.
@@ -94,6 +96,7 @@ struct Filter {
 }
 
 impl Filter {
+    /// Returns the terminal's signal that this arrival shows: the signal itself, or one that came before its announcement.
     fn accept(&mut self, signal: Signal, sender: i32) -> Option<Signal> {
         if signal == ANNOUNCEMENT {
             self.relay = Some(sender);
@@ -118,11 +121,15 @@ pub(super) fn announce_relay() {
 
 /// Prints the signals to this group until it is dismissed. All other signals stay blocked.
 pub(crate) fn listener(group: i32) -> ExitCode {
+    // This process may kill its group below, so that must be the command's.
     if foreground::own_group().map(Pid::as_raw_pid) != Some(group) {
         return ExitCode::FAILURE;
     }
-    if FROM_TERMINAL.into_iter().chain([ANNOUNCEMENT]).try_for_each(signals::print_on_arrival).is_err() {
-        return ExitCode::FAILURE;
+
+    for signal in FROM_TERMINAL.into_iter().chain([ANNOUNCEMENT]) {
+        if signals::print_on_arrival(signal).is_err() {
+            return ExitCode::FAILURE;
+        }
     }
 
     // The handlers have run before the read returns.

@@ -5,6 +5,9 @@ use std::time::Duration;
 /// The shortest time between SIGKILL and the end of the validity.
 const MIN_KILL_MARGIN: Duration = Duration::from_millis(50);
 
+/// The shortest TTL whose second half holds the default grace and the kill margin.
+const MIN_TTL: Duration = Duration::from_millis(200);
+
 /// When a command gets SIGTERM and SIGKILL, counted back from the end of the validity.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Margins {
@@ -19,31 +22,40 @@ impl Margins {
     /// The default grace is a quarter of the TTL. Both margins together leave at least half of the TTL to renewals. These come
     /// every third of it, so some may fail.
     pub(crate) fn new(ttl: Duration, grace: Option<Duration>) -> Result<Self, String> {
-        let kill = Self::kill(ttl);
-        let most = Self::max_grace(ttl);
-        match grace {
-            _ if ttl < Duration::from_millis(200) => Err(format!(
+        if ttl < MIN_TTL {
+            return Err(format!(
                 "a TTL of {ttl:?} is too short to end a command in time; give --ttl 200ms or more"
-            )),
-            Some(grace) if grace > most => Err(format!(
-                "--grace {grace:?} is too long for a TTL of {ttl:?}; it must be at most {most:?}, or --ttl at least {:?} \
+            ));
+        }
+
+        let max_grace = Self::max_grace(ttl);
+        if let Some(grace) = grace
+            && grace > max_grace
+        {
+            return Err(format!(
+                "--grace {grace:?} is too long for a TTL of {ttl:?}; it must be at most {max_grace:?}, or --ttl at least {:?} \
                  (with a --max-ttl that allows it)",
                 Self::ttl_for(grace)
-            )),
-            grace => Ok(Self { grace: grace.unwrap_or(ttl / 4), kill, ttl }),
+            ));
         }
+
+        Ok(Self { grace: grace.unwrap_or(ttl / 4), kill: Self::kill(ttl), ttl })
     }
 
     /// A TTL that allows this grace.
     fn ttl_for(grace: Duration) -> Duration {
-        let with_min_kill = grace.saturating_add(MIN_KILL_MARGIN).saturating_mul(2);
-        with_min_kill.max(grace.saturating_mul(5) / 2)
+        // Half of the TTL must hold the grace and the kill margin. That margin is its minimum, or up to a tenth of the TTL.
+        let with_min_margin = grace.saturating_add(MIN_KILL_MARGIN).saturating_mul(2);
+        let with_a_tenth = grace.saturating_mul(5) / 2;
+        with_min_margin.max(with_a_tenth)
     }
 
+    /// The time between SIGKILL and the end of the validity.
     fn kill(ttl: Duration) -> Duration {
         (ttl / 10).clamp(MIN_KILL_MARGIN, Duration::from_secs(1))
     }
 
+    /// The longest grace that leaves half of the TTL to renewals.
     pub(crate) fn max_grace(ttl: Duration) -> Duration {
         (ttl / 2).saturating_sub(Self::kill(ttl))
     }

@@ -8,6 +8,7 @@ use rustix::process::Signal;
 /// From the front to the keeper.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum ToKeeper {
+    /// The front has received a signal.
     Signal(Received),
     /// A process of the caller's group has needed the terminal.
     ShareTerminal,
@@ -18,8 +19,11 @@ pub(super) enum ToKeeper {
 /// The processes that a signal was sent to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Target {
+    /// The front alone, as by `kill PID`.
     Front,
+    /// The whole process group of the front, as by `kill %1`.
     CallerGroup,
+    /// The whole process group of the command, by the terminal.
     CommandGroup,
 }
 
@@ -123,20 +127,26 @@ impl Received {
 
 impl ToFront {
     pub(super) fn parse(line: &str) -> Option<Self> {
-        match line.split_once(' ') {
-            Some(("until", nanos)) => nanos.parse().ok().map(|nanos| Self::Until(Instant::from_nanos(nanos))),
-            Some(("started", pid)) => pid.parse().ok().map(Self::Started),
-            Some(("stopped", numbers)) => {
-                let (number, resumes) = numbers.split_once(' ')?;
+        let Some((kind, value)) = line.split_once(' ') else {
+            return match line {
+                "standby" => Some(Self::Standby),
+                "stopping" => Some(Self::Stopping),
+                "interrupted" => Some(Self::Interrupted),
+                "free" => Some(Self::Free),
+                _ => None,
+            };
+        };
+
+        match kind {
+            "until" => Some(Self::Until(Instant::from_nanos(value.parse().ok()?))),
+            "started" => Some(Self::Started(value.parse().ok()?)),
+            "stopped" => {
+                let (number, resumes) = value.split_once(' ')?;
                 Some(Self::Stopped { number: number.parse().ok()?, resumes: resumes.parse().ok()? })
             }
-            Some(("relay", number)) => number.parse().ok().map(Self::Relay),
-            Some(("warn", text)) => Some(Self::Warn(text.to_owned())),
-            Some(("say", text)) => Some(Self::Info(text.to_owned())),
-            None if line == "standby" => Some(Self::Standby),
-            None if line == "stopping" => Some(Self::Stopping),
-            None if line == "interrupted" => Some(Self::Interrupted),
-            None if line == "free" => Some(Self::Free),
+            "relay" => Some(Self::Relay(value.parse().ok()?)),
+            "warn" => Some(Self::Warn(value.to_owned())),
+            "say" => Some(Self::Info(value.to_owned())),
             _ => None,
         }
     }

@@ -24,7 +24,9 @@ use crate::log;
 use crate::signal_mask::without_signals;
 use watchdog::{DEFAULT_TIMEOUT, Phase};
 
+/// The variable with the address for notifications.
 const SOCKET: &str = "NOTIFY_SOCKET";
+/// The variable with the id of the process that must ping the watchdog.
 const WATCHDOG_PID: &str = "WATCHDOG_PID";
 /// How many messages can wait to be sent.
 const QUEUE_LENGTH: usize = 64;
@@ -44,36 +46,37 @@ impl Notifier {
     /// Connects if a service manager listens, and gives the keeper the variables that the command inherits.
     pub(super) fn start(keeper: &mut Command, stop_timeout: Option<Duration>) -> Option<Self> {
         let name = env::var_os(SOCKET).filter(|name| !name.is_empty())?;
-        let started = Self::connect(name.as_bytes(), keeper, stop_timeout);
-        let warn = |error: &io::Error| {
-            log::warn(format_args!(
-                "cannot notify the service manager at {SOCKET}={}: {error}",
-                name.display()
-            ));
-        };
-        started.inspect_err(warn).ok()
+
+        match Self::connect(name.as_bytes(), keeper, stop_timeout) {
+            Ok(notifier) => Some(notifier),
+            Err(error) => {
+                log::warn(format_args!(
+                    "cannot notify the service manager at {SOCKET}={}: {error}",
+                    name.display()
+                ));
+                None
+            }
+        }
     }
 
     fn connect(name: &[u8], keeper: &mut Command, stop_timeout: Option<Duration>) -> io::Result<Self> {
-        let (manager, socket) = (address(name)?, UnixDatagram::unbound()?);
-        let (queue, messages) = sync_channel::<String>(QUEUE_LENGTH);
-        spawn("notify", move || {
-            for message in messages {
-                // The manager notices a missing message by its own timeouts.
-                let _ = socket.send_to_addr(message.as_bytes(), &manager);
-            }
-        })?;
-        let is_watched = env::var(WATCHDOG_PID).ok().is_none_or(|pid| pid.parse() == Ok(std::process::id()));
-        let micros = env::var("WATCHDOG_USEC").ok().and_then(|micros| micros.parse::<u64>().ok());
-        let ping_interval =
-            micros.filter(|&micros| micros > 0 && is_watched).map(|all| Duration::from_micros(all / 3));
-        if is_watched {
+        let queue = start_sender(address(name)?)?;
+
+        let mut ping_interval = None;
+        if is_unset_or_pid(WATCHDOG_PID, std::process::id()) {
+            ping_interval = configured_ping_interval();
             // The command would not ping for another process id.
             keeper.env_remove(WATCHDOG_PID);
         }
+
         let phase = Arc::new(Mutex::new(Phase::Standby));
         #[cfg(target_os = "linux")]
-        keeper.env(SOCKET, relay::start(queue.clone(), ping_interval.map(|_| Arc::clone(&phase)))?);
+        {
+            // Only a watchdog needs the phase of the command.
+            let watched_phase = ping_interval.is_some().then(|| Arc::clone(&phase));
+            keeper.env(SOCKET, relay::start(queue.clone(), watched_phase)?);
+        }
+
         let stop_timeout = stop_timeout.unwrap_or_default().max(DEFAULT_TIMEOUT);
         Ok(Self { queue, ping_interval, pinged_at: Instant::now(), phase, stop_timeout })
     }
@@ -90,17 +93,23 @@ impl Notifier {
         self.send(if self.ping_interval.is_some() { "STATUS=Active\nWATCHDOG=1" } else { "STATUS=Active" });
     }
 
+    /// Records that the command is stopping. The front pings in its place until the stop timeout.
     pub(super) fn stopping(&self) {
         lock(&self.phase).stop(Instant::now().saturating_add(self.stop_timeout));
     }
 
-    /// Pings the watchdog if that is due. A command that has started must ping itself, so that a hang is noticed.
+    /// Pings the watchdog if that is due.
     pub(super) fn ping(&mut self, has_command: bool) {
         let now = Instant::now();
-        let is_ours = !has_command || lock(&self.phase).is_covered(now);
-        if is_ours
-            && self.ping_interval.is_some_and(|interval| now.saturating_since(self.pinged_at) >= interval / 2)
-        {
+
+        // A command that has started must ping itself, so that a hang is noticed.
+        if has_command && !lock(&self.phase).is_covered(now) {
+            return;
+        }
+
+        // The next call may come a whole interval later, so a ping is due after half of one.
+        let Some(interval) = self.ping_interval else { return };
+        if now.saturating_since(self.pinged_at) >= interval / 2 {
             self.pinged_at = now;
             self.send("WATCHDOG=1");
         }
@@ -117,7 +126,36 @@ impl Notifier {
 
 /// Whether the service manager has started this process itself, as far as it says so.
 pub(super) fn is_main_process(pid: u32) -> bool {
-    env::var("SYSTEMD_EXEC_PID").ok().is_none_or(|main| main.parse() == Ok(pid))
+    is_unset_or_pid("SYSTEMD_EXEC_PID", pid)
+}
+
+fn is_unset_or_pid(variable: &str, pid: u32) -> bool {
+    let Ok(value) = env::var(variable) else { return true };
+    value.parse() == Ok(pid)
+}
+
+/// A third of the unit's `WatchdogSec`. `None` without a watchdog.
+fn configured_ping_interval() -> Option<Duration> {
+    let micros: u64 = env::var("WATCHDOG_USEC").ok()?.parse().ok()?;
+    if micros == 0 {
+        return None;
+    }
+
+    Some(Duration::from_micros(micros / 3))
+}
+
+/// Starts the thread that sends messages to the service manager, and returns its queue.
+fn start_sender(manager: SocketAddr) -> io::Result<SyncSender<String>> {
+    let socket = UnixDatagram::unbound()?;
+    let (queue, messages) = sync_channel::<String>(QUEUE_LENGTH);
+
+    spawn("notify", move || {
+        for message in messages {
+            // The manager notices a missing message by its own timeouts.
+            let _ = socket.send_to_addr(message.as_bytes(), &manager);
+        }
+    })?;
+    Ok(queue)
 }
 
 fn lock(phase: &Mutex<Phase>) -> MutexGuard<'_, Phase> {

@@ -35,15 +35,18 @@ pub(crate) struct SignalArgs {
 type Signals = Vec<Signal>;
 
 impl SignalArgs {
+    /// The rule for signals. Fails if the options give one signal two meanings.
     pub(super) fn rule(&self, workload: Workload) -> Result<Rule, CliError> {
-        let (stop, reload) = (self.stop_signal.concat(), self.reload_signal.concat());
-        match stop.iter().find(|signal| reload.contains(signal)) {
-            Some(&both) => Err(CliError::Usage(format!(
+        let stop = self.stop_signal.concat();
+        let reload = self.reload_signal.concat();
+        if let Some(&both) = stop.iter().find(|signal| reload.contains(signal)) {
+            return Err(CliError::Usage(format!(
                 "--stop-signal and --reload-signal both name {}; remove it from one of them",
                 rule::name(both)
-            ))),
-            None => Ok(Rule { workload, stop, reload }),
+            )));
         }
+
+        Ok(Rule { workload, stop, reload })
     }
 }
 
@@ -52,17 +55,25 @@ fn parse_list(text: &str, parse: fn(&str) -> Result<Signal, String>) -> Result<S
     crate::parse::trim(text).trim_end_matches(',').split(',').map(parse).collect()
 }
 
-/// Parses a name in any case, with or without `SIG`, or a number. The signals of job control keep their meaning.
+/// Parses a name in any case, with or without `SIG`, or a number.
 fn parse(text: &str) -> Result<Signal, String> {
     let text = crate::parse::trim(text);
     let upper = text.to_ascii_uppercase();
     let wanted = upper.strip_prefix("SIG").unwrap_or(&upper);
-    let allowed = || HANDLED.into_iter().filter(|(_, signal)| ![Signal::TSTP, Signal::CONT].contains(signal));
-    let found = allowed().find(|(name, signal)| *name == wanted || text.parse() == Ok(signal.as_raw()));
-    found.map(|(_, signal)| signal).ok_or_else(|| {
-        let names: Vec<&str> = allowed().map(|(name, _)| name).collect();
-        format!("expected one of {}, or its number", names.join(", "))
-    })
+
+    for (name, signal) in configurable_signals() {
+        if name == wanted || text.parse() == Ok(signal.as_raw()) {
+            return Ok(signal);
+        }
+    }
+
+    let names: Vec<&str> = configurable_signals().map(|(name, _)| name).collect();
+    Err(format!("expected one of {}, or its number", names.join(", ")))
+}
+
+/// The signals that an option may name. Those of job control keep their meaning.
+fn configurable_signals() -> impl Iterator<Item = (&'static str, Signal)> {
+    HANDLED.into_iter().filter(|&(_, signal)| signal != Signal::TSTP && signal != Signal::CONT)
 }
 
 fn parse_reload(text: &str) -> Result<Signal, String> {

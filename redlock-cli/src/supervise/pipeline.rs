@@ -60,7 +60,12 @@ fn has_only_filters() -> bool {
         .iter()
         .filter(|process| process.group == front.group && !process.is_zombie)
         .filter(|process| !callers.contains(&process.pid) && process.parent != front.pid)
-        .all(|process| FILTERS.contains(&process.program.as_str()) && process.pipe(0).is_some())
+        .all(is_filter)
+}
+
+/// Whether it is a known filter, and its stdin is a pipe.
+fn is_filter(process: &Process) -> bool {
+    FILTERS.contains(&process.program.as_str()) && process.pipe(0).is_some()
 }
 
 /// The processes of the front's group whose stdin is the stdout of this keeper.
@@ -105,6 +110,7 @@ impl Drop for Paused {
     }
 }
 
+/// Whether the reader only waits for input, and its shell would not take a pause for the stop of the job.
 fn can_pause_unnoticed(reader: &Process, all: &[Process]) -> bool {
     let Some(parent) = reader.parent_in(all) else { return false };
     let has_job_control = parent.group != reader.group;

@@ -22,6 +22,7 @@ pub(super) struct Process {
     pub(super) session: i32,
     /// Whether all its threads have ended.
     pub(super) is_zombie: bool,
+    /// Whether it is suspended, or its state is unknown.
     pub(super) may_be_stopped: bool,
     /// Whether it runs, or waits for a processor or a disk.
     pub(super) is_busy: bool,
@@ -42,12 +43,21 @@ impl fmt::Display for Process {
 
 /// Whether a signal has ended this process, and its parent has not collected it yet.
 pub(super) fn was_killed(pid: i32) -> bool {
+    /// The position of `exit_code` in proc(5), counted from 1.
     const EXIT_STATUS_FIELD: usize = 52;
+    /// The bits of an exit status that hold the number of the fatal signal.
+    const SIGNAL_BITS: i32 = 0x7f;
+
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-    // The third field follows the program's name.
+    // The third field, the state, follows the program's name.
     let fields: Vec<_> = stat.rsplit(") ").next().unwrap_or_default().split_whitespace().collect();
-    let status = fields.get(EXIT_STATUS_FIELD - 3).and_then(|status| status.parse::<i32>().ok());
-    fields.first() == Some(&"Z") && status.is_some_and(|status| status & 0x7f != 0)
+    let is_zombie = fields.first() == Some(&"Z");
+    if !is_zombie {
+        return false;
+    }
+
+    let Some(status) = fields.get(EXIT_STATUS_FIELD - 3) else { return false };
+    status.parse::<i32>().is_ok_and(|status| status & SIGNAL_BITS != 0)
 }
 
 impl Process {
@@ -57,7 +67,9 @@ impl Process {
 
     pub(super) fn all() -> Vec<Self> {
         let Ok(entries) = fs::read_dir("/proc") else { return Vec::new() };
-        entries.flatten().filter_map(|entry| read(entry.file_name().to_str()?.parse::<i32>().ok()?)).collect()
+
+        let pids = entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse::<i32>().ok());
+        pids.filter_map(read).collect()
     }
 
     /// A process from [`children`]. A hidden one counts as a service that handles every signal.
@@ -75,16 +87,24 @@ impl Process {
 
     /// Whether both are the same process, seen at any two times.
     pub(super) fn is(&self, other: &Self) -> bool {
-        self.pid == other.pid && (self.start_time == other.start_time || self.is_hidden || other.is_hidden)
+        if self.pid != other.pid {
+            return false;
+        }
+
+        // An id can be used again. The start time would show that, but is unknown for a hidden process.
+        self.start_time == other.start_time || self.is_hidden || other.is_hidden
     }
 
     /// Whether it still runs.
     pub(super) fn is_alive(&self) -> bool {
-        match read(self.pid) {
-            Some(now) if !self.is_hidden => now.is(self) && !now.is_zombie,
-            // An orphan moves from the first list to the second.
-            _ => children(self.parent).contains(&self.pid) || children("self").contains(&self.pid),
+        if let Some(now) = read(self.pid)
+            && !self.is_hidden
+        {
+            return now.is(self) && !now.is_zombie;
         }
+
+        // A hidden process is listed only among the children of its parent. An orphan moves from that list to ours.
+        children(self.parent).contains(&self.pid) || children("self").contains(&self.pid)
     }
 
     pub(super) fn is_shell(&self) -> bool {
@@ -128,16 +148,21 @@ impl Process {
 
     /// Its id in the PID namespace of this process.
     pub(super) fn local_pid(&self) -> Option<Pid> {
-        let pid = match namespace_ids("self").len() {
-            0 | 1 => self.pid,
-            levels => *namespace_ids(self.pid).get(levels - 1)?,
-        };
-        Pid::from_raw(pid)
+        let levels = namespace_ids("self").len();
+        if levels <= 1 {
+            // `/proc` belongs to our own namespace.
+            return Pid::from_raw(self.pid);
+        }
+
+        let ids = namespace_ids(self.pid);
+        Pid::from_raw(*ids.get(levels - 1)?)
     }
 
     /// Sends a signal, but never to a later process with the same id.
     pub(super) fn send(&self, signal: Signal) -> rustix::io::Result<()> {
         let pid = self.local_pid().ok_or(rustix::io::Errno::SRCH)?;
+
+        // The descriptor names one process permanently, so the id cannot change hands between the check and the signal.
         #[cfg(target_os = "linux")]
         match rustix::process::pidfd_open(pid, rustix::process::PidfdFlags::empty()) {
             Ok(file) if self.is_alive() => return rustix::process::pidfd_send_signal(file, signal),
@@ -146,7 +171,11 @@ impl Process {
             Err(rustix::io::Errno::NOSYS | rustix::io::Errno::PERM) => {}
             Err(error) => return Err(error),
         }
-        if self.is_alive() { kill_process(pid, signal) } else { Err(rustix::io::Errno::SRCH) }
+
+        if !self.is_alive() {
+            return Err(rustix::io::Errno::SRCH);
+        }
+        kill_process(pid, signal)
     }
 }
 
@@ -158,10 +187,15 @@ pub(super) fn group_of(pid: Pid) -> Option<Pid> {
 
 /// The ids of a process's children, hidden ones included. Empty on a kernel without `CONFIG_PROC_CHILDREN`.
 pub(super) fn children(entry: impl fmt::Display) -> Vec<i32> {
-    let threads = fs::read_dir(format!("/proc/{entry}/task")).into_iter().flatten().flatten();
-    let lists: Vec<_> =
-        threads.filter_map(|thread| fs::read_to_string(thread.path().join("children")).ok()).collect();
-    lists.iter().flat_map(|list| list.split_whitespace()).filter_map(|pid| pid.parse().ok()).collect()
+    let Ok(threads) = fs::read_dir(format!("/proc/{entry}/task")) else { return Vec::new() };
+
+    // Each thread lists only its own children.
+    let mut pids = Vec::new();
+    for thread in threads.flatten() {
+        let Ok(list) = fs::read_to_string(thread.path().join("children")) else { continue };
+        pids.extend(list.split_whitespace().filter_map(|pid| pid.parse::<i32>().ok()));
+    }
+    pids
 }
 
 /// The ids of a process, from the namespace of `/proc` down to its own.
@@ -172,8 +206,10 @@ fn namespace_ids(entry: impl fmt::Display) -> Vec<i32> {
     ids.split_whitespace().filter_map(|id| id.parse().ok()).collect()
 }
 
+/// Reads an entry of `/proc`: `self`, or an id.
 fn read(entry: impl fmt::Display) -> Option<Process> {
-    parse(&String::from_utf8_lossy(&fs::read(format!("/proc/{entry}/stat")).ok()?))
+    let stat = fs::read(format!("/proc/{entry}/stat")).ok()?;
+    parse(&String::from_utf8_lossy(&stat))
 }
 
 /// Parses a line in the format of proc(5). The program's name is in brackets, and may contain brackets itself.
@@ -181,15 +217,18 @@ fn parse(line: &str) -> Option<Process> {
     let (start, rest) = line.rsplit_once(')')?;
     let (pid, program) = start.split_once(" (")?;
     let fields: Vec<&str> = rest.split_whitespace().collect();
+
     // The state is that of the main thread, which may end before the others.
-    let has_main_ended = matches!(*fields.first()?, "Z" | "X");
+    let state = *fields.first()?;
+    let has_main_ended = matches!(state, "Z" | "X");
     let threads: u32 = fields.get(17)?.parse().ok()?;
+
     Some(Process {
         pid: pid.parse().ok()?,
         program: program.to_owned(),
         is_zombie: has_main_ended && threads <= 1,
-        may_be_stopped: has_main_ended || *fields.first()? == "T",
-        is_busy: matches!(*fields.first()?, "R" | "D"),
+        may_be_stopped: has_main_ended || state == "T",
+        is_busy: matches!(state, "R" | "D"),
         is_hidden: false,
         parent: fields.get(1)?.parse().ok()?,
         group: fields.get(2)?.parse().ok()?,

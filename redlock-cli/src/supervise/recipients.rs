@@ -35,13 +35,21 @@ impl<'a> Search<'a> {
         all
     }
 
+    /// The recipients on the branch that begins with this process.
     fn visit(&self, process: &'a Process) -> Recipients<'a> {
-        let children = || self.tree.iter().filter(|child| child.parent == process.pid);
-        let mut found = if self.is_wrapper(process) { self.under(children()) } else { Recipients::default() };
+        let children = self.tree.iter().filter(|child| child.parent == process.pid);
+
+        let mut found = Recipients::default();
+        if self.is_wrapper(process) {
+            found = self.under(children.clone());
+        }
+
         if found.service.is_empty() && self.meaning == Meaning::Stop && self.defers(process) {
             // Only the end of its children ends this shell.
-            found.service = children().filter(|child| !child.ignored.contains(self.signal)).collect();
+            found.service = children.filter(|child| !child.ignored.contains(self.signal)).collect();
         }
+
+        // A process can be the service only if there is none below it.
         if !found.service.is_empty() {
             found.wrappers.insert(0, process);
         } else if self.reacts(process) {
@@ -50,13 +58,19 @@ impl<'a> Search<'a> {
         found
     }
 
+    /// Whether the process would not pass the signal on, so that the search continues below it.
     fn is_wrapper(&self, process: &Process) -> bool {
-        match (process.caught.contains(self.signal), process.ignored.contains(self.signal)) {
-            (false, false) => !self.dumps(process),
-            _ if self.defers(process) => true,
-            // A shell under `nohup` ignores the signal, and its service may still handle it.
-            (_, is_ignored) => is_ignored && self.meaning == Meaning::Reload && (self.is_shell)(process),
+        let is_caught = process.caught.contains(self.signal);
+        let is_ignored = process.ignored.contains(self.signal);
+        if !is_caught && !is_ignored {
+            return !self.dumps(process);
         }
+        if self.defers(process) {
+            return true;
+        }
+
+        // A shell under `nohup` ignores the signal, and its service may still handle it.
+        is_ignored && self.meaning == Meaning::Reload && (self.is_shell)(process)
     }
 
     /// Whether it is a shell that only waits for its command. Shells catch SIGINT by themselves, and bash ignores
@@ -75,12 +89,19 @@ impl<'a> Search<'a> {
         self.signal == Signal::ABORT && !(self.is_shell)(process)
     }
 
+    /// Whether the process has an intended reaction to the signal, as a service has.
     fn reacts(&self, process: &Process) -> bool {
+        if process.caught.contains(self.signal) && !self.defers(process) {
+            return true;
+        }
+
         // Shells and `nohup` make background processes ignore other stop signals. Waiting for these would never end.
-        let chose_to_ignore = self.meaning == Meaning::Reload || self.signal == Signal::TERM;
-        (process.caught.contains(self.signal) && !self.defers(process))
-            || (process.ignored.contains(self.signal) && chose_to_ignore)
-            || self.dumps(process)
+        let is_own_choice = self.meaning == Meaning::Reload || self.signal == Signal::TERM;
+        if process.ignored.contains(self.signal) && is_own_choice {
+            return true;
+        }
+
+        self.dumps(process)
     }
 }
 
@@ -89,6 +110,7 @@ impl<'a> Search<'a> {
 pub(super) enum Reach {
     /// The script's foreground children. A script may stop its background jobs itself.
     Foreground,
+    /// The background jobs too.
     All,
 }
 
@@ -100,18 +122,18 @@ pub(super) fn steps<'a>(
     reach: Reach,
     is_shell: fn(&Process) -> bool,
 ) -> Vec<&'a Process> {
-    // A shell starts background jobs with SIGINT and SIGQUIT ignored. Handlers hide that, and bash always ignores SIGQUIT.
-    let is_foreground = |child: &Process| {
-        let has_set_quit = child.ignored.contains(Signal::QUIT) || child.caught.contains(Signal::QUIT);
-        !child.ignored.contains(Signal::INT) && (!has_set_quit || is_shell(child))
-    };
     let mut parents: Vec<&Process> = service.iter().copied().filter(|process| is_shell(process)).collect();
     let mut found = Vec::new();
+
     while let Some(parent) = parents.pop() {
-        let takes_all = reach == Reach::All || !parent.caught.contains(Signal::TERM);
-        for child in
-            tree.iter().filter(|child| child.parent == parent.pid && (takes_all || is_foreground(child)))
-        {
+        // A parent without a handler cannot stop its background jobs.
+        let includes_background = reach == Reach::All || !parent.caught.contains(Signal::TERM);
+
+        for child in tree.iter().filter(|child| child.parent == parent.pid) {
+            if !includes_background && !is_foreground(child, is_shell) {
+                continue;
+            }
+
             found.push(child);
             if is_shell(child) || !child.caught.contains(Signal::TERM) {
                 parents.push(child);
@@ -119,6 +141,17 @@ pub(super) fn steps<'a>(
         }
     }
     found
+}
+
+/// Whether a script waits for this child. A shell starts background jobs with SIGINT and SIGQUIT ignored.
+fn is_foreground(child: &Process, is_shell: fn(&Process) -> bool) -> bool {
+    if child.ignored.contains(Signal::INT) {
+        return false;
+    }
+
+    // A handler hides that a signal was ignored. For a shell SIGQUIT proves nothing, because bash always ignores it.
+    let has_set_quit = child.ignored.contains(Signal::QUIT) || child.caught.contains(Signal::QUIT);
+    !has_set_quit || is_shell(child)
 }
 
 #[cfg(test)]

@@ -47,7 +47,9 @@ pub(super) enum Meaning {
     Ignored,
     /// A notification for the command's process group. A standby ignores it.
     Notice,
+    /// Ctrl-Z. A command keeps its lock, and a standby stops waiting for it.
     Suspend,
+    /// The end of a suspension.
     Resume,
 }
 
@@ -69,16 +71,22 @@ pub(super) struct Rule {
 }
 
 impl Rule {
+    /// The meaning of a signal. The user's options and a hang-up take precedence over the defaults.
     pub(super) fn meaning(&self, signal: Signal, context: Context) -> Meaning {
-        match signal {
-            _ if self.stop.contains(&signal) => Meaning::Stop,
+        if self.stop.contains(&signal) {
+            return Meaning::Stop;
+        }
+        if signal == Signal::HUP && context.has_hung_up && !context.is_ignored {
             // Nobody could end the process from that terminal any more.
-            Signal::HUP if context.has_hung_up && !context.is_ignored => Meaning::Stop,
-            _ if self.reload.contains(&signal) => Meaning::Reload,
-            _ => match default_meaning(signal, self.workload) {
-                Meaning::Stop | Meaning::Fatal | Meaning::Suspend if context.is_ignored => Meaning::Ignored,
-                meaning => meaning,
-            },
+            return Meaning::Stop;
+        }
+        if self.reload.contains(&signal) {
+            return Meaning::Reload;
+        }
+
+        match default_meaning(signal, self.workload) {
+            Meaning::Stop | Meaning::Fatal | Meaning::Suspend if context.is_ignored => Meaning::Ignored,
+            meaning => meaning,
         }
     }
 }

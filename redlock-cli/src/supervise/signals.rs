@@ -44,11 +44,15 @@ impl Signals {
         self.add(true)
     }
 
+    /// Catches either the wanted signals that were ignored at the start, or the other wanted ones.
     fn add(&mut self, ignored: bool) -> io::Result<()> {
         // A signal would be lost if it arrived while its handler is being installed.
         without_signals(|| {
-            for &number in self.wanted.iter().filter(|&&number| self.ignored.contains(number) == ignored) {
-                self.streams.push((number, signal(SignalKind::from_raw(number.as_raw()))?));
+            for &number in &self.wanted {
+                if self.ignored.contains(number) == ignored {
+                    let stream = signal(SignalKind::from_raw(number.as_raw()))?;
+                    self.streams.push((number, stream));
+                }
             }
             Ok(())
         })
@@ -83,6 +87,7 @@ pub(super) fn ignoring(signal: Signal, send: impl FnOnce()) {
     with_handler(signal, SigHandler::SigIgn, send);
 }
 
+/// Replaces the handler of a signal while `work` runs.
 fn with_handler(signal: Signal, handler: SigHandler, work: impl FnOnce()) {
     let caught = set_action(signal, &SigAction::new(handler, SaFlags::empty(), SigSet::empty()));
     work();
@@ -117,6 +122,7 @@ fn install(signal: Signal, handler: SigHandler) -> io::Result<()> {
     Ok(SigSet::from(system::Signal::try_from(signal.as_raw())?).thread_unblock()?)
 }
 
+/// The mask of the signals that have arrived since [`take_recorded`].
 static RECORDED: AtomicU64 = AtomicU64::new(0);
 
 /// Records the signals of the rule from now on, and unblocks them. Unlike [`Signals`], this has no delay.
@@ -124,12 +130,15 @@ pub(super) fn record_handled() -> io::Result<()> {
     extern "C" fn record(number: i32) {
         let Some(signal) = Signal::from_named_raw(number) else { return };
         RECORDED.fetch_or(bit(signal), Ordering::SeqCst);
+
+        // A mask has no order. SIGSTOP cannot be caught, so its bit is free to show which of these two came last.
         if signal == Signal::TSTP {
             RECORDED.fetch_or(bit(Signal::STOP), Ordering::SeqCst);
         } else if signal == Signal::CONT {
             RECORDED.fetch_and(!bit(Signal::STOP), Ordering::SeqCst);
         }
     }
+
     for (_, signal) in HANDLED {
         install(signal, SigHandler::Handler(record))?;
     }
@@ -179,6 +188,8 @@ impl SignalSet {
     }
 }
 
+/// The bit of a signal in the kernel's masks, where signal 1 is the lowest. Zero if it has none.
 fn bit(signal: Signal) -> u64 {
-    u32::try_from(signal.as_raw() - 1).ok().and_then(|shift| 1_u64.checked_shl(shift)).unwrap_or(0)
+    let Ok(shift) = u32::try_from(signal.as_raw() - 1) else { return 0 };
+    1_u64.checked_shl(shift).unwrap_or(0)
 }

@@ -10,6 +10,7 @@ use redlock::Instant;
 /// The reason for a request to stop. It determines the time limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Cause {
+    /// A signal to redlock or its job. Only `--stop-timeout` limits the wait for the service.
     Signal,
     /// `--max-time`, or a failed check.
     Failure,
@@ -22,12 +23,14 @@ pub(super) enum Cause {
 pub(super) enum Alive {
     /// The command itself, or a process that was asked to stop.
     Service,
+    /// Only processes that the command or the service has left behind.
     Others,
 }
 
 /// The progress of a stop. It only moves down this list, except in [`Stop::limit_wait`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Stage {
+    /// No stop has begun.
     Running,
     /// The command has exited by itself. The processes that it left have until then to do the same.
     Orphans(Instant),
@@ -35,13 +38,18 @@ pub(super) enum Stage {
     Requested,
     /// The steps of scripts got SIGTERM. A shell runs its trap only when its current step has ended.
     StepsTerminated,
+    /// Every process got SIGTERM.
     AllTerminated,
+    /// Every process got SIGKILL.
     Killed,
 }
 
+/// A signal that the caller must send.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Action {
+    /// SIGTERM for the steps of scripts.
     TerminateSteps,
+    /// SIGTERM for every process that has not got it yet.
     TerminateAll,
     /// As `TerminateAll`, although nobody has asked for a stop.
     TerminateOrphans,
@@ -88,14 +96,16 @@ impl Stop {
 
     /// Records a request to stop. The caller signals the service.
     pub(super) fn request(&mut self, cause: Cause, now: Instant) {
-        match (cause, self.stop_timeout) {
-            (Cause::LockEnds(end), _) => {
-                self.limit_to("--grace", self.grace.min(end.saturating_since(now)), now)
-            }
-            (_, Some(timeout)) => self.limit_to("--stop-timeout", timeout, now),
-            (Cause::Failure, None) => self.limit_to("--grace", self.grace, now),
-            (Cause::Signal, None) => {}
+        if let Cause::LockEnds(end) = cause {
+            // No option lets the command outlive its lock.
+            let length = self.grace.min(end.saturating_since(now));
+            self.limit_to("--grace", length, now);
+        } else if let Some(timeout) = self.stop_timeout {
+            self.limit_to("--stop-timeout", timeout, now);
+        } else if cause == Cause::Failure {
+            self.limit_to("--grace", self.grace, now);
         }
+
         if self.stage == Stage::Running {
             self.stage = Stage::Requested;
         }
@@ -113,27 +123,40 @@ impl Stop {
         self.stage = Stage::Killed;
     }
 
-    /// Returns the action that is due.
+    /// Returns the action that is due, and moves to the stage after it.
     pub(super) fn step(&mut self, alive: Alive, now: Instant) -> Option<Action> {
-        let due = self.schedule().filter(|(at, _)| *at <= now).last().map(|(_, action)| action);
-        let action = match (self.stage, alive, due) {
-            (_, _, Some(kill @ Action::Kill(_))) => kill,
-            (Stage::Running, Alive::Others, _) => {
-                self.stage = Stage::Orphans(now.saturating_add(self.grace));
-                return None;
-            }
-            (Stage::Requested | Stage::StepsTerminated, Alive::Others, _) => Action::TerminateAll,
-            _ => due?,
-        };
+        if self.stage == Stage::Running && alive == Alive::Others {
+            self.stage = Stage::Orphans(now.saturating_add(self.grace));
+            return None;
+        }
+
+        let action = self.due_action(alive, now)?;
         self.stage = match action {
             Action::TerminateSteps => Stage::StepsTerminated,
             Action::TerminateAll | Action::TerminateOrphans => Stage::AllTerminated,
             Action::Kill(_) => Stage::Killed,
         };
+
+        // Only the service may take unlimited time, and not the processes that it has left.
         if self.limit.is_none() {
             self.limit_to("--grace", self.grace, now);
         }
         Some(action)
+    }
+
+    /// The hardest action that is due.
+    fn due_action(&self, alive: Alive, now: Instant) -> Option<Action> {
+        let scheduled = self.schedule().filter(|(at, _)| *at <= now).map(|(_, action)| action).last();
+        if matches!(scheduled, Some(Action::Kill(_))) {
+            return scheduled;
+        }
+
+        // A service that has exited stops no more workers, so waiting for the schedule would gain nothing.
+        if alive == Alive::Others && matches!(self.stage, Stage::Requested | Stage::StepsTerminated) {
+            return Some(Action::TerminateAll);
+        }
+
+        scheduled
     }
 
     /// The time at which the next action is due, unless a process exits before.
@@ -147,6 +170,7 @@ impl Stop {
             self.limit.map(|limit| (limit.end.saturating_sub(limit.length / 2), Action::TerminateSteps));
         let all = self.limit.map(|limit| (limit.end.saturating_sub(limit.last_part()), Action::TerminateAll));
         let kill = self.limit.map(|limit| (limit.end, Action::Kill(limit)));
+
         let actions = match self.stage {
             Stage::Orphans(until) => [Some((until, Action::TerminateOrphans)), all, kill],
             Stage::Requested => [steps, all, kill],
@@ -157,9 +181,14 @@ impl Stop {
         actions.into_iter().flatten()
     }
 
+    /// Sets the time limit, unless the present one ends no later.
     fn limit_to(&mut self, option: &'static str, length: Duration, now: Instant) {
-        let new = Limit { end: now.saturating_add(length), length, option };
-        self.limit = self.limit.into_iter().chain([new]).min_by_key(|limit| limit.end);
+        let end = now.saturating_add(length);
+        if self.limit.is_some_and(|limit| limit.end <= end) {
+            return;
+        }
+
+        self.limit = Some(Limit { end, length, option });
     }
 }
 

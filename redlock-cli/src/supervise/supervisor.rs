@@ -82,59 +82,43 @@ impl Job {
     ) -> io::Result<Outcome> {
         let mut watch = Some(Box::pin(watch));
         let mut children = signal(SignalKind::child())?;
-        let Started { group, terminal, listener } = self.start(lease.token(), keeper.front_group())?;
-        keeper.send(&ToFront::Started(group.as_raw_pid()));
-        let mut supervisor = Supervisor {
-            lease,
-            margins,
-            stop: Stop::new(margins.grace, keeper.stop_timeout()),
-            keeper,
-            group,
-            terminal,
-            listener,
-            group_signals: SignalSet::default(),
-            has_front: true,
-            is_unattended: false,
-            interrupted_at: None,
-            leaves_services: self.leaves_services,
-            exit_code: None,
-            reason: EndReason::Normal,
-            killer: descendants::Killer::default(),
-            unkillable: Vec::new(),
-            is_given_up: false,
-            was_cut_off: false,
-            was_stop_requested: false,
-            fatal_signals: SignalSet::default(),
-            service: Vec::new(),
-            steps: Vec::new(),
-            terminated: Vec::new(),
-            stop_signal: None,
-            is_suspending: false,
-            max_time: self.max_time.map(|length| (Instant::now().saturating_add(length), length)),
-            has_timed_out: false,
-        };
-        let mut is_lost = false;
-        let mut is_late = false;
-        while (supervisor.reap() || supervisor.listener.is_some()) && !supervisor.is_given_up {
+        let mut supervisor = Supervisor::start(self, lease, margins, keeper)?;
+
+        // Both events stay ready once they have happened, so each is handled only once.
+        let mut awaits_loss = true;
+        let mut awaits_kill_margin = true;
+
+        loop {
+            let has_processes = supervisor.reap();
+            let has_ended = !has_processes && supervisor.listener.is_none();
+            if has_ended || supervisor.is_given_up {
+                return Ok(supervisor.finish());
+            }
+
             supervisor.advance();
-            if watch.take_if(|_| supervisor.stop.stage() != Stage::Running).is_some() {
+            if watch.is_some() && supervisor.stop.stage() != Stage::Running {
+                watch = None;
                 supervisor.keeper.send(&ToFront::Stopping);
             }
+
             let pause = supervisor.pause();
             let may_warn = supervisor.reason == EndReason::Normal && supervisor.stop.stage() != Stage::Killed;
+
+            // The events of the lease come first, so that no flood of signals can delay them.
             tokio::select! {
                 biased;
-                reason = lease.lost(), if !is_lost => {
-                    is_lost = true;
+                reason = lease.lost(), if awaits_loss => {
+                    awaits_loss = false;
                     if reason == Some(LostReason::Revoked) {
-                        is_late = true;
+                        // Others stay out until the validity ends. The time limit of the stop kills before that.
+                        awaits_kill_margin = false;
                         supervisor.stop_before_expiry(reason, "the lock was revoked; stopping the command");
                     } else {
                         supervisor.kill_all(EndReason::LockLost(reason));
                     }
                 }
-                () = lease.at_risk(margins.kill), if !is_late => {
-                    is_late = true;
+                () = lease.at_risk(margins.kill), if awaits_kill_margin => {
+                    awaits_kill_margin = false;
                     supervisor.kill_all(EndReason::LockLost(None));
                 }
                 () = lease.at_risk(margins.terminate()), if may_warn => {
@@ -142,7 +126,8 @@ impl Job {
                     supervisor.stop_before_expiry(None, warning);
                     supervisor.report_renewal_error();
                 }
-                Some(received) = async { Some(supervisor.listener.as_mut()?.next().await) } => match received {
+
+                received = or_pending(supervisor.listener.as_mut().map(Listener::next)) => match received {
                     Some(signal) => supervisor.handle_terminal_signal(signal),
                     None => supervisor.listener = None,
                 },
@@ -151,16 +136,24 @@ impl Job {
                     None => supervisor.front_died(),
                 },
                 _ = children.recv() => {}
-                Some(why) = async { Some(watch.as_mut()?.await) } => {
+                why = or_pending(watch.as_mut()) => {
                     supervisor.stop_with(Cause::Failure, format!("{why}; stopping the command"));
                 }
                 () = sleep(pause) => {}
             }
         }
-        Ok(supervisor.finish())
     }
 }
 
+/// Awaits the future. Never completes if there is none.
+async fn or_pending<T>(future: Option<impl Future<Output = T>>) -> T {
+    match future {
+        Some(future) => future.await,
+        None => std::future::pending().await,
+    }
+}
+
+/// The state of one run of the command.
 struct Supervisor<'a, L> {
     lease: &'a L,
     margins: Margins,
@@ -172,11 +165,13 @@ struct Supervisor<'a, L> {
     listener: Option<Listener>,
     /// The signals that last went to the command's whole group.
     group_signals: SignalSet,
+    /// Whether the front is alive.
     has_front: bool,
     /// Whether the terminal or the front is gone, so that nobody would notice a stop that never ends.
     is_unattended: bool,
     /// The time of the latest request to stop, if that was a key.
     interrupted_at: Option<Instant>,
+    /// Whether processes may outlive the command (`--close`). A forced stop ends that.
     leaves_services: bool,
     /// Known once the command itself has ended.
     exit_code: Option<u8>,
@@ -206,19 +201,58 @@ struct Supervisor<'a, L> {
     has_timed_out: bool,
 }
 
-impl<L: Lease> Supervisor<'_, L> {
+impl<'a, L: Lease> Supervisor<'a, L> {
+    /// Starts the command, and reports its process id to the front.
+    fn start(job: &Job, lease: &'a L, margins: Margins, keeper: &'a mut Keeper) -> io::Result<Self> {
+        let Started { group, terminal, listener } = job.start(lease.token(), keeper.front_group())?;
+        keeper.send(&ToFront::Started(group.as_raw_pid()));
+
+        Ok(Self {
+            lease,
+            margins,
+            stop: Stop::new(margins.grace, keeper.stop_timeout()),
+            keeper,
+            group,
+            terminal,
+            listener,
+            group_signals: SignalSet::default(),
+            has_front: true,
+            is_unattended: false,
+            interrupted_at: None,
+            leaves_services: job.leaves_services,
+            exit_code: None,
+            reason: EndReason::Normal,
+            killer: descendants::Killer::default(),
+            unkillable: Vec::new(),
+            is_given_up: false,
+            was_cut_off: false,
+            was_stop_requested: false,
+            fatal_signals: SignalSet::default(),
+            service: Vec::new(),
+            steps: Vec::new(),
+            terminated: Vec::new(),
+            stop_signal: None,
+            is_suspending: false,
+            max_time: job.max_time.map(|length| (Instant::now().saturating_add(length), length)),
+            has_timed_out: false,
+        })
+    }
+
     /// Collects every process that has ended. Returns whether one is left that must be waited for.
     fn reap(&mut self) -> bool {
         loop {
             match wait(WaitOptions::NOHANG | WaitOptions::UNTRACED) {
                 Ok(Some((pid, status))) => self.child_changed(pid, status),
                 Err(Errno::INTR) => {}
-                Ok(None) => return !(self.leaves_services && self.exit_code.is_some()),
+                // Children still run. With `--close`, only the command itself is waited for.
+                Ok(None) => return self.exit_code.is_none() || !self.leaves_services,
+                // No child is left.
                 Err(_) => return false,
             }
         }
     }
 
+    /// Handles the suspension of any child, and the end of the command itself.
     fn child_changed(&mut self, child: Pid, status: WaitStatus) {
         if let Some(signal) = status.stopping_signal().and_then(Signal::from_named_raw) {
             return self.child_stopped(child, signal);
@@ -256,33 +290,53 @@ impl<L: Lease> Supervisor<'_, L> {
 
     /// Does what is due by now.
     fn advance(&mut self) {
+        // The front kills everything at this deadline, in case this process hangs.
         if self.lease.is_valid() && self.unkillable.is_empty() {
-            self.keeper.set_until(self.lease.valid_until().saturating_sub(self.margins.front_kill()));
+            let deadline = self.lease.valid_until().saturating_sub(self.margins.front_kill());
+            self.keeper.set_until(deadline);
         }
-        if let Some((_, length)) = self.max_time.take_if(|(deadline, _)| Instant::now() >= *deadline)
-            && self.stop.is_up_to_service()
-            && (self.exit_code.is_none() || self.stop_signal.is_some())
-        {
-            self.has_timed_out = true;
-            self.stop_with(
-                Cause::Failure,
-                format!("the command has run for {length:?} (--max-time); stopping it"),
-            );
-        }
+
+        self.enforce_max_time();
         self.advance_stop();
         self.advance_terminal();
     }
 
+    /// Stops a command that has reached `--max-time`.
+    fn enforce_max_time(&mut self) {
+        let Some((deadline, length)) = self.max_time else { return };
+        if Instant::now() < deadline {
+            return;
+        }
+        self.max_time = None;
+
+        // In both cases only left-over processes run, or all have got SIGTERM. They have a limit of their own.
+        let has_exited_by_itself = self.exit_code.is_some() && self.stop_signal.is_none();
+        if has_exited_by_itself || !self.stop.is_up_to_service() {
+            return;
+        }
+
+        self.has_timed_out = true;
+        self.stop_with(
+            Cause::Failure,
+            format!("the command has run for {length:?} (--max-time); stopping it"),
+        );
+    }
+
+    /// The longest time until [`advance`](Self::advance) must run again.
     fn pause(&self) -> Duration {
-        let is_calm =
-            self.stop.is_up_to_service() && self.exit_code.is_none() && self.reason == EndReason::Normal;
-        let interval = if is_calm && !self.terminal.is_pending() {
-            self.margins.check_interval()
-        } else {
-            POLL_INTERVAL
-        };
-        let deadlines = self.stop.deadline().into_iter().chain(self.max_time.map(|(deadline, _)| deadline));
-        deadlines.map(|deadline| deadline.saturating_since(Instant::now())).fold(interval, Duration::min)
+        // No event reports the end of a grandchild, or that the terminal can move. Both need polling.
+        let is_ending =
+            !self.stop.is_up_to_service() || self.exit_code.is_some() || self.reason != EndReason::Normal;
+        let needs_polling = is_ending || self.terminal.is_pending();
+        let mut pause = if needs_polling { POLL_INTERVAL } else { self.margins.check_interval() };
+
+        if let Some(deadline) = self.stop.deadline() {
+            pause = pause.min(deadline.saturating_since(Instant::now()));
+        }
+        if let Some((deadline, _)) = self.max_time {
+            pause = pause.min(deadline.saturating_since(Instant::now()));
+        }
+        pause
     }
 
     fn report_renewal_error(&mut self) {
@@ -300,26 +354,42 @@ impl<L: Lease> Supervisor<'_, L> {
         }
     }
 
+    /// Returns the terminal to the caller, and notifies the front that the command has ended.
     fn finish(mut self) -> Outcome {
         self.terminal.give_back();
-        if let (Some(reason), EndReason::Normal) = (self.lease.loss(), self.reason) {
+
+        // The lock may have been lost just as the command ended.
+        if let Some(reason) = self.lease.loss()
+            && self.reason == EndReason::Normal
+        {
             self.reason = EndReason::LockLost(Some(reason));
         }
+
         if self.is_given_up {
             self.keeper.warn(descendants::cannot_kill(&self.unkillable));
         }
         self.keeper.set_free();
-        let exit_code = match self.exit_code {
-            _ if self.has_timed_out => exit::TIMED_OUT,
-            Some(code) if code != 0 || self.stop.stage() != Stage::Killed => code,
-            _ => exit::signal_code(Signal::KILL.as_raw()),
-        };
+
         Outcome {
-            exit_code,
+            exit_code: self.final_exit_code(),
             reason: self.reason,
             was_stop_requested: self.was_stop_requested,
             has_survivors: self.is_given_up,
             was_cut_off: self.was_cut_off,
+        }
+    }
+
+    fn final_exit_code(&self) -> u8 {
+        if self.has_timed_out {
+            return exit::TIMED_OUT;
+        }
+
+        let killed = exit::signal_code(Signal::KILL.as_raw());
+        match self.exit_code {
+            // A killed process has not finished its work, so this is no success.
+            Some(0) if self.stop.stage() == Stage::Killed => killed,
+            Some(code) => code,
+            None => killed,
         }
     }
 }

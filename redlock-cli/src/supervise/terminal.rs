@@ -18,11 +18,13 @@ const MAX_SETTLE_TIME: Duration = Duration::from_secs(1);
 /// The reply to a request for the terminal.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum Reply {
+    /// The command's group is in the foreground now, and must be continued.
     Granted,
     /// The caller's job is in the background. The signal is that of the request.
     Refused(Signal),
 }
 
+/// A request for the terminal. At the deadline it is served even if processes are still busy.
 #[derive(Debug, Clone, Copy)]
 struct Request {
     signal: Signal,
@@ -55,6 +57,7 @@ impl Terminal {
         }
     }
 
+    /// Returns the terminal to the caller if the command has it, and continues the paused readers.
     pub(super) fn give_back(&mut self) {
         foreground::pass(Some(self.command), self.caller);
         self.readers = None;
@@ -106,6 +109,8 @@ impl Terminal {
         Some(Reply::Granted)
     }
 
+    /// Whether the command's group and the readers of its output are all idle.
+    ///
     /// ssh and sudo catch the signal and then stop themselves, so an early SIGCONT would be lost. A reader may still be
     /// printing the prompt.
     fn has_settled(&self, all: &[Process]) -> bool {

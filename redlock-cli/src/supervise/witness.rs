@@ -43,10 +43,14 @@ impl Witness {
     pub(super) fn start() -> io::Result<Self> {
         let (ours, theirs) = UnixStream::pair()?;
         ours.set_read_timeout(Some(REPLY_TIMEOUT))?;
+
         let mut program = this_program()?;
-        program.arg("witness").stdin(OwnedFd::from(theirs)).stdout(Stdio::null());
+        program.arg("witness").stdin(OwnedFd::from(theirs)).stdout(Stdio::null()).stderr(Stdio::null());
+        let child = program.spawn()?;
+
         let mut witness = Self::default();
-        witness.process = Some((program.stderr(Stdio::null()).spawn()?, ours));
+        witness.process = Some((child, ours));
+
         // A witness that starts late could not tell whether a signal came before the command did.
         witness.update();
         Ok(witness)
@@ -92,28 +96,32 @@ impl Witness {
         self.recent.contains(signal)
     }
 
+    /// Fetches the signals that the group has got since the last call. Ends a witness that does not reply.
     fn update(&mut self) {
         let Some((_, socket)) = &mut self.process else { return };
-        let mut reply = [0; 8];
-        if socket
-            .write_all(&Pid::as_raw(self.keeper).to_ne_bytes())
-            .and_then(|()| socket.read_exact(&mut reply))
-            .is_err()
-        {
-            return self.end();
+        let Ok(new) = request_signals(socket, self.keeper) else {
+            self.end();
+            return;
+        };
+
+        // SIGSTOP stands for a SIGTSTP that no SIGCONT has followed.
+        if new.contains(Signal::STOP) {
+            self.is_suspended = true;
+        } else if new.contains(Signal::CONT) {
+            self.is_suspended = false;
         }
-        let new = SignalSet::from_mask(u64::from_ne_bytes(reply));
-        self.is_suspended = new.contains(Signal::STOP) || (self.is_suspended && !new.contains(Signal::CONT));
-        for set in [&mut self.seen, &mut self.pending, &mut self.recent] {
-            set.extend(new);
-        }
+
+        self.seen.extend(new);
+        self.pending.extend(new);
+        self.recent.extend(new);
     }
 
+    /// Kills and collects the process.
     fn end(&mut self) {
+        let Some((mut child, _socket)) = self.process.take() else { return };
+
         // The front may have collected it already.
-        if let Some((mut child, _)) = self.process.take()
-            && matches!(child.try_wait(), Ok(None))
-        {
+        if matches!(child.try_wait(), Ok(None)) {
             let _ = child.kill().and_then(|()| child.wait());
         }
     }
@@ -125,24 +133,45 @@ impl Drop for Witness {
     }
 }
 
-/// Replies to each request with the signals since the last reply. Their handlers have run before the read returns.
+/// Sends the keeper's id to the witness, which replies with a mask of signals.
+fn request_signals(socket: &mut UnixStream, keeper: Option<Pid>) -> io::Result<SignalSet> {
+    socket.write_all(&Pid::as_raw(keeper).to_ne_bytes())?;
+
+    let mut reply = [0; 8];
+    socket.read_exact(&mut reply)?;
+    Ok(SignalSet::from_mask(u64::from_ne_bytes(reply)))
+}
+
+/// Runs the witness's own process.
 pub(crate) fn witness() -> ExitCode {
-    let serve = || -> io::Result<()> {
-        signals::record_handled()?;
-        let (mut socket, mut keeper) = (UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?), [0; 4]);
-        socket.set_read_timeout(Some(CHECK_INTERVAL))?;
-        loop {
-            match socket.read_exact(&mut keeper) {
-                Ok(()) => socket.write_all(&signals::take_recorded().to_ne_bytes())?,
-                Err(error) if error.kind() != io::ErrorKind::WouldBlock => return Err(error),
-                Err(_) if process::was_killed(i32::from_ne_bytes(keeper)) => {
-                    let _ = getppid().map(|front| kill_process(front, Signal::CONT));
-                }
-                Err(_) => {}
-            }
-        }
-    };
-    // The front has exited.
+    // An error is the normal end: the front has exited.
     let _ = serve();
     ExitCode::SUCCESS
+}
+
+/// Replies to each request with the signals since the last reply. Their handlers have run before the read returns.
+fn serve() -> io::Result<()> {
+    signals::record_handled()?;
+    let mut socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
+    socket.set_read_timeout(Some(CHECK_INTERVAL))?;
+
+    let mut keeper = [0; 4];
+    loop {
+        match socket.read_exact(&mut keeper) {
+            Ok(()) => socket.write_all(&signals::take_recorded().to_ne_bytes())?,
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                wake_front_if_killed(i32::from_ne_bytes(keeper));
+            }
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+/// Continues the front if the keeper was killed. A suspended front could not kill the command's workers.
+fn wake_front_if_killed(keeper: i32) {
+    if process::was_killed(keeper)
+        && let Some(front) = getppid()
+    {
+        let _ = kill_process(front, Signal::CONT);
+    }
 }

@@ -23,12 +23,18 @@ impl Death {
         let _ = rustix::process::setrlimit(rustix::process::Resource::Core, no_core);
         #[cfg(target_os = "linux")]
         let _ = rustix::process::set_dumpable_behavior(rustix::process::DumpableBehavior::NotDumpable);
-        with_default_action(self.signal, || raise(self.signal, false));
+
+        with_default_action(self.signal, || signal_self(self.signal));
     }
 }
 
-fn raise(signal: Signal, is_for_group: bool) {
-    let _ = if is_for_group { kill_current_process_group(signal) } else { kill_process(getpid(), signal) };
+fn signal_self(signal: Signal) {
+    let _ = kill_process(getpid(), signal);
+}
+
+/// Signals the caller's process group, which includes this process.
+fn signal_own_group(signal: Signal) {
+    let _ = kill_current_process_group(signal);
 }
 
 impl Front {
@@ -43,7 +49,10 @@ impl Front {
     }
 
     fn send(&mut self, signal: Signal, target: Target) {
-        self.resumes += u64::from(signal == Signal::CONT);
+        if signal == Signal::CONT {
+            self.resumes += 1;
+        }
+
         let has_hung_up = self.had_terminal && !foreground::has_terminal();
         self.channel.send(&ToKeeper::Signal(Received { signal, target, has_hung_up }).to_string());
     }
@@ -53,7 +62,9 @@ impl Front {
         let Some(signal) = Signal::from_named_raw(number) else { return };
 
         listener::announce_relay();
-        ignoring(signal, || raise(signal, true));
+        ignoring(signal, || signal_own_group(signal));
+
+        // The witness has got it too. That must not make a later signal count as one to the group.
         self.witness.claim(signal);
     }
 
@@ -65,7 +76,7 @@ impl Front {
         let group = foreground::own_group();
         let is_in_script = foreground::parent_group().is_ok_and(|parent| parent == group);
         if !is_in_script && without_signals(|| foreground::pass_within_job(group, group)) {
-            raise(Signal::CONT, true);
+            signal_own_group(Signal::CONT);
         } else if !foreground::is(group) {
             self.stop(signal, false);
         }
@@ -79,11 +90,15 @@ impl Front {
         if is_outdated || self.witness.was_continued() {
             return;
         }
-        let signal =
-            Signal::from_named_raw(number).filter(|&signal| signal != Signal::STOP).unwrap_or(Signal::TSTP);
-        // The first process of a PID namespace cannot stop itself.
-        if std::process::id() == 1 || self.ignored.contains(signal) || descendants::is_orphaned_group() {
-            // No shell could continue this process. The kernel ignores Ctrl-Z in such a group, so the command goes on too.
+
+        // SIGSTOP to the group would stop the witness too.
+        let signal = match Signal::from_named_raw(number) {
+            Some(Signal::STOP) | None => Signal::TSTP,
+            Some(signal) => signal,
+        };
+
+        if !self.can_suspend(signal) {
+            // The kernel ignores Ctrl-Z for such a process, so the command goes on too.
             if number == Signal::TSTP.as_raw() {
                 self.send(Signal::CONT, Target::Front);
             } else if rule::wants_terminal(signal) {
@@ -91,24 +106,38 @@ impl Front {
             }
             return;
         }
+
         self.suspended_at = Some(resumes);
         self.stop(signal, is_for_group);
     }
 
-    /// Returns when this process is continued.
+    /// Whether the signal would stop this process, and a shell could continue it.
+    fn can_suspend(&self, signal: Signal) -> bool {
+        // The first process of a PID namespace cannot stop itself.
+        if std::process::id() == 1 {
+            return false;
+        }
+
+        !self.ignored.contains(signal) && !descendants::is_orphaned_group()
+    }
+
+    /// Suspends this process, or its whole group. Returns when it is continued.
     fn stop(&mut self, signal: Signal, is_for_group: bool) {
         if is_for_group {
             listener::announce_relay();
         }
 
         with_default_action(signal, || {
-            raise(signal, is_for_group);
             if is_for_group {
+                signal_own_group(signal);
                 self.witness.claim(signal);
+            } else {
+                signal_self(signal);
             }
+
             // The calling script may have been stopped and continued already. A later SIGCONT cancels the stop by itself.
             if self.witness.was_continued() {
-                raise(Signal::CONT, false);
+                signal_self(Signal::CONT);
             }
         });
     }
@@ -117,19 +146,34 @@ impl Front {
     pub(super) fn reclaim_terminal(&self) {
         if without_signals(|| foreground::pass(self.command, foreground::own_group())) {
             // The keeper may have paused readers of the command's output.
-            raise(Signal::CONT, true);
+            signal_own_group(Signal::CONT);
         }
     }
 
     /// The signal to die of instead of exiting with this code. A signal to this process alone is reported by the code.
     pub(super) fn death(&mut self, code: u8) -> Option<Death> {
-        let signal =
-            match Signal::from_named_raw(i32::from(code) - 128).filter(|&signal| rule::is_fatal(signal)) {
-                Some(signal) if self.witness.has_seen(signal) => signal,
-                // Ctrl-C during the release must end a loop too.
-                _ if code != exit::TRY_LATER && self.witness.came_too_late(Signal::INT) => Signal::INT,
-                _ => return None,
-            };
-        (!self.ignored.contains(signal)).then_some(Death { signal })
+        let signal = self.fatal_group_signal(code)?;
+        if self.ignored.contains(signal) {
+            return None;
+        }
+
+        Some(Death { signal })
+    }
+
+    /// The signal to the caller's whole group that has ended the run with this exit code.
+    fn fatal_group_signal(&mut self, code: u8) -> Option<Signal> {
+        if let Some(signal) = Signal::from_named_raw(i32::from(code) - 128)
+            && rule::is_fatal(signal)
+            && self.witness.has_seen(signal)
+        {
+            return Some(signal);
+        }
+
+        // Ctrl-C during the release must end a loop too, but must not hide a lost lock.
+        if code != exit::TRY_LATER && self.witness.came_too_late(Signal::INT) {
+            return Some(Signal::INT);
+        }
+
+        None
     }
 }

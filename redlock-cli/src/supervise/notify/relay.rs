@@ -24,21 +24,25 @@ pub(super) fn start(queue: SyncSender<String>, phase: Option<Arc<Mutex<Phase>>>)
     let name = format!("@redlock/{}/{}", std::process::id(), Instant::now().as_nanos());
     let socket = UnixDatagram::bind_addr(&super::address(name.as_bytes())?)?;
     sockopt::set_socket_passcred(&socket, true)?;
-    super::spawn("relay", move || {
-        loop {
-            match receive(&socket) {
-                Ok(Some(message)) => {
-                    let message = relayed(&message, phase.as_deref());
-                    if !message.is_empty() {
-                        let _ = queue.send(message);
-                    }
-                }
-                Ok(None) | Err(Errno::INTR) => {}
-                Err(_) => return,
-            }
-        }
-    })?;
+
+    super::spawn("relay", move || serve(&socket, &queue, phase.as_deref()))?;
     Ok(name)
+}
+
+/// Relays messages until the socket fails.
+fn serve(socket: &UnixDatagram, queue: &SyncSender<String>, phase: Option<&Mutex<Phase>>) {
+    loop {
+        let received = match receive(socket) {
+            Ok(Some(message)) => message,
+            Ok(None) | Err(Errno::INTR) => continue,
+            Err(_) => return,
+        };
+
+        let message = relayed(&received, phase);
+        if !message.is_empty() {
+            let _ = queue.send(message);
+        }
+    }
 }
 
 /// Waits for a message. `None` if an unrelated process has sent it.
@@ -49,10 +53,16 @@ fn receive(socket: &UnixDatagram) -> Result<Option<String>, Errno> {
     let mut bytes = [0; 4_096];
     let received =
         recvmsg(socket, &mut [IoSliceMut::new(&mut bytes)], &mut ancillary, RecvFlags::CMSG_CLOEXEC)?;
-    let is_ours = ancillary
+
+    let has_trusted_sender = ancillary
         .drain()
         .any(|part| matches!(part, RecvAncillaryMessage::ScmCredentials(sender) if is_trusted(sender)));
-    Ok(is_ours.then(|| String::from_utf8_lossy(bytes.get(..received.bytes).unwrap_or_default()).into_owned()))
+    if !has_trusted_sender {
+        return Ok(None);
+    }
+
+    let message = bytes.get(..received.bytes).unwrap_or_default();
+    Ok(Some(String::from_utf8_lossy(message).into_owned()))
 }
 
 /// Every user can write to an abstract socket. A sender of another user counts only as a process of the command.
@@ -60,18 +70,26 @@ fn is_trusted(sender: UCred) -> bool {
     sender.uid == geteuid() || descendants::find(sender.pid).is_some()
 }
 
+/// Updates the phase with a message of the command, and returns the text for the service manager.
 fn relayed(message: &str, phase: Option<&Mutex<Phase>>) -> String {
-    let mut lines: Vec<&str> = message
-        .lines()
-        .filter(|line| !DROPPED_PREFIXES.iter().any(|start| line.starts_with(start)))
-        .collect();
-    if let Some(mut phase) = phase.map(super::lock) {
+    let mut lines: Vec<&str> = message.lines().filter(|line| !is_dropped(line)).collect();
+
+    if let Some(phase) = phase {
+        let mut phase = super::lock(phase);
         let before = *phase;
-        message.lines().for_each(|line| phase.notified(line, Instant::now()));
+        for line in message.lines() {
+            phase.notified(line, Instant::now());
+        }
+
         // The next ping of either side may take the whole time of the watchdog.
         if *phase != before {
             lines.push("WATCHDOG=1");
         }
     }
+
     lines.join("\n")
+}
+
+fn is_dropped(line: &str) -> bool {
+    DROPPED_PREFIXES.iter().any(|prefix| line.starts_with(prefix))
 }

@@ -13,10 +13,14 @@ pub(super) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(90);
 /// The phase of the command, with its deadline.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Phase {
+    /// No command runs.
     Standby,
+    /// The command has not reported its readiness yet. The front pings until this time.
     Starting(Instant),
+    /// The command must ping itself.
     #[cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "only Linux relays notifications"))]
     Running,
+    /// The command is ending. The front pings until this time.
     Stopping(Instant),
 }
 
@@ -28,27 +32,34 @@ impl Phase {
         }
     }
 
+    /// Records that the command is stopping. A known deadline of the stop is never shortened.
     pub(super) fn stop(&mut self, deadline: Instant) {
-        if !matches!(*self, Self::Stopping(known) if known >= deadline) {
-            *self = Self::Stopping(deadline);
-        }
+        *self = match *self {
+            Self::Stopping(known) => Self::Stopping(known.max(deadline)),
+            _ => Self::Stopping(deadline),
+        };
     }
 
     /// Records a line of the command's notification.
     #[cfg(any(target_os = "linux", test))]
     pub(super) fn notified(&mut self, line: &str, now: Instant) {
-        match (&mut *self, line.split_once('=').unwrap_or_default()) {
-            (Self::Standby | Self::Starting(_), ("READY" | "WATCHDOG", "1")) => *self = Self::Running,
-            (Self::Starting(_) | Self::Running, ("STOPPING", "1")) => {
-                self.stop(now.saturating_add(DEFAULT_TIMEOUT))
+        let Some(assignment) = line.split_once('=') else { return };
+
+        match assignment {
+            ("READY" | "WATCHDOG", "1") if matches!(self, Self::Standby | Self::Starting(_)) => {
+                *self = Self::Running;
             }
-            (Self::Standby, ("EXTEND_TIMEOUT_USEC", _)) => {
+            ("STOPPING", "1") if matches!(self, Self::Starting(_) | Self::Running) => {
+                self.stop(now.saturating_add(DEFAULT_TIMEOUT));
+            }
+            ("EXTEND_TIMEOUT_USEC", micros) => {
+                // The line may have overtaken the keeper's report of the start.
                 self.start(now);
-                self.notified(line, now);
-            }
-            (Self::Starting(deadline) | Self::Stopping(deadline), ("EXTEND_TIMEOUT_USEC", micros)) => {
-                *deadline =
-                    now.saturating_add(Duration::from_micros(micros.parse().unwrap_or(0))).max(*deadline);
+
+                if let Self::Starting(deadline) | Self::Stopping(deadline) = self {
+                    let extension = Duration::from_micros(micros.parse().unwrap_or(0));
+                    *deadline = now.saturating_add(extension).max(*deadline);
+                }
             }
             _ => {}
         }

@@ -17,9 +17,11 @@ impl<L: Lease> Supervisor<'_, L> {
     /// Handles a signal that the front or the listener has received.
     pub(super) fn forward(&mut self, received: Received) {
         let Received { signal, target, .. } = received;
-        let meaning = self.keeper.meaning(received, self.exit_code.is_none().then_some(self.group));
+        let running_command = self.exit_code.is_none().then_some(self.group);
+        let meaning = self.keeper.meaning(received, running_command);
         let is_for_group = self.is_for_group(received);
 
+        // The steps below must know who has this signal already. An earlier one with the same number does not count.
         self.group_signals.take(signal);
         if is_for_group {
             self.group_signals = self.group_signals.with(signal);
@@ -86,12 +88,19 @@ impl<L: Lease> Supervisor<'_, L> {
     /// Sends the signal to those that the rule names, unless they have got it with the group.
     fn signal_recipients(&mut self, received: Received, meaning: Meaning) {
         let signal = received.signal;
+        let is_command_running = self.exit_code.is_none();
+
+        // A key is only for the group, and not for the background jobs of an interactive shell.
+        if is_key(received) && is_command_running {
+            self.signal_command(signal);
+            return;
+        }
+
         match meaning {
-            // A key is only for the group, and not for the background jobs of an interactive shell.
-            _ if is_key(received) && self.exit_code.is_none() => self.signal_command(signal),
             Meaning::Notice | Meaning::Suspend | Meaning::Resume => self.signal_job(signal),
             Meaning::Stop | Meaning::Reload => self.signal_service(signal, meaning),
-            Meaning::Fatal | Meaning::Ignored if self.exit_code.is_none() => self.signal_command(signal),
+            Meaning::Fatal | Meaning::Ignored if is_command_running => self.signal_command(signal),
+            // A service that has outlived the command gets it as it would get a reload.
             Meaning::Fatal | Meaning::Ignored => self.signal_service(signal, Meaning::Reload),
         }
     }
@@ -108,13 +117,17 @@ impl<L: Lease> Supervisor<'_, L> {
 
     /// Stops the processes of a command that died of a forwarded signal. It was probably their wrapper.
     pub(super) fn command_died_of(&mut self, signal: Signal) {
-        let is_fatal = self.stop.stage() == Stage::Running && self.fatal_signals.contains(signal);
-        // A shell with an exit trap catches the signal, and then dies of it.
-        let was_wrapper =
-            self.stop.is_up_to_service() && self.stop_signal == Some(signal) && self.service.is_empty();
-        if is_fatal || was_wrapper {
-            let signal = if is_fatal { Signal::TERM } else { signal };
-            self.was_stop_requested |= is_fatal;
+        // A signal such as SIGUSR1 becomes a request to stop only now. The other processes get the usual one.
+        if self.stop.stage() == Stage::Running && self.fatal_signals.contains(signal) {
+            self.was_stop_requested = true;
+            self.begin_stop(Cause::Signal, Signal::TERM);
+            self.signal_service(Signal::TERM, Meaning::Stop);
+            return;
+        }
+
+        // A shell with an exit trap catches the signal, and then dies of it. It was mistaken for the service.
+        let was_only_recipient = self.stop_signal == Some(signal) && self.service.is_empty();
+        if was_only_recipient && self.stop.is_up_to_service() {
             self.begin_stop(Cause::Signal, signal);
             self.signal_service(signal, Meaning::Stop);
         }
@@ -124,29 +137,44 @@ impl<L: Lease> Supervisor<'_, L> {
     fn signal_service(&mut self, signal: Signal, meaning: Meaning) {
         let tree = self.processes();
         let Recipients { mut wrappers, service } = self.recipients(&tree, signal, meaning);
+
         if service.is_empty() {
-            self.terminated.extend(self.command_in(&tree).filter(|_| signal == Signal::TERM).cloned());
-            return self.signal_command(signal);
+            if let Some(command) = self.command_in(&tree)
+                && signal == Signal::TERM
+            {
+                self.terminated.push(command.clone());
+            }
+            self.signal_command(signal);
+            return;
         }
+
+        // A wrapper without a handler could die of a reload signal.
         if meaning == Meaning::Reload {
             wrappers.clear();
         }
+
         for process in wrappers.into_iter().chain(service) {
-            if self.deliver(process, signal) && signal == Signal::TERM {
+            let is_delivered = self.deliver(process, signal);
+            if is_delivered && signal == Signal::TERM {
                 self.terminated.push(process.clone());
             }
         }
     }
 
+    /// Finds the service and its wrappers: from the command down, or after its exit among the processes that it has left.
     pub(super) fn recipients<'a>(
         &self,
         tree: &'a [Process],
         signal: Signal,
         meaning: Meaning,
     ) -> Recipients<'a> {
+        if self.leaves_services && meaning == Meaning::Stop {
+            // With `--close`, the processes behind the command are meant to go on.
+            return Recipients::default();
+        }
+
         let search = Search { tree, signal, meaning, is_shell: Process::is_shell };
         match self.exit_code {
-            _ if self.leaves_services && meaning == Meaning::Stop => Recipients::default(),
             None => search.under(self.command_in(tree)),
             Some(_) => search.under(roots(tree)),
         }
@@ -154,20 +182,30 @@ impl<L: Lease> Supervisor<'_, L> {
 
     /// The running command. It may survive a signal without a handler, if it uses `sigwait` or `signalfd`.
     pub(super) fn command_in<'a>(&self, tree: &'a [Process]) -> Option<&'a Process> {
-        roots(tree).find(|process| self.exit_code.is_none() && process.local_pid() == Some(self.group))
+        if self.exit_code.is_some() {
+            return None;
+        }
+
+        roots(tree).find(|process| process.local_pid() == Some(self.group))
     }
 
+    /// Signals the command itself, unless it has got the signal with its group.
     pub(super) fn signal_command(&self, signal: Signal) {
-        let has_received =
-            self.group_signals.contains(signal) && process::group_of(self.group) == Some(self.group);
+        // The command may have moved to another group.
+        if self.group_signals.contains(signal) && process::group_of(self.group) == Some(self.group) {
+            return;
+        }
+
         // Once the command was waited for, its process id may be used again.
-        if self.exit_code.is_none() && !has_received {
+        if self.exit_code.is_none() {
             let _ = kill_process(self.group, signal);
         }
     }
 
+    /// Signals the command's process group.
     pub(super) fn signal_group(&self, signal: Signal) {
-        // The same holds for the group. But where descendants cannot be found, it is the only way to reach them.
+        // After the command's exit, the group's id may be used again. Only Linux can check that. Elsewhere the group
+        // is the only way to reach the descendants.
         if self.exit_code.is_none() || !cfg!(target_os = "linux") {
             let _ = kill_process_group(self.group, signal);
         } else {
@@ -194,6 +232,7 @@ fn is_key(received: Received) -> bool {
     received.target != Target::Front && matches!(received.signal, Signal::INT | Signal::QUIT)
 }
 
+/// The processes whose parent is not in the tree: the command, and orphans.
 fn roots(tree: &[Process]) -> impl Iterator<Item = &Process> {
     tree.iter().filter(|process| !tree.iter().any(|parent| parent.pid == process.parent))
 }

@@ -68,12 +68,14 @@ impl<L: Lease> Supervisor<'_, L> {
         }
     }
 
+    /// Starts the listener if the running command has none. The caller would miss the keys once the command has the terminal.
     fn ensure_listener(&mut self) {
         if self.listener.is_none() && self.exit_code.is_none() {
             self.listener = Listener::start(self.group).ok();
         }
     }
 
+    /// Whether the job may stay suspended: a front can resume it, its lock is not lost, and it still stops its own workers.
     fn may_be_suspended(&self) -> bool {
         self.has_front && self.stop.is_up_to_service() && self.reason == EndReason::Normal
     }
@@ -94,10 +96,14 @@ impl<L: Lease> Supervisor<'_, L> {
         self.keeper.report_stop(signal.as_raw());
     }
 
+    /// Serves the command's request for the terminal. A job in the background is suspended instead.
     pub(super) fn advance_terminal(&mut self) {
         // A grant would continue the command of a suspended job.
-        if self.is_suspending && self.terminal.cancel_request() {
-            self.suspend_front(Signal::TSTP);
+        if self.is_suspending {
+            let had_request = self.terminal.cancel_request();
+            if had_request {
+                self.suspend_front(Signal::TSTP);
+            }
         }
 
         match self.terminal.poll() {
@@ -138,6 +144,7 @@ impl<L: Lease> Supervisor<'_, L> {
         self.resume_stopped();
     }
 
+    /// Returns the terminal, and lends it only on request from now on.
     pub(super) fn leave_terminal_to_caller(&mut self) {
         self.terminal.set_shared();
         self.terminal.give_back();

@@ -15,7 +15,9 @@ impl<L: Lease> Supervisor<'_, L> {
     /// Takes the step that is due.
     pub(super) fn advance_stop(&mut self) {
         if self.stop.stage() == Stage::Killed {
-            return drop(self.kill_all(EndReason::Normal));
+            // A process may have started another one just before its death.
+            self.kill_all(EndReason::Normal);
+            return;
         }
 
         // The listener may yet report a key that has ended the command. The other processes are no orphans then.
@@ -29,30 +31,15 @@ impl<L: Lease> Supervisor<'_, L> {
             self.stop.limit_wait(Instant::now());
         }
 
-        match self.stop.step(if is_serving { Alive::Service } else { Alive::Others }, Instant::now()) {
-            None => {}
-            Some(Action::TerminateSteps) => {
-                let steps = std::mem::take(&mut self.steps);
-                self.terminate(&steps);
-                self.service.extend(steps);
+        let alive = if is_serving { Alive::Service } else { Alive::Others };
+        let Some(action) = self.stop.step(alive, Instant::now()) else { return };
+        match action {
+            Action::TerminateSteps => self.terminate_steps(),
+            Action::TerminateAll => {
+                self.terminate_all();
             }
-            Some(Action::TerminateAll) => drop(self.terminate_all()),
-            Some(Action::TerminateOrphans) => {
-                let left = self.terminate_all().join(", ");
-                if !left.is_empty() {
-                    self.keeper.warn(format!(
-                        "the command has ended, and left running: {left}. Stopping these processes, \
-                         because they may rely on the lock; `redlock run --close` leaves them running"
-                    ));
-                }
-            }
-            Some(Action::Kill(Limit { length, option, .. })) => {
-                let killed = self.kill_all(EndReason::Normal).join(", ");
-                let colon = if killed.is_empty() { "" } else { ": " };
-                self.keeper.warn(format!(
-                    "the command has not ended {length:?} after the request to stop ({option}); killing it{colon}{killed}"
-                ));
-            }
+            Action::TerminateOrphans => self.terminate_orphans(),
+            Action::Kill(limit) => self.kill_at_limit(limit),
         }
     }
 
@@ -62,21 +49,33 @@ impl<L: Lease> Supervisor<'_, L> {
         let is_first = self.stop.stage() == Stage::Running;
         self.stop.request(cause, Instant::now());
         self.stop_signal = Some(signal);
+
         let tree = self.processes();
-        let service = self.recipients(&tree, signal, Meaning::Stop).service;
+        let mut service = self.recipients(&tree, signal, Meaning::Stop).service;
+
         // Later processes may belong to the clean-up.
         if is_first {
             self.steps = steps(&tree, &service, Reach::All, Process::is_shell).into_iter().cloned().collect();
         }
-        // A signal to the whole group has asked each process in it.
-        let asked: Vec<_> = tree
-            .iter()
-            .filter(|process| cause == Cause::Signal && self.has_received(process, signal))
-            .collect();
-        self.terminated.extend(asked.iter().copied().filter(|_| signal == Signal::TERM).cloned());
-        let service =
-            service.into_iter().chain(asked.into_iter().filter(|process| !process.ignored.contains(signal)));
-        self.service.extend(service.filter(|process| process.local_pid() != Some(self.group)).cloned());
+
+        // A signal to the whole group is a request to each process in it.
+        if cause == Cause::Signal {
+            for process in &tree {
+                if !self.has_received(process, signal) {
+                    continue;
+                }
+                if signal == Signal::TERM {
+                    self.terminated.push(process.clone());
+                }
+                if !process.ignored.contains(signal) {
+                    service.push(process);
+                }
+            }
+        }
+
+        // The command itself needs no entry, because its exit code shows its end.
+        service.retain(|process| process.local_pid() != Some(self.group));
+        self.service.extend(service.into_iter().cloned());
         tree
     }
 
@@ -84,28 +83,68 @@ impl<L: Lease> Supervisor<'_, L> {
     pub(super) fn stop_with(&mut self, cause: Cause, warning: impl Into<String>) {
         self.keeper.warn(warning);
         self.leaves_services = false;
+
         let tree = self.begin_stop(cause, Signal::TERM);
         let Recipients { wrappers, service } = self.recipients(&tree, Signal::TERM, Meaning::Stop);
         if service.is_empty() {
-            match self.command_in(&tree) {
-                Some(command) => drop(self.terminate([command])),
-                None => self.signal_command(Signal::TERM),
-            }
+            self.terminate_command(&tree);
         }
-        let mut current = steps(&tree, &service, Reach::Foreground, Process::is_shell);
-        // A script that was asked before may be cleaning up.
+
+        // A script that has got SIGTERM before may be cleaning up. Steps that it has started since are spared.
+        let mut current_steps = steps(&tree, &service, Reach::Foreground, Process::is_shell);
         if service.iter().any(|process| self.was_terminated(process)) {
-            current.retain(|step| self.steps.iter().any(|known| known.is(step)));
+            current_steps.retain(|step| self.steps.iter().any(|known| known.is(step)));
         }
-        self.service.extend(current.iter().copied().cloned());
-        self.terminate(wrappers.into_iter().chain(service).chain(current));
+        self.service.extend(current_steps.iter().copied().cloned());
+
+        self.terminate(wrappers.into_iter().chain(service).chain(current_steps));
         self.resume_stopped();
+    }
+
+    /// Sends SIGTERM to the command itself, even if the tree does not show it.
+    fn terminate_command(&mut self, tree: &[Process]) {
+        if let Some(command) = self.command_in(tree) {
+            self.terminate([command]);
+        } else {
+            self.signal_command(Signal::TERM);
+        }
     }
 
     /// Stops the command within the lock's validity. Others get the lock only after that.
     pub(super) fn stop_before_expiry(&mut self, reason: Option<LostReason>, warning: &str) {
         self.set_reason(EndReason::LockLost(reason));
-        self.stop_with(Cause::LockEnds(self.lease.valid_until().saturating_sub(self.margins.kill)), warning);
+
+        let deadline = self.lease.valid_until().saturating_sub(self.margins.kill);
+        self.stop_with(Cause::LockEnds(deadline), warning);
+    }
+
+    /// Interrupts the steps of scripts, so that their traps can run. The stop then waits for these steps too.
+    fn terminate_steps(&mut self) {
+        let steps = std::mem::take(&mut self.steps);
+        self.terminate(&steps);
+        self.service.extend(steps);
+    }
+
+    fn terminate_orphans(&mut self) {
+        let left = self.terminate_all().join(", ");
+        if left.is_empty() {
+            return;
+        }
+
+        self.keeper.warn(format!(
+            "the command has ended, and left running: {left}. Stopping these processes, \
+             because they may rely on the lock; `redlock run --close` leaves them running"
+        ));
+    }
+
+    fn kill_at_limit(&mut self, limit: Limit) {
+        let killed = self.kill_all(EndReason::Normal).join(", ");
+
+        let Limit { length, option, .. } = limit;
+        let colon = if killed.is_empty() { "" } else { ": " };
+        self.keeper.warn(format!(
+            "the command has not ended {length:?} after the request to stop ({option}); killing it{colon}{killed}"
+        ));
     }
 
     fn was_terminated(&self, process: &Process) -> bool {
@@ -116,7 +155,11 @@ impl<L: Lease> Supervisor<'_, L> {
     fn terminate<'p>(&mut self, processes: impl IntoIterator<Item = &'p Process>) -> Vec<String> {
         let mut names = Vec::new();
         for process in processes {
-            if !self.was_terminated(process) && process.send(Signal::TERM).is_ok() {
+            if self.was_terminated(process) {
+                continue;
+            }
+
+            if process.send(Signal::TERM).is_ok() {
                 self.terminated.push(process.clone());
                 names.push(process.to_string());
             }
@@ -124,11 +167,15 @@ impl<L: Lease> Supervisor<'_, L> {
         names
     }
 
+    /// Sends SIGTERM to every process that has not got it yet, and returns their names.
     fn terminate_all(&mut self) -> Vec<String> {
         self.leaves_services = false;
+
+        // Only Linux shows the single processes.
         if !cfg!(target_os = "linux") {
             self.signal_group(Signal::TERM);
         }
+
         let names = self.terminate(&self.processes());
         self.resume_stopped();
         names
@@ -167,6 +214,17 @@ impl<L: Lease> Supervisor<'_, L> {
         if is_new_loss {
             self.report_renewal_error();
         }
+
+        // Waiting for processes that cannot be killed helps only while the lock keeps others out.
+        self.record_unkillable(refused);
+        let has_only_unkillable = !self.unkillable.is_empty() && signalled.is_empty();
+        self.is_given_up = has_only_unkillable && !self.lease.is_valid();
+
+        signalled.iter().filter(|process| !self.is_listener(process)).map(Process::to_string).collect()
+    }
+
+    /// Records the processes that have refused SIGKILL, and reports the first refusal.
+    fn record_unkillable(&mut self, refused: Vec<String>) {
         if !refused.is_empty() && self.unkillable.is_empty() {
             // The front could not kill them either, and would believe that the keeper is dead.
             self.keeper.set_free();
@@ -174,9 +232,7 @@ impl<L: Lease> Supervisor<'_, L> {
                 self.keeper.warn(format!("cannot kill {}; keeping the lock meanwhile", refused.join(", ")));
             }
         }
-        self.unkillable = refused;
-        self.is_given_up = !self.unkillable.is_empty() && signalled.is_empty() && !self.lease.is_valid();
 
-        signalled.iter().filter(|process| !self.is_listener(process)).map(Process::to_string).collect()
+        self.unkillable = refused;
     }
 }
