@@ -20,23 +20,29 @@ use crate::{atomic_file, exit, output};
 /// The longest validity of a report. Much longer than the time between two writes, because a machine may be busy.
 pub(crate) const MAX_VALIDITY: Duration = Duration::from_secs(10);
 
+/// The start of the optional last part of the line.
 const USED_PRIORITY: &str = " used-priority=";
 
 /// The state of a candidate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum State {
+    /// Waits to lead.
     Standby,
-    /// It leads, and no check has passed yet.
+    /// Leads, and no check has passed yet.
     Starting,
-    /// It leads, and runs its command.
+    /// Leads, and runs its command.
     Leading,
-    /// It leads, and its command is ending.
+    /// Leads, and its command is ending.
     Stopping,
     /// The check has failed, for this reason.
     Stalled(String),
+    /// The leadership was lost, and the command has not ended.
     Overdue,
+    /// The nodes refuse the login or the settings.
     Refused,
+    /// The client no longer renews the leadership.
     Wedged,
+    /// The candidate has exited, or is about to.
     Ended,
 }
 
@@ -68,7 +74,11 @@ impl fmt::Display for Report {
             State::Ended => "ended",
         };
         f.write_str(text)?;
-        self.used_priority.map_or(Ok(()), |priority| write!(f, "{USED_PRIORITY}{priority}"))
+
+        if let Some(priority) = self.used_priority {
+            write!(f, "{USED_PRIORITY}{priority}")?;
+        }
+        Ok(())
     }
 }
 
@@ -88,17 +98,17 @@ impl Report {
             ("ended", _) => State::Ended,
             _ => return None,
         };
-        Some(Self {
-            until: Instant::from_nanos(until.parse().ok()?),
-            state,
-            used_priority: used_priority.parse().ok(),
-        })
+
+        let until = Instant::from_nanos(until.parse().ok()?);
+        Some(Self { until, state, used_priority: used_priority.parse().ok() })
     }
 
     pub(crate) fn read(file: &Path) -> Result<Self, String> {
+        let file = File::open(file).map_err(|error| error.to_string())?;
         // The limit is for files that are no health files.
-        let text = File::open(file).and_then(|file| io::read_to_string(file.take(4_096)));
-        Self::parse(&text.map_err(|error| error.to_string())?)
+        let text = io::read_to_string(file.take(4_096)).map_err(|error| error.to_string())?;
+
+        Self::parse(&text)
             .ok_or_else(|| "this is not a health file; give the path of --health-file".to_owned())
     }
 
@@ -118,6 +128,8 @@ impl Report {
             State::Wedged => Err("the leadership is not renewed any more"),
             State::Ended => return Err("the candidate has ended".to_owned()),
         };
+
+        // A failed check and the end stay true. Any other state counts only while the report is valid.
         if now >= self.until {
             let ago = now.saturating_since(self.until);
             return Err(format!("the candidate has not written it in time; it expired {ago:.0?} ago"));
@@ -130,19 +142,21 @@ impl Report {
 
     /// As [`role`](Self::role), but only a leader that runs its command passes.
     fn leading(&self, now: Instant) -> Result<&'static str, String> {
-        match (self.role(now)?, &self.state) {
-            (role, State::Starting | State::Leading) => Ok(role),
-            (_, State::Stopping) => Err("the leader is stopping".to_owned()),
+        let role = self.role(now)?;
+        match self.state {
+            State::Starting | State::Leading => Ok(role),
+            State::Stopping => Err("the leader is stopping".to_owned()),
             _ => Err("the candidate is a standby".to_owned()),
         }
     }
 
     /// As [`leading`](Self::leading), but only after a good check.
     fn ready(&self, now: Instant) -> Result<&'static str, String> {
-        match (self.leading(now)?, &self.state) {
-            (_, State::Starting) => Err("the leader is starting, and no check has passed yet".to_owned()),
-            (role, _) => Ok(role),
+        let role = self.leading(now)?;
+        if self.state == State::Starting {
+            return Err("the leader is starting, and no check has passed yet".to_owned());
         }
+        Ok(role)
     }
 }
 

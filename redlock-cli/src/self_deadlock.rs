@@ -3,7 +3,7 @@
 use std::env;
 use std::os::unix::ffi::OsStrExt as _;
 
-use redlock::{LockName, Locks};
+use redlock::{LockName, LockView, Locks};
 
 use crate::environment::LOCK_NAME;
 use crate::log;
@@ -11,20 +11,33 @@ use crate::supervise;
 
 /// Warns if this process runs under the very lock that it waits for: the wait would never end.
 pub(crate) async fn warn_of_self_deadlock(locks: &Locks, name: &LockName, is_reader: bool, advice: &str) {
-    if env::var_os(LOCK_NAME).is_none_or(|outer| outer.as_bytes() != name.as_bytes()) {
+    let Some(outer_lock) = env::var_os(LOCK_NAME) else { return };
+    if outer_lock.as_bytes() != name.as_bytes() {
         return;
     }
+
     let Ok(view) = locks.look(name).await else { return };
+    let Some(pid) = blocking_ancestor(&view, is_reader) else { return };
+    log::info(format_args!(
+        "waits for itself: it runs under {name} already, which `redlock run` (pid {pid}) holds until this ends; \
+         {advice}"
+    ));
+}
+
+/// The id of an ancestor of this process whose hold keeps it out.
+fn blocking_ancestor(view: &LockView, is_reader: bool) -> Option<u32> {
     // A reader yields to a waiting writer, which waits for the outer reader.
-    let can_join = is_reader && view.waiters().unwrap_or(0) == 0;
-    let blockers =
-        view.holder().into_iter().chain(view.readers()).filter(|holding| !can_join || holding.readers == 0);
-    if let Some(pid) =
-        blockers.filter_map(|holding| holding.holder?.pid).find(|&pid| supervise::is_ancestor(pid))
-    {
-        log::info(format_args!(
-            "waits for itself: it runs under {name} already, which `redlock run` (pid {pid}) holds until this ends; \
-             {advice}"
-        ));
+    let can_join_readers = is_reader && view.waiters().unwrap_or(0) == 0;
+
+    for holding in view.holder().into_iter().chain(view.readers()) {
+        if can_join_readers && holding.readers > 0 {
+            continue;
+        }
+
+        let Some(pid) = holding.holder.and_then(|holder| holder.pid) else { continue };
+        if supervise::is_ancestor(pid) {
+            return Some(pid);
+        }
     }
+    None
 }

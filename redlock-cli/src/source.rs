@@ -21,6 +21,9 @@ use crate::supervise::Margins;
 /// The library's default `maxExpiration`.
 pub(crate) const DEFAULT_MAX_TTL: Duration = Duration::from_secs(30);
 
+/// How long the shutdown of a client waits for its last releases.
+pub(crate) const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// The variable that stands for `--max-ttl`.
 const MAX_EXPIRATION: &str = "REDLOCK_MAX_EXPIRATION";
 

@@ -22,7 +22,7 @@ use tokio::time::{sleep, timeout};
 use crate::duration;
 use crate::exit::{self, CliError};
 use crate::health::{self, State};
-use crate::source::LockSource;
+use crate::source::{LockSource, SHUTDOWN_TIMEOUT};
 use crate::supervise::{self, EndReason, Job, Keeper, Margins, Outcome, SignalArgs, Workload};
 use crate::telemetry::{TelemetryArgs, warnings};
 use check::CheckArgs;
@@ -31,7 +31,9 @@ use reporter::Reporter;
 
 /// The pause before the next campaign. After a resignation it lets another candidate win.
 const CAMPAIGN_PAUSE: Duration = Duration::from_secs(1);
-/// For how many such pauses in a row the nodes may refuse the settings of a candidate.
+/// The pause between two checks of the client's health.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// In how many such checks in a row the nodes may refuse the settings of a candidate.
 const MAX_REFUSALS: u32 = 4;
 
 /// Run a command while this process is the leader
@@ -109,17 +111,18 @@ pub(crate) fn run(args: &Args) -> ExitCode {
     if let Some(file) = &args.probe {
         return health::probe(file);
     }
+
     args.telemetry.start_log(args.verbose);
-    match args.election_name().and_then(|_| args.check.validate()) {
-        Ok(()) if args.value.as_ref().is_some_and(|value| value.len() > Term::MAX_VALUE_BYTES) => {
-            let most = Term::MAX_VALUE_BYTES;
-            CliError::Usage(format!("--value: the text has more than {most} bytes; shorten it")).report()
-        }
-        Ok(()) => supervise::front(&args.signals, Workload::Service, || {
-            args.health_file.iter().for_each(|file| health::withdraw(file));
-        }),
-        Err(error) => error.report(),
+    if let Err(error) = args.validate() {
+        return error.report();
     }
+
+    supervise::front(&args.signals, Workload::Service, || {
+        // A keeper that was killed has left a healthy report behind.
+        if let Some(file) = &args.health_file {
+            health::withdraw(file);
+        }
+    })
 }
 
 /// Campaigns, and runs the command while it leads.
@@ -137,8 +140,24 @@ impl Args {
         LockName::new(name).map_err(|error| CliError::Usage(error.to_string()))
     }
 
+    /// Refuses wrong options at the start. Some would otherwise fail only when this candidate leads.
+    fn validate(&self) -> Result<(), CliError> {
+        self.election_name()?;
+        self.check.validate()?;
+
+        let max_bytes = Term::MAX_VALUE_BYTES;
+        if self.value.as_ref().is_some_and(|value| value.len() > max_bytes) {
+            return Err(CliError::Usage(format!(
+                "--value: the text has more than {max_bytes} bytes; shorten it"
+            )));
+        }
+        Ok(())
+    }
+
+    /// Starts the client and the health file, campaigns, and shuts both down.
     async fn elect(&self, name: &LockName, keeper: &mut Keeper) -> Result<ExitCode, CliError> {
         self.warn_of_missing_program(keeper);
+
         // A candidate waits for a quorum. If it exited, a service manager would only start it again.
         let mut builder = self.source.builder()?.start_without_quorum().holder_pid(keeper.front_pid());
         if let Some(delay) = self.takeover_delay {
@@ -147,22 +166,31 @@ impl Args {
         let locks = keeper.unless_interrupted(|| builder.clone().build()).await??;
         warnings::show();
         let margins = self.source.margins(&locks, self.grace)?;
-        let election = locks.election(name.as_bytes()).description(supervise::program_name(&self.words));
-        let election = self.takeover_delay.into_iter().fold(election, Election::takeover_delay);
-        let used = self.health_file.as_ref().and_then(|file| self.priority.used_before(file));
-        let election = self.priority.apply(election, used.is_some(), keeper);
+
+        let mut election = locks.election(name.as_bytes()).description(supervise::program_name(&self.words));
+        if let Some(delay) = self.takeover_delay {
+            election = election.takeover_delay(delay);
+        }
+
+        // The health file of an earlier process must be read before the reporter replaces it.
+        let used_priority = self.health_file.as_ref().and_then(|file| self.priority.used_before(file));
+        let election = self.priority.apply(election, used_priority.is_some(), keeper);
         let reporter = match &self.health_file {
             None => Reporter::silent(),
-            Some(file) => Reporter::start(file.clone(), election.clone(), margins.check_interval(), used)?,
+            Some(file) => {
+                Reporter::start(file.clone(), election.clone(), margins.check_interval(), used_priority)?
+            }
         };
+
         let result = tokio::select! {
             biased;
             result = self.campaign(&election, &reporter, margins, keeper) => result,
             never = explain::report_outages(&locks, &election) => match never {},
         };
+
         reporter.set_unless_stalled(State::Ended);
         reporter.flush().await;
-        locks.shutdown(Duration::from_secs(1)).await;
+        locks.shutdown(SHUTDOWN_TIMEOUT).await;
         result
     }
 
@@ -174,6 +202,7 @@ impl Args {
         }
     }
 
+    /// Waits and leads in turns, until this process is to exit.
     async fn campaign(
         &self,
         election: &Election,
@@ -187,25 +216,22 @@ impl Args {
             if self.verbose {
                 keeper.info(format!("candidate {} waits to lead", election.candidate()));
             }
+
+            // After a failed term, healthy candidates go first.
             let demoted = reporter.has_used_priority().then(|| election.clone().priority(0));
             let election = demoted.as_ref().unwrap_or(election);
-            let next = match keeper.unless_interrupted(|| campaign_unless_refused(election)).await?? {
-                Ok(leadership) => self.lead(election, leadership, reporter, margins, keeper).await?,
-                Err(error) if is_temporary(&error) => ControlFlow::Continue(()),
-                Err(CampaignError::Acquire(AcquireError::TtlAboveMax { ttl, max })) => {
-                    return Err(CliError::Misconfigured(format!(
-                        "the TTL and the takeover delay add up to {ttl:?}, which exceeds maxExpiration ({max:?}); \
-                         lower --ttl or --takeover-delay by {:?}, or stop all clients and raise their --max-ttl \
-                         (`redlock init --max-ttl {ttl:?}`)",
-                        ttl.saturating_sub(max)
-                    )));
+
+            match keeper.unless_interrupted(|| campaign_unless_refused(election)).await?? {
+                Ok(leadership) => {
+                    let next = self.lead(election, leadership, reporter, margins, keeper).await?;
+                    if let ControlFlow::Break(code) = next {
+                        return Ok(code);
+                    }
                 }
-                Err(CampaignError::Acquire(error)) => return Err(error.into()),
-                Err(error) => return Err(CliError::Misconfigured(error.to_string())),
-            };
-            if let ControlFlow::Break(code) = next {
-                return Ok(code);
+                Err(error) if is_temporary(&error) => {}
+                Err(error) => return Err(to_cli_error(error)),
             }
+
             keeper.unless_interrupted(|| sleep(CAMPAIGN_PAUSE)).await?;
         }
     }
@@ -225,6 +251,8 @@ impl Args {
                 Err(error) => return Err(CliError::Usage(format!("--value: {error}"))),
             }
         }
+
+        // After slow replies, too little validity may be left for the command. A renewal restores it.
         if !margins.allow_start(leadership.remaining()) && leadership.verify().await.is_err() {
             keeper.warn("the leadership could not be renewed; the command was not started");
             return Ok(ControlFlow::Continue(()));
@@ -232,28 +260,37 @@ impl Args {
         if self.verbose {
             keeper.info(format!("leads {}, epoch {}", leadership.name(), leadership.epoch()));
         }
+
+        // The term counts as failed until it has ended well. A process that is killed could not record that afterwards.
         let job = Job::new(leadership.name(), self.words.clone());
-        // A process that is killed could not record its failure afterwards.
         reporter.set_used_priority(self.priority.get());
-        let watch = async {
-            let _leading = reporter.leading();
-            let why = tokio::select! {
-                why = self.check.failure(&leadership, || reporter.set(State::Leading)) => why,
-                why = client_failure(election) => why,
-            };
-            reporter.set(State::Stalled(why.clone()));
-            why
-        };
+        let watch = self.watch_health(election, &leadership, reporter);
         let outcome = job.run_watched(&leadership.term(), margins, keeper, watch).await?;
         self.settle_priority(&outcome, reporter, keeper);
+
         // The file must not name this leader once the next one can begin.
         reporter.flush().await;
         let resigned = unless_client_fails(election, leadership.resign()).await?;
-        if self.verbose && !matches!(resigned, Err(ReleaseError::Unconfirmed { .. })) {
-            keeper.info(resigned.as_ref().map_or_else(ToString::to_string, |()| "resigned".to_owned()));
+        match &resigned {
+            Err(ReleaseError::Unconfirmed { .. }) => keeper.warn_if_unconfirmed(&resigned),
+            Err(error) if self.verbose => keeper.info(error.to_string()),
+            Ok(()) if self.verbose => keeper.info("resigned"),
+            _ => {}
         }
-        keeper.warn_if_unconfirmed(&resigned);
+
         Ok(self.next_step(&outcome, &resigned, reporter.is_stalled()))
+    }
+
+    /// Reports a leader in the health file while it runs. Completes with the reason if the check or the client fails.
+    async fn watch_health(&self, election: &Election, term: &Term, reporter: &Reporter) -> String {
+        let _leading = reporter.leading();
+        let why = tokio::select! {
+            why = self.check.failure(term, || reporter.set(State::Leading)) => why,
+            why = client_failure(election) => why,
+        };
+
+        reporter.set(State::Stalled(why.clone()));
+        why
     }
 
     /// Decides whether the next campaign gets the priority, in this process or in the next one.
@@ -261,10 +298,16 @@ impl Args {
         if outcome.reason != EndReason::Normal {
             return;
         }
-        let is_forgotten = self.priority.get().is_some() && self.health_file.is_none() && !self.restart;
-        if !reporter.is_stalled() && (outcome.was_stop_requested || outcome.exit_code == 0) {
+
+        let has_ended_well = outcome.was_stop_requested || outcome.exit_code == 0;
+        if has_ended_well && !reporter.is_stalled() {
             reporter.set_used_priority(None);
-        } else if is_forgotten && !outcome.was_stop_requested {
+            return;
+        }
+
+        // Only this process or the health file can remember the failure.
+        let is_forgotten = self.priority.get().is_some() && self.health_file.is_none() && !self.restart;
+        if is_forgotten && !outcome.was_stop_requested {
             keeper.warn(
                 "after a restart, --priority puts this failed candidate before healthy ones again; \
                  give --health-file or --restart",
@@ -279,18 +322,23 @@ impl Args {
         resigned: &Result<(), ReleaseError>,
         is_stalled: bool,
     ) -> ControlFlow<ExitCode> {
-        match (outcome.reason, resigned) {
-            _ if outcome.has_survivors => ControlFlow::Break(exit::TRY_LATER.into()),
-            (EndReason::FrontDied, _) => ControlFlow::Break(outcome.exit_code.into()),
-            _ if outcome.was_stop_requested => ControlFlow::Break(outcome.exit_code.into()),
-            (EndReason::LockLost(_), _) => ControlFlow::Continue(()),
-            (EndReason::Normal, _) if self.restart => ControlFlow::Continue(()),
-            (EndReason::Normal, _) if is_stalled => ControlFlow::Break(exit::TRY_LATER.into()),
-            (EndReason::Normal, Err(ReleaseError::NotHeld { .. })) => {
-                ControlFlow::Break(exit::TRY_LATER.into())
-            }
-            (EndReason::Normal, _) => ControlFlow::Break(outcome.exit_code.into()),
+        if outcome.has_survivors {
+            // A new command would run beside the processes of the old one.
+            return ControlFlow::Break(exit::TRY_LATER.into());
         }
+        if outcome.reason == EndReason::FrontDied || outcome.was_stop_requested {
+            return ControlFlow::Break(outcome.exit_code.into());
+        }
+        if matches!(outcome.reason, EndReason::LockLost(_)) || self.restart {
+            return ControlFlow::Continue(());
+        }
+
+        // The command's own code would hide a failed check, or a leadership that was lost as the command ended.
+        if is_stalled || matches!(resigned, Err(ReleaseError::NotHeld { .. })) {
+            return ControlFlow::Break(exit::TRY_LATER.into());
+        }
+
+        ControlFlow::Break(outcome.exit_code.into())
     }
 }
 
@@ -300,9 +348,10 @@ async fn campaign_unless_refused(election: &Election) -> Result<Result<Leadershi
     let mut campaign = std::pin::pin!(unless_client_fails(election, election.campaign()));
     let mut refusals = 0;
     loop {
-        if let Ok(result) = timeout(CAMPAIGN_PAUSE, &mut campaign).await {
+        if let Ok(result) = timeout(POLL_INTERVAL, &mut campaign).await {
             return result;
         }
+
         match election.why_cannot_win() {
             None => refusals = 0,
             Some(_) if refusals < MAX_REFUSALS => refusals += 1,
@@ -314,7 +363,7 @@ async fn campaign_unless_refused(election: &Election) -> Result<Result<Leadershi
 /// Completes with the reason once a background task of the client has ended. Only a new process helps then.
 async fn client_failure(election: &Election) -> String {
     while election.health() != Health::Panicked {
-        sleep(CAMPAIGN_PAUSE).await;
+        sleep(POLL_INTERVAL).await;
     }
     election.why_cannot_win().unwrap_or_default()
 }
@@ -336,6 +385,19 @@ fn is_temporary(error: &CampaignError) -> bool {
     let CampaignError::Acquire(error) = error else { return false };
     let needs_operator = error.readiness().is_some_and(|readiness| readiness.needs_people());
     matches!(error, AcquireError::Busy { .. } | AcquireError::Unavailable { .. }) && !needs_operator
+}
+
+fn to_cli_error(error: CampaignError) -> CliError {
+    match error {
+        CampaignError::Acquire(AcquireError::TtlAboveMax { ttl, max }) => CliError::Misconfigured(format!(
+            "the TTL and the takeover delay add up to {ttl:?}, which exceeds maxExpiration ({max:?}); \
+             lower --ttl or --takeover-delay by {:?}, or stop all clients and raise their --max-ttl \
+             (`redlock init --max-ttl {ttl:?}`)",
+            ttl.saturating_sub(max)
+        )),
+        CampaignError::Acquire(error) => error.into(),
+        error => CliError::Misconfigured(error.to_string()),
+    }
 }
 
 #[cfg(test)]

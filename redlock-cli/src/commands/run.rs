@@ -11,14 +11,14 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use redlock::{
-    AcquireError, BuildError, Instant, Lock, LockGuard, LockName, Locks, Permit, ReleaseError, Semaphore,
+    AcquireError, BuildError, Instant, LockGuard, LockName, Locks, LocksBuilder, Permit, ReleaseError,
 };
 
 use crate::duration;
 use crate::exit::{self, CliError};
 use crate::log;
 use crate::parse::Lenient;
-use crate::source::LockSource;
+use crate::source::{LockSource, SHUTDOWN_TIMEOUT};
 use crate::supervise::{self, EndReason, Job, Keeper, Margins, Outcome, SignalArgs, Workload};
 use crate::telemetry::{TelemetryArgs, warnings};
 
@@ -147,6 +147,17 @@ pub(crate) struct Args {
     words: Vec<OsString>,
 }
 
+/// The guard, or `None` if a single try has found the lock taken or the job not due.
+type Acquired = Result<Option<LockGuard>, AcquireError>;
+
+/// A client whose wait for the lock has ended. It must be shut down, whatever the result.
+struct Attempt {
+    locks: Locks,
+    margins: Margins,
+    /// The error means that a signal or the death of the front has ended the wait.
+    acquired: Result<Acquired, CliError>,
+}
+
 /// Starts the keeper, which does the work.
 pub(crate) fn run(args: &Args) -> ExitCode {
     args.telemetry.start_log(args.verbose);
@@ -170,17 +181,41 @@ impl Args {
         LockName::new(self.name.as_bytes()).map_err(|error| CliError::Usage(error.to_string()))
     }
 
+    /// Waits for the lock, runs the command under it, and shuts the client down.
     async fn run_locked(&self, name: &LockName, keeper: &mut Keeper) -> Result<ExitCode, CliError> {
+        let Attempt { locks, margins, acquired } = self.connect_and_acquire(name, keeper).await?;
+
+        let mut released = Ok(());
+        let result = match acquired {
+            Ok(Ok(Some(guard))) => match self.run_command(guard, margins, keeper).await {
+                Ok((code, release)) => {
+                    released = release;
+                    Ok(code)
+                }
+                Err(error) => Err(error),
+            },
+            Ok(Ok(None)) => Ok(self.not_acquired(&self.explain_skip(&locks, name).await)),
+            Ok(Err(error)) if error.is_busy() => Ok(self.not_acquired(&error.to_string())),
+            Ok(Err(error)) => Err(error.into()),
+            Err(interrupted) => Err(interrupted),
+        };
+
+        // Nodes may have granted the lock too late, or not have confirmed its release. This releases it there.
+        let unsettled = locks.shutdown(SHUTDOWN_TIMEOUT).await.unsettled;
+        if unsettled > 0 {
+            keeper.warn_if_unconfirmed(&released);
+        } else if self.verbose && matches!(released, Err(ReleaseError::Unconfirmed { .. })) {
+            keeper.info("released");
+        }
+        result
+    }
+
+    /// Starts a client and waits for the lock. Begins again with a new client if the nodes store another maxExpiration.
+    async fn connect_and_acquire(&self, name: &LockName, keeper: &mut Keeper) -> Result<Attempt, CliError> {
         let started = Instant::now();
-        let mut builder = self.source.builder()?.holder_pid(keeper.front_pid());
-        if self.wait_limit().is_some() {
-            // The wait for the lock includes the wait for nodes.
-            builder = builder.start_without_quorum();
-        }
-        if let Some(time) = self.at_least {
-            builder = self.source.allow_extra_time(builder, time);
-        }
-        let (locks, margins, acquired) = loop {
+        let builder = self.builder(keeper)?;
+
+        loop {
             let built = keeper.unless_interrupted(|| builder.clone().build()).await?;
             if matches!(built, Err(BuildError::NoQuorum { .. })) {
                 counters::count_unavailable(Instant::now().saturating_since(started));
@@ -189,43 +224,53 @@ impl Args {
             let locks = built?;
             warnings::show();
             let margins = self.source.margins(&locks, self.grace)?;
+
             let waited = Instant::now().saturating_since(started);
             let limit = self.wait_limit().map(|limit| limit.saturating_sub(waited));
-            let acquire = || async {
-                tokio::select! {
-                    biased;
-                    acquired = self.acquire_and_explain_delays(&locks, name, limit) => Some(acquired),
-                    () = self.source.max_ttl_outdated(&locks) => None,
-                }
-            };
-            if let Some(acquired) = keeper.standing_by(self.standby_after(), acquire).await.transpose() {
-                break (locks, margins, acquired);
+            let result = keeper
+                .standing_by(self.standby_after(), || self.acquire_unless_outdated(&locks, name, limit))
+                .await;
+            if let Some(acquired) = result.transpose() {
+                return Ok(Attempt { locks, margins, acquired });
             }
-            locks.shutdown(Duration::from_secs(1)).await;
-        };
-        let mut released = Ok(());
-        let result = match acquired {
-            Ok(Ok(Some(guard))) => self.run_command(guard, margins, keeper).await.map(|(code, release)| {
-                released = release;
-                code
-            }),
-            Ok(Ok(None)) => Ok(self.not_acquired(&self.explain_skip(&locks, name).await)),
-            Ok(Err(error)) if error.is_busy() => Ok(self.not_acquired(&error.to_string())),
-            Ok(Err(error)) => Err(error.into()),
-            Err(interrupted) => Err(interrupted),
-        };
-        // Nodes may have granted the lock too late, or not have confirmed its release. This releases it there.
-        if locks.shutdown(Duration::from_secs(1)).await.unsettled > 0 {
-            keeper.warn_if_unconfirmed(&released);
-        } else if self.verbose && matches!(released, Err(ReleaseError::Unconfirmed { .. })) {
-            keeper.info("released");
+
+            locks.shutdown(SHUTDOWN_TIMEOUT).await;
         }
-        result
+    }
+
+    fn builder(&self, keeper: &Keeper) -> Result<LocksBuilder, CliError> {
+        let mut builder = self.source.builder()?.holder_pid(keeper.front_pid());
+        if self.wait_limit().is_some() {
+            // The wait for the lock includes the wait for nodes.
+            builder = builder.start_without_quorum();
+        }
+        if let Some(time) = self.at_least {
+            builder = self.source.allow_extra_time(builder, time);
+        }
+        Ok(builder)
+    }
+
+    /// Waits for the lock. `None` if the client's maxExpiration turns out to be outdated.
+    async fn acquire_unless_outdated(
+        &self,
+        locks: &Locks,
+        name: &LockName,
+        limit: Option<Duration>,
+    ) -> Option<Acquired> {
+        tokio::select! {
+            biased;
+            acquired = self.acquire_and_explain_delays(locks, name, limit) => Some(acquired),
+            () = self.source.max_ttl_outdated(locks) => None,
+        }
     }
 
     /// How long to wait, if the wait has a limit and is allowed at all.
     fn wait_limit(&self) -> Option<Duration> {
-        self.wait.filter(|limit| !limit.is_zero() && !self.no_wait)
+        if self.no_wait {
+            return None;
+        }
+
+        self.wait.filter(|limit| !limit.is_zero())
     }
 
     /// How long a wait must last until the service manager learns that this process is a standby. A command that
@@ -234,31 +279,43 @@ impl Args {
         if self.waits_forever() { Duration::from_secs(1) } else { Duration::MAX }
     }
 
+    /// Whether the wait has no limit. `--at-least` and `--once-per` skip a job that runs elsewhere, and so do not wait.
     fn waits_forever(&self) -> bool {
         !self.no_wait && self.wait.is_none() && self.at_least.is_none() && self.once_per.is_none()
     }
 
-    async fn acquire(
-        &self,
-        locks: &Locks,
-        name: &LockName,
-        limit: Option<Duration>,
-    ) -> Result<Option<LockGuard>, AcquireError> {
-        let (program, least) =
-            (supervise::program_name(&self.command_line()), self.at_least.unwrap_or_default());
+    /// Acquires the lock, or with `--slots` a permit. `limit` is the rest of `--wait`.
+    async fn acquire(&self, locks: &Locks, name: &LockName, limit: Option<Duration>) -> Acquired {
+        let program = supervise::program_name(&self.command_line());
+        let min_hold = self.at_least.unwrap_or_default();
+
+        // A limit that is used up still allows a single try.
         let limit = limit.filter(|limit| !limit.is_zero());
         let waits = limit.is_some() || self.waits_forever();
+
         if let Some(slots) = self.slots {
-            let semaphore = locks.semaphore(name.as_bytes(), slots).description(program).hold_at_least(least);
-            let semaphore = limit.into_iter().fold(semaphore, Semaphore::wait_at_most);
+            let mut semaphore =
+                locks.semaphore(name.as_bytes(), slots).description(program).hold_at_least(min_hold);
+            if let Some(limit) = limit {
+                semaphore = semaphore.wait_at_most(limit);
+            }
+
             let permit =
-                if waits { semaphore.acquire().await.map(Some) } else { semaphore.try_acquire().await };
-            return Ok(permit?.map(Permit::into_guard));
+                if waits { Some(semaphore.acquire().await?) } else { semaphore.try_acquire().await? };
+            return Ok(permit.map(Permit::into_guard));
         }
-        let lock = locks.lock(name.as_bytes()).description(program).hold_at_least(least);
-        let lock = self.once_per.into_iter().fold(lock, Lock::once_per);
-        let lock = if self.shared { lock.shared() } else { lock };
-        let lock = limit.into_iter().fold(lock, Lock::wait_at_most);
+
+        let mut lock = locks.lock(name.as_bytes()).description(program).hold_at_least(min_hold);
+        if let Some(period) = self.once_per {
+            lock = lock.once_per(period);
+        }
+        if self.shared {
+            lock = lock.shared();
+        }
+        if let Some(limit) = limit {
+            lock = lock.wait_at_most(limit);
+        }
+
         if waits { lock.acquire().await.map(Some) } else { lock.try_acquire().await }
     }
 
@@ -273,7 +330,7 @@ impl Args {
         }
     }
 
-    /// Prints nothing by default, like `flock`.
+    /// The exit code of a skipped command. Prints nothing by default, like `flock`.
     fn not_acquired(&self, why: &str) -> ExitCode {
         if log::is_on() {
             log::info(format_args!("the command is skipped: {why}"));
@@ -283,7 +340,7 @@ impl Args {
         self.conflict_exit_code.into()
     }
 
-    /// Returns the exit code, and the result of the release.
+    /// Runs the command and releases the lock. Returns the exit code, and the result of the release.
     async fn run_command(
         &self,
         guard: LockGuard,
@@ -293,30 +350,28 @@ impl Args {
         let outcome = self.run_job(&guard, margins, keeper).await;
         self.retry.give_back_if_failed(&guard, &outcome, keeper, self.verbose).await;
         let outcome = outcome?;
+
         let released = guard.release().await;
         if is_uncounted_loss(&outcome, &released) {
             counters::count_expiry();
         }
-
         if self.verbose && released.is_ok() {
-            let whom = if self.shared { "writers" } else { "others" };
-            let kept =
-                self.at_least.map(|time| format!("; {whom} are kept out until {time:?} after the start"));
-            let kept = kept.unwrap_or_default();
-            keeper.info(format!("released{kept}"));
+            keeper.info(self.describe_release());
         }
+
         let code = match (outcome.reason, &released) {
             // Another holder may have had the lock while the command still ran.
             (EndReason::Normal, Err(error @ ReleaseError::NotHeld { .. })) => {
                 log::warn(error);
-                exit::TRY_LATER.into()
+                exit::TRY_LATER
             }
-            (EndReason::LockLost(_), _) => exit::TRY_LATER.into(),
-            (EndReason::Normal | EndReason::FrontDied, _) => outcome.exit_code.into(),
+            (EndReason::LockLost(_), _) => exit::TRY_LATER,
+            (EndReason::Normal | EndReason::FrontDied, _) => outcome.exit_code,
         };
-        Ok((code, released))
+        Ok((code.into(), released))
     }
 
+    /// Runs the command under the lock. An error means that it was not started.
     async fn run_job(
         &self,
         guard: &LockGuard,
@@ -324,19 +379,37 @@ impl Args {
         keeper: &mut Keeper,
     ) -> Result<Outcome, CliError> {
         if !margins.allow_start(guard.remaining()) {
-            // The nodes took long to reply.
+            // The nodes took so long to reply that the command would be stopped at once.
             guard.extend().await.map_err(|error| CliError::Unavailable(error.to_string()))?;
         }
         if self.verbose {
-            let token =
-                guard.fencing_token().map(|token| format!(", fencing token {token}")).unwrap_or_default();
-            let slot = guard.name().permit().map(|(_, slot)| format!(", slot {slot}")).unwrap_or_default();
-            let mode = if self.shared { " as a reader" } else { "" };
-            keeper.info(format!("{} is held{mode}{slot}{token}", self.name.to_string_lossy()));
+            keeper.info(self.describe_hold(guard));
         }
+
         let job =
             Job::new(guard.name(), self.command_line()).leaving_services(self.close).max_time(self.max_time);
         Ok(job.run(&guard.held(), margins, keeper).await?)
+    }
+
+    fn describe_hold(&self, guard: &LockGuard) -> String {
+        let mut text = format!("{} is held", self.name.to_string_lossy());
+        if self.shared {
+            text += " as a reader";
+        }
+        if let Some((_, slot)) = guard.name().permit() {
+            text += &format!(", slot {slot}");
+        }
+        if let Some(token) = guard.fencing_token() {
+            text += &format!(", fencing token {token}");
+        }
+        text
+    }
+
+    fn describe_release(&self) -> String {
+        let Some(time) = self.at_least else { return "released".to_owned() };
+
+        let whom = if self.shared { "writers" } else { "others" };
+        format!("released; {whom} are kept out until {time:?} after the start")
     }
 }
 

@@ -51,10 +51,8 @@ pub(super) struct CheckArgs {
 impl CheckArgs {
     /// Refuses a check that cannot start. It would stop each leader in turn.
     pub(super) fn validate(&self) -> Result<(), CliError> {
-        self.check
-            .iter()
-            .try_for_each(CommandLine::validate)
-            .map_err(|why| CliError::Misconfigured(format!("--check: {why}")))
+        let Some(check) = &self.check else { return Ok(()) };
+        check.validate().map_err(|why| CliError::Misconfigured(format!("--check: {why}")))
     }
 
     /// Completes with the reason when too many checks have failed, and never without a check. Dropping the future ends a running check.
@@ -64,31 +62,49 @@ impl CheckArgs {
             on_ready();
             return std::future::pending().await;
         };
-        let (name, started) = (OsStr::from_bytes(term.name().as_bytes()), Instant::now());
-        let (mut tally, mut counted_at, mut on_ready) = (Tally::Starting, started, Some(on_ready));
+
+        let started = Instant::now();
+        let mut tally = Tally::Starting;
+        let mut counted_at = started;
+        let mut on_ready = Some(on_ready);
+
         loop {
+            // Until a check has passed, extra checks fill the pause. They only detect readiness, and do not count.
             let pause = self.check_interval.saturating_sub(counted_at.elapsed());
             let is_extra = on_ready.is_some() && pause > START_INTERVAL;
             sleep(if is_extra { START_INTERVAL } else { pause }).await;
+
             let is_early = started.elapsed() < self.check_start_period;
-            let result = timeout(self.check_timeout, process::check(&words, name, term.epoch())).await;
-            let result = result.unwrap_or_else(|_| Err(format!("no result within {:?}", self.check_timeout)));
-            if let Some(on_ready) = on_ready.take_if(|_| result.is_ok()) {
+            let result = self.check_once(&words, term).await;
+            if result.is_ok()
+                && let Some(on_ready) = on_ready.take()
+            {
                 on_ready();
             }
             if is_extra {
                 continue;
             }
-            (tally, counted_at) = (tally.after(result.is_ok(), is_early), Instant::now());
-            match (result, tally.failures()) {
-                (Err(why), count) if count >= self.check_failures => {
-                    count_stall(term);
-                    let times = if count == 1 { String::new() } else { format!(" {count} times in a row") };
-                    return format!("the check has failed{times}: {why}");
-                }
-                (Err(why), count) => tracing::debug!(target: "redlock::command", why, count, "check failed"),
-                (Ok(()), _) => {}
+
+            tally = tally.after(result.is_ok(), is_early);
+            counted_at = Instant::now();
+            let Err(why) = result else { continue };
+
+            let count = tally.failures();
+            if count >= self.check_failures {
+                count_stall(term);
+                let times = if count == 1 { String::new() } else { format!(" {count} times in a row") };
+                return format!("the check has failed{times}: {why}");
             }
+            tracing::debug!(target: "redlock::command", why, count, "check failed");
+        }
+    }
+
+    /// Runs one check within its timeout, and returns why it has failed.
+    async fn check_once(&self, words: &[&str], term: &Term) -> Result<(), String> {
+        let name = OsStr::from_bytes(term.name().as_bytes());
+        match timeout(self.check_timeout, process::check(words, name, term.epoch())).await {
+            Ok(result) => result,
+            Err(_) => Err(format!("no result within {:?}", self.check_timeout)),
         }
     }
 }
@@ -103,7 +119,9 @@ fn count_stall(term: &Term) {
 fn count_stall(_: &Term) {}
 
 fn parse_positive(text: &str) -> Result<Duration, String> {
-    Some(duration::parse(text)?)
-        .filter(|time| !time.is_zero())
-        .ok_or_else(|| "it must be more than 0".to_owned())
+    let time = duration::parse(text)?;
+    if time.is_zero() {
+        return Err("it must be more than 0".to_owned());
+    }
+    Ok(time)
 }

@@ -3,24 +3,34 @@
 use std::env;
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Read as _};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use rustix::fs::{Access, access};
 
 /// Explains why the program cannot start, followed by the advice.
 pub(super) fn require(program: &str, advice: &str) -> Result<(), String> {
-    let search_path = env::var_os("PATH").unwrap_or_else(|| "/usr/local/bin:/bin:/usr/bin".into());
-    let (files, place) = match program.contains('/') {
-        true => (vec![program.into()], ""),
-        false => (env::split_paths(&search_path).map(|folder| folder.join(program)).collect(), " on PATH"),
+    let Some(file) = find_executable(program) else {
+        let place = if program.contains('/') { "" } else { " on PATH" };
+        return Err(format!("{program} is not an executable file{place}; {advice}"));
     };
-    let file = files.into_iter().find(|file: &std::path::PathBuf| is_executable(file));
-    match interpreter(&file.ok_or_else(|| format!("{program} is not an executable file{place}; {advice}"))?) {
-        Some(missing) if !is_executable(missing.as_ref()) => {
-            Err(format!("{program} needs the interpreter {missing:?}; {advice}"))
-        }
-        _ => Ok(()),
+
+    if let Some(interpreter) = interpreter(&file)
+        && !is_executable(interpreter.as_ref())
+    {
+        return Err(format!("{program} needs the interpreter {interpreter:?}; {advice}"));
     }
+    Ok(())
+}
+
+/// Finds a program as a shell does: a name with a slash is a path, and any other is searched on `PATH`.
+fn find_executable(program: &str) -> Option<PathBuf> {
+    if program.contains('/') {
+        let file = PathBuf::from(program);
+        return is_executable(&file).then_some(file);
+    }
+
+    let search_path = env::var_os("PATH").unwrap_or_else(|| "/usr/local/bin:/bin:/usr/bin".into());
+    env::split_paths(&search_path).map(|folder| folder.join(program)).find(|file| is_executable(file))
 }
 
 fn is_executable(file: &Path) -> bool {
@@ -29,7 +39,11 @@ fn is_executable(file: &Path) -> bool {
 
 /// The program in the first line of a script.
 fn interpreter(file: &Path) -> Option<String> {
+    // Linux reads no more of that line.
+    let head = File::open(file).ok()?.take(256);
     let mut line = String::new();
-    BufReader::new(File::open(file).ok()?.take(256)).read_line(&mut line).ok()?;
-    line.strip_prefix("#!")?.split([' ', '\t', '\n']).find(|word| !word.is_empty()).map(str::to_owned)
+    BufReader::new(head).read_line(&mut line).ok()?;
+
+    let mut words = line.strip_prefix("#!")?.split([' ', '\t', '\n']);
+    words.find(|word| !word.is_empty()).map(str::to_owned)
 }

@@ -9,6 +9,7 @@ use tokio::time::sleep;
 
 use crate::log;
 
+/// The pause between two checks for an outage.
 const POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 /// Warns once of each outage. Inspects the nodes only after the start, and when too few are known to be admitted.
@@ -16,20 +17,25 @@ pub(super) async fn report_outages(locks: &Locks, election: &Election) -> Infall
     let mut is_start = true;
     loop {
         sleep(POLL_INTERVAL).await;
-        let needs_check = std::mem::take(&mut is_start) || !has_quorum(locks);
+        let needs_check = is_start || !has_quorum(locks);
+        is_start = false;
         if !needs_check || election.health() != Health::Standby {
             continue;
         }
+
         let readiness = locks.readiness().await;
-        if !readiness.is_ready() {
-            log::warn(format_args!("waits: {readiness}"));
-            while !has_quorum(locks) {
-                sleep(POLL_INTERVAL).await;
-            }
+        if readiness.is_ready() {
+            continue;
+        }
+
+        log::warn(format_args!("waits: {readiness}"));
+        while !has_quorum(locks) {
+            sleep(POLL_INTERVAL).await;
         }
     }
 }
 
+/// Whether a quorum is known to be admitted, or to need no admission. Sends no request.
 fn has_quorum(locks: &Locks) -> bool {
     let admitted = locks.nodes().iter().filter(|node| match node.standing() {
         MemoryStatus::Marked(marker) => marker.floor.is_some(),

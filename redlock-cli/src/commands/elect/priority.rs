@@ -24,16 +24,21 @@ pub(super) struct PriorityArgs {
 }
 
 impl PriorityArgs {
+    /// The priority, unless it is the default of 0.
     pub(super) fn get(&self) -> Option<u64> {
         Some(self.priority).filter(|&priority| priority > 0)
     }
 
     /// The priority, if the health file shows that an earlier process has failed with it.
     pub(super) fn used_before(&self, health_file: &Path) -> Option<u64> {
-        self.get().filter(|&priority| {
-            health_file.is_file()
-                && Report::read(health_file).is_ok_and(|report| report.used_priority == Some(priority))
-        })
+        let priority = self.get()?;
+        if !health_file.is_file() {
+            // Reading a pipe or a device could block.
+            return None;
+        }
+
+        let report = Report::read(health_file).ok()?;
+        report.used_priority.filter(|&used| used == priority)
     }
 
     /// Sets the priority, and warns if it was used before or has no effect.
@@ -42,8 +47,11 @@ impl PriorityArgs {
             keeper.warn("the last term with this --priority has failed; waiting with priority 0");
         }
         let election = election.priority(self.priority);
+
         // A log has the library's warning already.
-        if let Some(why) = election.why_priority_is_ignored().filter(|_| !log::is_on()) {
+        if let Some(why) = election.why_priority_is_ignored()
+            && !log::is_on()
+        {
             keeper.warn(format!("--priority has no effect: {why}"));
         }
         election

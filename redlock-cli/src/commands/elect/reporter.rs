@@ -23,7 +23,9 @@ struct Status {
 
 /// Reports the state of the command, combined with the health of the election.
 pub(super) struct Reporter {
+    /// The latest status.
     wanted: watch::Sender<Status>,
+    /// The status of the latest attempt to write the file.
     written: watch::Receiver<Status>,
 }
 
@@ -42,16 +44,26 @@ impl Reporter {
         used_priority: Option<u64>,
     ) -> Result<Self, CliError> {
         let thread = FileThread::start("--health-file")?;
+
+        // The first write shows a wrong path at the start.
         let status = Status { state: State::Standby, used_priority };
         report(&status, &election).write(&file).map_err(|error| {
             CliError::Misconfigured(format!("--health-file: {}: {error}", file.display()))
         })?;
+
         let (wanted, mut changes) = watch::channel(status.clone());
         let (confirm, written) = watch::channel(status);
         tokio::spawn(async move {
-            while !matches!(timeout(interval, changes.changed()).await, Ok(Err(_))) {
+            loop {
+                if let Ok(Err(_)) = timeout(interval, changes.changed()).await {
+                    // The reporter was dropped.
+                    return;
+                }
+
                 let status = changes.borrow_and_update().clone();
-                let (file, report) = (file.clone(), report(&status, &election));
+                let file = file.clone();
+                let report = report(&status, &election);
+
                 // An error needs no report: the next write may succeed, and otherwise the probe finds an expired state.
                 let _ = thread.run(move || report.write(&file)).await;
                 confirm.send_replace(status);
@@ -91,11 +103,13 @@ impl Reporter {
 
     /// Waits until the file has the latest state.
     pub(super) async fn flush(&self) {
-        let (wanted, mut written) = (self.wanted.borrow().clone(), self.written.clone());
+        let wanted = self.wanted.borrow().clone();
+        let mut written = self.written.clone();
         let _ = timeout(FLUSH_TIMEOUT, written.wait_for(|state| *state == wanted)).await;
     }
 }
 
+/// Reports a leader that is stopping when it is dropped.
 pub(super) struct Leading<'a>(&'a Reporter);
 
 impl Drop for Leading<'_> {
@@ -104,18 +118,36 @@ impl Drop for Leading<'_> {
     }
 }
 
-fn report(Status { state, used_priority }: &Status, election: &Election) -> Report {
+fn report(status: &Status, election: &Election) -> Report {
     // The clock is read first, so that the report ends no later than the leadership.
     let now = Instant::now();
-    let (state, valid_for) = match (state, election.health()) {
-        (State::Starting | State::Leading, Health::Leading { remaining }) => {
-            (state.clone(), remaining.min(MAX_VALIDITY))
-        }
-        (State::Stalled(_) | State::Ended, _) | (_, Health::Leading { .. }) => (state.clone(), MAX_VALIDITY),
-        (_, Health::Standby) => (State::Standby, MAX_VALIDITY),
-        (_, Health::Overdue { .. }) => (State::Overdue, MAX_VALIDITY),
-        (_, Health::CannotWin) => (State::Refused, MAX_VALIDITY),
-        _ => (State::Wedged, MAX_VALIDITY),
-    };
-    Report { until: now.saturating_add(valid_for), state, used_priority: *used_priority }
+    let health = election.health();
+
+    let mut validity = MAX_VALIDITY;
+    if let Health::Leading { remaining } = health
+        && matches!(status.state, State::Starting | State::Leading)
+    {
+        validity = validity.min(remaining);
+    }
+
+    Report {
+        until: now.saturating_add(validity),
+        state: reported_state(&status.state, &health),
+        used_priority: status.used_priority,
+    }
+}
+
+/// The state of the command counts while the election leads. A failed check and the end always count.
+fn reported_state(state: &State, health: &Health) -> State {
+    if matches!(state, State::Stalled(_) | State::Ended) {
+        return state.clone();
+    }
+
+    match health {
+        Health::Leading { .. } => state.clone(),
+        Health::Standby => State::Standby,
+        Health::Overdue { .. } => State::Overdue,
+        Health::CannotWin => State::Refused,
+        _ => State::Wedged,
+    }
 }

@@ -20,36 +20,44 @@ impl Args {
         name: &LockName,
         limit: Option<Duration>,
     ) -> Result<Option<LockGuard>, AcquireError> {
-        if (limit.is_some() || self.waits_forever()) && self.slots.is_none() {
+        let waits = limit.is_some() || self.waits_forever();
+        if waits && self.slots.is_none() {
             warn_of_self_deadlock(locks, name, self.shared, "give one of the two another name").await;
         }
+
         let mut acquired = Box::pin(self.acquire(locks, name, limit));
         let mut pause = Duration::from_secs(if self.verbose { 1 } else { 3 });
-        let mut explains = true;
+        let mut wants_reason = true;
         loop {
-            let reason = async {
-                loop {
-                    sleep(pause).await;
-                    if !self.explains() && !is_quarantined(locks) {
-                        continue;
-                    }
-                    // The quarantine may end meanwhile.
-                    match locks.readiness().await {
-                        readiness if !readiness.is_ready() => break readiness.to_string(),
-                        _ if self.explains() => break self.describe_holder(locks, name).await,
-                        _ => {}
-                    }
-                }
-            };
             tokio::select! {
                 biased;
                 acquired = &mut acquired => return acquired,
-                reason = reason, if explains => {
+                reason = self.next_reason(locks, name, pause), if wants_reason => {
                     log::info(format_args!("waits: {reason}"));
-                    explains = self.verbose;
+                    wants_reason = self.verbose;
                 }
             }
+
             pause = (pause * 2).min(Duration::from_secs(60));
+        }
+    }
+
+    /// Checks after each pause, until the wait has a reason that is worth a message.
+    async fn next_reason(&self, locks: &Locks, name: &LockName, pause: Duration) -> String {
+        loop {
+            sleep(pause).await;
+            if !self.explains() && !is_quarantined(locks) {
+                continue;
+            }
+
+            // The quarantine may end meanwhile.
+            let readiness = locks.readiness().await;
+            if !readiness.is_ready() {
+                return readiness.to_string();
+            }
+            if self.explains() {
+                return self.describe_holder(locks, name).await;
+            }
         }
     }
 
@@ -58,6 +66,7 @@ impl Args {
         self.verbose || io::stderr().is_terminal()
     }
 
+    /// The reason why a single try has failed: the job is not due, or the lock is taken.
     pub(super) async fn explain_skip(&self, locks: &Locks, name: &LockName) -> String {
         if (self.verbose || log::is_on())
             && self.once_per.is_some()
@@ -74,26 +83,36 @@ impl Args {
             Some(slots) => return format!("all {slots} slots of {name} are taken"),
             None => {}
         }
-        // The nodes are asked only if somebody reads the result.
-        let view =
-            if self.explains() || log::is_on() { locks.look(name.as_bytes()).await.ok() } else { None };
-        let is_reserved = view.as_ref().is_some_and(|view| view.is_free() && view.waiters() > Some(0));
-        let is_free = view.as_ref().is_some_and(|view| view.is_free());
-        match view.and_then(|view| view.holder()) {
-            Some(holding) if self.shared && (1..ReaderEntry::MAX_PER_NAME).contains(&holding.readers) => {
-                format!("{name} is {holding}, and a writer is waiting")
-            }
-            Some(holding) => format!("{name} is {holding}"),
-            None if is_reserved => format!("{name} is free, but an earlier waiter is first in the queue"),
-            None if is_free => format!("{name} was not available, but has just become free"),
-            None => format!("{name} was not available, and no holder is known"),
+
+        // The nodes are inspected only if somebody reads the result.
+        let unknown = format!("{name} was not available, and no holder is known");
+        if !self.explains() && !log::is_on() {
+            return unknown;
         }
+        let Ok(view) = locks.look(name.as_bytes()).await else { return unknown };
+
+        if let Some(holding) = view.holder() {
+            // Only a waiting writer keeps a reader from joining others below their limit.
+            if self.shared && (1..ReaderEntry::MAX_PER_NAME).contains(&holding.readers) {
+                return format!("{name} is {holding}, and a writer is waiting");
+            }
+            return format!("{name} is {holding}");
+        }
+
+        if !view.is_free() {
+            return unknown;
+        }
+        if view.waiters().unwrap_or(0) > 0 {
+            return format!("{name} is free, but an earlier waiter is first in the queue");
+        }
+        format!("{name} was not available, but has just become free")
     }
 }
 
 /// Whether nodes in quarantine are needed for a quorum. Sends no request.
 fn is_quarantined(locks: &Locks) -> bool {
-    let (mut quarantined, mut admitted) = (0, 0);
+    let mut quarantined = 0;
+    let mut admitted = 0;
     for node in locks.nodes() {
         match node.standing() {
             MemoryStatus::Marked(marker) if marker.floor.is_none() => quarantined += 1,

@@ -18,6 +18,8 @@ pub(super) struct RetryArgs {
 }
 
 impl RetryArgs {
+    /// Ends the period of a failed command, if `--retry-failed` is given.
+    ///
     /// Call it before the release. An error as the `outcome` means that the command was not started.
     pub(super) async fn give_back_if_failed(
         &self,
@@ -31,8 +33,10 @@ impl RetryArgs {
         }
         if outcome.as_ref().is_ok_and(|outcome| outcome.has_survivors) {
             // The lock is lost, so only the period keeps a second run out.
-            return keeper.warn(format!("{} keeps its period, because the command still runs", held.name()));
+            keeper.warn(format!("{} keeps its period, because the command still runs", held.name()));
+            return;
         }
+
         match held.give_back_period().await {
             Ok(()) if verbose => keeper.info(format!("the period of {} was given back", held.name())),
             Ok(()) => {}

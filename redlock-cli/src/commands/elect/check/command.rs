@@ -4,12 +4,15 @@ use std::process::{Command, Stdio};
 
 use crate::commands::elect::executable::require;
 
+/// The shell that runs a check in text form.
 const SHELL: &str = "/bin/sh";
 
 /// The two forms of Docker's HEALTHCHECK.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum CommandLine {
+    /// A text for the shell.
     Shell(String),
+    /// A program and its arguments, from a JSON array.
     Program(String, Vec<String>),
 }
 
@@ -20,7 +23,7 @@ impl CommandLine {
             Ok([program, arguments @ ..]) if !program.is_empty() => {
                 Ok(Self::Program(program.clone(), arguments.into()))
             }
-            Err(error) if ["[\"", "['"].iter().any(|start| text.trim_start().starts_with(start)) => {
+            Err(error) if starts_like_array(text) => {
                 Err(format!(r#"expected a JSON array of strings, such as ["/app", "ping"]: {error}"#))
             }
             Err(_) if !text.trim().is_empty() => Ok(Self::Shell(text.to_owned())),
@@ -43,6 +46,7 @@ impl CommandLine {
     /// Explains why the check cannot start. It does not run the check.
     pub(super) fn validate(&self) -> Result<(), String> {
         const INSTALL: &str = "install it, or correct the check";
+
         match self {
             Self::Program(program, _) if program == "CMD" => {
                 require(program, "remove this word of Compose from the array")
@@ -53,7 +57,9 @@ impl CommandLine {
             Self::Program(program, _) => require(program, INSTALL),
             Self::Shell(text) => {
                 require(SHELL, r#"without a shell, give a JSON array such as '["/app", "ping"]'"#)?;
+
                 match first_program(text) {
+                    // A bare word may also be a keyword or a built-in command, which has no file.
                     Some(program) if program.contains('/') || !shell_knows(program) => {
                         require(program, INSTALL)
                     }
@@ -66,12 +72,21 @@ impl CommandLine {
 
 /// The first word of a shell command, if it is literal and the command has no fallback.
 fn first_program(text: &str) -> Option<&str> {
+    // This usual ending of a HEALTHCHECK is no fallback.
     let text = text.trim().trim_end_matches("|| exit 1");
-    let is_literal = |word: &&str| word.chars().all(|c| c.is_alphanumeric() || "/._-".contains(c));
-    text.split_whitespace()
-        .next()
-        .filter(is_literal)
-        .filter(|_| !text.contains("||") && !text.contains([';', '\n']))
+    if text.contains("||") || text.contains([';', '\n']) {
+        return None;
+    }
+
+    let word = text.split_whitespace().next()?;
+    let is_literal = word.chars().all(|c| c.is_alphanumeric() || "/._-".contains(c));
+    is_literal.then_some(word)
+}
+
+/// Whether the text was meant as a JSON array. The shell's `[` needs a space after it.
+fn starts_like_array(text: &str) -> bool {
+    let text = text.trim_start();
+    text.starts_with("[\"") || text.starts_with("['")
 }
 
 /// Whether the word is a keyword, a built-in command or a program.

@@ -22,30 +22,33 @@ use crate::supervise::{adopt_orphans, kill_orphans, this_program};
 
 /// The result of a check that has passed. Any other text is the reason of a failure.
 const PASSED: &str = "passed";
+/// The result of a check that the keeper has ended.
 const CANCELLED: &str = "it was cancelled";
 
 /// Runs the check, and returns why it has failed. The supervisor of the leader's command collects the process.
 pub(super) async fn check(words: &[&str], name: &OsStr, epoch: FencingToken) -> Result<(), String> {
-    let ask = async {
-        let (mut ours, theirs) = UnixStream::pair()?;
-        this_program()?
-            .args(["elect-check", "--"])
-            .args(words)
-            .env(LOCK_NAME, name)
-            .env(FENCING_TOKEN, epoch.get().to_string())
-            .env_remove(PASSWORD)
-            .stdin(OwnedFd::from(theirs.into_std()?))
-            .spawn()?;
-        let mut result = String::new();
-        ours.read_to_string(&mut result).await?;
-        io::Result::Ok(result)
-    };
-    match ask.await {
+    match spawn_and_read_result(words, name, epoch).await {
         Ok(result) if result == PASSED => Ok(()),
         Ok(result) if result.is_empty() => Err("it was killed".to_owned()),
         Ok(why) => Err(why),
         Err(error) => Err(format!("it cannot be started: {error}")),
     }
+}
+
+async fn spawn_and_read_result(words: &[&str], name: &OsStr, epoch: FencingToken) -> io::Result<String> {
+    let (mut ours, theirs) = UnixStream::pair()?;
+    this_program()?
+        .args(["elect-check", "--"])
+        .args(words)
+        .env(LOCK_NAME, name)
+        .env(FENCING_TOKEN, epoch.get().to_string())
+        .env_remove(PASSWORD)
+        .stdin(OwnedFd::from(theirs.into_std()?))
+        .spawn()?;
+
+    let mut result = String::new();
+    ours.read_to_string(&mut result).await?;
+    Ok(result)
 }
 
 /// Called by the keeper.
@@ -56,12 +59,15 @@ pub(crate) struct Args {
     arguments: Vec<OsString>,
 }
 
+/// Runs the check, kills the processes that it has left, and sends the result to the keeper.
 pub(crate) fn run(args: &Args) -> ExitCode {
     exit::block_on(async {
         adopt_orphans();
         let mut keeper = UnixStream::from_std(io::stdin().as_fd().try_clone_to_owned()?.into())?;
+
         let result = run_until_cancelled(args, &mut keeper).await;
         kill_orphans(None);
+
         let result =
             result.unwrap_or_else(|error| format!("{} cannot be started: {error}", args.program.display()));
         // The keeper may have stopped waiting.
@@ -74,9 +80,11 @@ async fn run_until_cancelled(args: &Args, keeper: &mut UnixStream) -> io::Result
     let mut children = signal(SignalKind::child())?;
     // The keeper sends SIGTERM to all its processes when the command has stopped. The check must not outlive this one.
     let mut terminate = signal(SignalKind::terminate())?;
+
     let mut command = Command::new(&args.program);
     command.args(&args.arguments).stdin(Stdio::null()).stdout(Stdio::null()).process_group(0);
     let group = Pid::from_child(&command.spawn()?);
+
     let result = loop {
         match wait(WaitOptions::NOHANG) {
             Ok(Some((pid, status))) if pid == group => break describe(status),
@@ -89,6 +97,7 @@ async fn run_until_cancelled(args: &Args, keeper: &mut UnixStream) -> io::Result
             Err(error) => return Err(error.into()),
         }
     };
+
     // Only Linux shows the descendants of a process.
     if !cfg!(target_os = "linux") {
         let _ = kill_process_group(group, Signal::KILL);
@@ -97,9 +106,9 @@ async fn run_until_cancelled(args: &Args, keeper: &mut UnixStream) -> io::Result
 }
 
 fn describe(status: WaitStatus) -> String {
-    match (status.exit_status(), status.terminating_signal()) {
-        (Some(0), _) => PASSED.to_owned(),
-        (Some(code), _) => format!("exit code {code}"),
-        (None, number) => format!("signal {}", number.unwrap_or_default()),
+    match status.exit_status() {
+        Some(0) => PASSED.to_owned(),
+        Some(code) => format!("exit code {code}"),
+        None => format!("signal {}", status.terminating_signal().unwrap_or_default()),
     }
 }

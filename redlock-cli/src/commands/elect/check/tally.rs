@@ -11,11 +11,15 @@ pub(super) enum Tally {
 impl Tally {
     /// Counts a check. `is_early` says whether it began within the start period.
     pub(super) fn after(self, has_passed: bool, is_early: bool) -> Self {
-        match self {
-            _ if has_passed => Self::Started(0),
-            Self::Starting if is_early => Self::Starting,
-            _ => Self::Started(self.failures().saturating_add(1)),
+        if has_passed {
+            return Self::Started(0);
         }
+        if self == Self::Starting && is_early {
+            // The command may still be starting.
+            return Self::Starting;
+        }
+
+        Self::Started(self.failures().saturating_add(1))
     }
 
     pub(super) fn failures(self) -> u32 {
