@@ -9,10 +9,18 @@ use std::path::Path;
 pub(crate) fn replace(file: &Path, text: &[u8], permissions: Option<Permissions>) -> io::Result<()> {
     let mut new = file.as_os_str().to_owned();
     new.push(".new");
+
     // Another user may have left a file or a link with that name.
     let _ = fs::remove_file(&new);
     let mut written = File::create_new(&new)?;
-    // Some file systems have no permissions.
-    let _ = permissions.map(|permissions| written.set_permissions(permissions));
-    written.write_all(text).and_then(|()| fs::rename(&new, file)).inspect_err(|_| drop(fs::remove_file(&new)))
+    if let Some(permissions) = permissions {
+        // Some file systems have no permissions.
+        let _ = written.set_permissions(permissions);
+    }
+
+    let replaced = written.write_all(text).and_then(|()| fs::rename(&new, file));
+    if replaced.is_err() {
+        let _ = fs::remove_file(&new);
+    }
+    replaced
 }

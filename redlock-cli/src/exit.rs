@@ -35,8 +35,11 @@ pub(crate) const HELP: &str = "Exit codes: 0 success, 1 failure, 64 usage, 69 no
 /// Prints what clap reports: an error, or the help or version that was asked for.
 pub(crate) fn print_clap(error: &clap::Error) -> ExitCode {
     let text = error.to_string();
-    let hidden =
-        env::args_os().skip(1).fold(text.clone(), |text, word| without_login(text, &word.to_string_lossy()));
+    let mut hidden = text.clone();
+    for word in env::args_os().skip(1) {
+        hidden = without_login(hidden, &word.to_string_lossy());
+    }
+
     let escaped = terminal::escape(&hidden);
     if escaped == text {
         // Clap colours its text.
@@ -72,6 +75,7 @@ pub(crate) enum CliError {
     Usage(String),
     /// `run` or `elect` itself has failed.
     Internal(String),
+    /// Any other failure.
     Other(String),
     /// The user has ended the command, and needs no message.
     Interrupted(ExitCode),
@@ -88,9 +92,10 @@ impl From<BuildError> for CliError {
         let message = error.to_string();
         match error {
             BuildError::InitIncomplete { .. } => Self::Unavailable(message),
-            // The last clause is advice for programs.
             BuildError::NoQuorum { .. } => {
-                Self::Unavailable(message.rsplit_once("; ").map_or(&*message, |(cause, _)| cause).to_owned())
+                // The last clause is advice for programs.
+                let cause = message.rsplit_once("; ").map_or(&*message, |(cause, _)| cause);
+                Self::Unavailable(cause.to_owned())
             }
             BuildError::Threads(_) => Self::Other(message),
             BuildError::NotBuilt { feature } => Self::Misconfigured(format!(
@@ -104,10 +109,12 @@ impl From<BuildError> for CliError {
 impl From<AcquireError> for CliError {
     fn from(error: AcquireError) -> Self {
         let message = error.to_string();
+        if error.readiness().is_some_and(|readiness| readiness.needs_people()) {
+            // A later attempt would fail too, until a setting is changed.
+            return Self::Misconfigured(message);
+        }
+
         match error {
-            _ if error.readiness().is_some_and(|readiness| readiness.needs_people()) => {
-                Self::Misconfigured(message)
-            }
             AcquireError::LostBeforeStart { .. } | AcquireError::Unavailable { .. } => {
                 Self::Unavailable(message)
             }
@@ -125,10 +132,8 @@ impl From<AcquireError> for CliError {
 impl CliError {
     /// The error for a query that these nodes have made fail.
     pub(crate) fn of_nodes(nodes: &[NodeError], message: String) -> Self {
-        match nodes.iter().all(|node| node.kind.is_transient()) {
-            true => Self::Unavailable(message),
-            false => Self::Misconfigured(message),
-        }
+        let is_transient = nodes.iter().all(|node| node.kind.is_transient());
+        if is_transient { Self::Unavailable(message) } else { Self::Misconfigured(message) }
     }
 
     pub(crate) fn message(&self) -> &str {
@@ -169,12 +174,11 @@ impl CliError {
 /// Explains a missing login under another `run` or `elect`, which has removed the password from the environment.
 fn nested_login_hint(message: &str) -> &'static str {
     let is_nested = env::var_os(LOCK_NAME).is_some() && env::var_os(PASSWORD).is_none();
-    match is_nested && message.contains("NOAUTH") {
-        true => {
-            "; the outer redlock does not pass REDLOCK_PASSWORD on to its command, so set REDLOCK_PASSWORD_FILE instead"
-        }
-        false => "",
+    if !is_nested || !message.contains("NOAUTH") {
+        return "";
     }
+
+    "; the outer redlock does not pass REDLOCK_PASSWORD on to its command, so set REDLOCK_PASSWORD_FILE instead"
 }
 
 /// Runs a subcommand on this thread, and reports its error.
@@ -195,8 +199,10 @@ fn complete(work: impl Future<Output = Result<ExitCode, CliError>>) -> Result<Ex
     drop((io::pipe()?, io::pipe()?, io::pipe()?));
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let result = runtime.block_on(work);
+
     // A write to a disk that hangs must not keep this process alive.
     runtime.shutdown_timeout(Duration::from_millis(500));
+
     result.map_err(|error| match error {
         CliError::Misconfigured(message) if names_lack_of_descriptors(&message) => CliError::Other(message),
         error => error,
@@ -217,9 +223,11 @@ pub(crate) fn signal_code(number: i32) -> u8 {
 
 /// Reports lost output, and turns success into failure. A reader that has gone (`| head`) is no error.
 pub(crate) fn finish(code: ExitCode) -> ExitCode {
-    let Some(error) = output::failure().filter(|error| error.kind() != ErrorKind::BrokenPipe) else {
+    let Some(error) = output::failure() else { return code };
+    if error.kind() == ErrorKind::BrokenPipe {
         return code;
-    };
+    }
+
     let failure = failure(format_args!("cannot write the output: {error}"));
     if code == ExitCode::SUCCESS { failure } else { code }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use redlock::Instant;
-use redlock::node::{ClockReading, MemoryStatus, Node, NodeSetConfig, Stage};
+use redlock::node::{ClockReading, Marker, MemoryStatus, Node, NodeSetConfig, Stage};
 
 use crate::duration::whole_seconds;
 use crate::output;
@@ -30,29 +30,31 @@ pub(crate) fn describe(status: MemoryStatus, clock: Option<ClockReading>) -> Str
                 describe_fleet(config)
             )
         }
-        MemoryStatus::Marked(marker) => {
-            let fleet = describe_fleet(marker.charter);
-            let now = clock.map_or(0, |clock| clock.at(Instant::now()));
-            match (marker.floor, marker.grants_nothing_for(now)) {
-                (Some(_), _) if marker.provisional => {
-                    format!("admitted while others were unreachable, in {fleet}")
-                }
-                (Some(_), _) => format!("admitted in {fleet}"),
-                (None, None) => format!("at the end of its quarantine in {fleet}"),
-                (None, Some(left)) if marker.until > now => {
-                    format!("quarantined for another {} s in {fleet}", whole_seconds(left))
-                }
-                (None, Some(left)) => {
-                    let left = whole_seconds(left);
-                    format!(
-                        "at the end of its quarantine ({left} s more if other nodes are unreachable) in {fleet}"
-                    )
-                }
-            }
-        }
+        MemoryStatus::Marked(marker) => describe_marker(marker, clock),
         MemoryStatus::Unguarded => "without a restart guard".to_owned(),
         _ => "not reached".to_owned(),
     }
+}
+
+fn describe_marker(marker: Marker, clock: Option<ClockReading>) -> String {
+    let fleet = describe_fleet(marker.charter);
+    let now = clock.map_or(0, |clock| clock.at(Instant::now()));
+
+    // The admission of a node sets its counter floor.
+    if marker.floor.is_some() {
+        if marker.provisional {
+            return format!("admitted while others were unreachable, in {fleet}");
+        }
+        return format!("admitted in {fleet}");
+    }
+
+    let Some(left) = marker.grants_nothing_for(now).map(whole_seconds) else {
+        return format!("at the end of its quarantine in {fleet}");
+    };
+    if marker.until > now {
+        return format!("quarantined for another {left} s in {fleet}");
+    }
+    format!("at the end of its quarantine ({left} s more if other nodes are unreachable) in {fleet}")
 }
 
 fn describe_fleet(config: NodeSetConfig) -> String {
@@ -67,6 +69,13 @@ fn describe_fleet(config: NodeSetConfig) -> String {
     };
     let s = if nodes == 1 { "" } else { "s" };
     format!("fleet {fleet:016x} ({set}{nodes} node{s}, maxExpiration {max_ttl:?})")
+}
+
+/// Whether a client has used any of the nodes.
+pub(crate) fn has_markers(nodes: &[Arc<dyn Node>]) -> bool {
+    nodes
+        .iter()
+        .any(|node| matches!(node.standing(), MemoryStatus::Marked(_) | MemoryStatus::Unmarked(Some(_))))
 }
 
 #[cfg(test)]

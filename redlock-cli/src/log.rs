@@ -4,7 +4,7 @@
 use std::fmt;
 use std::io::{self, Write};
 use std::sync::OnceLock;
-use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::thread;
 use std::time::Duration;
 
@@ -26,11 +26,13 @@ pub(crate) enum Format {
 /// How many lines can wait to be written.
 const QUEUE_LENGTH: usize = 1_000;
 
+/// The queue of the writer's thread, once that has started.
 static QUEUE: OnceLock<SyncSender<Entry>> = OnceLock::new();
 /// The format of the log, once it is on.
 static FORMAT: OnceLock<Format> = OnceLock::new();
 
 enum Entry {
+    /// A line for stderr, with its line break.
     Line(Vec<u8>),
     /// The writer drops this when it has written everything before it.
     Flush(#[allow(dead_code, reason = "its drop is the signal")] SyncSender<()>),
@@ -39,17 +41,20 @@ enum Entry {
 /// Starts the thread that writes to stderr. No message blocks from now on.
 pub(crate) fn start_writer() {
     let (queue, entries) = sync_channel(QUEUE_LENGTH);
-    let write = move || {
-        for entry in entries {
-            if let Entry::Line(line) = entry {
-                let _ = io::stderr().write_all(&line);
-            }
-        }
-    };
+
     // Signals are for the thread that forwards them.
-    let writer = without_signals(|| thread::Builder::new().name("log".into()).spawn(write));
+    let writer =
+        without_signals(|| thread::Builder::new().name("log".into()).spawn(|| write_entries(entries)));
     if writer.is_ok() {
         let _ = QUEUE.set(queue);
+    }
+}
+
+fn write_entries(entries: Receiver<Entry>) {
+    for entry in entries {
+        if let Entry::Line(line) = entry {
+            let _ = io::stderr().write_all(&line);
+        }
     }
 }
 
@@ -126,8 +131,12 @@ pub(crate) fn warn(text: impl fmt::Display) {
 /// Writes to the log if there is one. Control characters are escaped: names, paths and servers may contain some.
 pub(crate) fn message(level: Level, text: impl fmt::Display) {
     let text = terminal::escape(&text.to_string());
+    if !is_on() {
+        write(format!("redlock: {text}\n").as_bytes());
+        return;
+    }
+
     match level {
-        _ if !is_on() => write(format!("redlock: {text}\n").as_bytes()),
         Level::ERROR => tracing::error!(target: "redlock::command", "{text}"),
         Level::WARN => tracing::warn!(target: "redlock::command", "{text}"),
         _ => tracing::info!(target: "redlock::command", "{text}"),

@@ -16,18 +16,27 @@ pub(crate) struct Mount {
 
 /// The mount that has this path, as a process sees it: `self`, or an id.
 pub(crate) fn containing(path: &Path, process: &str) -> Option<Mount> {
-    find(path, &String::from_utf8_lossy(&fs::read(format!("/proc/{process}/mountinfo")).ok()?))
+    let table = fs::read(format!("/proc/{process}/mountinfo")).ok()?;
+    find(path, &String::from_utf8_lossy(&table))
 }
 
-/// The last of several mounts at one mount point hides the others.
+/// The innermost mount above the path. The last of several mounts at one mount point hides the others.
 fn find(path: &Path, table: &str) -> Option<Mount> {
-    let mounts = table.lines().filter_map(|line| {
-        let (mount, file_system) = line.split_once(" - ")?;
-        let mut fields = mount.split(' ').skip(2);
-        let (device, root, point) = (fields.next()?.into(), fields.next()?.into(), fields.next()?.into());
-        Some(Mount { device, root, point, file_system: file_system.to_owned() })
-    });
-    mounts.filter(|mount| path.starts_with(&mount.point)).max_by_key(|mount| mount.point.as_os_str().len())
+    let above = table.lines().filter_map(parse).filter(|mount| path.starts_with(&mount.point));
+    above.max_by_key(|mount| mount.point.as_os_str().len())
+}
+
+fn parse(line: &str) -> Option<Mount> {
+    let (mount, file_system) = line.split_once(" - ")?;
+
+    // The line begins with the ids of the mount and of its parent.
+    let mut fields = mount.split(' ').skip(2);
+    Some(Mount {
+        device: fields.next()?.into(),
+        root: fields.next()?.into(),
+        point: fields.next()?.into(),
+        file_system: file_system.to_owned(),
+    })
 }
 
 #[cfg(test)]

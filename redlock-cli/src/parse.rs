@@ -34,9 +34,12 @@ impl<P: TypedValueParser> TypedValueParser for Lenient<P> {
         arg: Option<&clap::Arg>,
         value: &OsStr,
     ) -> Result<P::Value, clap::Error> {
+        if let Ok(parsed) = self.0.parse_ref(command, arg, normalized(value).as_ref()) {
+            return Ok(parsed);
+        }
+
         // The error must repeat the value as it was typed, so that a password in it is found and hidden.
-        let parse = |value: &OsStr| self.0.parse_ref(command, arg, value);
-        parse(normalized(value).as_ref()).or_else(|_| parse(value))
+        self.0.parse_ref(command, arg, value)
     }
 
     fn possible_values(&self) -> Option<Box<dyn Iterator<Item = PossibleValue> + '_>> {

@@ -19,31 +19,33 @@ pub(crate) fn table(periods: &[Period]) -> String {
     if periods.is_empty() {
         return String::new();
     }
-    let row = |period: &Period| {
-        vec![
+
+    let mut rows = vec![["JOB", "STARTED", "DUE IN", "STARTED BY"].map(str::to_owned).to_vec()];
+    for period in periods {
+        rows.push(vec![
             period.name.to_string(),
             format!("{} ago", readable(period.elapsed)),
             readable(period.remaining),
             period.started_by.as_ref().map_or_else(|| "-".to_owned(), ToString::to_string),
-        ]
-    };
-    let heading = ["JOB", "STARTED", "DUE IN", "STARTED BY"].map(str::to_owned).to_vec();
-    format!("\n{}", align(&std::iter::once(heading).chain(periods.iter().map(row)).collect::<Vec<_>>()))
+        ]);
+    }
+    format!("\n{}", align(&rows))
 }
 
 pub(crate) fn json(periods: &[Period]) -> Value {
-    let object = |period: &Period| {
-        let name = period.name.as_bytes();
-        json!({
-            "name": str::from_utf8(name).map_or_else(|_| period.name.to_string(), str::to_owned),
-            "name_hex": hex(name),
-            "started_by": period.started_by.as_ref().map(holder),
-            "length_ms": millis(period.length),
-            "elapsed_ms": millis(period.elapsed),
-            "remaining_ms": millis(period.remaining),
-        })
-    };
-    periods.iter().map(object).collect()
+    periods.iter().map(period_json).collect()
+}
+
+fn period_json(period: &Period) -> Value {
+    let name = period.name.as_bytes();
+    json!({
+        "name": str::from_utf8(name).map_or_else(|_| period.name.to_string(), str::to_owned),
+        "name_hex": hex(name),
+        "started_by": period.started_by.as_ref().map(holder),
+        "length_ms": millis(period.length),
+        "elapsed_ms": millis(period.elapsed),
+        "remaining_ms": millis(period.remaining),
+    })
 }
 
 pub(crate) fn error(error: PeriodError) -> CliError {

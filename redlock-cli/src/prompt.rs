@@ -13,11 +13,12 @@ pub(crate) fn confirm(yes: bool, question: &str, advice: &str) -> Result<(), Cli
         let refused = format!("nothing was changed: there is no terminal to ask on; {advice}");
         return Err(CliError::Usage(refused));
     }
+
     let mut answer = String::new();
-    let failed = |error: io::Error| CliError::Other(format!("nothing was changed: {error}"));
     write!(io::stderr(), "{question} [y/N] ")
         .and_then(|()| io::stdin().read_line(&mut answer))
-        .map_err(failed)?;
+        .map_err(|error| CliError::Other(format!("nothing was changed: {error}")))?;
+
     match answer.trim().to_ascii_lowercase().as_str() {
         "y" | "yes" => Ok(()),
         _ => Err(CliError::Other("nothing was changed: not confirmed".to_owned())),

@@ -1,7 +1,5 @@
 //! Whether locks can be acquired now, in the words that `status` and `doctor` share.
 
-use std::time::Duration;
-
 use redlock::node::NodeErrorKind;
 use redlock::{Obstacle, ObstacleKind, Readiness};
 use serde_json::{Value, json};
@@ -10,48 +8,70 @@ use crate::duration::millis;
 
 /// A sentence, with advice if somebody can do something.
 pub(crate) fn sentence(readiness: &Readiness) -> String {
-    if readiness.is_ready() {
-        let is_quarantine = |one: &Obstacle| {
-            matches!(one.kind, ObstacleKind::Quarantined { .. } | ObstacleKind::Unmarked { .. })
-        };
-        let advice = match readiness.obstacles.iter().any(is_quarantine) {
-            true => " Run `redlock wait` before the next restart.",
-            false => "",
-        };
-        return format!("Locks can be acquired: {readiness}.{advice}");
+    if !readiness.is_ready() {
+        return format!("No lock can be acquired now: {readiness}.{}", outage_advice(readiness));
     }
-    let is_foreign = |obstacle: &Obstacle| matches!(&obstacle.kind, ObstacleKind::Failed(error) if error.kind == NodeErrorKind::Foreign);
-    let advice = match readiness.ready_in() {
-        _ if readiness.is_new() => "",
-        Some(Duration::ZERO) => " Start a client, or run `redlock wait`.",
-        Some(_) if readiness.obstacles.iter().any(is_foreign) => {
-            " Only the quarantine ends by itself, while a client or `redlock wait` runs."
+
+    let has_quarantine = readiness
+        .obstacles
+        .iter()
+        .any(|one| matches!(one.kind, ObstacleKind::Quarantined { .. } | ObstacleKind::Unmarked { .. }));
+    let advice = if has_quarantine { " Run `redlock wait` before the next restart." } else { "" };
+    format!("Locks can be acquired: {readiness}.{advice}")
+}
+
+/// The advice while no lock can be acquired. It is empty, or begins with a space.
+fn outage_advice(readiness: &Readiness) -> &'static str {
+    if readiness.is_new() {
+        return "";
+    }
+
+    let obstacles = &readiness.obstacles;
+    let has_foreign_node = obstacles.iter().any(is_foreign);
+    if let Some(wait) = readiness.ready_in() {
+        if wait.is_zero() {
+            return " Start a client, or run `redlock wait`.";
         }
-        Some(_) => " This ends by itself while a client or `redlock wait` runs.",
-        None if readiness.needs_people() => {
-            " Waiting does not help: correct the settings of the nodes or of the client."
+        if has_foreign_node {
+            return " Only the quarantine ends by itself, while a client or `redlock wait` runs.";
         }
-        None if readiness.obstacles.iter().any(is_foreign) => " Check the nodes and settings of this client.",
-        None if readiness.obstacles.iter().all(|one| !matches!(one.kind, ObstacleKind::Failed(_))) => {
-            match readiness.obstacles.iter().any(|one| matches!(one.kind, ObstacleKind::Unmarked { .. })) {
-                true => " `redlock wait` starts the quarantine, and ends it.",
-                false => "",
-            }
-        }
-        None => " Waiting clients continue when this is fixed.",
-    };
-    format!("No lock can be acquired now: {readiness}.{advice}")
+        return " This ends by itself while a client or `redlock wait` runs.";
+    }
+
+    // The outage has no known end.
+    if readiness.needs_people() {
+        return " Waiting does not help: correct the settings of the nodes or of the client.";
+    }
+    if has_foreign_node {
+        return " Check the nodes and settings of this client.";
+    }
+    if obstacles.iter().any(|one| matches!(one.kind, ObstacleKind::Failed(_))) {
+        return " Waiting clients continue when this is fixed.";
+    }
+    if obstacles.iter().any(|one| matches!(one.kind, ObstacleKind::Unmarked { .. })) {
+        return " `redlock wait` starts the quarantine, and ends it.";
+    }
+    ""
+}
+
+/// Whether the node does not fit this client's configuration, for example because it is in another fleet.
+pub(crate) fn is_foreign(obstacle: &Obstacle) -> bool {
+    matches!(&obstacle.kind, ObstacleKind::Failed(error) if error.kind == NodeErrorKind::Foreign)
 }
 
 /// The nodes that have an error, unless [`sentence`] names it already.
 pub(crate) fn other_failures(readiness: &Readiness) -> impl Iterator<Item = &Obstacle> {
-    let are_named = !readiness.is_ready() && readiness.start_error.is_none();
-    readiness.obstacles.iter().filter(move |one| match &one.kind {
-        ObstacleKind::Failed(error) => {
-            !are_named && !readiness.start_error.as_ref().is_some_and(|text| text.contains(&error.detail))
-        }
-        _ => false,
-    })
+    readiness.obstacles.iter().filter(|obstacle| is_unnamed_failure(obstacle, readiness))
+}
+
+fn is_unnamed_failure(obstacle: &Obstacle, readiness: &Readiness) -> bool {
+    let ObstacleKind::Failed(error) = &obstacle.kind else { return false };
+
+    match &readiness.start_error {
+        Some(text) => !text.contains(&error.detail),
+        // The sentence about an outage names its failures.
+        None => readiness.is_ready(),
+    }
 }
 
 pub(crate) fn json(readiness: &Readiness) -> Value {

@@ -82,55 +82,78 @@ impl Source {
         })
     }
 
+    /// The builder with all options and variables applied. `None` if nothing names any nodes.
     fn configured(&self) -> Result<Option<LocksBuilder>, CliError> {
         variables::record_unused(self.unused_variables(false));
         // The library logs them if it reads the environment.
         if !log::is_on() || self.has_node_option() {
             variables::warn();
         }
+
         // The hints describe the table for independent servers.
         if !self.is_file() && !self.cluster {
             hints::record_node_list();
         }
+
+        let Some(builder) = self.read_configuration()? else { return Ok(None) };
+        let mut builder = self.with_access(builder);
+        if self.cluster {
+            builder = builder.cluster(true);
+        }
+        if self.allow_eviction {
+            builder = builder.allow_eviction(true);
+        }
+        if let Some(number) = self.node_set {
+            builder = builder.node_set(number);
+        }
+        Ok(Some(builder))
+    }
+
+    /// Reads the list, the file or the environment, and overrides its trustAof and maxExpiration if they are stated.
+    fn read_configuration(&self) -> Result<Option<LocksBuilder>, CliError> {
         let reader = self.reader()?;
         let config = match (&self.nodes, &self.config) {
-            (Some(list), _) => Some(reader.nodes(list, "--nodes")),
-            (None, Some(file)) => Some(reader.file(file)),
-            (None, None) => reader.env().transpose(),
+            (Some(list), _) => reader.nodes(list, "--nodes").map(Some),
+            (None, Some(file)) => reader.file(file).map(Some),
+            (None, None) => reader.env(),
         };
-        let Some(config) = config else { return Ok(None) };
-        let mut config = config.map_err(BuildError::from)?;
-        if let Some((on, origin)) = self.stated_trust_aof()? {
-            config = config.with_trust_aof(on, origin).map_err(BuildError::from)?;
+        let Some(mut config) = config.map_err(BuildError::from)? else { return Ok(None) };
+
+        if let Some((trust_aof, origin)) = self.stated_trust_aof()? {
+            config = config.with_trust_aof(trust_aof, origin).map_err(BuildError::from)?;
         }
+
         let builder = match self.stated_max_ttl()? {
             Some(max) => config.with_max_ttl(max).map_err(BuildError::from)?.into_builder()?,
             None if self.is_file() => config.into_builder()?,
             None => config.into_builder()?.max_ttl_from_nodes(),
         };
-        let builder = self.with_access(builder);
-        let builder = if self.cluster { builder.cluster(true) } else { builder };
-        let builder = if self.allow_eviction { builder.allow_eviction(true) } else { builder };
-        Ok(Some(self.node_set.into_iter().fold(builder, LocksBuilder::node_set)))
+        Ok(Some(builder))
     }
 
     /// The value of `--max-ttl` or of its variable.
     fn stated_max_ttl(&self) -> Result<Option<Duration>, CliError> {
-        match (self.max_ttl, env::var_os(MAX_EXPIRATION)) {
-            (None, Some(text)) => duration::parse(&text.to_string_lossy())
-                .map(Some)
-                .map_err(|why| CliError::Misconfigured(format!("{MAX_EXPIRATION}: {why}"))),
-            (max, _) => Ok(max),
+        if self.max_ttl.is_some() {
+            return Ok(self.max_ttl);
+        }
+
+        let Some(text) = env::var_os(MAX_EXPIRATION) else { return Ok(None) };
+        match duration::parse(&text.to_string_lossy()) {
+            Ok(max_ttl) => Ok(Some(max_ttl)),
+            Err(why) => Err(CliError::Misconfigured(format!("{MAX_EXPIRATION}: {why}"))),
         }
     }
 
     /// The value of `--trust-aof` or of its variable, and the name of the one that has set it.
     fn stated_trust_aof(&self) -> Result<Option<(bool, &'static str)>, CliError> {
-        match env::var_os(TRUST_AOF).map(|text| parse::boolean(&text)) {
-            _ if self.trust_aof => Ok(Some((true, "--trust-aof"))),
-            None => Ok(None),
-            Some(Some(on)) => Ok(Some((on, TRUST_AOF))),
-            Some(_) => Err(CliError::Misconfigured(format!("{TRUST_AOF}: expected true, false, 1 or 0"))),
+        if self.trust_aof {
+            return Ok(Some((true, "--trust-aof")));
+        }
+
+        let Some(text) = env::var_os(TRUST_AOF) else { return Ok(None) };
+        match parse::boolean(&text) {
+            Some(value) => Ok(Some((value, TRUST_AOF))),
+            None => Err(CliError::Misconfigured(format!("{TRUST_AOF}: expected true, false, 1 or 0"))),
         }
     }
 
@@ -218,24 +241,31 @@ impl LockSource {
     pub(crate) fn margins(&self, locks: &Locks, grace: Option<Duration>) -> Result<Margins, CliError> {
         let valid = locks.ttl();
         let requested = Margins::new(self.ttl.unwrap_or(valid), grace).map_err(CliError::Usage)?;
-        Margins::new(valid, grace).or_else(|_| {
-            let grace = Margins::max_grace(valid);
-            log::info(format_args!(
-                "--grace is shortened from {:?} to {grace:?}: without --max-ttl or {MAX_EXPIRATION}, a lock is \
-                 valid for {valid:?} after each renewal",
-                requested.grace
-            ));
-            Margins::new(valid, Some(grace)).map_err(CliError::Usage)
-        })
+        if let Ok(margins) = Margins::new(valid, grace) {
+            return Ok(margins);
+        }
+
+        let grace = Margins::max_grace(valid);
+        log::info(format_args!(
+            "--grace is shortened from {:?} to {grace:?}: without --max-ttl or {MAX_EXPIRATION}, a lock is \
+             valid for {valid:?} after each renewal",
+            requested.grace
+        ));
+        Margins::new(valid, Some(grace)).map_err(CliError::Usage)
     }
 }
 
 /// The number of nodes that store another longest TTL than this client has. Sends no request.
 pub(crate) fn count_other_max_ttl(locks: &Locks) -> usize {
-    let differs = |memory: &MemoryStatus| match memory {
-        MemoryStatus::Marked(marker) => marker.charter.max_ttl != locks.max_ttl(),
-        MemoryStatus::Unmarked(Some(earlier)) => earlier.max_ttl != locks.max_ttl(),
-        _ => false,
-    };
-    locks.nodes().iter().map(|node| node.standing()).filter(differs).count()
+    let stored = locks.nodes().iter().filter_map(|node| stored_max_ttl(node.standing()));
+    stored.filter(|&max_ttl| max_ttl != locks.max_ttl()).count()
+}
+
+/// The longest TTL in a node's marker, or in the marker that it had before it lost its data.
+pub(crate) fn stored_max_ttl(status: MemoryStatus) -> Option<Duration> {
+    match status {
+        MemoryStatus::Marked(marker) => Some(marker.charter.max_ttl),
+        MemoryStatus::Unmarked(Some(earlier)) => Some(earlier.max_ttl),
+        _ => None,
+    }
 }

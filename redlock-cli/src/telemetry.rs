@@ -78,8 +78,10 @@ impl TelemetryArgs {
         let refused = |why| CliError::Misconfigured(format!("--metrics-file: {}: {why}", path.display()));
         let file = MetricsFile::create(path, name).map_err(refused)?;
         let writer = Arc::new(Mutex::new(Writer { file, path: path.clone(), is_failing: false }));
-        let shared = Arc::clone(&writer);
         let thread = FileThread::start("--metrics-file")?;
+
+        // The first write shows a wrong path before the job starts.
+        let shared = Arc::clone(&writer);
         match timeout(WRITE_TIMEOUT, thread.run(move || lock(&shared).write_first())).await {
             Ok(Ok(written)) => written.map_err(refused)?,
             _ => log::warn(format_args!(
@@ -88,17 +90,8 @@ impl TelemetryArgs {
                 path.display()
             )),
         }
-        let (shared, queue) = (Arc::clone(&writer), thread.clone());
-        tokio::spawn(async move {
-            // The first write comes early, so that the file soon shows that the lock is held.
-            let mut pause = WRITE_INTERVAL / 5;
-            loop {
-                sleep(pause).await;
-                pause = WRITE_INTERVAL;
-                let writer = Arc::clone(&shared);
-                let _ = queue.run(move || lock(&writer).write(MetricsFile::write)).await;
-            }
-        });
+
+        tokio::spawn(write_regularly(Arc::clone(&writer), thread.clone()));
         Ok(Some((writer, thread)))
     }
 }
@@ -129,11 +122,18 @@ impl Writer {
     }
 
     fn record_result(&mut self, written: io::Result<()>) {
-        let was_failing = std::mem::replace(&mut self.is_failing, written.is_err());
-        if let (Err(error), false) = (written, was_failing) {
-            let (path, advice) = (self.path.display(), advice(&error));
-            log::warn(format_args!("--metrics-file: {path}: metrics were not written: {error}{advice}"));
+        let Err(error) = written else {
+            self.is_failing = false;
+            return;
+        };
+        if self.is_failing {
+            return;
         }
+
+        self.is_failing = true;
+        let path = self.path.display();
+        let advice = advice(&error);
+        log::warn(format_args!("--metrics-file: {path}: metrics were not written: {error}{advice}"));
     }
 }
 
@@ -159,6 +159,16 @@ fn advice(error: &io::Error) -> &'static str {
         ErrorKind::StorageFull | ErrorKind::QuotaExceeded => "; make room there",
         ErrorKind::ReadOnlyFilesystem => "; under systemd, add its directory to ReadWritePaths",
         _ => "",
+    }
+}
+
+async fn write_regularly(writer: Arc<Mutex<Writer>>, thread: FileThread) {
+    // The first write comes early, so that the file soon shows that the lock is held.
+    sleep(WRITE_INTERVAL / 5).await;
+    loop {
+        let writer = Arc::clone(&writer);
+        let _ = thread.run(move || lock(&writer).write(MetricsFile::write)).await;
+        sleep(WRITE_INTERVAL).await;
     }
 }
 

@@ -63,34 +63,44 @@ pub(crate) fn width(out: &impl AsFd) -> Option<usize> {
 
 /// Escapes control and invisible characters, and shortens very long lines. For text that may come from anybody.
 pub(crate) fn escape(text: &str) -> String {
+    text.split('\n').map(escape_line).collect::<Vec<_>>().join("\n")
+}
+
+fn escape_line(line: &str) -> String {
     const MAX_LINE_CHARS: usize = 2_000;
-    let line = |line: &str| {
-        let mut shown = Readable(line).to_string();
-        if let Some((end, _)) = shown.char_indices().nth(MAX_LINE_CHARS) {
-            shown.truncate(end);
-            shown.push('\u{2026}');
-        }
-        shown
-    };
-    text.split('\n').map(line).collect::<Vec<_>>().join("\n")
+
+    let mut shown = Readable(line).to_string();
+    if let Some((end, _)) = shown.char_indices().nth(MAX_LINE_CHARS) {
+        shown.truncate(end);
+        shown.push('\u{2026}');
+    }
+    shown
 }
 
 /// Breaks a line between words to fit this width. The new lines begin with the indent.
 pub(crate) fn wrap(line: &str, width: Option<usize>, indent: &str) -> String {
     let width = width.unwrap_or(usize::MAX);
-    let (mut done, mut rest) = (String::new(), line.to_owned());
+    let mut done = String::new();
+    let mut rest = line.to_owned();
+
     while rest.chars().count() > width {
-        let limit = rest.char_indices().nth(width + 1).map_or(rest.len(), |(index, _)| index);
-        // A gap inside the indent would not shorten the line, and the loop would never end.
-        let gaps = || rest.match_indices(' ').map(|(gap, _)| gap).filter(|gap| *gap > indent.len());
-        // A word that is too long gets a line of its own.
-        let gap = gaps().rfind(|gap| *gap < limit).or_else(|| gaps().next());
-        let Some((start, behind)) = gap.and_then(|gap| rest.split_at_checked(gap)) else { break };
+        let Some((start, behind)) = split_at_gap(&rest, width, indent.len()) else { break };
         done += start;
         done.push('\n');
         rest = format!("{indent}{}", behind.trim_start());
     }
     done + &rest
+}
+
+/// Splits a line at the last space within the width. A word that is too long gets a line of its own.
+fn split_at_gap(line: &str, width: usize, indent: usize) -> Option<(&str, &str)> {
+    let limit = line.char_indices().nth(width + 1).map_or(line.len(), |(index, _)| index);
+
+    // A gap inside the indent would not shorten the line, and wrapping would never end.
+    let mut gaps = line.match_indices(' ').map(|(gap, _)| gap).filter(|&gap| gap > indent);
+    let first = gaps.next()?;
+    let gap = gaps.rfind(|&gap| gap < limit).unwrap_or(first);
+    line.split_at_checked(gap)
 }
 
 #[cfg(test)]

@@ -132,6 +132,7 @@ impl Args {
         }
         Ok(if report.is_success() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
     }
+
     fn start_nodes(&self, clients: usize) -> Result<Started, fleet::FleetError> {
         let nodes = self.nodes as usize;
         if self.in_process {
@@ -144,24 +145,25 @@ impl Args {
     /// How many contenders each client has: as evenly as possible.
     fn shares(&self) -> Vec<u32> {
         let clients = self.processes.min(self.contenders);
-        let (share, rest) = (self.contenders / clients, self.contenders % clients);
+        let share = self.contenders / clients;
+        let rest = self.contenders % clients;
         (0..clients).map(|client| share + u32::from(client < rest)).collect()
     }
 
     fn workloads(&self, shares: &[u32], counter: &Counter) -> Vec<Workload> {
+        let mut workloads = Vec::new();
         let mut first = 1;
-        let workload = |&contenders: &u32| {
-            let workload = Workload {
+        for &contenders in shares {
+            workloads.push(Workload {
                 counter: counter.clone(),
                 first,
                 contenders,
                 rounds: self.rounds,
                 without: self.without.unwrap_or_default(),
-            };
+            });
             first += contenders;
-            workload
-        };
-        shares.iter().map(workload).collect()
+        }
+        workloads
     }
 
     fn plan(&self) -> Plan {
@@ -184,7 +186,8 @@ impl Args {
         counter: &Counter,
     ) {
         let Self { contenders, rounds, nodes, .. } = *self;
-        let (client_count, nodes) = (clients.len() as u64, count(nodes, "node"));
+        let client_count = clients.len() as u64;
+        let nodes = count(nodes, "node");
         let places = match fleet {
             Fleet::Redis(_) if client_count == 1 => "1 process".to_owned(),
             Fleet::Redis(_) => format!("{client_count} processes"),
@@ -196,6 +199,7 @@ impl Args {
             count(contenders, "contender"),
         );
         screen.line(screen.paint(Tone::Heading, heading));
+
         if let Some(why) = fallback_reason {
             let warning = format!("In-process nodes instead of Redis servers: {why}.");
             screen.line(screen.paint(Tone::Warning, warning));
@@ -205,6 +209,12 @@ impl Args {
             screen.line(screen.paint(Tone::Warning, format!("Switched off: {name}.")));
         }
         screen.line("");
+
+        Self::list_participants(screen, fleet, clients, counter);
+    }
+
+    /// Prints the servers, the workers and the file of the counter.
+    fn list_participants(screen: &mut Screen, fleet: &Fleet, clients: &Clients, counter: &Counter) {
         let pids = match fleet {
             Fleet::Redis(servers) => servers.iter().map(|server| server.pid()).collect(),
             Fleet::InProcess(_) => Vec::new(),

@@ -12,12 +12,13 @@ use std::io;
 use std::process::ExitCode;
 use std::sync::Arc;
 
-use redlock::node::NodeErrorKind;
+use redlock::node::{NodeError, NodeErrorKind};
 use redlock::preflight::{Finding, FindingKind, Report, Severity};
 use redlock::{LocksBuilder, Obstacle, ObstacleKind, Readiness};
 use serde_json::{Value, json};
 
 use crate::exit::{self, CliError};
+use crate::listing;
 use crate::output;
 use crate::parse::Lenient;
 use crate::readiness;
@@ -84,6 +85,7 @@ pub(crate) fn run(args: Args) -> ExitCode {
 /// The result of the examination.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Diagnosis {
+    /// Nothing counts as a failure.
     Good,
     /// There are findings that count as a failure.
     Bad,
@@ -93,21 +95,22 @@ enum Diagnosis {
     Misconfigured,
 }
 
+/// Runs the library's preflight checks, and adds those of the command. Changes no node.
 async fn examine(builder: &LocksBuilder, is_json: bool) -> Result<(Report, Readiness), CliError> {
     let nodes = builder.look().await?;
     let mut report = builder.preflight(&nodes).await?;
     let readiness = report.readiness();
-    // A node that this client cannot use gets no quarantine from it.
-    let is_unusable = |node: &Option<Arc<str>>| {
-        report
-            .findings()
-            .iter()
-            .any(|found| found.node == *node && matches!(found.kind, FindingKind::Unusable { .. }))
-    };
+
     // A fault may concern the fleet of a node, so the text then names it.
-    let is_normal = !markers::has_markers(&nodes) || readiness.is_ready() && readiness.obstacles.is_empty();
+    let is_healthy = readiness.is_ready() && readiness.obstacles.is_empty();
+    let is_normal = !listing::has_markers(&nodes) || is_healthy;
     let mut findings = markers::findings(&nodes, is_normal && !is_json);
-    findings.retain(|finding| finding.severity() == Severity::Good || !is_unusable(&finding.node));
+
+    // A node that this client cannot use gets no quarantine from it.
+    findings.retain(|finding| {
+        finding.severity() == Severity::Good || !is_unusable(finding.node.as_deref(), &report)
+    });
+
     findings.extend(readiness.obstacles.iter().filter_map(|obstacle| lost_vote(obstacle, &report)));
     findings.extend(nodes.iter().filter_map(|node| files::finding(node.address())));
     findings.extend(nodes.iter().filter_map(|node| space::finding(node.address())));
@@ -115,8 +118,27 @@ async fn examine(builder: &LocksBuilder, is_json: bool) -> Result<(Report, Readi
         let advice = "bring the other nodes back, and restart none until `redlock wait` ends";
         findings.push(warning(format!("no node to spare: {readiness}"), advice));
     }
-    findings.into_iter().for_each(|finding| report.add(finding));
+
+    for finding in findings {
+        report.add(finding);
+    }
     Ok((report, readiness))
+}
+
+fn is_unusable(node: Option<&str>, report: &Report) -> bool {
+    let mut of_node = report.findings().iter().filter(|found| found.node.as_deref() == node);
+    of_node.any(|found| matches!(found.kind, FindingKind::Unusable { .. }))
+}
+
+fn print_text(report: &Report, readiness: &Readiness, attempt: Option<&Attempt>) {
+    let out = io::stdout();
+    let colours = Colours::of(&out);
+    let width = Some(text::width(&out));
+
+    let report_text = text::report(report, colours, width);
+    let summary = text::summary(report, readiness, attempt, colours, width);
+    let attempt = attempt.map(|attempt| terminal::wrap(&attempt.sentence(), width, "       ") + "\n");
+    output::print(format_args!("{report_text}\n{}{summary}\n", attempt.unwrap_or_default()));
 }
 
 /// Whether faults have left exactly a quorum.
@@ -133,29 +155,32 @@ fn warning(what: String, advice: &str) -> Finding {
 
 impl Args {
     async fn run(&self) -> Result<ExitCode, CliError> {
+        // The report has these warnings as findings.
         variables::skip_warning();
         let builder = self.source.builder()?;
         let (mut report, mut readiness) = examine(&builder, self.json).await?;
         let attempt = if self.tries { Some(Attempt::make(builder.clone(), &report).await) } else { None };
+
         // The trial's client may have created a directory, freed space, or ended a quarantine.
         let may_be_outdated = !readiness.is_ready() || space::is_reported(&report);
         if may_be_outdated && attempt.as_ref().is_some_and(|attempt| attempt.error().is_none()) {
             (report, readiness) = examine(&builder, self.json).await?;
         }
-        attempt.iter().flat_map(Attempt::findings).for_each(|finding| report.add(finding));
-        variables::ignored().into_iter().for_each(|(what, advice)| report.add(warning(what, advice)));
+
+        for finding in attempt.iter().flat_map(Attempt::findings) {
+            report.add(finding);
+        }
+        for (what, advice) in variables::ignored() {
+            report.add(warning(what, advice));
+        }
+
         let diagnosis = diagnose(&report, &readiness, self.fail_on.into());
-        let out = io::stdout();
         if self.json {
             output::line(format_args!("{:#}", to_json(&report, &readiness, diagnosis, attempt.as_ref())));
         } else {
-            let (colours, width) = (Colours::of(&out), Some(text::width(&out)));
-            let report_text = text::report(&report, colours, width);
-            let summary = text::summary(&report, &readiness, attempt.as_ref(), colours, width);
-            let attempt =
-                attempt.as_ref().map(|attempt| terminal::wrap(&attempt.sentence(), width, "       ") + "\n");
-            output::print(format_args!("{report_text}\n{}{summary}\n", attempt.unwrap_or_default()));
+            print_text(&report, &readiness, attempt.as_ref());
         }
+
         if let Some(error) = attempt.as_ref().and_then(Attempt::error) {
             return Ok(error.exit_code());
         }
@@ -172,35 +197,44 @@ impl Args {
 /// findings, or from the node's [`markers`].
 fn lost_vote(obstacle: &Obstacle, report: &Report) -> Option<Finding> {
     let ObstacleKind::Failed(error) = &obstacle.kind else { return None };
-    let is_cause = |found: &Finding| match &found.kind {
-        FindingKind::Unusable { error: known } | FindingKind::Unreachable { error: known } => known == error,
-        FindingKind::SameServer { second, .. } => *second == obstacle.node,
-        FindingKind::ClockOff { .. } => {
-            error.kind == NodeErrorKind::Clock && found.node.as_ref() == Some(&obstacle.node)
-        }
-        _ => false,
-    };
-    if !matches!(error.kind, NodeErrorKind::Foreign | NodeErrorKind::Clock)
-        || report.findings().iter().any(is_cause)
-    {
+    if !matches!(error.kind, NodeErrorKind::Foreign | NodeErrorKind::Clock) {
         return None;
     }
+    if report.findings().iter().any(|found| explains(found, &obstacle.node, error)) {
+        return None;
+    }
+
     let kind = FindingKind::Other { severity: Severity::Warning, what: error.detail.clone(), advice: None };
     Some(Finding::new(Some(Arc::clone(&obstacle.node)), kind))
 }
 
-fn diagnose(report: &Report, readiness: &Readiness, threshold: Severity) -> Diagnosis {
-    let has =
-        |wanted: fn(&FindingKind) -> bool| report.findings().iter().any(|finding| wanted(&finding.kind));
-    let no_quorum = has(|kind| matches!(kind, FindingKind::NoQuorum { .. }));
-    match no_quorum {
-        true if has(|kind| matches!(kind, FindingKind::Unreachable { .. })) => Diagnosis::Unreachable,
-        true => Diagnosis::Misconfigured,
-        false if report.worst() >= threshold => Diagnosis::Bad,
-        // New nodes are not ready either, but nothing is wrong with them.
-        false if !readiness.is_ready() && !readiness.is_new() => Diagnosis::Bad,
-        false => Diagnosis::Good,
+/// Whether a finding is the cause of this node's error.
+fn explains(found: &Finding, node: &Arc<str>, error: &NodeError) -> bool {
+    match &found.kind {
+        FindingKind::Unusable { error: known } | FindingKind::Unreachable { error: known } => known == error,
+        FindingKind::SameServer { second, .. } => second == node,
+        FindingKind::ClockOff { .. } => {
+            error.kind == NodeErrorKind::Clock && found.node.as_ref() == Some(node)
+        }
+        _ => false,
     }
+}
+
+fn diagnose(report: &Report, readiness: &Readiness, threshold: Severity) -> Diagnosis {
+    let findings = report.findings();
+    if findings.iter().any(|found| matches!(found.kind, FindingKind::NoQuorum { .. })) {
+        let has_unreachable =
+            findings.iter().any(|found| matches!(found.kind, FindingKind::Unreachable { .. }));
+        return if has_unreachable { Diagnosis::Unreachable } else { Diagnosis::Misconfigured };
+    }
+
+    // New nodes are not ready either, but nothing is wrong with them.
+    let has_outage = !readiness.is_ready() && !readiness.is_new();
+    if has_outage || report.worst() >= threshold {
+        return Diagnosis::Bad;
+    }
+
+    Diagnosis::Good
 }
 
 fn to_json(report: &Report, readiness: &Readiness, diagnosis: Diagnosis, attempt: Option<&Attempt>) -> Value {

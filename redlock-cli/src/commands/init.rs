@@ -16,7 +16,7 @@ use crate::listing;
 use crate::log;
 use crate::output;
 use crate::prompt::confirm;
-use crate::source::{DEFAULT_MAX_TTL, Source};
+use crate::source::{DEFAULT_MAX_TTL, Source, stored_max_ttl};
 use traces::Traces;
 
 /// The pause between two searches for held locks.
@@ -67,20 +67,28 @@ impl Args {
         let nodes = builder.look().await?;
         check_guarded(&nodes)?;
         check_reached(&nodes).await?;
+
         output::line("To be admitted at once, as one fleet:");
         listing::print(&nodes);
         let mut traces = Traces::find(&builder, &nodes).await?;
         traces.report(&nodes).await;
+
         let refused = "give --yes if no client holds a lock on these nodes";
         confirm(self.yes, "No client holds a lock on these nodes?", refused)?;
         if !self.yes {
             // A client may have acquired a lock while the question was open.
             traces = Traces::find(&builder, &nodes).await?;
         }
-        if !self.force && await_holders(&builder, &nodes, traces).await? == Fleet::InUse {
-            output::line("Admitted already, so nothing was changed.");
-            return Ok(ExitCode::SUCCESS);
+
+        // An admission beside a held lock could give that lock a second holder.
+        if !self.force {
+            let fleet = await_holders(&builder, &nodes, traces).await?;
+            if fleet == Fleet::InUse {
+                output::line("Admitted already, so nothing was changed.");
+                return Ok(ExitCode::SUCCESS);
+            }
         }
+
         drop(nodes);
         let locks = builder.init().await?;
         output::line("Admitted:");
@@ -104,34 +112,33 @@ async fn await_holders<'a>(
     nodes: &'a [Arc<dyn Node>],
     mut traces: Traces<'a>,
 ) -> Result<Fleet, CliError> {
-    let stored = nodes.iter().filter_map(|node| match node.standing() {
-        MemoryStatus::Marked(marker) => Some(marker.charter.max_ttl),
-        MemoryStatus::Unmarked(earlier) => Some(earlier?.max_ttl),
-        _ => None,
-    });
+    let stored = nodes.iter().filter_map(|node| stored_max_ttl(node.standing()));
     let max_ttl = stored.max().unwrap_or(DEFAULT_MAX_TTL);
     let mut waiting_since: Option<Instant> = None;
     let mut is_last_search = false;
+
     loop {
-        let (obstacle, error): (_, fn(String) -> CliError) = match (traces.held(), traces.missing_reply()) {
-            (Some(held), _) => (held, CliError::Other),
-            (None, Some(error)) => (format!("locks may be held: {error}"), CliError::Unavailable),
-            (None, None) => return Ok(Fleet::Idle),
-        };
+        let Some(obstacle) = traces.obstacle() else { return Ok(Fleet::Idle) };
         if are_admitted(builder, nodes).await? {
             return Ok(Fleet::InUse);
         }
+
         if is_last_search {
-            return Err(error(format!(
+            let message = format!(
                 "nothing was changed: {obstacle}. `redlock wait` admits new and restarted nodes while clients run. \
                  To change a setting, stop all clients first. --force goes on, at the risk of a second holder"
-            )));
+            );
+            let is_held = traces.held().is_some();
+            return Err(if is_held { CliError::Other(message) } else { CliError::Unavailable(message) });
         }
+
         if waiting_since.is_none() {
             log::info(format_args!("waiting up to {} s: {obstacle}", whole_seconds(max_ttl)));
             waiting_since = Some(Instant::now());
         }
         tokio::time::sleep(POLL_INTERVAL).await;
+
+        // The last search begins after the longest TTL, when the lock of a dead holder has expired.
         is_last_search = waiting_since.is_some_and(|since| since.elapsed() > max_ttl);
         traces = Traces::find(builder, nodes).await?;
     }
@@ -140,13 +147,22 @@ async fn await_holders<'a>(
 /// Whether every node is admitted, and votes for a client with these settings.
 async fn are_admitted(builder: &LocksBuilder, nodes: &[Arc<dyn Node>]) -> Result<bool, CliError> {
     let report = builder.preflight(nodes).await?;
-    let is_admitted = |node: &Arc<dyn Node>| match node.standing() {
+    if !nodes.iter().all(|node| needs_no_change(node.standing())) {
+        return Ok(false);
+    }
+
+    let can_start = report.readiness().start_error.is_none();
+    let has_unusable =
+        report.findings().iter().any(|found| matches!(found.kind, FindingKind::Unusable { .. }));
+    Ok(can_start && !has_unusable)
+}
+
+/// Whether a node is admitted to a settled node set, or has no restart guard.
+fn needs_no_change(status: MemoryStatus) -> bool {
+    match status {
         MemoryStatus::Marked(marker) => marker.floor.is_some() && marker.charter.stage == Stage::Settled,
         status => status == MemoryStatus::Unguarded,
-    };
-    Ok(nodes.iter().all(is_admitted)
-        && report.readiness().start_error.is_none()
-        && !report.findings().iter().any(|found| matches!(found.kind, FindingKind::Unusable { .. })))
+    }
 }
 
 /// An error if no node keeps a marker.
@@ -177,8 +193,8 @@ async fn check_reached(nodes: &[Arc<dyn Node>]) -> Result<(), CliError> {
     }
     let reasons: Vec<String> = unreached.iter().map(ToString::to_string).collect();
     let why = format!("nothing was changed: init needs every node: {}", reasons.join("; "));
-    match unreached.iter().all(|error| error.kind.is_transient()) {
-        true => Err(CliError::Unavailable(format!("{why}. Start the servers, or correct their addresses"))),
-        false => Err(CliError::Misconfigured(why)),
+    if unreached.iter().all(|error| error.kind.is_transient()) {
+        return Err(CliError::Unavailable(format!("{why}. Start the servers, or correct their addresses")));
     }
+    Err(CliError::Misconfigured(why))
 }

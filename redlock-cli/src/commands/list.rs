@@ -51,6 +51,8 @@ impl Args {
     async fn run(&self) -> Result<ExitCode, CliError> {
         let inspector = self.source.builder()?.inspector().await?;
         let (listed, periods) = tokio::join!(inspector.list(), inspector.periods());
+
+        // An incomplete list is printed too.
         let found = listed.as_ref().unwrap_or_else(|error| &error.found);
         if self.json {
             let locks: Vec<_> = found.iter().map(lock_json::summary).collect();
@@ -62,12 +64,14 @@ impl Args {
         } else if listed.is_ok() {
             output::line("No lock is held.");
         }
+
         match periods {
             Ok(periods) if !self.json => output::print(periods::table(&periods)),
             // The exit code says only whether all locks are listed.
             Err(error) if listed.is_ok() => log::warn(error),
             _ => {}
         }
+
         match listed {
             Ok(_) => Ok(ExitCode::SUCCESS),
             Err(error) => Err(CliError::of_nodes(&error.nodes, error.to_string())),

@@ -43,18 +43,16 @@ pub(crate) fn run(args: Args) -> ExitCode {
 impl Args {
     fn run(&self) -> Result<ExitCode, CliError> {
         let redlock = redlock();
-        let page = match (&self.dir, &self.about) {
-            (Some(dir), _) => return write_all(&redlock, dir).map(|()| ExitCode::SUCCESS),
-            (None, Some(name)) => {
-                let mut shown = page::visible_subcommands(&redlock);
-                let found = shown.find(|command| command.get_name() == name);
-                page::of_subcommand(found.ok_or_else(|| {
-                    CliError::Usage(format!("there is no subcommand {name}; redlock --help lists them"))
-                })?)
-            }
-            (None, None) => page::of_redlock(&redlock),
+        if let Some(dir) = &self.dir {
+            write_all(&redlock, dir)?;
+            return Ok(ExitCode::SUCCESS);
+        }
+
+        let page = match &self.about {
+            Some(name) => page::of_subcommand(find_subcommand(&redlock, name)?)?,
+            None => page::of_redlock(&redlock)?,
         };
-        output::print(page?);
+        output::print(page);
         Ok(ExitCode::SUCCESS)
     }
 }
@@ -66,15 +64,21 @@ fn redlock() -> Command {
     redlock
 }
 
+fn find_subcommand<'a>(redlock: &'a Command, name: &str) -> Result<&'a Command, CliError> {
+    let found = page::visible_subcommands(redlock).find(|command| command.get_name() == name);
+    found.ok_or_else(|| CliError::Usage(format!("there is no subcommand {name}; redlock --help lists them")))
+}
+
 fn write_all(redlock: &Command, dir: &Path) -> Result<(), CliError> {
-    let write = |name: &str, page: io::Result<String>| {
-        let file = dir.join(format!("{name}.1"));
-        let failed = |error: io::Error| CliError::Other(format!("{}: {error}", file.display()));
-        page.and_then(|page| fs::write(&file, page)).map_err(failed)
-    };
-    write("redlock", page::of_redlock(redlock))?;
+    write_page(dir, "redlock", page::of_redlock(redlock))?;
     for command in page::visible_subcommands(redlock) {
-        write(&format!("redlock-{}", command.get_name()), page::of_subcommand(command))?;
+        write_page(dir, &format!("redlock-{}", command.get_name()), page::of_subcommand(command))?;
     }
     Ok(())
+}
+
+fn write_page(dir: &Path, name: &str, page: io::Result<String>) -> Result<(), CliError> {
+    let file = dir.join(format!("{name}.1"));
+    let written = page.and_then(|page| fs::write(&file, page));
+    written.map_err(|error| CliError::Other(format!("{}: {error}", file.display())))
 }

@@ -56,6 +56,7 @@ impl Args {
     async fn observe(&self) -> Result<ExitCode, CliError> {
         let name = LockName::new(self.name.as_bytes()).map_err(usage)?;
         let inspector = self.source.builder()?.inspector().await?;
+
         if self.once {
             let (observation, code) = match inspector.leader(&name).await {
                 Ok(Some(leader)) => (Observation::Leader(leader), ExitCode::SUCCESS),
@@ -68,6 +69,8 @@ impl Args {
             self.print(&observation);
             return Ok(code);
         }
+
+        // The next change may never come, so a closed pipe must be noticed without a write.
         let mut observer = inspector.observe(&name).map_err(usage)?;
         while output::failure().is_none() {
             tokio::select! {

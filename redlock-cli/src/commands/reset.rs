@@ -9,7 +9,7 @@ use redlock::{AcquireError, LockName};
 
 use crate::exit::{self, CliError};
 use crate::self_deadlock::warn_of_self_deadlock;
-use crate::source::LockSource;
+use crate::source::{LockSource, SHUTDOWN_TIMEOUT};
 use crate::{duration, output};
 
 /// Let a job of `run --once-per` run again before its period ends
@@ -46,9 +46,11 @@ impl Args {
         let locks = self.source.builder()?.build().await?;
         let lock = locks.lock(&name).description("redlock reset");
         let lock = if self.wait.is_zero() { lock.retries(0) } else { lock.wait_at_most(self.wait) };
+
         warn_of_self_deadlock(&locks, &name, false, "reset it after that run has ended").await;
         let ended = lock.reset_period().await;
-        locks.shutdown(Duration::from_secs(1)).await;
+        locks.shutdown(SHUTDOWN_TIMEOUT).await;
+
         match ended {
             Ok(Some(period)) => output::line(format_args!("{name} is due now (was: {period})")),
             Ok(None) => output::line(format_args!(

@@ -54,20 +54,21 @@ pub(crate) fn run(args: Args) -> ExitCode {
 
 impl Args {
     async fn run(&self) -> Result<ExitCode, CliError> {
-        let usage = |error: redlock::InvalidName| CliError::Usage(error.to_string());
-        let name = LockName::new(self.name.as_bytes()).map_err(usage)?;
-        let name = self.slot.map_or(Ok(name.clone()), |slot| name.with_slot(slot)).map_err(usage)?;
+        let name = self.lock_name().map_err(|error| CliError::Usage(error.to_string()))?;
         let builder = self.source.builder()?;
         let locks = match builder.clone().build().await {
             // Fewer nodes than a quorum may be enough to stop a holder.
             Err(BuildError::NoQuorum { .. }) => builder.start_without_quorum().build().await?,
             built => built?,
         };
+
+        // The holder is read only for the messages.
         let holding = locks.look(&name).await.ok().and_then(|view| view.holder());
         if let Some(holding) = &holding {
             let whom = if holding.readers > 1 { "them" } else { "it" };
             log::info(format_args!("{} is {holding}; telling {whom} to stop", permits::readable_name(&name)));
         }
+
         match locks.revoke(&name).await {
             Ok(Some(_)) if holding.is_some_and(|holding| holding.readers > 0) => {
                 output::line("revoked: these readers have ended, and new ones may have joined");
@@ -91,6 +92,15 @@ impl Args {
             Err(error) => return Err(to_cli_error(error)),
         }
         Ok(ExitCode::SUCCESS)
+    }
+
+    /// The name of the lock, or with `--slot` that of the permit.
+    fn lock_name(&self) -> Result<LockName, redlock::InvalidName> {
+        let name = LockName::new(self.name.as_bytes())?;
+        match self.slot {
+            Some(slot) => name.with_slot(slot),
+            None => Ok(name),
+        }
     }
 }
 

@@ -7,7 +7,7 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
 use std::process::ExitCode;
 
-use redlock::{LockName, Occupancy};
+use redlock::{FleetView, LockName, Occupancy};
 
 use crate::exit::{self, CliError};
 use crate::output;
@@ -49,33 +49,47 @@ pub(crate) fn run(args: Args) -> ExitCode {
     exit::block_on(args.run())
 }
 
-impl Args {
-    async fn run(&self) -> Result<ExitCode, CliError> {
-        let names = self.names.iter().map(|name| LockName::new(name.as_bytes()));
-        let names: Vec<_> =
-            names.collect::<Result<_, _>>().map_err(|error| CliError::Usage(error.to_string()))?;
-        let all: Vec<_> = names.iter().cloned().chain(names.iter().flat_map(permits::names)).collect();
-        let mut view = self.source.builder()?.view(&all).await?;
-        let slots = view.locks.split_off(names.len());
-        view.locks.extend(slots.into_iter().filter(permits::is_in_use));
-        let width = terminal::width(&std::io::stdout());
-        output::print(if self.json { json::render(&view) } else { table::render(&view, width) });
-        if !self.json {
-            output::print(periods::table(view.periods.as_deref().unwrap_or_default()));
-        }
-        if view.has_quorum() {
-            let Some(lock) = view.locks.iter().find(|lock| lock.occupancy() == Occupancy::Unknown) else {
-                return view.periods.map(|_| ExitCode::SUCCESS).map_err(periods::error);
-            };
-            let name = permits::readable_name(&lock.name);
-            return Err(CliError::Unavailable(format!("the nodes cannot tell whether {name} is held")));
-        }
-        Err(CliError::Unavailable(format!(
+/// Fails without a quorum, or if the state of a lock or of the periods is unknown.
+fn require_complete(view: FleetView) -> Result<(), CliError> {
+    if !view.has_quorum() {
+        return Err(CliError::Unavailable(format!(
             "no quorum: {} of {} node{} reached, {} needed",
             view.reached(),
             view.quorum.nodes(),
             if view.quorum.nodes() == 1 { "" } else { "s" },
             view.quorum.size()
-        )))
+        )));
+    }
+
+    if let Some(lock) = view.locks.iter().find(|lock| lock.occupancy() == Occupancy::Unknown) {
+        let name = permits::readable_name(&lock.name);
+        return Err(CliError::Unavailable(format!("the nodes cannot tell whether {name} is held")));
+    }
+
+    view.periods.map_err(periods::error)?;
+    Ok(())
+}
+
+impl Args {
+    async fn run(&self) -> Result<ExitCode, CliError> {
+        let names = self.names.iter().map(|name| LockName::new(name.as_bytes()));
+        let names: Vec<_> =
+            names.collect::<Result<_, _>>().map_err(|error| CliError::Usage(error.to_string()))?;
+
+        // Each name may be a semaphore. All its possible permits are inspected, and those in use are shown.
+        let all: Vec<_> = names.iter().cloned().chain(names.iter().flat_map(permits::names)).collect();
+        let mut view = self.source.builder()?.view(&all).await?;
+        let slots = view.locks.split_off(names.len());
+        view.locks.extend(slots.into_iter().filter(permits::is_in_use));
+
+        if self.json {
+            output::print(json::render(&view));
+        } else {
+            output::print(table::render(&view, terminal::width(&std::io::stdout())));
+            output::print(periods::table(view.periods.as_deref().unwrap_or_default()));
+        }
+
+        require_complete(view)?;
+        Ok(ExitCode::SUCCESS)
     }
 }

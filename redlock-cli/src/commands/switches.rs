@@ -20,16 +20,21 @@ pub(crate) fn refuse_switch_values(words: &[OsString]) -> Result<(), CliError> {
     if words.get(1).is_some_and(|word| word.to_string_lossy().ends_with("-keeper")) {
         return Ok(());
     }
+
     for (index, pair) in words.windows(2).enumerate() {
-        let (switch, value) = (pair[0].to_string_lossy(), normalized(&pair[1]));
+        let switch = pair[0].to_string_lossy();
         if boolean(&pair[1]).is_none() || !is_switch(&words[..index], &switch) {
             continue;
         }
+
+        // If no other word can be the name of the lock, this one is meant as that.
         let no_name_follows =
             words.get(index + 2).is_none_or(|next| next == "--" || next == "-c" || next == "--command");
         if no_name_follows && Cli::try_parse_from(words).is_ok() {
             continue;
         }
+
+        let value = normalized(&pair[1]);
         let message = format!(
             "{switch} takes no value: give it alone, or leave it out. If \"{value}\" is the lock or the command, write -- before it"
         );

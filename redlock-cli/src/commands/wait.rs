@@ -67,31 +67,10 @@ impl Args {
     async fn run(&self) -> Result<ExitCode, CliError> {
         let started = Instant::now();
         let mut watcher = Watcher::new(self.source.builder()?, self.source.reads_max_ttl());
-        let mut progress = ProgressDisplay::new();
-        // The first check is never cut short, so that every node has a reason.
-        let mut fleet = watcher.check().await?;
-        let limit = loop {
-            let limit = self
-                .timeout
-                .unwrap_or_else(|| watcher.max_ttl().saturating_mul(2).saturating_add(TIME_TO_START));
-            progress.warn(&fleet.warnings);
-            let left = limit.saturating_sub(started.elapsed());
-            if fleet.is_ready() || fleet.refusal.is_some() || left.is_zero() {
-                break limit;
-            }
-            progress.show(&fleet, started.elapsed(), limit);
-            let next = async {
-                sleep(POLL_INTERVAL).await;
-                watcher.check().await
-            };
-            match timeout(left, next).await {
-                Ok(next) => fleet = next?,
-                Err(_) => break limit,
-            }
-        };
-        drop(progress);
+        let (fleet, limit) = self.poll(&mut watcher, started).await?;
         let waited = started.elapsed();
         watcher.close().await;
+
         let error = failure(&fleet, limit);
         if self.json {
             output::line(format_args!("{:#}", to_json(&fleet, waited, limit, error.as_ref())));
@@ -104,16 +83,53 @@ impl Args {
         }
         error.map_or(Ok(ExitCode::SUCCESS), Err)
     }
+
+    /// Checks the nodes until all can grant, waiting cannot help, or the time is up. Returns their state and the timeout.
+    async fn poll(
+        &self,
+        watcher: &mut Watcher,
+        started: Instant,
+    ) -> Result<(FleetState, Duration), CliError> {
+        let mut progress = ProgressDisplay::new();
+        // The first check is never cut short, so that every node has a reason.
+        let mut fleet = watcher.check().await?;
+
+        loop {
+            // A node that comes back may bring another maxExpiration.
+            let default_limit = watcher.max_ttl().saturating_mul(2).saturating_add(TIME_TO_START);
+            let limit = self.timeout.unwrap_or(default_limit);
+
+            progress.warn(&fleet.warnings);
+            let left = limit.saturating_sub(started.elapsed());
+            if fleet.is_ready() || fleet.refusal.is_some() || left.is_zero() {
+                return Ok((fleet, limit));
+            }
+
+            progress.show(&fleet, started.elapsed(), limit);
+            let next = async {
+                sleep(POLL_INTERVAL).await;
+                watcher.check().await
+            };
+            match timeout(left, next).await {
+                Ok(next) => fleet = next?,
+                Err(_) => return Ok((fleet, limit)),
+            }
+        }
+    }
 }
 
 fn failure(fleet: &FleetState, limit: Duration) -> Option<CliError> {
     if let Some(refusal) = &fleet.refusal {
         return Some(CliError::Misconfigured(format!("waiting does not help: {refusal}")));
     }
+    if fleet.is_ready() {
+        return None;
+    }
+
     let reasons: Vec<&str> = fleet.nodes.iter().filter_map(|node| node.why.as_deref()).collect();
     let message =
         format!("{} nodes can grant after {}: {}", fleet.count(), readable(limit), reasons.join("; "));
-    (!fleet.is_ready()).then_some(CliError::Unavailable(message))
+    Some(CliError::Unavailable(message))
 }
 
 fn to_json(fleet: &FleetState, waited: Duration, limit: Duration, error: Option<&CliError>) -> Value {
@@ -138,15 +154,19 @@ fn to_json(fleet: &FleetState, waited: Duration, limit: Duration, error: Option<
 /// Completes on SIGINT or SIGTERM in the first process of a container, which ignores signals without a handler. Any
 /// other process must die of the signal: only then does a shell leave its loop of restarts.
 async fn interrupted() -> CliError {
-    let next = |kind: SignalKind| async move {
-        match (std::process::id() == 1).then(|| signal(kind)) {
-            Some(Ok(mut signals)) => signals.recv().await,
-            _ => std::future::pending().await,
-        };
-        CliError::Interrupted(exit::signal_code(kind.as_raw_value()).into())
-    };
-    tokio::select! {
-        error = next(SignalKind::interrupt()) => error,
-        error = next(SignalKind::terminate()) => error,
+    if std::process::id() != 1 {
+        return std::future::pending().await;
     }
+
+    tokio::select! {
+        error = interrupted_by(SignalKind::interrupt()) => error,
+        error = interrupted_by(SignalKind::terminate()) => error,
+    }
+}
+
+async fn interrupted_by(kind: SignalKind) -> CliError {
+    let Ok(mut signals) = signal(kind) else { return std::future::pending().await };
+
+    signals.recv().await;
+    CliError::Interrupted(exit::signal_code(kind.as_raw_value()).into())
 }

@@ -2,7 +2,6 @@
 
 use std::env;
 use std::ffi::OsString;
-use std::path::PathBuf;
 
 use redlock::config::Reader;
 use redlock::{LocksBuilder, TlsFiles};
@@ -14,91 +13,116 @@ use crate::exit::CliError;
 use crate::log;
 use crate::parse;
 
+/// The variable that names a file of certificate authorities.
 const CA_FILE: &str = "REDLOCK_CA_FILE";
+/// The variable that stands for `--password-file`.
 const PASSWORD_FILE: &str = "REDLOCK_PASSWORD_FILE";
+/// The variable with the user that the password belongs to.
 const USERNAME: &str = "REDLOCK_USERNAME";
 
 impl Source {
     /// A reader with the password, unless the library reads that itself, or the builder gets it with the user.
     pub(super) fn reader(&self) -> Result<Reader, CliError> {
-        if self.has_node_option()
-            && self.password_file.is_none()
-            && matches!(env::var(PASSWORD), Err(env::VarError::NotUnicode(_)))
-        {
+        let reads_variable = self.has_node_option() && self.password_file.is_none();
+        if reads_variable && matches!(env::var(PASSWORD), Err(env::VarError::NotUnicode(_))) {
             return Err(CliError::Misconfigured(format!("{PASSWORD}: it is not UTF-8")));
         }
+
         let reader = Reader::new();
-        match (&self.password_file, password(), non_blank_variable(PASSWORD_FILE)) {
-            _ if self.username().is_some() => Ok(reader),
-            (Some(path), ..) => reader
+        if self.username().is_some() {
+            // `with_access` sets the password together with the user.
+            return Ok(reader);
+        }
+        if let Some(path) = &self.password_file {
+            return reader
                 .password_file(path)
-                .map_err(|error| CliError::Misconfigured(format!("--password-file: {error}"))),
-            _ if !self.has_node_option() => Ok(reader),
-            (_, Some(password), _) => Ok(reader.password(password)),
+                .map_err(|error| CliError::Misconfigured(format!("--password-file: {error}")));
+        }
+        if !self.has_node_option() {
+            // The library reads the variables together with the nodes.
+            return Ok(reader);
+        }
+        if let Some(password) = password() {
+            return Ok(reader.password(password));
+        }
+
+        let Some(path) = non_blank_variable(PASSWORD_FILE) else { return Ok(reader) };
+        match reader.password_file(path) {
+            Ok(reader) => Ok(reader),
             // This is no error yet, because each node may have its own password.
-            (_, _, Some(path)) => Ok(reader.password_file(path).unwrap_or_else(|error| {
+            Err(error) => {
                 // The path may be a password in the wrong variable.
                 log::warn(error.to_string().replacen(error.origin(), PASSWORD_FILE, 1));
-                Reader::new()
-            })),
-            _ => Ok(reader),
+                Ok(Reader::new())
+            }
         }
     }
 
     /// Adds the user and the CA file to the nodes of `--nodes`.
     pub(super) fn with_access(&self, mut builder: LocksBuilder) -> LocksBuilder {
-        if let Some(path) =
-            non_blank_variable(CA_FILE).filter(|_| self.nodes.as_deref().is_some_and(has_only_tls))
+        if let Some(path) = non_blank_variable(CA_FILE)
+            && self.nodes.as_deref().is_some_and(has_only_tls)
         {
             builder = builder.tls(TlsFiles::platform().ca(path));
         }
+
         let Some(username) = self.username() else { return builder };
-        match (self.password_file.clone(), password(), non_blank_variable(PASSWORD_FILE).map(PathBuf::from)) {
-            (Some(path), ..) | (None, None, Some(path)) => builder.username(username).password_file(path),
-            (None, Some(password), _) => builder.login(username, password),
-            (None, None, None) => builder,
+        if let Some(path) = &self.password_file {
+            return builder.username(username).password_file(path);
         }
+        if let Some(password) = password() {
+            return builder.login(username, password);
+        }
+        if let Some(path) = non_blank_variable(PASSWORD_FILE) {
+            return builder.username(username).password_file(path);
+        }
+        builder
     }
 
+    /// The user of the variable. It applies only to `--nodes` with URLs that have no login.
     fn username(&self) -> Option<String> {
-        let name =
-            non_blank_variable(USERNAME).filter(|_| self.nodes.as_deref().is_some_and(has_no_login))?;
+        let list = self.nodes.as_deref()?;
+        if !has_no_login(list) {
+            return None;
+        }
+
+        let name = non_blank_variable(USERNAME)?;
         Some(parse::trim(&name.to_string_lossy()).to_owned())
     }
 
     /// A sentence for each of these variables that has no effect. `is_local` means that there are no servers.
     pub(super) fn unused_variables(&self, is_local: bool) -> Vec<Ignored> {
-        let list = self
-            .nodes
-            .clone()
-            .or_else(|| env::var("REDLOCK_NODES").ok())
-            .filter(|_| !is_local && !self.is_file());
+        let list = if is_local || self.is_file() {
+            None
+        } else {
+            self.nodes.clone().or_else(|| env::var("REDLOCK_NODES").ok())
+        };
         let has_other_password = self.password_file.is_some() || password().is_some();
         let has_password = has_other_password || non_blank_variable(PASSWORD_FILE).is_some();
-        [
-            (PASSWORD_FILE, !has_other_password, "beside another password", "unset one of them"),
-            (
-                USERNAME,
-                has_password && list.as_deref().is_some_and(has_no_login),
-                "without a password and a list of URLs that have no login",
-                "correct them, or unset it",
-            ),
-            (
-                CA_FILE,
-                list.as_deref().is_some_and(has_only_tls),
-                "without a list of URLs that all have TLS",
-                "write rediss:// for each node, or unset it",
-            ),
-        ]
-        .into_iter()
-        .filter(|(name, is_used, ..)| !is_used && non_blank_variable(name).is_some())
-        .map(|(name, _, condition, advice)| (format!("{name} is set, but has no effect {condition}"), advice))
-        .collect()
+
+        let mut unused = Vec::new();
+        if has_other_password {
+            unused.extend(ignored_if_set(PASSWORD_FILE, "beside another password", "unset one of them"));
+        }
+        if !has_password || !list.as_deref().is_some_and(has_no_login) {
+            let condition = "without a password and a list of URLs that have no login";
+            unused.extend(ignored_if_set(USERNAME, condition, "correct them, or unset it"));
+        }
+        if !list.as_deref().is_some_and(has_only_tls) {
+            let condition = "without a list of URLs that all have TLS";
+            unused.extend(ignored_if_set(CA_FILE, condition, "write rediss:// for each node, or unset it"));
+        }
+        unused
     }
 }
 
 fn password() -> Option<String> {
     env::var(PASSWORD).ok().filter(|password| !password.is_empty())
+}
+
+fn ignored_if_set(name: &str, condition: &str, advice: &'static str) -> Option<Ignored> {
+    non_blank_variable(name)?;
+    Some((format!("{name} is set, but has no effect {condition}"), advice))
 }
 
 fn non_blank_variable(name: &str) -> Option<OsString> {

@@ -18,6 +18,7 @@ use crate::exit::CliError;
 use crate::log;
 use crate::mounts::{self, Mount};
 
+/// The usual parent of the directory.
 const PREFERRED: &str = "/run/lock";
 /// For systems without `/run/lock`, or where only root may write there.
 const FALLBACK: &str = "/var/tmp";
@@ -27,7 +28,9 @@ pub(super) fn directory() -> Result<FileConfig, CliError> {
     let user = geteuid().as_raw();
     let parent = parent_directory(user);
     let directory = parent.join(format!("redlock-{user}"));
-    let [own, first] = ["self", "1"].map(|process| mounts::containing(parent, process));
+
+    let own = mounts::containing(parent, "self");
+    let first = mounts::containing(parent, "1");
     if own.is_some_and(|own| is_private_mount(parent, &own, first.as_ref())) {
         log::warn(format_args!(
             "--local: this process has a private {}, as with systemd's PrivateTmp, so processes outside do not see its locks \
@@ -51,16 +54,23 @@ fn parent_directory(user: u32) -> &'static Path {
 /// Whether other processes of the machine have another folder at this path. `first` is its mount in the first process,
 /// unless `/proc` hides that.
 fn is_private_mount(path: &Path, own: &Mount, first: Option<&Mount>) -> bool {
-    let place = |mount: &Mount| {
-        (mount.device.clone(), mount.root.join(path.strip_prefix(&mount.point).unwrap_or(path)))
-    };
-    let is_of_systemd = own.root.to_string_lossy().contains("/systemd-private-");
-    let differs = match first {
-        Some(first) => place(first) != place(own),
+    if own.point != path {
+        return false;
+    }
+    if own.root.to_string_lossy().contains("/systemd-private-") {
+        return true;
+    }
+
+    match first {
+        Some(first) => first.device != own.device || path_on_device(path, first) != path_on_device(path, own),
         // PrivateTmp=disconnected mounts a file system in memory.
         None => path == Path::new(FALLBACK) && own.file_system.starts_with("tmpfs "),
-    };
-    own.point == path && (is_of_systemd || differs)
+    }
+}
+
+/// The path from the root of the mounted file system.
+fn path_on_device(path: &Path, mount: &Mount) -> PathBuf {
+    mount.root.join(path.strip_prefix(&mount.point).unwrap_or(path))
 }
 
 /// Creates the directory if it is missing, and refuses one that another user can change.

@@ -23,14 +23,26 @@ fn advice(name: &str) -> &'static str {
     }
 }
 
+/// The variables that are set, but have no effect.
 pub(crate) fn ignored() -> Vec<Ignored> {
-    let node_set = env::var_os("REDLOCK_NODES").is_none().then_some("NODE_SET");
-    let names = SETTINGS.split(' ').chain(node_set).map(|setting| format!("REDLOCK_{setting}"));
-    names
-        .filter(|name| env::var_os(name).is_some())
-        .map(|name| (format!("{name} is set, but has no effect"), advice(&name)))
-        .chain(UNUSED.get().into_iter().flatten().cloned())
-        .collect()
+    let mut settings: Vec<&str> = SETTINGS.split(' ').collect();
+    if env::var_os("REDLOCK_NODES").is_none() {
+        // This number is read only together with that list.
+        settings.push("NODE_SET");
+    }
+
+    let mut ignored = Vec::new();
+    for setting in settings {
+        let name = format!("REDLOCK_{setting}");
+        if env::var_os(&name).is_some() {
+            ignored.push((format!("{name} is set, but has no effect"), advice(&name)));
+        }
+    }
+
+    if let Some(unused) = UNUSED.get() {
+        ignored.extend_from_slice(unused);
+    }
+    ignored
 }
 
 static UNUSED: OnceLock<Vec<Ignored>> = OnceLock::new();

@@ -54,13 +54,16 @@ impl MetricsFile {
         self.add(false)
     }
 
+    /// Adds the counts since the last write to those in the file.
     fn add(&mut self, with_gauges: bool) -> io::Result<()> {
         metrics::gauge!(TIMESTAMP).set(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default());
         let now = Families::parse(&self.handle.render()).map_err(io::Error::other)?;
+
+        // Other processes may update the file at the same time. It is replaced, so the lock is on its folder.
         let folder = self.path.parent().filter(|folder| !folder.as_os_str().is_empty());
-        // Other processes may update the file at the same time.
         let folder = File::open(folder.unwrap_or(Path::new(".")))?;
         flock(&folder, FlockOperation::LockExclusive)?;
+
         let there = match fs::read_to_string(&self.path) {
             Ok(text) => Families::stored(&text).map_err(|why| io::Error::new(ErrorKind::InvalidData, why))?,
             Err(error) if error.kind() == ErrorKind::NotFound => Families::default(),
@@ -94,29 +97,48 @@ impl Families {
 
     fn parse(text: &str) -> Result<Self, String> {
         let mut families = Self::default();
-        let mut last = String::new();
-        for (index, line) in text.lines().enumerate().filter(|(_, line)| !line.trim().is_empty()) {
+        let mut current_name = "";
+        for (index, line) in text.lines().enumerate() {
+            if line.trim().is_empty() {
+                continue;
+            }
+
             let foreign =
                 || format!("line {} is not one of the metrics that redlock has written there", index + 1);
-            if let Some(comment) = line.strip_prefix("# ") {
-                let mut words = comment.splitn(3, ' ');
-                let (Some(what), Some(name)) = (words.next(), words.next()) else { return Err(foreign()) };
-                let rest = words.next().unwrap_or_default().to_owned();
-                let family = families.0.entry(name.to_owned()).or_default();
-                match what {
-                    "HELP" => family.help = rest,
-                    "TYPE" => family.kind = rest,
-                    _ => return Err(foreign()),
-                }
-                name.clone_into(&mut last);
-            } else {
-                let (series, value) = line.rsplit_once(' ').ok_or_else(foreign)?;
-                let value = value.parse().map_err(|_| foreign())?;
-                let family = families.0.get_mut(&last).filter(|_| series.starts_with(&last));
-                family.ok_or_else(foreign)?.samples.push((series.to_owned(), value));
+            match line.strip_prefix("# ") {
+                Some(comment) => current_name = families.add_comment(comment).ok_or_else(foreign)?,
+                None => families.add_sample(current_name, line).ok_or_else(foreign)?,
             }
         }
         Ok(families)
+    }
+
+    /// Records `HELP NAME TEXT` or `TYPE NAME KIND`, and returns the name. `None` for any other comment.
+    fn add_comment<'a>(&mut self, comment: &'a str) -> Option<&'a str> {
+        let mut words = comment.splitn(3, ' ');
+        let keyword = words.next()?;
+        let name = words.next()?;
+        let rest = words.next().unwrap_or_default().to_owned();
+
+        let family = self.0.entry(name.to_owned()).or_default();
+        match keyword {
+            "HELP" => family.help = rest,
+            "TYPE" => family.kind = rest,
+            _ => return None,
+        }
+        Some(name)
+    }
+
+    /// Records `SERIES VALUE`. `None` unless the line is a sample of the family with this name.
+    fn add_sample(&mut self, name: &str, line: &str) -> Option<()> {
+        let (series, value) = line.rsplit_once(' ')?;
+        if !series.starts_with(name) {
+            return None;
+        }
+
+        let family = self.0.get_mut(name)?;
+        family.samples.push((series.to_owned(), value.parse().ok()?));
+        Some(())
     }
 
     /// Adds what was counted between `before` and `now`. Gauges are replaced by those of `now`, or left out.
@@ -129,12 +151,15 @@ impl Families {
                 }
                 continue;
             }
+
             let family = self.0.entry(name.clone()).or_default();
             // Clients up to 0.2.2 have added up the quantiles of a summary.
             if family.kind != counted.kind {
                 family.samples.clear();
             }
-            (family.help, family.kind) = (counted.help.clone(), counted.kind.clone());
+            family.help.clone_from(&counted.help);
+            family.kind.clone_from(&counted.kind);
+
             for (series, value) in &counted.samples {
                 let more = value - before.value(name, series);
                 match family.samples.iter_mut().find(|(known, _)| known == series) {

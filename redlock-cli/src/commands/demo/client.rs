@@ -13,6 +13,7 @@ use super::event::{Event, Hold};
 use super::votes::CountedNode;
 use super::without::Without;
 
+/// The one lock that all contenders use.
 const LOCK_NAME: &str = "demo";
 /// How long to wait for the last releases. Killed nodes never confirm any.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(200);
@@ -39,8 +40,11 @@ pub(super) struct Client {
 impl Client {
     pub(super) async fn connect(workload: Workload, nodes: Vec<Arc<dyn Node>>) -> Result<Self, BuildError> {
         let nodes: Vec<_> = nodes.into_iter().map(CountedNode::new).collect();
-        let builder = Locks::builder().protections(workload.without.protections());
-        let builder = nodes.iter().fold(builder, |builder, node| builder.node(Arc::clone(node) as _));
+        let mut builder = Locks::builder().protections(workload.without.protections());
+        for node in &nodes {
+            builder = builder.node(Arc::clone(node) as _);
+        }
+
         Ok(Self { locks: builder.build().await?, workload, nodes })
     }
 
@@ -63,11 +67,14 @@ impl Client {
                 }
             });
         }
+
         while let Some(ended) = contenders.join_next().await {
             if let Err(panic) = ended {
                 let _ = events.send(Event::Failed(format!("a contender ended early: {panic}")));
             }
         }
+
+        // The shutdown comes first, so that late votes are counted.
         locks.shutdown(SHUTDOWN_TIMEOUT).await;
         for (index, node) in nodes.iter().enumerate() {
             let _ = events.send(Event::Votes(index, node.votes()));
@@ -93,16 +100,20 @@ impl Contender {
                 Some(lock) => Some(lock.acquire().await?),
                 None => None,
             };
+
             let start = Instant::now();
             let token = guard.as_ref().and_then(|guard| guard.fencing_token()).map_or(0, FencingToken::get);
             self.report(Event::Holding { contender: self.number, token });
             let incremented = self.counter.increment(self.pause).await;
             let end = Instant::now();
+
+            // The lock is released even after a failed increment.
             let released = match guard {
                 Some(guard) => guard.release().await,
                 None => Ok(()),
             };
             incremented?;
+
             let waited = start.saturating_since(requested_at);
             self.report(Event::Hold(Hold { contender: self.number, waited, start, end, token }));
             match released {

@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 
 use super::client::{Client, Workload};
 use super::event::Event;
-use super::fleet::Fleet;
+use super::fleet::{Fleet, InProcess};
 use super::worker;
 
 /// Clients that run until they have finished or this value is dropped.
@@ -26,6 +26,7 @@ pub(super) struct Clients {
 /// A message from a client.
 #[derive(Debug)]
 pub(super) enum Update {
+    /// The client has reported an event.
     Event(Event),
     /// A worker wrote a line that is no event.
     InvalidLine(String),
@@ -41,7 +42,9 @@ struct Handle {
 
 /// How to tell a client that its contenders may begin.
 enum Start {
+    /// A line on the worker's stdin.
     Process(ChildStdin),
+    /// A message to the task. `None` once it is sent.
     Task(Option<oneshot::Sender<()>>),
 }
 
@@ -59,18 +62,10 @@ impl Clients {
                 Fleet::Redis(servers) => {
                     Handle::process(index, &workload, &servers.admin_urls(), sender, &mut tasks)?
                 }
-                Fleet::InProcess(nodes) => {
-                    let (start, started) = oneshot::channel();
-                    let nodes = nodes.seen_by(index);
-                    tasks.spawn(async move {
-                        let ended = run_here(index, Client::connect(workload, nodes), started, &sender).await;
-                        let _ = sender.send((index, Update::Ended(ended)));
-                    });
-                    let name = format!("client {}", index + 1);
-                    Handle { name, pid: None, start: Start::Task(Some(start)) }
-                }
+                Fleet::InProcess(nodes) => Handle::task(index, workload, nodes, sender, &mut tasks),
             });
         }
+
         Ok(Self { handles, updates, tasks })
     }
 
@@ -126,7 +121,9 @@ impl Handle {
             .kill_on_drop(true)
             .spawn()?;
         let lost = || io::Error::other("a worker has no pipes");
-        let (stdin, stdout) = (child.stdin.take().ok_or_else(lost)?, child.stdout.take().ok_or_else(lost)?);
+        let stdin = child.stdin.take().ok_or_else(lost)?;
+        let stdout = child.stdout.take().ok_or_else(lost)?;
+
         let pid = child.id();
         tasks.spawn(async move {
             let ended = forward(index, child, stdout, &sender).await;
@@ -134,6 +131,24 @@ impl Handle {
         });
         let name = format!("worker {} (pid {})", index + 1, pid.unwrap_or_default());
         Ok(Self { name, pid, start: Start::Process(stdin) })
+    }
+
+    fn task(
+        index: usize,
+        workload: Workload,
+        nodes: &InProcess,
+        sender: UpdateSender,
+        tasks: &mut JoinSet<()>,
+    ) -> Self {
+        let (start, started) = oneshot::channel();
+        let nodes = nodes.seen_by(index);
+        tasks.spawn(async move {
+            let ended = run_here(index, Client::connect(workload, nodes), started, &sender).await;
+            let _ = sender.send((index, Update::Ended(ended)));
+        });
+
+        let name = format!("client {}", index + 1);
+        Self { name, pid: None, start: Start::Task(Some(start)) }
     }
 }
 
@@ -145,28 +160,35 @@ async fn forward(
     sender: &UpdateSender,
 ) -> Option<String> {
     let mut lines = BufReader::new(stdout).lines();
-    let mut done = false;
+    let mut is_done = false;
     let read_error = loop {
-        match lines.next_line().await {
-            Ok(Some(line)) => {
-                let update = match line.parse() {
-                    Ok(event) => {
-                        done |= event == Event::Done;
-                        Update::Event(event)
-                    }
-                    Err(error) => Update::InvalidLine(error.to_string()),
-                };
-                let _ = sender.send((index, update));
-            }
+        let line = match lines.next_line().await {
+            Ok(Some(line)) => line,
             Ok(None) => break None,
-            Err(error) => break Some(format!("could not be read: {error}")),
+            Err(error) => break Some(error),
+        };
+
+        let update = match line.parse::<Event>() {
+            Ok(event) => Update::Event(event),
+            Err(error) => Update::InvalidLine(error.to_string()),
+        };
+        if matches!(update, Update::Event(Event::Done)) {
+            is_done = true;
         }
+        let _ = sender.send((index, update));
     };
-    match (child.wait().await, read_error) {
-        _ if done => None,
-        (_, Some(why)) => Some(why),
-        (Ok(status), None) => Some(format!("ended early ({status})")),
-        (Err(error), None) => Some(format!("could not be waited for: {error}")),
+
+    let status = child.wait().await;
+    if is_done {
+        return None;
+    }
+    if let Some(error) = read_error {
+        return Some(format!("could not be read: {error}"));
+    }
+
+    match status {
+        Ok(status) => Some(format!("ended early ({status})")),
+        Err(error) => Some(format!("could not be waited for: {error}")),
     }
 }
 

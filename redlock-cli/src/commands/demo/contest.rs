@@ -98,10 +98,13 @@ impl Contest {
                     break;
                 }
             }
+
+            // All contenders begin together, so that they really compete.
             if self.started.is_none() && self.clients.iter().all(|client| client.ready || client.ended) {
                 self.started = Some(Instant::now());
                 clients.begin().await;
             }
+
             self.kill_due_nodes(fleet, screen);
             if self.started.is_some() {
                 screen.progress(self.made(), self.plan.increments, self.elapsed(), || {
@@ -147,48 +150,51 @@ impl Contest {
     }
 
     fn record(&mut self, client: usize, update: Update, clients: &Clients, screen: &mut Screen) {
-        let progress = &mut self.clients[client];
-        let problem = match update {
-            Update::Event(Event::Failed(why)) | Update::InvalidLine(why) => Some(why),
-            Update::Event(Event::Ready) => {
-                progress.ready = true;
-                None
-            }
-            Update::Event(Event::Holding { contender, token }) => {
-                self.last_holder = Some(LastHolder { client, contender, token, holds_now: true });
-                None
-            }
-            Update::Event(Event::Hold(hold)) => {
-                progress.increments += 1;
-                if let Some(made) = self.made_by.get_mut((hold.contender as usize).wrapping_sub(1)) {
-                    *made += 1;
-                }
-                let holder = self.last_holder.as_mut();
-                if let Some(holder) = holder.filter(|holder| holder.contender == hold.contender) {
-                    holder.holds_now = false;
-                }
-                self.holds.push(hold);
-                None
-            }
-            Update::Event(Event::Votes(node, votes)) => match self.votes.get_mut(node) {
-                Some(sum) => {
-                    *sum += votes;
-                    None
-                }
-                None => Some(format!("counted votes of node {node}, counted from 0; there is none")),
-            },
-            Update::Event(Event::Done) => {
-                progress.done = true;
-                None
-            }
-            Update::Ended(why) => {
-                progress.ended = true;
-                why.map(|why| format!("{why}, {} made", count(progress.increments, "increment")))
-            }
-        };
-        if let Some(problem) = problem {
+        if let Err(problem) = self.apply(client, update) {
             self.problem(format_args!("{}: {problem}", clients.name(client)), screen);
         }
+    }
+
+    /// Applies a client's update. The error is the problem that it shows.
+    fn apply(&mut self, client: usize, update: Update) -> Result<(), String> {
+        let progress = &mut self.clients[client];
+        match update {
+            Update::Event(Event::Failed(why)) | Update::InvalidLine(why) => return Err(why),
+            Update::Event(Event::Ready) => progress.ready = true,
+            Update::Event(Event::Holding { contender, token }) => {
+                self.last_holder = Some(LastHolder { client, contender, token, holds_now: true });
+            }
+            Update::Event(Event::Hold(hold)) => self.record_hold(client, hold),
+            Update::Event(Event::Votes(node, votes)) => match self.votes.get_mut(node) {
+                Some(sum) => *sum += votes,
+                None => return Err(format!("counted votes of node {node}, counted from 0; there is none")),
+            },
+            Update::Event(Event::Done) => progress.done = true,
+            Update::Ended(why) => {
+                progress.ended = true;
+                if let Some(why) = why {
+                    return Err(format!("{why}, {} made", count(progress.increments, "increment")));
+                }
+            }
+        }
+
+        Ok(())
+    }
+
+    fn record_hold(&mut self, client: usize, hold: Hold) {
+        self.clients[client].increments += 1;
+        // Contenders are numbered from 1.
+        if let Some(made) = self.made_by.get_mut((hold.contender as usize).wrapping_sub(1)) {
+            *made += 1;
+        }
+
+        // The report of the next holder may have come first.
+        if let Some(holder) = &mut self.last_holder
+            && holder.contender == hold.contender
+        {
+            holder.holds_now = false;
+        }
+        self.holds.push(hold);
     }
 
     fn problem(&mut self, what: impl fmt::Display, screen: &mut Screen) {
@@ -208,7 +214,10 @@ impl Contest {
             }
             fleet.kill(self.killed);
             self.killed += 1;
-            let (state, made, all) = (fleet.killed_state(), self.made(), self.plan.increments);
+
+            let state = fleet.killed_state();
+            let made = self.made();
+            let all = self.plan.increments;
             let what = format!("node {} {state} after {made} of {all} increments", self.killed);
             screen.event(self.elapsed(), Tone::Warning, what);
         }

@@ -51,8 +51,9 @@ impl fmt::Display for Event {
             Self::Ready => f.write_str("ready"),
             Self::Holding { contender, token } => write!(f, "holding {contender} {token}"),
             Self::Hold(Hold { contender, waited, start, end, token }) => {
-                let [waited, start, end] =
-                    [waited.as_nanos(), start.as_nanos().into(), end.as_nanos().into()];
+                let waited = waited.as_nanos();
+                let start = start.as_nanos();
+                let end = end.as_nanos();
                 write!(f, "hold {contender} {waited} {start} {end} {token}")
             }
             // An error may have several lines, but an event must be one.
@@ -100,13 +101,19 @@ fn parse(line: &str) -> Option<Event> {
         }),
         "votes" => {
             let node = number(&mut numbers)?.try_into().ok()?;
-            let (granted, refused) = (number(&mut numbers)?, number(&mut numbers)?);
-            Event::Votes(node, Votes { granted, refused, failed: number(&mut numbers)? })
+            let granted = number(&mut numbers)?;
+            let refused = number(&mut numbers)?;
+            let failed = number(&mut numbers)?;
+            Event::Votes(node, Votes { granted, refused, failed })
         }
         "done" => Event::Done,
         _ => return None,
     };
-    numbers.next().is_none().then_some(event)
+
+    if numbers.next().is_some() {
+        return None;
+    }
+    Some(event)
 }
 
 fn number(numbers: &mut SplitAsciiWhitespace<'_>) -> Option<u64> {

@@ -25,7 +25,9 @@ pub(super) fn start_servers(count: usize) -> Result<RedisFleet, ServerError> {
 /// The nodes. They end when this value is dropped.
 #[derive(Debug)]
 pub(super) enum Fleet {
+    /// Servers that the demo has started.
     Redis(RedisFleet),
+    /// The substitute for such servers.
     InProcess(InProcess),
 }
 

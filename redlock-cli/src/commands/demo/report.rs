@@ -58,13 +58,20 @@ impl Report {
     /// Times are in seconds.
     pub(super) fn to_json(&self) -> Value {
         let Figures { time, rate, overlaps, repeats, mean_wait, max_wait } = self.figures();
-        let node = |(index, (address, votes)): (usize, (&String, &Votes))| {
+
+        let mut nodes = Vec::new();
+        for (index, (address, votes)) in self.addresses.iter().zip(&self.contest.votes).enumerate() {
             let Votes { granted, refused, failed } = votes;
             let state = if index < self.contest.killed { self.killed_state } else { UP };
-            json!({ "address": address, "granted": granted, "refused": refused, "failed": failed, "state": state })
-        };
-        let nodes: Vec<Value> =
-            self.addresses.iter().zip(&self.contest.votes).enumerate().map(node).collect();
+            nodes.push(json!({
+                "address": address,
+                "granted": granted,
+                "refused": refused,
+                "failed": failed,
+                "state": state,
+            }));
+        }
+
         json!({
             "ok": self.is_success(),
             "faults": self.faults(),
@@ -98,7 +105,9 @@ impl Report {
 
     fn print_figures(&self, screen: &mut Screen) {
         let Figures { time, rate, overlaps, repeats, mean_wait, max_wait } = self.figures();
-        let (time, mean, longest) = (readable(time), readable(mean_wait), readable(max_wait));
+        let time = readable(time);
+        let mean = readable(mean_wait);
+        let longest = readable(max_wait);
         let counter = match &self.counter {
             Ok(value) => format!("{value}, expected {}", self.expected),
             Err(why) => why.clone(),
@@ -137,20 +146,23 @@ impl Report {
 
     /// Everything that went wrong.
     fn faults(&self) -> Vec<String> {
-        let overlaps = overlaps(&self.contest.holds);
         let mut faults = Vec::new();
         match &self.counter {
             Ok(value) if *value == self.expected => {}
             Ok(value) => faults.push(format!("the counter is {value} instead of {}", self.expected)),
             Err(_) => faults.push("the counter cannot be read".to_owned()),
         }
+
+        let overlaps = overlaps(&self.contest.holds);
         if overlaps > 0 {
             faults.push(format!("{} overlapped with an earlier one", count(overlaps, "hold")));
         }
+
         let repeats = repeats(&self.contest.holds);
         if repeats > 0 {
             faults.push(format!("{} did not rise", count(repeats, "fencing token")));
         }
+
         let made = self.contest.holds.len() as u64;
         if made != self.expected {
             faults.push(format!("{made} of {} were made", count(self.expected, "increment")));
@@ -169,7 +181,9 @@ fn overlaps(holds: &[Hold]) -> usize {
     let mut free_from = None;
     let mut overlaps = 0;
     for hold in sorted {
-        overlaps += usize::from(free_from.is_some_and(|free_from| hold.start < free_from));
+        if free_from.is_some_and(|free_from| hold.start < free_from) {
+            overlaps += 1;
+        }
         free_from = free_from.max(Some(hold.end));
     }
     overlaps
@@ -182,7 +196,9 @@ fn repeats(holds: &[Hold]) -> usize {
     let mut largest = 0;
     let mut repeats = 0;
     for hold in sorted {
-        repeats += usize::from(hold.token <= largest);
+        if hold.token <= largest {
+            repeats += 1;
+        }
         largest = largest.max(hold.token);
     }
     repeats

@@ -77,7 +77,8 @@ impl Screen {
 
     /// Shows an event, in the view if there is one.
     pub(super) fn event(&mut self, elapsed: Duration, tone: Tone, what: impl fmt::Display) {
-        let (stamp, what) = (timestamp(elapsed), what.to_string());
+        let stamp = timestamp(elapsed);
+        let what = what.to_string();
         match &mut self.live {
             Some(live) => {
                 live.events.push((stamp, tone, what));
@@ -108,6 +109,7 @@ impl Screen {
         let (columns, rows) = self.out.size().unwrap_or((DEFAULT_WIDTH, usize::MAX));
         // Terminals differ in where the cursor is after text in the last column.
         let width = columns.saturating_sub(1);
+
         let mut lines = view.lines(width, self.colours);
         let recent = live.events.iter().skip(live.events.len().saturating_sub(MAX_SHOWN_EVENTS));
         for (stamp, tone, what) in recent {
@@ -119,13 +121,17 @@ impl Screen {
         }
         // The cursor needs a line, too. Lines that have scrolled off the screen cannot be redrawn.
         lines.truncate(rows.saturating_sub(1).max(1));
+
+        // The sequences erase the rest of each line, and then the rest of the screen.
         let mut frame = to_first_line(live.height);
         for line in &lines {
             frame += line;
             frame += "\x1b[K\n";
         }
         frame += "\x1b[J";
-        (live.height, live.drawn) = (lines.len(), Some(Instant::now()));
+        live.height = lines.len();
+        live.drawn = Some(Instant::now());
+
         // One write avoids flicker.
         let _ = self.out.write_all(frame.as_bytes()).and_then(|()| self.out.flush());
     }

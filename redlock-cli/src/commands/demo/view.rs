@@ -36,6 +36,7 @@ impl View {
         let bar = format!("[{}{}] ", "#".repeat(filled), ".".repeat(BAR_WIDTH - filled));
         let counter = format!("{made} of {all}");
         let bar = if LABEL_WIDTH + bar.len() + counter.len() <= width { bar } else { String::new() };
+
         let (done, contenders) = self.contenders;
         let holder = match &self.holder {
             Some((who, 0)) => vec![(None, format!("{who}, without the lock"))],
@@ -44,7 +45,7 @@ impl View {
             }
             None => vec![(Some(Tone::Faint), "nobody".to_owned())],
         };
-        let label = |text: &str| (None, format!("{text:LABEL_WIDTH$}"));
+
         let lines = [
             vec![
                 label(timestamp(self.elapsed).trim_end()),
@@ -60,13 +61,13 @@ impl View {
 
     /// The state of every node, or on a narrow terminal how many nodes are in each state.
     fn states(&self, width: usize) -> Vec<Span> {
-        let tone = |state: &str| Some(if state == UP { Tone::Good } else { Tone::Warning });
         let each = self.nodes.iter().enumerate();
         let each: Vec<Span> =
             each.map(|(index, state)| (tone(state), format!("{} {state}   ", index + 1))).collect();
         if LABEL_WIDTH + each.iter().map(|(_, text)| text.len()).sum::<usize>() <= width {
             return each;
         }
+
         let up = self.nodes.iter().filter(|state| **state == UP).count();
         let killed = self.nodes.iter().find(|state| **state != UP);
         let mut sums = vec![(tone(UP), format!("{up} {UP}   "))];
@@ -92,6 +93,16 @@ pub(super) fn fit(spans: Vec<Span>, width: usize, colours: Colours) -> String {
     }
     line.truncate(line.trim_end().len());
     line
+}
+
+/// The first column of a line.
+fn label(text: &str) -> Span {
+    (None, format!("{text:LABEL_WIDTH$}"))
+}
+
+/// The tone of a node's state.
+fn tone(state: &str) -> Option<Tone> {
+    Some(if state == UP { Tone::Good } else { Tone::Warning })
 }
 
 #[cfg(test)]

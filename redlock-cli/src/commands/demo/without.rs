@@ -7,6 +7,7 @@ use redlock::Protections;
 /// The safeguards that are switched off.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) enum Without {
+    /// All safeguards are on.
     #[default]
     Nothing,
     /// The whole lock.
@@ -15,6 +16,7 @@ pub(crate) enum Without {
     Protection(&'static str),
 }
 
+/// The value of `--without` for the whole lock.
 const LOCK: &str = "lock";
 
 impl Without {

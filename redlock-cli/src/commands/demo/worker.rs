@@ -81,11 +81,12 @@ async fn contend(args: Args, started: oneshot::Receiver<()>) -> Result<(), Error
 
 fn redis_nodes(urls: &[String], without: Without) -> Result<Vec<Arc<dyn Node>>, Error> {
     let env = real_env()?;
-    let node = |url: &String| -> Result<Arc<dyn Node>, Error> {
+    let mut nodes: Vec<Arc<dyn Node>> = Vec::new();
+    for url in urls {
         let config = RedisConfig::from_url(url)?.username(LOGIN).password(LOGIN);
-        Ok(RedisNode::start(config, Arc::clone(&env), without.protections())?)
-    };
-    urls.iter().map(node).collect()
+        nodes.push(RedisNode::start(config, Arc::clone(&env), without.protections())?);
+    }
+    Ok(nodes)
 }
 
 /// Completes the receiver at the first line of stdin, and exits when stdin ends.

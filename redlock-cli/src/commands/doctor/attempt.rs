@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::trial::{self, Feature, Outcome};
 use crate::exit::CliError;
+use crate::source::SHUTDOWN_TIMEOUT;
 
 /// A lock that was tried.
 pub(super) struct Attempt {
@@ -30,7 +31,7 @@ impl Attempt {
         };
         let times = try_lock(&locks, &name).await;
         let outcomes = if times.is_ok() { try_features(&locks, &name, report).await } else { Vec::new() };
-        locks.shutdown(Duration::from_secs(1)).await;
+        locks.shutdown(SHUTDOWN_TIMEOUT).await;
         Self { name, times, outcomes }
     }
 
@@ -47,17 +48,23 @@ impl Attempt {
         Feature::ALL.into_iter().filter(|&feature| self.has_passed(feature) == Some(false)).collect()
     }
 
-    /// Waiters use the wait queue only with wake-ups.
+    /// The features that have worked on every node that has tried them.
     fn passed(&self) -> Vec<Feature> {
-        let is_used = |feature| feature != Feature::Queue || self.has_passed(Feature::Wakeups) != Some(false);
-        let has_passed = |&feature: &Feature| self.has_passed(feature) == Some(true) && is_used(feature);
-        Feature::ALL.into_iter().filter(has_passed).collect()
+        let mut passed = Feature::ALL.to_vec();
+        passed.retain(|&feature| self.has_passed(feature) == Some(true));
+
+        // Waiters use the wait queue only with wake-ups.
+        if self.has_passed(Feature::Wakeups) == Some(false) {
+            passed.retain(|&feature| feature != Feature::Queue);
+        }
+        passed
     }
 
-    /// `None`: no node has tried it.
+    /// Whether a feature has worked wherever it was tried. `None`: no node has tried it.
     fn has_passed(&self, feature: Feature) -> Option<bool> {
-        let outcomes = self.outcomes.iter().filter(|outcome| outcome.feature == feature);
-        outcomes.map(|outcome| outcome.result.is_ok()).min()
+        let mut outcomes = self.outcomes.iter().filter(|outcome| outcome.feature == feature).peekable();
+        outcomes.peek()?;
+        Some(outcomes.all(|outcome| outcome.result.is_ok()))
     }
 
     pub(super) fn sentence(&self) -> String {
@@ -104,22 +111,28 @@ async fn try_lock(locks: &Locks, name: &str) -> Result<[Duration; 2], CliError> 
 
 /// Tries all nodes at once, except those that the report has found to be of no use.
 async fn try_features(locks: &Locks, name: &str, report: &Report) -> Vec<Outcome> {
-    let is_out = |address: &str| {
-        let mut findings = report.findings().iter().filter(|found| found.node.as_deref() == Some(address));
-        findings.any(|found| {
-            matches!(
-                found.kind,
-                FindingKind::Unreachable { .. }
-                    | FindingKind::Unusable { .. }
-                    | FindingKind::RefusesWrites { .. }
-            )
-        })
-    };
-    let nodes = locks.nodes().iter().filter(|node| !is_out(node.address()));
-    let trials = nodes.map(|node| tokio::spawn(trial::run(Arc::clone(node), name.to_owned(), locks.ttl())));
+    let mut trials = Vec::new();
+    for node in locks.nodes() {
+        if !is_out_of_service(node.address(), report) {
+            trials.push(tokio::spawn(trial::run(Arc::clone(node), name.to_owned(), locks.ttl())));
+        }
+    }
+
     let mut outcomes = Vec::new();
-    for trial in trials.collect::<Vec<_>>() {
+    for trial in trials {
         outcomes.extend(trial.await.unwrap_or_else(|error| std::panic::resume_unwind(error.into_panic())));
     }
     outcomes
+}
+
+fn is_out_of_service(address: &str, report: &Report) -> bool {
+    let mut findings = report.findings().iter().filter(|found| found.node.as_deref() == Some(address));
+    findings.any(|found| {
+        matches!(
+            found.kind,
+            FindingKind::Unreachable { .. }
+                | FindingKind::Unusable { .. }
+                | FindingKind::RefusesWrites { .. }
+        )
+    })
 }

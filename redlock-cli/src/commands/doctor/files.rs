@@ -27,15 +27,22 @@ pub(super) fn finding(address: &str) -> Option<Finding> {
     // The library reports a directory that this user may not use at all.
     access(&directory, Access::WRITE_OK).ok()?;
     let top = directory.metadata().ok()?;
+
     let mut files = Vec::new();
-    entries(&directory).filter(|path| is_ours(path)).for_each(|path| collect(path, &top, &mut files));
+    for path in entries(&directory).filter(|path| is_ours(path)) {
+        collect(path, &top, &mut files);
+    }
+    if files.is_empty() {
+        return None;
+    }
+
     files.sort();
     let names: Vec<_> = files.iter().take(MAX_NAMED_FILES).map(|file| file.display().to_string()).collect();
-    let more = match files.len() {
-        0 => return None,
-        1..=MAX_NAMED_FILES => String::new(),
-        count => format!(" and {} more", count - MAX_NAMED_FILES),
+    let more = match files.len() - names.len() {
+        0 => String::new(),
+        count => format!(" and {count} more"),
     };
+
     let (severity, user) = match geteuid() {
         user if user.is_root() => (Severity::Warning, top.uid()),
         user => (Severity::Error, user.as_raw()),
@@ -45,6 +52,7 @@ pub(super) fn finding(address: &str) -> Option<Finding> {
     Some(Finding::new(Some(address.into()), kind))
 }
 
+/// The command that opens all files to those who may write to the directory. `top` describes the directory.
 fn remedy(directory: &Path, top: &Metadata) -> String {
     let path = format!("'{}/'", directory.display().to_string().replace('\'', r"'\''"));
     let classes = [(0o200, "u"), (0o020, "g"), (0o002, "o")];
@@ -63,6 +71,7 @@ fn is_ours(path: &Path) -> bool {
     ["lock", "mark", "periods"].contains(&&*name) || name.starts_with("clock-")
 }
 
+/// Adds this path if it is unusable, or else the unusable ones below it. Follows no link.
 fn collect(path: PathBuf, top: &Metadata, unusable: &mut Vec<PathBuf>) {
     let Some(found) = path.symlink_metadata().ok().filter(|found| !found.is_symlink()) else { return };
     if !is_usable(&path, &found, top) {
@@ -77,10 +86,18 @@ fn is_usable(path: &Path, found: &Metadata, top: &Metadata) -> bool {
         let search = if found.is_dir() { Access::EXEC_OK } else { Access::EXISTS };
         return access(path, Access::READ_OK | Access::WRITE_OK | search) != Err(Errno::ACCESS);
     }
-    let class = match (found.uid() == top.uid(), found.gid() == top.gid()) {
-        (true, _) => 6,
-        (false, true) => 3,
-        (false, false) => 0,
+
+    // Root may use any file, so the mode is checked for the directory's owner instead.
+    if top.uid() == 0 {
+        return true;
+    }
+
+    let read_and_write = if found.uid() == top.uid() {
+        0o600
+    } else if found.gid() == top.gid() {
+        0o060
+    } else {
+        0o006
     };
-    top.uid() == 0 || (found.mode() >> class) & 0o6 == 0o6
+    found.mode() & read_and_write == read_and_write
 }

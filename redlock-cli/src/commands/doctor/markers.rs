@@ -9,19 +9,22 @@ use crate::listing;
 
 /// A finding for each node that has a marker, or should have one. `is_brief` leaves out the details of normal states.
 pub(super) fn findings(nodes: &[Arc<dyn Node>], is_brief: bool) -> Vec<Finding> {
-    let has_markers = has_markers(nodes);
-    let finding = |node: &Arc<dyn Node>| {
-        let (severity, advice) = judge(node.standing(), has_markers)?;
-        let what = match brief(node.standing(), has_markers) {
-            Some(words) if is_brief => words.to_owned(),
-            _ => listing::describe(node.standing(), node.clock()),
-        };
-        let advice = advice.map(str::to_owned);
-        Some(Finding::new(Some(node.address().into()), FindingKind::Other { severity, what, advice }))
-    };
-    nodes.iter().filter_map(finding).collect()
+    let has_markers = listing::has_markers(nodes);
+    nodes.iter().filter_map(|node| finding(node.as_ref(), has_markers, is_brief)).collect()
 }
 
+fn finding(node: &dyn Node, has_markers: bool, is_brief: bool) -> Option<Finding> {
+    let (severity, advice) = judge(node.standing(), has_markers)?;
+    let what = match brief(node.standing(), has_markers) {
+        Some(text) if is_brief => text.to_owned(),
+        _ => listing::describe(node.standing(), node.clock()),
+    };
+
+    let advice = advice.map(str::to_owned);
+    Some(Finding::new(Some(node.address().into()), FindingKind::Other { severity, what, advice }))
+}
+
+/// The short text of a normal state: a new fleet, or a fully admitted node.
 fn brief(status: MemoryStatus, has_markers: bool) -> Option<&'static str> {
     match status {
         MemoryStatus::Unmarked(None) if !has_markers => Some("is new, and grants no locks yet"),
@@ -32,13 +35,7 @@ fn brief(status: MemoryStatus, has_markers: bool) -> Option<&'static str> {
     }
 }
 
-/// Whether a client has used any of the nodes.
-pub(super) fn has_markers(nodes: &[Arc<dyn Node>]) -> bool {
-    nodes
-        .iter()
-        .any(|node| matches!(node.standing(), MemoryStatus::Marked(_) | MemoryStatus::Unmarked(Some(_))))
-}
-
+/// The severity and the advice. A node without a marker is normal only in a fleet that was never used.
 fn judge(status: MemoryStatus, has_markers: bool) -> Option<(Severity, Option<&'static str>)> {
     const WAIT: &str = "keep the other nodes up until `redlock wait` ends, and find out whether this one \
          was restarted, flushed or promoted";

@@ -11,18 +11,8 @@ use crate::duration::{millis, readable};
 /// Paragraphs in the format of the report. Nodes with the same cost share one.
 pub(super) fn text(report: &Report) -> String {
     let costs = report.restart_costs();
-    let mut groups: Vec<(&RestartCost, Vec<&str>)> = Vec::new();
-    for cost in costs.iter().filter(|cost| cost.effect != RestartEffect::Unknown) {
-        let is_same = |known: &RestartCost| {
-            (known.effect, &known.reason, &known.advice) == (cost.effect, &cost.reason, &cost.advice)
-        };
-        match groups.iter_mut().find(|(known, _)| is_same(known)) {
-            Some((_, nodes)) => nodes.push(&cost.node),
-            None => groups.push((cost, vec![&cost.node])),
-        }
-    }
     let mut text = String::new();
-    for (cost, nodes) in groups {
+    for (cost, nodes) in group_by_cost(costs) {
         let whom = match nodes[..] {
             [one] => one.to_owned(),
             _ if nodes.len() == costs.len() => format!("each of the {} nodes", nodes.len()),
@@ -39,9 +29,14 @@ pub(super) fn text(report: &Report) -> String {
         text += &format!("restart  {whom}\n         {effect}: {}\n", cost.reason);
         text.extend(cost.advice.iter().map(|advice| format!("         -> {advice}\n")));
     }
+
     // The figures of the fleet assume that all other nodes vote.
-    let all = Quarantines::of(report).filter(|_| costs.iter().all(is_known));
-    text.extend(all.map(|all| format!("restart  {}\n", all.sentence(report))));
+    if costs.iter().all(is_known)
+        && let Some(all) = Quarantines::of(report)
+    {
+        text += &format!("restart  {}\n", all.sentence(report));
+    }
+
     if forgets_periods(report) {
         text +=
             "restart  Jobs of --once-per can run again after all nodes have restarted, even one at a time.\n";
@@ -50,29 +45,47 @@ pub(super) fn text(report: &Report) -> String {
     text
 }
 
+/// Each known cost, with the nodes that have it.
+fn group_by_cost(costs: &[RestartCost]) -> Vec<(&RestartCost, Vec<&str>)> {
+    let mut groups: Vec<(&RestartCost, Vec<&str>)> = Vec::new();
+    for cost in costs.iter().filter(|cost| cost.effect != RestartEffect::Unknown) {
+        match groups.iter_mut().find(|(known, _)| is_same_cost(known, cost)) {
+            Some((_, nodes)) => nodes.push(&cost.node),
+            None => groups.push((cost, vec![&cost.node])),
+        }
+    }
+    groups
+}
+
+fn is_same_cost(one: &RestartCost, other: &RestartCost) -> bool {
+    one.effect == other.effect && one.reason == other.reason && one.advice == other.advice
+}
+
 pub(super) fn json(report: &Report) -> Value {
-    let node = |cost: &RestartCost| {
-        let (effect, quarantine) = match cost.effect {
-            RestartEffect::Nothing => ("nothing", Some(Duration::ZERO)),
-            RestartEffect::Quarantine { lasts, .. } => ("quarantine", Some(lasts)),
-            RestartEffect::LostLocks => ("lost_locks", Some(Duration::ZERO)),
-            RestartEffect::Unusable => ("unusable", None),
-            _ => ("unknown", None),
-        };
-        json!({
-            "address": &*cost.node,
-            "effect": effect,
-            "quarantine_ms": quarantine.map(millis),
-            "why": cost.reason,
-            "advice": cost.advice,
-        })
-    };
     let all = Quarantines::of(report).unwrap_or_default();
-    let known = |time| report.restart_costs().iter().all(is_known).then(|| millis(time));
+    let are_known = report.restart_costs().iter().all(is_known);
     json!({
-        "outage_ms": known(all.outage(report)),
-        "paced_ms": known(all.sum),
-        "nodes": report.restart_costs().iter().map(node).collect::<Vec<_>>(),
+        "outage_ms": are_known.then(|| millis(all.outage(report))),
+        "paced_ms": are_known.then(|| millis(all.sum)),
+        "nodes": report.restart_costs().iter().map(node_json).collect::<Vec<_>>(),
+    })
+}
+
+fn node_json(cost: &RestartCost) -> Value {
+    let (effect, quarantine) = match cost.effect {
+        RestartEffect::Nothing => ("nothing", Some(Duration::ZERO)),
+        RestartEffect::Quarantine { lasts, .. } => ("quarantine", Some(lasts)),
+        RestartEffect::LostLocks => ("lost_locks", Some(Duration::ZERO)),
+        RestartEffect::Unusable => ("unusable", None),
+        _ => ("unknown", None),
+    };
+
+    json!({
+        "address": &*cost.node,
+        "effect": effect,
+        "quarantine_ms": quarantine.map(millis),
+        "why": cost.reason,
+        "advice": cost.advice,
     })
 }
 
@@ -82,13 +95,13 @@ fn is_known(cost: &RestartCost) -> bool {
 
 /// Whether every node may restart empty. Holders restore their locks then, but nobody restores a period.
 fn forgets_periods(report: &Report) -> bool {
-    let has_no_log = |finding: &&Finding| match &finding.kind {
-        FindingKind::ForgetsOnRestart { persistence } => {
-            !matches!(persistence, Persistence::AppendOnly { .. })
-        }
-        _ => false,
-    };
-    report.findings().iter().filter(has_no_log).count() == report.quorum().nodes()
+    let without_aof = report.findings().iter().filter(|finding| has_no_aof(finding)).count();
+    without_aof == report.quorum().nodes()
+}
+
+fn has_no_aof(finding: &Finding) -> bool {
+    let FindingKind::ForgetsOnRestart { persistence } = &finding.kind else { return false };
+    !matches!(persistence, Persistence::AppendOnly { .. })
 }
 
 /// The quarantines of a restart of all nodes.
@@ -119,7 +132,8 @@ impl Quarantines {
     }
 
     fn sentence(&self, report: &Report) -> String {
-        let (each, sum) = (readable(self.each), readable(self.sum));
+        let each = readable(self.each);
+        let sum = readable(self.sum);
         let pace = format!("Run `redlock wait` after each restart: all of them take at least {sum}.");
         match spare(report) {
             0 => format!(

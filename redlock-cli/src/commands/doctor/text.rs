@@ -35,23 +35,37 @@ pub(super) fn report(report: &Report, colours: Colours, width: Option<usize>) ->
         }
         None => text,
     };
-    let wrapped = text.lines().map(|line| {
-        let is_advice = line.trim_start().starts_with("->");
-        // A broken command could not be pasted.
-        let width = width.filter(|_| !line.contains(files::RUN_AS_ROOT));
-        wrap(line, width, if is_advice { ADVICE_INDENT } else { INDENT }) + "\n"
-    });
-    let wrapped: String = wrapped.collect();
-    let lines = wrapped.lines().enumerate().map(|(index, line)| {
-        let severity = line.split_once(' ').and_then(|(word, rest)| Some((tone(word)?, word, rest)));
-        let line = match severity {
-            _ if index == 0 => colours.paint(Tone::Heading, line),
-            Some((tone, word, rest)) => format!("{} {rest}", colours.paint(tone, word)),
-            None => line.to_owned(),
-        };
-        line + "\n"
-    });
-    lines.collect()
+
+    let wrapped: String = text.lines().map(|line| wrap_line(line, width) + "\n").collect();
+
+    let mut painted = String::new();
+    for (index, line) in wrapped.lines().enumerate() {
+        let line =
+            if index == 0 { colours.paint(Tone::Heading, line) } else { paint_severity(line, colours) };
+        painted += &line;
+        painted.push('\n');
+    }
+    painted
+}
+
+fn wrap_line(line: &str, width: Option<usize>) -> String {
+    // A broken command could not be pasted.
+    if line.contains(files::RUN_AS_ROOT) {
+        return line.to_owned();
+    }
+
+    let is_advice = line.trim_start().starts_with("->");
+    wrap(line, width, if is_advice { ADVICE_INDENT } else { INDENT })
+}
+
+fn paint_severity(line: &str, colours: Colours) -> String {
+    if let Some((word, rest)) = line.split_once(' ')
+        && let Some(tone) = tone(word)
+    {
+        return format!("{} {rest}", colours.paint(tone, word));
+    }
+
+    line.to_owned()
 }
 
 /// The colour of a severity, which is the first word of its line.
@@ -78,36 +92,46 @@ pub(super) fn summary(
     colours: Colours,
     width: Option<usize>,
 ) -> String {
+    let (tone, text) = verdict(report, readiness, attempt);
+    colours.paint(tone, wrap(&text, width, ""))
+}
+
+/// The most urgent statement: first about the nodes, then about the trial, and then about lesser findings.
+fn verdict(report: &Report, readiness: &Readiness, attempt: Option<&Attempt>) -> (Tone, String) {
+    let worst = report.worst();
+    if worst == Severity::Error && (readiness.start_error.is_some() || readiness.is_new()) {
+        return (Tone::Bad, "Not fit for locks: see the errors.".to_owned());
+    }
+    if !readiness.is_ready() && !readiness.is_new() {
+        return (Tone::Bad, readiness::sentence(readiness));
+    }
+    if worst == Severity::Warning && readiness.is_new() {
+        return (Tone::Warning, "Ready for `redlock wait`; see the warnings.".to_owned());
+    }
+    if worst == Severity::Warning && space::is_reported(report) {
+        return (Tone::Bad, "A directory is full, so locks can fail: see the warnings.".to_owned());
+    }
+
+    if attempt.and_then(Attempt::error).is_some() {
+        return (Tone::Bad, "The nodes look ready, but the trial lock has failed.".to_owned());
+    }
     let failed = attempt.map(Attempt::failed).unwrap_or_default();
-    let (tone, text) = match report.worst() {
-        Severity::Error if readiness.start_error.is_some() || readiness.is_new() => {
-            (Tone::Bad, "Not fit for locks: see the errors.".to_owned())
-        }
-        _ if !readiness.is_ready() && !readiness.is_new() => (Tone::Bad, readiness::sentence(readiness)),
-        Severity::Warning if readiness.is_new() => {
-            (Tone::Warning, "Ready for `redlock wait`; see the warnings.".to_owned())
-        }
-        Severity::Warning if space::is_reported(report) => {
-            (Tone::Bad, "A directory is full, so locks can fail: see the warnings.".to_owned())
-        }
-        _ if attempt.and_then(Attempt::error).is_some() => {
-            (Tone::Bad, "The nodes look ready, but the trial lock has failed.".to_owned())
-        }
-        _ if !failed.is_empty() => (
-            Tone::Bad,
-            format!("A plain lock can be acquired, but these have failed: {}.", attempt::names(&failed)),
-        ),
+    if !failed.is_empty() {
+        let text =
+            format!("A plain lock can be acquired, but these have failed: {}.", attempt::names(&failed));
+        return (Tone::Bad, text);
+    }
+
+    let (tone, text) = match worst {
         Severity::Error => {
-            (Tone::Bad, "Locks can be acquired, but not every node can be used: see the errors.".to_owned())
+            (Tone::Bad, "Locks can be acquired, but not every node can be used: see the errors.")
         }
         Severity::Warning if super::has_none_to_spare(readiness) => {
-            (Tone::Warning, "Locks work, but the next failure stops them.".to_owned())
+            (Tone::Warning, "Locks work, but the next failure stops them.")
         }
-        Severity::Warning => (Tone::Warning, "Locks work; see the warnings.".to_owned()),
-        Severity::Unknown => {
-            (Tone::Good, "No problem was found, but some settings could not be read.".to_owned())
-        }
-        _ => (Tone::Good, "All checks passed.".to_owned()),
+        Severity::Warning => (Tone::Warning, "Locks work; see the warnings."),
+        Severity::Unknown => (Tone::Good, "No problem was found, but some settings could not be read."),
+        _ => (Tone::Good, "All checks passed."),
     };
-    colours.paint(tone, wrap(&text, width, ""))
+    (tone, text.to_owned())
 }

@@ -19,9 +19,13 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 /// A feature that is tried.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Feature {
+    /// A holder extends its lock.
     Renewal,
+    /// A waiter is notified of a release.
     Wakeups,
+    /// Waiters keep their order.
     Queue,
+    /// Two readers hold one lock.
     Shared,
 }
 
@@ -98,10 +102,11 @@ pub(super) async fn run(node: Arc<dyn Node>, lock: String, ttl: Duration) -> Vec
     let ttl = if node.has_queue() { TIMEOUT * 3 } else { ttl };
     let mut outcomes = Vec::new();
     for feature in Feature::ALL.into_iter().filter(|feature| feature.is_offered_by(&*node)) {
-        let (Ok(name), Ok(ttl)) = (LockName::new(format!("{lock}:{}", feature.key())), Ttl::new(ttl)) else {
-            break;
-        };
-        let trial = Trial { node: Arc::clone(&node), name, ttl, owners: [(); 3].map(|()| random_owner()) };
+        let Ok(name) = LockName::new(format!("{lock}:{}", feature.key())) else { break };
+        let Ok(ttl) = Ttl::new(ttl) else { break };
+        let owners = std::array::from_fn(|_| random_owner());
+        let trial = Trial { node: Arc::clone(&node), name, ttl, owners };
+
         let result = match trial.hold().await {
             Ok(true) => trial.run(feature).await,
             Ok(false) if outcomes.is_empty() => break,
@@ -161,22 +166,30 @@ impl Trial {
     }
 
     async fn queue(&self) -> Result<(), String> {
-        let wait = |owner| {
-            let mut request = self.request(owner);
-            request.place = Some(self.place(owner));
-            reply(self.node().acquire(request))
-        };
         // Both are sent at once, because an entry expires soon.
-        let (first, second) = tokio::join!(biased; wait(1), wait(2));
-        match (first?, second?) {
-            (Reply::Refused(first), Reply::Refused(second))
-                if first.reason == RefusalReason::Held && second.ahead == Some(self.place(1).ticket) => {}
-            _ => return Err("the second waiter was not placed behind the first".to_owned()),
+        let (first, second) = tokio::join!(biased; reply(self.enqueue(1)), reply(self.enqueue(2)));
+        let first = first?;
+        let second = second?;
+
+        let is_first_waiting =
+            matches!(first, Reply::Refused(refusal) if refusal.reason == RefusalReason::Held);
+        let is_second_behind =
+            matches!(second, Reply::Refused(refusal) if refusal.ahead == Some(self.place(1).ticket));
+        if !is_first_waiting || !is_second_behind {
+            return Err("the second waiter was not placed behind the first".to_owned());
         }
+
         for owner in [1, 2] {
             reply(self.node().leave_queue(self.place(owner))).await?;
         }
         Ok(())
+    }
+
+    /// Requests the lock with a place in its wait queue.
+    fn enqueue(&self, owner: usize) -> NodeFuture<Reply> {
+        let mut request = self.request(owner);
+        request.place = Some(self.place(owner));
+        self.node().acquire(request)
     }
 
     async fn shared(&self) -> Result<(), String> {

@@ -8,6 +8,7 @@ use redlock::node::{MemoryStatus, Node, NodeError};
 use redlock::{Holder, LockName, LocksBuilder};
 
 use crate::exit::CliError;
+use crate::listing;
 use crate::log;
 use crate::output;
 use crate::permits::readable_name;
@@ -51,9 +52,14 @@ impl<'a> Traces<'a> {
         }
     }
 
-    /// The error of a node that can list its locks, but has not replied.
-    pub(super) fn missing_reply(&self) -> Option<&NodeError> {
-        self.unlisted.iter().find(|error| error.kind.is_transient())
+    /// The reason why a lock may be held: a node shows one, or has not replied.
+    pub(super) fn obstacle(&self) -> Option<String> {
+        if let Some(held) = self.held() {
+            return Some(held);
+        }
+
+        let error = self.unlisted.iter().find(|error| error.kind.is_transient())?;
+        Some(format!("locks may be held: {error}"))
     }
 
     /// Shows the locks with their holders, and warns of the locks that nodes may have forgotten.
@@ -81,28 +87,26 @@ impl<'a> Traces<'a> {
 /// The holder according to one node. A quorum may have forgotten it.
 async fn holder(node: &Arc<dyn Node>, name: &LockName) -> String {
     let reply = tokio::time::timeout(INSPECT_TIMEOUT, Arc::clone(node).inspect(name.clone())).await;
-    match reply.ok().and_then(Result::ok) {
-        Some(found) if !found.readers.is_empty() => format!("readers: {}", found.readers.len()),
-        found => match found.and_then(|found| found.description) {
-            Some(description) => Holder::from(&description).to_string(),
-            None => "an unidentified client".to_owned(),
-        },
+    if let Ok(Ok(found)) = reply {
+        if !found.readers.is_empty() {
+            return format!("readers: {}", found.readers.len());
+        }
+        if let Some(description) = &found.description {
+            return Holder::from(description).to_string();
+        }
     }
+
+    "an unidentified client".to_owned()
 }
 
 fn warn_of_forgotten_locks(nodes: &[Arc<dyn Node>], has_holders: bool) {
-    let is_waiting = |node: &&Arc<dyn Node>| match node.standing() {
-        MemoryStatus::Marked(marker) => marker.floor.is_none(),
-        status => matches!(status, MemoryStatus::Unmarked(_)),
-    };
-    let waiting: Vec<_> = nodes.iter().filter(is_waiting).map(|node| node.address()).collect();
-    let has_marker = |node: &Arc<dyn Node>| {
-        matches!(node.standing(), MemoryStatus::Marked(_) | MemoryStatus::Unmarked(Some(_)))
-    };
+    let waiting: Vec<_> =
+        nodes.iter().filter(|node| awaits_admission(node.standing())).map(|node| node.address()).collect();
     if waiting.is_empty() {
         return;
     }
-    if has_holders || nodes.iter().any(has_marker) {
+
+    if has_holders || listing::has_markers(nodes) {
         log::info(format_args!(
             "warning: clients have used these nodes, and {} may have forgotten locks that are still held. init cannot \
              see those locks, and lets a second client take them. Stop all clients first, or use `redlock wait` instead",
@@ -113,5 +117,12 @@ fn warn_of_forgotten_locks(nodes: &[Arc<dyn Node>], has_holders: bool) {
             "Servers that restarted without persistence look new too. If a client still holds a lock from before, \
              init lets a second client take it.",
         );
+    }
+}
+
+fn awaits_admission(status: MemoryStatus) -> bool {
+    match status {
+        MemoryStatus::Marked(marker) => marker.floor.is_none(),
+        status => matches!(status, MemoryStatus::Unmarked(_)),
     }
 }

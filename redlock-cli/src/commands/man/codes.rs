@@ -35,7 +35,10 @@ fn after_help(command: &Command) -> String {
 
 /// An item ends at a comma or semicolon that is followed by a digit and not in parentheses.
 fn split_items(text: &str) -> Vec<&str> {
-    let (mut items, mut depth, mut start) = (Vec::new(), 0_usize, 0);
+    let mut items = Vec::new();
+    let mut depth = 0_usize;
+    let mut start = 0;
+
     for (index, character) in text.char_indices() {
         match character {
             '(' => depth += 1,
@@ -54,6 +57,7 @@ fn split_items(text: &str) -> Vec<&str> {
     items
 }
 
+/// Splits an item after its code, which is a number or `128 + N`.
 fn parse_item(item: &str) -> ExitCode {
     let item = item.trim().trim_end_matches('.');
     let digits = item.len() - item.trim_start_matches(|digit: char| digit.is_ascii_digit()).len();

@@ -6,14 +6,7 @@ use std::fmt::Write as _;
 fn keys(subcommand: &str) -> Vec<&'static (&'static str, &'static str)> {
     let all = match subcommand {
         "status" => STATUS,
-        // `list` shows locks as `status` does, but not node by node.
-        "list" => {
-            let is_shown = |key: &str| {
-                key.starts_with("periods")
-                    || (key.starts_with("locks[].") && !key.starts_with("locks[].nodes"))
-            };
-            return STATUS.iter().filter(|(key, _)| is_shown(key)).chain(LIST).collect();
-        }
+        "list" => return STATUS.iter().filter(|(key, _)| is_shown_by_list(key)).chain(LIST).collect(),
         "doctor" => DOCTOR,
         "wait" => WAIT,
         "observe" => OBSERVE,
@@ -21,6 +14,11 @@ fn keys(subcommand: &str) -> Vec<&'static (&'static str, &'static str)> {
         _ => &[],
     };
     all.iter().collect()
+}
+
+/// `list` shows periods and locks as `status` does, but not node by node.
+fn is_shown_by_list(key: &str) -> bool {
+    key.starts_with("periods") || (key.starts_with("locks[].") && !key.starts_with("locks[].nodes"))
 }
 
 /// The section of a manual page; empty for a subcommand without JSON.

@@ -18,6 +18,7 @@ pub(super) fn of_redlock(redlock: &Command) -> io::Result<String> {
     let mut page = beginning(&man)?;
     page += &rendered(|out| man.render_subcommands_section(out))?;
     page += &rendered(|out| man.render_options_section(out))?;
+
     page += ".SH \"EXIT STATUS\"\n.TS\nl l lx.\n";
     for command in visible_subcommands(redlock) {
         for (index, code) in codes::parse(command).into_iter().enumerate() {
@@ -27,7 +28,9 @@ pub(super) fn of_redlock(redlock: &Command) -> io::Result<String> {
         }
     }
     page += ".TE\n";
+
     page += ENVIRONMENT;
+
     page += ".SH \"SEE ALSO\"\n";
     let others: Vec<String> = visible_subcommands(redlock)
         .map(|command| format!("\\fBredlock\\-{}\\fR(1)", escaped(command.get_name())))
@@ -43,6 +46,8 @@ pub(super) fn of_subcommand(command: &Command) -> io::Result<String> {
     let man = Man::new(command.clone());
     let mut page = beginning(&man)?;
     page += &rendered(|out| man.render_options_section(out))?;
+
+    // Nested subcommands have no pages of their own.
     if visible_subcommands(command).next().is_some() {
         page += &rendered(|out| man.render_subcommands_section(out))?;
         for sub in visible_subcommands(command) {
@@ -54,8 +59,10 @@ pub(super) fn of_subcommand(command: &Command) -> io::Result<String> {
             page += &rendered(|out| man.render_options_section(out))?.replace(".SH OPTIONS\n", ".PP\n");
         }
     }
+
     page += &notes(&codes::notes(command));
     page += &json::section(command.get_name());
+
     page += ".SH \"EXIT STATUS\"\n.TS\nl lx.\n";
     for code in codes::parse(command) {
         let _ = writeln!(page, "{}", row(&code));
@@ -148,9 +155,8 @@ fn rendered(section: impl FnOnce(&mut Vec<u8>) -> io::Result<()>) -> io::Result<
 /// Escapes what roff would interpret.
 pub(super) fn escaped(text: &str) -> String {
     let text = text.replace('\\', "\\e").replace('-', "\\-");
-    let lines = text.lines().map(|line| match line.starts_with(['.', '\'']) {
-        true => format!("\\&{line}"),
-        false => line.to_owned(),
-    });
+    let lines = text
+        .lines()
+        .map(|line| if line.starts_with(['.', '\'']) { format!("\\&{line}") } else { line.to_owned() });
     lines.collect::<Vec<_>>().join("\n")
 }

@@ -20,11 +20,11 @@ pub(super) async fn run(change: &NodeSetChange, yes: bool) -> Result<ExitCode, C
         )),
         error => error.into(),
     })?;
-    match was_planned {
-        true => {
-            output::line(format_args!("The plan for node set {number} is deleted. Clients keep their list."))
-        }
-        false => output::line(format_args!("No plan for node set {number} is stored. Nothing was changed.")),
+
+    if was_planned {
+        output::line(format_args!("The plan for node set {number} is deleted. Clients keep their list."));
+    } else {
+        output::line(format_args!("No plan for node set {number} is stored. Nothing was changed."));
     }
     Ok(ExitCode::SUCCESS)
 }

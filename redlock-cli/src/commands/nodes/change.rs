@@ -93,8 +93,12 @@ impl Options {
         if self.step.is_some_and(|step| step > 2) {
             return Err(CliError::Usage("add and remove have only --step 1 and --step 2".to_owned()));
         }
-        let change = self.source.builder()?.change_nodes(change).await?;
-        let change = self.gone.iter().try_fold(change, |change, gone| change.without(gone))?;
+
+        let mut change = self.source.builder()?.change_nodes(change).await?;
+        for address in &self.gone {
+            change = change.without(address)?;
+        }
+
         if self.abandon {
             return abandon::run(&change, self.yes).await;
         }

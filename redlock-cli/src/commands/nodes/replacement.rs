@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use redlock::node::{MemoryStatus, Node};
+use redlock::node::{Marker, MemoryStatus, Node};
 use redlock::{LocksBuilder, NodeChange, NodeSetChange, NodeSetError, Progress};
 
 use super::steps::Position;
@@ -30,12 +30,15 @@ impl Replacement {
         if removal.was_given_the_old_list() && !addition.was_given_the_old_list() {
             return Err(CliError::Usage("OLD and NEW are both among the nodes".to_owned()));
         }
+
         // A mistyped OLD must not pass for a removal that is finished.
         if !removal.was_given_the_old_list()
             && let Err(error @ NodeSetError::NotIn { .. }) = removal.progress().await
         {
             return Err(error.into());
         }
+
+        // Each half learns of its own gone nodes. An address in neither half goes to the removal, which validates it.
         for address in gone {
             let is_in_addition = has(&addition, address);
             if is_in_addition {
@@ -45,7 +48,9 @@ impl Replacement {
                 removal = removal.without(address)?;
             }
         }
-        Ok(Self { removal: addition.was_given_the_old_list().then_some(removal), addition })
+
+        let removal = addition.was_given_the_old_list().then_some(removal);
+        Ok(Self { removal, addition })
     }
 
     /// The addition if the nodes show that the removal is finished, or else the removal.
@@ -62,25 +67,37 @@ impl Replacement {
     /// Finds out whether the removal or the addition is under way.
     pub(super) async fn position(self) -> Result<Position, CliError> {
         let Self { removal, addition } = self;
-        let later = addition.progress().await;
+        let addition_progress = addition.progress().await;
+
         // The addition can only have begun after the removal was finished.
-        let has_begun = later.as_ref().is_ok_and(|&progress| progress != Progress::NotBegun);
-        let Some(removal) = removal.filter(|_| !has_begun) else {
-            return Ok(Position {
-                change: addition,
-                progress: later?,
-                opening_step: MIDDLE_STEP,
-                following: None,
-            });
+        let has_addition_begun =
+            addition_progress.as_ref().is_ok_and(|&progress| progress != Progress::NotBegun);
+        let removal = match removal {
+            Some(removal) if !has_addition_begun => removal,
+            _ => {
+                let progress = addition_progress?;
+                return Ok(Position {
+                    change: addition,
+                    progress,
+                    opening_step: MIDDLE_STEP,
+                    following: None,
+                });
+            }
         };
-        let later = match later {
-            Err(error) if !awaits_removal(&error, &removal) => return Err(error.into()),
-            later => later,
+
+        // An unfinished removal explains some errors of the addition. They count only once it is done.
+        let deferred_error = match addition_progress {
+            Ok(_) => None,
+            Err(error) if awaits_removal(&error, &removal) => Some(error),
+            Err(error) => return Err(error.into()),
         };
         let progress = removal.progress().await?;
-        if progress == Progress::Done {
-            later?;
+        if let Some(error) = deferred_error
+            && progress == Progress::Done
+        {
+            return Err(error.into());
         }
+
         validate_new_node(&addition).await?;
         Ok(Position { change: removal, progress, opening_step: 1, following: Some(addition) })
     }
@@ -105,16 +122,29 @@ fn awaits_removal(error: &NodeSetError, removal: &NodeSetChange) -> bool {
 async fn validate_new_node(addition: &NodeSetChange) -> Result<(), CliError> {
     // A node that is not in the given list comes last.
     let Some((new, members)) = addition.nodes().split_last() else { return Ok(()) };
-    let marker = |node: &Arc<dyn Node>| match node.standing() {
+    if let Err(error) = Arc::clone(new).probe().await {
+        return Err(CliError::Unavailable(format!(
+            "nothing was changed: the new node cannot be used: {error}"
+        )));
+    }
+
+    // Only an admitted node serves a fleet.
+    let Some(marker) = marker_of(new) else { return Ok(()) };
+    if marker.floor.is_none() {
+        return Ok(());
+    }
+
+    let fleet = marker.charter.fleet;
+    let is_our_fleet = members.iter().filter_map(marker_of).any(|member| member.charter.fleet == fleet);
+    if !is_our_fleet {
+        return Err(NodeSetError::InUse { node: new.address().to_owned(), fleet }.into());
+    }
+    Ok(())
+}
+
+fn marker_of(node: &Arc<dyn Node>) -> Option<Marker> {
+    match node.standing() {
         MemoryStatus::Marked(marker) => Some(marker),
         _ => None,
-    };
-    let unusable = |error| format!("nothing was changed: the new node cannot be used: {error}");
-    Arc::clone(new).probe().await.map_err(|error| CliError::Unavailable(unusable(error)))?;
-    match marker(new).filter(|marker| marker.floor.is_some()).map(|marker| marker.charter.fleet) {
-        Some(fleet) if members.iter().filter_map(marker).all(|member| member.charter.fleet != fleet) => {
-            Err(NodeSetError::InUse { node: new.address().to_owned(), fleet }.into())
-        }
-        _ => Ok(()),
     }
 }

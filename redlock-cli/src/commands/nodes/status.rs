@@ -2,13 +2,13 @@
 
 use std::process::ExitCode;
 
-use redlock::node::{MemoryStatus, NodeErrorKind, NodeSetConfig, Stage};
+use redlock::node::{MemoryStatus, NodeSetConfig, Stage};
 use redlock::preflight::FindingKind;
-use redlock::{Obstacle, ObstacleKind};
 
 use crate::exit::CliError;
 use crate::listing;
 use crate::output;
+use crate::readiness::is_foreign;
 use crate::source::Source;
 
 /// Show which list of nodes is in force, and how far a change has come
@@ -28,6 +28,8 @@ impl Args {
             _ => None,
         });
         let configs: Vec<NodeSetConfig> = configs.collect();
+
+        // A minority may have missed the latest change.
         let reached = nodes.iter().filter(|node| node.standing() != MemoryStatus::Unknown).count();
         if reached <= nodes.len() / 2 {
             let s = if nodes.len() == 1 { "" } else { "s" };
@@ -36,16 +38,17 @@ impl Args {
             return Err(CliError::Unavailable(why));
         }
         output::line(summary(&configs, nodes.len()));
+
         let report = builder.preflight(&nodes).await?;
         for finding in report.findings().iter().filter(|finding| finding.node.is_none()) {
             if let FindingKind::Other { severity, what, advice: Some(advice) } = &finding.kind {
                 output::line(format_args!("{severity}: {what}; {advice}"));
             }
         }
+
         // These errors name the addresses of the right list.
         let obstacles = report.readiness().obstacles;
-        let is_refusal = |one: &&Obstacle| matches!(&one.kind, ObstacleKind::Failed(error) if error.kind == NodeErrorKind::Foreign);
-        for obstacle in obstacles.iter().filter(is_refusal) {
+        for obstacle in obstacles.iter().filter(|obstacle| is_foreign(obstacle)) {
             output::line(format_args!("This configuration cannot use {obstacle}"));
         }
         Ok(ExitCode::SUCCESS)
@@ -54,11 +57,6 @@ impl Args {
 
 /// Describes the latest state that any marker has. `listed` is the number of configured nodes.
 fn summary(configs: &[NodeSetConfig], listed: usize) -> String {
-    let rank = |stage| match stage {
-        Stage::Open { .. } => 0,
-        Stage::Closed => 1,
-        Stage::Settled => 2,
-    };
     let Some(latest) = configs.iter().max_by_key(|config| (config.epoch, rank(config.stage))) else {
         return "No node set is stored: these nodes are new, were restarted, or have no restart guard."
             .to_owned();
@@ -67,6 +65,7 @@ fn summary(configs: &[NodeSetConfig], listed: usize) -> String {
     let s = if nodes == 1 { "" } else { "s" };
     let alike = configs.iter().filter(|config| **config == *latest).count();
     let before = epoch.saturating_sub(1);
+
     match stage {
         // An added node may be open too, without being listed.
         Stage::Open { .. } if alike + (nodes as usize).saturating_sub(listed) < quorum as usize => format!(
@@ -86,6 +85,15 @@ fn summary(configs: &[NodeSetConfig], listed: usize) -> String {
              ({nodes} node{s}) again, to its end."
         ),
         _ => format!("Node set {epoch} ({nodes} node{s}) is in force: clients have nodeSet = {epoch}."),
+    }
+}
+
+/// The order in which a change passes its stages.
+fn rank(stage: Stage) -> u8 {
+    match stage {
+        Stage::Open { .. } => 0,
+        Stage::Closed => 1,
+        Stage::Settled => 2,
     }
 }
 

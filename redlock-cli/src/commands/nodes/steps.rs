@@ -26,36 +26,49 @@ pub(super) struct Position {
 impl Position {
     /// The first step that is not complete, or else the last one.
     fn next_step(&self) -> u8 {
-        self.opening_step + u8::from(!matches!(self.progress, Progress::NotBegun | Progress::Opening))
+        match self.progress {
+            Progress::NotBegun | Progress::Opening => self.opening_step,
+            _ => self.opening_step + 1,
+        }
     }
 
     /// Runs this step, or the next one. `yes` answers all questions.
     pub(super) async fn run(self, step: Option<u8>, yes: bool) -> Result<ExitCode, CliError> {
         let next = self.next_step();
-        if let Some(step) = step.filter(|&step| step > next) {
-            let why = match self.progress {
-                Progress::Opening => ", because too few of the new set's nodes reply and are open",
-                _ => "",
-            };
-            let down = self.change.new_nodes().filter(|node| node.standing() == MemoryStatus::Unknown);
-            let repair = match down.map(|node| node.address()).collect::<Vec<_>>().join(", ") {
-                down if down.is_empty() => down,
-                down => format!("{down} cannot be reached: start each, and "),
-            };
-            return Err(CliError::Usage(format!(
-                "nothing was changed: step {step} is too early{why}; {repair}run this command with --step {next}"
-            )));
+        let step = step.unwrap_or(next);
+        if step > next {
+            return Err(self.too_early(step, next));
         }
+
         listing::print(self.change.nodes());
-        match step.filter(|&step| step < next) {
-            Some(step) => self.repeat(step).await,
-            None => self.advance(yes).await,
-        }
+        if step < next { self.repeat(step).await } else { self.advance(yes).await }
+    }
+
+    /// The error for a step that must wait for the step `next`.
+    fn too_early(&self, step: u8, next: u8) -> CliError {
+        let why = match self.progress {
+            Progress::Opening => ", because too few of the new set's nodes reply and are open",
+            _ => "",
+        };
+
+        let down = self.change.new_nodes().filter(|node| node.standing() == MemoryStatus::Unknown);
+        let down = down.map(|node| node.address()).collect::<Vec<_>>().join(", ");
+        let repair = if down.is_empty() {
+            String::new()
+        } else {
+            format!("{down} cannot be reached: start each, and ")
+        };
+
+        CliError::Usage(format!(
+            "nothing was changed: step {step} is too early{why}; {repair}run this command with --step {next}"
+        ))
     }
 
     /// Repeats a step that is complete. Shuts out no client.
     async fn repeat(&self, step: u8) -> Result<ExitCode, CliError> {
-        let (change, next) = (&self.change, self.next_step());
+        let change = &self.change;
+        let next = self.next_step();
+
         output::line(format_args!("Step {step} is complete."));
         match self.progress {
             Progress::Done if self.following.is_none() => {
@@ -79,7 +92,9 @@ impl Position {
 
     /// Takes the change as far as possible without a restart of clients.
     async fn advance(&self, yes: bool) -> Result<ExitCode, CliError> {
-        let (change, next) = (&self.change, self.next_step());
+        let change = &self.change;
+        let next = self.next_step();
+
         let opened = match self.progress {
             Progress::NotBegun | Progress::Opening => {
                 open(change, yes).await?;
@@ -102,8 +117,11 @@ impl Position {
         Ok(exit::TRY_LATER.into())
     }
 
+    /// Shuts out the clients of the old set, after the operator has confirmed their restart.
     async fn finish(&self, yes: bool) -> Result<(), CliError> {
-        let (change, number) = (&self.change, self.change.number());
+        let change = &self.change;
+        let number = change.number();
+
         if self.progress == Progress::Open {
             let hint = format!("--step {} prints its list", self.opening_step);
             let question = format!("Have all clients been restarted with node set {number} ({hint})?");
@@ -111,6 +129,7 @@ impl Position {
                 format!("give --yes when all clients have been restarted with node set {number} ({hint})");
             confirm(yes, &question, &advice)?;
         }
+
         if self.progress != Progress::Done {
             for node in removed_nodes(change).filter(|node| node.standing() == MemoryStatus::Unknown) {
                 output::line(format_args!(
@@ -124,10 +143,12 @@ impl Position {
                 whole_seconds(change.wait())
             ));
         }
+
         // If the change is done, this updates nodes that were away before.
         change.finish().await?;
         print_in_force(change);
         copy_periods(change).await;
+
         output::line(
             "Stop every client that still has an earlier list, permanently. If nodes of that list restart empty, it can \
              hold locks beside all other clients.",
@@ -142,9 +163,12 @@ impl Position {
     }
 }
 
+/// Lets the clients of the new set work beside those of the old one, after the operator's confirmation.
 async fn open(change: &NodeSetChange, yes: bool) -> Result<(), CliError> {
-    let (number, before) = (change.number(), change.number() - 1);
+    let number = change.number();
+    let before = number - 1;
     let takes = change.time_to_open().await?;
+
     output::line(format_args!(
         "Node set {number} will replace node set {before}. Clients keep working meanwhile."
     ));
@@ -155,6 +179,7 @@ async fn open(change: &NodeSetChange, yes: bool) -> Result<(), CliError> {
         ));
     }
     confirm(yes, "Open the nodes to clients of the new set?", "give --yes to begin")?;
+
     if !takes.is_zero() {
         output::line(format_args!(
             "Clients of node set {number} need the new node, which grants nothing at first. Waiting for {} s ...",
@@ -166,6 +191,7 @@ async fn open(change: &NodeSetChange, yes: bool) -> Result<(), CliError> {
     Ok(())
 }
 
+/// Copies the records of `--once-per` to the new set. A failure only prints advice.
 async fn copy_periods(change: &NodeSetChange) {
     match change.copy_periods().await {
         Ok(0) => {}
@@ -187,8 +213,18 @@ fn removed_nodes(change: &NodeSetChange) -> impl Iterator<Item = &Arc<dyn Node>>
 /// The removed node, if the plan excludes other changes only because that node is assumed to be gone.
 fn needed_as_gone(change: &NodeSetChange) -> Option<&str> {
     let removed = removed_nodes(change).find(|node| node.standing() == MemoryStatus::Unknown)?;
-    let is_admitted = |node: &&Arc<dyn Node>| matches!(node.standing(), MemoryStatus::Marked(marker) if marker.floor.is_some());
-    (change.new_nodes().filter(is_admitted).count() <= change.nodes().len() / 2).then(|| removed.address())
+
+    let admitted = change.new_nodes().filter(|node| is_admitted(node.standing())).count();
+    if admitted > change.nodes().len() / 2 {
+        // The other nodes are a majority of the old set by themselves.
+        return None;
+    }
+
+    Some(removed.address())
+}
+
+fn is_admitted(status: MemoryStatus) -> bool {
+    matches!(status, MemoryStatus::Marked(marker) if marker.floor.is_some())
 }
 
 fn print_in_force(change: &NodeSetChange) {

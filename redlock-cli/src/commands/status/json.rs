@@ -23,17 +23,9 @@ pub(super) fn render(view: &FleetView) -> String {
 }
 
 fn node(node: &NodeState, configured: u64) -> Value {
-    let state = match (&node.identity, node.quarantined_for, node.standing) {
-        (Err(_), _, _) => "unreached",
-        (_, Some(_), _) => "quarantined",
-        (_, _, MemoryStatus::Marked(_)) => "admitted",
-        (_, _, MemoryStatus::Unmarked(_)) => "new",
-        (_, _, MemoryStatus::Unguarded) => "unguarded",
-        _ => "unknown",
-    };
     json!({
         "address": &*node.address,
-        "state": state,
+        "state": node_state(node),
         "node_set": node.node_set(),
         "is_of_another_set": node.is_of_another_set(configured),
         "quarantined_for_ms": node.quarantined_for.map(millis),
@@ -41,6 +33,22 @@ fn node(node: &NodeState, configured: u64) -> Value {
         "clock_ahead_us": node.clock_ahead,
         "error": node.identity.as_ref().err().map(NodeError::to_string),
     })
+}
+
+fn node_state(node: &NodeState) -> &'static str {
+    if node.identity.is_err() {
+        return "unreached";
+    }
+    if node.quarantined_for.is_some() {
+        return "quarantined";
+    }
+
+    match node.standing {
+        MemoryStatus::Marked(_) => "admitted",
+        MemoryStatus::Unmarked(_) => "new",
+        MemoryStatus::Unguarded => "unguarded",
+        _ => "unknown",
+    }
 }
 
 fn lock(lock: &LockView) -> Value {

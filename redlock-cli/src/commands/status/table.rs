@@ -21,27 +21,44 @@ pub(super) fn render(view: &FleetView, width: Option<usize>) -> String {
         view.quorum.size()
     );
     text += &format!("{}\n", wrap(&readiness::sentence(&view.readiness), width, ""));
-    let mut rows = vec![["NODE", "STATE", "VERSION", "CLOCK"].map(str::to_owned).to_vec()];
-    rows.extend(view.nodes.iter().map(|node| node_row(node, view)));
-    // Most fleets have never changed their nodes, and need no column for the node set.
-    if view.node_set > 0 || view.nodes.iter().any(|node| node.node_set().is_some_and(|number| number > 0)) {
-        let sets = view.nodes.iter().map(|node| node.node_set().map(|number| number.to_string()));
-        let column = std::iter::once(Some("SET".to_owned())).chain(sets);
-        rows.iter_mut().zip(column).for_each(|(row, set)| row.insert(2, set.unwrap_or_default()));
-    }
-    text += &align(&rows);
+    text += &node_table(view);
+
+    // The errors of unreached nodes come first, and are not repeated as obstacles.
     for error in view.nodes.iter().filter_map(|node| node.identity.as_ref().err()) {
         text += &format!("  {error}\n");
     }
-    let is_reached = |address| view.nodes.iter().any(|node| node.address == address && node.identity.is_ok());
-    for obstacle in readiness::other_failures(&view.readiness).filter(|one| is_reached(one.node.clone())) {
-        text += &format!("  {obstacle}\n");
+    for obstacle in readiness::other_failures(&view.readiness) {
+        let is_reached = view.nodes.iter().any(|node| node.address == obstacle.node && node.identity.is_ok());
+        if is_reached {
+            text += &format!("  {obstacle}\n");
+        }
     }
+
     for lock in &view.locks {
         text += "\n";
         text += &lock_section(lock, view);
     }
     text
+}
+
+fn node_table(view: &FleetView) -> String {
+    // Most fleets have never changed their nodes, and need no column for the node set.
+    let shows_set = view.node_set > 0 || view.nodes.iter().any(|node| node.node_set().unwrap_or(0) > 0);
+
+    let mut heading = ["NODE", "STATE", "VERSION", "CLOCK"].map(str::to_owned).to_vec();
+    if shows_set {
+        heading.insert(2, "SET".to_owned());
+    }
+
+    let mut rows = vec![heading];
+    for node in &view.nodes {
+        let mut row = node_row(node, view);
+        if shows_set {
+            row.insert(2, node.node_set().map(|number| number.to_string()).unwrap_or_default());
+        }
+        rows.push(row);
+    }
+    align(&rows)
 }
 
 fn node_row(node: &NodeState, view: &FleetView) -> Vec<String> {
@@ -59,16 +76,18 @@ fn state(node: &NodeState, view: &FleetView) -> String {
     if node.identity.is_err() {
         return "not reached".to_owned();
     }
-    let mut obstacles = view.readiness.obstacles.iter();
-    let has_failed =
-        obstacles.any(|one| one.node == node.address && matches!(one.kind, ObstacleKind::Failed(_)));
-    match (node.standing, node.quarantined_for) {
-        (_, Some(left)) => format!("quarantined for {} s", whole_seconds(left)),
-        (MemoryStatus::Marked(_), None) if has_failed => "cannot grant".to_owned(),
-        (MemoryStatus::Marked(_), None) => "ready".to_owned(),
-        (MemoryStatus::Unmarked(None), _) => "new".to_owned(),
-        (MemoryStatus::Unmarked(Some(_)), _) => "restarted or flushed".to_owned(),
-        (MemoryStatus::Unguarded, _) => "no restart guard".to_owned(),
+    if let Some(left) = node.quarantined_for {
+        return format!("quarantined for {} s", whole_seconds(left));
+    }
+
+    let mut obstacles = view.readiness.obstacles.iter().filter(|one| one.node == node.address);
+    let has_failed = obstacles.any(|one| matches!(one.kind, ObstacleKind::Failed(_)));
+    match node.standing {
+        MemoryStatus::Marked(_) if has_failed => "cannot grant".to_owned(),
+        MemoryStatus::Marked(_) => "ready".to_owned(),
+        MemoryStatus::Unmarked(None) => "new".to_owned(),
+        MemoryStatus::Unmarked(Some(_)) => "restarted or flushed".to_owned(),
+        MemoryStatus::Unguarded => "no restart guard".to_owned(),
         _ => "not known".to_owned(),
     }
 }
@@ -89,6 +108,7 @@ fn lock_section(lock: &LockView, view: &FleetView) -> String {
     if let Some(period) = view.periods.iter().flatten().find(|period| period.name == lock.name) {
         text += &format!("  its job is due in {}\n", readable(period.remaining));
     }
+
     // The queue of a semaphore is stored with its highest slot.
     let goal = if lock.name.permit().is_some() { " for any slot" } else { "" };
     match lock.waiters().unwrap_or(0) {
@@ -100,6 +120,7 @@ fn lock_section(lock: &LockView, view: &FleetView) -> String {
         }
         count => text += &format!("  {count} or more clients are waiting{goal}\n"),
     }
+
     let winner = winner(lock);
     let mut rows = vec![["NODE", "VOTE", "LEFT", "TOKEN", "HOLDER"].map(str::to_owned).to_vec()];
     for node in &lock.nodes {
@@ -115,34 +136,23 @@ fn lock_section(lock: &LockView, view: &FleetView) -> String {
     text
 }
 
+/// The state of a lock according to all nodes together. `all` may have the permits of a semaphore with its name.
 fn summary(lock: &LockView, all: &[LockView]) -> String {
-    let (nodes, name) = (lock.quorum.nodes(), readable_name(&lock.name));
+    let nodes = lock.quorum.nodes();
+    let name = readable_name(&lock.name);
     if let Some(holding) = lock.holder() {
-        if holding.is_revoked {
-            return format!("{name}: {holding}\n");
-        }
-        if holding.readers > 0 {
-            let lines: String = lock.readers().iter().map(|reader| reader_line(reader, nodes)).collect();
-            return format!("{name}: shared by {}\n{lines}", count_readers(holding.readers));
-        }
-        let holder = holding.who();
-        let holder = holder.as_deref().unwrap_or("an unidentified client");
-        let held_for = holding.held_for.map(|held_for| format!("for {}", readable(held_for)));
-        let left = holding
-            .remaining
-            .map_or_else(|| "without expiry".to_owned(), |left| format!("{} left", readable(left)));
-        let nodes = on_nodes(holding.votes, nodes);
-        let token = holding.token.map(|token| format!("next fencing token above {token}"));
-        let figures: Vec<String> = held_for.into_iter().chain([left, nodes]).chain(token).collect();
-        return format!("{name}: held by {holder}\n  {}\n", figures.join(", "));
+        return held_summary(lock, &name, &holding);
     }
+
     if !lock.is_held_by_nobody() {
         let reasons: String = lock.doubts().iter().map(|error| format!("  {error}\n")).collect();
         return format!("{name}: unknown, somebody may hold it\n{reasons}");
     }
+
     if lock.is_free() {
-        let is_its_permit = |other: &&LockView| other.name.permit().is_some_and(|(of, _)| of == lock.name);
-        return match all.iter().filter(is_its_permit).count() {
+        let permits = all.iter().filter_map(|other| other.name.permit());
+        let in_use = permits.filter(|(semaphore, _)| *semaphore == lock.name).count();
+        return match in_use {
             0 => format!("{name}: free\n"),
             1 => format!("{name}: a semaphore with 1 permit in use; the lock of this name is free\n"),
             count => {
@@ -150,6 +160,8 @@ fn summary(lock: &LockView, all: &[LockView]) -> String {
             }
         };
     }
+
+    // No owner has a quorum, and a new one could not get one either.
     let held = lock.nodes.iter().filter(|node| matches!(&node.answer, Ok(reply) if reply.held)).count();
     match held {
         0 => format!("{name}: held by nobody, and too few nodes may grant it now\n"),
@@ -159,6 +171,33 @@ fn summary(lock: &LockView, all: &[LockView]) -> String {
             lock.quorum.size()
         ),
     }
+}
+
+fn held_summary(lock: &LockView, name: &str, holding: &Holding) -> String {
+    let nodes = lock.quorum.nodes();
+    if holding.is_revoked {
+        return format!("{name}: {holding}\n");
+    }
+    if holding.readers > 0 {
+        let lines: String = lock.readers().iter().map(|reader| reader_line(reader, nodes)).collect();
+        return format!("{name}: shared by {}\n{lines}", count_readers(holding.readers));
+    }
+
+    let mut figures = Vec::new();
+    if let Some(held_for) = holding.held_for {
+        figures.push(format!("for {}", readable(held_for)));
+    }
+    figures.push(match holding.remaining {
+        Some(left) => format!("{} left", readable(left)),
+        None => "without expiry".to_owned(),
+    });
+    figures.push(on_nodes(holding.votes, nodes));
+    if let Some(token) = holding.token {
+        figures.push(format!("next fencing token above {token}"));
+    }
+
+    let holder = holding.who().unwrap_or_else(|| "an unidentified client".to_owned());
+    format!("{name}: held by {holder}\n  {}\n", figures.join(", "))
 }
 
 fn count_readers(count: usize) -> String {
@@ -182,8 +221,15 @@ fn on_nodes(votes: usize, nodes: usize) -> String {
 /// The owner that has a quorum.
 pub(super) fn winner(lock: &LockView) -> Option<OwnerId> {
     lock.holder()?;
-    let owners = || lock.nodes.iter().filter_map(|node| node.answer.as_ref().ok()?.owner);
-    owners().find(|&owner| owners().filter(|&other| other == owner).count() >= lock.quorum.size())
+
+    let owners: Vec<_> = lock.nodes.iter().filter_map(|node| node.answer.as_ref().ok()?.owner).collect();
+    for &owner in &owners {
+        let votes = owners.iter().filter(|&&other| other == owner).count();
+        if votes >= lock.quorum.size() {
+            return Some(owner);
+        }
+    }
+    None
 }
 
 fn held_cells(reply: &Inspection, winner: Option<OwnerId>) -> [String; 4] {

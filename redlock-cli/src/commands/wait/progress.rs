@@ -42,8 +42,14 @@ impl ProgressDisplay {
         let Display::Log { phases } = &mut self.display else {
             return self.draw(&frame(fleet, waited, limit));
         };
+
+        // A node that is ready from the start gets no line.
         phases.resize(fleet.nodes.len(), Phase::Ready);
-        for (node, phase) in fleet.nodes.iter().zip(phases).filter(|(node, phase)| node.phase != **phase) {
+        for (node, phase) in fleet.nodes.iter().zip(phases) {
+            if node.phase == *phase {
+                continue;
+            }
+
             *phase = node.phase;
             match &node.why {
                 Some(why) => log::info(format_args!("waiting: {why}")),
@@ -72,17 +78,21 @@ impl Drop for ProgressDisplay {
 fn frame(fleet: &FleetState, waited: Duration, limit: Duration) -> String {
     let (columns, rows) = terminal::size(&io::stderr()).unwrap_or((80, 24));
     let width = columns.saturating_sub(1);
-    let heading =
+
+    let mut text =
         format!("{} nodes can grant; waited {} of {}", fleet.count(), readable(waited), readable(limit));
-    let reasons = fleet.nodes.iter().filter_map(|node| node.why.as_deref());
-    let reasons = reasons.map(|why| {
-        format!("\n{}", terminal::wrap(&format!("  {}", terminal::escape(why)), Some(width), "    "))
-    });
-    let text = heading + &reasons.collect::<String>();
+    for why in fleet.nodes.iter().filter_map(|node| node.why.as_deref()) {
+        let reason = format!("  {}", terminal::escape(why));
+        text += &format!("\n{}", terminal::wrap(&reason, Some(width), "    "));
+    }
+
     let colours = Colours::of(&io::stderr());
-    let line = |(index, line): (usize, &str)| {
+    let mut frame = String::new();
+    for (index, line) in text.lines().take(rows.saturating_sub(1)).enumerate() {
+        let tone = if index == 0 { Tone::Heading } else { Tone::Warning };
         let line: String = line.chars().take(width).collect();
-        colours.paint(if index == 0 { Tone::Heading } else { Tone::Warning }, line) + "\n"
-    };
-    text.lines().take(rows.saturating_sub(1)).enumerate().map(line).collect()
+        frame += &colours.paint(tone, line);
+        frame += "\n";
+    }
+    frame
 }

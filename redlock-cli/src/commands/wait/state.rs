@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use redlock::node::{MemoryStatus, Node, NodeErrorKind, Stage};
 use redlock::preflight::{Finding, FindingKind, Report, RestartEffect, Severity};
-use redlock::{Obstacle, ObstacleKind};
+use redlock::{Obstacle, ObstacleKind, Readiness};
 
 pub(super) struct FleetState {
     pub(super) nodes: Vec<NodeState>,
@@ -25,7 +25,9 @@ pub(super) struct NodeState {
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Phase {
+    /// The node can grant.
     Ready,
+    /// The node does not reply.
     Unreached,
     /// The node replies, but refuses this client or its writes, or its vote does not count.
     Unusable,
@@ -33,6 +35,7 @@ pub(super) enum Phase {
     Starting,
     /// The node has no marker, so its quarantine has not begun.
     New,
+    /// The node grants nothing until the locks that it may have lost have expired.
     Quarantined,
     /// The node grants, but the others cannot rely on its fencing counters yet.
     Provisional,
@@ -58,49 +61,23 @@ impl Phase {
 impl FleetState {
     pub(super) fn new(nodes: &[Arc<dyn Node>], report: &Report) -> Self {
         let readiness = report.readiness();
-        let is_changing = nodes
-            .iter()
-            .any(|node| matches!(node.standing(), MemoryStatus::Marked(marker) if marker.charter.stage != Stage::Settled));
-        let state = |node: &Arc<dyn Node>| {
-            let address: Arc<str> = node.address().into();
-            let obstacle = readiness.obstacles.iter().find(|obstacle| obstacle.node == address);
-            let absent = report.absent_members().iter().find(|error| error.node == address);
-            let (phase, why) = match (wrong_setting(report, &address), obstacle, absent, node.standing()) {
-                (Some(finding), ..) => (Phase::Unusable, finding.to_string()),
-                (_, Some(obstacle), ..) => describe(obstacle),
-                (.., Some(error), _) => (Phase::Degraded, format!("{address}: {}", error.detail)),
-                // During a node change, a counter floor stays provisional until the change ends.
-                (.., MemoryStatus::Marked(marker)) if marker.provisional && !is_changing => {
-                    (Phase::Provisional, format!("{address} needs the fencing counters of more nodes"))
-                }
-                (.., MemoryStatus::Marked(marker)) if marker.floor.is_some() => (Phase::Ready, String::new()),
-                (.., MemoryStatus::Unguarded) => (Phase::Ready, String::new()),
-                _ => (Phase::Starting, format!("{address} has changed during the check")),
-            };
-            let quarantined_for = obstacle.and_then(|obstacle| match obstacle.kind {
-                ObstacleKind::Quarantined { left, .. } => Some(left),
-                _ => None,
-            });
-            NodeState { address, phase, quarantined_for, why: (phase != Phase::Ready).then_some(why) }
-        };
-        let warnings = [
-            (
-                is_changing,
-                "a change of the node set is open (`redlock nodes status`); only the nodes of this list are checked",
-            ),
-            (
-                report.restart_costs().iter().any(|cost| cost.effect == RestartEffect::LostLocks),
-                "without a restart guard, a restarted node grants at once, even locks that are still held (`redlock doctor`)",
-            ),
-        ];
+        let is_changing = nodes.iter().any(|node| is_in_change(node.standing()));
+
+        let mut warnings = Vec::new();
+        if is_changing {
+            warnings.push("a change of the node set is open (`redlock nodes status`); only the nodes of this list are checked");
+        }
+        if report.restart_costs().iter().any(|cost| cost.effect == RestartEffect::LostLocks) {
+            warnings.push("without a restart guard, a restarted node grants at once, even locks that are still held (`redlock doctor`)");
+        }
+
         Self {
-            nodes: nodes.iter().map(state).collect(),
-            refusal: readiness.needs_people().then(|| readiness.to_string()),
-            warnings: warnings
-                .into_iter()
-                .filter(|(applies, _)| *applies)
-                .map(|(_, text)| text.to_owned())
+            nodes: nodes
+                .iter()
+                .map(|node| NodeState::new(node.as_ref(), report, &readiness, is_changing))
                 .collect(),
+            refusal: readiness.needs_people().then(|| readiness.to_string()),
+            warnings: warnings.into_iter().map(str::to_owned).collect(),
         }
     }
 
@@ -115,6 +92,20 @@ impl FleetState {
 }
 
 impl NodeState {
+    fn new(node: &dyn Node, report: &Report, readiness: &Readiness, is_changing: bool) -> Self {
+        let address: Arc<str> = node.address().into();
+        let obstacle = readiness.obstacles.iter().find(|obstacle| obstacle.node == address);
+        let quarantined_for = obstacle.and_then(|obstacle| match obstacle.kind {
+            ObstacleKind::Quarantined { left, .. } => Some(left),
+            _ => None,
+        });
+
+        match problem(node, report, obstacle, is_changing) {
+            Some((phase, why)) => Self { address, phase, quarantined_for, why: Some(why) },
+            None => Self { address, phase: Phase::Ready, quarantined_for, why: None },
+        }
+    }
+
     pub(super) fn is_ready(&self) -> bool {
         self.phase == Phase::Ready
     }
@@ -122,18 +113,51 @@ impl NodeState {
 
 /// The error of a node that replies, and would grant if clients accepted its settings.
 pub(super) fn wrong_setting<'a>(report: &'a Report, address: &str) -> Option<&'a Finding> {
-    // These are obstacles.
-    let cannot_grant = |kind: &FindingKind| {
-        matches!(
-            kind,
-            FindingKind::Unusable { .. }
-                | FindingKind::RefusesWrites { .. }
-                | FindingKind::NotPermitted { .. }
-        )
-    };
     report
         .of(Severity::Error)
-        .find(|found| found.node.as_deref() == Some(address) && !cannot_grant(&found.kind))
+        .find(|found| found.node.as_deref() == Some(address) && !is_obstacle(&found.kind))
+}
+
+/// Whether a node with this finding cannot grant at all. The readiness reports it then.
+fn is_obstacle(kind: &FindingKind) -> bool {
+    matches!(
+        kind,
+        FindingKind::Unusable { .. } | FindingKind::RefusesWrites { .. } | FindingKind::NotPermitted { .. }
+    )
+}
+
+/// Whether the node takes part in an unfinished change of the node set.
+fn is_in_change(status: MemoryStatus) -> bool {
+    matches!(status, MemoryStatus::Marked(marker) if marker.charter.stage != Stage::Settled)
+}
+
+/// The phase of a node that is not ready, and the reason.
+fn problem(
+    node: &dyn Node,
+    report: &Report,
+    obstacle: Option<&Obstacle>,
+    is_changing: bool,
+) -> Option<(Phase, String)> {
+    let address = node.address();
+    if let Some(finding) = wrong_setting(report, address) {
+        return Some((Phase::Unusable, finding.to_string()));
+    }
+    if let Some(obstacle) = obstacle {
+        return Some(describe(obstacle));
+    }
+    if let Some(error) = report.absent_members().iter().find(|error| &*error.node == address) {
+        return Some((Phase::Degraded, format!("{address}: {}", error.detail)));
+    }
+
+    match node.standing() {
+        // During a node change, a counter floor stays provisional until the change ends.
+        MemoryStatus::Marked(marker) if marker.provisional && !is_changing => {
+            Some((Phase::Provisional, format!("{address} needs the fencing counters of more nodes")))
+        }
+        MemoryStatus::Marked(marker) if marker.floor.is_some() => None,
+        MemoryStatus::Unguarded => None,
+        _ => Some((Phase::Starting, format!("{address} has changed during the check"))),
+    }
 }
 
 fn describe(obstacle: &Obstacle) -> (Phase, String) {

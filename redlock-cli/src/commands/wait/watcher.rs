@@ -4,11 +4,12 @@
 
 use std::time::Duration;
 
-use redlock::node::{MemoryStatus, NodeErrorKind};
-use redlock::{Locks, LocksBuilder, Obstacle, ObstacleKind, Readiness};
+use redlock::node::MemoryStatus;
+use redlock::{Locks, LocksBuilder, Readiness};
 
 use super::state::{self, FleetState};
 use crate::exit::CliError;
+use crate::readiness::is_foreign;
 use crate::source;
 
 pub(super) struct Watcher {
@@ -32,8 +33,12 @@ impl Watcher {
     /// Inspects every node. The result is only ready if both the running client and new connections find it so: the
     /// client has watched the clocks, but may still have the marker of a process that has ended.
     pub(super) async fn check(&mut self) -> Result<FleetState, CliError> {
-        // Nodes that were down at the start may have come back with another value.
-        let current = self.client.take().filter(|client| source::count_other_max_ttl(client) == 0);
+        // Nodes that were down at the start may have come back with another maxExpiration. A new client reads it.
+        if self.client.as_ref().is_some_and(|client| source::count_other_max_ttl(client) > 0) {
+            self.client = None;
+        }
+
+        let current = self.client.take();
         let mut warnings = Vec::new();
         let client = match current {
             Some(client) => client,
@@ -41,7 +46,9 @@ impl Watcher {
                 let is_guessed = self.reads_max_ttl && self.have_no_markers().await?;
                 match self.builder.clone().start_without_quorum().build().await.map_err(CliError::from) {
                     Ok(client) => {
-                        warnings.extend(is_guessed.then(|| guessed(client.max_ttl())));
+                        if is_guessed {
+                            warnings.push(guessed(client.max_ttl()));
+                        }
                         client
                     }
                     Err(CliError::Misconfigured(refusal)) => {
@@ -53,6 +60,7 @@ impl Watcher {
         };
         self.max_ttl = client.max_ttl();
         let client = self.client.insert(client);
+
         let report = client.preflight().await;
         let mut fleet = FleetState::new(client.nodes(), &report);
         if fleet.is_ready() {
@@ -69,15 +77,18 @@ impl Watcher {
 
     /// The reason why clients refuse this list, if a node that has replied late shows one.
     async fn refusal_of_list(&self, readiness: &Readiness) -> Option<String> {
-        let is_foreign = |one: &&Obstacle| matches!(&one.kind, ObstacleKind::Failed(error) if error.kind == NodeErrorKind::Foreign);
-        match readiness.obstacles.iter().filter(is_foreign).count() {
-            0 => None,
+        let foreign = readiness.obstacles.iter().filter(|obstacle| is_foreign(obstacle)).count();
+        if foreign == 0 {
+            return None;
+        }
+        if foreign == readiness.quorum.nodes() {
             // A new client might start before the slow node replies.
-            foreign if foreign == readiness.quorum.nodes() => Some(readiness.to_string()),
-            _ => match self.builder.inspector().await.map_err(CliError::from) {
-                Err(CliError::Misconfigured(refusal)) => Some(refusal),
-                _ => None,
-            },
+            return Some(readiness.to_string());
+        }
+
+        match self.builder.inspector().await.map_err(CliError::from) {
+            Err(CliError::Misconfigured(refusal)) => Some(refusal),
+            _ => None,
         }
     }
 
@@ -101,7 +112,7 @@ impl Watcher {
 
     pub(super) async fn close(self) {
         if let Some(client) = self.client {
-            client.shutdown(Duration::from_secs(1)).await;
+            client.shutdown(source::SHUTDOWN_TIMEOUT).await;
         }
     }
 }

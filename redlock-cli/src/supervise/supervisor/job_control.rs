@@ -75,7 +75,7 @@ impl<L: Lease> Supervisor<'_, L> {
         }
     }
 
-    /// Whether the job may stay suspended: a front can resume it, its lock is not lost, and it still stops its own workers.
+    /// Whether the job may stay suspended. It needs a front that resumes it, and must not be due to end by force.
     fn may_be_suspended(&self) -> bool {
         self.has_front && self.stop.is_up_to_service() && self.reason == EndReason::Normal
     }
