@@ -3,7 +3,7 @@
 use std::env;
 use std::sync::{Once, OnceLock};
 
-use crate::exit;
+use crate::log;
 
 /// A sentence about a variable that has no effect, and the advice. Both omit the value, which may be a secret.
 pub(crate) type Ignored = (String, &'static str);
@@ -23,20 +23,32 @@ fn advice(name: &str) -> &'static str {
     }
 }
 
+/// The variables that are set, but have no effect.
 pub(crate) fn ignored() -> Vec<Ignored> {
-    let node_set = env::var_os("REDLOCK_NODES").is_none().then_some("NODE_SET");
-    let names = SETTINGS.split(' ').chain(node_set).map(|setting| format!("REDLOCK_{setting}"));
-    names
-        .filter(|name| env::var_os(name).is_some())
-        .map(|name| (format!("{name} is set, but has no effect"), advice(&name)))
-        .chain(UNUSED.get().into_iter().flatten().cloned())
-        .collect()
+    let mut settings: Vec<&str> = SETTINGS.split(' ').collect();
+    if env::var_os("REDLOCK_NODES").is_none() {
+        // This number is read only together with that list.
+        settings.push("NODE_SET");
+    }
+
+    let mut ignored = Vec::new();
+    for setting in settings {
+        let name = format!("REDLOCK_{setting}");
+        if env::var_os(&name).is_some() {
+            ignored.push((format!("{name} is set, but has no effect"), advice(&name)));
+        }
+    }
+
+    if let Some(unused) = UNUSED.get() {
+        ignored.extend_from_slice(unused);
+    }
+    ignored
 }
 
 static UNUSED: OnceLock<Vec<Ignored>> = OnceLock::new();
 
 /// Adds the sentences for variables that are read, but do not apply to the given nodes.
-pub(super) fn note(unused: Vec<Ignored>) {
+pub(super) fn record_unused(unused: Vec<Ignored>) {
     UNUSED.get_or_init(|| unused);
 }
 
@@ -45,7 +57,7 @@ static WARNED: Once = Once::new();
 /// Warns of them, unless they were reported already.
 pub(super) fn warn() {
     WARNED.call_once(|| {
-        ignored().iter().for_each(|(what, advice)| exit::warn(format_args!("{what}; {advice}")))
+        ignored().iter().for_each(|(what, advice)| log::warn(format_args!("{what}; {advice}")))
     });
 }
 

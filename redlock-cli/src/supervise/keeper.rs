@@ -14,9 +14,11 @@ use super::messages::{Received, ToFront, ToKeeper};
 use super::options::SignalArgs;
 use super::rule::{Context, Meaning, Rule, Workload};
 use super::signals::Signals;
-use super::{LOCK_NAME, adopt_orphans, descendants, foreground, notify};
+use super::{adopt_orphans, descendants, foreground, notify};
+use crate::environment::LOCK_NAME;
 use crate::exit::{self, CliError};
 
+/// The state of the process that holds the lock. Its parent, the front, sends it the user's signals.
 pub(crate) struct Keeper {
     channel: Channel,
     front_pid: u32,
@@ -27,7 +29,7 @@ pub(crate) struct Keeper {
     resumes: u64,
     /// Until when the command may run.
     until: Option<Instant>,
-    /// The value of `until` that the front was last told.
+    /// The value of `until` that was last sent to the front.
     reported: Option<Instant>,
     /// `killall redlock` signals the keeper as well as the front, which forwards the signal. So the keeper itself ignores it.
     signals: Signals,
@@ -71,8 +73,11 @@ impl Keeper {
     where
         W: Future<Output = T>,
     {
-        let (mut report, mut is_reported) = (pin!(sleep(delay)), false);
+        let mut report = pin!(sleep(delay));
+        let mut is_reported = false;
+
         loop {
+            // The attempt ends with this block, so that a suspended job does not take the lock.
             {
                 let mut attempt = pin!(work());
                 loop {
@@ -87,6 +92,7 @@ impl Keeper {
                     }
                 }
             }
+
             self.report_stop(Signal::TSTP.as_raw());
             self.wait_as_standby(Meaning::Resume).await?;
         }
@@ -111,11 +117,18 @@ impl Keeper {
     /// The meaning of a signal at this moment, with the id of the command if it runs.
     pub(super) fn meaning(&self, received: Received, command: Option<Pid>) -> Meaning {
         let Received { signal, has_hung_up, .. } = received;
-        let is_ignored = self.signals.ignored().contains(signal)
-            && command
-                .and_then(descendants::find)
-                .is_none_or(|command| command.is_hidden || command.ignored.contains(signal));
+        let is_ignored = self.is_ignored(signal, command);
         self.rule.meaning(signal, Context { is_ignored, has_hung_up })
+    }
+
+    /// Whether the signal was ignored at the start, as under `nohup`, and the command is not known to have changed that.
+    fn is_ignored(&self, signal: Signal, command: Option<Pid>) -> bool {
+        if !self.signals.ignored().contains(signal) {
+            return false;
+        }
+
+        let Some(command) = command.and_then(descendants::find) else { return true };
+        command.is_hidden || command.ignored.contains(signal)
     }
 
     /// The next message of the front; `None` once it is dead. Cancel safe.
@@ -128,9 +141,11 @@ impl Keeper {
                 }
                 return Some(message);
             }
+
             if self.channel.is_closed() {
                 return None;
             }
+
             tokio::select! {
                 biased;
                 signal = self.signals.next() => self.warn_of_kill_mode(signal),
@@ -148,7 +163,7 @@ impl Keeper {
         }
     }
 
-    /// Tells the service manager that this process has started, and waits for the lock. A script that calls
+    /// Notifies the service manager that this process has started, and waits for the lock. A script that calls
     /// `redlock run` decides itself when its unit has started.
     pub(crate) fn report_standby(&mut self) {
         if self.rule.workload == Workload::Service || notify::is_main_process(self.front_pid) {
@@ -156,40 +171,46 @@ impl Keeper {
         }
     }
 
-    /// Tells the front that this signal has suspended the command or the wait.
+    /// Notifies the front that this signal has suspended the command or the wait.
     pub(super) fn report_stop(&mut self, number: i32) {
         self.send(&ToFront::Stopped { number, resumes: self.resumes });
     }
 
-    /// Tells the front until when the command may run.
+    /// Reports to the front until when the command may run.
     pub(super) fn set_until(&mut self, until: Instant) {
         self.until = Some(until);
         self.report_until();
     }
 
-    /// A stopped front reads nothing. It gets only the latest deadline when it reads again.
+    /// Sends the command's deadline to the front, if it has changed.
     fn report_until(&mut self) {
-        if let Some(until) = self.until
-            && self.reported != self.until
-            && !self.channel.is_blocked()
-        {
-            self.reported = self.until;
-            self.send(&ToFront::Until(until));
+        let Some(until) = self.until else { return };
+        if self.reported == Some(until) {
+            return;
         }
+
+        // A stopped front reads nothing. It gets only the latest deadline when it reads again.
+        if self.channel.is_blocked() {
+            return;
+        }
+
+        self.reported = Some(until);
+        self.send(&ToFront::Until(until));
     }
 
-    /// Tells the front that nothing runs under the lock any more.
+    /// Notifies the front that nothing runs under the lock any more.
     pub(super) fn set_free(&mut self) {
-        (self.until, self.reported) = (None, None);
+        self.until = None;
+        self.reported = None;
         self.send(&ToFront::Free);
     }
 
     /// Asks the front to print a message.
-    pub(crate) fn say(&mut self, text: impl Into<String>) {
-        self.send(&ToFront::Say(text.into()));
+    pub(crate) fn info(&mut self, text: impl Into<String>) {
+        self.send(&ToFront::Info(text.into()));
     }
 
-    /// As `say`, for a problem.
+    /// As `info`, for a problem.
     pub(crate) fn warn(&mut self, text: impl Into<String>) {
         self.send(&ToFront::Warn(text.into()));
     }
@@ -220,7 +241,8 @@ impl Keeper {
 
     /// Whether the front is a job of its own, and neither a step of a script nor the command of an outer run.
     pub(super) fn is_front_a_job(&self) -> bool {
-        u32::try_from(Pid::as_raw(self.front_group)) == Ok(self.front_pid) && env::var_os(LOCK_NAME).is_none()
+        let leads_its_group = u32::try_from(Pid::as_raw(self.front_group)) == Ok(self.front_pid);
+        leads_its_group && env::var_os(LOCK_NAME).is_none()
     }
 
     pub(super) fn workload(&self) -> Workload {

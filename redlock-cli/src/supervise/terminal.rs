@@ -15,14 +15,16 @@ use super::process::Process;
 /// The longest time that a request waits for busy processes.
 const MAX_SETTLE_TIME: Duration = Duration::from_secs(1);
 
-/// The answer to a request for the terminal.
+/// The reply to a request for the terminal.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Answer {
+pub(super) enum Reply {
+    /// The command's group is in the foreground now, and must be continued.
     Granted,
     /// The caller's job is in the background. The signal is that of the request.
     Refused(Signal),
 }
 
+/// A request for the terminal. At the deadline it is served even if processes are still busy.
 #[derive(Debug, Clone, Copy)]
 struct Request {
     signal: Signal,
@@ -55,6 +57,7 @@ impl Terminal {
         }
     }
 
+    /// Returns the terminal to the caller if the command has it, and continues the paused readers.
     pub(super) fn give_back(&mut self) {
         foreground::pass(Some(self.command), self.caller);
         self.readers = None;
@@ -83,8 +86,8 @@ impl Terminal {
         self.request.is_some() || self.readers.is_some()
     }
 
-    /// Moves the terminal if that is due, and returns the answer to a request.
-    pub(super) fn poll(&mut self) -> Option<Answer> {
+    /// Moves the terminal if that is due, and returns the reply to a request.
+    pub(super) fn poll(&mut self) -> Option<Reply> {
         if self.readers.as_ref().is_some_and(Paused::have_input) {
             self.give_back();
         }
@@ -97,15 +100,17 @@ impl Terminal {
 
         self.request = None;
         if !foreground::pass_within_job(self.caller, Some(self.command)) {
-            return Some(Answer::Refused(request.signal));
+            return Some(Reply::Refused(request.signal));
         }
 
         if self.readers.is_none() {
             self.readers = Paused::new(&all);
         }
-        Some(Answer::Granted)
+        Some(Reply::Granted)
     }
 
+    /// Whether the command's group and the readers of its output are all idle.
+    ///
     /// ssh and sudo catch the signal and then stop themselves, so an early SIGCONT would be lost. A reader may still be
     /// printing the prompt.
     fn has_settled(&self, all: &[Process]) -> bool {

@@ -9,7 +9,7 @@ use super::super::lease::Lease;
 use super::super::listener::Listener;
 use super::super::messages::{Received, Target, ToFront, ToKeeper};
 use super::super::stop::Cause;
-use super::super::terminal::Answer;
+use super::super::terminal::Reply;
 use super::super::{foreground, process, rule};
 use super::{EndReason, Supervisor};
 
@@ -68,17 +68,19 @@ impl<L: Lease> Supervisor<'_, L> {
         }
     }
 
+    /// Starts the listener if the running command has none. The caller would miss the keys once the command has the terminal.
     fn ensure_listener(&mut self) {
         if self.listener.is_none() && self.exit_code.is_none() {
             self.listener = Listener::start(self.group).ok();
         }
     }
 
+    /// Whether the job may stay suspended. It needs a front that resumes it, and must not be due to end by force.
     fn may_be_suspended(&self) -> bool {
         self.has_front && self.stop.is_up_to_service() && self.reason == EndReason::Normal
     }
 
-    /// Tells an editor that reads Ctrl-Z itself from a pause by a third party. Nobody would continue the caller after a pause.
+    /// Distinguishes an editor that reads Ctrl-Z itself from a pause by a third party. Nobody would continue the caller after a pause.
     fn has_suspended_itself(&self, signal: Signal, is_whole_group: bool) -> bool {
         if !foreground::is(Some(self.group)) {
             return false;
@@ -94,19 +96,23 @@ impl<L: Lease> Supervisor<'_, L> {
         self.keeper.report_stop(signal.as_raw());
     }
 
+    /// Serves the command's request for the terminal. A job in the background is suspended instead.
     pub(super) fn advance_terminal(&mut self) {
         // A grant would continue the command of a suspended job.
-        if self.is_suspending && self.terminal.cancel_request() {
-            self.suspend_front(Signal::TSTP);
+        if self.is_suspending {
+            let had_request = self.terminal.cancel_request();
+            if had_request {
+                self.suspend_front(Signal::TSTP);
+            }
         }
 
         match self.terminal.poll() {
             None => {}
-            Some(Answer::Granted) => self.signal_group(Signal::CONT),
-            Some(Answer::Refused(signal)) if self.may_be_suspended() => self.suspend_front(signal),
-            Some(Answer::Refused(_)) if !self.has_front => self.detach(),
+            Some(Reply::Granted) => self.signal_group(Signal::CONT),
+            Some(Reply::Refused(signal)) if self.may_be_suspended() => self.suspend_front(signal),
+            Some(Reply::Refused(_)) if !self.has_front => self.detach(),
             // The time limit of the stop ends this wait.
-            Some(Answer::Refused(_)) => {}
+            Some(Reply::Refused(_)) => {}
         }
     }
 
@@ -138,6 +144,7 @@ impl<L: Lease> Supervisor<'_, L> {
         self.resume_stopped();
     }
 
+    /// Returns the terminal, and lends it only on request from now on.
     pub(super) fn leave_terminal_to_caller(&mut self) {
         self.terminal.set_shared();
         self.terminal.give_back();

@@ -1,0 +1,124 @@
+//! Explains why `redlock run` waits, or has not run its command.
+
+use std::io::{self, IsTerminal as _};
+use std::time::Duration;
+
+use redlock::node::{MemoryStatus, ReaderEntry};
+use redlock::{AcquireError, LockGuard, LockName, Locks};
+use tokio::time::sleep;
+
+use super::Args;
+use crate::log;
+use crate::self_deadlock::warn_of_self_deadlock;
+
+impl Args {
+    /// Acquires, and says why it takes long: with `--verbose` again and again, otherwise once. Without a
+    /// terminal it only reports a quarantine: a wait for another holder is normal.
+    pub(super) async fn acquire_and_explain_delays(
+        &self,
+        locks: &Locks,
+        name: &LockName,
+        limit: Option<Duration>,
+    ) -> Result<Option<LockGuard>, AcquireError> {
+        let waits = limit.is_some() || self.waits_forever();
+        if waits && self.slots.is_none() {
+            warn_of_self_deadlock(locks, name, self.shared, "give one of the two another name").await;
+        }
+
+        let mut acquired = Box::pin(self.acquire(locks, name, limit));
+        let mut pause = Duration::from_secs(if self.verbose { 1 } else { 3 });
+        let mut wants_reason = true;
+        loop {
+            tokio::select! {
+                biased;
+                acquired = &mut acquired => return acquired,
+                reason = self.next_reason(locks, name, pause), if wants_reason => {
+                    log::info(format_args!("waits: {reason}"));
+                    wants_reason = self.verbose;
+                }
+            }
+
+            pause = (pause * 2).min(Duration::from_secs(60));
+        }
+    }
+
+    /// Checks after each pause, until the wait has a reason that is worth a message.
+    async fn next_reason(&self, locks: &Locks, name: &LockName, pause: Duration) -> String {
+        loop {
+            sleep(pause).await;
+            if !self.explains() && !is_quarantined(locks) {
+                continue;
+            }
+
+            // The quarantine may end meanwhile.
+            let readiness = locks.readiness().await;
+            if !readiness.is_ready() {
+                return readiness.to_string();
+            }
+            if self.explains() {
+                return self.describe_holder(locks, name).await;
+            }
+        }
+    }
+
+    /// Whether somebody reads explanations.
+    fn explains(&self) -> bool {
+        self.verbose || io::stderr().is_terminal()
+    }
+
+    /// The reason why a single try has failed: the job is not due, or the lock is taken.
+    pub(super) async fn explain_skip(&self, locks: &Locks, name: &LockName) -> String {
+        if (self.verbose || log::is_on())
+            && self.once_per.is_some()
+            && let Ok(Some(period)) = locks.period(name).await
+        {
+            return AcquireError::NotDue(Box::new(period)).to_string();
+        }
+        self.describe_holder(locks, name).await
+    }
+
+    async fn describe_holder(&self, locks: &Locks, name: &LockName) -> String {
+        match self.slots {
+            Some(1) => return format!("the only slot of {name} is taken"),
+            Some(slots) => return format!("all {slots} slots of {name} are taken"),
+            None => {}
+        }
+
+        // The nodes are inspected only if somebody reads the result.
+        let unknown = format!("{name} was not available, and no holder is known");
+        if !self.explains() && !log::is_on() {
+            return unknown;
+        }
+        let Ok(view) = locks.look(name.as_bytes()).await else { return unknown };
+
+        if let Some(holding) = view.holder() {
+            // Only a waiting writer keeps a reader from joining others below their limit.
+            if self.shared && (1..ReaderEntry::MAX_PER_NAME).contains(&holding.readers) {
+                return format!("{name} is {holding}, and a writer is waiting");
+            }
+            return format!("{name} is {holding}");
+        }
+
+        if !view.is_free() {
+            return unknown;
+        }
+        if view.waiters().unwrap_or(0) > 0 {
+            return format!("{name} is free, but an earlier waiter is first in the queue");
+        }
+        format!("{name} was not available, but has just become free")
+    }
+}
+
+/// Whether nodes in quarantine are needed for a quorum. Sends no request.
+fn is_quarantined(locks: &Locks) -> bool {
+    let mut quarantined = 0;
+    let mut admitted = 0;
+    for node in locks.nodes() {
+        match node.standing() {
+            MemoryStatus::Marked(marker) if marker.floor.is_none() => quarantined += 1,
+            MemoryStatus::Marked(_) | MemoryStatus::Unguarded => admitted += 1,
+            _ => {}
+        }
+    }
+    quarantined > 0 && admitted < locks.quorum().size()
+}

@@ -1,0 +1,172 @@
+//! `redlock wait`: waits until every node can grant.
+
+mod progress;
+mod state;
+mod watcher;
+
+use std::process::ExitCode;
+use std::time::Duration;
+
+use serde_json::{Value, json};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::duration::{self, millis, readable};
+use crate::exit::{self, CliError};
+use crate::output;
+use crate::source::Source;
+use progress::ProgressDisplay;
+use state::{FleetState, NodeState};
+use watcher::Watcher;
+
+/// The pause between two checks.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+/// The part of the default timeout in which servers can start.
+const TIME_TO_START: Duration = Duration::from_secs(60);
+
+/// Wait until every node can grant, for example between two restarts
+///
+/// A node can grant if it replies, is a member of the node set, and is not in quarantine. Each configured member of an etcd or
+/// ZooKeeper ensemble must serve too. The command acts as a client: it starts the quarantine of a new or restarted node, and admits
+/// the node afterwards. It never shortens a quarantine, and takes no lock. You can interrupt it at any time.
+///
+/// A terminal shows the progress. Otherwise stderr gets a line whenever the state of a node changes.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Without --nodes and --config, the nodes come from REDLOCK_CONFIG or REDLOCK_NODES. Use the configuration of the clients, above all their maxExpiration and trustAof.
+
+Examples:
+  redlock wait --config etc/etc.toml
+  redlock wait --timeout 10m
+  redlock wait --timeout 0 --json
+
+Exit codes: 0 every node can grant, 64 usage, 69 a node cannot grant after the timeout, \
+78 the configuration is wrong or missing, or clients cannot start until a setting is changed")]
+pub(crate) struct Args {
+    #[command(flatten)]
+    source: Source,
+    /// Give up after this time: 90s, 10m; a plain number is seconds, and 0 checks once [default: twice maxExpiration, plus a minute]
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+    timeout: Option<Duration>,
+    /// Print one JSON object at the end, which `redlock man wait` describes
+    #[arg(long)]
+    json: bool,
+}
+
+/// Waits, and prints the result.
+pub(crate) fn run(args: Args) -> ExitCode {
+    exit::block_on(async {
+        tokio::select! {
+            code = Box::pin(args.run()) => code,
+            error = interrupted() => Err(error),
+        }
+    })
+}
+
+impl Args {
+    async fn run(&self) -> Result<ExitCode, CliError> {
+        let started = Instant::now();
+        let mut watcher = Watcher::new(self.source.builder()?, self.source.reads_max_ttl());
+        let (fleet, limit) = self.poll(&mut watcher, started).await?;
+        let waited = started.elapsed();
+        watcher.close().await;
+
+        let error = failure(&fleet, limit);
+        if self.json {
+            output::line(format_args!("{:#}", to_json(&fleet, waited, limit, error.as_ref())));
+        } else if error.is_none() {
+            output::line(format_args!(
+                "Every node can grant: {}, after {}.",
+                fleet.count(),
+                readable(waited)
+            ));
+        }
+        error.map_or(Ok(ExitCode::SUCCESS), Err)
+    }
+
+    /// Checks the nodes until all can grant, waiting cannot help, or the time is up. Returns their state and the timeout.
+    async fn poll(
+        &self,
+        watcher: &mut Watcher,
+        started: Instant,
+    ) -> Result<(FleetState, Duration), CliError> {
+        let mut progress = ProgressDisplay::new();
+        // The first check is never cut short, so that every node has a reason.
+        let mut fleet = watcher.check().await?;
+
+        loop {
+            // A node that comes back may bring another maxExpiration.
+            let default_limit = watcher.max_ttl().saturating_mul(2).saturating_add(TIME_TO_START);
+            let limit = self.timeout.unwrap_or(default_limit);
+
+            progress.warn(&fleet.warnings);
+            let left = limit.saturating_sub(started.elapsed());
+            if fleet.is_ready() || fleet.refusal.is_some() || left.is_zero() {
+                return Ok((fleet, limit));
+            }
+
+            progress.show(&fleet, started.elapsed(), limit);
+            let next = async {
+                sleep(POLL_INTERVAL).await;
+                watcher.check().await
+            };
+            match timeout(left, next).await {
+                Ok(next) => fleet = next?,
+                Err(_) => return Ok((fleet, limit)),
+            }
+        }
+    }
+}
+
+fn failure(fleet: &FleetState, limit: Duration) -> Option<CliError> {
+    if let Some(refusal) = &fleet.refusal {
+        return Some(CliError::Misconfigured(format!("waiting does not help: {refusal}")));
+    }
+    if fleet.is_ready() {
+        return None;
+    }
+
+    let reasons: Vec<&str> = fleet.nodes.iter().filter_map(|node| node.why.as_deref()).collect();
+    let message =
+        format!("{} nodes can grant after {}: {}", fleet.count(), readable(limit), reasons.join("; "));
+    Some(CliError::Unavailable(message))
+}
+
+fn to_json(fleet: &FleetState, waited: Duration, limit: Duration, error: Option<&CliError>) -> Value {
+    let node = |node: &NodeState| {
+        json!({
+            "address": &*node.address,
+            "ready": node.is_ready(),
+            "state": node.phase.name(),
+            "quarantined_for_ms": node.quarantined_for.map(millis),
+            "why": node.why,
+        })
+    };
+    json!({
+        "ok": error.is_none(),
+        "waited_ms": millis(waited),
+        "timeout_ms": millis(limit),
+        "error": error.map(CliError::message),
+        "nodes": fleet.nodes.iter().map(node).collect::<Vec<_>>(),
+    })
+}
+
+/// Completes on SIGINT or SIGTERM in the first process of a container, which ignores signals without a handler. Any
+/// other process must die of the signal: only then does a shell leave its loop of restarts.
+async fn interrupted() -> CliError {
+    if std::process::id() != 1 {
+        return std::future::pending().await;
+    }
+
+    tokio::select! {
+        error = interrupted_by(SignalKind::interrupt()) => error,
+        error = interrupted_by(SignalKind::terminate()) => error,
+    }
+}
+
+async fn interrupted_by(kind: SignalKind) -> CliError {
+    let Ok(mut signals) = signal(kind) else { return std::future::pending().await };
+
+    signals.recv().await;
+    CliError::Interrupted(exit::signal_code(kind.as_raw_value()).into())
+}

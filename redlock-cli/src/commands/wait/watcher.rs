@@ -1,0 +1,124 @@
+//! Runs a client beside the nodes, and checks them.
+//!
+//! The client's monitor starts and ends quarantines, as in any program. This module writes nothing itself.
+
+use std::time::Duration;
+
+use redlock::node::MemoryStatus;
+use redlock::{Locks, LocksBuilder, Readiness};
+
+use super::state::{self, FleetState};
+use crate::exit::CliError;
+use crate::readiness::is_foreign;
+use crate::source;
+
+pub(super) struct Watcher {
+    builder: LocksBuilder,
+    /// Whether the client reads the longest TTL from the nodes.
+    reads_max_ttl: bool,
+    client: Option<Locks>,
+    max_ttl: Duration,
+}
+
+impl Watcher {
+    pub(super) fn new(builder: LocksBuilder, reads_max_ttl: bool) -> Self {
+        Self { builder, reads_max_ttl, client: None, max_ttl: Duration::ZERO }
+    }
+
+    /// The longest TTL of the latest client. Zero if none has started.
+    pub(super) fn max_ttl(&self) -> Duration {
+        self.max_ttl
+    }
+
+    /// Inspects every node. The result is only ready if both the running client and new connections find it so: the
+    /// client has watched the clocks, but may still have the marker of a process that has ended.
+    pub(super) async fn check(&mut self) -> Result<FleetState, CliError> {
+        // Nodes that were down at the start may have come back with another maxExpiration. A new client reads it.
+        if self.client.as_ref().is_some_and(|client| source::count_other_max_ttl(client) > 0) {
+            self.client = None;
+        }
+
+        let current = self.client.take();
+        let mut warnings = Vec::new();
+        let client = match current {
+            Some(client) => client,
+            None => {
+                let is_guessed = self.reads_max_ttl && self.have_no_markers().await?;
+                match self.builder.clone().start_without_quorum().build().await.map_err(CliError::from) {
+                    Ok(client) => {
+                        if is_guessed {
+                            warnings.push(guessed(client.max_ttl()));
+                        }
+                        client
+                    }
+                    Err(CliError::Misconfigured(refusal)) => {
+                        return Ok(FleetState { refusal: Some(refusal), ..self.check_anew().await? });
+                    }
+                    Err(error) => return Err(error),
+                }
+            }
+        };
+        self.max_ttl = client.max_ttl();
+        let client = self.client.insert(client);
+
+        let report = client.preflight().await;
+        let mut fleet = FleetState::new(client.nodes(), &report);
+        if fleet.is_ready() {
+            fleet = self.check_anew().await?;
+        } else if client.nodes().iter().any(|node| state::wrong_setting(&report, node.address()).is_some()) {
+            // A server has come back with other settings. Only a new client shows whether they prevent a start.
+            fleet.refusal = self.check_anew().await?.refusal;
+        } else if fleet.refusal.is_none() {
+            fleet.refusal = self.refusal_of_list(&report.readiness()).await;
+        }
+        fleet.warnings.extend(warnings);
+        Ok(fleet)
+    }
+
+    /// The reason why clients refuse this list, if a node that has replied late shows one.
+    async fn refusal_of_list(&self, readiness: &Readiness) -> Option<String> {
+        let foreign = readiness.obstacles.iter().filter(|obstacle| is_foreign(obstacle)).count();
+        if foreign == 0 {
+            return None;
+        }
+        if foreign == readiness.quorum.nodes() {
+            // A new client might start before the slow node replies.
+            return Some(readiness.to_string());
+        }
+
+        match self.builder.inspector().await.map_err(CliError::from) {
+            Err(CliError::Misconfigured(refusal)) => Some(refusal),
+            _ => None,
+        }
+    }
+
+    /// Checks the nodes as a new client would, and changes nothing.
+    async fn check_anew(&self) -> Result<FleetState, CliError> {
+        let nodes = self.builder.look().await?;
+        Ok(FleetState::new(&nodes, &self.builder.preflight(&nodes).await?))
+    }
+
+    /// Whether a majority replies, and each of them is new or has restarted empty.
+    async fn have_no_markers(&self) -> Result<bool, CliError> {
+        let nodes = self.builder.look().await?;
+        let known: Vec<_> = nodes
+            .iter()
+            .map(|node| node.standing())
+            .filter(|status| *status != MemoryStatus::Unknown)
+            .collect();
+        Ok(known.len() > nodes.len() / 2
+            && known.iter().all(|status| *status == MemoryStatus::Unmarked(None)))
+    }
+
+    pub(super) async fn close(self) {
+        if let Some(client) = self.client {
+            client.shutdown(source::SHUTDOWN_TIMEOUT).await;
+        }
+    }
+}
+
+fn guessed(max_ttl: Duration) -> String {
+    format!(
+        "no node stores a maxExpiration, so they get the default of {max_ttl:?}; clients with another value will refuse them (see --max-ttl)"
+    )
+}
