@@ -4,59 +4,16 @@
 //! operation is one script. Votes use the library's own connection (`connection`). Notifications, and queries
 //! to sentinels and Cluster members, use the crate fred (`client`), without its reconnects, retries and timeouts.
 
-mod acl;
-mod aof;
-mod ask;
-mod auxiliary;
-#[cfg(feature = "testing")]
-mod bench;
-mod call_id;
-mod callback;
-mod carry_over;
-mod client;
 mod cluster;
+mod codec;
 mod config;
-mod connection;
-mod decode;
-mod examine;
-mod failure;
-mod handshake;
-mod identity;
-mod keys;
-mod link;
-mod list;
-mod loading;
-mod login;
-mod marker;
-mod marking;
-mod opened;
-mod operation;
-mod overflow;
-mod packed;
-mod period;
-mod readers;
-mod reload;
-mod reply;
-mod request;
-mod roster;
-mod scripts;
+mod node;
 mod sentinel;
-mod topology;
-mod url;
-mod wake;
+mod session;
+mod transport;
 
 use std::fmt;
 use std::sync::{Arc, Mutex};
-
-#[cfg(feature = "testing")]
-pub use bench::{script_argument, script_texts};
-pub use cluster::RedisClusterNode;
-pub use config::{RedisConfig, RedisConfigError, TlsFiles};
-#[cfg(fuzzing)]
-pub use connection::fuzz;
-
-use link::{Core, Session};
-use wake::{Until, Wakeups};
 
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::reconnect::{ConnectionState, Connectivity};
@@ -73,6 +30,19 @@ use crate::node::{
 };
 use crate::protections::Protections;
 use crate::telemetry;
+use codec::keys;
+use node::wakeups::{Until, Wakeups};
+use node::{list, reconnect};
+use session::state::{Core, Session};
+use session::{preflight, roster};
+use transport::topology_query::Queries;
+
+pub use cluster::RedisClusterNode;
+#[cfg(feature = "testing")]
+pub use codec::bench::{script_argument, script_texts};
+pub use config::{RedisConfig, RedisConfigError, TlsFiles};
+#[cfg(fuzzing)]
+pub use transport::connection::fuzz;
 
 /// One Redis master as a node.
 ///
@@ -153,7 +123,7 @@ impl RedisNode {
         let core = Arc::new(Core {
             config,
             dialer,
-            queries: ask::Queries::default(),
+            queries: Queries::default(),
             failover: sentinel::FailoverState::default(),
             protections,
             env,
@@ -166,7 +136,7 @@ impl RedisNode {
             state: Connectivity::new(),
             telemetry: telemetry::Link::new(&address),
         });
-        let task = Task::start(&*core.env, link::keep(Arc::clone(&core)));
+        let task = Task::start(&*core.env, reconnect::keep(Arc::clone(&core)));
         let wakeups = Wakeups::new(&core);
         Arc::new(Self {
             address,
@@ -321,7 +291,13 @@ impl Node for RedisNode {
     fn examine(self: Arc<Self>) -> NodeFuture<Examination> {
         Box::pin(async move {
             let session = self.session()?;
-            examine::examine(&self.core, &session).await.map_err(|failure| failure.to_error(&self.address))
+            let examined = preflight::examine(&self.core, &session).await;
+            let mut examination = examined.map_err(|failure| failure.to_error(&self.address))?;
+
+            if self.core.config.topology.has_sentinels() {
+                examination.diagnosis = Some(sentinel::diagnosis(&self.core));
+            }
+            Ok(examination)
         })
     }
 

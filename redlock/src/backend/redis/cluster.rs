@@ -5,7 +5,7 @@
 
 mod findings;
 mod map;
-mod watch;
+mod refresh;
 
 use std::fmt;
 use std::sync::{Arc, Mutex};
@@ -14,11 +14,13 @@ use fred::util::redis_keyslot;
 use futures::future::BoxFuture;
 use tokio::sync::Notify;
 
-use super::config::{RedisConfig, RedisConfigError};
-use super::topology::Topology;
-use super::{RedisNode, keys};
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::task::{Task, within};
+use crate::backend::redis::RedisNode;
+use crate::backend::redis::codec::keys;
+use crate::backend::redis::config::topology::Topology;
+use crate::backend::redis::config::{RedisConfig, RedisConfigError};
+use crate::backend::redis::transport::topology_query::Queries;
 use crate::compact::join_all;
 use crate::env::{Env, lock};
 use crate::id::{Instant, LockName};
@@ -29,7 +31,7 @@ use crate::node::{
 };
 use crate::protections::Protections;
 use map::{Map, View};
-use watch::Core;
+use refresh::Core;
 
 /// A Redis Cluster as one node of the lock, given by [`RedisConfig::cluster`].
 ///
@@ -67,7 +69,7 @@ impl RedisClusterNode {
         let core = Arc::new(Core {
             config,
             dialer,
-            queries: super::ask::Queries::default(),
+            queries: Queries::default(),
             protections,
             env,
             seeds,
@@ -76,7 +78,7 @@ impl RedisClusterNode {
             informant: Mutex::new(None),
             retired: Mutex::new(0),
         });
-        let task = Task::start(&*core.env, watch::keep(Arc::clone(&core)));
+        let task = Task::start(&*core.env, refresh::keep(Arc::clone(&core)));
         Ok(Arc::new(Self { address, core, _task: task }))
     }
 

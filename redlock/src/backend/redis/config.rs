@@ -1,14 +1,15 @@
 //! How to reach one Redis: plain data.
 
+pub(super) mod acl;
 mod error;
+pub(super) mod topology;
+mod url;
 
 use std::fmt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::topology::Topology;
-use super::{acl, url};
 use crate::backend::common::access::{Access, DEFAULT_CONNECT_TIMEOUT};
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::endpoint::{Endpoint, join};
@@ -16,6 +17,7 @@ use crate::backend::common::login::{Login, Password, PasswordFile};
 use crate::backend::common::spelling;
 pub use crate::backend::common::tls_files::TlsFiles;
 use crate::backend::common::tls_files::TlsProfile;
+use crate::backend::redis::config::topology::Topology;
 use crate::env::Env;
 pub use error::RedisConfigError;
 

@@ -1,7 +1,7 @@
 //! The manual, the library's layers and the traits of its public types. These tests need no server.
 
-mod arrows;
 mod audit_guide;
+mod layers;
 mod manual;
 mod marks;
 mod public_api;

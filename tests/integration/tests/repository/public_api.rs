@@ -7,7 +7,7 @@ use redlock::env::Env;
 use redlock::node::Node;
 use redlock::{Held, Lock, LockGuard, LockState, Locks, LocksBuilder};
 
-use crate::arrows::sources;
+use crate::layers::sources;
 
 fn sendable(_: impl Future + Send) {}
 

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use fred::interfaces::Resp3Frame;
 
-use super::super::RedisNode;
-use super::super::failure::not_redis;
-use super::super::reply;
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
+use crate::backend::redis::RedisNode;
+use crate::backend::redis::codec::failure::not_redis;
+use crate::backend::redis::codec::reply;
 use crate::node::NodeErrorKind;
 
 const SLOTS: i64 = 16_384;

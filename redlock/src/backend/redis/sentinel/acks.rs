@@ -12,11 +12,12 @@ use super::query_timeout;
 use super::warnings::{Cause, warn};
 use crate::backend::common::failure::Failure;
 use crate::backend::common::task::{sleep, within};
+use crate::backend::redis::codec::failure::is_for;
 use crate::backend::redis::config::RedisConfig;
-use crate::backend::redis::failure::is_for;
-use crate::backend::redis::link::Core;
-use crate::backend::redis::opened::Opened;
-use crate::backend::redis::{loading, login};
+use crate::backend::redis::session::script_loading;
+use crate::backend::redis::session::state::Core;
+use crate::backend::redis::transport::connection_guard::Opened;
+use crate::backend::redis::transport::login;
 use crate::node::NodeErrorKind;
 use crate::protocol::safety::failover::MAX_REPLICAS;
 
@@ -86,7 +87,7 @@ async fn connect_and_send_wait(core: &Core, master: &RedisConfig) -> Result<Open
 
 async fn send_wait(core: &Core, opened: &Opened) -> Result<(), Failure> {
     // The connection of the votes keeps that script loaded.
-    loading::expect_echo(&opened.connection);
+    script_loading::expect_echo(&opened.connection);
 
     let timeout = query_timeout(core);
     match within(&*core.env, timeout, opened.connection.command("WAIT", wait_arguments())).await {

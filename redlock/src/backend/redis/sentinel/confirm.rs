@@ -15,9 +15,8 @@ use super::warnings::{Cause, warn};
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::task::within;
-use crate::backend::redis::RedisNode;
-use crate::backend::redis::connection::Connection;
-use crate::backend::redis::link::{Core, Session};
+use crate::backend::redis::session::state::{Core, Session};
+use crate::backend::redis::transport::connection::Connection;
 use crate::env::lock;
 use crate::id::{Instant, Ttl};
 use crate::node::{Effect, NodeErrorKind, Reply, ReplyNotice, ReplyTo};
@@ -30,10 +29,10 @@ const MIN_PAUSE: Duration = Duration::from_millis(1);
 const MAX_PAUSE: Duration = Duration::from_millis(20);
 
 /// The facts about a vote that its confirmation needs.
-pub(in super::super) struct VoteContext {
-    pub(in super::super) ttl: Ttl,
-    pub(in super::super) is_renewal: bool,
-    pub(in super::super) notice: Option<ReplyNotice>,
+pub(crate) struct VoteContext {
+    pub(crate) ttl: Ttl,
+    pub(crate) is_renewal: bool,
+    pub(crate) notice: Option<ReplyNotice>,
 }
 
 /// The grants that have had no check yet.
@@ -70,47 +69,46 @@ struct CheckedGrant {
     position: Position,
 }
 
-impl RedisNode {
-    /// Sends a vote with `send`. Behind sentinels, a grant is checked before it reaches `callback`.
-    #[inline]
-    pub(in super::super) fn send_confirmed(
-        &self,
-        session: &Session,
-        context: VoteContext,
-        give_up_at: Option<Instant>,
-        callback: ReplyTo<Reply>,
-        send: impl FnOnce(ReplyTo<Reply>),
-    ) {
-        if !self.core.config.topology.has_sentinels() {
-            return send(callback);
+/// Sends a vote with `send`. Behind sentinels, a grant is checked before it reaches `callback`.
+#[inline]
+pub(crate) fn send_confirmed(
+    core: &Arc<Core>,
+    address: &Arc<str>,
+    session: &Session,
+    context: VoteContext,
+    give_up_at: Option<Instant>,
+    callback: ReplyTo<Reply>,
+    send: impl FnOnce(ReplyTo<Reply>),
+) {
+    if !core.config.topology.has_sentinels() {
+        return send(callback);
+    }
+
+    let VoteContext { ttl, is_renewal, notice } = context;
+    let state_for_reply = Arc::clone(core);
+    let address = Arc::clone(address);
+    let connection = Arc::clone(&session.connection);
+    let timeout = give_up_at.unwrap_or_default().saturating_since(core.env.now());
+    let pipelined_check = Arc::new(OnceLock::new());
+    let known_check = Arc::clone(&pipelined_check);
+
+    send(Box::new(move |reply| {
+        let Ok(Reply::Granted(_)) = reply else { return callback(reply) };
+        if let Some(notice) = notice {
+            notice.send(None);
         }
 
-        let VoteContext { ttl, is_renewal, notice } = context;
-        let core = Arc::clone(&self.core);
-        let address = Arc::clone(&self.address);
-        let connection = Arc::clone(&session.connection);
-        let timeout = give_up_at.unwrap_or_default().saturating_since(core.env.now());
-        let pipelined_check = Arc::new(OnceLock::new());
-        let known_check = Arc::clone(&pipelined_check);
+        let callback = Box::new(move |result: Result<(), Failure>| match result {
+            Ok(()) => callback(reply),
+            Err(failure) => callback(Err(failure.with_effect(Effect::Unknown).to_error(&address))),
+        });
+        let grant = HeldGrant { connection, ttl, is_renewal, timeout, callback };
+        state_for_reply.failover.checks.push(grant, known_check.get().copied());
+    }));
 
-        send(Box::new(move |reply| {
-            let Ok(Reply::Granted(_)) = reply else { return callback(reply) };
-            if let Some(notice) = notice {
-                notice.send(None);
-            }
-
-            let callback = Box::new(move |result: Result<(), Failure>| match result {
-                Ok(()) => callback(reply),
-                Err(failure) => callback(Err(failure.with_effect(Effect::Unknown).to_error(&address))),
-            });
-            let grant = HeldGrant { connection, ttl, is_renewal, timeout, callback };
-            core.failover.checks.push(grant, known_check.get().copied());
-        }));
-
-        // A renewal is nearly always granted, so its check does not wait for the reply.
-        if is_renewal {
-            pipelined_check.get_or_init(|| self.core.failover.checks.request(timeout));
-        }
+    // A renewal is nearly always granted, so its check does not wait for the reply.
+    if is_renewal {
+        pipelined_check.get_or_init(|| core.failover.checks.request(timeout));
     }
 }
 
@@ -174,7 +172,7 @@ pub(super) async fn confirm_as_renewal(core: &Core, session: &Session, ttl: Ttl)
 }
 
 /// Checks the grants, and runs their callbacks.
-pub(in super::super) async fn confirm_grants(core: &Core) -> Infallible {
+pub(crate) async fn confirm_grants(core: &Core) -> Infallible {
     let mut waiting: Vec<CheckedGrant> = Vec::new();
     loop {
         let waiting_since = waiting.first().map(|checked| checked.position.reached_at);

@@ -8,12 +8,12 @@ use tokio::sync::oneshot;
 use super::warnings::Cause;
 use super::{acks, confirm, suspects};
 use crate::backend::common::task::Task;
-use crate::backend::redis::examine;
-use crate::backend::redis::link::{Core, Session};
+use crate::backend::redis::session::preflight;
+use crate::backend::redis::session::state::{Core, Session};
 use crate::id::Ttl;
 use crate::node::{Diagnosis, FindingKind, Severity};
 
-pub(in super::super) fn diagnosis(core: &Arc<Core>) -> Diagnosis {
+pub(crate) fn diagnosis(core: &Arc<Core>) -> Diagnosis {
     let core = Arc::downgrade(core);
     Diagnosis::new(move |ttl| Box::pin(run_on_io_thread(Weak::clone(&core), ttl)))
 }
@@ -57,7 +57,7 @@ async fn diagnose(core: &Core, ttl: Ttl) -> Vec<FindingKind> {
 
 async fn request_acks(core: &Core, session: &Session) {
     let command = [vec!["WAIT".into()], acks::wait_arguments()].concat();
-    if examine::is_denied(core, session, command).await {
+    if preflight::is_denied(core, session, command).await {
         return acks::give_up(core, Cause::WaitDenied);
     }
 

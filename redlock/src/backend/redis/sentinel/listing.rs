@@ -8,10 +8,10 @@ use fred::types::Value;
 use super::endpoint;
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
-use crate::backend::redis::connection::Connection;
-use crate::backend::redis::failure::not_redis;
-use crate::backend::redis::identity::field;
-use crate::backend::redis::reply;
+use crate::backend::redis::codec::failure::not_redis;
+use crate::backend::redis::codec::reply;
+use crate::backend::redis::codec::server_info::field;
+use crate::backend::redis::transport::connection::Connection;
 use crate::node::NodeErrorKind;
 use crate::protocol::safety::failover::{ListedReplica, MAX_REPLICAS};
 

@@ -12,7 +12,7 @@ use crate::env::lock;
 use crate::protocol::safety::failover::ReplicaSet;
 
 #[derive(Default)]
-pub(in super::super) struct FailoverState {
+pub(crate) struct FailoverState {
     master: Mutex<Master>,
     pub(super) checks: Checks,
     pub(super) warnings: Warnings,

@@ -4,7 +4,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use crate::backend::common::endpoint::Endpoint;
-use crate::backend::redis::link::Core;
+use crate::backend::redis::session::state::Core;
 use crate::env::lock;
 use crate::id::Instant;
 use crate::protocol::safety::failover::Gap;

@@ -1,0 +1,18 @@
+//! The formats: keys, stored values, scripts, their arguments and their replies. Nothing here does I/O.
+//!
+//! An [`operation`] becomes the [`keys`] and the [`packed`] arguments of one of the [`scripts`]. [`reply`] parses the
+//! result, and [`failure`] classifies an error reply.
+
+#[cfg(feature = "testing")]
+pub(super) mod bench;
+pub(super) mod call_id;
+mod counter_value;
+pub(super) mod failure;
+pub(super) mod keys;
+pub(super) mod operation;
+pub(super) mod packed;
+pub(super) mod readers;
+pub(super) mod reply;
+pub(super) mod script_call;
+pub(super) mod scripts;
+pub(super) mod server_info;

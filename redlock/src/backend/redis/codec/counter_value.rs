@@ -1,0 +1,68 @@
+//! The value of a name's auxiliary key: `counter`, or `counter mark description`, one string.
+//!
+//! The mark is the beginning of the described owner's token. An earlier owner's description stays until the
+//! next grant. The mark keeps it from being taken for that of a client that only writes the main key: a
+//! foreign one, or one without fencing tokens. It reveals 32 of the token's 160 random bits, and only to
+//! users who may read the whole token in the main key.
+
+use super::readers;
+use crate::id::OwnerToken;
+use crate::node::{Description, OwnerId};
+
+/// The length of the mark.
+const MARK: usize = 8;
+
+/// Passes the value to `read`, in parts.
+pub(crate) fn with_counter_text<T>(
+    counter: u64,
+    owner: &OwnerToken,
+    description: Option<&Description>,
+    read: impl FnOnce(&[&[u8]]) -> T,
+) -> T {
+    let mut digits = itoa::Buffer::new();
+    let counter = digits.format(counter).as_bytes();
+    let Some(description) = description else { return read(&[counter]) };
+    let mut mark = [b' '; MARK + 2];
+    mark[1..=MARK].copy_from_slice(&owner.hex()[..MARK]);
+    read(&[counter, &mark, description.as_bytes()])
+}
+
+/// The holder of a name, as its two keys describe it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct StoredHolder {
+    pub(crate) owner: OwnerId,
+    pub(crate) description: Option<Description>,
+}
+
+impl StoredHolder {
+    pub(crate) fn of(main: &[u8], behind_counter: &[u8]) -> Self {
+        if main.starts_with(readers::HEADER) {
+            return Self { owner: OwnerId::SHARED, description: None };
+        }
+        let said = behind_counter.split_at_checked(MARK).filter(|(mark, _)| main.starts_with(mark));
+        let text = said.and_then(|(_, text)| text.strip_prefix(b" "));
+        Self { owner: OwnerId::of_stored(main), description: text.and_then(Description::from_stored) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn description_belongs_to_one_owner() {
+        let owner = |byte| OwnerToken::from_bytes([byte; OwnerToken::BYTES]);
+        let said = Description::new("web-3 1 2");
+        let stored = with_counter_text(7, &owner(1), Some(&said), |parts| parts.concat());
+        let stored = String::from_utf8(stored).unwrap();
+        let (counter, rest) = stored.split_once(' ').unwrap();
+        assert_eq!(counter, "7");
+        let seen = |by: &[u8]| StoredHolder::of(by, rest.as_bytes()).description;
+        assert_eq!(seen(owner(1).to_hex().as_bytes()).unwrap().as_str(), "web-3 1 2");
+        assert_eq!(seen(owner(2).to_hex().as_bytes()), None);
+        assert_eq!(seen(b"foreign"), None);
+        for odd in [&b""[..], b"0101", b"01010101", b"01010101x", b"01010101 "] {
+            assert_eq!(StoredHolder::of(owner(1).to_hex().as_bytes(), odd).description, None);
+        }
+    }
+}

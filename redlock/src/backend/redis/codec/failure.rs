@@ -1,0 +1,441 @@
+//! Maps the failures of connections and commands to a node's error kinds and messages.
+
+use std::io;
+use std::sync::Arc;
+
+use fred::error::{Error, ErrorKind};
+
+use crate::backend::common::failure::{Failure, io_message};
+use crate::backend::common::handshake;
+use crate::node::{NodeError, NodeErrorKind};
+
+/// A failed connection attempt of fred. `tls`: whether it used TLS.
+pub(crate) fn of_attempt(error: &Error, tls: bool) -> Failure {
+    let text = error.details();
+    match error.kind() {
+        ErrorKind::Auth => Failure::new(NodeErrorKind::Denied, text),
+        ErrorKind::Protocol | ErrorKind::Parse | ErrorKind::InvalidArgument | ErrorKind::NotFound => {
+            not_redis(&format!("its reply is malformed: {text}"))
+        }
+        ErrorKind::Timeout => Failure::new(NodeErrorKind::Unreachable, "no reply in time"),
+        ErrorKind::IO => of_io(&restore_io_error(text), tls),
+        #[cfg(feature = "_tls")]
+        ErrorKind::Tls => Failure::new(NodeErrorKind::Tls, text),
+        // The disk is full. Unlike a replica, the server works again once it can write.
+        _ if text.starts_with("MISCONF") => {
+            Failure::new(NodeErrorKind::NotReady, format!("the server refused the connection: {text}"))
+        }
+        // All other error replies. fred knows at most their first word.
+        _ => {
+            let kind = server_error(text).unwrap_or(NodeErrorKind::Unreachable);
+            Failure::new(kind, format!("the server refused the connection: {text}{}", remedy(text)))
+        }
+    }
+}
+
+/// As [`of_attempt`], for an attempt that has sent a password.
+pub(crate) fn of_attempt_with_password(error: &Error, tls: bool) -> Failure {
+    match error.kind() {
+        ErrorKind::Timeout | ErrorKind::IO | ErrorKind::Canceled => of_attempt(error, tls),
+        #[cfg(feature = "_tls")]
+        ErrorKind::Tls => of_attempt(error, tls),
+        kind => of_attempt(&Error::new(kind.clone(), without_echo(error.details())), tls),
+    }
+}
+
+/// The part of an error reply to AUTH that is safe to show. Servers and proxies repeat the arguments of a command
+/// that they refuse, whole or in part. So the result consists of our own constants.
+fn without_echo(text: &str) -> &'static str {
+    match reason(text) {
+        Some(("WRONGPASS", _)) => "WRONGPASS invalid username-password pair or user is disabled",
+        Some(("DENIED", _)) => "DENIED the server runs in protected mode",
+        Some(("max number of clients", _)) => "max number of clients reached",
+        Some((lead, _)) => lead,
+        None if text.contains(WRONG_ARGUMENTS) => {
+            "it accepts no user name, like Redis before 6.0 and Sentinel before 6.2; give only a password"
+        }
+        None => {
+            "an unknown error, which is not shown because it may repeat the password; see the server's log"
+        }
+    }
+}
+
+const WRONG_ARGUMENTS: &str = "wrong number of arguments";
+const HINT: &str = "is it Redis or Valkey, and do both sides agree on TLS?";
+
+/// A server that is up and does not behave like Redis.
+pub(crate) fn not_redis(why: &str) -> Failure {
+    let detail = format!("the server does not speak Redis's protocol here: {why}; {HINT}");
+    Failure::new(NodeErrorKind::Protocol, detail)
+}
+
+/// The connection ended while it was being set up. Another kind of server does that, and so does one that is
+/// shutting down.
+pub(crate) fn closed_early(why: &str) -> Failure {
+    let detail = format!(
+        "the server closed the connection while it was being set up ({why}); is it restarting, or a proxy \
+         that has no server or, like twemproxy, lacks commands? Otherwise, {HINT}"
+    );
+    Failure::new(NodeErrorKind::Unreachable, detail)
+}
+
+/// The kinds of I/O errors that mean that the server has closed the connection.
+const CLOSED: [io::ErrorKind; 4] = [
+    io::ErrorKind::ConnectionReset,
+    io::ErrorKind::ConnectionAborted,
+    io::ErrorKind::BrokenPipe,
+    io::ErrorKind::UnexpectedEof,
+];
+
+pub(crate) fn of_io(error: &io::Error, tls: bool) -> Failure {
+    match error.kind() {
+        io::ErrorKind::InvalidData if tls => handshake::of_io(error),
+        _ if is_closed(error) => closed_early(&io_message(error)),
+        _ => Failure::new(NodeErrorKind::Unreachable, io_message(error)),
+    }
+}
+
+/// Whether the error means that the server has closed the connection.
+pub(crate) fn is_closed(error: &io::Error) -> bool {
+    CLOSED.contains(&error.kind())
+}
+
+/// fred passes on only the Debug text of an I/O error, or a text of its own at the end of the stream.
+fn restore_io_error(text: &str) -> io::Error {
+    let mut kinds = CLOSED.into_iter().chain([io::ErrorKind::InvalidData, io::ErrorKind::ConnectionRefused]);
+    let kind = kinds.find(|kind| text.contains(&format!("{kind:?}")));
+    let kind = kind.or(text.contains("Connection closed").then_some(io::ErrorKind::UnexpectedEof));
+    io::Error::new(kind.unwrap_or(io::ErrorKind::Other), message(text))
+}
+
+/// The last field of `Os { .., message: "..." }` or `Custom { .., error: ... }`; the text itself if it is neither.
+fn message(text: &str) -> &str {
+    let field = ["message: ", "error: "].iter().find_map(|name| text.split_once(name));
+    match field {
+        Some((_, value)) => value.trim_end_matches([' ', '}']).trim_matches('"'),
+        None => text,
+    }
+}
+
+/// Error replies that prove that the command changed nothing, by how their reason begins, and what they mean.
+/// Any other reply, such as one of a proxy, leaves the effect open.
+const REASONS: &[(&str, NodeErrorKind)] = &[
+    ("NOSCRIPT", NodeErrorKind::NotReady),
+    ("WRONGTYPE", NodeErrorKind::WrongType),
+    ("READONLY", NodeErrorKind::ReadOnly),
+    ("OOM", NodeErrorKind::ReadOnly),
+    ("MISCONF", NodeErrorKind::ReadOnly),
+    ("NOREPLICAS", NodeErrorKind::ReadOnly),
+    ("LOADING", NodeErrorKind::NotReady),
+    ("MASTERDOWN", NodeErrorKind::NotReady),
+    ("BUSY", NodeErrorKind::NotReady),
+    ("max number of clients", NodeErrorKind::NotReady),
+    ("NOAUTH", NodeErrorKind::Denied),
+    ("WRONGPASS", NodeErrorKind::Denied),
+    ("NOPERM", NodeErrorKind::Denied),
+    ("DENIED", NodeErrorKind::Denied),
+    ("invalid password", NodeErrorKind::Denied),
+    (NO_PASSWORD, NodeErrorKind::Denied),
+    ("Client sent AUTH", NodeErrorKind::Denied),
+    // A missing right in a script. Redis before 7.2 says the first, later versions and Valkey the second.
+    ("The user executing the script", NodeErrorKind::Denied),
+    ("ACL failure in script", NodeErrorKind::Denied),
+    ("DB index", NodeErrorKind::Unsupported),
+    ("SELECT is not allowed", NodeErrorKind::Unsupported),
+    ("unknown command", NodeErrorKind::Unsupported),
+    ("unsupported command", NodeErrorKind::Unsupported),
+    ("Unknown Redis command", NodeErrorKind::Unsupported),
+    ("Unknown command", NodeErrorKind::Unsupported),
+    ("This Redis command is not allowed from", NodeErrorKind::Unsupported),
+    ("This Valkey command is not allowed from", NodeErrorKind::Unsupported),
+    ("NOPROTO", NodeErrorKind::Unsupported),
+    ("MOVED", NodeErrorKind::Moved),
+    // The marker lies in a slot of another member.
+    ("Script attempted to access a non local key", NodeErrorKind::Moved),
+    ("Lua script attempted to access a non local key", NodeErrorKind::Moved),
+    // A slot is being migrated, and the name is not here now.
+    ("ASK", NodeErrorKind::NotReady),
+    ("TRYAGAIN", NodeErrorKind::NotReady),
+    ("CLUSTERDOWN", NodeErrorKind::NotReady),
+    ("CROSSSLOT", NodeErrorKind::Unsupported),
+];
+/// A password was given to a server that has none.
+pub(crate) const NO_PASSWORD: &str = "AUTH <password> called without any password configured";
+
+/// Finds the reason of an error reply among [`REASONS`]. Versions put different text before it: "ERR ",
+/// "@user_script: 2: -", "ERR Error running script (call to f_0a): @user_script:2: ". The first match counts,
+/// since keys, users and arguments come later or in quotes.
+fn reason(text: &str) -> Option<(&'static str, NodeErrorKind)> {
+    let unquoted = text.split(['\'', '"', '`']).next().unwrap_or_default();
+    unquoted.split(": ").find_map(|part| {
+        let part = part.trim_start_matches(['-', ' ']);
+        // An error that a script raises again gets a second "ERR ".
+        let part = part.trim_start_matches("ERR ").trim_start_matches('-');
+        REASONS.iter().copied().find(|(lead, _)| {
+            let rest = part.strip_prefix(lead);
+            rest.is_some_and(|rest| !rest.starts_with(|next: char| next.is_ascii_alphanumeric()))
+        })
+    })
+}
+
+/// The meaning of an error reply. `None`: it does not prove that nothing changed.
+pub(crate) fn server_error(text: &str) -> Option<NodeErrorKind> {
+    reason(text).map(|(_, kind)| kind)
+}
+
+/// Whether an error reply gives this reason, one of [`REASONS`].
+pub(crate) fn is_for(text: &str, wanted: &str) -> bool {
+    reason(text).is_some_and(|(found, _)| found == wanted)
+}
+
+/// Whether the server closes the connection after this error reply.
+pub(crate) fn is_final(text: &str) -> bool {
+    is_for(text, "max number of clients") || is_for(text, "DENIED")
+}
+
+/// An error reply without the hash and the line of our script. Redis 6.2 ends some replies with a line break.
+fn without_script(text: &str) -> &str {
+    // This advice is meant for the authors of clients.
+    let text = text.trim_end_matches(" Please use EVAL.");
+    let from = reason(text).and_then(|(lead, _)| text.find(lead)).unwrap_or(0);
+    let told = text.get(from..).unwrap_or(text);
+    told.split_once(" script: ").map_or(told, |(told, _)| told).trim_end_matches(['\r', '\n', '.'])
+}
+
+/// The setting that makes the server refuse all writes with this reply, if it is a setting.
+pub(crate) fn refusing_setting(text: &str) -> Option<&'static str> {
+    is_for(text, "NOREPLICAS").then_some(NEEDED_REPLICAS)
+}
+
+/// How many replicas a server must have to take writes. Before Redis 7.0 scripts write all the same.
+pub(crate) const NEEDED_REPLICAS: &str = "min-replicas-to-write";
+
+const MEMBER: &str = "; this server is a member of a Redis Cluster: give several of its addresses \
+    (RedisConfig::cluster, addrs in [lock.redis]), or set cluster = true (--cluster)";
+
+/// Advice for an error reply, to be appended to it.
+fn remedy(text: &str) -> &'static str {
+    match reason(text) {
+        Some((NO_PASSWORD | "Client sent AUTH", _)) => {
+            "; a password is configured here and none on the server: set requirepass there, or leave it out here"
+        }
+        Some(("OOM", _)) => "; its memory is full: raise maxmemory, or move other data elsewhere",
+        Some(("MISCONF", _)) => "; it cannot write to its disk: make room there, its log has the reason",
+        Some(("NOREPLICAS", _)) => {
+            "; min-replicas-to-write requires more replicas than it has: set it to 0, a lock node needs none"
+        }
+        Some((_, NodeErrorKind::ReadOnly)) => "; the node takes no writes now",
+        Some(("CROSSSLOT", _)) => {
+            "; the server is sharded: set cluster = true (--cluster) for a Redis Cluster, or \
+             restartGuard = false behind a sharding proxy"
+        }
+        Some((_, NodeErrorKind::Moved)) => MEMBER,
+        _ => "",
+    }
+}
+
+/// An error reply to a command whose effect does not matter.
+pub(crate) fn refused_command(name: &str, text: &str) -> Failure {
+    // A proxy without its server refuses the first commands in its own words.
+    let may_be_outage = matches!(name, "AUTH" | "INFO") && !text.contains(WRONG_ARGUMENTS);
+    let text = if name == "AUTH" { without_echo(text) } else { text };
+    let kind = server_error(text).unwrap_or(if may_be_outage {
+        NodeErrorKind::NotReady
+    } else {
+        NodeErrorKind::Protocol
+    });
+    Failure::new(kind, format!("the server refused {name}: {text}{}", remedy(text)))
+}
+
+/// An error reply to one of our scripts. `rights` returns all permissions that the user needs, since not every
+/// server says which one is missing.
+pub(crate) fn refused_by_server(
+    node: &Arc<str>,
+    operation: &str,
+    text: &str,
+    rights: impl FnOnce() -> String,
+) -> NodeError {
+    let kind = server_error(text);
+    let hint = match kind {
+        Some(NodeErrorKind::WrongType) => {
+            "; the key holds a value that is not a lock, choose another prefix or name".to_owned()
+        }
+        Some(NodeErrorKind::Denied) => format!("; the ACL user needs {}", rights()),
+        _ if is_for(text, "NOSCRIPT") => {
+            "; the server has lost the scripts, and the client reloads them: try again".to_owned()
+        }
+        _ => remedy(text).to_owned(),
+    };
+    let detail = format!("{operation} was refused: {}{hint}", without_script(text));
+    match kind {
+        Some(kind) => NodeError::without_effect(node, kind, detail),
+        None => NodeError::with_unknown_effect(node, NodeErrorKind::Protocol, detail),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::node::Effect;
+
+    fn io(text: &str, tls: bool) -> Failure {
+        of_attempt(&Error::new(ErrorKind::IO, text.to_owned()), tls)
+    }
+
+    #[test]
+    fn io_errors_say_what_happened_in_plain_words() {
+        let refused =
+            io(r#"Os { code: 111, kind: ConnectionRefused, message: "Connection refused" }"#, false);
+        assert_eq!(refused, Failure::new(NodeErrorKind::Unreachable, "connection refused"));
+        let handshake = "Custom { kind: InvalidData, error: InvalidCertificate(UnknownIssuer) }";
+        let untrusted = io(handshake, true);
+        assert_eq!(untrusted.kind, NodeErrorKind::Tls);
+        assert!(
+            untrusted.detail.contains("TLS failed: an authority that is not trusted here"),
+            "{}",
+            untrusted.detail
+        );
+        let reset =
+            io(r#"Os { code: 104, kind: ConnectionReset, message: "Connection reset by peer" }"#, false);
+        assert_eq!(reset.kind, NodeErrorKind::Unreachable);
+        assert!(reset.detail.contains("(connection reset by peer); is it"), "{}", reset.detail);
+        assert_eq!(io("é", false).detail, "é");
+    }
+
+    #[test]
+    fn errors_show_the_reason_without_script_details() {
+        let full = "OOM command not allowed when used memory > 'maxmemory'";
+        for text in [
+            "OOM command not allowed when used memory > 'maxmemory'. script: 0a, on @user_script:2.",
+            "ERR Error running script (call to f_0a): @user_script:2: @user_script: 2: -OOM command not allowed when \
+             used memory > 'maxmemory'.\r\n",
+        ] {
+            assert_eq!(without_script(text), full);
+        }
+        assert_eq!(without_script("ERR proxy: gone"), "ERR proxy: gone");
+    }
+
+    /// The exact error replies of Redis 6.2, 7.0 and 8.2 and Valkey 9.1.
+    #[test]
+    fn refusal_reason_is_found_in_every_reply_format() {
+        use NodeErrorKind::{Denied, Moved, NotReady, ReadOnly, Unsupported, WrongType};
+        for (text, kind) in [
+            ("WRONGTYPE Operation against a key holding the wrong kind of value", WrongType),
+            (
+                "WRONGTYPE Operation against a key holding the wrong kind of value script: on @user_script:1.",
+                WrongType,
+            ),
+            (
+                "ERR Error running script (call to f_0a): @user_script:1: WRONGTYPE Operation against a key",
+                WrongType,
+            ),
+            ("@user_script:2: WRONGTYPE Operation against a key holding the wrong kind of value", WrongType),
+            (
+                "ERR Error running script (call to f_0a): @user_script:2: @user_script: 2: -OOM command not",
+                ReadOnly,
+            ),
+            ("@user_script: 1: -OOM command not allowed when used memory > 'maxmemory'.\r\n", ReadOnly),
+            (
+                "OOM command not allowed when used memory > 'maxmemory'. script: 0a, on @user_script:2.",
+                ReadOnly,
+            ),
+            ("ERR OOM command not allowed when used memory > 'maxmemory'.", ReadOnly),
+            ("READONLY You can't write against a read only replica.", ReadOnly),
+            ("@user_script: 1: -READONLY You can't write against a read only replica.", ReadOnly),
+            ("NOREPLICAS Not enough good replicas to write. script: 0a, on @user_script:2.", ReadOnly),
+            ("MISCONF Redis is configured to save RDB snapshots, but it's currently unable to", ReadOnly),
+            ("NOPERM this user has no permissions to run the 'evalsha' command or its subcommand", Denied),
+            ("NOPERM User locker has no permissions to run the 'evalsha' command", Denied),
+            ("NOPERM No permissions to access a key", Denied),
+            (
+                "ERR Error running script (call to f_0a): @user_script:2: @user_script: 2: The user executing the \
+                 script can't run this command or subcommand",
+                Denied,
+            ),
+            (
+                "=[C]: -1: The user executing the script can't access at least one of the keys mentioned",
+                Denied,
+            ),
+            ("ERR The user executing the script can't run this command or subcommand script: 0a", Denied),
+            ("ERR ACL failure in script: User locker has no permissions to run the 'set' command", Denied),
+            ("ERR ACL failure in script: No permissions to access a key script: on @user_script:1.", Denied),
+            ("ERR AUTH <password> called without any password configured for the default user.", Denied),
+            ("NOSCRIPT No matching script.", NotReady),
+            ("LOADING Redis is loading the dataset in memory", NotReady),
+            ("BUSY Redis is busy running a script.", NotReady),
+            ("ASK 3999 127.0.0.1:6381", NotReady),
+            ("CLUSTERDOWN Hash slot not served", NotReady),
+            ("ERR DB index is out of range", Unsupported),
+            ("ERR unknown command `CONFIG`, with args beginning with: `GET`, `x: OOM`, ", Unsupported),
+            ("ERR Unknown Redis command called from script script: 0a, on @user_script:1.", Unsupported),
+            ("@user_script: 1: Unknown Redis command called from Lua script", Unsupported),
+            ("ERR Unknown command called from script script: on @user_script:1.", Unsupported),
+            ("MOVED 3999 127.0.0.1:6381", Moved),
+            ("ERR Script attempted to access a non local key in a cluster node script: 0a", Moved),
+        ] {
+            assert_eq!(server_error(text), Some(kind), "{text}");
+        }
+    }
+
+    #[test]
+    fn unrecognised_error_has_an_unknown_effect() {
+        for text in [
+            "",
+            "ERR",
+            "BU",
+            "BUSYGROUP Consumer Group name already exists",
+            "ERR proxy: upstream failed",
+            "ERR proxy: no route for key 'a: OOM'",
+            "ERR no route for OOM",
+            "ERR Error running script (call to f_0a)",
+        ] {
+            assert_eq!(server_error(text), None, "{text}");
+            assert_eq!(refused_by_server(&"n".into(), "acquire", text, String::new).effect, Effect::Unknown);
+        }
+    }
+
+    #[test]
+    fn names_of_keys_and_users_are_not_taken_for_a_reason() {
+        for (text, kind) in [
+            (
+                "WRONGTYPE the fencing counter is not a number; delete redlock:READONLY: OOM",
+                NodeErrorKind::WrongType,
+            ),
+            ("ERR ACL failure in script: User OOM has no permissions to run", NodeErrorKind::Denied),
+            ("NOPERM User NOSCRIPT has no permissions to run the 'set' command", NodeErrorKind::Denied),
+        ] {
+            assert_eq!(server_error(text), Some(kind), "{text}");
+            assert!(["READONLY", "OOM", "NOSCRIPT"].iter().all(|word| !is_for(text, word)), "{text}");
+        }
+    }
+
+    #[test]
+    fn refused_login_hides_the_echo() {
+        for text in [
+            "ERR unknown command 'AUTH', with args beginning with: 'locker' 'zebra'",
+            "WRONGPASS zebra is not the password",
+            "ERR proxy: cannot route AUTH zebra",
+        ] {
+            let by_fred = of_attempt_with_password(&Error::new(ErrorKind::Unknown, text), false);
+            let own = refused_command("AUTH", text);
+            assert!(!own.detail.contains("zebra") && !by_fred.detail.contains("zebra"), "{own}; {by_fred}");
+            assert_eq!(own.kind, server_error(text).unwrap_or(NodeErrorKind::NotReady));
+        }
+    }
+
+    #[test]
+    fn an_error_says_what_to_do() {
+        let error = |text| refused_by_server(&"n".into(), "acquire", text, || "+set".to_owned()).to_string();
+        for (text, advice) in [
+            ("NOREPLICAS Not enough good replicas to write.", "min-replicas-to-write"),
+            ("OOM command not allowed when used memory > 'maxmemory'.", "raise maxmemory"),
+            ("MISCONF Errors writing to the AOF file: No space left on device", "disk"),
+            ("ERR ACL failure in script: No permissions to access a key", "the ACL user needs +set"),
+            ("WRONGTYPE Operation against a key", "another prefix or name"),
+        ] {
+            assert!(error(text).contains(advice), "{}", error(text));
+        }
+        let text = "ERR AUTH <password> called without any password configured for the default user.";
+        assert!(refused_command("AUTH", text).detail.contains("set requirepass there"));
+    }
+}

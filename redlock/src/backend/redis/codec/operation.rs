@@ -1,0 +1,285 @@
+//! Operations on a name, encoded as the arguments of a script or as an entry of a batch.
+
+use fred::bytes_utils::Str;
+
+use super::counter_value::with_counter_text;
+use super::keys::Siblings;
+use super::packed::Packed;
+use super::readers::{Action, stored_description};
+use super::script_call::ScriptCall;
+use super::scripts::Script;
+use crate::id::OwnerToken;
+use crate::node::{Description, Ticket};
+
+/// An operation on a name, in the numbers that the scripts take.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Operation {
+    Acquire {
+        terms: Terms,
+        fence: Option<Count>,
+        queue: Option<Queued>,
+    },
+    Extend {
+        terms: Terms,
+        fence: Option<Least>,
+        restore: bool,
+    },
+    Raise {
+        terms: Terms,
+        fence: Least,
+    },
+    /// `tells_time`: the reply must contain the server's clock.
+    Release {
+        owner: OwnerToken,
+        tells_time: bool,
+    },
+    /// A request of a reader. The description goes into its entry, not beside the counter.
+    Shared {
+        action: Action,
+        terms: Terms,
+        fence: Option<Least>,
+        description: Option<Description>,
+        ticket: Option<Ticket>,
+    },
+    ReleaseShared {
+        owner: OwnerToken,
+    },
+    Inspect,
+    Leave {
+        ticket: Ticket,
+    },
+    ReleaseAndLeave {
+        owner: OwnerToken,
+        ticket: Ticket,
+    },
+}
+
+/// A ticket in a wait queue.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Queued {
+    /// The main key of the queue's name, if the request is for another slot of a semaphore.
+    pub(crate) other_key: Option<Vec<u8>>,
+    pub(crate) ticket: Ticket,
+}
+
+/// The owner, the TTL, and the deadline after which the server refuses the request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Terms {
+    pub(crate) owner: OwnerToken,
+    /// In milliseconds.
+    pub(crate) ttl: u64,
+    /// In the server's microseconds.
+    pub(crate) deadline: u64,
+}
+
+/// How a counter is raised, and how long it is kept, in milliseconds.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Count {
+    pub(crate) keep: u64,
+    /// The last token of the span that the hint gives. Usually this is the value that is stored.
+    pub(crate) last: u64,
+    pub(crate) span: u64,
+    /// The owner's description, stored with the last token.
+    pub(crate) description: Option<Description>,
+}
+
+/// The least value of a counter, and how long it is kept, in milliseconds.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Least {
+    pub(crate) keep: u64,
+    pub(crate) to: u64,
+    /// The owner's description, stored with the counter.
+    pub(crate) description: Option<Description>,
+}
+
+impl Operation {
+    pub(crate) fn script(&self) -> Script {
+        match self {
+            Self::Acquire { .. } => Script::Acquire,
+            Self::Extend { .. } => Script::Extend,
+            Self::Raise { .. } => Script::Raise,
+            Self::Release { tells_time: false, .. } => Script::Release,
+            Self::Release { tells_time: true, .. } => Script::Settle,
+            Self::Inspect => Script::Inspect,
+            Self::Leave { .. } => Script::Leave,
+            Self::ReleaseAndLeave { .. } => Script::ReleaseAndLeave,
+            Self::Shared { .. } => Script::Shared,
+            Self::ReleaseShared { .. } => Script::ReleaseShared,
+        }
+    }
+
+    /// The index into `numbered` of `scripts/batch.lua`. A release is sent without one.
+    fn number(&self) -> Option<u64> {
+        match self {
+            Self::Acquire { .. } => Some(1),
+            Self::Extend { .. } => Some(2),
+            Self::Raise { .. } => Some(3),
+            Self::Release { .. } => None,
+            Self::Inspect => Some(4),
+            Self::Leave { .. } => Some(5),
+            Self::Shared { .. } => Some(6),
+            Self::ReleaseShared { .. } => Some(7),
+            Self::ReleaseAndLeave { .. } => Some(8),
+        }
+    }
+
+    /// The fencing counter that it asks for. A grant that does not name another one gives this one.
+    pub(crate) fn counter(&self) -> Option<u64> {
+        match self {
+            Self::Acquire { fence, .. } => fence.as_ref().map(|count| count.last),
+            Self::Extend { fence, .. } | Self::Shared { fence, .. } => fence.as_ref().map(|least| least.to),
+            Self::Raise { fence, .. } => Some(fence.to),
+            Self::Release { .. }
+            | Self::ReleaseShared { .. }
+            | Self::Inspect
+            | Self::Leave { .. }
+            | Self::ReleaseAndLeave { .. } => None,
+        }
+    }
+
+    /// The deadline of a vote. Nothing else differs between the nodes of a round.
+    pub(crate) fn deadline(&self) -> Option<u64> {
+        match self {
+            Self::Acquire { terms, .. }
+            | Self::Extend { terms, .. }
+            | Self::Raise { terms, .. }
+            | Self::Shared { terms, .. } => Some(terms.deadline),
+            _ => None,
+        }
+    }
+
+    /// Replaces the deadline, if it has one.
+    pub(crate) fn set_deadline(&mut self, deadline: u64) {
+        if let Self::Acquire { terms, .. }
+        | Self::Extend { terms, .. }
+        | Self::Raise { terms, .. }
+        | Self::Shared { terms, .. } = self
+        {
+            terms.deadline = deadline;
+        }
+    }
+
+    /// Passes each key of the operation on the name with this main key to `push`, in parts. Returns their number.
+    pub(crate) fn keys(&self, main: &[u8], mut push: impl FnMut(&[&[u8]])) -> usize {
+        if let Self::Release { .. }
+        | Self::ReleaseShared { .. }
+        | Self::Shared { action: Action::Extend | Action::Restore, fence: None, .. }
+        | Self::Extend { fence: None, .. }
+        | Self::Acquire { fence: None, queue: None, .. } = self
+        {
+            push(&[main]);
+            return 1;
+        }
+        let own = Siblings::of(main);
+        let other;
+        let all: &[&[&[u8]]] = match self {
+            Self::Acquire { queue: Some(Queued { other_key: Some(key), .. }), .. } => {
+                other = Siblings::of(key);
+                &[&[main], &own.counter(), &other.queue()]
+            }
+            Self::Acquire { queue: Some(_), .. }
+            | Self::Inspect
+            | Self::Shared { action: Action::Acquire, .. } => &[&[main], &own.counter(), &own.queue()],
+            Self::Leave { ticket } => &[&own.queue(), &own.overflow(), &[&own.left(ticket)]],
+            Self::ReleaseAndLeave { ticket, .. } => {
+                &[&[main], &own.queue(), &own.overflow(), &[&own.left(ticket)]]
+            }
+            _ => &[&[main], &own.counter()],
+        };
+        all.iter().for_each(|key| push(key));
+        all.len()
+    }
+
+    /// The call that runs it alone on this main key.
+    pub(crate) fn alone(&self, hash: &Str, key: &[u8], guard_keys: &[&'static str]) -> ScriptCall {
+        let mut keys = Vec::new();
+        self.keys(key, |key| keys.push(key.concat()));
+        keys.extend(guard_keys.iter().map(|key| key.as_bytes().to_vec()));
+        ScriptCall { packed: self.argument(), ..ScriptCall::new(hash, keys) }
+    }
+
+    /// Appends its entry in a batch. A release needs no more than its owner.
+    pub(crate) fn pack_entry(&self, key_count: usize, packed: &mut Packed) {
+        if let Self::Release { owner, .. } = self {
+            return packed.raw(&owner.hex());
+        }
+        if let Some(number) = self.number() {
+            packed.number(number);
+            packed.number(key_count as u64);
+        }
+        self.pack(packed);
+    }
+
+    /// Encodes an acquire with a counter as a row of a batch. Passes each of its two values to `push`, in parts.
+    pub(crate) fn pack_row(&self, details: &mut Packed, mut push: impl FnMut(&[&[u8]])) {
+        let Self::Acquire { terms, fence: Some(count), queue } = self else { return };
+        push(&[&terms.owner.hex()]);
+        with_counter_text(count.last, &terms.owner, count.description.as_ref(), push);
+        details.deadline(terms.deadline);
+        details.wide_number(count.last);
+        if let Some(queue) = queue {
+            details.short_text(queue.ticket.as_bytes());
+        }
+    }
+
+    /// Its argument when it is sent alone, without the call id.
+    pub(crate) fn argument(&self) -> Vec<u8> {
+        let mut packed = Packed::default();
+        self.pack(&mut packed);
+        packed.bytes().to_vec()
+    }
+
+    /// Appends `owner, ttl, deadline, keep, token_text, token, span`, and `ticket` or `restore`,
+    /// as far as it needs them.
+    pub(crate) fn pack(&self, packed: &mut Packed) {
+        match self {
+            Self::Acquire { terms, fence, queue } => {
+                packed.terms(terms);
+                if let Some(count) = fence {
+                    packed.counter(count.keep, count.last, terms, count.description.as_ref());
+                    packed.number(count.span);
+                } else if queue.is_some() {
+                    packed.nothing(4);
+                }
+                if let Some(queue) = queue {
+                    packed.short_text(queue.ticket.as_bytes());
+                }
+            }
+            Self::Extend { terms, fence, restore } => {
+                packed.terms(terms);
+                match fence {
+                    Some(least) => packed.counter(least.keep, least.to, terms, least.description.as_ref()),
+                    None => packed.nothing(3),
+                }
+                packed.nothing(1);
+                packed.boolean(*restore);
+            }
+            Self::Raise { terms, fence } => {
+                packed.terms(terms);
+                packed.counter(fence.keep, fence.to, terms, fence.description.as_ref());
+            }
+            Self::Shared { action, terms, fence, description, ticket } => {
+                packed.number(*action as u64);
+                packed.terms(terms);
+                match fence {
+                    Some(least) => packed.counter(least.keep, least.to, terms, None),
+                    None => packed.nothing(3),
+                }
+                match description.as_ref().map(stored_description) {
+                    Some(text) => packed.medium_text(text),
+                    None => packed.nothing(1),
+                }
+                if let Some(ticket) = ticket {
+                    packed.short_text(ticket.as_bytes());
+                }
+            }
+            Self::Release { owner, .. } | Self::ReleaseShared { owner } => packed.owner(owner),
+            Self::Leave { ticket } => packed.short_text(ticket.as_bytes()),
+            Self::ReleaseAndLeave { owner, ticket } => {
+                packed.owner(owner);
+                packed.short_text(ticket.as_bytes());
+            }
+            Self::Inspect => packed.nothing(1),
+        }
+    }
+}

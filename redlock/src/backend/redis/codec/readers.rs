@@ -1,0 +1,54 @@
+//! Shared locks. The main key has a header, and a line `owner end description` for each reader.
+//!
+//! The key stays a string that expires with its last reader, so the `SET NX` of any writer fails.
+
+use std::time::Duration;
+
+use crate::id::shortened;
+use crate::node::{Description, OwnerId, ReaderEntry};
+
+/// Clients without shared locks compare 64 bytes of a value, so they see one holder on all nodes.
+pub(crate) const HEADER: &[u8; 64] = b"#redlock:shared:1                                              \n";
+/// Every write copies all entries, so their descriptions are shorter than that of a writer.
+const MAX_DESCRIPTION_BYTES: usize = 200;
+
+/// The actions of `scripts/shared.lua`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Action {
+    Acquire,
+    Extend,
+    Restore,
+    Raise,
+    Revoke,
+}
+
+/// The bytes of a description in an entry. A line break would begin another entry.
+pub(crate) fn stored_description(description: &Description) -> impl ExactSizeIterator<Item = u8> {
+    let text = shortened(description.as_str(), MAX_DESCRIPTION_BYTES);
+    text.bytes().map(|byte| if byte == b'\n' { b' ' } else { byte })
+}
+
+/// The live entries of a main key. Skips malformed lines.
+///
+/// The key expires with its latest entry, in `ttl` milliseconds. That dates the entries even if a server with
+/// another clock has written them. `clock`, in the server's microseconds, counts only for a key without expiry.
+pub(crate) fn parse(main: &[u8], ttl: i64, clock: u64) -> Vec<ReaderEntry> {
+    let lines = main.strip_prefix(HEADER).unwrap_or_default().split(|&byte| byte == b'\n');
+    let entries: Vec<_> = lines.filter_map(parse_line).collect();
+    let now = match (entries.iter().map(|(_, ends, _)| *ends).max(), u64::try_from(ttl)) {
+        (Some(latest), Ok(ttl)) => latest.saturating_sub(ttl),
+        _ => clock / 1_000,
+    };
+    let live = entries.into_iter().filter_map(|(owner, ends, description)| {
+        let remaining = Duration::from_millis(ends.checked_sub(now)?);
+        Some(ReaderEntry::new(OwnerId::of_stored(owner), remaining, Description::from_stored(description)))
+    });
+    live.collect()
+}
+
+/// The owner, the end in milliseconds, and the description.
+fn parse_line(line: &[u8]) -> Option<(&[u8], u64, &[u8])> {
+    let mut fields = line.splitn(3, |&byte| byte == b' ');
+    let (owner, ends, description) = (fields.next()?, fields.next()?, fields.next()?);
+    Some((owner, str::from_utf8(ends).ok()?.parse().ok()?, description))
+}

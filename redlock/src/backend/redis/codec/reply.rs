@@ -1,0 +1,515 @@
+//! Reads the replies of the scripts, after their call id was removed. A server may send anything, and only an exact reply is a grant.
+
+use std::slice::from_ref;
+use std::sync::Arc;
+use std::time::Duration;
+
+use fred::interfaces::Resp3Frame;
+
+use super::counter_value::StoredHolder;
+use super::readers;
+use super::scripts::code;
+use crate::id::FencingToken;
+use crate::node::{Grant, Inspection, ReaderEntry, Refusal, RefusalReason, Reply, Ticket};
+
+/// Lua counts exactly up to here; no clock is beyond (year 2255).
+const LARGEST: u64 = 1 << 53;
+/// The clock in 2001. A server that says less in a bare number is not believed.
+const LEAST: i64 = 1_000_000_000_000_000;
+
+/// The values that a script has returned, in the form that all scripts share.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(crate) struct Returned {
+    code: i64,
+    /// The server's clock when the script ran, in microseconds, if the script has read it.
+    pub(crate) clock: Option<u64>,
+    /// A grant's fencing counter, or what PTTL said of the holder, if the script asked.
+    number: Option<i64>,
+    /// The fencing counter of an inspection.
+    counter: Option<i64>,
+    /// Boxed, because a success has none and is moved often.
+    details: Option<Box<Details>>,
+}
+
+/// The further content of a refusal or an inspection.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+struct Details {
+    /// The owner of the name, in an inspection or a refusal.
+    holder: Option<StoredHolder>,
+    /// The nearest earlier ticket, in a refusal by the wait queue.
+    ahead: Option<Ticket>,
+    /// The length of the wait queue, in an inspection.
+    waiters: u8,
+    /// The entries of a shared key, in an inspection.
+    readers: Option<Box<[ReaderEntry]>>,
+}
+
+/// A reply that no script of ours gives.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ProtocolError(pub(crate) &'static str);
+
+/// The reply to one operation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum ScriptReply {
+    Returned(Returned),
+    /// An error reply.
+    Refused(Arc<str>),
+    ProtocolError(ProtocolError),
+}
+
+impl ScriptReply {
+    /// Reads the reply to an operation that was sent alone.
+    pub(crate) fn of_one(frame: &Resp3Frame) -> Self {
+        match error(frame) {
+            Some(text) => Self::Refused(text.into()),
+            None => Returned::read(frame).map_or_else(Self::ProtocolError, Self::Returned),
+        }
+    }
+}
+
+/// The reply to a batch.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Batch {
+    /// The server's time, if the reply has one.
+    pub(crate) clock: Option<u64>,
+    /// The reply to each operation, in order.
+    pub(crate) each: Vec<ScriptReply>,
+}
+
+/// Reads the reply to a batch of `count` operations. If one value does not fit, or their number is wrong,
+/// the whole reply is a protocol error: nobody can tell which value belongs to which operation.
+pub(crate) fn of_batch(frame: &Resp3Frame, count: usize) -> Batch {
+    let all = |told| Batch { clock: None, each: vec![told; count] };
+    if let Some(text) = error(frame) {
+        return all(ScriptReply::Refused(text.into()));
+    }
+    let read = || {
+        let Resp3Frame::Array { data, .. } = frame else { return Err(ProtocolError("not an array")) };
+        if let [Resp3Frame::Number { data: code::ALL_DONE, .. }, time, done] = &data[..] {
+            let clock = clock(number(time)?)?.filter(|&clock| clock >= LEAST as u64);
+            if clock.is_none() || usize::try_from(number(done)?) != Ok(count) {
+                return Err(ProtocolError("a summary that does not fit the batch"));
+            }
+            let success =
+                |_| ScriptReply::Returned(Returned { code: code::DONE, clock, ..Returned::default() });
+            return Ok((0..count).map(success).collect());
+        }
+        let [Resp3Frame::Number { data: code::DONE, .. }, Resp3Frame::Array { data, .. }] = &data[..] else {
+            return Err(UNEXPECTED);
+        };
+        if data.len() != count {
+            return Err(ProtocolError("an array of another length than the batch"));
+        }
+        let mut each = Vec::with_capacity(count);
+        for frame in data {
+            each.push(in_batch(frame)?);
+        }
+        Ok(each)
+    };
+    match read() {
+        Ok(each) => {
+            let clock =
+                |told: &ScriptReply| if let ScriptReply::Returned(it) = told { it.clock } else { None };
+            Batch { clock: each.iter().find_map(clock), each }
+        }
+        Err(error) => all(ScriptReply::ProtocolError(error)),
+    }
+}
+
+/// An operation that has failed says why in a text.
+fn in_batch(frame: &Resp3Frame) -> Result<ScriptReply, ProtocolError> {
+    match frame {
+        Resp3Frame::BlobString { data, .. } => Ok(ScriptReply::Refused(String::from_utf8_lossy(data).into())),
+        _ => Returned::read(frame).map(ScriptReply::Returned),
+    }
+}
+
+/// Parses the server's time in a reply. Returns `None` if the script has not read the clock.
+fn clock(number: i64) -> Result<Option<u64>, ProtocolError> {
+    const NOT_READ: i64 = -1;
+    if number == NOT_READ {
+        return Ok(None);
+    }
+    let clock = u64::try_from(number).ok().filter(|clock| (1..LARGEST).contains(clock));
+    clock.map(Some).ok_or(ProtocolError("a clock out of range"))
+}
+
+impl Returned {
+    /// A number alone is a success.
+    pub(crate) fn read(frame: &Resp3Frame) -> Result<Self, ProtocolError> {
+        match frame {
+            // Other commands have small numbers for replies. None of them must ever be taken for a grant.
+            Resp3Frame::Number { data: 0..LEAST, .. } => Err(ProtocolError("an invalid timestamp")),
+            Resp3Frame::Number { data, .. } => {
+                Ok(Self { code: code::DONE, clock: clock(*data)?, ..Self::default() })
+            }
+            Resp3Frame::Array { data, .. } => match data.as_slice() {
+                [code, time, rest @ ..] => Self::with(number(code)?, clock(number(time)?)?, rest),
+                _ => Err(WRONG_LENGTH),
+            },
+            _ => Err(ProtocolError("neither a number nor an array")),
+        }
+    }
+
+    /// `rest` has up to two numbers. One text may follow a single number, and two texts may follow two
+    /// numbers. An inspection ends with the number of waiters, if there are any.
+    fn with(code: i64, clock: Option<u64>, rest: &[Resp3Frame]) -> Result<Self, ProtocolError> {
+        match (code, rest) {
+            (code::QUEUED, [left, ticket]) => {
+                let ahead = Ticket::from_bytes(bytes(ticket)?);
+                let details = Some(Box::new(Details { ahead, ..Details::default() }));
+                return Ok(Self { code, clock, number: Some(number(left)?), counter: None, details });
+            }
+            (code::MISSING, [_, _, waiters]) | (code::HELD, [_, _, _, _, waiters]) => {
+                let waiters = u8::try_from(number(waiters)?)
+                    .map_err(|_| ProtocolError("a number of waiters out of range"))?;
+                let mut returned = Self::with(code, clock, &rest[..rest.len() - 1])?;
+                returned.details.get_or_insert_default().waiters = waiters;
+                return Ok(returned);
+            }
+            _ => {}
+        }
+        let (numbers, holder) = match rest {
+            [number, Resp3Frame::BlobString { data, .. }] => {
+                (from_ref(number), Some(StoredHolder::of(data, b"")))
+            }
+            [] | [_] | [_, _] => (rest, None),
+            [_, _, main, auxiliary] => (rest, Some(StoredHolder::of(bytes(main)?, bytes(auxiliary)?))),
+            _ => return Err(WRONG_LENGTH),
+        };
+        let readers = match (rest, clock) {
+            ([ttl, _, main, _], Some(clock)) => {
+                Some(readers::parse(bytes(main)?, number(ttl)?, clock).into())
+            }
+            _ => None,
+        };
+        let optional = |index: usize| numbers.get(index).map(number).transpose();
+        Ok(Self {
+            code,
+            clock,
+            number: optional(0)?,
+            counter: optional(1)?,
+            details: holder.is_some().then(|| Box::new(Details { holder, readers, ..Details::default() })),
+        })
+    }
+
+    /// Whether the server's marker is not the one that the script was made for.
+    pub(crate) fn is_unmarked(&self) -> bool {
+        self.code == code::UNMARKED
+    }
+
+    /// For a look at the server: the bound of all fencing counters, if the server keeps a marker.
+    pub(crate) fn counter_bound(self) -> Result<Option<u64>, ProtocolError> {
+        match (self.code, self.number, self.counter) {
+            (code::DONE, None, None) => Ok(None),
+            (code::DONE, Some(counter_bound), None) => Ok(Some(token(counter_bound)?.get())),
+            _ => Err(UNEXPECTED),
+        }
+    }
+
+    /// Returns whether the marker was changed. The server refuses a change that comes too early.
+    pub(crate) fn marked(self) -> Result<bool, ProtocolError> {
+        match (self.code, self.number, self.counter) {
+            (code::DONE, None, None) => Ok(true),
+            (code::QUARANTINED, None, None) => Ok(false),
+            _ => Err(UNEXPECTED),
+        }
+    }
+
+    /// Decodes the reply to an acquire or an extension without a fence.
+    pub(crate) fn vote(self) -> Result<Reply, ProtocolError> {
+        match self.fenced_vote()? {
+            Reply::Granted(Grant { counter: Some(_), .. }) => Err(UNEXPECTED),
+            reply => Ok(reply),
+        }
+    }
+
+    /// For acquire, extend and raise with a fence. A grant without a counter gives the one that was asked for.
+    pub(crate) fn fenced_vote(self) -> Result<Reply, ProtocolError> {
+        if self.clock.is_none() {
+            return Err(UNEXPECTED);
+        }
+        let (reason, remaining) = match (self.code, self.number, self.counter) {
+            (code::DONE, None, None) => return Ok(Reply::Granted(Grant::default())),
+            (code::DONE, Some(counter), None) => {
+                return Ok(Reply::Granted(Grant::with_counter(token(counter)?.get())));
+            }
+            (code::HELD, Some(pttl), None) => (RefusalReason::Held, remaining(pttl)?),
+            (code::QUEUED, Some(left), None) => (RefusalReason::Queued, remaining(left)?),
+            (code::MISSING, None, None) => (RefusalReason::Missing, None),
+            (code::STALE, None, None) => (RefusalReason::Stale, None),
+            (code::EXHAUSTED, None, None) => (RefusalReason::Exhausted, None),
+            (code::QUARANTINED, Some(left), None) => (RefusalReason::Quarantined, remaining(left)?),
+            _ => return Err(UNEXPECTED),
+        };
+        let details = self.details.unwrap_or_default();
+        let owner = details.holder.map(|holder| holder.owner);
+        Ok(Reply::Refused(Refusal { owner, ahead: details.ahead, ..Refusal::new(reason, remaining) }))
+    }
+
+    /// For a waiter behind a full queue: the ticket that it must watch, or `None` if there is room.
+    pub(crate) fn ahead(self) -> Result<Option<Ticket>, ProtocolError> {
+        match (self.code, self.number, self.details) {
+            (code::DONE, None, None) => Ok(None),
+            (code::QUEUED, Some(_), Some(details)) => Ok(details.ahead),
+            _ => Err(UNEXPECTED),
+        }
+    }
+
+    /// Decodes the reply to a release: whether the owner had the name.
+    pub(crate) fn was_held(self) -> Result<bool, ProtocolError> {
+        match (self.code, self.number, self.counter) {
+            (code::DONE, None, None) => Ok(true),
+            (code::MISSING, None, None) => Ok(false),
+            _ => Err(UNEXPECTED),
+        }
+    }
+
+    pub(crate) fn inspection(self) -> Result<Inspection, ProtocolError> {
+        let counter = match self.counter {
+            Some(0) => None,
+            Some(counter) => Some(token(counter)?.get()),
+            None => return Err(UNEXPECTED),
+        };
+        let details = self.details.unwrap_or_default();
+        let inspection = match (self.code, self.number, details.holder) {
+            (code::HELD, Some(pttl), Some(StoredHolder { owner, description })) => {
+                Inspection::new(true, remaining(pttl)?).of_owner(owner, description)
+            }
+            (code::MISSING, Some(_), None) => Inspection::new(false, None),
+            _ => return Err(UNEXPECTED),
+        };
+        let readers = details.readers.unwrap_or_default().into();
+        Ok(Inspection { counter, waiters: details.waiters.into(), readers, ..inspection })
+    }
+}
+
+fn token(counter: i64) -> Result<FencingToken, ProtocolError> {
+    let token = u64::try_from(counter).ok().and_then(FencingToken::new);
+    token.ok_or(ProtocolError("a fencing counter out of range"))
+}
+
+const WRONG_LENGTH: ProtocolError = ProtocolError("an array of unexpected length");
+const UNEXPECTED: ProtocolError = ProtocolError("an unknown result code");
+
+/// The command TIME: seconds and microseconds. Redis sends strings, Dragonfly integers.
+pub(crate) fn time(frame: &Resp3Frame) -> Option<u64> {
+    let Resp3Frame::Array { data, .. } = frame else { return None };
+    let [seconds, micros] = data.as_slice() else { return None };
+    let parse = |part: &Resp3Frame| match part {
+        Resp3Frame::Number { data, .. } => u64::try_from(*data).ok(),
+        _ => text(part)?.parse().ok(),
+    };
+    let micros = parse(micros).filter(|&micros| micros < 1_000_000)?;
+    let total = parse(seconds)?.checked_mul(1_000_000)?.checked_add(micros)?;
+    Some(total).filter(|total| (1..LARGEST).contains(total))
+}
+
+/// The text of a string reply. An error reply gives `None`.
+pub(crate) fn text(frame: &Resp3Frame) -> Option<&str> {
+    match frame {
+        Resp3Frame::SimpleString { data, .. }
+        | Resp3Frame::BlobString { data, .. }
+        | Resp3Frame::VerbatimString { data, .. } => std::str::from_utf8(data).ok(),
+        _ => None,
+    }
+}
+
+/// A string of any bytes.
+fn bytes(frame: &Resp3Frame) -> Result<&[u8], ProtocolError> {
+    match frame {
+        Resp3Frame::BlobString { data, .. } => Ok(data),
+        _ => Err(ProtocolError("an element that is not a string")),
+    }
+}
+
+/// The value in a reply of a name and its value.
+pub(crate) fn second(frame: &Resp3Frame) -> Option<&str> {
+    match frame {
+        Resp3Frame::Array { data, .. } => data.get(1).and_then(text),
+        _ => None,
+    }
+}
+
+/// A list of strings. An item of another type becomes an empty string.
+pub(crate) fn texts(frame: &Resp3Frame) -> Option<Vec<&str>> {
+    let Resp3Frame::Array { data, .. } = frame else { return None };
+    Some(data.iter().map(|item| text(item).unwrap_or_default()).collect())
+}
+
+/// An error reply.
+#[inline]
+pub(crate) fn error(frame: &Resp3Frame) -> Option<String> {
+    match frame {
+        Resp3Frame::SimpleError { data, .. } => Some(data.to_string()),
+        Resp3Frame::BlobError { data, .. } => Some(String::from_utf8_lossy(data).into_owned()),
+        _ => None,
+    }
+}
+
+fn number(frame: &Resp3Frame) -> Result<i64, ProtocolError> {
+    match frame {
+        Resp3Frame::Number { data, .. } => Ok(*data),
+        _ => Err(ProtocolError("an element that is not an integer")),
+    }
+}
+
+/// -1 is a key without an end. -2 is a missing key, which nobody can hold.
+fn remaining(pttl: i64) -> Result<Option<Duration>, ProtocolError> {
+    match u64::try_from(pttl) {
+        Ok(millis) => Ok(Some(Duration::from_millis(millis))),
+        Err(_) if pttl == -1 => Ok(None),
+        Err(_) => Err(ProtocolError("a negative TTL")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::node::OwnerId;
+
+    fn int(data: i64) -> Resp3Frame {
+        Resp3Frame::Number { data, attributes: None }
+    }
+
+    fn array(data: Vec<Resp3Frame>) -> Resp3Frame {
+        Resp3Frame::Array { data, attributes: None }
+    }
+
+    fn ints(numbers: &[i64]) -> Resp3Frame {
+        array(numbers.iter().copied().map(int).collect())
+    }
+
+    fn string(data: &str) -> Resp3Frame {
+        Resp3Frame::BlobString { data: data.to_owned().into(), attributes: None }
+    }
+
+    const NOW: i64 = 1_700_000_000_000_000;
+
+    #[test]
+    fn script_replies_are_decoded() {
+        let vote = |numbers: &[i64]| Returned::read(&ints(numbers)).unwrap().vote().unwrap();
+        let refused = |reason, remaining| Reply::Refused(Refusal::new(reason, remaining));
+        assert_eq!(vote(&[0, NOW]), Reply::Granted(Grant::default()));
+        assert_eq!(Returned::read(&int(NOW)), Returned::read(&ints(&[0, NOW])));
+        let fenced = |numbers: &[i64]| Returned::read(&ints(numbers)).unwrap().fenced_vote();
+        assert_eq!(fenced(&[0, NOW, 7]), Ok(Reply::Granted(Grant::with_counter(7))));
+        assert!(Returned::read(&ints(&[0, NOW, 7])).unwrap().vote().is_err(), "nobody asked for a counter");
+        for counter in [0, -1, 1 << 53, i64::MAX] {
+            assert!(fenced(&[0, NOW, counter]).is_err(), "{counter}");
+        }
+        assert_eq!(vote(&[4, NOW]), refused(RefusalReason::Exhausted, None));
+        assert_eq!(vote(&[1, NOW, 7]), refused(RefusalReason::Held, Some(Duration::from_millis(7))));
+        assert_eq!(vote(&[1, NOW, -1]), refused(RefusalReason::Held, None));
+        let named = array(vec![int(1), int(NOW), int(7), string("0a")]);
+        let Ok(Reply::Refused(named)) = Returned::read(&named).unwrap().vote() else { panic!("a refusal") };
+        assert_eq!(
+            (named.remaining, named.owner),
+            (Some(Duration::from_millis(7)), Some(OwnerId::of_stored(b"0a")))
+        );
+        assert_eq!(vote(&[2, NOW]), refused(RefusalReason::Missing, None));
+        assert_eq!(vote(&[3, NOW]), refused(RefusalReason::Stale, None));
+        let numbers = [1, NOW, i64::MAX, 9].map(int);
+        let returned = |texts: [&[u8]; 2]| {
+            let texts =
+                texts.map(|text| Resp3Frame::BlobString { data: text.to_vec().into(), attributes: None });
+            Returned::read(&array(numbers.iter().cloned().chain(texts).collect())).unwrap()
+        };
+        let described = returned([b"0123456789", b"01234567 web-3 1 2"]).inspection().unwrap();
+        assert_eq!(described.description.unwrap().as_str(), "web-3 1 2");
+        let returned = returned([b"\xff", b""]);
+        assert_eq!(returned.clock, Some(1_700_000_000_000_000));
+        let inspection = returned.inspection().unwrap();
+        assert!(inspection.held && inspection.counter == Some(9));
+    }
+
+    #[test]
+    fn only_a_release_may_leave_the_clock_unread() {
+        for (frame, was_held) in [(int(-1), true), (ints(&[2, -1]), false)] {
+            let returned = Returned::read(&frame).unwrap();
+            assert_eq!((returned.clock, returned.clone().was_held()), (None, Ok(was_held)));
+            assert!(returned.clone().vote().is_err() && returned.fenced_vote().is_err());
+        }
+    }
+
+    #[test]
+    fn small_number_is_no_grant() {
+        for number in [0, 1, 12_345, 1_700_000_000, 1 << 53, i64::MAX, -2, i64::MIN] {
+            assert!(Returned::read(&int(number)).is_err(), "{number}");
+        }
+    }
+
+    #[test]
+    fn server_time_is_parsed_exactly_or_rejected() {
+        assert_eq!(time(&array(vec![string("1700000000"), string("5")])), Some(1_700_000_000_000_005));
+        for (seconds, micros) in
+            [("-1", "0"), ("1", "1000000"), ("18446744073709551615", "0"), ("", "0"), ("0", "0")]
+        {
+            assert_eq!(time(&array(vec![string(seconds), string(micros)])), None, "{seconds} {micros}");
+        }
+        assert_eq!(time(&ints(&[1, 2])), Some(1_000_002));
+        assert_eq!(time(&string("1")), None);
+    }
+
+    #[test]
+    fn batch_reply_is_all_or_nothing() {
+        let read = |frames: Vec<Resp3Frame>, count| of_batch(&array(vec![int(0), array(frames)]), count);
+        let told = read(vec![int(NOW), ints(&[0, NOW, 7]), ints(&[1, NOW, 5]), string("WRONGTYPE x")], 4);
+        assert_eq!(told.clock, u64::try_from(NOW).ok());
+        let returned = |numbers: &[i64]| ScriptReply::Returned(Returned::read(&ints(numbers)).unwrap());
+        let refused = ScriptReply::Refused("WRONGTYPE x".into());
+        assert_eq!(told.each, [returned(&[0, NOW]), returned(&[0, NOW, 7]), returned(&[1, NOW, 5]), refused]);
+        assert_eq!(of_batch(&ints(&[8, NOW, 2]), 2), read(vec![int(NOW), int(NOW)], 2));
+        let summaries = [([8, NOW, 2], 3), ([8, -1, 2], 2), ([8, 1, 2], 2), ([0, NOW, 2], 2)];
+        let summaries = summaries.map(|(summary, count)| (of_batch(&ints(&summary), count), count));
+        let lists = [
+            (vec![], 1),
+            (vec![int(NOW), int(NOW)], 1),
+            (vec![int(0)], 1),
+            (vec![int(NOW), int(-2)], 2),
+            (vec![int(NOW), Resp3Frame::Null], 2),
+            (vec![int(NOW), array(vec![])], 2),
+            (vec![int(NOW), ints(&[1, NOW, 2, 3, 4, 5])], 2),
+            (vec![int(NOW), array(vec![string("1"), int(NOW)])], 2),
+        ];
+        for (told, count) in lists.map(|(odd, count)| (read(odd, count), count)).into_iter().chain(summaries)
+        {
+            assert!(told.clock.is_none() && told.each.len() == count);
+            assert!(told.each.iter().all(|told| matches!(told, ScriptReply::ProtocolError(_))), "{told:?}");
+        }
+        let error = Resp3Frame::SimpleError { data: "NOSCRIPT x".into(), attributes: None };
+        assert_eq!(of_batch(&error, 2).each, vec![ScriptReply::Refused("NOSCRIPT x".into()); 2]);
+    }
+
+    fn frame() -> impl Strategy<Value = Resp3Frame> {
+        let number = prop_oneof![0..5_i64, Just(NOW), Just(-1), Just(i64::MIN), Just(i64::MAX), any::<i64>()];
+        let leaf = prop_oneof![
+            8 => number.prop_map(int),
+            1 => "[0-9a-z-]{0,6}".prop_map(|text| string(&text)),
+            1 => Just(Resp3Frame::Null),
+            1 => "[A-Z ]{0,9}".prop_map(|text| Resp3Frame::SimpleError { data: text.into(), attributes: None }),
+        ];
+        leaf.prop_recursive(2, 16, 4, |inner| vec(inner, 0..5).prop_map(array))
+    }
+
+    proptest! {
+        #[test]
+        fn only_exact_reply_grants(frame in frame()) {
+            let reply = Returned::read(&frame).and_then(Returned::vote);
+            let _ = Returned::read(&frame).and_then(Returned::fenced_vote);
+            let exact = match &frame {
+                Resp3Frame::Number { data, .. } => (LEAST..1 << 53).contains(data),
+                Resp3Frame::Array { data, .. } => matches!(data.as_slice(),
+                    [Resp3Frame::Number { data: 0, .. }, Resp3Frame::Number { data: 1..0x20_0000_0000_0000, .. }]),
+                _ => false,
+            };
+            prop_assert_eq!(matches!(reply, Ok(Reply::Granted(_))), exact);
+            let _ = Returned::read(&frame).and_then(Returned::was_held);
+            let _ = Returned::read(&frame).and_then(Returned::inspection);
+            let _ = time(&frame);
+        }
+    }
+}

@@ -1,0 +1,493 @@
+//! The Lua that runs on the server: one script per operation, and one that runs many of them ([`Script::Batch`]).
+//!
+//! Each script is one file in `scripts/`. Shared constants and functions are in `scripts/lib/`; see [`assemble`].
+//! A batch calls the same files as functions, which replace its line `-- include: operations`.
+//! `scripts/acquire.snapshot` shows a script as the server gets it.
+//!
+//! The scripts must behave alike in Lua 5.1 (Redis, Valkey) and 5.4 (Dragonfly). In 5.4, `math.min` and `math.max`
+//! convert no strings, `unpack` is `table.unpack`, and `/` gives a float, which no reply may contain. The test
+//! `hosting::lua` runs every line in both versions, so a new line needs a request there that reaches it.
+//!
+//! Every call declares all keys that its script may touch. The keys of the restart guard come last.
+//!
+//! The first argument is packed, and begins with the [call id](super::call_id) and a recent time of the server, the *base*.
+//! A success replies with the id plus the microseconds since the base. Any other reply is `{id + code, clock}` with up
+//! to five values behind, as [`super::reply`] reads them. A script that fails leaves nothing behind: it reads before it
+//! writes, or restores what it has changed. Redis lets a script that has written finish whatever the memory limit
+//! says.
+//!
+//! The first line contains the server's `run_id`, and scripts are called only by their hash (EVALSHA, never
+//! EVAL). So another process behind the same address replies NOSCRIPT, instead of granting a lock that its
+//! predecessor had given away.
+//!
+//! With the restart guard the scripts that grant or prolong also contain the expected marker. They do nothing
+//! if the server has another one.
+
+mod assemble;
+
+use std::sync::OnceLock;
+
+use fred::bytes_utils::Str;
+
+use super::readers::{self, Action};
+use super::{call_id, keys};
+use crate::backend::common::marker_text::{self, MarkerState};
+use crate::node::{Marker, QueuePlace, ReaderEntry, Ticket};
+use crate::protections::Protections;
+use assemble::Constants;
+
+/// Encloses the name of a constant in a template.
+const PLACEHOLDER: char = '\0';
+
+/// The marker that the scripts of one connection expect on the server.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Guard<'a> {
+    /// Nothing: the restart guard is off.
+    Off,
+    /// The server has no marker of its present memory, but this text. It grants nothing.
+    Unmarked { stored: &'a str },
+    /// The server has this marker. Without a floor for counters it grants nothing new.
+    Marked { text: &'a str, marker: &'a Marker },
+}
+
+/// The operations, in the order in which their scripts are loaded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Script {
+    Acquire,
+    Extend,
+    Raise,
+    Release,
+    Inspect,
+    Look,
+    Mark,
+    /// Many operations on names in one call.
+    Batch,
+    /// A release that also tells the time.
+    Settle,
+    /// Removes a ticket from a wait queue.
+    Leave,
+    /// Any request of a reader but its release.
+    Shared,
+    ReleaseShared,
+    /// The release of a holder that has an entry in the wait queue.
+    ReleaseAndLeave,
+    /// Lists a ticket behind a full wait queue.
+    Overflow,
+    /// Reads or writes a period record.
+    Period,
+    /// Loaded when somebody revokes, and not before.
+    Revoke,
+}
+
+/// The first element of a script's reply.
+pub(crate) mod code {
+    /// A success. In the reply to a batch, the array of the operations' replies follows.
+    pub(crate) const DONE: i64 = 0;
+    pub(crate) const HELD: i64 = 1;
+    pub(crate) const MISSING: i64 = 2;
+    pub(crate) const STALE: i64 = 3;
+    pub(crate) const EXHAUSTED: i64 = 4;
+    pub(crate) const QUARANTINED: i64 = 5;
+    pub(crate) const UNMARKED: i64 = 6;
+    pub(crate) const QUEUED: i64 = 7;
+    /// Every operation of a batch was a plain success. Their number follows the clock.
+    pub(crate) const ALL_DONE: i64 = 8;
+}
+
+/// The kind of consecutive operations in a batch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Run {
+    /// Acquires with the settings of the batch.
+    Rows,
+    Releases,
+    /// Any other operations.
+    Entries,
+}
+
+impl Script {
+    /// The scripts that every connection loads.
+    pub(crate) const ALL: [Self; 15] = [
+        Self::Acquire,
+        Self::Extend,
+        Self::Raise,
+        Self::Release,
+        Self::Inspect,
+        Self::Look,
+        Self::Mark,
+        Self::Batch,
+        Self::Settle,
+        Self::Leave,
+        Self::Shared,
+        Self::ReleaseShared,
+        Self::ReleaseAndLeave,
+        Self::Overflow,
+        Self::Period,
+    ];
+
+    /// The scripts that a batch contains as functions.
+    const BATCHED: [Self; 9] = [
+        Self::Acquire,
+        Self::Extend,
+        Self::Raise,
+        Self::Release,
+        Self::Inspect,
+        Self::Leave,
+        Self::Shared,
+        Self::ReleaseShared,
+        Self::ReleaseAndLeave,
+    ];
+
+    /// The name in errors, and of the function in a batch.
+    pub(crate) fn name(self) -> &'static str {
+        match self {
+            Self::Acquire => "acquire",
+            Self::Extend => "extend",
+            Self::Raise => "raise",
+            Self::Release | Self::Settle => "release",
+            Self::Inspect => "inspect",
+            Self::Leave => "leave",
+            Self::Shared => "shared",
+            Self::ReleaseShared => "release_shared",
+            Self::ReleaseAndLeave => "release_and_leave",
+            Self::Overflow => "a wait behind a full queue",
+            Self::Period => "a period request",
+            Self::Look => "a read of the marker",
+            Self::Mark => "a change of the marker",
+            Self::Batch => "a batch",
+            Self::Revoke => "a revocation",
+        }
+    }
+
+    fn file(self) -> &'static str {
+        match self {
+            Self::Acquire => include_str!("scripts/acquire.lua"),
+            Self::Extend => include_str!("scripts/extend.lua"),
+            Self::Raise => include_str!("scripts/raise.lua"),
+            Self::Release | Self::Settle => include_str!("scripts/release.lua"),
+            Self::Inspect => include_str!("scripts/inspect.lua"),
+            Self::Leave => include_str!("scripts/leave.lua"),
+            Self::Shared => include_str!("scripts/shared.lua"),
+            Self::ReleaseShared => include_str!("scripts/release_shared.lua"),
+            Self::ReleaseAndLeave => include_str!("scripts/release_and_leave.lua"),
+            Self::Overflow => include_str!("scripts/overflow.lua"),
+            Self::Period => include_str!("scripts/period.lua"),
+            Self::Look => include_str!("scripts/look.lua"),
+            Self::Mark => include_str!("scripts/mark.lua"),
+            Self::Batch => include_str!("scripts/batch.lua"),
+            Self::Revoke => include_str!("scripts/revoke.lua"),
+        }
+    }
+
+    /// The Lua statements that set the parameters of the file, and `id`, `base` and `success`. The keys come first.
+    /// `KEYS[2]` is the counter's key only if the operation has a counter, and `KEYS[3]` the queue's only if it has a ticket.
+    fn declarations(self) -> String {
+        let parameters: Vec<_> = self.parts().0.split(", ").filter(|name| !name.is_empty()).collect();
+        let key_count = match self {
+            Self::Batch => return format!("local {} = KEYS, ARGV\n", parameters.join(", ")),
+            Self::Look => 0,
+            Self::Release | Self::Settle | Self::Period => 1,
+            Self::Extend | Self::Raise | Self::Revoke | Self::ReleaseShared | Self::Overflow | Self::Mark => {
+                2
+            }
+            Self::Acquire | Self::Shared | Self::Leave | Self::Inspect => 3,
+            Self::ReleaseAndLeave => 4,
+        };
+        let (keys, values) = parameters.split_at(key_count.min(parameters.len()));
+        // Stored texts can be too long to be packed.
+        let (packed, texts) =
+            if matches!(self, Self::Mark | Self::Period) { (&[][..], values) } else { (values, &[][..]) };
+        let mut lua =
+            format!("local {} = cmsgpack.unpack(ARGV[1])\n", [&["id", "base"], packed].concat().join(", "));
+        for (names, table, first) in [(keys, "KEYS", 1), (texts, "ARGV", 2)] {
+            for (name, index) in names.iter().zip(first..) {
+                lua += &format!("local {name} = {table}[{index}]\n");
+            }
+        }
+        lua + if self.reads_clock() {
+            include_str!("scripts/lib/success.lua")
+        } else {
+            "local success = id\n"
+        }
+    }
+
+    /// Reading the clock would cost as much as the rest of a release.
+    fn reads_clock(self) -> bool {
+        !matches!(self, Self::Release | Self::Leave | Self::ReleaseAndLeave | Self::Period)
+    }
+
+    /// The script for one server process.
+    pub(crate) fn render(self, run_id: &str, guard: Guard<'_>, protections: &Protections) -> String {
+        // Assembling costs more than the rest of a connection, so all connections share the result.
+        static TEMPLATES: [OnceLock<String>; Script::ALL.len()] =
+            [const { OnceLock::new() }; Script::ALL.len()];
+        let template = match TEMPLATES.get(self as usize).filter(|_| *protections == Protections::default()) {
+            Some(cached) => cached.get_or_init(|| self.template(protections)),
+            None => &self.template(protections),
+        };
+        let values = guard.constants();
+        let mut text = format!("-- redlock {run_id}\n");
+        for part in template.split(PLACEHOLDER) {
+            text.push_str(values.iter().find(|(name, _)| *name == part).map_or(part, |(_, value)| value));
+        }
+        text
+    }
+
+    /// The script with placeholders for the constants of a [`Guard`].
+    fn template(self, protections: &Protections) -> String {
+        let placeholder = |(name, _)| (name, format!("{PLACEHOLDER}{name}{PLACEHOLDER}"));
+        let mut constants = assemble::lua_constants();
+        constants.extend(rust_constants().into_iter().chain(Guard::Off.constants().map(placeholder)));
+        let mut script = String::new();
+        assemble::append(&mut script, &self.source(), &constants, protections);
+        script
+    }
+
+    /// The files of the script, concatenated.
+    fn source(self) -> String {
+        const CLOCK: &str = include_str!("scripts/lib/clock.lua");
+        const MARKER: &str = include_str!("scripts/lib/marker.lua");
+        let mut source = "local call = redis.call\n".to_owned();
+        source += if self.reads_clock() { CLOCK } else { "local now = -1\n" };
+        if let Self::Acquire | Self::Extend | Self::Raise | Self::Shared | Self::Revoke | Self::Batch = self {
+            source += MARKER;
+        }
+        let operations: &[Self] = match self {
+            Self::Batch => &Self::BATCHED,
+            Self::ReleaseAndLeave => &[Self::Release, Self::Leave],
+            _ => &[],
+        };
+        let mut functions = String::new();
+        for operation in operations {
+            let (parameters, body) = operation.parts();
+            functions.extend(["local function ", operation.name(), "(", parameters, ")", body, "end\n"]);
+        }
+        source + &self.declarations() + &self.parts().1.replacen("-- include: operations", &functions, 1)
+    }
+
+    /// Splits the file at its first statement, `local a, b = ...`, into the parameters and the body.
+    fn parts(self) -> (&'static str, &'static str) {
+        let code = self.file().split_once("\nlocal ").and_then(|(_, code)| code.split_once(" = ..."));
+        code.unwrap_or(("", self.file()))
+    }
+}
+
+impl<'a> Guard<'a> {
+    pub(crate) fn of(marker: &'a MarkerState<String>) -> Self {
+        match marker {
+            MarkerState::Unguarded => Self::Off,
+            MarkerState::Unmarked { stored, .. } => Self::Unmarked { stored },
+            MarkerState::Marked { stored, text } => Self::Marked { text: stored, marker: &text.marker },
+        }
+    }
+
+    /// The constants that describe the server's marker.
+    fn constants(self) -> [(&'static str, String); 5] {
+        // No text under the marker's key is equal to a number.
+        const NONE: &str = "0";
+        let (expected, stored, marker) = match self {
+            Self::Off => ("nil".to_owned(), "nil".to_owned(), None),
+            Self::Unmarked { stored } if marker_text::is_plain(stored) => {
+                (NONE.to_owned(), quoted(stored), None)
+            }
+            Self::Unmarked { .. } => (NONE.to_owned(), NONE.to_owned(), None),
+            Self::Marked { text, marker } => (quoted(text), quoted(text), Some(marker)),
+        };
+        let floor = marker.map_or(Some(0), |marker| marker.floor);
+        let end = marker.map_or(0, |marker| marker.until);
+        let admission = marker.and_then(Marker::latest_admission).unwrap_or(0);
+        [
+            // The marker with which the server grants. Without the restart guard there is none.
+            ("MARKER", expected),
+            // The value of the marker's key when the connection was set up.
+            ("STORED", stored),
+            // Where fencing counters begin. There is none in quarantine.
+            ("FLOOR", floor.map_or_else(|| "nil".to_owned(), |floor| floor.to_string())),
+            ("QUARANTINE_END", end.to_string()),
+            ("LATEST_ADMISSION", admission.to_string()),
+        ]
+    }
+}
+
+/// The constants that the scripts share with the Rust code.
+fn rust_constants() -> Constants {
+    let with_id = |code| format!("id + {code}");
+    vec![
+        ("ID_STEP", call_id::STEP.to_string()),
+        ("MARKER_KEY", quoted(keys::MARKER)),
+        ("TOP_KEY", quoted(keys::TOP)),
+        ("DONE", with_id(code::DONE)),
+        ("HELD", with_id(code::HELD)),
+        ("MISSING", with_id(code::MISSING)),
+        ("STALE", with_id(code::STALE)),
+        ("EXHAUSTED", with_id(code::EXHAUSTED)),
+        ("QUARANTINED", with_id(code::QUARANTINED)),
+        ("QUEUED", with_id(code::QUEUED)),
+        ("ALL_DONE", code::ALL_DONE.to_string()),
+        ("RUN_OF_ROWS", (Run::Rows as u8).to_string()),
+        ("RUN_OF_RELEASES", (Run::Releases as u8).to_string()),
+        ("TICKET_LENGTH", Ticket::BYTES.to_string()),
+        ("MAX_ENTRIES", QueuePlace::MAX_ENTRIES.to_string()),
+        ("LEAD", QueuePlace::LEAD.to_string()),
+        ("MAX_OVERFLOW", QueuePlace::MAX_OVERFLOW.to_string()),
+        ("MAX_ENTRY_MILLIS", QueuePlace::MAX_LIFETIME.as_millis().to_string()),
+        ("UNMARKED", with_id(code::UNMARKED)),
+        ("SHARED_HEADER", quoted(&readers::HEADER.escape_ascii().to_string())),
+        ("SHARED_HEADER_LENGTH", readers::HEADER.len().to_string()),
+        ("MAX_READERS", ReaderEntry::MAX_PER_NAME.to_string()),
+        ("ACQUIRE", (Action::Acquire as u8).to_string()),
+        ("EXTEND", (Action::Extend as u8).to_string()),
+        ("RESTORE", (Action::Restore as u8).to_string()),
+        ("RAISE", (Action::Raise as u8).to_string()),
+        ("REVOKE", (Action::Revoke as u8).to_string()),
+    ]
+}
+
+fn quoted(text: &str) -> String {
+    format!("'{text}'")
+}
+
+/// The hashes under which one server process knows the scripts.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Hashes {
+    hashes: [Str; Script::ALL.len()],
+    /// The hash of `sign.lua`.
+    pub(crate) sign: Str,
+    /// The hash of `echo.lua`.
+    pub(crate) echo: Str,
+    is_guarded: bool,
+}
+
+impl Hashes {
+    pub(crate) fn new(hashes: [Str; Script::ALL.len()], [sign, echo]: [Str; 2], is_guarded: bool) -> Self {
+        Self { hashes, sign, echo, is_guarded }
+    }
+
+    pub(crate) fn of(&self, script: Script) -> &Str {
+        &self.hashes[script as usize]
+    }
+
+    /// The keys of the restart guard that a call of `script` declares, after the keys of its names.
+    pub(crate) fn guard_keys(&self, script: Script) -> &'static [&'static str] {
+        match script {
+            Script::Release
+            | Script::Settle
+            | Script::Leave
+            | Script::ReleaseShared
+            | Script::ReleaseAndLeave => &[],
+            _ if self.is_guarded => &[keys::MARKER, keys::TOP],
+            _ => &[],
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn render(script: Script, protections: &Protections) -> String {
+        script.render("a", Guard::Off, protections)
+    }
+
+    /// The process `run1` is admitted, and its floor is 1700000000000077.
+    #[test]
+    fn acquire_matches_its_snapshot() {
+        let text = "1 0000000000000abc 000000000000feed 1 3 2 30000 1700000000000000 1700000030302000 \
+                    1700000000000077 a run1 repl1";
+        let marker = &marker_text::parse(text).unwrap().marker;
+        let script = Script::Acquire.render("run1", Guard::Marked { text, marker }, &Protections::default());
+        // The snapshot is indented for its readers.
+        let snapshot = include_str!("scripts/acquire.snapshot").lines().map(str::trim);
+        assert!(snapshot.eq(script.lines()), "scripts/acquire.snapshot differs from:\n{script}");
+    }
+
+    #[test]
+    fn another_process_has_other_scripts() {
+        for script in Script::ALL {
+            let [one, other] =
+                ["a", "b"].map(|run_id| script.render(run_id, Guard::Off, &Default::default()));
+            assert_ne!(one, other);
+            assert!(one.lines().skip(1).eq(other.lines().skip(1)));
+        }
+    }
+
+    #[test]
+    fn hashes_are_found_under_the_script_they_belong_to() {
+        let hashes =
+            Hashes::new(Script::ALL.map(|script| format!("{script:?}").into()), Default::default(), false);
+        for script in Script::ALL {
+            assert_eq!(&hashes.of(script)[..], format!("{script:?}"));
+        }
+    }
+
+    #[test]
+    fn every_constant_is_defined() {
+        for script in Script::ALL.into_iter().chain([Script::Revoke]) {
+            let text = render(script, &Protections::default());
+            let outside_strings = text.split('\'').step_by(2);
+            for word in outside_strings.flat_map(|code| code.split(assemble::is_separator)) {
+                let is_constant = word.starts_with(|first: char| first.is_ascii_uppercase());
+                let is_built_in = ["KEYS", "ARGV", "REPL_ALL", "REPL_NONE"].contains(&word);
+                assert!(!is_constant || is_built_in, "{script:?}: {word}");
+            }
+        }
+    }
+
+    #[test]
+    fn functions_are_included_before_use() {
+        let batch = render(Script::Batch, &Protections::default());
+        let definitions =
+            batch.lines().filter_map(|line| line.strip_prefix("local function ")?.split_once('('));
+        let names: Vec<_> = definitions.map(|(name, _)| name).collect();
+        for script in Script::ALL.into_iter().chain([Script::Revoke]) {
+            let text = render(script, &Protections::default());
+            for name in &names {
+                if let Some((before, _)) = text.split_once(&format!("{name}(")) {
+                    assert!(before.ends_with("local function "), "{script:?}: {name}");
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn free_cycle_creates_no_function() {
+        let acquire = render(Script::Acquire, &Protections::default());
+        let (fast_path, _) = acquire.split_once("local function held").unwrap();
+        assert!(!fast_path.contains("function") && fast_path.contains("'NX'"), "{acquire}");
+        assert!(!render(Script::Release, &Protections::default()).contains("function"));
+    }
+
+    #[test]
+    fn a_batch_reads_clock_and_marker_once() {
+        let batch = render(Script::Batch, &Protections::default());
+        // Only a shared key that may have moved to another clock reads the time again.
+        assert_eq!(["local time =", "local marker ="].map(|text| batch.matches(text).count()), [1, 1]);
+    }
+
+    /// A safeguard is a line of its own, so its absence changes nothing else.
+    #[cfg(feature = "testing")]
+    #[test]
+    fn disabled_safeguard_is_left_out() {
+        let mut safeguards: Vec<&str> = Script::ALL
+            .map(Script::file)
+            .into_iter()
+            .chain([
+                Script::Revoke.file(),
+                include_str!("scripts/lib/holder.lua"),
+                include_str!("scripts/lib/readers.lua"),
+            ])
+            .flat_map(str::lines)
+            .filter_map(|line| Some(line.split_once(assemble::SAFEGUARD)?.1))
+            .collect();
+        safeguards.sort_unstable();
+        safeguards.dedup();
+        assert_eq!(safeguards.len(), 12);
+        for safeguard in safeguards {
+            let without = Protections::without(safeguard).unwrap();
+            let [all, fewer] = [Protections::default(), without].map(|protections| {
+                let scripts = Script::ALL.into_iter().chain([Script::Revoke]);
+                scripts.map(|script| render(script, &protections).lines().count()).sum::<usize>()
+            });
+            assert!(fewer < all, "{safeguard}");
+        }
+    }
+}

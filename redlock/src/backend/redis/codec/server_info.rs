@@ -1,0 +1,275 @@
+//! A server's identity (INFO), and whether it can be a node.
+//!
+//! `redis_version` of Valkey is the version of Redis that it is compatible with. Its own version and mode
+//! have fields of their own.
+
+use std::time::Duration;
+
+use crate::backend::common::failure::Failure;
+use crate::node::{Identity, Incarnation, NodeErrorKind};
+
+/// The oldest version that is accepted.
+const OLDEST: (u32, u32) = (6, 0);
+
+/// Stands for an id that the server does not report.
+const NO_ID: &str = "";
+
+/// Servers that speak the protocol but cannot keep a lock: a field of their INFO, and the reason.
+const UNSUPPORTED: [(&str, &str); 2] = [
+    ("garnet_version", "Garnet, whose scripts are not atomic by default, so two clients could get one lock"),
+    (
+        "kvrocks_version",
+        "Kvrocks, which reports no process id and is not known to run the lock's scripts correctly",
+    ),
+];
+
+/// A server that can be a node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Server {
+    pub(crate) run_id: String,
+    /// The version of Redis, or of Valkey itself.
+    pub(crate) version: String,
+    /// The version of Redis that it is compatible with.
+    pub(crate) compatible: String,
+    /// The id of the data's history (`master_replid`). It changes when the server has been a replica.
+    pub(crate) history: String,
+    /// The server was a replica, and has the data of its former master.
+    pub(crate) was_promoted: bool,
+    /// The server is a member of a Cluster.
+    is_member: bool,
+    /// For how long the process has been running, as it says itself.
+    pub(crate) uptime: Duration,
+}
+
+impl Server {
+    /// Reads the sections `server` and `replication`.
+    pub(crate) fn judge(server: &str, replication: &str) -> Result<Self, Failure> {
+        if let Some((_, why)) = UNSUPPORTED.iter().find(|(name, _)| field(server, name).is_some()) {
+            return Err(unsupported(format!("the server is {why}; use Redis or Valkey")));
+        }
+        let mode = field(server, "server_mode").or(field(server, "redis_mode"));
+        if mode == Some("sentinel") {
+            return Err(unsupported(
+                "the server is a Sentinel, which stores no locks; give masterName and addrs in \
+                 [lock.redis] (RedisConfig::sentinel), or the address of a master",
+            ));
+        }
+        let compatible = field(server, "redis_version").ok_or_else(|| missing("redis_version"))?;
+        if !is_at_least(compatible, OLDEST) {
+            let detail = format!("the server is version {compatible}; 6.0 or later is needed");
+            return Err(unsupported(detail));
+        }
+        let run_id = id(server, "run_id")?;
+        match field(replication, "role") {
+            Some("master") => {
+                let uptime = field(server, "uptime_in_seconds").and_then(|seconds| seconds.parse().ok());
+                let previous = field(replication, "master_replid2").unwrap_or_default();
+                Ok(Self {
+                    run_id,
+                    version: version(server).unwrap_or(compatible).to_owned(),
+                    history: id(replication, "master_replid")?,
+                    is_member: mode == Some("cluster"),
+                    compatible: compatible.to_owned(),
+                    was_promoted: previous.bytes().any(|byte| byte != b'0'),
+                    uptime: Duration::from_secs(uptime.unwrap_or(0)),
+                })
+            }
+            Some(role @ ("slave" | "replica")) => {
+                let master = match (field(replication, "master_host"), field(replication, "master_port")) {
+                    (Some(host), Some(port)) => format!(" of {host}:{port}"),
+                    _ => String::new(),
+                };
+                let detail =
+                    format!("the server is a replica{master} (role:{role}); a lock node must be a master");
+                Err(Failure::new(NodeErrorKind::ReadOnly, detail))
+            }
+            Some("active-replica") => Err(unsupported(
+                "the server is an active replica of KeyDB (role:active-replica), so another master could \
+                 grant the same lock; set active-replica no",
+            )),
+            _ => Err(missing("role")),
+        }
+    }
+
+    /// The field of INFO with an id that the server does not report, if there is one.
+    pub(crate) fn missing_id(&self) -> Option<&'static str> {
+        let ids = [("run_id", &self.run_id), ("master_replid", &self.history)];
+        ids.into_iter().find(|(_, id)| *id == NO_ID).map(|(field, _)| field)
+    }
+
+    /// Fails unless the server reports the ids that a marker contains.
+    pub(crate) fn require_ids(&self) -> Result<(), Failure> {
+        let Some(field) = self.missing_id() else { return Ok(()) };
+        Err(unsupported(format!(
+            "the server's INFO has no {field}, so the restart guard cannot detect a restart or failover; if \
+             a lock may be granted twice then, use it as the only node with restartGuard = false"
+        )))
+    }
+
+    /// Whether one script may touch the keys of several locks. A server without ids may be a sharding proxy.
+    pub(crate) fn accepts_batches(&self) -> bool {
+        !self.is_member && self.missing_id().is_none()
+    }
+
+    /// Whether it is the same process with the same data, as far as its ids show.
+    pub(crate) fn is_same(&self, other: &Self) -> bool {
+        self.run_id == other.run_id && self.history == other.history
+    }
+
+    /// Whether this section `server` of an INFO comes from the same process.
+    pub(crate) fn is_described_by(&self, info: &str) -> bool {
+        field(info, "run_id").unwrap_or(NO_ID) == self.run_id
+    }
+
+    /// Adapts a script to this process. From Redis 7.0 on it stays as it is.
+    ///
+    /// Behind a proxy a client can stay connected while another process takes over. Usually that process does
+    /// not know the scripts. Before Redis 7.0 it may know them, because they were handed on. So there a script
+    /// refuses to run in any other process.
+    pub(crate) fn bind(&self, script: String) -> String {
+        let mut prelude = String::from("\n");
+        // Services without ids hide their failovers anyway, and forbid INFO in scripts.
+        if !is_at_least(&self.compatible, (7, 0)) && self.missing_id().is_none() {
+            prelude += &format!(
+                "if not string.find(redis.call('INFO','server'),'run_id:{}',1,true) then \
+                 return redis.error_reply('NOSCRIPT The script is for another process') end\n",
+                self.run_id
+            );
+        }
+        // SET has the options PXAT and GET since Redis 6.2.
+        if !is_at_least(&self.compatible, (6, 2)) {
+            prelude += include_str!("scripts/lib/redis_6_0.lua");
+        }
+        // The first line is a comment.
+        script.replacen('\n', &prelude, 1)
+    }
+
+    /// Identifies the process, if the server reports its id.
+    pub(crate) fn process(&self) -> Option<Incarnation> {
+        let digits = self.run_id.get(..16).unwrap_or(&self.run_id);
+        u64::from_str_radix(digits, 16).ok().map(Incarnation::new)
+    }
+
+    pub(crate) fn identity(&self) -> Identity {
+        let instance = Some(self.run_id.clone()).filter(|id| id != NO_ID);
+        Identity {
+            instance,
+            processes: Vec::from_iter(self.process()),
+            version: Some(self.version.clone()),
+            ..Identity::default()
+        }
+    }
+}
+
+/// An id. It becomes part of a script and of the marker, so only plain digits and letters are accepted.
+fn id(info: &str, name: &str) -> Result<String, Failure> {
+    let is_plain = |byte: u8| byte.is_ascii_digit() || byte.is_ascii_lowercase();
+    let id = Some(field(info, name).unwrap_or(NO_ID)).filter(|id| id.len() <= 64 && id.bytes().all(is_plain));
+    id.map(str::to_owned).ok_or_else(|| missing(name))
+}
+
+/// The value of a field of INFO. `None`: it is missing or empty.
+pub(crate) fn field<'a>(info: &'a str, name: &str) -> Option<&'a str> {
+    let value = info.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))?.trim();
+    Some(value).filter(|value| !value.is_empty())
+}
+
+fn unsupported(detail: impl Into<String>) -> Failure {
+    Failure::new(NodeErrorKind::Unsupported, detail)
+}
+
+fn missing(name: &str) -> Failure {
+    let detail =
+        format!("the server's INFO has no usable {name}; is it Redis or Valkey, version 6.0 or later?");
+    Failure::new(NodeErrorKind::Protocol, detail)
+}
+
+/// The server's own version in its INFO.
+pub(crate) fn version(info: &str) -> Option<&str> {
+    field(info, "valkey_version").or_else(|| field(info, "redis_version"))
+}
+
+pub(crate) fn is_at_least(version: &str, least: (u32, u32)) -> bool {
+    let mut numbers = version.split(['.', '-']).map(str::parse::<u32>);
+    match (numbers.next(), numbers.next()) {
+        (Some(Ok(major)), Some(Ok(minor))) => (major, minor) >= least,
+        _ => false,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MASTER: &str = "# Replication\r\nrole:master\r\nmaster_replid:77aa\r\nmaster_replid2:00\r\n";
+
+    fn server(version: &str) -> String {
+        format!(
+            "# Server\r\nredis_version:{version}\r\nredis_mode:standalone\r\nrun_id:0a1b\r\nuptime_in_seconds:7\r\n"
+        )
+    }
+
+    #[test]
+    fn a_master_from_6_0_on_can_be_a_node() {
+        for version in ["6.0.16", "6.2.0", "7.0.15", "7.2.4", "10.0.0-rc1", "255.255.255"] {
+            let judged = Server::judge(&server(version), MASTER).unwrap();
+            let (run_id, history) = ("0a1b".to_owned(), "77aa".to_owned());
+            let uptime = Duration::from_secs(7);
+            let version = version.to_owned();
+            let (is_member, was_promoted, compatible) = (false, false, version.clone());
+            assert_eq!(
+                judged,
+                Server { run_id, version, history, was_promoted, is_member, compatible, uptime }
+            );
+        }
+    }
+
+    #[test]
+    fn valkey_has_fields_of_its_own() {
+        let valkey = "redis_version:7.2.4\r\nvalkey_version:9.1.2\r\nserver_mode:cluster\r\nrun_id:0a1b\r\n";
+        let judged = Server::judge(valkey, MASTER).unwrap();
+        assert_eq!((judged.version.as_str(), judged.is_member), ("9.1.2", true));
+    }
+
+    #[test]
+    fn script_checks_the_run_id_before_redis_7() {
+        let bound = |version| {
+            Server::judge(&server(version), MASTER).unwrap().bind("-- redlock\nreturn 1".to_owned())
+        };
+        assert_eq!(bound("7.0.0"), "-- redlock\nreturn 1");
+        let old = bound("6.2.5");
+        assert!(old.starts_with("-- redlock\nif not ") && old.contains("'run_id:0a1b'"), "{old}");
+        assert!(old.ends_with("process') end\nreturn 1"), "{old}");
+    }
+
+    #[test]
+    fn promoted_replica_is_detected_by_replication_history() {
+        let promoted = MASTER.replace("replid2:00", "replid2:0c");
+        assert!(Server::judge(&server("7.0.0"), &promoted).unwrap().was_promoted);
+    }
+
+    #[test]
+    fn an_old_server_is_refused_by_its_version() {
+        for version in ["5.9.103", "5.0.14", "x", "6", "6.x"] {
+            let failure = Server::judge(&server(version), MASTER).unwrap_err();
+            assert_eq!(failure.kind, NodeErrorKind::Unsupported);
+            assert!(failure.detail.contains(version), "{}", failure.detail);
+        }
+    }
+
+    #[test]
+    fn a_replica_is_refused_and_its_master_named() {
+        let replica = "role:slave\r\nmaster_host:10.0.0.1\r\nmaster_port:6379\r\n";
+        let failure = Server::judge(&server("7.0.0"), replica).unwrap_err();
+        assert_eq!(failure.kind, NodeErrorKind::ReadOnly);
+        assert!(failure.detail.contains("10.0.0.1:6379"), "{}", failure.detail);
+    }
+
+    #[test]
+    fn incomplete_or_unsafe_info_is_refused() {
+        let odd = "redis_version:7.0.0\r\nrun_id:a b\r\n";
+        for (server, replication) in [("", MASTER), (odd, MASTER), (&server("7.0.0")[..], "")] {
+            assert_eq!(Server::judge(server, replication).unwrap_err().kind, NodeErrorKind::Protocol);
+        }
+    }
+}

@@ -1,0 +1,126 @@
+//! The permissions that the user of a node needs. No other place lists them.
+
+use super::RedisConfig;
+use crate::backend::common::failure::Failure;
+use crate::backend::redis::codec::keys;
+
+/// The commands that every node needs.
+const COMMANDS: [&str; 12] = [
+    "+info",
+    "+script|load",
+    "+evalsha",
+    "+time",
+    "+get",
+    "+set",
+    "+del",
+    "+pttl",
+    "+pexpire",
+    "+client|tracking",
+    // fred uses it on each connection for wake-ups. It works without, but leaves an entry in the server's `ACL LOG`.
+    "+client|id",
+    // Wake-ups use it. Redis 6.0 and early releases of 6.2 need the permission. Later ones accept and ignore it.
+    "+hello",
+];
+/// Needed to check that the server writes through to its append only file.
+const TRUST_AOF: &str = "+config|get";
+/// Another database than 0 is selected.
+const DATABASE: &str = "+select";
+/// A renewal behind sentinels waits for the replicas.
+const SENTINEL: &str = "+wait";
+
+/// The least rule, as ACL SETUSER takes it: one word for each right.
+pub(crate) fn rule(config: &RedisConfig) -> String {
+    let mut words: Vec<String> = Vec::new();
+    let own = main_keys(&config.prefix);
+    // A user with the right to all keys needs no further patterns.
+    let all = own == "*";
+    words.push(format!("~{own}"));
+    if !all {
+        words.push(format!("~{}", auxiliary_keys()));
+    }
+    if config.restart_guard && !all {
+        words.extend([keys::MARKER, keys::TOP].map(|key| format!("~{key}")));
+    }
+    words.extend(COMMANDS.map(str::to_owned));
+    words.extend((config.restart_guard && config.trust_aof).then(|| TRUST_AOF.to_owned()));
+    words.extend((config.database() != 0).then(|| DATABASE.to_owned()));
+    words.extend(config.topology.has_sentinels().then(|| SENTINEL.to_owned()));
+    words.join(" ")
+}
+
+/// Whether the user probably has this right. Trying it would leave an entry in the server's `ACL LOG`, where
+/// security alarms look. The default user usually has all permissions, and other users those of [`rule`].
+pub(crate) fn is_expected(right: &str, config: &RedisConfig) -> bool {
+    let is_default = config.access.login.username.as_deref().is_none_or(|user| user == "default");
+    is_default || rule(config).split(' ').any(|word| word == right)
+}
+
+/// Adds all needed permissions to a failure, since not every server says which one is missing.
+pub(crate) fn with_rule(failure: Failure, config: &RedisConfig) -> Failure {
+    if !failure.detail.contains("NOPERM") {
+        return failure;
+    }
+    Failure::new(failure.kind, format!("{}; the ACL user needs {}", failure.detail, rule(config)))
+}
+
+/// The pattern of all locks' main keys.
+pub(crate) fn main_keys(prefix: &str) -> String {
+    if prefix.is_empty() {
+        return "*".to_owned();
+    }
+    let key = keys::escaped(format!("{prefix}:").into_bytes());
+    // The prefix is UTF-8, and so is the lead that may stand before it.
+    format!("{}*", literal(&String::from_utf8_lossy(&key)))
+}
+
+/// The pattern of the keys beside them.
+pub(crate) fn auxiliary_keys() -> String {
+    format!("{}*", keys::AUXILIARY_LEAD)
+}
+
+/// A pattern that matches this text. A character that a rule cannot contain is replaced by one that matches
+/// any byte.
+fn literal(text: &str) -> String {
+    let mut pattern = String::with_capacity(text.len());
+    for character in text.chars() {
+        match character {
+            '*' | '?' | '[' | ']' | '\\' => pattern.extend(['\\', character]),
+            _ if character.is_ascii_whitespace() || character.is_ascii_control() => pattern.push('?'),
+            _ => pattern.push(character),
+        }
+    }
+    pattern
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_setting_adds_its_own_rights() {
+        let plain = RedisConfig::new("h");
+        let commands = COMMANDS.join(" ");
+        assert_eq!(rule(&plain), format!("~redlock:* ~#redlock:aux:* {commands}"));
+        let guarded = plain.clone().restart_guard(true);
+        let all = format!("~redlock:* ~#redlock:aux:* ~#redlock:marker ~#redlock:top {commands}");
+        assert_eq!(rule(&guarded), all);
+        assert_eq!(rule(&guarded.trust_aof(true)), format!("{all} +config|get"));
+        // Without the guard nobody asks for it.
+        assert_eq!(rule(&plain.clone().trust_aof(true)), rule(&plain));
+        assert_eq!(rule(&plain.clone().db(1)), format!("{} +select", rule(&plain)));
+        assert_eq!(rule(&plain.prefix("").restart_guard(true)), format!("~* {commands}"));
+    }
+
+    #[test]
+    fn a_prefix_is_taken_literally() {
+        for (prefix, pattern) in [
+            ("a*b?c[d]e\\f", "a\\*b\\?c\\[d\\]e\\\\f:*"),
+            ("two words\n", "two?words?:*"),
+            ("due:lock", "due:lock:*"),
+            ("#redlock", "#redlock:esc:#redlock:*"),
+            ("#redlock:x", "#redlock:esc:#redlock:x:*"),
+        ] {
+            assert_eq!(main_keys(prefix), pattern);
+        }
+    }
+}

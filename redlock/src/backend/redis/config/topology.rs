@@ -1,0 +1,121 @@
+//! Where the server of a node is found: at one address, by asking sentinels, or by asking the members of a Cluster.
+
+use super::RedisConfigError;
+use crate::backend::common::endpoint::{Endpoint, ListError};
+use crate::backend::common::spelling;
+
+/// How the server is found.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Topology {
+    /// The master is at the configuration's own host and port.
+    Fixed,
+    /// These sentinels name it.
+    Sentinel { master_name: String, sentinels: Vec<Endpoint> },
+    /// These members of a Cluster, and those that they name, know the master of each slot.
+    Cluster { seeds: Vec<Endpoint> },
+}
+
+impl Topology {
+    pub(crate) fn has_sentinels(&self) -> bool {
+        matches!(self, Self::Sentinel { .. })
+    }
+
+    /// The sentinels or seeds that are given by name.
+    pub(crate) fn named_hosts(&self) -> impl Iterator<Item = &Endpoint> {
+        let hosts = match self {
+            Self::Fixed => &[][..],
+            Self::Sentinel { sentinels: hosts, .. } | Self::Cluster { seeds: hosts } => hosts,
+        };
+        hosts.iter().filter(|host| host.is_name())
+    }
+
+    pub(crate) fn sentinel(
+        master_name: String,
+        sentinels: Vec<impl AsRef<str>>,
+    ) -> Result<Self, RedisConfigError> {
+        let master_name = spelling::trim(&master_name).to_owned();
+        // Sentinel allows no other names. The name is part of the node's address, which is printed.
+        let is_valid = (1..=128).contains(&master_name.len())
+            && master_name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte));
+        if !is_valid {
+            return Err(RedisConfigError::MasterName);
+        }
+        const PORT: u16 = 26379;
+        Ok(Self::Sentinel { master_name, sentinels: addresses(&sentinels, "sentinels", PORT)? })
+    }
+
+    pub(crate) fn cluster(seeds: Vec<impl AsRef<str>>) -> Result<Self, RedisConfigError> {
+        const PORT: u16 = 6379;
+        Ok(Self::Cluster { seeds: addresses(&seeds, "Cluster members", PORT)? })
+    }
+}
+
+fn addresses(
+    texts: &[impl AsRef<str>],
+    of: &'static str,
+    port: u16,
+) -> Result<Vec<Endpoint>, RedisConfigError> {
+    Endpoint::parse_list(spelling::without_last_comma(texts), port).map_err(|error| match error {
+        ListError::Empty => RedisConfigError::NoAddresses { of },
+        ListError::Invalid { number, .. } => RedisConfigError::Address { number, of },
+        ListError::Duplicate { endpoint, .. } => {
+            RedisConfigError::DuplicateAddress { address: endpoint.to_string(), of }
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::RedisConfig;
+    use super::*;
+
+    #[test]
+    fn node_address_is_complete_and_hides_secrets() {
+        let config =
+            RedisConfig::sentinel("my.master-1", ["10.0.0.1", "Redis-2:7000", "[::1]:26380"]).unwrap();
+        let config = config.password("s3cret").sentinel_username("watcher").sentinel_password("s3cret");
+        let address = "sentinel:my.master-1@10.0.0.1:26379,redis-2:7000,[::1]:26380";
+        assert_eq!(config.address(), address);
+        assert_eq!(config.clone().db(2).address(), format!("{address}/2"));
+        assert!(!format!("{config:?}").contains("s3cret"));
+        let config = RedisConfig::cluster(["10.0.0.1:7000", "10.0.0.2"]).unwrap();
+        assert_eq!(config.address(), "cluster:10.0.0.1:7000,10.0.0.2:6379");
+    }
+
+    #[test]
+    fn addresses_that_cannot_be_used_are_refused_by_their_number() {
+        let cluster = |addresses: &[&str]| RedisConfig::cluster(addresses.to_vec()).unwrap_err();
+        let of = "Cluster members";
+        assert_eq!(cluster(&[]), RedisConfigError::NoAddresses { of });
+        for bad in
+            ["redis://:s3cret@h", "u:s3cret@h:1", "h:0", "h:x", "h:1/2", "h h", ":1", "h?x", "h#x", "::1"]
+        {
+            let error = cluster(&["a:1", bad]);
+            assert_eq!(error, RedisConfigError::Address { number: 2, of }, "{bad}");
+            assert!(!error.to_string().contains("s3cret"));
+        }
+        let address = "a:6379".to_owned();
+        assert_eq!(cluster(&["a", "A:6379"]), RedisConfigError::DuplicateAddress { address, of });
+    }
+
+    #[test]
+    fn the_name_of_a_master_has_the_letters_that_sentinels_allow() {
+        for name in ["", "a b", "a\nb", "a/b", "a@b", "ä", &"a".repeat(129)] {
+            assert_eq!(
+                RedisConfig::sentinel(name, ["h"]).unwrap_err(),
+                RedisConfigError::MasterName,
+                "{name}"
+            );
+        }
+    }
+
+    #[test]
+    fn conflicting_settings_are_refused() {
+        let refused = |config: RedisConfig| config.validate().unwrap_err();
+        assert_eq!(refused(RedisConfig::new("h").sentinel_password("x")), RedisConfigError::NoSentinels);
+        let cluster = RedisConfig::cluster(["h"]).unwrap();
+        assert_eq!(refused(cluster.clone().db(1)), RedisConfigError::ClusterDatabase { db: 1 });
+        assert_eq!(refused(cluster.clone().restart_guard(true)), RedisConfigError::ClusterGuard);
+        assert!(cluster.db(0).validate().is_ok());
+    }
+}

@@ -1,0 +1,15 @@
+//! The operations of one master as a node.
+//!
+//! [`reconnect`] keeps a session open. A [`request`] is sent on that session, and its [`callback`] turns the
+//! [`outcome`] into the node's reply.
+
+mod blockers;
+pub(super) mod callback;
+pub(super) mod list;
+mod noscript_retry;
+mod outcome;
+mod period;
+pub(super) mod reconnect;
+mod request;
+mod restart_guard;
+pub(super) mod wakeups;

@@ -1,0 +1,43 @@
+//! Watches the blockers of a waiter that need more than one watched key.
+
+use std::sync::Arc;
+
+use super::wakeups::Until;
+use crate::backend::redis::RedisNode;
+use crate::backend::redis::codec::keys::Siblings;
+use crate::backend::redis::codec::packed::Packed;
+use crate::backend::redis::codec::reply::Returned;
+use crate::backend::redis::codec::script_call::ScriptCall;
+use crate::backend::redis::codec::scripts::Script;
+use crate::id::LockName;
+use crate::node::{Blocker, Node, NodeError, OwnerId, QueuePlace, Watch};
+
+impl RedisNode {
+    /// Watches for [`Blocker::Writer`]. Readers may have followed the writer before the watch was active.
+    pub(crate) async fn watch_writer(self: Arc<Self>, name: LockName) -> Result<Watch, NodeError> {
+        let changed = Arc::clone(&self).watch_blocker(Blocker::Holder(name.clone())).await?;
+        let is_shared = self.inspect(name).await?.owner == Some(OwnerId::SHARED);
+        Ok(if is_shared { Box::pin(std::future::ready(Ok(()))) } else { changed })
+    }
+
+    /// Watches for [`Blocker::FullQueue`].
+    ///
+    /// Clients of version 0.2.0 take a queue of more than 64 entries for an empty one. So further tickets are in a
+    /// list of their own, which only gives each waiter the ticket to watch.
+    pub(crate) async fn watch_room(self: Arc<Self>, place: QueuePlace) -> Result<Watch, NodeError> {
+        let session = self.session()?;
+        let main = self.key(&place.queue);
+        let keys = Siblings::of(&main);
+        let mut ticket = Packed::default();
+        ticket.short_text(place.ticket.as_bytes());
+        let lists = [keys.queue().concat(), keys.overflow().concat()];
+        let call = ScriptCall {
+            packed: ticket.bytes().to_vec(),
+            ..ScriptCall::new(session.hashes.of(Script::Overflow), lists)
+        };
+        match self.call_script(&session, Script::Overflow, call, Returned::ahead).await?.0 {
+            Some(ahead) => self.wakeups.watch(&self.address, keys.left(&ahead), Until::Set).await,
+            None => Ok(Box::pin(std::future::ready(Ok(())))),
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! Finds the locks of a server, for [`Node::list`](crate::node::Node::list).
+
+use std::sync::Arc;
+
+use fred::interfaces::Resp3Frame;
+use fred::types::Value;
+
+use crate::backend::common::failure::Failure;
+use crate::backend::redis::RedisNode;
+use crate::backend::redis::codec::failure::not_redis;
+use crate::backend::redis::codec::keys;
+use crate::backend::redis::config::{RedisConfig, acl};
+use crate::backend::redis::session::state::Session;
+use crate::backend::redis::transport::connection::Connection;
+use crate::id::LockName;
+use crate::node::{NamePage, NodeErrorKind, NodeFuture};
+
+/// How many keys the server looks at in one step. It does nothing else meanwhile.
+const STEP: i64 = 1_000;
+
+#[derive(Clone, Copy)]
+pub(crate) enum Listed {
+    Locks,
+    Periods,
+    /// The period records of all prefixes.
+    PeriodKeys,
+}
+
+pub(crate) fn first_page(node: Arc<RedisNode>, listed: Listed) -> NodeFuture<NamePage> {
+    Box::pin(async move {
+        let session = node.session()?;
+        page(node, session, listed, Value::from("0")).await
+    })
+}
+
+/// All pages use one session, because a cursor means nothing to another server process.
+fn page(node: Arc<RedisNode>, session: Arc<Session>, listed: Listed, cursor: Value) -> NodeFuture<NamePage> {
+    Box::pin(async move {
+        let scanned = scan(&node.core.config, &session.connection, listed, cursor).await;
+        let (names, next) = scanned.map_err(|failure| failure.to_error(&node.address))?;
+        // SCAN does not show a flush. A probe returns no counter bound if the marker has changed.
+        if next.is_none() && session.marker.stored().is_some() && node.look(&session).await?.ceiling.is_none()
+        {
+            return Err(node.unmarked());
+        }
+        Ok(NamePage::new(names, next.map(|cursor| page(node, session, listed, cursor))))
+    })
+}
+
+/// The names of one step, and the next cursor. With an empty prefix every key could be that of a lock, so only names
+/// with a fencing counter are found.
+async fn scan(
+    config: &RedisConfig,
+    connection: &Connection,
+    listed: Listed,
+    cursor: Value,
+) -> Result<(Vec<LockName>, Option<Value>), Failure> {
+    let has_prefix = !config.prefix.is_empty();
+    let pattern = match listed {
+        Listed::Periods | Listed::PeriodKeys => format!("{}*", keys::PERIOD),
+        Listed::Locks if has_prefix => acl::main_keys(&config.prefix),
+        Listed::Locks => acl::auxiliary_keys(),
+    };
+    let name_of = |key: &[u8]| {
+        let main = match listed {
+            Listed::Periods => keys::main_of_period(key)?,
+            Listed::PeriodKeys => {
+                let plain = keys::unescaped(keys::main_of_period(key)?);
+                return LockName::with_prefix(plain, RedisConfig::MAX_PREFIX);
+            }
+            Listed::Locks if has_prefix => key,
+            Listed::Locks => keys::main_of(key)?,
+        };
+        keys::name_of(&config.prefix, main)
+    };
+    let arguments = vec![
+        cursor,
+        "MATCH".into(),
+        (&*pattern).into(),
+        "COUNT".into(),
+        STEP.into(),
+        "TYPE".into(),
+        "string".into(),
+    ];
+    let reply = connection.command("SCAN", arguments).await.map_err(|failure| with_right(failure, listed))?;
+    let (next, keys) = step(&reply).ok_or_else(|| not_redis("its reply to SCAN is malformed"))?;
+    Ok((keys.filter_map(name_of).collect(), (next != b"0").then(|| Value::from(next))))
+}
+
+/// The next cursor, and the keys that were found.
+fn step(reply: &Resp3Frame) -> Option<(&[u8], impl Iterator<Item = &[u8]>)> {
+    let Resp3Frame::Array { data, .. } = reply else { return None };
+    let [Resp3Frame::BlobString { data: next, .. }, Resp3Frame::Array { data: keys, .. }] = data.as_slice()
+    else {
+        return None;
+    };
+    let keys = keys.iter().filter_map(|key| match key {
+        Resp3Frame::BlobString { data, .. } => Some(&data[..]),
+        _ => None,
+    });
+    Some((&next[..], keys))
+}
+
+/// Nothing else needs this right, so it is not in the usual rule.
+fn with_right(failure: Failure, listed: Listed) -> Failure {
+    match (failure.kind, listed) {
+        (NodeErrorKind::Denied, Listed::Locks) => {
+            failure.about("a list of locks needs the ACL permission +scan")
+        }
+        (NodeErrorKind::Denied, _) => failure.about("a list of periods needs the ACL permission +scan"),
+        _ => failure,
+    }
+}

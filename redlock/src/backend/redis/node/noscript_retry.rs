@@ -1,0 +1,85 @@
+//! Repeats a request if the server has lost its scripts, as after `SCRIPT FLUSH`.
+//!
+//! NOSCRIPT proves that the request did nothing, and starts a set-up that loads the scripts. A repeated request can run
+//! behind a later one. So a request that creates a lock is never repeated here: the engine begins a new round instead.
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+
+use super::callback::Origin;
+use super::request::{Attempt, NEVER};
+use crate::backend::common::reconnect::ConnectionState;
+use crate::backend::common::task::until;
+use crate::backend::redis::RedisNode;
+use crate::backend::redis::codec::failure::is_for;
+use crate::backend::redis::session::state::Session;
+use crate::id::Instant;
+use crate::node::{NodeError, NodeRequest, ReplyTo};
+
+/// A flush can hit the load that the previous flush has caused.
+const MAX_REPEATS: u8 = 3;
+
+impl RedisNode {
+    /// Calls `ask`, and again if only a script was missing.
+    pub(crate) async fn despite_lost_scripts<T, F: Future<Output = Result<T, NodeError>>>(
+        &self,
+        session: &Arc<Session>,
+        ask: impl Fn() -> F,
+    ) -> Result<T, NodeError> {
+        for _ in 0..MAX_REPEATS {
+            let current = self.session().ok().filter(|current| has_same_scripts(current, session));
+            match (ask().await, current) {
+                (Err(error), Some(current))
+                    if lacks_script(&error) && self.has_reloaded(&current, NEVER).await => {}
+                (result, _) => return result,
+            }
+        }
+        ask().await
+    }
+
+    /// Waits for the next session. Returns whether it has the same scripts.
+    fn has_reloaded<'a>(&'a self, old: &'a Arc<Session>, deadline: Instant) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            let is_next =
+                |state: &ConnectionState<Session>| !state.session().is_some_and(|now| Arc::ptr_eq(now, old));
+            // Each step of a set-up has its own timeout, so the wait ends without a deadline too.
+            let next = until(&*self.core.env, deadline, self.core.state.wait_for(is_next)).await;
+            next.is_some_and(|next| next.is_ok_and(|next| has_same_scripts(&next, old)))
+        })
+    }
+}
+
+impl Origin {
+    /// Passes an error on, unless only a script was missing. Then it sends `request` again.
+    #[cold]
+    pub(crate) fn repeat_or_fail<T: 'static>(
+        self,
+        error: NodeError,
+        reply_to: ReplyTo<T>,
+        request: impl FnOnce(ReplyTo<T>) -> NodeRequest + Send + 'static,
+    ) {
+        let Self { node, session, give_up_at, repeats, .. } = self;
+        if repeats == MAX_REPEATS || !lacks_script(&error) {
+            return reply_to(Err(error));
+        }
+        let attempt =
+            Attempt { give_up_at: Some(give_up_at).filter(|&at| at != NEVER), repeats: repeats + 1 };
+        Arc::clone(&node.core.env).spawn(Box::pin(async move {
+            match node.has_reloaded(&session, give_up_at).await {
+                true => node.submit_attempt(request(reply_to), attempt),
+                false => reply_to(Err(error)),
+            }
+        }));
+    }
+}
+
+fn has_same_scripts(one: &Session, other: &Session) -> bool {
+    Arc::ptr_eq(&one.connection, &other.connection)
+        && one.server.is_same(&other.server)
+        && one.marker == other.marker
+}
+
+fn lacks_script(error: &NodeError) -> bool {
+    is_for(&error.detail, "NOSCRIPT")
+}

@@ -1,0 +1,100 @@
+//! Turns the outcome of a script call into a node's reply or error.
+
+use crate::backend::common::reconnect::ControlRequest;
+use crate::backend::redis::RedisNode;
+use crate::backend::redis::codec::failure::{is_for, refused_by_server};
+use crate::backend::redis::codec::reply::{ProtocolError, Returned, ScriptReply};
+use crate::backend::redis::codec::scripts::Script;
+use crate::backend::redis::config::acl;
+use crate::backend::redis::session::state::Session;
+use crate::backend::redis::transport::connection::Outcome;
+use crate::env::lock;
+use crate::node::{NodeError, NodeErrorKind};
+
+/// Reads the reply of one kind of script.
+pub(crate) type Decoder<T> = fn(Returned) -> Result<T, ProtocolError>;
+
+/// A decoded reply, with the server's clock in microseconds if the script has read it.
+pub(crate) type Decoded<T> = Result<(T, Option<u64>), NodeError>;
+
+/// This happens to a process that had too little memory from its start.
+const UNKNOWN_SCRIPTS: &str =
+    "the server has lost the lock scripts and refuses to load them, so its locks can only expire";
+
+impl RedisNode {
+    #[inline]
+    pub(crate) fn decode_reply<T>(
+        &self,
+        session: &Session,
+        script: Script,
+        outcome: Outcome<ScriptReply>,
+        decoder: Decoder<T>,
+    ) -> Decoded<T> {
+        let returned = match outcome {
+            Outcome::Replied(ScriptReply::Returned(returned)) if !returned.is_unmarked() => returned,
+            failed => return Err(self.error_of(session, script, failed)),
+        };
+        let clock = returned.clock;
+        let result = decoder(returned).map_err(|why| self.protocol_error(session, script, &why))?;
+        Ok((result, clock))
+    }
+
+    #[cold]
+    fn error_of(&self, session: &Session, script: Script, outcome: Outcome<ScriptReply>) -> NodeError {
+        match outcome {
+            Outcome::Replied(ScriptReply::Returned(_)) => self.unmarked(),
+            Outcome::Replied(ScriptReply::Refused(text)) => {
+                if let Some(why) = session.connection.refuses_scripts().filter(|_| is_for(&text, "NOSCRIPT"))
+                {
+                    return why.about(UNKNOWN_SCRIPTS).to_error(&self.address);
+                }
+                // Only the guard's keys still lie in other slots once the connection knows of the shards.
+                if is_for(&text, "CROSSSLOT") && !self.core.config.restart_guard {
+                    let detail = "the server is sharded (CROSSSLOT); further requests use one slot each";
+                    return NodeError::without_effect(&self.address, NodeErrorKind::NotReady, detail);
+                }
+                let rights = || acl::rule(&self.core.config);
+                refused_by_server(&self.address, script.name(), &text, rights)
+            }
+            Outcome::Replied(ScriptReply::ProtocolError(why)) => self.protocol_error(session, script, &why),
+            Outcome::NotSent(why) if why.kind == NodeErrorKind::Overloaded => why.to_error(&self.address),
+            Outcome::NotSent(why) => self.not_connected(&why.detail),
+            Outcome::Lost(why) => self.disconnected(&why),
+            Outcome::GivenUp(waited) => {
+                let detail = format!("no reply within {waited:.1?}");
+                NodeError::with_unknown_effect(&self.address, NodeErrorKind::Timeout, detail)
+            }
+        }
+    }
+
+    pub(crate) fn not_connected(&self, why: &str) -> NodeError {
+        let detail = format!("not connected: {why}");
+        NodeError::without_effect(&self.address, NodeErrorKind::Unreachable, detail)
+    }
+
+    pub(crate) fn disconnected(&self, why: &str) -> NodeError {
+        let detail = format!("the connection ended before the reply: {why}");
+        NodeError::with_unknown_effect(&self.address, NodeErrorKind::Disconnected, detail)
+    }
+
+    /// The request has done nothing, since the server's memory is not the expected one.
+    pub(crate) fn unmarked(&self) -> NodeError {
+        if let Some(error) = &*lock(&self.unwritten) {
+            let detail = format!(
+                "it is new, restarted or flushed, and its marker cannot be written: {}",
+                error.detail
+            );
+            return NodeError::without_effect(&self.address, error.kind, detail);
+        }
+        let detail = "the server was restarted, flushed or initialised meanwhile; checking it again";
+        NodeError::without_effect(&self.address, NodeErrorKind::NotReady, detail)
+    }
+
+    /// A server that sends a malformed reply loses its connection.
+    fn protocol_error(&self, session: &Session, script: Script, why: &ProtocolError) -> NodeError {
+        session.connection.control.ask(ControlRequest::Close);
+        let detail =
+            format!("the reply to {} is malformed: {}; is this Redis or Valkey?", script.name(), why.0);
+        NodeError::with_unknown_effect(&self.address, NodeErrorKind::Protocol, detail)
+    }
+}

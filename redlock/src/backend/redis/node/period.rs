@@ -1,0 +1,60 @@
+//! Period records: one string key with a TTL for each name.
+//!
+//! A record is valid in any memory of the server, so these requests ignore the restart guard.
+
+use fred::interfaces::Resp3Frame;
+
+use crate::backend::common::failure::Failure;
+use crate::backend::common::period::parse;
+use crate::backend::redis::RedisNode;
+use crate::backend::redis::codec::failure::{is_for, not_redis};
+use crate::backend::redis::codec::keys;
+use crate::backend::redis::codec::script_call::ScriptCall;
+use crate::backend::redis::codec::scripts::Script;
+use crate::backend::redis::config::acl;
+use crate::backend::redis::session::state::Session;
+use crate::id::millis_up;
+use crate::node::{Effect, NodeError, PeriodRecord, PeriodRequest};
+
+impl RedisNode {
+    pub(crate) async fn apply_period(
+        &self,
+        prefix: &str,
+        request: PeriodRequest,
+    ) -> Result<Option<PeriodRecord>, NodeError> {
+        let to_error = |failure| acl::with_rule(failure, &self.core.config).to_error(&self.address);
+        // A new process has its lock before a distant node is connected. That node should get the record too.
+        let session = self.core.state.first().await.map_err(to_error)?;
+        let send = || async { self.send_period(&session, prefix, &request).await.map_err(to_error) };
+        self.despite_lost_scripts(&session, send).await
+    }
+
+    async fn send_period(
+        &self,
+        session: &Session,
+        prefix: &str,
+        request: &PeriodRequest,
+    ) -> Result<Option<PeriodRecord>, Failure> {
+        let key = keys::Siblings::of(&keys::main(prefix, &request.name)).period();
+        let mut call = ScriptCall::new(session.hashes.of(Script::Period), [key.clone()]);
+        if let Some(write) = &request.write {
+            call.texts = vec![write.record.to_text(), millis_up(write.retention()).to_string()];
+            call.texts
+                .extend(self.core.protections.period_order().then(|| PeriodRecord::HEADER_BYTES.to_string()));
+        }
+        let reply = session.connection.call_numbered(call).await.of_command(Script::Period.name(), false);
+        let reply = reply.map_err(|failure| {
+            if is_for(&failure.detail, "NOSCRIPT") {
+                session.connection.on_missing_script();
+            }
+            let effect = if request.write.is_some() { Effect::Unknown } else { Effect::None };
+            failure.with_effect(effect).about(&String::from_utf8_lossy(&key))
+        })?;
+        let stored = if let Resp3Frame::Array { data, .. } = &reply { data.get(1) } else { None };
+        match stored {
+            Some(Resp3Frame::Null) => Ok(None),
+            Some(Resp3Frame::BlobString { data, .. }) => parse(&key, data).map(Some),
+            _ => Err(not_redis("the period record in its reply is not a string")),
+        }
+    }
+}

@@ -1,0 +1,335 @@
+//! Turns the requests of a node into script calls, and passes their replies to a callback.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::oneshot;
+
+use super::callback::{Callback, Origin, Repeat};
+use super::outcome::{Decoded, Decoder};
+use crate::backend::redis::RedisNode;
+use crate::backend::redis::codec::keys;
+use crate::backend::redis::codec::operation::{Count, Least, Operation, Queued, Terms};
+use crate::backend::redis::codec::readers::Action;
+use crate::backend::redis::codec::reply::Returned;
+use crate::backend::redis::codec::script_call::ScriptCall;
+use crate::backend::redis::codec::scripts::{Guard, Script};
+use crate::backend::redis::sentinel::{VoteContext, send_confirmed};
+use crate::backend::redis::session::script_loading;
+use crate::backend::redis::session::state::Session;
+use crate::backend::redis::transport::connection::Request;
+use crate::id::{FencingToken, Instant, LockName, OwnerToken, Ttl, millis_up};
+use crate::node::{
+    AcquireRequest, ExtendRequest, Inspection, LockMode, NodeError, NodeFuture, NodeRequest, QueuePlace,
+    Raise, RaiseRequest, ReleaseRequest, Released, Reply, ReplyTo, RevokeRequest,
+};
+
+pub(crate) const NEVER: Instant = Instant::from_nanos(u64::MAX);
+
+/// One sending of a request.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Attempt {
+    /// `None` if the caller has its own timeout.
+    pub(crate) give_up_at: Option<Instant>,
+    /// The number of earlier attempts, which found no script.
+    pub(crate) repeats: u8,
+}
+
+impl RedisNode {
+    /// Sends a request at once, in the caller's thread.
+    pub(crate) fn submit_request(self: &Arc<Self>, request: NodeRequest, give_up_at: Option<Instant>) {
+        self.submit_attempt(request, Attempt { give_up_at, repeats: 0 });
+    }
+
+    pub(crate) fn submit_attempt(self: &Arc<Self>, request: NodeRequest, attempt: Attempt) {
+        match request {
+            NodeRequest::Acquire(request, callback) => {
+                let context = VoteContext { ttl: request.ttl, is_renewal: false, notice: None };
+                self.send_vote(
+                    &request.name,
+                    self.encode_acquire(&request),
+                    context,
+                    attempt,
+                    None,
+                    callback,
+                );
+            }
+            NodeRequest::Extend(request, callback) => {
+                let (name, encoded) = (request.name.clone(), self.encode_extend(&request));
+                let context =
+                    VoteContext { ttl: request.ttl, is_renewal: true, notice: request.notice.clone() };
+                let repeat =
+                    (!request.restore).then(|| Box::new(|to| NodeRequest::Extend(request, to)) as Repeat);
+                self.send_vote(&name, encoded, context, attempt, repeat, callback);
+            }
+            NodeRequest::Raise(request, callback) => {
+                let (name, encoded) = (request.name.clone(), self.encode_raise(&request));
+                let context = VoteContext { ttl: request.ttl, is_renewal: false, notice: None };
+                self.send_vote(
+                    &name,
+                    encoded,
+                    context,
+                    attempt,
+                    Some(Box::new(|to| NodeRequest::Raise(request, to))),
+                    callback,
+                );
+            }
+            NodeRequest::Release(request, callback) => self.send_release(&request, attempt, callback),
+        }
+    }
+
+    /// Calls `send` at the first poll, and waits for its callback.
+    pub(crate) fn await_reply<T: Send + 'static>(
+        self: Arc<Self>,
+        send: impl FnOnce(&Arc<Self>, ReplyTo<T>) + Send + 'static,
+    ) -> NodeFuture<T> {
+        Box::pin(async move {
+            // In a forked child the connection is the parent's. The library itself sends nothing there.
+            if self.process.was_left() {
+                return Err(self.not_connected(
+                    "the connection belongs to the parent process; build Locks after the fork",
+                ));
+            }
+            let (tx, rx) = oneshot::channel();
+            send(&self, Box::new(|reply| drop(tx.send(reply))));
+            rx.await.unwrap_or_else(|_| Err(self.disconnected("the library's own thread has ended")))
+        })
+    }
+
+    fn send_vote(
+        self: &Arc<Self>,
+        name: &LockName,
+        encoded: Result<(Arc<Session>, Operation), NodeError>,
+        context: VoteContext,
+        attempt: Attempt,
+        repeat: Option<Repeat>,
+        callback: ReplyTo<Reply>,
+    ) {
+        let (session, operation) = match encoded {
+            Ok(encoded) => encoded,
+            Err(error) => return callback(Err(error)),
+        };
+        let proposed = operation.counter();
+        send_confirmed(
+            &self.core,
+            &self.address,
+            &session,
+            context,
+            attempt.give_up_at,
+            callback,
+            |reply_to| {
+                let vote = |origin| Callback::Vote { origin, proposed, repeat, reply_to };
+                self.send_script(&session, name, operation, attempt, vote);
+            },
+        );
+    }
+
+    fn send_release(
+        self: &Arc<Self>,
+        request: &ReleaseRequest,
+        attempt: Attempt,
+        callback: ReplyTo<Released>,
+    ) {
+        let session = match self.session() {
+            Ok(session) => session,
+            Err(error) => return callback(Err(error)),
+        };
+        let &ReleaseRequest { ref name, owner, unsettled, .. } = request;
+        let operation = match (request.mode, request.leaving, unsettled) {
+            (LockMode::Exclusive, Some(ticket), None) => Operation::ReleaseAndLeave { owner, ticket },
+            (LockMode::Exclusive, ..) => Operation::Release { owner, tells_time: unsettled.is_some() },
+            (LockMode::Shared, ..) => Operation::ReleaseShared { owner },
+        };
+        self.send_script(&session, name, operation, attempt, |origin| Callback::Release {
+            origin,
+            name: name.clone(),
+            owner,
+            unsettled,
+            reply_to: callback,
+        });
+    }
+
+    pub(crate) fn send_inspect(self: &Arc<Self>, name: &LockName, callback: ReplyTo<Inspection>) {
+        self.send_untimed(name, Operation::Inspect, Returned::inspection, callback);
+    }
+
+    pub(crate) fn send_leave(self: &Arc<Self>, place: &QueuePlace, callback: ReplyTo<()>) {
+        let decoder = |returned: Returned| returned.was_held().map(drop);
+        self.send_untimed(&place.queue, Operation::Leave { ticket: place.ticket }, decoder, callback);
+    }
+
+    /// Sends an operation whose caller has its own timeout.
+    fn send_untimed<T: 'static>(
+        self: &Arc<Self>,
+        name: &LockName,
+        operation: Operation,
+        decoder: Decoder<T>,
+        callback: ReplyTo<T>,
+    ) {
+        match self.session() {
+            Ok(session) => self.send_script(&session, name, operation, Attempt::default(), |origin| {
+                Callback::other(move |outcome| {
+                    callback(origin.decode(outcome, decoder).map(|(value, _)| value))
+                })
+            }),
+            Err(error) => callback(Err(error)),
+        }
+    }
+
+    /// Sends an operation on a name, alone or in a batch.
+    fn send_script(
+        self: &Arc<Self>,
+        session: &Arc<Session>,
+        name: &LockName,
+        operation: Operation,
+        attempt: Attempt,
+        callback: impl FnOnce(Origin) -> Callback,
+    ) {
+        let origin = Origin {
+            node: Arc::clone(self),
+            session: Arc::clone(session),
+            script: operation.script(),
+            give_up_at: attempt.give_up_at.unwrap_or(NEVER),
+            repeats: attempt.repeats,
+        };
+        let request = Request {
+            hashes: &session.hashes,
+            prefix: &self.core.config.prefix,
+            name,
+            operation: &operation,
+        };
+        session.connection.request(request, attempt.give_up_at, callback(origin));
+    }
+
+    /// Calls a script that is never part of a batch.
+    pub(crate) async fn call_script<T>(
+        &self,
+        session: &Arc<Session>,
+        script: Script,
+        call: ScriptCall,
+        decoder: Decoder<T>,
+    ) -> Decoded<T> {
+        let ask = || async {
+            let sent = self.core.env.now();
+            let outcome = session.connection.call_script(call.clone()).await;
+            let decoded = self.decode_reply(session, script, outcome, decoder);
+            // A reply that is read late may come from a server that is not the node any more.
+            if let (Ok((_, Some(clock))), None) = (&decoded, session.connection.end()) {
+                self.core.sample(*clock, sent);
+            }
+            decoded
+        };
+        self.despite_lost_scripts(session, ask).await
+    }
+
+    fn encode_acquire(&self, request: &AcquireRequest) -> Result<(Arc<Session>, Operation), NodeError> {
+        let &AcquireRequest { owner, ttl, deadline, fence, .. } = request;
+        let description = request.description.clone();
+        let session = self.session()?;
+
+        let silence = self.core.ttls.validate_silence(ttl, || session.connection.replies());
+        silence.map_err(|failure| failure.to_error(&self.address))?;
+
+        let terms = self.terms(owner, ttl, deadline)?;
+        if request.mode == LockMode::Shared {
+            let fence = fence.map(|fence| least(ttl, &Raise::new(fence.hint, fence.retention)));
+            let ticket = request.place.as_ref().map(|place| place.ticket);
+            return Ok((
+                session,
+                Operation::Shared { action: Action::Acquire, terms, fence, description, ticket },
+            ));
+        }
+        let fence = fence.map(|fence| {
+            let last = fence.hint.min(FencingToken::MAX).saturating_add(fence.span.max(1) - 1);
+            Count { keep: keep(ttl, fence.retention), last, span: fence.span.max(1), description }
+        });
+        // The queue of a semaphore and its permits lie in different slots.
+        let is_reachable =
+            |place: &&QueuePlace| !session.connection.is_sharded() || place.queue.permit().is_none();
+        let queue = request.place.as_ref().filter(is_reachable).map(|place| Queued {
+            other_key: (place.queue != request.name).then(|| self.key(&place.queue)),
+            ticket: place.ticket,
+        });
+        Ok((session, Operation::Acquire { terms, fence, queue }))
+    }
+
+    fn encode_extend(&self, request: &ExtendRequest) -> Result<(Arc<Session>, Operation), NodeError> {
+        let &ExtendRequest { owner, ttl, deadline, fence, restore, .. } = request;
+        let description = request.description.clone();
+        let session = self.session()?;
+        let terms = self.terms(owner, ttl, deadline)?;
+        if request.mode == LockMode::Shared {
+            let action = if restore { Action::Restore } else { Action::Extend };
+            let fence = fence.map(|fence| least(ttl, &fence));
+            return Ok((session, Operation::Shared { action, terms, fence, description, ticket: None }));
+        }
+        let fence = fence.map(|fence| Least { description, ..least(ttl, &fence) });
+        Ok((session, Operation::Extend { terms, fence, restore }))
+    }
+
+    fn encode_raise(&self, request: &RaiseRequest) -> Result<(Arc<Session>, Operation), NodeError> {
+        let session = self.session()?;
+        let terms = self.terms(request.owner, request.ttl, request.deadline)?;
+        let fence = least(request.ttl, &request.fence);
+        if request.mode == LockMode::Shared {
+            let (action, fence) = (Action::Raise, Some(fence));
+            return Ok((
+                session,
+                Operation::Shared { action, terms, fence, description: None, ticket: None },
+            ));
+        }
+        Ok((session, Operation::Raise { terms, fence }))
+    }
+
+    /// Few clients ever revoke, so its script is loaded only now.
+    pub(crate) async fn revoke_owner(&self, request: RevokeRequest) -> Result<Reply, NodeError> {
+        let RevokeRequest { name, owner, mode, ttl, deadline, retention, description } = request;
+        let session = self.session()?;
+        let terms = self.terms(owner.tombstone(), ttl, deadline)?;
+        if mode == LockMode::Shared {
+            let revoke =
+                Operation::Shared { action: Action::Revoke, terms, fence: None, description, ticket: None };
+            let (script, hashes) = (revoke.script(), &session.hashes);
+            let call = revoke.alone(hashes.of(script), &self.key(&name), hashes.guard_keys(script));
+            return Ok(self.call_script(&session, script, call, Returned::vote).await?.0);
+        }
+        let fence = Least { description, ..least(ttl, &Raise::new(0, retention)) };
+        let text =
+            Script::Revoke.render(&session.server.run_id, Guard::of(&session.marker), &self.core.protections);
+        let hash = script_loading::load(&session.connection, session.server.bind(text)).await;
+        let hash = hash.map_err(|failure| failure.to_error(&self.address))?;
+        let guard_keys = session.hashes.guard_keys(Script::Revoke);
+        // The script takes the arguments of a raise.
+        let call = Operation::Raise { terms, fence }.alone(&hash, &self.key(&name), guard_keys);
+        Ok(self.call_script(&session, Script::Revoke, call, Returned::fenced_vote).await?.0)
+    }
+
+    pub(crate) fn key(&self, name: &LockName) -> Vec<u8> {
+        keys::main(&self.core.config.prefix, name)
+    }
+
+    /// The terms of a vote, in the server's time.
+    fn terms(&self, owner: OwnerToken, ttl: Ttl, deadline: Instant) -> Result<Terms, NodeError> {
+        self.core.ttls.note(ttl);
+        Ok(Terms { owner, ttl: ttl.as_millis_up(), deadline: self.deadline(deadline)? })
+    }
+
+    /// `at` in the server's time, in microseconds.
+    fn deadline(&self, at: Instant) -> Result<u64, NodeError> {
+        // Every connection reads the clock before it is used, so this only fails without a connection.
+        let deadline = self.times().deadline(at);
+        deadline.ok_or_else(|| self.not_connected("the server's clock is not known yet"))
+    }
+}
+
+fn least(ttl: Ttl, raise: &Raise) -> Least {
+    Least { keep: keep(ttl, raise.retention), to: raise.to.min(FencingToken::MAX), description: None }
+}
+
+/// How long a counter is kept, in milliseconds. This is enough for a counter that is up to a second ahead of
+/// the server's time, and for hints that are a second late. A server accepts no longer TTL.
+fn keep(ttl: Ttl, retention: Duration) -> u64 {
+    const LONGEST: Duration = Duration::from_secs(100 * 365 * 86_400);
+    const AHEAD: Duration = Duration::from_secs(2);
+    millis_up(ttl.get().saturating_add(retention).saturating_add(AHEAD).min(LONGEST))
+}

@@ -1,0 +1,125 @@
+//! Looks at a server's memory, and changes its marker.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::{BoxFuture, join};
+
+use crate::backend::common::marker_change::changed;
+use crate::backend::common::marker_text;
+use crate::backend::common::reconnect::ControlRequest;
+use crate::backend::redis::RedisNode;
+use crate::backend::redis::codec::reply::Returned;
+use crate::backend::redis::codec::scripts::Script;
+use crate::backend::redis::session::marker::{Marker, look_call, mark_call};
+use crate::backend::redis::session::state::Session;
+use crate::backend::redis::session::{aof, roster, server_reads};
+use crate::env::lock;
+use crate::id::LockName;
+use crate::node::{Identity, Inspection, MarkRequest, MemoryStatus, NodeError, NodeErrorKind};
+
+/// The server's ids are read this often at most. Every script compares the process and the marker anyway.
+const JUDGE_EVERY: Duration = Duration::from_secs(10);
+
+impl RedisNode {
+    /// Reads the server's identity. With the restart guard this usually takes one round trip.
+    pub(crate) async fn look(&self, session: &Arc<Session>) -> Result<Identity, NodeError> {
+        if let Some(preview) = &mut *lock(&session.preview) {
+            preview.readings = None;
+        }
+        if session.marker == Marker::Unguarded {
+            let clock = server_reads::read_clock(&self.core, &session.connection);
+            return join(clock, self.judge_again(session, None)).await.1;
+        }
+        let looked =
+            self.call_script(session, Script::Look, look_call(&session.hashes), Returned::counter_bound);
+        let (looked, roster) = join(looked, roster::read(&session.connection)).await;
+        let is_recent = self.core.last_judged() < JUDGE_EVERY;
+        let identity = match looked {
+            Ok((counter_bound, _)) if is_recent => {
+                Identity { ceiling: counter_bound, ..session.server.identity() }
+            }
+            Ok((counter_bound, _)) => self.judge_again(session, counter_bound).await?,
+            // The process or its incarnation has changed.
+            Err(error) if error.kind == NodeErrorKind::NotReady => self.judge_again(session, None).await?,
+            Err(error) => return Err(error),
+        };
+        Ok(Identity { roster: roster.map_err(|failure| failure.to_error(&self.address))?, ..identity })
+    }
+
+    /// Inspects a name. If the marker has changed, reads the new one and asks once more.
+    pub(crate) async fn inspect_name(self: Arc<Self>, name: LockName) -> Result<Inspection, NodeError> {
+        let ask = |name: LockName| {
+            Arc::clone(&self).await_reply(move |node, callback| node.send_inspect(&name, callback))
+        };
+        let session = self.session()?;
+        match self.despite_lost_scripts(&session, || ask(name.clone())).await {
+            Err(error) if error == self.unmarked() => {}
+            reply => return reply,
+        }
+        // The reply has already requested the next session.
+        self.core.state.refresh(&session, || (), |_| true).await;
+        ask(name).await
+    }
+
+    fn judge_again<'a>(
+        &'a self,
+        session: &'a Arc<Session>,
+        counter_bound: Option<u64>,
+    ) -> BoxFuture<'a, Result<Identity, NodeError>> {
+        Box::pin(async move {
+            let server = server_reads::judge(&session.connection).await;
+            let server = server.map_err(|failure| failure.to_error(&self.address))?;
+            let must_ask = self.core.config.trust_aof && session.marker != Marker::Unguarded;
+            let mode = match must_ask {
+                true => aof::read_settings(&session.connection).await.map(|settings| settings.mode(&server)),
+                false => Ok(session.aof),
+            };
+            let mode = mode.map_err(|failure| failure.to_error(&self.address))?;
+            // A proxy may have led the connection to another process, its data may have been replaced, or an
+            // operator has changed how it writes to disk.
+            if server.is_same(&session.server) && mode == session.aof {
+                self.core.note_judged();
+            } else {
+                session.connection.control.ask(ControlRequest::SetUp);
+            }
+            Ok(Identity { ceiling: counter_bound, ..server.identity() })
+        })
+    }
+
+    /// Changes the marker if nobody else has changed it since the connection was set up, and then sets the
+    /// connection up again.
+    pub(crate) async fn change_marker(&self, request: &MarkRequest) -> Result<MemoryStatus, NodeError> {
+        let session = self.session()?;
+        let (stored, text) = match &session.marker {
+            Marker::Unguarded => return Ok(MemoryStatus::Unguarded),
+            Marker::Unmarked { stored, .. } => (stored, None),
+            Marker::Marked { stored, text } => (stored, Some(text)),
+        };
+        let is_counted_from_marker = self.core.protections.quarantine_from_marker();
+        let past = if is_counted_from_marker { Duration::ZERO } else { session.server.uptime };
+        let Some(new) = changed(request, text, past) else { return Ok(session.marker.status()) };
+        let (born, until, lasts) = match new.times {
+            Ok((born, until)) => (born.to_string(), until.to_string(), 0),
+            Err(lasts) => {
+                (String::new(), String::new(), u64::try_from(lasts.as_micros()).unwrap_or(u64::MAX))
+            }
+        };
+        let texts = [
+            stored.clone(),
+            marker_text::head(new.incarnation, new.config),
+            born,
+            until,
+            lasts.to_string(),
+            marker_text::floor(new.floor),
+            marker_text::tail(session.aof.is_synced(), &session.server.run_id, &session.server.history),
+            new.not_before.map(|point| point.to_string()).unwrap_or_default(),
+        ];
+        let call = mark_call(session.hashes.of(Script::Mark), texts);
+        // Another client may have been first. What is stored now counts.
+        self.call_script(&session, Script::Mark, call, Returned::marked).await?;
+        let set_up = || session.connection.control.ask(ControlRequest::SetUp);
+        self.core.state.refresh(&session, set_up, |now| now.marker != session.marker).await;
+        Ok(self.session()?.marker.status())
+    }
+}

@@ -1,0 +1,352 @@
+//! Wake-ups: the server tells which keys have changed (client-side caching, `CLIENT TRACKING`).
+//!
+//! This uses a connection of its own. A server tells of changes to the keys that a connection has read, and
+//! the scripts on the other connection read keys all the time. To watch a key is to read it with `PTTL`,
+//! which says whether the lock is free and requests the next notification. `echo.lua` does that, so that each reply
+//! has a call id.
+//!
+//! The connection is opened for the first waiter, and closed when nobody has waited for a while.
+
+mod key_watch;
+
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use fred::interfaces::TrackingInterface;
+use fred::types::RespVersion;
+use fred::types::client::Invalidation;
+use futures::future::{Either, select};
+use tokio::sync::broadcast::Receiver;
+use tokio::sync::broadcast::error::RecvError;
+use tokio::sync::{Notify, watch};
+
+use crate::backend::common::failure::Failure;
+use crate::backend::common::reconnect::{ConnectionState, not_yet, pause};
+use crate::backend::common::watchers::Watchers;
+use crate::backend::redis::codec::failure::closed_early;
+use crate::backend::redis::config::{RedisConfig, acl};
+use crate::backend::redis::session::state::Core;
+use crate::backend::redis::transport::connection::Connection;
+use crate::backend::redis::transport::fred_client::{Client, Running};
+use crate::backend::redis::transport::login;
+use crate::id::Instant;
+use crate::node::{NodeError, NodeErrorKind, NodeFuture, Watch};
+use crate::telemetry;
+use key_watch::{KeyState, Look};
+
+/// How long the connection stays when nobody waits.
+const IDLE: Duration = Duration::from_secs(5);
+/// How long a server is left alone that refuses notifications; at most twice as long. A connection and a
+/// login cost as much as hundreds of rounds. Fifty processes that tried as often as with a server that is
+/// down had no time left for locks.
+const REFUSED: Duration = Duration::from_secs(30);
+
+/// The state of a key that completes a watch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Until {
+    /// The key is missing. A change may be a renewal, so the key is read again.
+    Gone,
+    /// The key is missing or has changed. This saves a round trip after a release.
+    GoneOrChanged,
+    /// The key exists. It is read only once, because its waiter asks the nodes now and then anyway.
+    Set,
+}
+
+/// The waiters on one node, and their connection. Dropping it closes the connection.
+pub(crate) struct Wakeups(Arc<WakeupConnection>);
+
+struct WakeupConnection {
+    core: Arc<Core>,
+    state: watch::Sender<WakeupState>,
+    watchers: Arc<Watchers<Vec<u8>, ()>>,
+    /// The watches that use the connection, or wait for it.
+    users: AtomicUsize,
+    is_refusal_logged: AtomicBool,
+    stop: Notify,
+}
+
+/// The connection.
+enum WakeupState {
+    /// There is no connection, for this reason. None is opened before `again_at`, unless the node's own
+    /// connection has changed since the one on which notifications were `refused`: the user may have got the
+    /// right, or it is another server.
+    Down {
+        why: Failure,
+        again_at: Instant,
+        failures: u32,
+        refused: Option<Weak<Connection>>,
+    },
+    Opening {
+        failures: u32,
+    },
+    /// The server sends change notifications.
+    Up(Arc<Client>),
+}
+
+impl WakeupState {
+    /// The state while there is no waiter.
+    fn unused() -> Self {
+        Self::Down { why: nobody_waits(), again_at: Instant::from_nanos(0), failures: 0, refused: None }
+    }
+}
+
+impl Wakeups {
+    /// Connects to nothing yet.
+    pub(crate) fn new(core: &Arc<Core>) -> Self {
+        Self(Arc::new(WakeupConnection {
+            core: Arc::clone(core),
+            state: watch::Sender::new(WakeupState::unused()),
+            watchers: Arc::default(),
+            users: AtomicUsize::new(0),
+            is_refusal_logged: AtomicBool::new(false),
+            stop: Notify::new(),
+        }))
+    }
+
+    /// [`Node::watch`](crate::node::Node::watch) for a key.
+    pub(crate) fn watch(&self, node: &Arc<str>, key: Vec<u8>, until: Until) -> NodeFuture<Watch> {
+        let (wakeups, node) = (Arc::clone(&self.0), Arc::clone(node));
+        Box::pin(async move {
+            let user = User::new(&wakeups);
+            let connection = wakeups.connection().await.map_err(|why| cannot_tell(&node, &why))?;
+            let mut look = Look::new(node, key, connection, user);
+            let mut seen = look.once().await?;
+            let watch: Watch = Box::pin(async move {
+                loop {
+                    let expires_in = match (until, seen) {
+                        (Until::Gone | Until::GoneOrChanged, KeyState::Free)
+                        | (Until::Set, KeyState::Held(_)) => return Ok(()),
+                        (Until::Set, KeyState::Free) => {
+                            look.notified().await;
+                            return Ok(());
+                        }
+                        (_, KeyState::Held(left)) => left,
+                    };
+                    if look.changed(expires_in).await && until != Until::Gone {
+                        return Ok(());
+                    }
+                    seen = look.again().await?;
+                }
+            });
+            Ok(watch)
+        })
+    }
+}
+
+impl Drop for Wakeups {
+    fn drop(&mut self) {
+        self.0.stop.notify_one();
+    }
+}
+
+/// Counts as a user of the connection until it is dropped.
+struct User(Arc<WakeupConnection>);
+
+impl User {
+    fn new(wakeups: &Arc<WakeupConnection>) -> Self {
+        wakeups.users.fetch_add(1, Ordering::SeqCst);
+        Self(Arc::clone(wakeups))
+    }
+}
+
+impl Drop for User {
+    fn drop(&mut self) {
+        self.0.users.fetch_sub(1, Ordering::SeqCst);
+    }
+}
+
+impl WakeupConnection {
+    /// Returns the connection, and opens it if needed. If an attempt has just failed, returns the reason.
+    async fn connection(self: &Arc<Self>) -> Result<Arc<Client>, Failure> {
+        let mut state = self.state.subscribe();
+        let now = self.core.env.now();
+        let opens = self.state.send_if_modified(|state| match state {
+            WakeupState::Down { again_at, failures, refused, .. }
+                if now >= *again_at || refused.as_ref().is_some_and(|by| !self.is_used(by)) =>
+            {
+                *state = WakeupState::Opening { failures: *failures };
+                true
+            }
+            _ => false,
+        });
+        if opens {
+            self.core.env.spawn(Box::pin(Arc::clone(self).keep()));
+        }
+        match state.wait_for(|state| !matches!(state, WakeupState::Opening { .. })).await.as_deref() {
+            Ok(WakeupState::Up(client)) => Ok(Arc::clone(client)),
+            Ok(WakeupState::Down { why, .. }) => Err(why.clone()),
+            // The sender lives in `self`.
+            Ok(WakeupState::Opening { .. }) | Err(_) => Err(nobody_waits()),
+        }
+    }
+
+    /// Whether this is the node's own connection.
+    fn is_used(&self, connection: &Weak<Connection>) -> bool {
+        let ConnectionState::Connected(session) = &*self.core.state.now() else { return true };
+        std::ptr::eq(connection.as_ptr(), Arc::as_ptr(&session.connection))
+    }
+
+    /// Opens the connection and keeps it as long as it is needed.
+    async fn keep(self: Arc<Self>) {
+        // Where the other connection has found the server.
+        let found = match &*self.core.state.now() {
+            ConnectionState::Connected(session) => {
+                Ok((session.config.clone(), Arc::clone(&session.connection)))
+            }
+            ConnectionState::Disconnected(failure) => Err(failure.clone()),
+            ConnectionState::Connecting => Err(not_yet()),
+        };
+        let (failure, other) = match found {
+            Err(failure) => (Some(failure), None),
+            Ok((config, other)) => {
+                let life = std::pin::pin!(self.live(&config, &other));
+                match select(std::pin::pin!(self.stop.notified()), life).await {
+                    Either::Left(_) => return self.close(),
+                    Either::Right((failure, _)) => (failure, Some(Arc::downgrade(&other))),
+                }
+            }
+        };
+        if let Some(why) = failure {
+            telemetry::events::wakeups_unavailable(&self.core.config.address(), &why.detail);
+            if why == Failure::reply_mismatch() {
+                telemetry::events::wakeups_mismatched(&self.core.config.address(), &why.detail);
+            }
+            let refused = other.filter(|_| is_refusal(why.kind));
+            if refused.is_some() && !self.is_refusal_logged.swap(true, Ordering::Relaxed) {
+                telemetry::events::wakeups_refused(&self.core.config.address(), &why.detail);
+            }
+            self.pause(why, refused);
+        }
+        // Wake the waiters, so that they find the connection closed and stop relying on notifications.
+        self.watchers.tell_all(());
+    }
+
+    /// Ends all watches, and refuses later ones: the node was dropped.
+    fn close(&self) {
+        let why = Failure::new(NodeErrorKind::Unreachable, "the node was dropped");
+        let again_at = Instant::from_nanos(u64::MAX);
+        self.state.send_replace(WakeupState::Down { why, again_at, failures: 0, refused: None });
+        self.watchers.tell_all(());
+    }
+
+    /// Records a failure, and delays the next attempt to connect.
+    fn pause(&self, why: Failure, refused: Option<Weak<Connection>>) {
+        let env = &*self.core.env;
+        let random = env.jitter();
+        self.state.send_modify(|state| {
+            let failures = match state {
+                WakeupState::Opening { failures } | WakeupState::Down { failures, .. } => *failures,
+                WakeupState::Up(_) => 0,
+            };
+            let pause = match &refused {
+                Some(_) => REFUSED.saturating_add(Duration::from_nanos(random % REFUSED.as_nanos() as u64)),
+                None => pause(failures, random),
+            };
+            let again_at = env.now().saturating_add(pause);
+            *state = WakeupState::Down { why, again_at, failures: failures.saturating_add(1), refused };
+        });
+    }
+
+    /// Connects, and passes notifications on until the connection ends. Returns why it ended, or `None` if
+    /// nobody has waited for a while.
+    async fn live(&self, config: &RedisConfig, votes: &Connection) -> Option<Failure> {
+        let core = &*self.core;
+        let mut running = match Running::connect(config, &core.dialer, &votes.peer, RespVersion::RESP3).await
+        {
+            Ok(running) => running,
+            Err(failure) => return Some(acl::with_rule(failure, &core.config)),
+        };
+        let client = Arc::clone(&running.client);
+        let told = client.fred.invalidation_rx();
+        let opened = async {
+            if config.database() != 0 {
+                client.command("SELECT", vec![i64::from(config.database()).into()]).await?;
+            }
+            client.command("CLIENT", vec!["TRACKING".into(), "ON".into()]).await
+        };
+        let ended = match core.dialer.step("CLIENT TRACKING", opened).await {
+            Ok(_) => {
+                self.state.send_replace(WakeupState::Up(Arc::clone(&client)));
+                let auth = |arguments| client.command("AUTH", arguments);
+                let logins = login::stay_logged_in(&core.dialer, config, running.valid_for, auth);
+                tokio::select! {
+                    biased;
+                    ended = self.listen(&mut running, told) => ended,
+                    // The node may be another server from now on.
+                    why = votes.ended() => {
+                        Some(Failure::new(NodeErrorKind::Unreachable, why.detail).about("the connection for votes has ended"))
+                    }
+                    never = logins => match never {},
+                }
+            }
+            Err(failure) => Some(acl::with_rule(failure, &core.config)),
+        };
+        // The connection is closed before its state changes, so that nobody waits on it.
+        client.close(ended.clone().unwrap_or_else(nobody_waits));
+        ended
+    }
+
+    /// Forwards invalidation messages to the watchers.
+    async fn listen(&self, running: &mut Running, mut told: Receiver<Invalidation>) -> Option<Failure> {
+        let client = Arc::clone(&running.client);
+        let mut idle = Box::pin(self.idle());
+        loop {
+            tokio::select! {
+                biased;
+                invalidation = told.recv() => match invalidation {
+                    Ok(invalidation) => {
+                        invalidation.keys.iter().for_each(|key| self.watchers.tell(key.as_bytes(), ()));
+                    }
+                    Err(RecvError::Lagged(_)) => self.watchers.tell_all(()),
+                    Err(RecvError::Closed) => return Some(closed_early("the notification client has stopped")),
+                },
+                () = running.broken() => {
+                    let why = "the server closed the connection";
+                    return Some(Failure::new(NodeErrorKind::Unreachable, why));
+                }
+                _ = client.control.next() => {
+                    let why = "the server does not answer";
+                    return Some(client.end().cloned().unwrap_or_else(|| Failure::new(NodeErrorKind::Unreachable, why)));
+                }
+                () = &mut idle => return None,
+            }
+        }
+    }
+
+    /// Completes when nobody has waited for a while. Then there is no connection.
+    async fn idle(&self) {
+        let env = &self.core.env;
+        loop {
+            while self.users.load(Ordering::SeqCst) > 0 {
+                env.sleep_until(env.now().saturating_add(IDLE)).await;
+            }
+            env.sleep_until(env.now().saturating_add(IDLE)).await;
+            // A new waiter is counted before it reads the state, so none is missed.
+            let closed = self.state.send_if_modified(|state| {
+                let unused = self.users.load(Ordering::SeqCst) == 0;
+                if unused {
+                    *state = WakeupState::unused();
+                }
+                unused
+            });
+            if closed {
+                return;
+            }
+        }
+    }
+}
+
+/// Whether the server refuses, and will go on refusing. Otherwise it is down or not ready yet.
+fn is_refusal(kind: NodeErrorKind) -> bool {
+    matches!(kind, NodeErrorKind::Denied | NodeErrorKind::Unsupported | NodeErrorKind::Protocol)
+}
+
+fn nobody_waits() -> Failure {
+    Failure::new(NodeErrorKind::Unreachable, "nobody has waited for this node")
+}
+
+fn cannot_tell(node: &Arc<str>, why: &Failure) -> NodeError {
+    let detail = format!("cannot tell when a lock becomes free: {}", why.detail);
+    NodeError::without_effect(node, why.kind, detail)
+}

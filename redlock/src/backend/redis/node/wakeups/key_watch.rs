@@ -1,0 +1,177 @@
+//! Reads keys. Each read requests a notification of the key's next change.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fred::interfaces::Resp3Frame;
+use futures::future::{Either, select};
+
+use super::{User, cannot_tell};
+use crate::backend::common::failure::Failure;
+use crate::backend::common::reconnect::ControlRequest;
+use crate::backend::common::watchers::Watcher;
+use crate::backend::redis::codec::failure::{is_for, refused_by_server};
+use crate::backend::redis::codec::reply;
+use crate::backend::redis::config::acl;
+use crate::backend::redis::transport::connection::Outcome;
+use crate::backend::redis::transport::fred_client::Client;
+use crate::id::Instant;
+use crate::node::{NodeError, NodeErrorKind};
+
+/// A watched key is read at least this often, or up to half as much later. This finds what no notification
+/// tells: a late expiry, a `FLUSHALL`, and the like.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// A waiter may read its key this often at once, and then once in each interval.
+const LOOKS_AT_ONCE: u32 = 10;
+const LOOK_SPACING: Duration = Duration::from_millis(20);
+
+/// The known state of a key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum KeyState {
+    Free,
+    /// Held, with the remaining TTL if the key expires.
+    Held(Option<Duration>),
+}
+
+impl KeyState {
+    /// Reads the reply of `echo.lua`: the call id, and the result of `PTTL`.
+    fn read(frame: &Resp3Frame) -> Option<Self> {
+        let Resp3Frame::Array { data, .. } = frame else { return None };
+        match data[..] {
+            [_, Resp3Frame::Number { data: -2, .. }] => Some(Self::Free),
+            [_, Resp3Frame::Number { data, .. }] => {
+                Some(Self::Held(u64::try_from(data).ok().map(Duration::from_millis)))
+            }
+            _ => None,
+        }
+    }
+}
+
+/// Limits the rate of reads in the long run.
+#[derive(Default)]
+struct Pace {
+    /// The reads have used up their share of time up to here.
+    spent: Instant,
+}
+
+impl Pace {
+    /// Counts a read, and returns when it may be made.
+    fn take(&mut self, now: Instant) -> Instant {
+        let burst_start = now.saturating_sub(LOOK_SPACING * LOOKS_AT_ONCE);
+        self.spent = self.spent.max(burst_start).saturating_add(LOOK_SPACING);
+        self.spent
+    }
+}
+
+/// Watches one key for one waiter.
+pub(super) struct Look {
+    node: Arc<str>,
+    key: Vec<u8>,
+    client: Arc<Client>,
+    watcher: Watcher<Vec<u8>, ()>,
+    pace: Pace,
+    user: User,
+}
+
+impl Look {
+    pub(super) fn new(node: Arc<str>, key: Vec<u8>, client: Arc<Client>, user: User) -> Self {
+        let watcher = user.0.watchers.watch(key.clone());
+        Self { node, key, client, watcher, pace: Pace::default(), user }
+    }
+
+    /// Reads the key, which requests a notification of its next change.
+    pub(super) async fn once(&mut self) -> Result<KeyState, NodeError> {
+        // This comes before the request is sent, so that later notifications are not mistaken for earlier
+        // ones.
+        self.watcher.skip_earlier();
+        let core = &self.user.0.core;
+        let session = core.state.now().session().cloned();
+        let lost = || Failure::new(NodeErrorKind::Unreachable, "the connection for votes has ended");
+        let session = session.ok_or_else(|| cannot_tell(&self.node, &lost()))?;
+        let looked = std::pin::pin!(self.client.call_echo(&session.hashes.echo, &self.key));
+        let patience = core.config.access.connect_timeout;
+        let limit = core.env.sleep_until(core.env.now().saturating_add(patience));
+        let outcome = match select(looked, limit).await {
+            Either::Left((outcome, _)) => outcome,
+            Either::Right(_) => {
+                self.client.control.ask(ControlRequest::Close);
+                return Err(cannot_tell(&self.node, &not_in_time(patience)));
+            }
+        };
+        let frame = match outcome {
+            Outcome::Replied(frame) => frame,
+            Outcome::NotSent(why) => return Err(cannot_tell(&self.node, &why)),
+            Outcome::Lost(why) => {
+                return Err(cannot_tell(&self.node, &Failure::new(NodeErrorKind::Disconnected, why)));
+            }
+            Outcome::GivenUp(waited) => return Err(cannot_tell(&self.node, &not_in_time(waited))),
+        };
+        if let Some(text) = reply::error(&frame) {
+            if is_for(&text, "NOSCRIPT") {
+                session.connection.on_missing_script();
+            }
+            let rights = || acl::rule(&core.config);
+            return Err(refused_by_server(&self.node, "watch", &text, rights));
+        }
+        KeyState::read(&frame).ok_or_else(|| {
+            let why = Failure::new(NodeErrorKind::Protocol, "its reply to PTTL is not a number");
+            cannot_tell(&self.node, &why)
+        })
+    }
+
+    /// Reads the key again, at a limited rate.
+    pub(super) async fn again(&mut self) -> Result<KeyState, NodeError> {
+        let env = &self.user.0.core.env;
+        env.sleep_until(self.pace.take(env.now())).await;
+        self.once().await
+    }
+
+    /// Completes at the next notification.
+    pub(super) async fn notified(&mut self) {
+        self.watcher.changed().await;
+    }
+
+    /// Returns `true` on a notification, or `false` when the key has expired or a routine read is due.
+    pub(super) async fn changed(&mut self, left: Option<Duration>) -> bool {
+        let env = Arc::clone(&self.user.0.core.env);
+        let half = u64::try_from(LOOK_EVERY.as_nanos() / 2).unwrap_or(u64::MAX);
+        let routine = LOOK_EVERY.saturating_add(Duration::from_nanos(env.jitter() % half));
+        // A millisecond later, so that it has expired.
+        let expired = left.map_or(Duration::MAX, |left| left.saturating_add(Duration::from_millis(1)));
+        let timer = env.sleep_until(env.now().saturating_add(expired.min(routine)));
+        matches!(select(std::pin::pin!(self.notified()), timer).await, Either::Left(_))
+    }
+}
+
+fn not_in_time(patience: Duration) -> Failure {
+    Failure::new(NodeErrorKind::Timeout, format!("no reply within {patience:?}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn inspections_are_rate_limited_after_a_burst() {
+        let at = |millis: u64| Instant::from_nanos(1_000_000_000_000 + millis * 1_000_000);
+        let mut pace = Pace::default();
+        for now in [0, 10_000] {
+            assert!((0..10).all(|_| pace.take(at(now)) <= at(now)));
+            assert_eq!([pace.take(at(now)), pace.take(at(now))], [at(now + 20), at(now + 40)]);
+        }
+    }
+
+    #[test]
+    fn only_minus_two_is_free() {
+        let seen = |left| {
+            let data = [0, left].map(|data| Resp3Frame::Number { data, attributes: None }).into();
+            KeyState::read(&Resp3Frame::Array { data, attributes: None })
+        };
+        assert_eq!(seen(-2), Some(KeyState::Free));
+        for endless in [-1, -3, i64::MIN] {
+            assert_eq!(seen(endless), Some(KeyState::Held(None)));
+        }
+        assert_eq!(seen(7), Some(KeyState::Held(Some(Duration::from_millis(7)))));
+        assert_eq!(KeyState::read(&Resp3Frame::Null), None);
+    }
+}

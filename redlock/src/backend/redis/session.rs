@@ -1,0 +1,13 @@
+//! Turns a connection into a session: its server is identified, its marker is read, and its scripts are loaded.
+//!
+//! The [`handshake`] has the order of the steps, and [`state`] their result. [`preflight`] examines the server's settings.
+
+pub(super) mod aof;
+mod carry_over;
+pub(super) mod handshake;
+pub(super) mod marker;
+pub(super) mod preflight;
+pub(super) mod roster;
+pub(super) mod script_loading;
+pub(super) mod server_reads;
+pub(super) mod state;

@@ -1,0 +1,116 @@
+//! Keeps a marker valid when the ids of its server have changed but no data was lost.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::{BoxFuture, join};
+
+use super::handshake::Facts;
+use super::marker::{self, Marker, mark_call};
+use super::state::Core;
+use super::{aof, script_loading};
+use crate::backend::common::failure::Failure;
+use crate::backend::common::marker_text::{self, Text};
+use crate::backend::redis::codec::reply;
+use crate::backend::redis::codec::scripts::{Guard, Script};
+use crate::backend::redis::codec::server_info::{Server, field};
+use crate::backend::redis::transport::connection::Connection;
+use crate::protocol::safety::aof::AofVerdict;
+
+/// Gives the marker the server's present ids, if the server has kept its data. The incarnation stays, so no
+/// quarantine follows. With `trustAof`, also records whether the server syncs each write.
+///
+/// Returns the marker that is stored afterwards.
+pub(crate) fn carry_over<'a>(
+    core: &'a Core,
+    connection: &'a Arc<Connection>,
+    facts: &'a Facts,
+) -> BoxFuture<'a, Result<Marker, Failure>> {
+    Box::pin(async move {
+        let Facts { server, marker, aof: mode, .. } = facts;
+        let is_synced = |text: &Text| if core.config.trust_aof { mode.is_synced() } else { text.durable };
+        let kept = match marker {
+            Marker::Unmarked { earlier: Some(text), .. } => {
+                let check = has_kept_data(core, connection, facts, text);
+                core.dialer.step("the check for lost data", check).await?.then_some(text)
+            }
+            Marker::Marked { text, .. } if text.durable != is_synced(text) => Some(text),
+            _ => return Ok(marker.clone()),
+        };
+        if let Some(text) = kept {
+            let update = update(core, connection, server, marker, text, is_synced(text));
+            return core.dialer.step("the update of the marker", update).await;
+        }
+        // Another client may have passed the check, and then removed the signature.
+        core.dialer.step("the read of the marker", marker::read(connection, server)).await
+    })
+}
+
+async fn has_kept_data(
+    core: &Core,
+    connection: &Arc<Connection>,
+    facts: &Facts,
+    earlier: &Text,
+) -> Result<bool, Failure> {
+    let server = &facts.server;
+    if earlier.process == server.run_id {
+        return Ok(!may_have_followed(connection, server, earlier.marker.charter.max_ttl).await?);
+    }
+    let Some(replay) = facts.replay.clone() else { return Ok(false) };
+    Ok(aof::judge_restart(core, server, earlier, facts.aof, replay?) == AofVerdict::Trusted)
+}
+
+/// Stores `text` with the server's ids, unless the marker has changed since it was read. Returns the stored one.
+async fn update(
+    core: &Core,
+    connection: &Arc<Connection>,
+    server: &Server,
+    marker: &Marker,
+    text: &Text,
+    is_synced: bool,
+) -> Result<Marker, Failure> {
+    let mark = server.bind(Script::Mark.render(&server.run_id, Guard::of(marker), &core.protections));
+    let texts = [
+        marker.stored().cloned().unwrap_or_default(),
+        marker_text::head(text.marker.incarnation, &text.marker.charter),
+        text.born.to_string(),
+        text.marker.until.to_string(),
+        "0".to_owned(),
+        marker_text::floor(text.marker.floor),
+        marker_text::tail(is_synced, &server.run_id, &server.history),
+        String::new(),
+    ];
+    let call = |hash| {
+        join(connection.call_numbered(mark_call(&hash, texts.clone())), marker::read(connection, server))
+    };
+    let (updated, stored) = script_loading::load_and_call(connection, mark, call).await?;
+    updated.of_command("EVALSHA", false).and(stored)
+}
+
+/// Whether this process may have been a replica within the last `max_ttl`, and so may have replaced its data.
+///
+/// `master_replid` changes in that case. It also changes when a first replica attaches, as every backup does,
+/// and some time after the last one has left.
+async fn may_have_followed(
+    connection: &Arc<Connection>,
+    server: &Server,
+    max_ttl: Duration,
+) -> Result<bool, Failure> {
+    if server.was_promoted {
+        return Ok(true);
+    }
+    let stats = connection.command("INFO", vec!["stats".into()]).await?;
+    let received = reply::text(&stats).and_then(|stats| field(stats, "total_net_repl_input_bytes"));
+    if let Some(bytes) = received {
+        return Ok(bytes != "0");
+    }
+    // Redis 6 does not count these bytes. It forgets the id of a former master `repl-backlog-ttl` after its
+    // last replica has left (0: never).
+    let ttl = match connection.command("CONFIG", vec!["GET".into(), "repl-backlog-ttl".into()]).await {
+        Ok(frame) => reply::second(&frame).and_then(|seconds| seconds.parse().ok()),
+        Err(failure) if failure.kind.is_transient() => return Err(failure),
+        Err(_) => None,
+    };
+    // Twice the time covers any drift of the clocks.
+    Ok(ttl.is_none_or(|seconds| seconds != 0 && Duration::from_secs(seconds) < max_ttl.saturating_mul(2)))
+}

@@ -1,0 +1,101 @@
+//! Reads a server's marker, and detects a restart or replaced data.
+
+use std::sync::Arc;
+
+use fred::bytes_utils::Str;
+use fred::interfaces::Resp3Frame;
+use futures::future::BoxFuture;
+
+use crate::backend::common::failure::Failure;
+use crate::backend::common::marker_text::{self, MarkerState};
+use crate::backend::redis::codec::failure::not_redis;
+use crate::backend::redis::codec::script_call::ScriptCall;
+use crate::backend::redis::codec::scripts::{Hashes, Script};
+use crate::backend::redis::codec::server_info::Server;
+use crate::backend::redis::codec::{keys, reply};
+use crate::backend::redis::transport::connection::Connection;
+use crate::node::NodeErrorKind;
+
+/// The server's marker. Its stored text is empty where there is none.
+pub(crate) type Marker = MarkerState<String>;
+
+/// A marker is valid only if it has both ids of the server. An unmarked server grants nothing.
+///
+/// | stored marker | cause | result |
+/// |---|---|---|
+/// | same `run_id`, same `master_replid` | | `Marked` |
+/// | another `run_id` | a restart with data, a copy or a promoted replica | `Unmarked` |
+/// | another `master_replid` | the server was a replica, or had one | `Unmarked` |
+/// | none, or malformed | a new server, an empty restart or a flush | `Unmarked` |
+///
+/// Only [`carry_over`](super::carry_over) gives an earlier marker the new ids.
+pub(crate) fn compare(stored: String, run_id: &str, master_replid: &str) -> Marker {
+    match marker_text::parse(&stored) {
+        Some(text) if text.process == run_id && text.history == master_replid => {
+            Marker::Marked { stored, text }
+        }
+        earlier => Marker::Unmarked { stored, earlier },
+    }
+}
+
+/// Reads the server's marker. The scripts notice if it changes later.
+pub(crate) fn read<'a>(
+    connection: &'a Arc<Connection>,
+    server: &'a Server,
+) -> BoxFuture<'a, Result<Marker, Failure>> {
+    Box::pin(async move { Ok(compare(read_text(connection).await?, &server.run_id, &server.history)) })
+}
+
+pub(crate) async fn read_text(connection: &Arc<Connection>) -> Result<String, Failure> {
+    let frame = connection.command("GET", vec![keys::MARKER.into()]).await.map_err(|failure| {
+        let kind = match failure.kind {
+            // Nobody locks this key. The node works again as soon as somebody has deleted it.
+            NodeErrorKind::WrongType => NodeErrorKind::NotReady,
+            kind => kind,
+        };
+        Failure { kind, ..failure.about(&format!("its marker ({}) cannot be read", keys::MARKER)) }
+    })?;
+    let stored = match &frame {
+        Resp3Frame::Null => "",
+        frame => reply::text(frame).ok_or_else(|| not_redis("its reply to GET is not text"))?,
+    };
+    if marker_text::is_of_a_later_version(stored) {
+        let detail = format!(
+            "its marker ({}) was written by a later version of this library; update this client",
+            keys::MARKER
+        );
+        return Err(Failure::new(NodeErrorKind::Foreign, detail));
+    }
+    Ok(stored.to_owned())
+}
+
+/// The call that compares the marker and reads the counter bound.
+pub(crate) fn look_call(hashes: &Hashes) -> ScriptCall {
+    ScriptCall::new(hashes.of(Script::Look), [keys::MARKER, keys::TOP])
+}
+
+/// The call that changes the marker.
+pub(crate) fn mark_call(hash: &Str, texts: [String; 8]) -> ScriptCall {
+    ScriptCall { texts: texts.into(), ..ScriptCall::new(hash, [keys::MARKER, keys::AUXILIARY_LEAD]) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn marker_needs_both_ids() {
+        let stored = || "1 0000000000000abc 000000000000feed 1 3 2 30000 10 20 77 a run1 repl1".to_owned();
+        assert!(matches!(compare(stored(), "run1", "repl1"), Marker::Marked { .. }));
+        for (run_id, replid) in [("run2", "repl1"), ("run1", "repl2"), ("run2", "repl2"), ("", "")] {
+            let marker = compare(stored(), run_id, replid);
+            assert!(matches!(marker, Marker::Unmarked { earlier: Some(_), .. }), "{run_id} {replid}");
+        }
+        for other in ["", "run1 repl1"] {
+            assert!(matches!(
+                compare(other.to_owned(), "run1", "repl1"),
+                Marker::Unmarked { earlier: None, .. }
+            ));
+        }
+    }
+}

@@ -1,0 +1,288 @@
+//! Reads how a server is set up, for preflight. That takes three round trips, unless the handshake has left a [`Preview`].
+//! It needs only the permissions that every node needs, and tries nothing that the user may not do.
+
+mod aof;
+mod check;
+mod judge;
+mod permissions;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fred::interfaces::Resp3Frame;
+use fred::types::Value;
+use futures::future::{BoxFuture, join, join3, join5};
+
+use super::aof::{REPAIR_LIMIT, judge_restart, read_replay, read_settings};
+use super::marker::Marker;
+use super::script_loading::hash_of;
+use super::server_reads::read_clock;
+use super::state::{Core, Session};
+use crate::backend::common::failure::Failure;
+use crate::backend::redis::codec::failure::not_redis;
+use crate::backend::redis::codec::reply;
+use crate::backend::redis::codec::server_info::Server;
+use crate::backend::redis::config::RedisConfig;
+use crate::backend::redis::transport::connection::Connection;
+use crate::compact::join_all;
+use crate::env::lock;
+use crate::node::{ClockReading, Examination, FindingKind};
+use check::CheckResult;
+pub(crate) use check::{Checked, SCRIPT};
+use judge::{Client, Unread};
+
+/// Settings that INFO does not tell. None of them is a secret, and no other setting may be read.
+const SETTINGS: [&str; 5] = ["appendfsync", "save", "timeout", "maxclients", "stop-writes-on-bgsave-error"];
+
+/// An examination ignores an older [`Preview`].
+const MAX_PREVIEW_AGE: Duration = Duration::from_secs(2);
+
+/// The part of an examination that the handshake has read, between two readings of the same process id.
+#[derive(Debug)]
+pub(crate) struct Preview {
+    pub(crate) clocks: [ClockReading; 2],
+    pub(crate) permissions: Checked,
+    /// Only in a node's first session. The next probe discards them, so they are never older than the latest probe.
+    pub(crate) readings: Option<Readings>,
+}
+
+/// The commands that an examination sends only if they are permitted.
+fn optional_commands() -> [Vec<Value>; 2] {
+    [
+        vec!["CONFIG".into(), "GET".into(), SETTINGS[0].into()],
+        vec!["ACL".into(), "GETUSER".into(), "default".into()],
+    ]
+}
+
+/// Asks for the permissions of a [`Preview`]. Loads no script, and touches no key.
+pub(crate) async fn permissions(connection: &Connection) -> Option<Checked> {
+    // Without a login, a server closes the connection at a command of more than ten words. One call would have eleven.
+    let hash = hash_of(SCRIPT);
+    let [config, acl] = optional_commands()
+        .map(|command| connection.command("EVALSHA", check::arguments(&hash, None, &[command])));
+    let (config, acl) = join(config, acl).await;
+    let (config, acl) = (check::read(&config.ok()?)?, check::read(&acl.ok()?)?);
+    Some(Checked { refusal: None, may: config.may.zip(acl.may).map(|(config, acl)| [config, acl].concat()) })
+}
+
+/// Takes the readings of a [`Preview`]. All commands are sent at the first poll.
+pub(crate) async fn read_ahead(
+    core: &Core,
+    config: &RedisConfig,
+    connection: &Arc<Connection>,
+    server: &Server,
+    permissions: Checked,
+) -> Option<Readings> {
+    read(core, config, connection, server, &CheckResult::ScriptReply(permissions)).await.ok()
+}
+
+/// A server's description of itself, as far as the ACL permits reading it.
+#[derive(Debug)]
+pub(crate) struct Readings {
+    info: String,
+    /// In the order of [`SETTINGS`].
+    settings: [Result<String, Unread>; SETTINGS.len()],
+    /// Whether it starts from a log whose end is missing (`aof-load-truncated`).
+    loads_truncated_log: bool,
+    /// Whether it cuts a damaged end from its log when it starts.
+    repairs_log: bool,
+    /// The error reply with which it refuses every write, if it does.
+    refusal: Option<String>,
+    /// The permissions that the scripts need and the ACL denies.
+    missing: Result<Vec<String>, Unread>,
+    /// Whether the ACL certainly forbids `CLIENT TRACKING`.
+    must_poll: bool,
+    /// Whether the default user gets in without a password; `None`: it was not asked for.
+    open: Option<Result<bool, Unread>>,
+    /// Whether the default user may run what the append only file contains; `None`: unknown.
+    may_replay: Option<bool>,
+}
+
+/// Reads whatever the session's [`Preview`] lacks.
+async fn complete_preview(core: &Core, session: &Session) -> Result<(Vec<ClockReading>, Readings), Failure> {
+    let Session { config, connection, server, .. } = session;
+    let clock = || read_clock(core, connection);
+    let is_recent =
+        |preview: &Preview| core.env.now().saturating_since(preview.clocks[1].taken) < MAX_PREVIEW_AGE;
+    let preview = lock(&session.preview).take().filter(is_recent);
+    let ([first, second], permissions) = match preview {
+        // One slow round trip must not make a server look slow, and two have no median.
+        Some(Preview { clocks: [first, second], readings: Some(readings), .. }) => {
+            return Ok((vec![if first.error() < second.error() { first } else { second }], readings));
+        }
+        Some(Preview { clocks, permissions, .. }) => (clocks, CheckResult::ScriptReply(permissions)),
+        None => {
+            let check = check::check(
+                connection,
+                server,
+                permissions::main_key(&core.config),
+                optional_commands().into(),
+            );
+            let (first, permissions) = join(clock(), check).await;
+            ([first?, clock().await?], permissions?)
+        }
+    };
+    let (third, readings) = join(clock(), read(core, config, connection, server, &permissions)).await;
+    Ok((vec![first, second, third?], readings?))
+}
+
+pub(crate) async fn examine(core: &Core, session: &Session) -> Result<Examination, Failure> {
+    let (clocks, readings) = complete_preview(core, session).await?;
+    let client = Client {
+        user: core.config.access.login.username.as_deref().unwrap_or("default"),
+        host: &session.config.host,
+        has_tls: core.config.has_tls(),
+        has_password: core.config.access.login.password.is_some(),
+        has_guard: core.config.restart_guard,
+        trusts_aof: core.config.trust_aof || core.config.expects_config_get,
+    };
+    let mut examination = Examination::new(judge::judge(&readings, &client));
+    if let Some(field) = session.server.missing_id() {
+        examination.findings.extend(judge::without_id(field, &readings.info));
+    }
+    if client.trusts_aof && examination.findings.iter().any(|kind| matches!(kind, FindingKind::Durable)) {
+        examination.findings.extend(pending_quarantine(core, session).await?);
+    }
+    examination.aof = Some(aof::setup(&readings, client.user));
+    examination.processes.extend(session.server.process());
+    examination.expiring = core.dialer.expiring_certificates();
+    examination.host = Some(session.config.host.clone());
+    examination.eviction_policy = judge::eviction_policy(&readings.info).map(str::to_owned);
+    examination.clock = clocks.iter().copied().min_by_key(ClockReading::error);
+    examination.round_trips = clocks.iter().map(|clock| clock.error().saturating_mul(2)).collect();
+    Ok(examination)
+}
+
+/// Whether the ACL certainly forbids this command. The test leaves no entry in the `ACL LOG`.
+pub(crate) async fn is_denied(core: &Core, session: &Session, command: Vec<Value>) -> bool {
+    let key = permissions::main_key(&core.config);
+    let checked = check::check(&session.connection, &session.server, key, vec![command]).await;
+    checked.is_ok_and(|checked| checked.may() == Some(&[check::May::No]))
+}
+
+/// The cause for which `trustAof` distrusts a restarted server. The new marker of a quarantine replaces the evidence.
+async fn pending_quarantine(core: &Core, session: &Session) -> Result<Option<FindingKind>, Failure> {
+    let Session { connection, server, marker, .. } = session;
+    match marker {
+        Marker::Unmarked { earlier: Some(text), .. } if text.process != server.run_id => {
+            let (settings, replay) = join(read_settings(connection), read_replay(connection)).await;
+            let verdict = judge_restart(core, server, text, settings?.mode(server), replay?);
+            let is_pending = super::marker::read(connection, server).await? == *marker;
+            Ok(aof::distrust(verdict).filter(|_| is_pending))
+        }
+        _ => Ok(None),
+    }
+}
+
+/// Reads everything at once. `permissions` are those for [`optional_commands`].
+fn read<'a>(
+    core: &'a Core,
+    config: &'a RedisConfig,
+    connection: &'a Arc<Connection>,
+    server: &'a Server,
+    permissions: &'a CheckResult,
+) -> BoxFuture<'a, Result<Readings, Failure>> {
+    Box::pin(async move {
+        let needed = permissions::needed(&core.config);
+        // A further command shows whether waiters are notified.
+        let tracking = vec!["CLIENT".into(), "TRACKING".into(), "ON".into()];
+        let commands = needed.iter().map(|need| need.words.clone()).chain([tracking]);
+        let checked =
+            check::check(connection, server, permissions::main_key(&core.config), commands.collect());
+
+        let may = |index: usize, right: &str| permissions::may_ask(&core.config, permissions, index, right);
+        let (may_read, may_look_up) = (may(0, permissions::CONFIG_GET), may(1, permissions::ACL_GETUSER));
+        let settings = join_all(SETTINGS.map(|name| setting(connection, name, may_read.clone())));
+        let pauses = setting(connection, "no-appendfsync-on-rewrite", may_read.clone());
+        let truncated = setting(connection, "aof-load-truncated", may_read.clone());
+        let repair_limit = setting(connection, REPAIR_LIMIT, may_read.clone());
+        let asks_for_default = judge::asks_for_default_user(
+            &config.host,
+            core.config.access.login.username.as_deref(),
+            core.config.access.login.password.is_some(),
+        );
+        let replays_as_default = aof::replays_as_default_user(&server.compatible);
+        let user = async {
+            match asks_for_default || replays_as_default {
+                true => Some(default_user(connection, may_look_up).await),
+                false => None,
+            }
+        };
+        let optional = join5(settings, pauses, truncated, repair_limit, user);
+        let (info, checked, (mut settings, pauses, truncated, repair_limit, user)) =
+            join3(connection.command("INFO", vec![]), checked, optional).await;
+        let info = info?;
+        let info = reply::text(&info).ok_or_else(|| not_redis("its reply to INFO is not text"))?.to_owned();
+        // The server may have become a replica since it was last judged.
+        Server::judge(&info, &info)?;
+        let checked = checked?;
+        let may_replay =
+            user.as_ref().filter(|_| replays_as_default).and_then(|user| user.as_ref().ok()?.may_replay);
+        let open = user.filter(|_| asks_for_default).map(|user| user.map(|user| user.is_open));
+        let loads_truncated_log = truncated.as_deref() == Ok("yes");
+        let repairs_log = repair_limit.is_ok_and(|bytes| bytes != "0");
+        // With this setting nothing is synced while the server writes a snapshot or rewrites its log.
+        if let (Some(Ok(fsync)), Ok("yes")) = (settings.first_mut(), pauses.as_deref())
+            && fsync == "always"
+        {
+            fsync.push_str(", no-appendfsync-on-rewrite yes");
+        }
+        let settings = settings.try_into().map_err(|_| not_redis("a reply is missing"))?;
+        let missing = permissions::missing(&needed, &checked);
+        let must_poll = checked.may().and_then(|may| may.get(needed.len())) == Some(&check::May::No);
+        let refusal = match checked {
+            CheckResult::ScriptReply(checked) => checked.refusal,
+            CheckResult::Lacks(_) | CheckResult::Unread(_) => None,
+        };
+        Ok(Readings {
+            info,
+            settings,
+            loads_truncated_log,
+            repairs_log,
+            refusal,
+            missing,
+            must_poll,
+            open,
+            may_replay,
+        })
+    })
+}
+
+async fn setting(
+    connection: &Arc<Connection>,
+    name: &'static str,
+    may: Result<(), Unread>,
+) -> Result<String, Unread> {
+    may?;
+    let frame = ask(connection, "CONFIG", vec!["GET".into(), name.into()]).await?;
+    judge::setting(reply::texts(&frame).as_deref(), name)
+}
+
+struct DefaultUser {
+    /// Whether the default user needs no password.
+    is_open: bool,
+    may_replay: Option<bool>,
+}
+
+async fn default_user(connection: &Arc<Connection>, may: Result<(), Unread>) -> Result<DefaultUser, Unread> {
+    may?;
+    let frame = ask(connection, "ACL", vec!["GETUSER".into(), "default".into()]).await?;
+    // The reply contains hashes of passwords. Only the flags and permissions are read.
+    let Resp3Frame::Array { data, .. } = &frame else { return Err(Unread::new("no list of flags")) };
+    let value = |name| data.get(data.iter().position(|item| reply::text(item) == Some(name))? + 1);
+    let flags = value("flags").and_then(reply::texts);
+    let flags = flags.ok_or_else(|| Unread::new("its reply to ACL GETUSER has no flags"))?;
+    let rules = value("commands").and_then(reply::text).zip(value("keys").and_then(reply::text));
+    Ok(DefaultUser {
+        is_open: flags.contains(&"nopass") && flags.contains(&"on"),
+        may_replay: rules.and_then(|(commands, keys)| aof::may_replay(commands, keys)),
+    })
+}
+
+async fn ask(
+    connection: &Arc<Connection>,
+    name: &'static str,
+    arguments: Vec<Value>,
+) -> Result<Resp3Frame, Unread> {
+    connection.command(name, arguments).await.map_err(|failure| judge::unread(&failure.detail))
+}

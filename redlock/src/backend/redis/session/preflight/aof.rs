@@ -1,0 +1,93 @@
+//! Compares a server with one that `trustAof` can trust, without any I/O.
+
+use super::Readings;
+use crate::backend::redis::codec::server_info::{field, is_at_least, version};
+use crate::backend::redis::session::aof::{dropped_commands, ignores_failed_sync};
+use crate::node::{AofDefect, AofSetup, FindingKind, SettingsAccess, Severity};
+use crate::protocol::safety::aof::AofVerdict;
+
+pub(super) fn setup(readings: &Readings, user: &str) -> AofSetup {
+    let [fsync, ..] = &readings.settings;
+    let needs = [
+        ("appendonly yes", field(&readings.info, "aof_enabled") != Some("1")),
+        ("appendfsync always", !fsync.as_ref().is_ok_and(|fsync| fsync.starts_with("always"))),
+        (
+            "no-appendfsync-on-rewrite no",
+            fsync.as_ref().is_ok_and(|fsync| fsync.ends_with("no-appendfsync-on-rewrite yes")),
+        ),
+    ];
+    let mut missing_settings: Vec<_> =
+        needs.into_iter().filter_map(|(line, is_missing)| is_missing.then_some(line)).collect();
+    // Trust works without this line, but is safer with it. A server that needs no other line gets a note instead.
+    if !missing_settings.is_empty() && (readings.loads_truncated_log || fsync.is_err()) {
+        missing_settings.push("aof-load-truncated no");
+    }
+    // The count of the last replay stays after the permissions were corrected.
+    let has_dropped = dropped_commands(&readings.info).is_some_and(|count| count > 0);
+    AofSetup {
+        missing_settings,
+        defect: defect(readings),
+        drops_locks: readings.may_replay.map_or(has_dropped, |may| !may),
+        is_replay_unchecked: readings.may_replay.is_none()
+            && field(&readings.info, "redis_version").is_some_and(replays_as_default_user),
+        access: match fsync {
+            Ok(_) => SettingsAccess::Readable,
+            Err(why) if why.is_about_permissions() => SettingsAccess::Denied { user: user.to_owned() },
+            Err(_) => SettingsAccess::Hidden,
+        },
+    }
+}
+
+pub(super) fn defect(readings: &Readings) -> Option<AofDefect> {
+    if version(&readings.info).is_some_and(ignores_failed_sync) {
+        return Some(AofDefect {
+            cause: "Redis 6.0 confirms a write although its fsync has failed",
+            remedy: "upgrade the server to Redis 6.2 or later",
+        });
+    }
+    readings.repairs_log.then_some(AofDefect {
+        cause: "it cuts a damaged end from its append only file (aof-load-corrupt-tail-max-size)",
+        remedy: "set `aof-load-corrupt-tail-max-size 0` in its configuration file",
+    })
+}
+
+/// The finding for a restarted server that gets a quarantine.
+pub(super) fn distrust(verdict: AofVerdict) -> Option<FindingKind> {
+    let cause = match verdict {
+        AofVerdict::Trusted => return None,
+        AofVerdict::NotDurable => "no client with trustAof saw it sync every write before",
+        AofVerdict::Copy => "it has the data of another server",
+        AofVerdict::Evicts => "it can evict locks, or has evicted keys",
+        AofVerdict::IncompleteReplay => "it has not replayed its whole append only file",
+        AofVerdict::Unsigned => "its append only file has no signature, as after a rewrite",
+        AofVerdict::Outdated => "no client has signed its append only file within the last maxExpiration",
+    };
+    let what = format!("has restarted, and gets a quarantine despite trustAof: {cause}");
+    Some(FindingKind::Other { severity: Severity::Note, what, advice: None })
+}
+
+/// Whether this `redis_version` checks the default user's permissions when it replays its AOF. Redis 7.0 to 8.4
+/// does. So does Valkey, which reports 7.2.
+pub(super) fn replays_as_default_user(version: &str) -> bool {
+    is_at_least(version, (7, 0)) && !is_at_least(version, (8, 6))
+}
+
+/// Whether a user with these rules may run what the log contains. `None` if the rules allow only some commands or keys.
+pub(super) fn may_replay(commands: &str, keys: &str) -> Option<bool> {
+    match (commands, keys) {
+        ("+@all", "~*") => Some(true),
+        ("-@all", _) | (_, "") => Some(false),
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn replay_needs_permissions_from_7_0_to_8_4() {
+        assert_eq!(["7.0.0", "7.2.4", "8.0.3", "8.4.2"].map(replays_as_default_user), [true; 4]);
+        assert_eq!(["6.2.20", "8.6.0", "8.10.0", "10.0.0"].map(replays_as_default_user), [false; 4]);
+    }
+}

@@ -1,0 +1,141 @@
+//! Asks a server, in one script, whether it takes writes and what it lets us do.
+//!
+//! Nothing is tried that may be refused, since a server notes every refused command in its `ACL LOG`, where
+//! security alarms look. Since Redis 7.0 a script can ask what the ACL allows (`redis.acl_check_cmd`). A
+//! write that changes nothing, on a missing key, shows whether the server accepts writes.
+
+use std::sync::Arc;
+
+use fred::bytes_utils::Str;
+use fred::interfaces::Resp3Frame;
+use fred::types::Value;
+use futures::future::BoxFuture;
+
+use super::judge::Unread;
+use crate::backend::common::failure::Failure;
+use crate::backend::redis::codec::failure::is_for;
+use crate::backend::redis::codec::reply;
+use crate::backend::redis::codec::server_info::Server;
+use crate::backend::redis::session::script_loading::load_and_call;
+use crate::backend::redis::transport::connection::Connection;
+use crate::node::NodeErrorKind;
+
+/// The same on every server, so the handshake can call it before it knows the process. A call with a key [binds](Server::bind) it.
+pub(crate) const SCRIPT: &str = include_str!("../../codec/scripts/check.lua");
+
+/// Whether we may run a command.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum May {
+    Yes,
+    No,
+    /// The server lacks the command, so trying it violates no ACL rule.
+    NoSuchCommand,
+}
+
+/// A server's reply to the check.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct Checked {
+    /// The error reply to a write that would have changed nothing.
+    pub(super) refusal: Option<String>,
+    /// In the order of the commands; `None`: it cannot tell (Redis 6).
+    pub(super) may: Option<Vec<May>>,
+}
+
+/// The outcome of the check.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum CheckResult {
+    ScriptReply(Checked),
+    /// The user may not run this command, which the check itself needs.
+    Lacks(&'static str),
+    Unread(Unread),
+}
+
+impl CheckResult {
+    /// Fails if the lock's scripts would fail in the same way.
+    fn of(failure: Failure, command: &'static str) -> Result<Self, Failure> {
+        match failure.kind {
+            NodeErrorKind::Denied => Ok(Self::Lacks(command)),
+            NodeErrorKind::Unsupported | NodeErrorKind::Protocol => {
+                let failure =
+                    failure.about("it cannot run the lock's Lua scripts, which need TIME and cmsgpack");
+                Err(Failure::new(NodeErrorKind::Unsupported, failure.detail))
+            }
+            _ if is_for(&failure.detail, "CLUSTERDOWN") => {
+                Ok(Self::ScriptReply(Checked { refusal: Some(failure.detail), may: None }))
+            }
+            _ => Ok(Self::Unread(super::judge::unread(&failure.detail))),
+        }
+    }
+
+    /// Whether we may run each command that was asked for, if the server told.
+    pub(super) fn may(&self) -> Option<&[May]> {
+        match self {
+            Self::ScriptReply(checked) => checked.may.as_deref(),
+            Self::Lacks(_) | Self::Unread(_) => None,
+        }
+    }
+}
+
+/// `key` should be one that nobody writes. Every command must have all its arguments: a server crashes when
+/// it looks for the keys of an incomplete one.
+pub(super) fn check<'a>(
+    connection: &'a Arc<Connection>,
+    server: &'a Server,
+    key: Value,
+    commands: Vec<Vec<Value>>,
+) -> BoxFuture<'a, Result<CheckResult, Failure>> {
+    Box::pin(async move {
+        let (key, commands) = (&key, &commands);
+        let run = |hash| async move {
+            match connection.command("EVALSHA", arguments(&hash, Some(key.clone()), commands)).await {
+                // The key is forbidden, or belongs to another master. The permissions can be checked without it.
+                Err(failure) if matches!(failure.kind, NodeErrorKind::Denied | NodeErrorKind::Moved) => {
+                    connection.command("EVALSHA", arguments(&hash, None, commands)).await
+                }
+                reply => reply,
+            }
+        };
+        let reply = match load_and_call(connection, server.bind(SCRIPT.to_owned()), run).await {
+            Ok(reply) => reply,
+            Err(failure) => return CheckResult::of(failure, "SCRIPT LOAD"),
+        };
+        match reply {
+            Ok(frame) => Ok(read(&frame).map_or_else(
+                || CheckResult::Unread(Unread::new("its reply to a script is malformed")),
+                CheckResult::ScriptReply,
+            )),
+            Err(failure) => match connection.refuses_scripts() {
+                // Its memory is full: it does not even take the script.
+                Some(refusal) if failure.kind == NodeErrorKind::NotReady => {
+                    Ok(CheckResult::ScriptReply(Checked { refusal: Some(refusal.detail), may: None }))
+                }
+                _ => CheckResult::of(failure, "EVALSHA"),
+            },
+        }
+    })
+}
+
+/// The arguments of EVALSHA.
+pub(super) fn arguments(hash: &Str, key: Option<Value>, commands: &[Vec<Value>]) -> Vec<Value> {
+    let mut all: Vec<Value> = vec![hash.clone().into(), i64::from(key.is_some()).into()];
+    all.extend(key);
+    for words in commands {
+        all.push(i64::try_from(words.len()).unwrap_or(0).into());
+        all.extend_from_slice(words);
+    }
+    all
+}
+
+pub(super) fn read(frame: &Resp3Frame) -> Option<Checked> {
+    let Resp3Frame::Array { data, .. } = frame else { return None };
+    let (refusal, may) = data.split_first()?;
+    let refusal = Some(reply::text(refusal)?.trim_end().to_owned()).filter(|text| !text.is_empty());
+    let may = may.iter().map(|reply| match reply {
+        Resp3Frame::Number { data: 0, .. } => Some(May::No),
+        Resp3Frame::Number { data: 1, .. } => Some(May::Yes),
+        Resp3Frame::Number { data: 2, .. } => Some(May::NoSuchCommand),
+        _ => None,
+    });
+    let may = may.collect::<Option<Vec<_>>>()?;
+    Some(Checked { refusal, may: Some(may).filter(|may| !may.is_empty()) })
+}

@@ -1,0 +1,327 @@
+//! Judges what a server has said of itself, without any I/O.
+
+use std::time::Duration;
+
+use super::{Readings, SETTINGS, aof};
+use crate::backend::redis::codec::failure::{NEEDED_REPLICAS, is_for, refusing_setting, server_error};
+use crate::backend::redis::codec::server_info::{field, version};
+use crate::backend::redis::session::aof::dropped_commands;
+use crate::id::Readable;
+use crate::node::{FindingKind, NodeErrorKind, Persistence, Severity, is_this_machine};
+
+/// Why something could not be read, in the server's words.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Unread(String);
+
+impl Unread {
+    pub(super) fn new(reason: impl Into<String>) -> Self {
+        Self(reason.into())
+    }
+
+    /// Whether the user lacks a permission, or may lack it. Otherwise the server has refused for another reason.
+    pub(super) fn is_about_permissions(&self) -> bool {
+        self.0.contains("NOPERM") || self.0.contains("permission")
+    }
+}
+
+/// The reason without the arguments that a server repeats, so that equal reasons are reported once.
+pub(super) fn unread(failure: &str) -> Unread {
+    let reason = failure.split_once(", with args").map_or(failure, |(reason, _)| reason);
+    Unread::new(reason)
+}
+
+/// How this client is connected.
+pub(super) struct Client<'a> {
+    pub(super) user: &'a str,
+    pub(super) host: &'a str,
+    pub(super) has_tls: bool,
+    pub(super) has_password: bool,
+    pub(super) has_guard: bool,
+    pub(super) trusts_aof: bool,
+}
+
+pub(super) fn eviction_policy(info: &str) -> Option<&str> {
+    field(info, "maxmemory_policy")
+}
+
+/// Whether the default user must be examined. It does not matter on a server that only this machine can
+/// reach. A client that logs in as the default user without a password knows this already. One with a password
+/// does not: the server may accept any.
+pub(super) fn asks_for_default_user(host: &str, username: Option<&str>, has_password: bool) -> bool {
+    match username {
+        None | Some("default") => has_password,
+        Some(_) => !is_this_machine(host),
+    }
+}
+
+/// The value in a reply to CONFIG GET.
+pub(super) fn setting(reply: Option<&[&str]>, name: &str) -> Result<String, Unread> {
+    match reply {
+        Some([found, value]) if *found == name => Ok((*value).to_owned()),
+        _ => Err(Unread::new("the server does not report it")),
+    }
+}
+
+pub(super) fn judge(readings: &Readings, client: &Client<'_>) -> Vec<FindingKind> {
+    let mut judgement = Judgement { info: &readings.info, found: Vec::new(), unread: Vec::new() };
+    judgement.place();
+    judgement.memory();
+    judgement.writes(readings.refusal.as_deref());
+    judgement.disk(readings, client);
+    judgement.replay(readings);
+    judgement.replicas(readings, client);
+    judgement.connections(readings);
+    judgement.access(readings, client);
+    judgement.unreadable();
+    judgement.found
+}
+
+/// The findings for a server that lacks an id. Such a server is usually a managed cache.
+pub(super) fn without_id(field: &'static str, info: &str) -> Vec<FindingKind> {
+    let mut findings = vec![FindingKind::Unidentified { field }];
+    if eviction_policy(info).is_none() {
+        findings.push(FindingKind::Other {
+            severity: Severity::Warning,
+            what: "does not report its eviction policy; most providers' default evicts held locks".to_owned(),
+            advice: Some("turn eviction off in the provider's settings".to_owned()),
+        });
+    }
+    findings
+}
+
+struct Judgement<'a> {
+    info: &'a str,
+    found: Vec<FindingKind>,
+    /// The unknown settings, with the reasons.
+    unread: Vec<(String, Unread)>,
+}
+
+impl Judgement<'_> {
+    /// Checks the server's version and topology.
+    fn place(&mut self) {
+        if let Some(version) = version(self.info) {
+            self.found.push(FindingKind::Version { version: version.to_owned() });
+        }
+        match field(self.info, "cluster_enabled") {
+            Some("0") => self.found.push(FindingKind::IndependentMaster),
+            Some(_) => self.found.push(FindingKind::ClusterMember),
+            None => self.not_in_info("cluster_enabled"),
+        }
+        match self.number("connected_slaves") {
+            Some(0) => {}
+            Some(count) => self.found.push(FindingKind::HasReplicas { count }),
+            None => self.not_in_info("connected_slaves"),
+        }
+        if field(self.info, "loading") == Some("1") {
+            self.found.push(FindingKind::Loading);
+        }
+    }
+
+    /// `refusal`: the error reply to a write.
+    fn writes(&mut self, refusal: Option<&str>) {
+        match refusal
+            .filter(|text| server_error(text) == Some(NodeErrorKind::ReadOnly) || is_for(text, "CLUSTERDOWN"))
+        {
+            Some(text) => {
+                let setting = refusing_setting(text).map(str::to_owned);
+                self.found.push(FindingKind::RefusesWrites { reason: text.to_owned(), setting });
+            }
+            // INFO has this line only while the setting is in force. Early releases of Redis 6 let scripts
+            // write all the same.
+            None if self.number("min_slaves_good_slaves") == Some(0) => {
+                self.found.push(FindingKind::LacksReplicas { setting: NEEDED_REPLICAS.to_owned() });
+            }
+            None => {}
+        }
+    }
+
+    fn memory(&mut self) {
+        let Some(policy) = eviction_policy(self.info) else { return self.not_in_info("maxmemory_policy") };
+        let maxmemory = self.number("maxmemory");
+        match (policy, maxmemory) {
+            ("noeviction", _) => self.found.push(FindingKind::NeverEvicts),
+            // Every policy but that one may evict keys with a TTL, which all locks have.
+            (_, Some(maxmemory)) => {
+                self.found.push(FindingKind::Evicts { policy: policy.to_owned(), maxmemory });
+            }
+            (_, None) => self.found.push(FindingKind::MayEvict { policy: policy.to_owned() }),
+        }
+        if let (Some(used), Some(maxmemory @ 1..)) = (self.number("used_memory"), maxmemory)
+            && is_nearly(used, maxmemory)
+        {
+            self.found.push(FindingKind::MemoryNearlyFull { used, maxmemory });
+        }
+    }
+
+    fn disk(&mut self, readings: &Readings, client: &Client<'_>) {
+        let [fsync, save, _, _, stops] = &readings.settings;
+        match (field(self.info, "aof_enabled"), fsync, save) {
+            (Some("1"), Ok(fsync), _) if fsync == "always" => self.found.push(match aof::defect(readings) {
+                None => FindingKind::Durable,
+                Some(defect) => FindingKind::Other {
+                    severity: if client.trusts_aof { Severity::Warning } else { Severity::Note },
+                    what: format!("can lose locks in a restart: {}", defect.cause),
+                    advice: Some(defect.remedy.to_owned()),
+                },
+            }),
+            (Some("1"), Ok(fsync), _) => self.forgets(Persistence::AppendOnly { fsync: fsync.clone() }),
+            (Some("1"), Err(why), _) => self.unread.push((SETTINGS[0].to_owned(), why.clone())),
+            (Some(_), _, Ok(save)) if save.is_empty() => self.forgets(Persistence::Nothing),
+            (Some(_), _, Ok(_)) => self.forgets(Persistence::Snapshots),
+            (Some(_), _, Err(_)) => self.forgets(Persistence::NoAppendOnlyFile),
+            (None, ..) => self.not_in_info("aof_enabled"),
+        }
+        if field(self.info, "aof_last_write_status").is_some_and(|status| status != "ok") {
+            self.found.push(FindingKind::DiskFails { file: "append only file" });
+        }
+        if field(self.info, "rdb_last_bgsave_status").is_some_and(|status| status != "ok") {
+            match (stops, save) {
+                // The server goes on without snapshots.
+                (Ok(stops), _) if stops == "no" => {}
+                (_, Ok(save)) if save.is_empty() => {}
+                (Ok(_), Ok(_)) => self.found.push(FindingKind::DiskFails { file: "snapshot" }),
+                (Err(why), _) | (_, Err(why)) => {
+                    let what = "whether it takes locks although its last snapshot failed";
+                    self.unread.push((what.to_owned(), why.clone()));
+                }
+            }
+        }
+    }
+
+    /// Reports why a replay of the append only file was incomplete, or could be.
+    fn replay(&mut self, readings: &Readings) {
+        if field(self.info, "aof_enabled") != Some("1") {
+            return;
+        }
+        if let Some(count @ 1..) = dropped_commands(self.info) {
+            self.found.push(FindingKind::Other {
+                severity: Severity::Warning,
+                what: format!(
+                    "dropped commands when it read its append only file (unexpected_error_replies:{count}), so \
+                     restarts lose locks and cost a quarantine"
+                ),
+                advice: Some(
+                    "add `~* +@all` to the default user in the server's ACL file; that user can stay off".to_owned(),
+                ),
+            });
+        }
+        if readings.loads_truncated_log && self.found.iter().any(|kind| matches!(kind, FindingKind::Durable))
+        {
+            self.found.push(FindingKind::Other {
+                severity: Severity::Note,
+                what: "would start from an append only file whose end is missing (aof-load-truncated yes)".to_owned(),
+                advice: Some(
+                    "with trustAof, set aof-load-truncated no, and delete damaged data instead of repairing it"
+                        .to_owned(),
+                ),
+            });
+        }
+    }
+
+    /// Redis 6 does not count what it received as a replica. Only a setting shows there whether a replica
+    /// was attached.
+    fn replicas(&mut self, readings: &Readings, client: &Client<'_>) {
+        if client.has_guard
+            && field(self.info, "total_net_repl_input_bytes").is_none()
+            && let Err(why) = &readings.settings[0]
+        {
+            let what = "whether a backup as a replica costs a quarantine (repl-backlog-ttl)";
+            self.unread.push((what.to_owned(), why.clone()));
+        }
+    }
+
+    fn forgets(&mut self, persistence: Persistence) {
+        self.found.push(FindingKind::ForgetsOnRestart { persistence });
+    }
+
+    fn connections(&mut self, readings: &Readings) {
+        let [_, _, timeout, maxclients, _] = &readings.settings;
+        match timeout.as_ref().map(|seconds| seconds.parse()) {
+            Ok(Ok(0)) => {}
+            Ok(Ok(seconds)) => {
+                self.found.push(FindingKind::ClosesIdle { after: Duration::from_secs(seconds) });
+            }
+            Ok(Err(_)) => self.unread.push(("timeout".to_owned(), Unread::new("it is not a number"))),
+            Err(why) => self.unread.push(("timeout".to_owned(), why.clone())),
+        }
+        // INFO has it in newer versions only.
+        let limit =
+            self.number("maxclients").map_or_else(|| maxclients.clone(), |limit| Ok(limit.to_string()));
+        match (self.number("connected_clients"), limit.map(|limit| limit.parse())) {
+            (Some(connected), Ok(Ok(limit))) if is_nearly(connected, limit) => {
+                self.found.push(FindingKind::ClientsNearlyFull { connected, limit });
+            }
+            (Some(_), Ok(Ok(_))) => {}
+            (_, Err(why)) => self.unread.push(("maxclients".to_owned(), why)),
+            _ => self.not_in_info("connected_clients"),
+        }
+    }
+
+    fn access(&mut self, readings: &Readings, client: &Client<'_>) {
+        match &readings.missing {
+            Ok(missing) if missing.is_empty() && readings.must_poll => self.found.push(FindingKind::Other {
+                severity: Severity::Note,
+                what: "does not allow CLIENT TRACKING, so waiters poll and are not served in order"
+                    .to_owned(),
+                advice: Some(format!("ACL SETUSER {} +client|tracking", Readable(client.user))),
+            }),
+            Ok(missing) if missing.is_empty() => self.found.push(FindingKind::Permitted),
+            Ok(missing) => {
+                let (user, missing) = (client.user.to_owned(), missing.clone());
+                self.found.push(FindingKind::NotPermitted { user, missing });
+            }
+            Err(why) => {
+                let what = format!("the permissions of user {}", client.user);
+                self.unread.push((what, why.clone()));
+            }
+        }
+        match client.has_tls {
+            true => self.found.push(FindingKind::Encrypted),
+            false if is_this_machine(client.host) => {}
+            false => self.found.push(FindingKind::PlainText),
+        }
+        match &readings.open {
+            Some(Ok(true)) if client.user == "default" => self.found.push(FindingKind::UnusedPassword),
+            Some(Ok(true)) => self.found.push(FindingKind::NoPassword),
+            Some(Ok(false)) => {}
+            Some(Err(why)) => {
+                self.unread.push(("whether its default user has a password".to_owned(), why.clone()));
+            }
+            // This client has connected as the default user, without a password.
+            None if !client.has_password && !is_this_machine(client.host) => {
+                self.found.push(FindingKind::NoPassword);
+            }
+            None => {}
+        }
+    }
+
+    /// The unreadable settings, by reason.
+    fn unreadable(&mut self) {
+        for (what, Unread(reason)) in std::mem::take(&mut self.unread) {
+            let known = self.found.iter_mut().find_map(|kind| match kind {
+                FindingKind::Unreadable { what, reason: known } if *known == reason => Some(what),
+                _ => None,
+            });
+            match known {
+                Some(list) => list.push(what),
+                None => self.found.push(FindingKind::Unreadable { what: vec![what], reason }),
+            }
+        }
+    }
+
+    fn number(&self, name: &str) -> Option<u64> {
+        field(self.info, name)?.parse().ok()
+    }
+
+    fn not_in_info(&mut self, name: &str) {
+        self.unread.push((name.to_owned(), Unread::new("it is not in the server's INFO")));
+    }
+}
+
+/// Whether at least 90 % of the limit is used.
+fn is_nearly(used: u64, limit: u64) -> bool {
+    u128::from(used) * 10 >= u128::from(limit) * 9
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,157 @@
+//! The user's permissions on a server, and the missing ones.
+
+use fred::types::Value;
+
+use super::check::{CheckResult, May};
+use super::judge::Unread;
+use crate::backend::redis::codec::keys;
+use crate::backend::redis::config::{RedisConfig, acl};
+use crate::id::LockName;
+
+/// Rights that preflight uses if the user has them, as a rule spells them.
+pub(super) const CONFIG_GET: &str = "+config|get";
+pub(super) const ACL_GETUSER: &str = "+acl|getuser";
+
+/// A command that the scripts run.
+pub(super) struct Need {
+    name: &'static str,
+    /// The key pattern, as an ACL rule spells it.
+    keys: String,
+    /// The whole command.
+    pub(super) words: Vec<Value>,
+}
+
+/// The main key of a lock that nobody is likely to use.
+pub(super) fn main_key(config: &RedisConfig) -> Value {
+    plain_main_key(config).into_boxed_slice().into()
+}
+
+fn plain_main_key(config: &RedisConfig) -> Vec<u8> {
+    // The name is valid.
+    LockName::new("preflight").map(|name| keys::main(&config.prefix, &name)).unwrap_or_default()
+}
+
+/// All commands that the scripts run, with their keys.
+pub(super) fn needed(config: &RedisConfig) -> Vec<Need> {
+    let main = plain_main_key(config);
+    let own = acl::main_keys(&config.prefix);
+    let mut places = vec![(own.clone(), main.clone()), (acl::auxiliary_keys(), keys::auxiliary(&main))];
+    if config.restart_guard {
+        places.extend([keys::MARKER, keys::TOP].map(|key| (key.to_owned(), key.as_bytes().to_vec())));
+    }
+    let need = |name: &'static str, has_value: bool, (keys, key): &(String, Vec<u8>)| {
+        let key = Value::from(key.clone().into_boxed_slice());
+        let words = [name.into(), key].into_iter().chain(has_value.then(|| Value::from(1))).collect();
+        Need { name, keys: keys.clone(), words }
+    };
+    let mut all: Vec<Need> = Vec::new();
+    for (name, has_value) in [("SET", true), ("GET", false)] {
+        all.extend(places.iter().map(|place| need(name, has_value, place)));
+    }
+    let main = (own, main);
+    all.extend(
+        [("DEL", false), ("PTTL", false), ("PEXPIRE", true)].map(|(name, value)| need(name, value, &main)),
+    );
+    all
+}
+
+/// The `needed` permissions that the user lacks.
+pub(super) fn missing(needed: &[Need], checked: &CheckResult) -> Result<Vec<String>, Unread> {
+    let may = match checked {
+        CheckResult::ScriptReply(_) => checked.may().ok_or_else(cannot_tell)?,
+        CheckResult::Lacks(command) => return Ok(vec![(*command).to_owned()]),
+        CheckResult::Unread(why) => return Err(why.clone()),
+    };
+    let replies: Vec<(&Need, bool)> =
+        needed.iter().zip(may).map(|(need, may)| (need, *may == May::Yes)).collect();
+    let is_any = |wanted: &dyn Fn(&Need) -> bool| replies.iter().any(|(need, may)| *may && wanted(need));
+    let mut missing = Vec::new();
+    for (need, _) in replies.iter().filter(|(_, may)| !may) {
+        let on_other_keys = is_any(&|other| other.name == need.name);
+        let of_other_commands = is_any(&|other| other.keys == need.keys);
+        // The server does not say whether the command or the key is forbidden. Other allowed commands and
+        // keys show it.
+        missing.push(match of_other_commands && !on_other_keys {
+            true => need.name.to_owned(),
+            false => format!("{} on keys {}", need.name, need.keys),
+        });
+    }
+    missing.dedup();
+    Ok(missing)
+}
+
+/// Whether a command may be tried. A refused one would leave an entry in the server's `ACL LOG`. `index` is
+/// the place of its reply, and `right` how a rule spells it.
+pub(super) fn may_ask(
+    config: &RedisConfig,
+    checked: &CheckResult,
+    index: usize,
+    right: &str,
+) -> Result<(), Unread> {
+    match checked.may().and_then(|may| may.get(index)) {
+        Some(May::Yes | May::NoSuchCommand) => Ok(()),
+        Some(May::No) => {
+            let user = config.access.login.username.as_deref().unwrap_or("default");
+            Err(Unread::new(format!("user {user} lacks the permission ({right})")))
+        }
+        None if acl::is_expected(right, config) || (right == CONFIG_GET && config.expects_config_get) => {
+            Ok(())
+        }
+        None => Err(cannot_tell()),
+    }
+}
+
+fn cannot_tell() -> Unread {
+    Unread::new(
+        "Redis 6 cannot test permissions, and would record a refusal in its ACL LOG; `redlock doctor --try` tries them",
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::check::Checked;
+    use super::*;
+
+    fn config() -> RedisConfig {
+        RedisConfig::new("h").restart_guard(true).username("locker")
+    }
+
+    /// The missing permissions on a server that allows only these.
+    fn missing_where(allows: impl Fn(&str, &str) -> bool) -> Vec<String> {
+        let needed = needed(&config());
+        let may = needed.iter().map(|need| match allows(need.name, &need.keys) {
+            true => May::Yes,
+            false => May::No,
+        });
+        let may = Some(may.collect());
+        missing(&needed, &CheckResult::ScriptReply(Checked { refusal: None, may })).unwrap()
+    }
+
+    #[test]
+    fn missing_permission_names_the_command_or_keys() {
+        assert_eq!(missing_where(|_, _| true), [""; 0]);
+        assert_eq!(missing_where(|name, _| name != "SET"), ["SET"]);
+        assert_eq!(missing_where(|name, _| name != "PTTL"), ["PTTL"]);
+        assert_eq!(
+            missing_where(|_, keys| keys != "#redlock:top"),
+            ["SET on keys #redlock:top", "GET on keys #redlock:top"]
+        );
+        // The auxiliary keys are read-only.
+        assert_eq!(
+            missing_where(|name, keys| name == "GET" || keys != "#redlock:aux:*"),
+            ["SET on keys #redlock:aux:*"]
+        );
+        assert!(missing_where(|_, _| false).contains(&"PEXPIRE on keys redlock:*".to_owned()));
+    }
+
+    #[test]
+    fn possibly_denied_command_is_not_sent() {
+        let told = |may| CheckResult::ScriptReply(Checked { refusal: None, may });
+        let ask = |config: &RedisConfig, may| may_ask(config, &told(may), 0, CONFIG_GET).is_ok();
+        assert!(ask(&config(), Some(vec![May::Yes])) && ask(&config(), Some(vec![May::NoSuchCommand])));
+        assert!(!ask(&config(), Some(vec![May::No])) && !ask(&config(), None));
+        // The permission is unknown, but the documented ACL rule grants it.
+        assert!(ask(&config().trust_aof(true), None));
+        assert!(ask(&RedisConfig::new("h"), None));
+    }
+}

@@ -1,0 +1,90 @@
+//! The state that a node shares with its tasks, and the session in it.
+
+use std::sync::atomic::{AtomicBool, AtomicU32};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use super::marker::Marker;
+use super::preflight::Preview;
+use crate::backend::common::dial::Dialer;
+use crate::backend::common::reconnect::Connectivity;
+use crate::backend::common::silence::Ttls;
+use crate::backend::redis::codec::scripts::Hashes;
+use crate::backend::redis::codec::server_info::Server;
+use crate::backend::redis::config::RedisConfig;
+use crate::backend::redis::sentinel;
+use crate::backend::redis::transport::connection::Connection;
+use crate::backend::redis::transport::topology_query::Queries;
+use crate::env::{Env, lock};
+use crate::id::{Incarnation, Instant};
+use crate::node::Identity;
+use crate::node::clock::NodeClock;
+use crate::protections::Protections;
+use crate::protocol::safety::aof::AofMode;
+use crate::telemetry;
+
+/// The state that the node and its task share.
+pub(crate) struct Core {
+    pub(crate) config: RedisConfig,
+    pub(crate) dialer: Arc<Dialer>,
+    pub(crate) queries: Queries,
+    pub(crate) failover: sentinel::FailoverState,
+    pub(crate) protections: Protections,
+    pub(crate) env: Arc<dyn Env>,
+    pub(crate) clock: Mutex<NodeClock>,
+    /// The time at which the server's identity was last read.
+    pub(crate) judged: Mutex<Instant>,
+    /// The next set-up waits for its scripts for this many connect timeouts.
+    pub(crate) patience: AtomicU32,
+    pub(crate) ttls: Ttls,
+    /// No set-up has succeeded yet.
+    pub(crate) is_new: AtomicBool,
+    /// The latest attempt to connect has failed.
+    pub(crate) has_failed: AtomicBool,
+    pub(crate) state: Connectivity<Session>,
+    pub(crate) telemetry: telemetry::Link,
+}
+
+/// A connection to a server that has been judged and knows our scripts.
+#[derive(Debug)]
+pub(crate) struct Session {
+    pub(crate) connection: Arc<Connection>,
+    /// How this one server was reached, whoever named it.
+    pub(crate) config: RedisConfig,
+    pub(crate) server: Server,
+    /// The result of [`Server::process`], which every grant needs.
+    pub(crate) process: Option<Incarnation>,
+    pub(crate) hashes: Hashes,
+    pub(crate) marker: Marker,
+    /// `Unsynced` without `trustAof`.
+    pub(crate) aof: AofMode,
+    /// The probe of the handshake, and when it was sent.
+    pub(crate) first_probe: Option<(Instant, Identity)>,
+    /// Taken by the first examination.
+    pub(crate) preview: Mutex<Option<Preview>>,
+}
+
+impl Session {
+    pub(crate) fn incarnation(&self) -> Option<Incarnation> {
+        self.marker.incarnation(|| self.process)
+    }
+}
+
+impl Core {
+    /// Takes the server's clock out of a reply.
+    pub(crate) fn sample(&self, micros: u64, sent: Instant) {
+        let received = self.env.now();
+        lock(&self.clock).sample(micros, sent, received);
+    }
+
+    /// The time since the server's identity was last read.
+    pub(crate) fn last_judged(&self) -> Duration {
+        let judged = *lock(&self.judged);
+        self.env.now().saturating_since(judged)
+    }
+
+    /// Records that the server's identity was read now.
+    pub(crate) fn note_judged(&self) {
+        *lock(&self.judged) = self.env.now();
+    }
+}

@@ -1,0 +1,405 @@
+//! The connection for votes, and for the commands that check its server.
+//!
+//! Commands go out in order, and each reply must [prove](matching) which one it answers. The caller writes its command to the socket
+//! itself, in its own thread, which saves waking another one. A [`Reader`] on the library's I/O thread takes the
+//! replies and runs their callbacks. No waker and no callback runs while the output is locked.
+//!
+//! A connection is used once. When it breaks, every request on it fails, and nothing is repeated.
+
+mod batch;
+mod encoded;
+mod flush;
+#[cfg(fuzzing)]
+pub mod fuzz;
+mod matching;
+mod output;
+mod queue;
+mod reader;
+mod resp;
+
+use std::fmt;
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock};
+use std::time::Duration;
+
+use fred::bytes_utils::Str;
+use fred::interfaces::Resp3Frame;
+use fred::types::Value;
+use futures::future::BoxFuture;
+use tokio::sync::{Notify, oneshot};
+
+use crate::backend::common::dial::{Dialer, Stream};
+use crate::backend::common::failure::Failure;
+use crate::backend::common::reconnect::{Control, ControlRequest};
+use crate::backend::redis::codec::failure::{closed_early, is_for, refused_command};
+use crate::backend::redis::codec::operation::Operation;
+use crate::backend::redis::codec::reply::{self, ScriptReply};
+use crate::backend::redis::codec::script_call::ScriptCall;
+use crate::backend::redis::codec::scripts::Hashes;
+use crate::backend::redis::config::RedisConfig;
+use crate::backend::redis::node::callback::Callback;
+use crate::env::{Env, lock};
+use crate::id::{Instant, LockName};
+use crate::node::NodeErrorKind;
+use flush::{Flush, Flusher};
+use matching::{Awaited, Proof};
+use output::Output;
+pub(crate) use queue::MAX_PENDING;
+use queue::Waiting;
+pub(crate) use reader::Reader;
+
+/// The socket at which a server was reached.
+#[derive(Debug, Clone)]
+pub(crate) enum Peer {
+    Tcp(SocketAddr),
+    #[cfg(unix)]
+    Unix(std::path::PathBuf),
+}
+
+/// A connection to one server.
+pub(crate) struct Connection {
+    env: Arc<dyn Env>,
+    pub(crate) peer: Peer,
+    /// The server has accepted a login, so NOAUTH means that the login has expired.
+    is_logged_in: AtomicBool,
+    /// The server has refused a script with keys of several slots.
+    is_sharded: AtomicBool,
+    /// The server has replied NOSCRIPT since the last set-up.
+    lacks_script: AtomicBool,
+    output: Mutex<Output>,
+    flusher: Flusher,
+    /// Tells the reader that a request has an earlier timeout than all others.
+    timer_needed: Notify,
+    /// The number of replies so far. Tells a slow server from a silent one.
+    replies: AtomicU64,
+    /// Just before the server's time in the latest reply of a script. The next one counts from here.
+    base: AtomicU64,
+    /// Why the server refused the last script, if it did.
+    script_refusal: Mutex<Option<Failure>>,
+    /// Why it ended.
+    closed: OnceLock<Failure>,
+    closing: Notify,
+    pub(crate) control: Control,
+}
+
+/// An operation on a name.
+#[derive(Clone, Copy)]
+pub(crate) struct Request<'a> {
+    pub(crate) hashes: &'a Hashes,
+    pub(crate) prefix: &'a str,
+    pub(crate) name: &'a LockName,
+    pub(crate) operation: &'a Operation,
+}
+
+/// How a request ended.
+#[derive(Debug)]
+pub(crate) enum Outcome<T = Resp3Frame> {
+    /// The server's reply, which may be an error.
+    Replied(T),
+    /// Not sent: the connection had ended, or too many are waiting already.
+    NotSent(Failure),
+    /// Possibly sent, and the connection ended without a reply.
+    Lost(String),
+    /// There was no reply in this time.
+    GivenUp(Duration),
+}
+
+/// Connects, with TLS if that is configured. Does not log in.
+pub(crate) fn open<'a>(
+    config: &'a RedisConfig,
+    dialer: &'a Dialer,
+) -> BoxFuture<'a, Result<(Arc<Connection>, Reader), Failure>> {
+    Box::pin(async move {
+        let (stream, peer) = open_stream(config, dialer).await?;
+        Ok(Connection::new(dialer, stream, peer))
+    })
+}
+
+pub(crate) async fn open_stream(config: &RedisConfig, dialer: &Dialer) -> Result<(Stream, Peer), Failure> {
+    #[cfg(windows)]
+    if config.socket.is_some() {
+        return Err(Failure::unix_only("a Unix socket"));
+    }
+    #[cfg(unix)]
+    if let Some(path) = &config.socket {
+        return Ok((dialer.open_unix(path).await?, Peer::Unix(path.clone())));
+    }
+
+    let (stream, address) = dialer.open(&config.endpoint()).await?;
+    Ok((stream, Peer::Tcp(address)))
+}
+
+impl Connection {
+    pub(crate) fn new(dialer: &Dialer, stream: Stream, peer: Peer) -> (Arc<Self>, Reader) {
+        let (input, stream) = stream.split();
+        let connection = Arc::new_cyclic(|connection| Self {
+            env: Arc::clone(&dialer.env),
+            peer,
+            is_logged_in: AtomicBool::new(false),
+            is_sharded: AtomicBool::new(false),
+            lacks_script: AtomicBool::new(false),
+            output: Mutex::new(Output::new(stream)),
+            flusher: Flusher::new(connection.clone()),
+            timer_needed: Notify::new(),
+            replies: AtomicU64::new(0),
+            base: AtomicU64::new(0),
+            script_refusal: Mutex::default(),
+            closed: OnceLock::new(),
+            closing: Notify::new(),
+            control: Control::default(),
+        });
+        let reader = Reader::new(Arc::clone(&connection), input, dialer.access.tls.is_some());
+        (connection, reader)
+    }
+
+    pub(crate) fn on_login(&self) {
+        self.is_logged_in.store(true, Ordering::Release);
+    }
+
+    /// Sends a command at the first poll, behind all earlier requests.
+    pub(crate) async fn call(&self, command: &'static str, arguments: Vec<Value>) -> Outcome {
+        if let Err(why) = self.output_with_room() {
+            return Outcome::NotSent(why);
+        }
+        self.call_unbounded(command, arguments).await
+    }
+
+    /// The same, however many requests wait.
+    pub(crate) fn call_unbounded(
+        &self,
+        command: &'static str,
+        arguments: Vec<Value>,
+    ) -> BoxFuture<'_, Outcome> {
+        Box::pin(async move {
+            self.exchange(move |output, now, awaited| {
+                output.send_command(now, (command, &arguments), Proof::Echo, awaited)
+            })
+            .await
+        })
+    }
+
+    /// Sends one of the first commands, whose reply counts for nothing: PING or the login.
+    pub(crate) async fn call_first(&self, command: &'static str, arguments: Vec<Value>) -> Outcome {
+        self.exchange(move |output, now, awaited| {
+            output.send_command(now, (command, &arguments), Proof::NotNeeded, awaited)
+        })
+        .await
+    }
+
+    /// Calls a script at the first poll, and returns its reply without the call id.
+    pub(crate) fn call_numbered(&self, call: ScriptCall) -> BoxFuture<'_, Outcome> {
+        Box::pin(async move {
+            if let Err(why) = self.output_with_room() {
+                return Outcome::NotSent(why);
+            }
+            self.exchange(move |output, now, awaited| output.send_script(now, &call, self.base(), awaited))
+                .await
+        })
+    }
+
+    async fn exchange(&self, send: impl FnOnce(&mut Output, Instant, Awaited) -> Flush) -> Outcome {
+        let (sender, receiver) = oneshot::channel();
+        let now = self.env.now();
+        let flush = match self.open_output() {
+            Ok(mut output) => send(&mut output, now, Awaited::Command(sender)),
+            Err(why) => return Outcome::NotSent(why),
+        };
+        self.flusher.arrange(flush);
+        // Every request gets an outcome before its sender is dropped.
+        receiver.await.unwrap_or_else(|_| Outcome::Lost(String::new()))
+    }
+
+    fn base(&self) -> u64 {
+        self.base.load(Ordering::Relaxed)
+    }
+
+    /// Sets the hash of `echo.lua`, which the server has or is about to get.
+    pub(crate) fn set_echo_script(&self, hash: Option<Str>) {
+        lock(&self.output).echo_script = hash;
+    }
+
+    /// Delivers replies by their position alone, as without the safeguard `reply_id`.
+    pub(crate) fn trust_order(&self) {
+        lock(&self.output).queue.sent.trusts_order = true;
+    }
+
+    /// Calls a script, and reacts to its reply.
+    pub(crate) async fn call_script(&self, call: ScriptCall) -> Outcome<ScriptReply> {
+        match self.call_numbered(call).await {
+            Outcome::Replied(frame) => {
+                let reply = ScriptReply::of_one(&frame);
+                self.handle(&reply);
+                Outcome::Replied(reply)
+            }
+            Outcome::NotSent(why) => Outcome::NotSent(why),
+            Outcome::Lost(why) => Outcome::Lost(why),
+            Outcome::GivenUp(waited) => Outcome::GivenUp(waited),
+        }
+    }
+
+    /// Sends an operation behind all earlier requests, alone or in a batch.
+    pub(crate) fn request(&self, request: Request<'_>, give_up_at: Option<Instant>, callback: Callback) {
+        let now = self.env.now();
+        let mut output = match self.output_with_room() {
+            Ok(output) => output,
+            Err(why) => return callback.call(Outcome::NotSent(why)),
+        };
+        let flush = output.send_operation(now, request, self.base(), Waiting::new(now, give_up_at, callback));
+        let has_timer_moved = output.queue.advance_timer(give_up_at);
+        drop(output);
+        if has_timer_moved {
+            self.timer_needed.notify_one();
+        }
+        self.flusher.arrange(flush);
+    }
+
+    /// Locks the output, unless the connection has ended. The connection stays open while it is locked.
+    fn open_output(&self) -> Result<MutexGuard<'_, Output>, Failure> {
+        let output = lock(&self.output);
+        match self.closed.get() {
+            Some(why) => Err(why.clone()),
+            None => Ok(output),
+        }
+    }
+
+    /// As [`open_output`](Self::open_output), but also fails if too many requests wait.
+    fn output_with_room(&self) -> Result<MutexGuard<'_, Output>, Failure> {
+        let output = self.open_output()?;
+        if output.queue.is_full() {
+            let detail = format!("{MAX_PENDING} requests are waiting for this node's replies already");
+            return Err(Failure::new(NodeErrorKind::Overloaded, detail));
+        }
+        Ok(output)
+    }
+
+    /// Sets whether requests may be sent in batches. A member of a Cluster only accepts keys of one slot.
+    pub(crate) fn allow_batches(&self, allow: bool) {
+        lock(&self.output).queue.allow_batches(allow && !self.is_sharded());
+    }
+
+    /// Whether the server is known to refuse scripts with keys of several slots.
+    pub(crate) fn is_sharded(&self) -> bool {
+        self.is_sharded.load(Ordering::Acquire)
+    }
+
+    /// Sets the connection up again, or closes it, if a reply requires that.
+    fn handle(&self, reply: &ScriptReply) {
+        match reply {
+            ScriptReply::Refused(text) if is_for(text, "NOSCRIPT") => self.on_missing_script(),
+            // The server has become a replica.
+            ScriptReply::Refused(text) if is_for(text, "READONLY") => self.control.ask(ControlRequest::SetUp),
+            // A proxy had hidden that this is a Cluster.
+            ScriptReply::Refused(text) if is_for(text, "CROSSSLOT") => {
+                self.is_sharded.store(true, Ordering::Release);
+                self.allow_batches(false);
+            }
+            ScriptReply::Returned(returned) if returned.is_unmarked() => {
+                self.control.ask(ControlRequest::SetUp)
+            }
+            ScriptReply::ProtocolError(_) => self.control.ask(ControlRequest::Close),
+            ScriptReply::Returned(_) | ScriptReply::Refused(_) => {}
+        }
+    }
+
+    /// Asks for a set-up that loads the scripts. It reads the ids first, because the process may be another one.
+    pub(crate) fn on_missing_script(&self) {
+        self.set_echo_script(None);
+        self.lacks_script.store(true, Ordering::Release);
+        self.control.ask(ControlRequest::SetUp);
+    }
+
+    pub(crate) fn take_missing_script(&self) -> bool {
+        self.lacks_script.swap(false, Ordering::AcqRel)
+    }
+
+    /// Ends every request on the connection. Collected ones are never sent. The first reason stays.
+    pub(crate) fn close(&self, why: Failure) {
+        let mut output = lock(&self.output);
+        if self.closed.set(why.clone()).is_err() {
+            return;
+        }
+        let stream = output.stream.take();
+        let queue = std::mem::take(&mut output.queue);
+        drop(output);
+        drop(stream);
+        queue.fail_all(&why);
+        self.closing.notify_waiters();
+    }
+
+    /// Why it ended, if it has.
+    pub(crate) fn end(&self) -> Option<&Failure> {
+        self.closed.get()
+    }
+
+    /// Completes when it has ended.
+    pub(crate) async fn ended(&self) -> Failure {
+        loop {
+            // Created before the check, so that a close in between is not missed.
+            let closing = self.closing.notified();
+            if let Some(why) = self.end() {
+                return why.clone();
+            }
+            closing.await;
+        }
+    }
+
+    pub(crate) fn is_waited_for(&self) -> bool {
+        !lock(&self.output).queue.is_empty()
+    }
+
+    /// The number of replies so far.
+    pub(crate) fn replies(&self) -> u64 {
+        self.replies.load(Ordering::Acquire)
+    }
+
+    /// Why the server takes no scripts, if it does not: its memory is full.
+    pub(crate) fn refuses_scripts(&self) -> Option<Failure> {
+        lock(&self.script_refusal).clone()
+    }
+
+    /// Records the result of loading a script.
+    pub(crate) fn note_script(&self, refusal: Option<Failure>) {
+        *lock(&self.script_refusal) = refusal;
+    }
+
+    /// A command whose effect does not matter.
+    pub(crate) fn command(
+        &self,
+        name: &'static str,
+        arguments: Vec<Value>,
+    ) -> BoxFuture<'_, Result<Resp3Frame, Failure>> {
+        Box::pin(async move { self.call(name, arguments).await.of_command(name, self.replies() == 0) })
+    }
+}
+
+impl Outcome {
+    /// The result of a command whose effect does not matter. `is_first`: the server has never replied on this connection.
+    pub(crate) fn of_command(self, name: &str, is_first: bool) -> Result<Resp3Frame, Failure> {
+        match self {
+            Self::Replied(frame) => match reply::error(&frame) {
+                None => Ok(frame),
+                Some(text) => Err(refused_command(name, &text)),
+            },
+            Self::NotSent(failure) => Err(failure),
+            Self::Lost(why) if is_first => Err(closed_early(&format!("no reply to {name}: {why}"))),
+            // The server has replied before, so it is a Redis.
+            Self::Lost(why) => {
+                let detail = format!("the connection ended before the reply to {name}: {why}");
+                Err(Failure::new(NodeErrorKind::Unreachable, detail))
+            }
+            Self::GivenUp(waited) => {
+                Err(Failure::new(NodeErrorKind::Timeout, format!("no reply to {name} within {waited:.1?}")))
+            }
+        }
+    }
+}
+
+impl fmt::Debug for Connection {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Connection").field("closed", &self.closed).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,178 @@
+//! Builds the call of `scripts/batch.lua`.
+//!
+//! Keys and values are in the order of the operations. Consecutive operations of one kind form a run.
+//!
+//! | [`Run`] | values of each operation | shortcut on the server |
+//! |---|---|---|
+//! | rows | the owner, and the counter's text | The guards run once for the batch, and nothing is unpacked |
+//! | releases | the owner | One `DEL` for the run |
+//! | entries | packed: the operation's number, the number of its keys, and its arguments | |
+//!
+//! Two packed values follow. The *details* have the deadline, token and ticket of each row, and are read only if a row
+//! needs `acquire.lua`. The *summary* has the call id, the runs, and the [`Settings`] and the extremes of the rows.
+
+use fred::bytes_utils::Str;
+
+use super::Request;
+use super::encoded::{Encoded, Form};
+use super::resp::Call;
+use crate::backend::redis::codec::call_id::CallId;
+use crate::backend::redis::codec::operation::Operation;
+use crate::backend::redis::codec::packed::Packed;
+use crate::backend::redis::codec::scripts::{Hashes, Run, Script};
+
+/// The most operations in one call. The server does nothing else meanwhile.
+const MAX_SIZE: usize = 128;
+
+/// Operations that are sent together.
+#[derive(Default)]
+pub(super) struct Batch {
+    hash: Str,
+    guard_keys: &'static [&'static str],
+    call: Call,
+    size: usize,
+    /// The kind and the length of each run.
+    runs: Vec<(Run, u64)>,
+    /// The first bytes of each owner of the last run, if it has releases. They are quick to search.
+    releasing: Vec<u32>,
+    rows: Option<Rows>,
+    details: Vec<u8>,
+    summary: Packed,
+}
+
+/// The arguments that all rows share. The first acquire with a counter sets them.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Settings {
+    ttl: u64,
+    keep: u64,
+    span: u64,
+    has_tickets: bool,
+}
+
+/// The summary of one or more rows.
+#[derive(Clone, Copy)]
+struct Rows {
+    settings: Settings,
+    count: usize,
+    earliest_deadline: u64,
+    /// The lowest and the highest of all proposed tokens.
+    first_token: u64,
+    last_token: u64,
+}
+
+impl Rows {
+    fn of(operation: &Operation) -> Option<Self> {
+        let Operation::Acquire { terms, fence: Some(fence), queue } = operation else { return None };
+        Some(Self {
+            settings: Settings {
+                ttl: terms.ttl,
+                keep: fence.keep,
+                span: fence.span,
+                has_tickets: queue.is_some(),
+            },
+            count: 1,
+            earliest_deadline: terms.deadline,
+            first_token: fence.last.saturating_add(1).saturating_sub(fence.span),
+            last_token: fence.last,
+        })
+    }
+
+    /// Returns `None` if the settings differ.
+    fn join(self, other: Self) -> Option<Self> {
+        (self.settings == other.settings).then(|| Self {
+            settings: self.settings,
+            count: self.count + other.count,
+            earliest_deadline: self.earliest_deadline.min(other.earliest_deadline),
+            first_token: self.first_token.min(other.first_token),
+            last_token: self.last_token.max(other.last_token),
+        })
+    }
+}
+
+impl Batch {
+    pub(super) fn size(&self) -> usize {
+        self.size
+    }
+
+    /// Whether another operation fits. Another hash means another marker, which needs a batch of its own.
+    pub(super) fn accepts(&self, hashes: &Hashes) -> bool {
+        let (ours, theirs): (&str, &str) = (&self.hash, hashes.of(Script::Batch));
+        self.size < MAX_SIZE && (std::ptr::eq(ours, theirs) || ours == theirs)
+    }
+
+    pub(super) fn add(&mut self, request: Request<'_>) {
+        if self.size == 0 {
+            self.hash = request.hashes.of(Script::Batch).clone();
+            self.guard_keys = request.hashes.guard_keys(Script::Batch);
+        }
+        self.size += 1;
+        let rows =
+            Rows::of(request.operation).and_then(|row| self.rows.map_or(Some(row), |rows| rows.join(row)));
+        if rows.is_some() {
+            self.rows = rows;
+            self.extend_run(Run::Rows);
+            return Encoded::with(request, Form::Row, |encoded| {
+                self.call.keys.extend(&encoded.keys);
+                self.call.values.extend(&encoded.values);
+                self.details.extend_from_slice(encoded.packed.bytes());
+            });
+        }
+        if let Operation::Release { owner, .. } = request.operation {
+            // A run reads all keys before it deletes any, but a repeated release must find its key gone.
+            let &[a, b, c, d, ..] = owner.as_bytes();
+            let start = u32::from_ne_bytes([a, b, c, d]);
+            if self.releasing.contains(&start) {
+                self.begin_run(Run::Releases);
+            } else {
+                self.extend_run(Run::Releases);
+            }
+            self.releasing.push(start);
+        } else {
+            self.extend_run(Run::Entries);
+        }
+        Encoded::with(request, Form::Entry, |encoded| {
+            self.call.keys.extend(&encoded.keys);
+            self.call.values.push(&[encoded.packed.bytes()]);
+        });
+    }
+
+    fn extend_run(&mut self, kind: Run) {
+        match self.runs.last_mut() {
+            Some((last, length)) if *last == kind => *length += 1,
+            _ => self.begin_run(kind),
+        }
+    }
+
+    fn begin_run(&mut self, kind: Run) {
+        self.runs.push((kind, 1));
+        self.releasing.clear();
+    }
+
+    /// Appends the command to `out`, and empties the batch.
+    pub(super) fn finish(&mut self, id: CallId, out: &mut Vec<u8>) {
+        let summary = &mut self.summary;
+        summary.clear();
+        summary.wide_number(id.get().unsigned_abs());
+        summary.array(2 * self.runs.len() as u16);
+        for (kind, length) in self.runs.drain(..) {
+            summary.number(kind as u64);
+            summary.number(length);
+        }
+        if let Some(Rows { settings, count, earliest_deadline, first_token, last_token }) = self.rows.take() {
+            summary.text(settings.ttl);
+            summary.text(settings.keep);
+            summary.number(settings.span);
+            summary.boolean(settings.has_tickets);
+            // Equal settings give details of equal length.
+            summary.number((self.details.len() / count) as u64);
+            summary.number(earliest_deadline);
+            summary.number(first_token);
+            summary.number(last_token);
+            self.call.values.push(&[&self.details]);
+            self.details.clear();
+        }
+        self.call.values.push(&[summary.bytes()]);
+        self.call.finish(&self.hash, self.guard_keys, out);
+        self.size = 0;
+    }
+}

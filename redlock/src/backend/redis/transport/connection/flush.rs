@@ -1,0 +1,114 @@
+//! Sends collected operations, and the bytes that the socket did not take at once.
+//!
+//! On a busy connection, a task on the caller's runtime sends the batch when the other tasks add no more to it.
+//! The I/O thread would come too early, and send many small batches. That costs four tasks 23 % of their
+//! throughput, and sixteen 9 % (benchmark `throughput`, current-thread runtime).
+
+use std::convert::Infallible;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use tokio::sync::{Notify, Semaphore};
+
+use super::Connection;
+use crate::env::{Process, callers_runtime, lock};
+use crate::id::Instant;
+
+/// The longest time for which a batch waits for a caller's runtime. That runtime may be blocked or gone.
+const MAX_DEFERRAL: Duration = Duration::from_millis(2);
+
+/// The most tasks that a connection leaves on callers' runtimes. They would pile up on a blocked one.
+pub(super) const MAX_TASKS: usize = 64;
+
+/// The work that is left after a request has been queued.
+#[derive(Debug, PartialEq, Eq)]
+#[must_use]
+pub(super) enum Flush {
+    /// Everything is written, or an earlier flush will send it.
+    NotNeeded,
+    ByReader,
+    /// By a task on the caller's runtime. The reader takes over after [`MAX_DEFERRAL`].
+    ByCaller,
+}
+
+pub(super) struct Flusher {
+    connection: Weak<Connection>,
+    process: Process,
+    /// Tells the reader to flush now.
+    needed: Notify,
+    /// Tells the reader to flush within [`MAX_DEFERRAL`].
+    deferred: Notify,
+    tasks: Arc<Semaphore>,
+}
+
+impl Flusher {
+    pub(super) fn new(connection: Weak<Connection>) -> Self {
+        let (process, tasks) = (Process::current(), Arc::new(Semaphore::new(MAX_TASKS)));
+        Self { connection, process, needed: Notify::new(), deferred: Notify::new(), tasks }
+    }
+
+    /// Wakes or starts the task that flushes. The output must be unlocked.
+    pub(super) fn arrange(&self, flush: Flush) {
+        match flush {
+            Flush::NotNeeded => {}
+            Flush::ByReader => self.needed.notify_one(),
+            Flush::ByCaller => self.defer(),
+        }
+    }
+
+    fn defer(&self) {
+        let permit = Arc::clone(&self.tasks).try_acquire_owned();
+        let (Some(runtime), Ok(permit)) = (callers_runtime(), permit) else {
+            return self.arrange(Flush::ByReader);
+        };
+        let (connection, process) = (self.connection.clone(), self.process);
+        runtime.spawn(async move {
+            let mut size = 0;
+            loop {
+                // A runtime may come back here before all ready tasks have run. That affects only the size of the batch.
+                tokio::task::yield_now().await;
+                // In a forked child the socket is the parent's.
+                let Some(connection) = connection.upgrade().filter(|_| !process.was_left()) else { break };
+                let grown = lock(&connection.output).queue.grown_from(size);
+                match grown {
+                    Some(grown) => size = grown,
+                    None => break connection.send_collected(),
+                }
+            }
+            drop(permit);
+        });
+        self.deferred.notify_one();
+    }
+}
+
+impl Connection {
+    pub(crate) fn send_collected(&self) {
+        let now = self.env.now();
+        let flush = lock(&self.output).send_collected(now);
+        self.flusher.arrange(flush);
+    }
+
+    /// Does the reader's flushes.
+    pub(super) async fn flush_on_demand(&self) -> Infallible {
+        loop {
+            self.flusher.needed.notified().await;
+            self.send_collected();
+            let written = std::future::poll_fn(|context| lock(&self.output).write(context)).await;
+            if written.is_err() {
+                // The read reports the cause, such as a certificate that the server does not accept.
+                return std::future::pending().await;
+            }
+        }
+    }
+
+    /// Does a caller's flush if its runtime is blocked. Renewals may wait behind that batch.
+    pub(super) async fn flush_overdue(&self) -> Infallible {
+        const STEP: u64 = MAX_DEFERRAL.as_nanos() as u64;
+        loop {
+            self.flusher.deferred.notified().await;
+            // All connections use the same instants, so that the thread wakes up once.
+            self.env.sleep_until(Instant::from_nanos(self.env.now().as_nanos().next_multiple_of(STEP))).await;
+            self.send_collected();
+        }
+    }
+}

@@ -1,0 +1,238 @@
+//! Matches replies to requests. A reply is delivered only with a proof that it answers its request.
+//!
+//! | request | proof |
+//! |---|---|
+//! | a script of the lock | Its reply has the [call id](CallId) |
+//! | any other command | An *echo* follows it, whose reply has an id. The reply is held until then |
+//! | a script or echo that is refused | An error has no id, so it is held until a later reply with one |
+//!
+//! So a reply without an id counts only between two replies with the right ids, at the right distance from both.
+//! That detects any single fault, except for two errors that swap places. Several faults in a row can misplace such a
+//! reply. So votes, releases, inspections and periods are all scripts.
+
+use std::collections::VecDeque;
+
+use fred::interfaces::Resp3Frame;
+use tokio::sync::oneshot;
+
+use super::Outcome;
+use crate::backend::redis::codec::call_id::CallId;
+use crate::id::Instant;
+
+/// A request without a delivered reply so far.
+pub(super) struct Sent {
+    pub(super) at: Instant,
+    pub(super) proof: Proof,
+    pub(super) awaited: Awaited,
+}
+
+/// The way in which a reply shows that it answers its request.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Proof {
+    /// The reply has this id. A clock in it counts from `base`.
+    Id { id: CallId, base: u64 },
+    /// The next request is an echo.
+    Echo,
+    /// The command opens the connection, and its reply is a status that counts for nothing.
+    NotNeeded,
+}
+
+/// The recipient of a reply.
+pub(super) enum Awaited {
+    Command(oneshot::Sender<Outcome>),
+    Alone,
+    /// A batch with this number of operations.
+    Batch(usize),
+    /// A call of `echo.lua`.
+    ScriptEcho,
+    /// An [unknown command](CallId::unknown_command). Servers count it as an error, so it is sent only if
+    /// `echo.lua` cannot be called.
+    ErrorEcho,
+}
+
+/// The reply does not answer the request whose turn it is. No later reply can be trusted.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct Mismatch {
+    /// Whether any reply of this connection had an id. Otherwise the server may be no Redis.
+    pub(super) has_seen_id: bool,
+}
+
+/// The state of a reply that has arrived.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Arrival {
+    /// It and all held replies can be delivered.
+    Proven,
+    Held,
+    /// A script was refused. An [`Awaited::ErrorEcho`] must be sent, because no later reply with an id is certain.
+    NeedsEcho,
+}
+
+/// The requests of a connection that were sent, in order.
+#[derive(Default)]
+pub(super) struct Matcher {
+    sent: VecDeque<Sent>,
+    /// The replies to the first of `sent`.
+    arrived: VecDeque<Resp3Frame>,
+    /// The number of ids so far.
+    calls: u64,
+    has_seen_id: bool,
+    /// The safeguard `reply_id` is switched off.
+    pub(super) trusts_order: bool,
+}
+
+impl Matcher {
+    pub(super) fn next_id(&mut self) -> CallId {
+        self.calls += 1;
+        CallId::nth(self.calls)
+    }
+
+    pub(super) fn push(&mut self, sent: Sent) {
+        self.sent.push_back(sent);
+    }
+
+    /// The request to which the next reply must belong.
+    pub(super) fn expected(&self) -> Option<&Sent> {
+        self.sent.get(self.arrived.len())
+    }
+
+    /// Takes the next reply, and removes its id.
+    #[inline]
+    pub(super) fn receive(&mut self, mut frame: Resp3Frame) -> Result<Arrival, Mismatch> {
+        let named = CallId::of(&frame);
+        self.has_seen_id |= named.is_some();
+        let mismatch = Mismatch { has_seen_id: self.has_seen_id };
+        let Some(sent) = self.expected() else { return Err(mismatch) };
+        let arrival = match (sent.proof, named) {
+            (Proof::Id { id, base }, Some(named)) if id == named || self.trusts_order => {
+                named.remove(&mut frame, base);
+                Arrival::Proven
+            }
+            _ if self.trusts_order => Arrival::Proven,
+            (Proof::Echo, None) => Arrival::Held,
+            (Proof::NotNeeded, None) if self.arrived.is_empty() && is_status(&frame) => Arrival::Proven,
+            (Proof::Id { .. }, None) if is_error(&frame) => self.on_refusal().ok_or(mismatch)?,
+            _ => return Err(mismatch),
+        };
+        self.arrived.push_back(frame);
+        Ok(arrival)
+    }
+
+    #[cold]
+    fn on_refusal(&self) -> Option<Arrival> {
+        let is_error_echo = |sent: &Sent| matches!(sent.awaited, Awaited::ErrorEcho);
+        match self.sent.iter().skip(self.arrived.len()).position(is_error_echo) {
+            // A proxy without its server refuses every command alike. Its errors are all that can be delivered.
+            Some(0) => self.arrived.iter().all(is_error).then_some(Arrival::Proven),
+            Some(_) => Some(Arrival::Held),
+            None => Some(Arrival::NeedsEcho),
+        }
+    }
+
+    /// Takes the oldest request with its reply. Only to be called after [`Arrival::Proven`].
+    #[inline]
+    pub(super) fn take_proven(&mut self) -> Option<(Sent, Resp3Frame)> {
+        let frame = self.arrived.pop_front()?;
+        Some((self.sent.pop_front()?, frame))
+    }
+
+    /// The first reply that is held.
+    pub(super) fn first_held(&self) -> Option<&Resp3Frame> {
+        self.arrived.front()
+    }
+
+    /// Takes the oldest request, because the connection has ended.
+    pub(super) fn abandon_oldest(&mut self) -> Option<Sent> {
+        self.arrived.clear();
+        self.sent.pop_front()
+    }
+}
+
+fn is_status(frame: &Resp3Frame) -> bool {
+    matches!(frame, Resp3Frame::SimpleString { .. }) || is_error(frame)
+}
+
+fn is_error(frame: &Resp3Frame) -> bool {
+    matches!(frame, Resp3Frame::SimpleError { .. })
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+    use proptest::test_runner::RngSeed;
+
+    use super::*;
+    use crate::backend::common::misorder::{Fault, faults, misorder};
+
+    fn error(text: String) -> Resp3Frame {
+        Resp3Frame::SimpleError { data: text.into(), attributes: None }
+    }
+
+    /// Sends a request, and returns its true reply. `at` is the number of the request.
+    fn send(matcher: &mut Matcher, at: u64, awaited: Awaited, is_refused: bool) -> Resp3Frame {
+        let id = matcher.next_id();
+        let (proof, reply) = match awaited {
+            Awaited::Command(_) => {
+                (Proof::Echo, Resp3Frame::BlobString { data: at.to_string().into(), attributes: None })
+            }
+            Awaited::ErrorEcho => (Proof::Id { id, base: 0 }, error(id.unknown_command())),
+            _ => (Proof::Id { id, base: at }, Resp3Frame::Number { data: id.get() + 1, attributes: None }),
+        };
+        matcher.push(Sent { at: Instant::from_nanos(at), proof, awaited });
+        if is_refused { error(at.to_string()) } else { reply }
+    }
+
+    /// Returns the number of each request that got a reply, the number in that reply, and whether it is an error.
+    fn deliveries(requests: &[(bool, bool)], has_echo: bool, faults: &[Fault]) -> Vec<(u64, u64, bool)> {
+        let (mut matcher, mut replies, mut delivered) = (Matcher::default(), Vec::new(), Vec::new());
+        for (&(is_script, is_refused), at) in requests.iter().zip(0..) {
+            let awaited = if is_script { Awaited::Alone } else { Awaited::Command(oneshot::channel().0) };
+            replies.push(send(&mut matcher, at, awaited, is_refused));
+            if !is_script {
+                let echo = if has_echo { Awaited::ScriptEcho } else { Awaited::ErrorEcho };
+                replies.push(send(&mut matcher, at, echo, false));
+            }
+        }
+        let mut stream = VecDeque::from(misorder(replies, faults));
+        while let Some(Ok(arrival)) = stream.pop_front().map(|reply| matcher.receive(reply)) {
+            match arrival {
+                Arrival::Held => {}
+                Arrival::NeedsEcho => stream.push_back(send(&mut matcher, 0, Awaited::ErrorEcho, false)),
+                Arrival::Proven => {
+                    let proven = std::iter::from_fn(|| matcher.take_proven());
+                    let asked = proven
+                        .filter(|(sent, _)| matches!(sent.awaited, Awaited::Alone | Awaited::Command(_)));
+                    delivered.extend(asked.map(|(sent, reply)| {
+                        let number = match &reply {
+                            Resp3Frame::Number { data, .. } => data.unsigned_abs() - 1,
+                            Resp3Frame::SimpleError { data, .. } => data.parse().unwrap(),
+                            text => crate::backend::redis::codec::reply::text(text).unwrap().parse().unwrap(),
+                        };
+                        (sent.at.as_nanos(), number, is_error(&reply))
+                    }));
+                }
+            }
+        }
+        delivered
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig {
+            cases: 2_000, rng_seed: RngSeed::Fixed(1), failure_persistence: None, ..ProptestConfig::default()
+        })]
+
+        #[test]
+        fn script_never_gets_the_result_of_another_request(
+            requests in vec(any::<(bool, bool)>(), 1..8), has_echo: bool, faults in faults(),
+        ) {
+            let count = faults.iter().filter(|fault| **fault != Fault::None).count();
+            let delivered = deliveries(&requests, has_echo, &faults);
+            prop_assert!(count > 0 || delivered.len() == requests.len());
+            for (request, reply, is_error) in delivered {
+                let (is_script, is_refused) = requests[request as usize];
+                let is_beyond_the_proof = is_error && is_refused || count > 1 && (is_error || !is_script);
+                prop_assert!(request == reply || is_beyond_the_proof, "request {} got reply {}", request, reply);
+            }
+        }
+    }
+}

@@ -1,0 +1,141 @@
+//! The writing side of a connection. Its methods run under the connection's mutex, so they wake no task. They
+//! return the [`Flush`] that is needed.
+
+use std::io;
+use std::pin::Pin;
+use std::task::{Context, Poll, Waker, ready};
+
+use fred::bytes_utils::Str;
+use fred::types::Value;
+use tokio::io::AsyncWrite as _;
+
+use super::matching::{Awaited, Proof};
+use super::queue::{Route, SendQueue, Waiting};
+use super::{Flush, Request, resp};
+use crate::backend::common::dial::WriteHalf;
+use crate::backend::redis::codec::script_call::ScriptCall;
+use crate::id::Instant;
+
+pub(super) struct Output {
+    /// `None` once the connection is closed.
+    pub(super) stream: Option<WriteHalf>,
+    pub(super) queue: SendQueue,
+    /// The hash of `echo.lua`, while the server is expected to run it.
+    pub(super) echo_script: Option<Str>,
+    unsent: Vec<u8>,
+    /// The number of bytes of `unsent` that were written.
+    written: usize,
+    /// The socket takes nothing now. The reader writes the rest as soon as it can.
+    is_blocked: bool,
+}
+
+impl Output {
+    pub(super) fn new(stream: WriteHalf) -> Self {
+        let queue = SendQueue::default();
+        Self {
+            stream: Some(stream),
+            queue,
+            echo_script: None,
+            unsent: Vec::new(),
+            written: 0,
+            is_blocked: false,
+        }
+    }
+
+    /// Sends a command whose reply has no id.
+    pub(super) fn send_command(
+        &mut self,
+        now: Instant,
+        (name, arguments): (&str, &[Value]),
+        proof: Proof,
+        awaited: Awaited,
+    ) -> Flush {
+        self.queue.sent(now, proof, awaited);
+        resp::encode(&mut self.unsent, name, arguments);
+        match (proof, &self.echo_script) {
+            (Proof::Echo, Some(hash)) => {
+                let id = self.queue.sent.next_id();
+                self.queue.sent(now, Proof::Id { id, base: 0 }, Awaited::ScriptEcho);
+                resp::encode(&mut self.unsent, "EVALSHA", &[hash.clone().into(), 0.into(), id.get().into()]);
+                self.try_write()
+            }
+            (Proof::Echo, None) => self.send_error_echo(now),
+            _ => self.try_write(),
+        }
+    }
+
+    pub(super) fn send_error_echo(&mut self, now: Instant) -> Flush {
+        let id = self.queue.sent.next_id();
+        self.queue.sent(now, Proof::Id { id, base: 0 }, Awaited::ErrorEcho);
+        resp::encode(&mut self.unsent, &id.unknown_command(), &[]);
+        self.try_write()
+    }
+
+    pub(super) fn send_script(
+        &mut self,
+        now: Instant,
+        call: &ScriptCall,
+        base: u64,
+        awaited: Awaited,
+    ) -> Flush {
+        let mut encoded = resp::Call::default();
+        call.keys.iter().for_each(|key| encoded.keys.push(&[key]));
+        encoded.values.push(&[&self.queue.sent_script(now, base, awaited), &call.packed]);
+        call.texts.iter().for_each(|text| encoded.values.push(&[text.as_bytes()]));
+        encoded.finish(&call.hash, &[], &mut self.unsent);
+        self.try_write()
+    }
+
+    pub(super) fn send_operation(
+        &mut self,
+        now: Instant,
+        request: Request<'_>,
+        base: u64,
+        waiting: Waiting,
+    ) -> Flush {
+        match self.queue.route(request.operation.script(), now) {
+            Route::Alone => {
+                self.queue.send_alone(request, base, waiting, &mut self.unsent);
+                self.try_write()
+            }
+            Route::Batch(flush) => {
+                self.queue.collect(request, waiting);
+                flush
+            }
+        }
+    }
+
+    pub(super) fn send_collected(&mut self, now: Instant) -> Flush {
+        self.queue.send_batches(now, &mut self.unsent);
+        self.try_write()
+    }
+
+    /// Writes as much as the socket takes now.
+    fn try_write(&mut self) -> Flush {
+        if self.is_blocked || self.unsent.is_empty() {
+            return Flush::NotNeeded;
+        }
+        match self.write(&mut Context::from_waker(Waker::noop())) {
+            Poll::Ready(Ok(())) => Flush::NotNeeded,
+            // The reader tries again with a waker of its own, and finds an error again, too.
+            Poll::Ready(Err(_)) | Poll::Pending => Flush::ByReader,
+        }
+    }
+
+    /// Writes all that is unsent. The output stays blocked until this has succeeded.
+    pub(super) fn write(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let Some(stream) = &mut self.stream else { return Poll::Ready(Ok(())) };
+        self.is_blocked = true;
+        while let Some(rest) = self.unsent.get(self.written..).filter(|rest| !rest.is_empty()) {
+            match ready!(Pin::new(&mut *stream).poll_write(context, rest))? {
+                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
+                more => self.written += more,
+            }
+        }
+        self.unsent.clear();
+        self.written = 0;
+        ready!(Pin::new(stream).poll_flush(context))?;
+        self.is_blocked = false;
+        Poll::Ready(Ok(()))
+    }
+}

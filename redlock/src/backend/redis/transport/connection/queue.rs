@@ -1,0 +1,239 @@
+//! The requests that wait for a reply, and those that wait to be sent.
+//!
+//! An operation is sent alone on a quiet connection. Otherwise it is collected, and all collected operations are
+//! sent as one call (group commit). [`SendQueue::route`] decides. Operations always keep their order.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use fred::interfaces::Resp3Frame;
+
+use super::batch::Batch;
+use super::encoded::{Encoded, Form};
+use super::matching::{Awaited, Matcher, Proof, Sent};
+use super::resp::Call;
+use super::{Callback, Flush, Outcome, Request};
+use crate::backend::common::failure::Failure;
+use crate::backend::redis::codec::packed::Packed;
+use crate::backend::redis::codec::reply::ScriptReply;
+use crate::backend::redis::codec::scripts::Script;
+use crate::id::Instant;
+
+/// Bounds the memory of requests that have timed out on a silent server. The flow control stays below it.
+pub(crate) const MAX_PENDING: usize = 8_192;
+
+/// The time for which more operations are expected after a batch of several.
+const BUSY_FOR: Duration = Duration::from_millis(20);
+
+/// The way in which an operation is sent.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Route {
+    /// At once, in a call of its own.
+    Alone,
+    /// In a batch, which needs this flush.
+    Batch(Flush),
+}
+
+#[derive(Default)]
+pub(super) struct SendQueue {
+    /// The calls and commands without a delivered reply.
+    pub(super) sent: Matcher,
+    /// In the order of their first operations; none is empty.
+    collected: VecDeque<Batch>,
+    /// The operations of `sent` and then those of `collected`, in order, including those that have timed out.
+    operations: VecDeque<Waiting>,
+    /// The number of commands in `sent`, without echoes.
+    commands: usize,
+    /// The number of single operations in `sent`.
+    alone: usize,
+    /// Whether the server accepts batches.
+    has_batches: bool,
+    /// The size of the last batch.
+    last_size: usize,
+    /// When the last batch was sent.
+    last_batch: Instant,
+    /// The time at which the reader next checks for timeouts.
+    timer_at: Option<Instant>,
+    /// Empty buffers for the next single operation, and for the next batch.
+    single: Call,
+    spare: Batch,
+}
+
+/// The callback and the timeout of an operation.
+pub(super) struct Waiting {
+    since: Instant,
+    give_up_at: Option<Instant>,
+    /// `None` after the timeout.
+    callback: Option<Callback>,
+}
+
+impl Waiting {
+    pub(super) fn new(since: Instant, give_up_at: Option<Instant>, callback: Callback) -> Self {
+        Self { since, give_up_at, callback: Some(callback) }
+    }
+
+    pub(super) fn end(self, outcome: Outcome<ScriptReply>) {
+        if let Some(callback) = self.callback {
+            callback.call(outcome);
+        }
+    }
+
+    /// Takes the callback if the request has timed out, with the time that it waited.
+    fn take_late(&mut self, now: Instant) -> Option<(Callback, Duration)> {
+        let at = self.give_up_at.filter(|&at| at <= now)?;
+        Some((self.callback.take()?, at.saturating_since(self.since)))
+    }
+}
+
+impl SendQueue {
+    pub(super) fn allow_batches(&mut self, allow: bool) {
+        self.has_batches = allow;
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.operations.is_empty() && self.commands == 0
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.operations.len() + self.commands >= MAX_PENDING
+    }
+
+    /// Chooses the route of the next operation.
+    pub(super) fn route(&self, script: Script, now: Instant) -> Route {
+        if !self.collected.is_empty() {
+            // No operation overtakes another. The first collected one has arranged the flush.
+            return Route::Batch(Flush::NotNeeded);
+        }
+        if !self.has_batches {
+            return Route::Alone;
+        }
+        if self.last_size > 1 && now.saturating_since(self.last_batch) < BUSY_FOR {
+            // The caller's other tasks are likely to add operations.
+            return Route::Batch(Flush::ByCaller);
+        }
+        // A leave wakes the next waiter, so it does not wait for a batch.
+        let is_leave = matches!(script, Script::Leave | Script::ReleaseAndLeave);
+        if self.alone == 0 || is_leave { Route::Alone } else { Route::Batch(Flush::ByReader) }
+    }
+
+    /// Records a call or command that is being sent.
+    pub(super) fn sent(&mut self, at: Instant, proof: Proof, awaited: Awaited) {
+        match &awaited {
+            Awaited::Command(_) => self.commands += 1,
+            Awaited::Alone => self.alone += 1,
+            Awaited::Batch(_) | Awaited::ScriptEcho | Awaited::ErrorEcho => {}
+        }
+        self.sent.push(Sent { at, proof, awaited });
+    }
+
+    /// Records a script call that is being sent. Returns the start of its first argument: its id, and `base`.
+    pub(super) fn sent_script(&mut self, at: Instant, base: u64, awaited: Awaited) -> [u8; 18] {
+        let id = self.sent.next_id();
+        self.sent(at, Proof::Id { id, base }, awaited);
+        Packed::pair(id.get().unsigned_abs(), base)
+    }
+
+    /// Moves the calls and commands with a proven reply to `proven`, and their operations to `operations`.
+    pub(super) fn take_proven(
+        &mut self,
+        proven: &mut Vec<(Sent, Resp3Frame)>,
+        operations: &mut Vec<Waiting>,
+    ) {
+        while let Some((sent, frame)) = self.sent.take_proven() {
+            self.remove(&sent.awaited, operations);
+            proven.push((sent, frame));
+        }
+    }
+
+    fn remove(&mut self, awaited: &Awaited, operations: &mut Vec<Waiting>) {
+        match *awaited {
+            Awaited::Command(_) => self.commands -= 1,
+            Awaited::Alone => {
+                self.alone -= 1;
+                operations.extend(self.operations.pop_front());
+            }
+            Awaited::Batch(size) => operations.extend(self.operations.drain(..size)),
+            Awaited::ScriptEcho | Awaited::ErrorEcho => {}
+        }
+    }
+
+    /// Appends the call of a single operation to `out`. No operation may be collected.
+    pub(super) fn send_alone(
+        &mut self,
+        request: Request<'_>,
+        base: u64,
+        waiting: Waiting,
+        out: &mut Vec<u8>,
+    ) {
+        debug_assert!(self.collected.is_empty(), "replies are assigned in the order of `operations`");
+        let (hashes, script) = (request.hashes, request.operation.script());
+        let head = self.sent_script(waiting.since, base, Awaited::Alone);
+        Encoded::with(request, Form::Alone, |encoded| {
+            self.single.keys.extend(&encoded.keys);
+            self.single.values.push(&[&head, encoded.packed.bytes()]);
+        });
+        self.single.finish(hashes.of(script), hashes.guard_keys(script), out);
+        self.operations.push_back(waiting);
+    }
+
+    /// Puts an operation behind all that have been collected.
+    pub(super) fn collect(&mut self, request: Request<'_>, waiting: Waiting) {
+        if !self.collected.back().is_some_and(|batch| batch.accepts(request.hashes)) {
+            self.collected.push_back(std::mem::take(&mut self.spare));
+        }
+        if let Some(batch) = self.collected.back_mut() {
+            batch.add(request);
+            self.operations.push_back(waiting);
+        }
+    }
+
+    /// The size of the collected batch, if it is above `size`. `None` once a second batch has begun.
+    pub(super) fn grown_from(&self, size: usize) -> Option<usize> {
+        self.collected.front().map(Batch::size).filter(|&now| now > size && self.collected.len() == 1)
+    }
+
+    /// Appends the collected batches to `out`.
+    pub(super) fn send_batches(&mut self, now: Instant, out: &mut Vec<u8>) {
+        while let Some(mut batch) = self.collected.pop_front() {
+            (self.last_size, self.last_batch) = (batch.size(), now);
+            let id = self.sent.next_id();
+            self.sent(now, Proof::Id { id, base: 0 }, Awaited::Batch(batch.size()));
+            batch.finish(id, out);
+            self.spare = batch;
+        }
+    }
+
+    /// Ends all requests without a reply. This runs their callbacks, so the output must be unlocked.
+    pub(super) fn fail_all(mut self, why: &Failure) {
+        let mut lost = Vec::new();
+        while let Some(sent) = self.sent.abandon_oldest() {
+            self.remove(&sent.awaited, &mut lost);
+            if let Awaited::Command(sender) = sent.awaited {
+                drop(sender.send(Outcome::Lost(why.detail.clone())));
+            }
+        }
+        lost.into_iter().for_each(|waiting| waiting.end(Outcome::Lost(why.detail.clone())));
+        self.operations.into_iter().for_each(|waiting| waiting.end(Outcome::NotSent(why.clone())));
+    }
+
+    /// Takes the callbacks of the operations that have timed out.
+    pub(super) fn take_late(&mut self, now: Instant) -> Vec<(Callback, Duration)> {
+        self.operations.iter_mut().filter_map(|waiting| waiting.take_late(now)).collect()
+    }
+
+    /// Sets the timer to a new operation's timeout if that is earlier. Returns whether it is.
+    pub(super) fn advance_timer(&mut self, give_up_at: Option<Instant>) -> bool {
+        let is_earlier = give_up_at.is_some_and(|at| self.timer_at.is_none_or(|timer| at < timer));
+        if is_earlier {
+            self.timer_at = give_up_at;
+        }
+        is_earlier
+    }
+
+    /// Sets the timer to the earliest timeout, and returns that.
+    pub(super) fn reset_timer(&mut self) -> Option<Instant> {
+        let pending = self.operations.iter().filter(|waiting| waiting.callback.is_some());
+        self.timer_at = pending.filter_map(|waiting| waiting.give_up_at).min();
+        self.timer_at
+    }
+}

@@ -1,0 +1,199 @@
+//! Reads the replies and runs their callbacks. Also ends the requests that time out.
+
+use std::convert::Infallible;
+use std::io;
+use std::pin::pin;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::vec::Drain;
+
+use fred::interfaces::Resp3Frame;
+use futures::future::{Either, join3, select};
+use tokio::io::AsyncReadExt as _;
+
+use super::matching::{Arrival, Awaited, Mismatch, Sent};
+use super::queue::Waiting;
+use super::{Connection, Outcome, resp};
+use crate::backend::common::dial::ReadHalf;
+use crate::backend::common::failure::Failure;
+use crate::backend::redis::codec::failure::{
+    closed_early, is_closed, is_final, is_for, not_redis, of_io, refused_command, server_error,
+};
+use crate::backend::redis::codec::reply::{self, ScriptReply};
+use crate::env::lock;
+use crate::id::Instant;
+use crate::node::NodeErrorKind;
+
+/// The room for replies. It grows for a longer one, up to [`resp::LARGEST`].
+const READ_AT_ONCE: usize = 16 * 1_024;
+
+/// The reading side of a connection, which works for as long as [`run`](Self::run) does.
+pub(crate) struct Reader {
+    connection: Arc<Connection>,
+    input: ReadHalf,
+    has_tls: bool,
+}
+
+/// Why nothing more is read.
+enum End {
+    Closed,
+    LoginExpired,
+    Broken(io::Error),
+    Nonsense(&'static str),
+    Mismatch(Mismatch),
+}
+
+impl Reader {
+    pub(super) fn new(connection: Arc<Connection>, input: ReadHalf, has_tls: bool) -> Self {
+        Self { connection, input, has_tls }
+    }
+
+    /// Reads until the connection ends, and closes it then. `on_clock` gets the server's clock, in microseconds,
+    /// with the time at which the request was sent.
+    pub(crate) async fn run(mut self, on_clock: impl Fn(u64, Instant)) {
+        let connection = Arc::clone(&self.connection);
+        let duties =
+            pin!(join3(connection.flush_on_demand(), connection.flush_overdue(), connection.give_up()));
+        let end = match select(pin!(self.deliver(on_clock)), duties).await {
+            Either::Left((Err(End::Broken(error)), _)) if is_closed(&error) && connection.replies() > 0 => {
+                End::Closed
+            }
+            Either::Left((Err(end), _)) => end,
+            Either::Left((Ok(never), _)) => match never {},
+            Either::Right((never, _)) => match never.0 {},
+        };
+        let last_words =
+            lock(&connection.output).queue.sent.first_held().and_then(reply::error).unwrap_or_default();
+        connection.close(match end {
+            // A server at its limit of clients, or in protected mode, says so and closes the connection.
+            End::Closed | End::Broken(_) if is_final(&last_words) => {
+                refused_command("the connection", &last_words)
+            }
+            End::Mismatch(Mismatch { has_seen_id: true }) => Failure::reply_mismatch(),
+            End::Mismatch(_) => Failure::unmatched(not_redis),
+            End::Nonsense(why) => not_redis(why),
+            End::Closed if connection.replies() == 0 => closed_early("no reply to any request"),
+            End::Closed => Failure::new(NodeErrorKind::Unreachable, "the server closed the connection"),
+            End::Broken(error) => of_io(&error, self.has_tls),
+            End::LoginExpired => {
+                Failure::new(NodeErrorKind::Unreachable, "the login has expired (NOAUTH); logging in again")
+            }
+        });
+    }
+
+    async fn deliver(&mut self, on_clock: impl Fn(u64, Instant)) -> Result<Infallible, End> {
+        let mut input = Vec::with_capacity(READ_AT_ONCE);
+        let (mut proven, mut operations) = (Vec::new(), Vec::new());
+        loop {
+            if self.input.read_buf(&mut input).await.map_err(End::Broken)? == 0 {
+                return Err(End::Closed);
+            }
+            let mut read = 0;
+            while let Some((frame, length)) = resp::decode(&input[read..]).map_err(End::Nonsense)? {
+                read += length;
+                if reply::error(&frame).is_some_and(|text| is_for(&text, "NOAUTH"))
+                    && self.connection.is_logged_in.load(Ordering::Acquire)
+                {
+                    return Err(End::LoginExpired);
+                }
+                self.connection.receive(frame, &mut proven, &mut operations).map_err(End::Mismatch)?;
+                let mut operations = operations.drain(..);
+                for (sent, frame) in proven.drain(..) {
+                    self.connection.dispatch(sent, &mut operations, frame, &on_clock);
+                }
+            }
+            input.drain(..read);
+            if input.len() >= READ_AT_ONCE {
+                // A long reply is decoded again after each read, which must not hold up the other nodes.
+                tokio::task::yield_now().await;
+            }
+        }
+    }
+}
+
+impl Connection {
+    /// Takes a reply. Moves the calls that it proves to `proven`, and their operations to `operations`.
+    fn receive(
+        &self,
+        frame: Resp3Frame,
+        proven: &mut Vec<(Sent, Resp3Frame)>,
+        operations: &mut Vec<Waiting>,
+    ) -> Result<(), Mismatch> {
+        self.replies.fetch_add(1, Ordering::AcqRel);
+        let mut output = lock(&self.output);
+        let is_echo =
+            output.queue.sent.expected().is_some_and(|sent| matches!(sent.awaited, Awaited::ScriptEcho));
+        if is_echo && reply::error(&frame).is_some_and(|text| !ends_by_itself(&text)) {
+            output.echo_script = None;
+        }
+        match output.queue.sent.receive(frame)? {
+            Arrival::Proven => output.queue.take_proven(proven, operations),
+            Arrival::Held => {}
+            Arrival::NeedsEcho => {
+                let flush = output.send_error_echo(self.env.now());
+                drop(output);
+                self.flusher.arrange(flush);
+            }
+        }
+        Ok(())
+    }
+
+    fn dispatch(
+        &self,
+        sent: Sent,
+        operations: &mut Drain<'_, Waiting>,
+        frame: Resp3Frame,
+        on_clock: impl Fn(u64, Instant),
+    ) {
+        let on_clock = |clock: u64| {
+            self.base.store(clock.saturating_sub(1), Ordering::Relaxed);
+            on_clock(clock, sent.at);
+        };
+        match sent.awaited {
+            Awaited::ScriptEcho | Awaited::ErrorEcho => {}
+            // The send fails if the caller has gone.
+            Awaited::Command(sender) => drop(sender.send(Outcome::Replied(frame))),
+            Awaited::Alone => {
+                let reply = ScriptReply::of_one(&frame);
+                if let ScriptReply::Returned(returned) = &reply {
+                    returned.clock.into_iter().for_each(on_clock);
+                }
+                self.handle(&reply);
+                if let Some(waiting) = operations.next() {
+                    waiting.end(Outcome::Replied(reply));
+                }
+            }
+            Awaited::Batch(size) => {
+                let batch = reply::of_batch(&frame, size);
+                batch.clock.into_iter().for_each(on_clock);
+                batch.each.iter().for_each(|reply| self.handle(reply));
+                batch
+                    .each
+                    .into_iter()
+                    .zip(operations)
+                    .for_each(|(reply, waiting)| waiting.end(Outcome::Replied(reply)));
+            }
+        }
+    }
+
+    /// Runs the callbacks of operations that time out.
+    async fn give_up(&self) -> Infallible {
+        loop {
+            let timer = lock(&self.output).queue.reset_timer();
+            let Some(at) = timer else {
+                self.timer_needed.notified().await;
+                continue;
+            };
+            // A new request may have a shorter timeout.
+            select(self.env.sleep_until(at), pin!(self.timer_needed.notified())).await;
+            let now = self.env.now();
+            let late = lock(&self.output).queue.take_late(now);
+            late.into_iter().for_each(|(callback, waited)| callback.call(Outcome::GivenUp(waited)));
+        }
+    }
+}
+
+/// Whether the server will run a refused script again without a set-up, as after BUSY or LOADING.
+fn ends_by_itself(refusal: &str) -> bool {
+    server_error(refusal) == Some(NodeErrorKind::NotReady) && !is_for(refusal, "NOSCRIPT")
+}

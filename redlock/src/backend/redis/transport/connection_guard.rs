@@ -1,0 +1,110 @@
+//! A connection together with the task that reads its replies.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+
+use super::connection::{self, Connection, Outcome, Peer, Reader};
+use super::login;
+use crate::backend::common::credentials::Credentials;
+use crate::backend::common::dial::Dialer;
+use crate::backend::common::endpoint::Endpoint;
+use crate::backend::common::failure::Failure;
+use crate::backend::common::task::Task;
+use crate::backend::redis::codec::failure::is_final;
+use crate::backend::redis::config::RedisConfig;
+use crate::id::Instant;
+use crate::node::NodeErrorKind;
+
+/// Closes the connection when it is dropped.
+pub(crate) struct Opened {
+    pub(crate) connection: Arc<Connection>,
+    _reader: Task,
+}
+
+impl Opened {
+    pub(crate) fn start(
+        dialer: &Dialer,
+        connection: Arc<Connection>,
+        reader: Reader,
+        on_clock: impl Fn(u64, Instant) + Send + 'static,
+    ) -> Self {
+        Self { connection, _reader: Task::start(&*dialer.env, reader.run(on_clock)) }
+    }
+
+    /// Opens a further connection to a server that is known to be a Redis, and logs in.
+    pub(crate) async fn open(
+        dialer: &Dialer,
+        config: &RedisConfig,
+        credentials: Option<&Credentials>,
+    ) -> Result<Self, Failure> {
+        let (connection, reader) = connection::open(config, dialer).await?;
+        let opened = Self::start(dialer, connection, reader, |_, _| ());
+        opened.log_in(dialer, credentials).await?;
+        Ok(opened)
+    }
+
+    /// Connects to one of the addresses of `server`, and logs in. Also returns the address that was reached.
+    pub(crate) fn connect<'a>(
+        dialer: &'a Dialer,
+        server: &'a Endpoint,
+        addresses: Vec<SocketAddr>,
+        credentials: Option<&'a Credentials>,
+    ) -> BoxFuture<'a, Result<(Self, SocketAddr), Failure>> {
+        Box::pin(async move {
+            let (stream, address) = dialer.open_at(server, addresses).await?;
+            let (connection, reader) = Connection::new(dialer, stream, Peer::Tcp(address));
+            let opened = Self::start(dialer, connection, reader, |_, _| ());
+            opened.verify_protocol(dialer).await.map_err(|failure| match opened.connection.replies() {
+                0 => dialer.access.advise_scheme(failure),
+                _ => failure,
+            })?;
+            opened.log_in(dialer, credentials).await?;
+            Ok((opened, address))
+        })
+    }
+
+    /// Must precede the login, so that a server of another kind gets no password.
+    pub(crate) async fn verify_protocol(&self, dialer: &Dialer) -> Result<(), Failure> {
+        match dialer.access.likely_scheme {
+            Some(_) => dialer.step("the first command (PING)", self.ping()).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Sends AUTH at the first poll, so other commands can follow it in one pipeline.
+    pub(crate) fn log_in<'a>(
+        &'a self,
+        dialer: &'a Dialer,
+        credentials: Option<&'a Credentials>,
+    ) -> BoxFuture<'a, Result<(), Failure>> {
+        Box::pin(async move {
+            let Some(credentials) = credentials else { return Ok(()) };
+            let auth = |arguments| async {
+                self.connection
+                    .call_first("AUTH", arguments)
+                    .await
+                    .of_command("AUTH", self.connection.replies() == 0)
+            };
+            login::log_in(dialer, credentials, auth).await
+        })
+    }
+
+    /// Succeeds if the server speaks Redis's protocol. An error reply such as NOAUTH shows that too.
+    async fn ping(&self) -> Result<(), Failure> {
+        let outcome = self.connection.call_first("PING", Vec::new()).await;
+        let has_replied = matches!(outcome, Outcome::Replied(_));
+        // After a final error, the login would not learn the reason.
+        match outcome.of_command("PING", true) {
+            Err(failure) if !has_replied || is_final(&failure.detail) => Err(failure),
+            _ => Ok(()),
+        }
+    }
+}
+
+impl Drop for Opened {
+    fn drop(&mut self) {
+        self.connection.close(Failure::new(NodeErrorKind::Disconnected, "the node was dropped"));
+    }
+}

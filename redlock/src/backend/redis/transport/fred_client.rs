@@ -1,0 +1,276 @@
+//! A connection of the crate fred, for notifications, and for queries to sentinels and Cluster members.
+//!
+//! A connection is used once. When it breaks, fred's client is thrown away with everything in its queue.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use fred::bytes_utils::Str;
+use fred::clients::{Client as FredClient, Pool};
+use fred::interfaces::{AuthInterface, ClientLike, EventInterface, Resp3Frame};
+#[cfg(feature = "_tls")]
+use fred::types::config::TlsConnector;
+use fred::types::config::{
+    Config, ConnectionConfig, PerformanceConfig, ReconnectPolicy, Server as Address, ServerConfig, TcpConfig,
+    UnresponsiveConfig,
+};
+use fred::types::{ConnectHandle, CustomCommand, RespVersion, Value};
+use futures::future::{BoxFuture, Either, FutureExt, select};
+use tokio::sync::{Notify, broadcast};
+
+use super::connection::{MAX_PENDING, Outcome, Peer};
+use super::login;
+use crate::backend::common::credentials::Credentials;
+use crate::backend::common::dial::Dialer;
+use crate::backend::common::failure::Failure;
+use crate::backend::common::reconnect::{Control, ControlRequest};
+use crate::backend::redis::codec::call_id::CallId;
+use crate::backend::redis::codec::{failure, reply};
+use crate::backend::redis::config::RedisConfig;
+use crate::node::NodeErrorKind;
+
+pub(crate) struct Client {
+    pub(crate) fred: FredClient,
+    /// The number of commands sent, and the number of the latest one with a reply.
+    sent: AtomicU64,
+    replied: AtomicU64,
+    /// The number of call ids so far.
+    calls: AtomicU64,
+    closed: OnceLock<Failure>,
+    closing: Notify,
+    pub(crate) control: Control,
+}
+
+/// fred's task for a connection. Dropping this closes it, whatever is in its queue.
+pub(crate) struct Running {
+    pub(crate) client: Arc<Client>,
+    task: ConnectHandle,
+    errors: broadcast::Receiver<(fred::error::Error, Option<Address>)>,
+    /// How long the token of the login is valid.
+    pub(crate) valid_for: Option<Duration>,
+}
+
+impl Running {
+    /// Connects to `peer` and logs in, with the current certificates and credentials.
+    pub(crate) async fn connect(
+        config: &RedisConfig,
+        dialer: &Dialer,
+        peer: &Peer,
+        version: RespVersion,
+    ) -> Result<Self, Failure> {
+        Self::connect_as(config, dialer, peer, version, login::credentials(dialer, config).await?).await
+    }
+
+    /// Connects to `peer` and logs in with `credentials`. fred logs the reply to a refused login, which may repeat
+    /// the password. So the server should have accepted a login on our own connection before.
+    pub(crate) fn connect_as<'a>(
+        config: &'a RedisConfig,
+        dialer: &'a Dialer,
+        peer: &'a Peer,
+        version: RespVersion,
+        credentials: Option<Credentials>,
+    ) -> BoxFuture<'a, Result<Self, Failure>> {
+        Box::pin(async move {
+            #[cfg(feature = "_tls")]
+            let tls = dialer.current_tls().await.map(|tls| TlsConnector::from((*tls.config).clone()).into());
+            let username = credentials.as_ref().and_then(|credentials| credentials.username.clone());
+            let settings = Config {
+                fail_fast: true,
+                // A server without a password refuses AUTH only if that has no user.
+                username: username.or_else(|| (version == RespVersion::RESP3).then(|| "default".to_owned())),
+                password: credentials.as_ref().map(|credentials| credentials.password.clone()),
+                server: server(config, peer),
+                // With RESP3 fred logs in by HELLO, which it sends inline and without quotes. A blank or a line end in
+                // the password would split that command.
+                version: RespVersion::RESP2,
+                #[cfg(feature = "_tls")]
+                tls,
+                ..Config::default()
+            };
+            let client = Arc::new(Client {
+                fred: fred_client(settings, config.access.connect_timeout),
+                sent: AtomicU64::new(0),
+                replied: AtomicU64::new(0),
+                calls: AtomicU64::new(0),
+                closed: OnceLock::new(),
+                closing: Notify::new(),
+                control: Control::default(),
+            });
+            // fred only notifies listeners that are registered already.
+            let mut connected = Box::pin(client.fred.wait_for_connect());
+            let early = connected.as_mut().now_or_never();
+            let valid_for = credentials.as_ref().and_then(|credentials| credentials.valid_for);
+            let errors = client.fred.error_rx();
+            let running = Self { client: Arc::clone(&client), task: start(&client.fred)?, errors, valid_for };
+            let connecting = async {
+                let result = match early {
+                    Some(result) => result,
+                    None => connected.await,
+                };
+                result.map_err(|error| match &credentials {
+                    Some(credentials) => failure::of_attempt_with_password(&error, config.has_tls())
+                        .of_login(Some(credentials)),
+                    None => failure::of_attempt(&error, config.has_tls()),
+                })?;
+                if version == RespVersion::RESP3 {
+                    let switched = client.switch_to_resp3().await;
+                    switched.map_err(|error| failure::of_attempt(&error, config.has_tls()))?;
+                }
+                Ok::<(), Failure>(())
+            };
+            // fred does not report its progress, so these steps share a timeout.
+            let (factor, steps) = match config.has_tls() {
+                true => (2, "the connect, the TLS handshake or the login; does the server speak TLS?"),
+                false => (1, "the connect or the login"),
+            };
+            dialer.long_step(factor, steps, connecting).await?;
+            Ok(running)
+        })
+    }
+
+    /// Completes when the connection has broken. Cancel safe.
+    pub(crate) async fn broken(&mut self) {
+        select(std::pin::pin!(self.errors.recv()), &mut self.task).await;
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.client.close(Failure::new(NodeErrorKind::Disconnected, "the node was dropped"));
+        self.task.abort();
+    }
+}
+
+impl Client {
+    fn switch_to_resp3(&self) -> BoxFuture<'_, Result<(), fred::error::Error>> {
+        Box::pin(self.fred.hello(RespVersion::RESP3, None, None))
+    }
+
+    /// Calls `echo.lua` with a key at the first poll.
+    pub(crate) async fn call_echo(&self, hash: &Str, key: &[u8]) -> Outcome {
+        let id = CallId::nth(self.calls.fetch_add(1, Ordering::Relaxed));
+        self.call("EVALSHA", vec![hash.clone().into(), 1.into(), key.into(), id.get().into()], Some(id)).await
+    }
+
+    /// Sends a command at the first poll. Its reply must be an error, or name exactly `id`.
+    fn call(
+        &self,
+        command: &'static str,
+        arguments: Vec<Value>,
+        id: Option<CallId>,
+    ) -> BoxFuture<'_, Outcome> {
+        Box::pin(async move {
+            // Made before the look at `closed`, so that a close in between is not missed.
+            let closing = std::pin::pin!(self.closing.notified());
+            if let Some(why) = self.closed.get() {
+                return Outcome::NotSent(why.clone());
+            }
+            let number = self.sent.fetch_add(1, Ordering::AcqRel) + 1;
+            if number - self.replied().min(number) > MAX_PENDING as u64 {
+                self.control.ask(ControlRequest::Close);
+                let detail = "too many commands in a row were not answered";
+                return Outcome::NotSent(Failure::new(NodeErrorKind::Overloaded, detail));
+            }
+            let command = CustomCommand::new_static(command, None::<u16>, false);
+            let pending: BoxFuture<'_, _> = Box::pin(self.fred.custom_raw(command, arguments));
+            // After its connection has ended, fred keeps new commands for ever. The second signal ends them.
+            let why = match select(pending, closing).await {
+                Either::Left((Ok(frame), _))
+                    if CallId::of(&frame) != id && reply::error(&frame).is_none() =>
+                {
+                    self.close(Failure::reply_mismatch());
+                    self.control.ask(ControlRequest::Close);
+                    String::new()
+                }
+                Either::Left((Ok(_), _)) if self.closed.get().is_some() => String::new(),
+                Either::Left((Ok(frame), _)) => {
+                    self.replied.fetch_max(number, Ordering::AcqRel);
+                    if reply::error(&frame).is_some_and(|text| failure::is_for(&text, "NOAUTH")) {
+                        // The next connection logs in again.
+                        self.control.ask(ControlRequest::Close);
+                    }
+                    return Outcome::Replied(frame);
+                }
+                Either::Left((Err(error), _)) => error.details().to_owned(),
+                Either::Right(_) => String::new(),
+            };
+            Outcome::Lost(self.closed.get().map_or(why, |why| why.detail.clone()))
+        })
+    }
+
+    /// A command whose effect does not matter.
+    pub(crate) async fn command(
+        &self,
+        name: &'static str,
+        arguments: Vec<Value>,
+    ) -> Result<Resp3Frame, Failure> {
+        self.call(name, arguments, None).await.of_command(name, self.replied() == 0)
+    }
+
+    fn replied(&self) -> u64 {
+        self.replied.load(Ordering::Acquire)
+    }
+
+    /// Why it has ended, if it has.
+    pub(crate) fn end(&self) -> Option<&Failure> {
+        self.closed.get()
+    }
+
+    /// Ends every command on the connection. The first reason stays.
+    pub(crate) fn close(&self, why: Failure) {
+        let _ = self.closed.set(why);
+        self.closing.notify_waiters();
+    }
+}
+
+#[cfg_attr(not(feature = "_tls"), expect(unused_variables, reason = "only TLS needs the host name"))]
+fn server(config: &RedisConfig, peer: &Peer) -> ServerConfig {
+    let address = match peer {
+        #[cfg(unix)]
+        Peer::Unix(path) => return ServerConfig::Unix { path: path.clone() },
+        Peer::Tcp(address) => address,
+    };
+    // fred parses "host:port" as one text, so an IPv6 address keeps its brackets.
+    let text = address.to_string();
+    // The fields depend on fred's features, which another crate may switch on.
+    let server = Address::new(text.rsplit_once(':').map_or("", |(host, _)| host), address.port());
+    #[cfg(feature = "_tls")]
+    let server = Address { tls_server_name: Some(config.host.as_str().into()), ..server };
+    ServerConfig::Centralized { server }
+}
+
+/// Starts the client's task. `ClientLike::connect` is generic, and would compile fred's router again in this crate.
+fn start(client: &FredClient) -> Result<ConnectHandle, Failure> {
+    let task = Pool::from_clients(vec![client.clone()]).ok().and_then(|pool| pool.connect_pool().pop());
+    task.ok_or_else(|| Failure::new(NodeErrorKind::Unreachable, "fred has started no connection"))
+}
+
+/// A fred client that connects once and writes every command at most once.
+fn fred_client(client: Config, connect_timeout: Duration) -> FredClient {
+    let connection = ConnectionConfig {
+        // Our own timer ends an attempt first. fred's error would say less.
+        connection_timeout: connect_timeout.saturating_mul(3),
+        internal_command_timeout: connect_timeout.saturating_mul(3),
+        // A command whose connection broke fails instead of being kept for the next connection.
+        max_command_attempts: 1,
+        max_redirections: 1,
+        // There is no limit in fred, since commands beyond it would fail after they were accepted.
+        max_command_buffer_len: 0,
+        // fred's check would need a tokio timer. This library has one of its own.
+        unresponsive: UnresponsiveConfig { max_timeout: None, ..UnresponsiveConfig::default() },
+        reconnect_on_auth_error: false,
+        auto_client_setname: false,
+        tcp: TcpConfig { nodelay: Some(true), ..TcpConfig::default() },
+        ..ConnectionConfig::default()
+    };
+    // Without a default timeout a command needs no timer, so any executor can poll it. It also keeps fred
+    // from skipping queued commands whose callers are gone.
+    let performance =
+        PerformanceConfig { default_command_timeout: Duration::ZERO, ..PerformanceConfig::default() };
+
+    // Without a policy, fred's task ends with its connection, and warns of each queued command. With this one it fails
+    // them quietly, and sleeps for 49 days. `Running` aborts it long before.
+    let never = ReconnectPolicy::new_constant(1, u32::MAX);
+    FredClient::new(client, Some(performance), Some(connection), Some(never))
+}

@@ -1,0 +1,102 @@
+//! Logs in, and logs in again before a token expires.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use fred::interfaces::Resp3Frame;
+use fred::types::Value;
+use futures::future::BoxFuture;
+
+use super::connection_guard::Opened;
+use crate::backend::common::credentials::Credentials;
+use crate::backend::common::dial::Dialer;
+use crate::backend::common::failure::Failure;
+use crate::backend::common::task::sleep;
+use crate::backend::redis::codec::failure::{NO_PASSWORD, is_for};
+use crate::backend::redis::config::RedisConfig;
+use crate::node::NodeErrorKind;
+use crate::telemetry::events;
+
+/// The shortest pause between two logins. A provider may return its cached token until that expires.
+const MIN_PAUSE: Duration = Duration::from_millis(250);
+/// The longest pause after a failed renewal of the login.
+const MAX_RETRY_PAUSE: Duration = Duration::from_secs(5);
+
+/// The current credentials for the server of `config`.
+pub(crate) fn credentials<'a>(
+    dialer: &'a Dialer,
+    config: &'a RedisConfig,
+) -> BoxFuture<'a, Result<Option<Credentials>, Failure>> {
+    Box::pin(async move {
+        let mut login = config.access.login.clone();
+        // Redis allows no white space in the name of a user.
+        login.username = login.username.map(|name| name.trim_ascii().to_owned());
+        dialer.credentials(&login, &config.server_address()).await
+    })
+}
+
+/// Logs in. `auth` sends AUTH with the given arguments.
+pub(crate) async fn log_in<F: Future<Output = Result<Resp3Frame, Failure>> + Send>(
+    dialer: &Dialer,
+    credentials: &Credentials,
+    auth: impl Fn(Vec<Value>) -> F,
+) -> Result<(), Failure> {
+    let arguments = credentials.username.iter().chain([&credentials.password]).map(Value::from).collect();
+    match dialer.step("the login", auth(arguments)).await {
+        // Preflight warns of it.
+        Err(failure) if failure.detail.contains(NO_PASSWORD) => Ok(()),
+        Err(failure) => Err(failure.of_login(Some(credentials))),
+        Ok(_) => Ok(()),
+    }
+}
+
+/// Logs in again whenever half of a token's time has passed. A refused AUTH leaves the earlier login in
+/// place, so failures are retried on the same connection.
+pub(crate) async fn stay_logged_in<F: Future<Output = Result<Resp3Frame, Failure>> + Send>(
+    dialer: &Dialer,
+    config: &RedisConfig,
+    valid_for: Option<Duration>,
+    auth: impl Fn(Vec<Value>) -> F,
+) -> Infallible {
+    let mut next_pause = valid_for.map(|time| time / 2);
+    while let Some(pause) = next_pause {
+        sleep(&*dialer.env, pause.max(MIN_PAUSE)).await;
+        let valid_for = loop {
+            match log_in_again(dialer, config, &auth).await {
+                Ok(valid_for) => break valid_for,
+                Err(failure) => events::connection_attempt_failed(&config.address(), &failure.detail),
+            }
+            sleep(&*dialer.env, (pause / 4).clamp(MIN_PAUSE, MAX_RETRY_PAUSE)).await;
+        };
+        next_pause = valid_for.map(|time| time / 2);
+    }
+    std::future::pending().await
+}
+
+/// Returns how long the new token is valid.
+async fn log_in_again<F: Future<Output = Result<Resp3Frame, Failure>> + Send>(
+    dialer: &Dialer,
+    config: &RedisConfig,
+    auth: impl Fn(Vec<Value>) -> F,
+) -> Result<Option<Duration>, Failure> {
+    let Some(credentials) = credentials(dialer, config).await? else { return Ok(None) };
+    // Redis from 7.2 may omit its reply to a refused AUTH on a busy connection, which then has to close. So a new
+    // connection tries the token first.
+    let trial = Opened::open(dialer, config, Some(&credentials)).await.map(drop);
+
+    // A server at its limit of connections allows no trial, and the open connection must not expire for that.
+    if let Err(failure) = trial
+        && !may_be_full(&failure)
+    {
+        return Err(failure);
+    }
+
+    log_in(dialer, &credentials, auth).await?;
+    Ok(credentials.valid_for)
+}
+
+/// A full server closes a new connection at once, even before the TLS handshake. So its error may be lost.
+fn may_be_full(failure: &Failure) -> bool {
+    matches!(failure.kind, NodeErrorKind::Unreachable | NodeErrorKind::Tls)
+        || is_for(&failure.detail, "max number of clients")
+}
