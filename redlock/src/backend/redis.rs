@@ -1,8 +1,43 @@
 //! Redis and Valkey, one master as a node.
 //!
 //! A lock is a plain string key with an owner token and a TTL, as other Redlock clients store it. Every
-//! operation is one script. Votes use the library's own connection (`connection`). Notifications, and queries
-//! to sentinels and Cluster members, use the crate fred (`client`), without its reconnects, retries and timeouts.
+//! operation is one script. Votes use the library's own connection. Notifications, and queries to sentinels and
+//! Cluster members, use the crate fred, without its reconnects, retries and timeouts.
+//!
+//! Most programs need only [`RedisConfig`]. The rest of this page is for readers of the source.
+//!
+//! # Layers
+//! | folder | job |
+//! |---|---|
+//! | `cluster/` | Routes each request of a [`RedisClusterNode`] to the [`RedisNode`] of its slot |
+//! | `node/` | The operations of a [`RedisNode`], and the task that keeps it connected |
+//! | `sentinel/` | Finds the master, and holds its grants back during a planned failover |
+//! | `session/` | Sets a connection up: identifies the server, reads its marker, and loads the scripts |
+//! | `transport/` | Connections: the login, batches, and the proof that a reply answers its request |
+//! | `config/` | Addresses, URLs and the ACL rule |
+//! | `codec/` | Keys, Lua scripts, their arguments and their replies. No I/O |
+//!
+//! A folder uses only the rows below it, with two exceptions. A connection stores the node's callbacks by value, which
+//! saves an allocation. The state in `session/state.rs` includes that of `sentinel/`. The test `repository::layers`
+//! enforces this.
+//!
+//! # One acquire and its reply
+//! Beforehand, `node/reconnect.rs` has connected, and `session/handshake.rs` has set up a *session*. Its scripts run
+//! only in one server process, and grant only with one marker. Without a session a request fails at once.
+//!
+//! The request goes down in the caller's thread:
+//! 1. [`Node::submit`] gets the request and a callback.
+//! 2. `node/request.rs` takes the current session, and converts the deadline to the server's clock.
+//! 3. `codec/operation.rs` encodes the keys and the arguments.
+//! 4. `transport/connection.rs` adds a call id and writes the call. On a busy connection the request joins a batch,
+//!    which is written a moment later.
+//!
+//! The server runs `codec/scripts/acquire.lua`. The reply comes up on the library's I/O thread:
+//! 1. `transport/connection/reader.rs` reads it, and `matching.rs` checks its call id. A mismatch ends the connection.
+//! 2. `codec/reply.rs` parses it. Only an exact reply is a grant.
+//! 3. `node/outcome.rs` turns a failure into an error that states whether the request may have had an effect.
+//! 4. `node/callback.rs` adds the session's process and marker to a grant, and calls back. Behind sentinels,
+//!    `sentinel/confirm.rs` holds the grant back until it has checked the replicas.
 
 mod cluster;
 mod codec;

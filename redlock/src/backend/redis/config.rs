@@ -381,7 +381,8 @@ impl fmt::Debug for RedisConfig {
     }
 }
 
-#[cfg(all(test, not(feature = "_tls")))]
+#[cfg(not(feature = "_tls"))]
+#[cfg(test)]
 mod tests {
     use super::*;
 

@@ -46,13 +46,33 @@ const ENGINE: &[&[&str]] = &[
 ];
 
 /// The only files of the engine that use a higher layer.
-const UPWARD: &[(&str, &str)] = &[
+const ENGINE_UPWARD: &[(&str, &str)] = &[
     // A wrong clock or another fleet ends all leases at once, and a new server has them renewed.
     ("fleet/driver.rs", "hold"),
     // A lease registers with its client before the first request, so that a shutdown finds it.
     ("hold/lease/acquire.rs", "core"),
     // A guard keeps its client running after the last `Locks` is dropped.
     ("hold/lease_guard.rs", "core"),
+];
+
+/// The layers of the Redis backend, from the bottom. `RedisNode` is defined in `redis.rs`, and `node` has its methods.
+const REDIS: &[&[&str]] = &[
+    &["codec"],
+    &["config"],
+    &["transport"],
+    &["session"],
+    &["sentinel"],
+    &["RedisNode"],
+    &["node"],
+    &["cluster"],
+];
+
+/// The only files of the Redis backend that use a higher layer.
+const REDIS_UPWARD: &[(&str, &str)] = &[
+    // A connection stores each callback by value, which saves an allocation for each vote and release.
+    ("transport/connection.rs", "node"),
+    // The knowledge of a master's replicas outlives a connection, so it is part of the node's state.
+    ("session/state.rs", "sentinel"),
 ];
 
 /// The words that files below these paths must not contain.
@@ -106,25 +126,42 @@ fn modules_use_only_lower_layers_and_no_other_backend() {
 
 #[test]
 fn engine_modules_use_only_lower_layers() {
+    assert_layers("engine/", ENGINE, ENGINE_UPWARD);
+}
+
+#[test]
+fn redis_modules_use_only_lower_layers() {
+    assert_layers("backend/redis/", REDIS, REDIS_UPWARD);
+}
+
+/// Asserts that exactly the `allowed` files of a folder use a module that is not in a lower layer.
+fn assert_layers(folder: &str, layers: &[&[&str]], allowed: &[(&str, &str)]) {
+    let absolute = format!("crate::{}", folder.replace('/', "::"));
+
     let mut upward = BTreeSet::new();
     for (file, code) in sources() {
-        let Some(file) = file.strip_prefix("engine/") else { continue };
-        let layer = |module: &str| {
-            let found = ENGINE.iter().position(|layer| layer.contains(&module));
-            found.unwrap_or_else(|| panic!("{file}: {module:?} is in no layer"))
-        };
-        let to_engine = "super::".repeat(file.split('/').count());
-        assert!(!code.contains(&to_engine), "{file}: write crate::engine:: instead of {to_engine}");
+        let Some(file) = file.strip_prefix(folder) else { continue };
+
+        // The search below would miss a relative path.
+        let relative = "super::".repeat(file.split('/').count());
+        assert!(!code.contains(&relative), "{file}: write {absolute} instead of {relative}");
+
         let own = file.split(['/', '.']).next().unwrap();
-        let own_layer = layer(own);
-        for used in named_after("crate::engine::", &code) {
-            if used != own && layer(&used) >= own_layer {
+        let own_layer = layer_of(own, layers, file);
+        for used in named_after(&absolute, &code) {
+            if used != own && layer_of(&used, layers, file) >= own_layer {
                 upward.insert(format!("{file} uses {used}"));
             }
         }
     }
-    let allowed: BTreeSet<_> = UPWARD.iter().map(|(file, used)| format!("{file} uses {used}")).collect();
+
+    let allowed: BTreeSet<_> = allowed.iter().map(|(file, used)| format!("{file} uses {used}")).collect();
     assert_eq!(upward, allowed);
+}
+
+fn layer_of(module: &str, layers: &[&[&str]], file: &str) -> usize {
+    let found = layers.iter().position(|layer| layer.contains(&module));
+    found.unwrap_or_else(|| panic!("{file}: {module:?} is in no layer"))
 }
 
 #[test]
