@@ -68,9 +68,9 @@ use crate::telemetry;
 use codec::keys;
 use node::wakeups::{Until, Wakeups};
 use node::{list, reconnect};
-use session::state::{Core, Session};
+use session::state::{NodeState, Session};
 use session::{preflight, roster};
-use transport::topology_query::Queries;
+use transport::topology_query::TopologyQueries;
 
 pub use cluster::RedisClusterNode;
 #[cfg(feature = "testing")]
@@ -118,10 +118,10 @@ pub use transport::connection::fuzz;
 pub struct RedisNode {
     address: Arc<str>,
     process: Process,
-    core: Arc<Core>,
+    state: Arc<NodeState>,
     wakeups: Wakeups,
     /// Why the last attempt to change the marker failed, if it did.
-    unwritten: Mutex<Option<NodeError>>,
+    marker_refusal: Mutex<Option<NodeError>>,
     /// Keeps the connection.
     _task: Task,
 }
@@ -155,37 +155,37 @@ impl RedisNode {
         protections: Protections,
     ) -> Arc<Self> {
         let address: Arc<str> = config.address().into();
-        let core = Arc::new(Core {
+        let state = Arc::new(NodeState {
             config,
             dialer,
-            queries: Queries::default(),
+            queries: TopologyQueries::default(),
             failover: sentinel::FailoverState::default(),
             protections,
             env,
             clock: Mutex::new(NodeClock::default()),
-            judged: Mutex::new(Instant::from_nanos(0)),
-            patience: 1.into(),
+            identified_at: Mutex::new(Instant::from_nanos(0)),
+            load_timeout_factor: 1.into(),
             ttls: Ttls::default(),
             is_new: true.into(),
             has_failed: false.into(),
-            state: Connectivity::new(),
+            connectivity: Connectivity::new(),
             telemetry: telemetry::Link::new(&address),
         });
-        let task = Task::start(&*core.env, reconnect::keep(Arc::clone(&core)));
-        let wakeups = Wakeups::new(&core);
+        let task = Task::start(&*state.env, reconnect::run(Arc::clone(&state)));
+        let wakeups = Wakeups::new(&state);
         Arc::new(Self {
             address,
             process: Process::current(),
-            core,
+            state,
             wakeups,
-            unwritten: Mutex::default(),
+            marker_refusal: Mutex::default(),
             _task: task,
         })
     }
 
     /// The connection, if there is one.
     fn session(&self) -> Result<Arc<Session>, NodeError> {
-        match &*self.core.state.now() {
+        match &*self.state.connectivity.now() {
             ConnectionState::Connected(session) => Ok(Arc::clone(session)),
             ConnectionState::Connecting => Err(self.not_connected("the first attempt is under way")),
             // Such a failure, a wrong password for example, does not go away by itself.
@@ -196,8 +196,8 @@ impl RedisNode {
         }
     }
 
-    fn times(&self) -> std::sync::MutexGuard<'_, NodeClock> {
-        lock(&self.core.clock)
+    fn node_clock(&self) -> std::sync::MutexGuard<'_, NodeClock> {
+        lock(&self.state.clock)
     }
 }
 
@@ -207,24 +207,25 @@ impl Node for RedisNode {
     }
 
     fn abilities(&self) -> Abilities {
-        let awaits_replicas = self.core.config.topology.has_sentinels();
+        let awaits_replicas = self.state.config.topology.has_sentinels();
         Abilities { notification: true, descriptions: true, awaits_replicas, ..Abilities::default() }
     }
 
     fn probe(self: Arc<Self>) -> NodeFuture<Identity> {
         Box::pin(async move {
-            let asked = self.core.env.now();
-            let session = self.core.state.first().await.map_err(|failure| failure.to_error(&self.address))?;
+            let called_at = self.state.env.now();
+            let session =
+                self.state.connectivity.first().await.map_err(|failure| failure.to_error(&self.address))?;
             match &session.first_probe {
                 // A floor relies on the counter bound, so no result may be older than its call.
-                Some((sent, identity)) if *sent > asked => Ok(identity.clone()),
-                _ => self.look(&session).await,
+                Some((sent, identity)) if *sent > called_at => Ok(identity.clone()),
+                _ => self.probe_session(&session).await,
             }
         })
     }
 
     fn reconnect(&self) -> Option<NodeFuture<()>> {
-        Some(self.core.state.reconnect(&self.address))
+        Some(self.state.connectivity.reconnect(&self.address))
     }
 
     fn acquire(self: Arc<Self>, request: AcquireRequest) -> NodeFuture<Reply> {
@@ -270,7 +271,7 @@ impl Node for RedisNode {
     }
 
     fn period(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
-        Box::pin(async move { self.apply_period(&self.core.config.prefix, request).await })
+        Box::pin(async move { self.apply_period(&self.state.config.prefix, request).await })
     }
 
     fn list_periods(self: Arc<Self>) -> NodeFuture<NamePage> {
@@ -307,7 +308,7 @@ impl Node for RedisNode {
                 let place = place.clone();
                 Arc::clone(&self).await_reply(move |node, callback| node.send_leave(&place, callback))
             };
-            self.despite_lost_scripts(&self.session()?, leave).await
+            self.retry_on_noscript(&self.session()?, leave).await
         })
     }
 
@@ -316,7 +317,7 @@ impl Node for RedisNode {
         match blocker {
             Blocker::Holder(_) => self.wakeups.watch(&self.address, key, Until::GoneOrChanged),
             Blocker::Writer(name) => Box::pin(self.watch_writer(name)),
-            Blocker::FullQueue(place) => Box::pin(self.watch_room(place)),
+            Blocker::FullQueue(place) => Box::pin(self.watch_full_queue(place)),
             Blocker::Waiter(place) => {
                 self.wakeups.watch(&self.address, keys::Siblings::of(&key).left(&place.ticket), Until::Set)
             }
@@ -326,26 +327,30 @@ impl Node for RedisNode {
     fn examine(self: Arc<Self>) -> NodeFuture<Examination> {
         Box::pin(async move {
             let session = self.session()?;
-            let examined = preflight::examine(&self.core, &session).await;
+            let examined = preflight::examine(&self.state, &session).await;
             let mut examination = examined.map_err(|failure| failure.to_error(&self.address))?;
 
-            if self.core.config.topology.has_sentinels() {
-                examination.diagnosis = Some(sentinel::diagnosis(&self.core));
+            if self.state.config.topology.has_sentinels() {
+                examination.diagnosis = Some(sentinel::diagnosis(&self.state));
             }
             Ok(examination)
         })
     }
 
     fn clock(&self) -> Option<ClockReading> {
-        self.times().latest()
+        self.node_clock().latest()
     }
 
     fn standing(&self) -> MemoryStatus {
-        self.core.state.now().session().map_or(MemoryStatus::Unknown, |session| session.marker.status())
+        self.state
+            .connectivity
+            .now()
+            .session()
+            .map_or(MemoryStatus::Unknown, |session| session.marker.status())
     }
 
     fn incarnation(&self) -> Option<Incarnation> {
-        self.core.state.now().session()?.incarnation()
+        self.state.connectivity.now().session()?.incarnation()
     }
 
     fn mark(self: Arc<Self>, request: MarkRequest) -> NodeFuture<MemoryStatus> {
@@ -355,7 +360,7 @@ impl Node for RedisNode {
             let is_refusal =
                 |error: &&NodeError| error.effect == Effect::None && error.kind != NodeErrorKind::NotReady;
             let refusal = changed.as_ref().err().filter(is_refusal).cloned();
-            *lock(&self.unwritten) = refusal;
+            *lock(&self.marker_refusal) = refusal;
             changed
         })
     }

@@ -20,7 +20,7 @@ use crate::backend::redis::RedisNode;
 use crate::backend::redis::codec::keys;
 use crate::backend::redis::config::topology::Topology;
 use crate::backend::redis::config::{RedisConfig, RedisConfigError};
-use crate::backend::redis::transport::topology_query::Queries;
+use crate::backend::redis::transport::topology_query::TopologyQueries;
 use crate::compact::join_all;
 use crate::env::{Env, lock};
 use crate::id::{Instant, LockName};
@@ -30,8 +30,8 @@ use crate::node::{
     QueuePlace, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest, Severity, Watch,
 };
 use crate::protections::Protections;
-use map::{Map, View};
-use refresh::Core;
+use map::{SlotMap, View};
+use refresh::ClusterState;
 
 /// A Redis Cluster as one node of the lock, given by [`RedisConfig::cluster`].
 ///
@@ -45,7 +45,7 @@ use refresh::Core;
 /// [`RedisNode`], and `CLUSTER SLOTS`.
 pub struct RedisClusterNode {
     address: Arc<str>,
-    core: Arc<Core>,
+    state: Arc<ClusterState>,
     /// The task that refreshes the slot map.
     _task: Task,
 }
@@ -66,20 +66,20 @@ impl RedisClusterNode {
         };
         let dialer = config.dialer(&env)?;
         let address = config.address().into();
-        let core = Arc::new(Core {
+        let state = Arc::new(ClusterState {
             config,
             dialer,
-            queries: Queries::default(),
+            queries: TopologyQueries::default(),
             protections,
             env,
             seeds,
             view: tokio::sync::watch::Sender::new(View::Starting),
-            look: Notify::new(),
+            refresh_due: Notify::new(),
             informant: Mutex::new(None),
-            retired: Mutex::new(0),
+            retired_lag_micros: Mutex::new(0),
         });
-        let task = Task::start(&*core.env, refresh::keep(Arc::clone(&core)));
-        Ok(Arc::new(Self { address, core, _task: task }))
+        let task = Task::start(&*state.env, refresh::run(Arc::clone(&state)));
+        Ok(Arc::new(Self { address, state, _task: task }))
     }
 
     /// Sends a request to the master of the name's slot. Returns the reply and that master.
@@ -88,33 +88,37 @@ impl RedisClusterNode {
         name: &LockName,
         send: &(dyn Fn(Arc<RedisNode>) -> NodeFuture<T> + Sync),
     ) -> Result<(T, Arc<RedisNode>), NodeError> {
-        let slot = redis_keyslot(&keys::main(&self.core.config.prefix, name));
+        let slot = redis_keyslot(&keys::main(&self.state.config.prefix, name));
         let map = self.map()?;
         let first = self.master(&map, slot)?;
         let error = match send(Arc::clone(&first)).await {
             Ok(reply) => return Ok((reply, first)),
             Err(error) if error.kind == NodeErrorKind::Moved => error,
-            Err(error) => return Err(self.failed(error)),
+            Err(error) => return Err(self.on_master_error(error)),
         };
         // The request had no effect. The member that replied knows where the slot is now.
-        self.core.look_at_slots(first.server());
-        let next = self.after(&map, slot).await;
+        self.state.request_refresh(first.server());
+        let next = self.master_after_refresh(&map, slot).await;
         match next.filter(|next| !Arc::ptr_eq(next, &first)) {
             Some(next) => match send(Arc::clone(&next)).await {
                 Ok(reply) => Ok((reply, next)),
-                Err(error) => Err(self.failed(error)),
+                Err(error) => Err(self.on_master_error(error)),
             },
-            None => Err(self.failed(error)),
+            None => Err(self.on_master_error(error)),
         }
     }
 
     /// The master of the slot after the next look at the Cluster. `None`: the look does not end in time.
-    fn after<'a>(&'a self, old: &'a Arc<Map>, slot: u16) -> BoxFuture<'a, Option<Arc<RedisNode>>> {
+    fn master_after_refresh<'a>(
+        &'a self,
+        old: &'a Arc<SlotMap>,
+        slot: u16,
+    ) -> BoxFuture<'a, Option<Arc<RedisNode>>> {
         Box::pin(async move {
-            let mut view = self.core.view.subscribe();
+            let mut view = self.state.view.subscribe();
             let newer = |view: &View| matches!(view, View::Known(map) if !Arc::ptr_eq(map, old));
-            let limit = self.core.config.access.connect_timeout;
-            let changed = within(&*self.core.env, limit, view.wait_for(newer)).await?.ok()?;
+            let limit = self.state.config.access.connect_timeout;
+            let changed = within(&*self.state.env, limit, view.wait_for(newer)).await?.ok()?;
             match &*changed {
                 View::Known(map) => map.master(slot).cloned(),
                 _ => None,
@@ -122,8 +126,8 @@ impl RedisClusterNode {
         })
     }
 
-    fn map(&self) -> Result<Arc<Map>, NodeError> {
-        match &*self.core.view.borrow() {
+    fn map(&self) -> Result<Arc<SlotMap>, NodeError> {
+        match &*self.state.view.borrow() {
             View::Known(map) => Ok(Arc::clone(map)),
             View::Starting => Err(NodeError::without_effect(
                 &self.address,
@@ -138,15 +142,15 @@ impl RedisClusterNode {
     fn next_page(self: Arc<Self>, mut requests: Vec<NodeFuture<NamePage>>) -> NodeFuture<NamePage> {
         Box::pin(async move {
             let Some(request) = requests.pop() else { return Ok(NamePage::new(Vec::new(), None)) };
-            let page = request.await.map_err(|error| self.failed(error))?;
+            let page = request.await.map_err(|error| self.on_master_error(error))?;
             requests.extend(page.next);
             Ok(NamePage::new(page.names, Some(self.next_page(requests))))
         })
     }
 
-    fn master(&self, map: &Map, slot: u16) -> Result<Arc<RedisNode>, NodeError> {
+    fn master(&self, map: &SlotMap, slot: u16) -> Result<Arc<RedisNode>, NodeError> {
         map.master(slot).cloned().ok_or_else(|| {
-            self.core.look.notify_one();
+            self.state.refresh_due.notify_one();
             let detail = format!("no master of the Cluster keeps slot {slot} now");
             NodeError::without_effect(&self.address, NodeErrorKind::NotReady, detail)
         })
@@ -154,10 +158,10 @@ impl RedisClusterNode {
 
     /// Turns an error of one master into one of the Cluster. If another look at the slots may help, it is
     /// requested.
-    fn failed(&self, error: NodeError) -> NodeError {
+    fn on_master_error(&self, error: NodeError) -> NodeError {
         use NodeErrorKind::{Disconnected, Moved, NotReady, ReadOnly, Unreachable};
         if matches!(error.kind, Disconnected | Moved | NotReady | ReadOnly | Unreachable) {
-            self.core.look.notify_one();
+            self.state.refresh_due.notify_one();
         }
         let (kind, detail) = match error.kind {
             Moved => (NotReady, "the name's slot is changing masters, and its new one is not known yet"),
@@ -170,18 +174,18 @@ impl RedisClusterNode {
     /// Whether no other master can still run a request with the deadline `unsettled`: the slot may have had
     /// another master when the request was sent. This goes by the masters' clocks, as their last replies have
     /// shown them.
-    fn is_over_elsewhere(&self, unsettled: Instant, replier: &Arc<RedisNode>) -> bool {
-        if !self.core.protections.settle_everywhere() {
+    fn is_settled_elsewhere(&self, unsettled: Instant, replier: &Arc<RedisNode>) -> bool {
+        if !self.state.protections.settle_everywhere() {
             return true;
         }
-        let now = self.core.env.now();
+        let now = self.state.env.now();
         let Ok(map) = self.map() else { return false };
         let mut others = map.masters().iter().filter(|master| !Arc::ptr_eq(master, replier));
-        let retired = *lock(&self.core.retired);
-        let behind = std::time::Duration::from_micros(retired);
-        now > unsettled.saturating_add(behind)
+        let retired_lag_micros = *lock(&self.state.retired_lag_micros);
+        let clock_lag = std::time::Duration::from_micros(retired_lag_micros);
+        now > unsettled.saturating_add(clock_lag)
             && others.all(|other| {
-                let clock = other.times();
+                let clock = other.node_clock();
                 clock
                     .settled_after(unsettled)
                     .is_none_or(|settled| clock.at(now).is_some_and(|at| at > settled))
@@ -202,7 +206,7 @@ impl RedisConfig {
 impl RedisNode {
     /// The endpoint of this node's server.
     fn server(&self) -> Endpoint {
-        self.core.config.endpoint()
+        self.state.config.endpoint()
     }
 }
 
@@ -217,7 +221,7 @@ impl Node for RedisClusterNode {
 
     fn probe(self: Arc<Self>) -> NodeFuture<Identity> {
         Box::pin(async move {
-            let mut view = self.core.view.subscribe();
+            let mut view = self.state.view.subscribe();
             // The sender lives in `self`, so that this cannot fail.
             drop(view.wait_for(|view| !matches!(view, View::Starting)).await);
             let map = self.map()?;
@@ -228,7 +232,7 @@ impl Node for RedisClusterNode {
                 .into_iter()
                 .min_by_key(|reply| reply.as_ref().is_err_and(|error| error.kind.is_transient()))
             {
-                Some(failed) => failed.map_err(|error| self.failed(error)),
+                Some(failed) => failed.map_err(|error| self.on_master_error(error)),
                 None => Ok(combined(known.into_iter().flatten())),
             }
         })
@@ -257,7 +261,8 @@ impl Node for RedisClusterNode {
     fn release(self: Arc<Self>, request: ReleaseRequest) -> NodeFuture<Released> {
         Box::pin(async move {
             let (released, by) = self.route(&request.name, &|master| master.release(request.clone())).await?;
-            let elsewhere = request.unsettled.is_none_or(|unsettled| self.is_over_elsewhere(unsettled, &by));
+            let elsewhere =
+                request.unsettled.is_none_or(|unsettled| self.is_settled_elsewhere(unsettled, &by));
             Ok(Released { settled: released.settled && elsewhere, ..released })
         })
     }
@@ -351,7 +356,7 @@ impl Node for RedisClusterNode {
                 } = match reply {
                     Ok(examination) => examination,
                     Err(error) => {
-                        absent.push(self.failed(error));
+                        absent.push(self.on_master_error(error));
                         continue;
                     }
                 };

@@ -28,7 +28,7 @@ use crate::backend::redis::codec::failure::not_redis;
 use crate::backend::redis::codec::reply;
 use crate::backend::redis::config::RedisConfig;
 use crate::backend::redis::config::topology::Topology;
-use crate::backend::redis::session::state::Core;
+use crate::backend::redis::session::state::NodeState;
 use crate::node::NodeErrorKind;
 pub(super) use confirm::{VoteContext, confirm_grants, send_confirmed};
 pub(super) use diagnosis::diagnosis;
@@ -42,30 +42,30 @@ const MAX_POLL_PAUSE: Duration = Duration::from_secs(5);
 const FAILOVER_POLL_PAUSE: Duration = Duration::from_millis(200);
 
 /// Where to connect to now: the configuration of that one server.
-pub(super) async fn find(core: &Core) -> Result<RedisConfig, Failure> {
-    let Topology::Sentinel { master_name, sentinels } = &core.config.topology else {
-        return Ok(core.config.clone());
+pub(super) async fn find(state: &NodeState) -> Result<RedisConfig, Failure> {
+    let Topology::Sentinel { master_name, sentinels } = &state.config.topology else {
+        return Ok(state.config.clone());
     };
-    let mut replies = ask_all(core, master_name, sentinels, true).await;
+    let mut replies = query_all(state, master_name, sentinels, true).await;
     let listed = std::mem::take(&mut replies.replicas);
-    let random = usize::try_from(core.env.jitter()).unwrap_or(0);
-    let master = replies.master(random).map_err(|why| why.say(master_name, sentinels))?;
-    core.failover.follow(&master, listed);
-    Ok(core.config.at(&master))
+    let random = usize::try_from(state.env.jitter()).unwrap_or(0);
+    let master = replies.master(random).map_err(|why| why.into_failure(master_name, sentinels))?;
+    state.failover.follow(&master, listed);
+    Ok(state.config.at(&master))
 }
 
 /// Watches the master at `current` and its replicas. Completes when most sentinels name another master.
-pub(super) async fn watch(core: &Core, current: &RedisConfig) -> Failure {
-    let Topology::Sentinel { master_name, sentinels } = &core.config.topology else {
+pub(super) async fn watch(state: &NodeState, current: &RedisConfig) -> Failure {
+    let Topology::Sentinel { master_name, sentinels } = &state.config.topology else {
         return pending().await;
     };
 
     let master = current.endpoint();
     let successor = tokio::select! {
         biased;
-        never = acks::request_on_demand(core, current) => match never {},
-        never = suspects::investigate(core, &master) => match never {},
-        successor = await_successor(core, master_name, sentinels, &master) => successor,
+        never = acks::request_on_demand(state, current) => match never {},
+        never = suspects::investigate(state, &master) => match never {},
+        successor = await_successor(state, master_name, sentinels, &master) => successor,
     };
 
     let detail = format!("the sentinels name {successor} as the master, and no longer {master}");
@@ -73,26 +73,26 @@ pub(super) async fn watch(core: &Core, current: &RedisConfig) -> Failure {
 }
 
 async fn await_successor(
-    core: &Core,
+    state: &NodeState,
     master_name: &str,
     sentinels: &[Endpoint],
     current: &Endpoint,
 ) -> Endpoint {
-    let first = usize::try_from(core.env.jitter() % 64).unwrap_or(0);
+    let first = usize::try_from(state.env.jitter() % 64).unwrap_or(0);
     for sentinel in sentinels.iter().cycle().skip(first) {
         // One sentinel is asked at a time. All are asked only if there is a sign of a failover.
         let may_have_moved = tokio::select! {
             biased;
-            may_have_moved = poll_sentinel(core, master_name, sentinel, current) => may_have_moved,
-            () = core.ttls.until_silence_is_excused() => true,
+            may_have_moved = poll_sentinel(state, master_name, sentinel, current) => may_have_moved,
+            () = state.ttls.until_silence_is_excused() => true,
             // The next pause is shorter.
-            () = core.failover.suspected.notified() => false,
+            () = state.failover.suspected.notified() => false,
         };
         if !may_have_moved {
             continue;
         }
 
-        let named = ask_all(core, master_name, sentinels, false).await.named_by_most();
+        let named = query_all(state, master_name, sentinels, false).await.named_by_majority();
         if let Some(successor) = named.filter(|named| named != current) {
             return successor;
         }
@@ -101,21 +101,26 @@ async fn await_successor(
 }
 
 /// Asks one sentinel after a pause. Returns whether it names another master, or is slow during a failover.
-async fn poll_sentinel(core: &Core, master_name: &str, sentinel: &Endpoint, current: &Endpoint) -> bool {
-    let mut pause = poll_pause(core);
-    if core.config.topology.named_hosts().next().is_some() {
+async fn poll_sentinel(
+    state: &NodeState,
+    master_name: &str,
+    sentinel: &Endpoint,
+    current: &Endpoint,
+) -> bool {
+    let mut pause = poll_pause(state);
+    if state.config.topology.named_hosts().next().is_some() {
         // Each query resolves the name again, and so notices that it has moved to other sentinels.
-        pause = pause.min(core.config.access.resolve_interval);
+        pause = pause.min(state.config.access.resolve_interval);
     }
-    sleep(&*core.env, pause).await;
+    sleep(&*state.env, pause).await;
 
     // A client without grants must learn of new replicas too.
-    core.failover.checks.request(Duration::ZERO);
+    state.failover.checks.request(Duration::ZERO);
 
-    let has_suspect = core.failover.master().replicas.suspected_for(core.env.now()).is_some();
-    let query = ask_one(core, master_name, sentinel, false);
+    let has_suspect = state.failover.master().replicas.suspected_for(state.env.now()).is_some();
+    let query = query_one(state, master_name, sentinel, false);
     let reply =
-        if has_suspect { within(&*core.env, query_timeout(core), query).await } else { Some(query.await) };
+        if has_suspect { within(&*state.env, query_timeout(state), query).await } else { Some(query.await) };
     match reply {
         None => true,
         Some(Ok(reply)) => reply.master.is_some_and(|master| master != *current),
@@ -124,32 +129,32 @@ async fn poll_sentinel(core: &Core, master_name: &str, sentinel: &Endpoint, curr
 }
 
 /// A random pause between two queries. It is short after a replica has left.
-fn poll_pause(core: &Core) -> Duration {
-    let suspected_for = core.failover.master().replicas.suspected_for(core.env.now());
+fn poll_pause(state: &NodeState) -> Duration {
+    let suspected_for = state.failover.master().replicas.suspected_for(state.env.now());
     let longest =
         suspected_for.map_or(MAX_POLL_PAUSE, |time| (time / 4).clamp(FAILOVER_POLL_PAUSE, MAX_POLL_PAUSE));
-    longest / 2 + longest / 2 * u32::try_from(core.env.jitter() % 1_024).unwrap_or(0) / 1_024
+    longest / 2 + longest / 2 * u32::try_from(state.env.jitter() % 1_024).unwrap_or(0) / 1_024
 }
 
 /// The timeout of a query: one node timeout each for the connect, TLS, the login and the command.
-fn query_timeout(core: &Core) -> Duration {
-    core.config.access.reply_timeout(Duration::from_millis(125)).saturating_mul(4)
+fn query_timeout(state: &NodeState) -> Duration {
+    state.config.access.reply_timeout(Duration::from_millis(125)).saturating_mul(4)
 }
 
 /// Asks all at once; returns when more than half of them agree, or all have replied or failed.
-fn ask_all<'a>(
-    core: &'a Core,
+fn query_all<'a>(
+    state: &'a NodeState,
     master_name: &'a str,
     sentinels: &'a [Endpoint],
     with_replicas: bool,
 ) -> BoxFuture<'a, Replies> {
     Box::pin(async move {
         let ask = |sentinel| {
-            ask_one(core, master_name, sentinel, with_replicas).map(move |reply| (sentinel, reply))
+            query_one(state, master_name, sentinel, with_replicas).map(move |reply| (sentinel, reply))
         };
-        let mut asked: FuturesUnordered<_> = sentinels.iter().map(ask).collect();
-        let mut replies = Replies { asked: sentinels.len(), ..Replies::default() };
-        while let Some((sentinel, reply)) = asked.next().await {
+        let mut queried: FuturesUnordered<_> = sentinels.iter().map(ask).collect();
+        let mut replies = Replies { queried: sentinels.len(), ..Replies::default() };
+        while let Some((sentinel, reply)) = queried.next().await {
             match reply {
                 Ok(SentinelReply { master: Some(master), replicas }) => {
                     replies.count(master);
@@ -158,8 +163,8 @@ fn ask_all<'a>(
                 Ok(SentinelReply { master: None, .. }) => replies.unknown += 1,
                 Err(failure) => replies.failed.push((sentinel.clone(), failure)),
             }
-            let first_is_enough = !core.protections.sentinel_majority() && !replies.named.is_empty();
-            if replies.named_by_most().is_some() || first_is_enough {
+            let first_is_enough = !state.protections.sentinel_majority() && !replies.named.is_empty();
+            if replies.named_by_majority().is_some() || first_is_enough {
                 break;
             }
         }
@@ -175,8 +180,8 @@ struct SentinelReply {
     replicas: Option<Vec<MonitoredReplica>>,
 }
 
-async fn ask_one(
-    core: &Core,
+async fn query_one(
+    state: &NodeState,
     master_name: &str,
     sentinel: &Endpoint,
     with_replicas: bool,
@@ -184,8 +189,8 @@ async fn ask_one(
     let query = |subcommand: &str| vec![subcommand.into(), master_name.into()];
     // The replicas come first. A sentinel that switches in between would name the old master, and omit the new one.
     let (first, second) = (with_replicas.then(|| query("replicas")), query("get-master-addr-by-name"));
-    let config = core.config.at_sentinel(sentinel);
-    let replies = core.queries.ask_after(&config, &core.dialer, "SENTINEL", first, second).await;
+    let config = state.config.at_sentinel(sentinel);
+    let replies = state.queries.send_after(&config, &state.dialer, "SENTINEL", first, second).await;
     let (replicas, master) = replies.map_err(|mut failure| {
         if failure.kind == NodeErrorKind::Denied {
             failure.detail += " (sentinels have their own login: sentinelPassword or sentinelPasswordFile)";
@@ -195,7 +200,7 @@ async fn ask_one(
 
     let master = read(&master)?;
     if with_replicas && master.is_some() && replicas.is_none() {
-        warn(core, Cause::ListDenied(sentinel.clone()));
+        warn(state, Cause::ListDenied(sentinel.clone()));
     }
 
     let replicas = replicas.as_ref().map(MonitoredReplica::parse_all);
@@ -220,7 +225,7 @@ fn endpoint(host: Option<&str>, port: Option<&str>) -> Option<Endpoint> {
 /// The replies of several sentinels.
 #[derive(Debug, Default)]
 struct Replies {
-    asked: usize,
+    queried: usize,
     /// Each master that was named, and by how many.
     named: Vec<(Endpoint, usize)>,
     replicas: Vec<MonitoredReplica>,
@@ -238,8 +243,8 @@ impl Replies {
     }
 
     /// The master that more than half of all sentinels name.
-    fn named_by_most(&self) -> Option<Endpoint> {
-        self.named.iter().find(|(_, votes)| votes * 2 > self.asked).map(|(master, _)| master.clone())
+    fn named_by_majority(&self) -> Option<Endpoint> {
+        self.named.iter().find(|(_, votes)| votes * 2 > self.queried).map(|(master, _)| master.clone())
     }
 
     /// The master that was named most often. Among equals `random` decides, so that another attempt tries
@@ -262,7 +267,7 @@ struct NoMaster {
 }
 
 impl NoMaster {
-    fn say(self, master_name: &str, sentinels: &[Endpoint]) -> Failure {
+    fn into_failure(self, master_name: &str, sentinels: &[Endpoint]) -> Failure {
         let failed: Vec<_> =
             self.failed.iter().map(|(sentinel, failure)| format!("{sentinel}: {}", failure.detail)).collect();
         let failed = failed.join("; ");
@@ -291,19 +296,19 @@ mod tests {
         Endpoint { host: "h".to_owned(), port }
     }
 
-    fn replies(asked: usize, named: &[u16]) -> Replies {
-        let mut replies = Replies { asked, ..Replies::default() };
+    fn replies(queried: usize, named: &[u16]) -> Replies {
+        let mut replies = Replies { queried, ..Replies::default() };
         named.iter().for_each(|&port| replies.count(address(port)));
         replies
     }
 
     #[test]
     fn sentinel_majority_beats_the_first_reply() {
-        assert_eq!(replies(3, &[1, 2, 2]).named_by_most(), Some(address(2)));
+        assert_eq!(replies(3, &[1, 2, 2]).named_by_majority(), Some(address(2)));
         assert_eq!(replies(3, &[1, 2, 2]).master(0).unwrap(), address(2));
-        assert_eq!(replies(3, &[1, 2]).named_by_most(), None, "one is still missing");
-        assert_eq!(replies(2, &[1]).named_by_most(), None, "half is not most");
-        assert_eq!(replies(1, &[1]).named_by_most(), Some(address(1)));
+        assert_eq!(replies(3, &[1, 2]).named_by_majority(), None, "one is still missing");
+        assert_eq!(replies(2, &[1]).named_by_majority(), None, "half is not most");
+        assert_eq!(replies(1, &[1]).named_by_majority(), Some(address(1)));
     }
 
     #[test]
@@ -319,13 +324,13 @@ mod tests {
         let unreachable = (address(1), Failure::new(NodeErrorKind::Unreachable, "connection refused"));
         let denied = (address(2), Failure::new(NodeErrorKind::Denied, "NOAUTH"));
         let failed = vec![unreachable.clone(), denied];
-        let failure = NoMaster { unknown: 0, failed }.say("m", &[]);
+        let failure = NoMaster { unknown: 0, failed }.into_failure("m", &[]);
         assert_eq!(failure.kind, NodeErrorKind::Denied);
         assert_eq!(
             failure.detail,
             "no sentinel has named the master `m`: h:1: connection refused; h:2: NOAUTH"
         );
-        let failure = NoMaster { unknown: 0, failed: vec![unreachable] }.say("m", &[]);
+        let failure = NoMaster { unknown: 0, failed: vec![unreachable] }.into_failure("m", &[]);
         assert_eq!(failure.kind, NodeErrorKind::Unreachable);
     }
 

@@ -12,14 +12,14 @@ use crate::backend::redis::codec::failure::not_redis;
 use crate::backend::redis::codec::reply;
 use crate::node::NodeErrorKind;
 
-const SLOTS: i64 = 16_384;
+const SLOT_COUNT: i64 = 16_384;
 
 /// The known state of a Cluster.
 #[derive(Debug, Clone)]
 pub(super) enum View {
     /// The first look is under way.
     Starting,
-    Known(Arc<Map>),
+    Known(Arc<SlotMap>),
     /// No look has succeeded yet; further ones follow.
     Unknown(Failure),
 }
@@ -34,13 +34,13 @@ pub(super) struct Range<M> {
 
 /// The masters of a Cluster and their slots, as one look has shown them.
 #[derive(Debug)]
-pub(super) struct Map {
+pub(super) struct SlotMap {
     /// In the order of their slots.
     ranges: Vec<Range<Arc<RedisNode>>>,
     masters: Vec<Arc<RedisNode>>,
 }
 
-impl Map {
+impl SlotMap {
     /// `node` returns the node of a master. It is called once for each address.
     pub(super) fn new(
         ranges: Vec<Range<Endpoint>>,
@@ -67,19 +67,19 @@ impl Map {
     }
 
     pub(super) fn master(&self, slot: u16) -> Option<&Arc<RedisNode>> {
-        keeper(&self.ranges, slot)
+        master_of(&self.ranges, slot)
     }
 }
 
-fn keeper<M>(ranges: &[Range<M>], slot: u16) -> Option<&M> {
+fn master_of<M>(ranges: &[Range<M>], slot: u16) -> Option<&M> {
     let range = ranges.get(ranges.partition_point(|range| range.last < slot))?;
     (range.first <= slot).then_some(&range.master)
 }
 
-/// Reads the reply of the member at `asked` to CLUSTER SLOTS: the slots that have a master, in order.
-pub(super) fn read(frame: &Resp3Frame, asked: &Endpoint) -> Result<Vec<Range<Endpoint>>, Failure> {
+/// Reads the reply of the member at `queried` to CLUSTER SLOTS: the slots that have a master, in order.
+pub(super) fn read(frame: &Resp3Frame, queried: &Endpoint) -> Result<Vec<Range<Endpoint>>, Failure> {
     let Resp3Frame::Array { data, .. } = frame else { return Err(malformed()) };
-    let mut ranges: Vec<_> = data.iter().map(|entry| range(entry, asked)).collect::<Result<_, _>>()?;
+    let mut ranges: Vec<_> = data.iter().map(|entry| range(entry, queried)).collect::<Result<_, _>>()?;
     ranges.sort_unstable_by_key(|range| range.first);
     if ranges.is_empty() {
         let detail = "it knows no slots: it has not joined a Cluster yet, or no slots are assigned";
@@ -91,13 +91,13 @@ pub(super) fn read(frame: &Resp3Frame, asked: &Endpoint) -> Result<Vec<Range<End
     Ok(ranges)
 }
 
-fn range(entry: &Resp3Frame, asked: &Endpoint) -> Result<Range<Endpoint>, Failure> {
+fn range(entry: &Resp3Frame, queried: &Endpoint) -> Result<Range<Endpoint>, Failure> {
     let Resp3Frame::Array { data, .. } = entry else { return Err(malformed()) };
     // Replicas follow, which do not matter.
     let [first, last, master, ..] = data.as_slice() else { return Err(malformed()) };
     let (first, last) = (slot(first)?, slot(last)?);
     let master = Member::read(master).ok_or_else(malformed)?;
-    let Some(host) = master.host(asked) else {
+    let Some(host) = master.host(queried) else {
         let detail = format!("it does not know where the master of the slots {first} to {last} is");
         return Err(Failure::new(NodeErrorKind::NotReady, detail));
     };
@@ -107,15 +107,18 @@ fn range(entry: &Resp3Frame, asked: &Endpoint) -> Result<Range<Endpoint>, Failur
 }
 
 /// The host names of masters that are listed by IP address. Their certificates may be for these names.
-#[cfg_attr(not(feature = "_tls"), allow(dead_code, reason = "only certificates need the names"))]
-pub(super) fn names(frame: &Resp3Frame, asked: &Endpoint) -> Vec<(IpAddr, String)> {
+#[cfg_attr(
+    not(feature = "_tls"),
+    allow(dead_code, until_refresh_is_due = "only certificates need the names")
+)]
+pub(super) fn names(frame: &Resp3Frame, queried: &Endpoint) -> Vec<(IpAddr, String)> {
     let Resp3Frame::Array { data, .. } = frame else { return Vec::new() };
     let masters = data.iter().filter_map(|entry| match entry {
         Resp3Frame::Array { data, .. } => Member::read(data.get(2)?),
         _ => None,
     });
     let named = masters.filter_map(|master| {
-        Some((master.host(asked)?.parse().ok()?, master.detail("hostname")?.to_owned()))
+        Some((master.host(queried)?.parse().ok()?, master.detail("hostname")?.to_owned()))
     });
     named.collect()
 }
@@ -147,20 +150,20 @@ impl<'a> Member<'a> {
     }
 
     /// The host at which clients reach this member.
-    fn host(&self, asked: &'a Endpoint) -> Option<&'a str> {
+    fn host(&self, queried: &'a Endpoint) -> Option<&'a str> {
         let host = match self.endpoint {
             // Clients should use names, but this member has none.
             "?" => self.detail("ip")?,
             endpoint => endpoint,
         };
         // Only the member that was asked is listed without an address.
-        Some(if host.is_empty() { &asked.host } else { host })
+        Some(if host.is_empty() { &queried.host } else { host })
     }
 }
 
 fn slot(frame: &Resp3Frame) -> Result<u16, Failure> {
     match frame {
-        Resp3Frame::Number { data, .. } if (0..SLOTS).contains(data) => {
+        Resp3Frame::Number { data, .. } if (0..SLOT_COUNT).contains(data) => {
             u16::try_from(*data).map_err(|_| malformed())
         }
         _ => Err(malformed()),
@@ -192,7 +195,7 @@ mod tests {
         array(vec![number(first), number(last), array(vec![host, number(port), text("id")]), replica])
     }
 
-    fn asked() -> Endpoint {
+    fn queried() -> Endpoint {
         Endpoint { host: "asked".to_owned(), port: 1 }
     }
 
@@ -203,8 +206,8 @@ mod tests {
             entry(0, 4, text("a"), 7),
             entry(6, 6, text("a"), 8),
         ]);
-        let ranges = read(&slots, &asked()).unwrap();
-        let master = |slot| keeper(&ranges, slot).map(Endpoint::to_string);
+        let ranges = read(&slots, &queried()).unwrap();
+        let master = |slot| master_of(&ranges, slot).map(Endpoint::to_string);
         for (slot, expected) in
             [(0, Some("a:7")), (4, Some("a:7")), (5, None), (6, Some("a:8")), (7, None), (10, Some("b:7"))]
         {
@@ -226,15 +229,15 @@ mod tests {
         for slots in
             [text(""), Resp3Frame::Null].map(|host| described(host, &[])).into_iter().chain([unknown])
         {
-            assert_eq!(read(&slots, &asked()).unwrap()[0].master.to_string(), "asked:7");
+            assert_eq!(read(&slots, &queried()).unwrap()[0].master.to_string(), "asked:7");
         }
     }
 
     #[test]
     fn member_without_a_hostname_uses_its_ip_address() {
-        let ranges = read(&described(text("?"), &["ip", "10.0.0.7"]), &asked()).unwrap();
+        let ranges = read(&described(text("?"), &["ip", "10.0.0.7"]), &queried()).unwrap();
         assert_eq!(ranges[0].master.to_string(), "10.0.0.7:7");
-        let failure = read(&described(text("?"), &[]), &asked()).unwrap_err();
+        let failure = read(&described(text("?"), &[]), &queried()).unwrap_err();
         assert_eq!(failure.kind, NodeErrorKind::NotReady);
         assert!(failure.detail.contains("slots 0 to 16383"), "{}", failure.detail);
     }
@@ -244,11 +247,11 @@ mod tests {
         let ip = "10.0.0.7".parse::<IpAddr>().unwrap();
         let named = [(ip, "redis-7".to_owned())];
         let details = ["ip", "10.0.0.7", "hostname", "redis-7"];
-        assert_eq!(names(&described(text("10.0.0.7"), &details[2..]), &asked()), named);
-        assert_eq!(names(&described(text("?"), &details), &asked()), named);
-        assert_eq!(names(&described(text("redis-7"), &details[..2]), &asked()), []);
-        assert_eq!(names(&described(Resp3Frame::Null, &details), &asked()), []);
-        assert_eq!(names(&text("x"), &asked()), []);
+        assert_eq!(names(&described(text("10.0.0.7"), &details[2..]), &queried()), named);
+        assert_eq!(names(&described(text("?"), &details), &queried()), named);
+        assert_eq!(names(&described(text("redis-7"), &details[..2]), &queried()), []);
+        assert_eq!(names(&described(Resp3Frame::Null, &details), &queried()), []);
+        assert_eq!(names(&text("x"), &queried()), []);
     }
 
     #[test]
@@ -265,8 +268,8 @@ mod tests {
             array(vec![entry(0, 1, number(3), 7)]),
             array(vec![entry(0, 5, text("a"), 7), entry(5, 6, text("b"), 7)]),
         ] {
-            assert_eq!(read(&bad, &asked()).unwrap_err().kind, NodeErrorKind::Protocol, "{bad:?}");
+            assert_eq!(read(&bad, &queried()).unwrap_err().kind, NodeErrorKind::Protocol, "{bad:?}");
         }
-        assert_eq!(read(&array(vec![]), &asked()).unwrap_err().kind, NodeErrorKind::NotReady);
+        assert_eq!(read(&array(vec![]), &queried()).unwrap_err().kind, NodeErrorKind::NotReady);
     }
 }

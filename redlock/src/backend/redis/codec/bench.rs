@@ -1,6 +1,6 @@
 //! The scripts and their arguments, for benchmarks that call them without this library.
 
-use super::operation::{Count, Operation, Terms};
+use super::operation::{Operation, Terms, TokenSpan};
 use super::scripts::{Guard, Script};
 use crate::id::{FencingToken, OwnerToken};
 use crate::protections::Protections;
@@ -23,7 +23,7 @@ pub fn script_texts() -> [String; 3] {
 /// The argument that the scripts of [`script_texts`] need to acquire or extend for 30 s. `hint` is the server's time in
 /// microseconds, to acquire with a fencing token. Such a request is never late.
 pub fn script_argument(owner: OwnerToken, hint: Option<u64>) -> Box<[u8]> {
-    let fence = hint.map(|last| Count { keep: 632_000, last, span: 1, description: None });
+    let fence = hint.map(|last| TokenSpan { keep: 632_000, last, span: 1, description: None });
     let terms = Terms { owner, ttl: 30_000, deadline: FencingToken::MAX };
     Operation::Acquire { terms, fence, queue: None }.argument().into()
 }

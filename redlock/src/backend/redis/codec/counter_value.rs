@@ -10,7 +10,7 @@ use crate::id::OwnerToken;
 use crate::node::{Description, OwnerId};
 
 /// The length of the mark.
-const MARK: usize = 8;
+const MARK_BYTES: usize = 8;
 
 /// Passes the value to `read`, in parts.
 pub(crate) fn with_counter_text<T>(
@@ -22,8 +22,8 @@ pub(crate) fn with_counter_text<T>(
     let mut digits = itoa::Buffer::new();
     let counter = digits.format(counter).as_bytes();
     let Some(description) = description else { return read(&[counter]) };
-    let mut mark = [b' '; MARK + 2];
-    mark[1..=MARK].copy_from_slice(&owner.hex()[..MARK]);
+    let mut mark = [b' '; MARK_BYTES + 2];
+    mark[1..=MARK_BYTES].copy_from_slice(&owner.hex()[..MARK_BYTES]);
     read(&[counter, &mark, description.as_bytes()])
 }
 
@@ -39,8 +39,9 @@ impl StoredHolder {
         if main.starts_with(readers::HEADER) {
             return Self { owner: OwnerId::SHARED, description: None };
         }
-        let said = behind_counter.split_at_checked(MARK).filter(|(mark, _)| main.starts_with(mark));
-        let text = said.and_then(|(_, text)| text.strip_prefix(b" "));
+        let description =
+            behind_counter.split_at_checked(MARK_BYTES).filter(|(mark, _)| main.starts_with(mark));
+        let text = description.and_then(|(_, text)| text.strip_prefix(b" "));
         Self { owner: OwnerId::of_stored(main), description: text.and_then(Description::from_stored) }
     }
 }
@@ -52,8 +53,8 @@ mod tests {
     #[test]
     fn description_belongs_to_one_owner() {
         let owner = |byte| OwnerToken::from_bytes([byte; OwnerToken::BYTES]);
-        let said = Description::new("web-3 1 2");
-        let stored = with_counter_text(7, &owner(1), Some(&said), |parts| parts.concat());
+        let description = Description::new("web-3 1 2");
+        let stored = with_counter_text(7, &owner(1), Some(&description), |parts| parts.concat());
         let stored = String::from_utf8(stored).unwrap();
         let (counter, rest) = stored.split_once(' ').unwrap();
         assert_eq!(counter, "7");

@@ -61,11 +61,11 @@ fn without_echo(text: &str) -> &'static str {
 }
 
 const WRONG_ARGUMENTS: &str = "wrong number of arguments";
-const HINT: &str = "is it Redis or Valkey, and do both sides agree on TLS?";
+const PROTOCOL_HINT: &str = "is it Redis or Valkey, and do both sides agree on TLS?";
 
 /// A server that is up and does not behave like Redis.
 pub(crate) fn not_redis(why: &str) -> Failure {
-    let detail = format!("the server does not speak Redis's protocol here: {why}; {HINT}");
+    let detail = format!("the server does not speak Redis's protocol here: {why}; {PROTOCOL_HINT}");
     Failure::new(NodeErrorKind::Protocol, detail)
 }
 
@@ -74,7 +74,7 @@ pub(crate) fn not_redis(why: &str) -> Failure {
 pub(crate) fn closed_early(why: &str) -> Failure {
     let detail = format!(
         "the server closed the connection while it was being set up ({why}); is it restarting, or a proxy \
-         that has no server or, like twemproxy, lacks commands? Otherwise, {HINT}"
+         that has no server or, like twemproxy, lacks commands? Otherwise, {PROTOCOL_HINT}"
     );
     Failure::new(NodeErrorKind::Unreachable, detail)
 }
@@ -184,13 +184,13 @@ pub(crate) fn server_error(text: &str) -> Option<NodeErrorKind> {
 }
 
 /// Whether an error reply gives this reason, one of [`REASONS`].
-pub(crate) fn is_for(text: &str, wanted: &str) -> bool {
+pub(crate) fn has_reason(text: &str, wanted: &str) -> bool {
     reason(text).is_some_and(|(found, _)| found == wanted)
 }
 
 /// Whether the server closes the connection after this error reply.
 pub(crate) fn is_final(text: &str) -> bool {
-    is_for(text, "max number of clients") || is_for(text, "DENIED")
+    has_reason(text, "max number of clients") || has_reason(text, "DENIED")
 }
 
 /// An error reply without the hash and the line of our script. Redis 6.2 ends some replies with a line break.
@@ -198,19 +198,22 @@ fn without_script(text: &str) -> &str {
     // This advice is meant for the authors of clients.
     let text = text.trim_end_matches(" Please use EVAL.");
     let from = reason(text).and_then(|(lead, _)| text.find(lead)).unwrap_or(0);
-    let told = text.get(from..).unwrap_or(text);
-    told.split_once(" script: ").map_or(told, |(told, _)| told).trim_end_matches(['\r', '\n', '.'])
+    let message = text.get(from..).unwrap_or(text);
+    message
+        .split_once(" script: ")
+        .map_or(message, |(message, _)| message)
+        .trim_end_matches(['\r', '\n', '.'])
 }
 
 /// The setting that makes the server refuse all writes with this reply, if it is a setting.
 pub(crate) fn refusing_setting(text: &str) -> Option<&'static str> {
-    is_for(text, "NOREPLICAS").then_some(NEEDED_REPLICAS)
+    has_reason(text, "NOREPLICAS").then_some(NEEDED_REPLICAS)
 }
 
 /// How many replicas a server must have to take writes. Before Redis 7.0 scripts write all the same.
 pub(crate) const NEEDED_REPLICAS: &str = "min-replicas-to-write";
 
-const MEMBER: &str = "; this server is a member of a Redis Cluster: give several of its addresses \
+const CLUSTER_HINT: &str = "; this server is a member of a Redis Cluster: give several of its addresses \
     (RedisConfig::cluster, addrs in [lock.redis]), or set cluster = true (--cluster)";
 
 /// Advice for an error reply, to be appended to it.
@@ -229,7 +232,7 @@ fn remedy(text: &str) -> &'static str {
             "; the server is sharded: set cluster = true (--cluster) for a Redis Cluster, or \
              restartGuard = false behind a sharding proxy"
         }
-        Some((_, NodeErrorKind::Moved)) => MEMBER,
+        Some((_, NodeErrorKind::Moved)) => CLUSTER_HINT,
         _ => "",
     }
 }
@@ -247,21 +250,21 @@ pub(crate) fn refused_command(name: &str, text: &str) -> Failure {
     Failure::new(kind, format!("the server refused {name}: {text}{}", remedy(text)))
 }
 
-/// An error reply to one of our scripts. `rights` returns all permissions that the user needs, since not every
+/// An error reply to one of our scripts. `acl_rule` returns all permissions that the user needs, since not every
 /// server says which one is missing.
 pub(crate) fn refused_by_server(
     node: &Arc<str>,
     operation: &str,
     text: &str,
-    rights: impl FnOnce() -> String,
+    acl_rule: impl FnOnce() -> String,
 ) -> NodeError {
     let kind = server_error(text);
     let hint = match kind {
         Some(NodeErrorKind::WrongType) => {
             "; the key holds a value that is not a lock, choose another prefix or name".to_owned()
         }
-        Some(NodeErrorKind::Denied) => format!("; the ACL user needs {}", rights()),
-        _ if is_for(text, "NOSCRIPT") => {
+        Some(NodeErrorKind::Denied) => format!("; the ACL user needs {}", acl_rule()),
+        _ if has_reason(text, "NOSCRIPT") => {
             "; the server has lost the scripts, and the client reloads them: try again".to_owned()
         }
         _ => remedy(text).to_owned(),
@@ -405,7 +408,7 @@ mod tests {
             ("NOPERM User NOSCRIPT has no permissions to run the 'set' command", NodeErrorKind::Denied),
         ] {
             assert_eq!(server_error(text), Some(kind), "{text}");
-            assert!(["READONLY", "OOM", "NOSCRIPT"].iter().all(|word| !is_for(text, word)), "{text}");
+            assert!(["READONLY", "OOM", "NOSCRIPT"].iter().all(|word| !has_reason(text, word)), "{text}");
         }
     }
 

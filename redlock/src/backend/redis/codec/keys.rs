@@ -26,7 +26,7 @@ pub(crate) const ROSTER: &str = "#redlock:aux:roster";
 /// auxiliary keys of names have a brace, so none has this name.
 pub(crate) const SIGNATURE: &str = "#redlock:aux:signature";
 /// As [`SIGNATURE`], without a time, for clients up to version 0.2.0.
-pub(crate) const LOG: &str = "#redlock:aux:log";
+pub(crate) const LEGACY_SIGNATURE: &str = "#redlock:aux:log";
 
 /// The main key that an auxiliary key belongs to.
 pub(crate) fn main_of(auxiliary: &[u8]) -> Option<&[u8]> {
@@ -168,7 +168,7 @@ mod tests {
             prop_assert_eq!(one == other, one_main == other_main);
             prop_assert_eq!(one == other, auxiliary(&one_main) == auxiliary(&other_main));
             prop_assert_ne!(&auxiliary(&one_main), &other_main);
-            for own in [MARKER, TOP, ROSTER, SIGNATURE, LOG] {
+            for own in [MARKER, TOP, ROSTER, SIGNATURE, LEGACY_SIGNATURE] {
                 prop_assert_ne!(&other_main[..], own.as_bytes());
                 prop_assert_ne!(&auxiliary(&one_main)[..], own.as_bytes());
             }

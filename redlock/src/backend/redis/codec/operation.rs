@@ -16,28 +16,28 @@ use crate::node::{Description, Ticket};
 pub(crate) enum Operation {
     Acquire {
         terms: Terms,
-        fence: Option<Count>,
+        fence: Option<TokenSpan>,
         queue: Option<Queued>,
     },
     Extend {
         terms: Terms,
-        fence: Option<Least>,
+        fence: Option<MinCounter>,
         restore: bool,
     },
     Raise {
         terms: Terms,
-        fence: Least,
+        fence: MinCounter,
     },
-    /// `tells_time`: the reply must contain the server's clock.
+    /// `returns_clock`: the reply must contain the server's clock.
     Release {
         owner: OwnerToken,
-        tells_time: bool,
+        returns_clock: bool,
     },
     /// A request of a reader. The description goes into its entry, not beside the counter.
     Shared {
         action: Action,
         terms: Terms,
-        fence: Option<Least>,
+        fence: Option<MinCounter>,
         description: Option<Description>,
         ticket: Option<Ticket>,
     },
@@ -74,7 +74,7 @@ pub(crate) struct Terms {
 
 /// How a counter is raised, and how long it is kept, in milliseconds.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Count {
+pub(crate) struct TokenSpan {
     pub(crate) keep: u64,
     /// The last token of the span that the hint gives. Usually this is the value that is stored.
     pub(crate) last: u64,
@@ -85,7 +85,7 @@ pub(crate) struct Count {
 
 /// The least value of a counter, and how long it is kept, in milliseconds.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Least {
+pub(crate) struct MinCounter {
     pub(crate) keep: u64,
     pub(crate) to: u64,
     /// The owner's description, stored with the counter.
@@ -98,8 +98,8 @@ impl Operation {
             Self::Acquire { .. } => Script::Acquire,
             Self::Extend { .. } => Script::Extend,
             Self::Raise { .. } => Script::Raise,
-            Self::Release { tells_time: false, .. } => Script::Release,
-            Self::Release { tells_time: true, .. } => Script::Settle,
+            Self::Release { returns_clock: false, .. } => Script::Release,
+            Self::Release { returns_clock: true, .. } => Script::Settle,
             Self::Inspect => Script::Inspect,
             Self::Leave { .. } => Script::Leave,
             Self::ReleaseAndLeave { .. } => Script::ReleaseAndLeave,
@@ -126,8 +126,10 @@ impl Operation {
     /// The fencing counter that it asks for. A grant that does not name another one gives this one.
     pub(crate) fn counter(&self) -> Option<u64> {
         match self {
-            Self::Acquire { fence, .. } => fence.as_ref().map(|count| count.last),
-            Self::Extend { fence, .. } | Self::Shared { fence, .. } => fence.as_ref().map(|least| least.to),
+            Self::Acquire { fence, .. } => fence.as_ref().map(|tokens| tokens.last),
+            Self::Extend { fence, .. } | Self::Shared { fence, .. } => {
+                fence.as_ref().map(|minimum| minimum.to)
+            }
             Self::Raise { fence, .. } => Some(fence.to),
             Self::Release { .. }
             | Self::ReleaseShared { .. }
@@ -212,11 +214,11 @@ impl Operation {
 
     /// Encodes an acquire with a counter as a row of a batch. Passes each of its two values to `push`, in parts.
     pub(crate) fn pack_row(&self, details: &mut Packed, mut push: impl FnMut(&[&[u8]])) {
-        let Self::Acquire { terms, fence: Some(count), queue } = self else { return };
+        let Self::Acquire { terms, fence: Some(tokens), queue } = self else { return };
         push(&[&terms.owner.hex()]);
-        with_counter_text(count.last, &terms.owner, count.description.as_ref(), push);
+        with_counter_text(tokens.last, &terms.owner, tokens.description.as_ref(), push);
         details.deadline(terms.deadline);
-        details.wide_number(count.last);
+        details.wide_number(tokens.last);
         if let Some(queue) = queue {
             details.short_text(queue.ticket.as_bytes());
         }
@@ -235,9 +237,9 @@ impl Operation {
         match self {
             Self::Acquire { terms, fence, queue } => {
                 packed.terms(terms);
-                if let Some(count) = fence {
-                    packed.counter(count.keep, count.last, terms, count.description.as_ref());
-                    packed.number(count.span);
+                if let Some(tokens) = fence {
+                    packed.counter(tokens.keep, tokens.last, terms, tokens.description.as_ref());
+                    packed.number(tokens.span);
                 } else if queue.is_some() {
                     packed.nothing(4);
                 }
@@ -248,7 +250,9 @@ impl Operation {
             Self::Extend { terms, fence, restore } => {
                 packed.terms(terms);
                 match fence {
-                    Some(least) => packed.counter(least.keep, least.to, terms, least.description.as_ref()),
+                    Some(minimum) => {
+                        packed.counter(minimum.keep, minimum.to, terms, minimum.description.as_ref())
+                    }
                     None => packed.nothing(3),
                 }
                 packed.nothing(1);
@@ -262,7 +266,7 @@ impl Operation {
                 packed.number(*action as u64);
                 packed.terms(terms);
                 match fence {
-                    Some(least) => packed.counter(least.keep, least.to, terms, None),
+                    Some(minimum) => packed.counter(minimum.keep, minimum.to, terms, None),
                     None => packed.nothing(3),
                 }
                 match description.as_ref().map(stored_description) {

@@ -13,9 +13,9 @@ use crate::id::FencingToken;
 use crate::node::{Grant, Inspection, ReaderEntry, Refusal, RefusalReason, Reply, Ticket};
 
 /// Lua counts exactly up to here; no clock is beyond (year 2255).
-const LARGEST: u64 = 1 << 53;
+const CLOCK_LIMIT: u64 = 1 << 53;
 /// The clock in 2001. A server that says less in a bare number is not believed.
-const LEAST: i64 = 1_000_000_000_000_000;
+const MIN_CLOCK: i64 = 1_000_000_000_000_000;
 
 /// The values that a script has returned, in the form that all scripts share.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -79,14 +79,14 @@ pub(crate) struct Batch {
 /// Reads the reply to a batch of `count` operations. If one value does not fit, or their number is wrong,
 /// the whole reply is a protocol error: nobody can tell which value belongs to which operation.
 pub(crate) fn of_batch(frame: &Resp3Frame, count: usize) -> Batch {
-    let all = |told| Batch { clock: None, each: vec![told; count] };
+    let all = |parsed| Batch { clock: None, each: vec![parsed; count] };
     if let Some(text) = error(frame) {
         return all(ScriptReply::Refused(text.into()));
     }
     let read = || {
         let Resp3Frame::Array { data, .. } = frame else { return Err(ProtocolError("not an array")) };
         if let [Resp3Frame::Number { data: code::ALL_DONE, .. }, time, done] = &data[..] {
-            let clock = clock(number(time)?)?.filter(|&clock| clock >= LEAST as u64);
+            let clock = clock(number(time)?)?.filter(|&clock| clock >= MIN_CLOCK as u64);
             if clock.is_none() || usize::try_from(number(done)?) != Ok(count) {
                 return Err(ProtocolError("a summary that does not fit the batch"));
             }
@@ -109,7 +109,7 @@ pub(crate) fn of_batch(frame: &Resp3Frame, count: usize) -> Batch {
     match read() {
         Ok(each) => {
             let clock =
-                |told: &ScriptReply| if let ScriptReply::Returned(it) = told { it.clock } else { None };
+                |parsed: &ScriptReply| if let ScriptReply::Returned(it) = parsed { it.clock } else { None };
             Batch { clock: each.iter().find_map(clock), each }
         }
         Err(error) => all(ScriptReply::ProtocolError(error)),
@@ -130,7 +130,7 @@ fn clock(number: i64) -> Result<Option<u64>, ProtocolError> {
     if number == NOT_READ {
         return Ok(None);
     }
-    let clock = u64::try_from(number).ok().filter(|clock| (1..LARGEST).contains(clock));
+    let clock = u64::try_from(number).ok().filter(|clock| (1..CLOCK_LIMIT).contains(clock));
     clock.map(Some).ok_or(ProtocolError("a clock out of range"))
 }
 
@@ -139,12 +139,12 @@ impl Returned {
     pub(crate) fn read(frame: &Resp3Frame) -> Result<Self, ProtocolError> {
         match frame {
             // Other commands have small numbers for replies. None of them must ever be taken for a grant.
-            Resp3Frame::Number { data: 0..LEAST, .. } => Err(ProtocolError("an invalid timestamp")),
+            Resp3Frame::Number { data: 0..MIN_CLOCK, .. } => Err(ProtocolError("an invalid timestamp")),
             Resp3Frame::Number { data, .. } => {
                 Ok(Self { code: code::DONE, clock: clock(*data)?, ..Self::default() })
             }
             Resp3Frame::Array { data, .. } => match data.as_slice() {
-                [code, time, rest @ ..] => Self::with(number(code)?, clock(number(time)?)?, rest),
+                [code, time, rest @ ..] => Self::from_values(number(code)?, clock(number(time)?)?, rest),
                 _ => Err(WRONG_LENGTH),
             },
             _ => Err(ProtocolError("neither a number nor an array")),
@@ -153,7 +153,7 @@ impl Returned {
 
     /// `rest` has up to two numbers. One text may follow a single number, and two texts may follow two
     /// numbers. An inspection ends with the number of waiters, if there are any.
-    fn with(code: i64, clock: Option<u64>, rest: &[Resp3Frame]) -> Result<Self, ProtocolError> {
+    fn from_values(code: i64, clock: Option<u64>, rest: &[Resp3Frame]) -> Result<Self, ProtocolError> {
         match (code, rest) {
             (code::QUEUED, [left, ticket]) => {
                 let ahead = Ticket::from_bytes(bytes(ticket)?);
@@ -163,7 +163,7 @@ impl Returned {
             (code::MISSING, [_, _, waiters]) | (code::HELD, [_, _, _, _, waiters]) => {
                 let waiters = u8::try_from(number(waiters)?)
                     .map_err(|_| ProtocolError("a number of waiters out of range"))?;
-                let mut returned = Self::with(code, clock, &rest[..rest.len() - 1])?;
+                let mut returned = Self::from_values(code, clock, &rest[..rest.len() - 1])?;
                 returned.details.get_or_insert_default().waiters = waiters;
                 return Ok(returned);
             }
@@ -302,7 +302,7 @@ pub(crate) fn time(frame: &Resp3Frame) -> Option<u64> {
     };
     let micros = parse(micros).filter(|&micros| micros < 1_000_000)?;
     let total = parse(seconds)?.checked_mul(1_000_000)?.checked_add(micros)?;
-    Some(total).filter(|total| (1..LARGEST).contains(total))
+    Some(total).filter(|total| (1..CLOCK_LIMIT).contains(total))
 }
 
 /// The text of a string reply. An error reply gives `None`.
@@ -324,7 +324,7 @@ fn bytes(frame: &Resp3Frame) -> Result<&[u8], ProtocolError> {
 }
 
 /// The value in a reply of a name and its value.
-pub(crate) fn second(frame: &Resp3Frame) -> Option<&str> {
+pub(crate) fn config_value(frame: &Resp3Frame) -> Option<&str> {
     match frame {
         Resp3Frame::Array { data, .. } => data.get(1).and_then(text),
         _ => None,
@@ -457,11 +457,14 @@ mod tests {
     #[test]
     fn batch_reply_is_all_or_nothing() {
         let read = |frames: Vec<Resp3Frame>, count| of_batch(&array(vec![int(0), array(frames)]), count);
-        let told = read(vec![int(NOW), ints(&[0, NOW, 7]), ints(&[1, NOW, 5]), string("WRONGTYPE x")], 4);
-        assert_eq!(told.clock, u64::try_from(NOW).ok());
+        let parsed = read(vec![int(NOW), ints(&[0, NOW, 7]), ints(&[1, NOW, 5]), string("WRONGTYPE x")], 4);
+        assert_eq!(parsed.clock, u64::try_from(NOW).ok());
         let returned = |numbers: &[i64]| ScriptReply::Returned(Returned::read(&ints(numbers)).unwrap());
         let refused = ScriptReply::Refused("WRONGTYPE x".into());
-        assert_eq!(told.each, [returned(&[0, NOW]), returned(&[0, NOW, 7]), returned(&[1, NOW, 5]), refused]);
+        assert_eq!(
+            parsed.each,
+            [returned(&[0, NOW]), returned(&[0, NOW, 7]), returned(&[1, NOW, 5]), refused]
+        );
         assert_eq!(of_batch(&ints(&[8, NOW, 2]), 2), read(vec![int(NOW), int(NOW)], 2));
         let summaries = [([8, NOW, 2], 3), ([8, -1, 2], 2), ([8, 1, 2], 2), ([0, NOW, 2], 2)];
         let summaries = summaries.map(|(summary, count)| (of_batch(&ints(&summary), count), count));
@@ -475,10 +478,14 @@ mod tests {
             (vec![int(NOW), ints(&[1, NOW, 2, 3, 4, 5])], 2),
             (vec![int(NOW), array(vec![string("1"), int(NOW)])], 2),
         ];
-        for (told, count) in lists.map(|(odd, count)| (read(odd, count), count)).into_iter().chain(summaries)
+        for (parsed, count) in
+            lists.map(|(odd, count)| (read(odd, count), count)).into_iter().chain(summaries)
         {
-            assert!(told.clock.is_none() && told.each.len() == count);
-            assert!(told.each.iter().all(|told| matches!(told, ScriptReply::ProtocolError(_))), "{told:?}");
+            assert!(parsed.clock.is_none() && parsed.each.len() == count);
+            assert!(
+                parsed.each.iter().all(|parsed| matches!(parsed, ScriptReply::ProtocolError(_))),
+                "{parsed:?}"
+            );
         }
         let error = Resp3Frame::SimpleError { data: "NOSCRIPT x".into(), attributes: None };
         assert_eq!(of_batch(&error, 2).each, vec![ScriptReply::Refused("NOSCRIPT x".into()); 2]);
@@ -501,7 +508,7 @@ mod tests {
             let reply = Returned::read(&frame).and_then(Returned::vote);
             let _ = Returned::read(&frame).and_then(Returned::fenced_vote);
             let exact = match &frame {
-                Resp3Frame::Number { data, .. } => (LEAST..1 << 53).contains(data),
+                Resp3Frame::Number { data, .. } => (MIN_CLOCK..1 << 53).contains(data),
                 Resp3Frame::Array { data, .. } => matches!(data.as_slice(),
                     [Resp3Frame::Number { data: 0, .. }, Resp3Frame::Number { data: 1..0x20_0000_0000_0000, .. }]),
                 _ => false,

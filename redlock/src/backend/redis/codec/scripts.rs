@@ -58,7 +58,7 @@ pub(crate) enum Script {
     Raise,
     Release,
     Inspect,
-    Look,
+    Probe,
     Mark,
     /// Many operations on names in one call.
     Batch,
@@ -112,7 +112,7 @@ impl Script {
         Self::Raise,
         Self::Release,
         Self::Inspect,
-        Self::Look,
+        Self::Probe,
         Self::Mark,
         Self::Batch,
         Self::Settle,
@@ -151,7 +151,7 @@ impl Script {
             Self::ReleaseAndLeave => "release_and_leave",
             Self::Overflow => "a wait behind a full queue",
             Self::Period => "a period request",
-            Self::Look => "a read of the marker",
+            Self::Probe => "a read of the marker",
             Self::Mark => "a change of the marker",
             Self::Batch => "a batch",
             Self::Revoke => "a revocation",
@@ -171,7 +171,7 @@ impl Script {
             Self::ReleaseAndLeave => include_str!("scripts/release_and_leave.lua"),
             Self::Overflow => include_str!("scripts/overflow.lua"),
             Self::Period => include_str!("scripts/period.lua"),
-            Self::Look => include_str!("scripts/look.lua"),
+            Self::Probe => include_str!("scripts/probe.lua"),
             Self::Mark => include_str!("scripts/mark.lua"),
             Self::Batch => include_str!("scripts/batch.lua"),
             Self::Revoke => include_str!("scripts/revoke.lua"),
@@ -184,7 +184,7 @@ impl Script {
         let parameters: Vec<_> = self.parts().0.split(", ").filter(|name| !name.is_empty()).collect();
         let key_count = match self {
             Self::Batch => return format!("local {} = KEYS, ARGV\n", parameters.join(", ")),
-            Self::Look => 0,
+            Self::Probe => 0,
             Self::Release | Self::Settle | Self::Period => 1,
             Self::Extend | Self::Raise | Self::Revoke | Self::ReleaseShared | Self::Overflow | Self::Mark => {
                 2

@@ -9,7 +9,7 @@ use crate::backend::common::failure::Failure;
 use crate::node::{Identity, Incarnation, NodeErrorKind};
 
 /// The oldest version that is accepted.
-const OLDEST: (u32, u32) = (6, 0);
+const MIN_VERSION: (u32, u32) = (6, 0);
 
 /// Stands for an id that the server does not report.
 const NO_ID: &str = "";
@@ -43,7 +43,7 @@ pub(crate) struct Server {
 
 impl Server {
     /// Reads the sections `server` and `replication`.
-    pub(crate) fn judge(server: &str, replication: &str) -> Result<Self, Failure> {
+    pub(crate) fn from_info(server: &str, replication: &str) -> Result<Self, Failure> {
         if let Some((_, why)) = UNSUPPORTED.iter().find(|(name, _)| field(server, name).is_some()) {
             return Err(unsupported(format!("the server is {why}; use Redis or Valkey")));
         }
@@ -55,7 +55,7 @@ impl Server {
             ));
         }
         let compatible = field(server, "redis_version").ok_or_else(|| missing("redis_version"))?;
-        if !is_at_least(compatible, OLDEST) {
+        if !is_at_least(compatible, MIN_VERSION) {
             let detail = format!("the server is version {compatible}; 6.0 or later is needed");
             return Err(unsupported(detail));
         }
@@ -189,10 +189,10 @@ pub(crate) fn version(info: &str) -> Option<&str> {
     field(info, "valkey_version").or_else(|| field(info, "redis_version"))
 }
 
-pub(crate) fn is_at_least(version: &str, least: (u32, u32)) -> bool {
+pub(crate) fn is_at_least(version: &str, minimum: (u32, u32)) -> bool {
     let mut numbers = version.split(['.', '-']).map(str::parse::<u32>);
     match (numbers.next(), numbers.next()) {
-        (Some(Ok(major)), Some(Ok(minor))) => (major, minor) >= least,
+        (Some(Ok(major)), Some(Ok(minor))) => (major, minor) >= minimum,
         _ => false,
     }
 }
@@ -212,7 +212,7 @@ mod tests {
     #[test]
     fn a_master_from_6_0_on_can_be_a_node() {
         for version in ["6.0.16", "6.2.0", "7.0.15", "7.2.4", "10.0.0-rc1", "255.255.255"] {
-            let judged = Server::judge(&server(version), MASTER).unwrap();
+            let judged = Server::from_info(&server(version), MASTER).unwrap();
             let (run_id, history) = ("0a1b".to_owned(), "77aa".to_owned());
             let uptime = Duration::from_secs(7);
             let version = version.to_owned();
@@ -227,14 +227,14 @@ mod tests {
     #[test]
     fn valkey_has_fields_of_its_own() {
         let valkey = "redis_version:7.2.4\r\nvalkey_version:9.1.2\r\nserver_mode:cluster\r\nrun_id:0a1b\r\n";
-        let judged = Server::judge(valkey, MASTER).unwrap();
+        let judged = Server::from_info(valkey, MASTER).unwrap();
         assert_eq!((judged.version.as_str(), judged.is_member), ("9.1.2", true));
     }
 
     #[test]
     fn script_checks_the_run_id_before_redis_7() {
         let bound = |version| {
-            Server::judge(&server(version), MASTER).unwrap().bind("-- redlock\nreturn 1".to_owned())
+            Server::from_info(&server(version), MASTER).unwrap().bind("-- redlock\nreturn 1".to_owned())
         };
         assert_eq!(bound("7.0.0"), "-- redlock\nreturn 1");
         let old = bound("6.2.5");
@@ -245,13 +245,13 @@ mod tests {
     #[test]
     fn promoted_replica_is_detected_by_replication_history() {
         let promoted = MASTER.replace("replid2:00", "replid2:0c");
-        assert!(Server::judge(&server("7.0.0"), &promoted).unwrap().was_promoted);
+        assert!(Server::from_info(&server("7.0.0"), &promoted).unwrap().was_promoted);
     }
 
     #[test]
     fn an_old_server_is_refused_by_its_version() {
         for version in ["5.9.103", "5.0.14", "x", "6", "6.x"] {
-            let failure = Server::judge(&server(version), MASTER).unwrap_err();
+            let failure = Server::from_info(&server(version), MASTER).unwrap_err();
             assert_eq!(failure.kind, NodeErrorKind::Unsupported);
             assert!(failure.detail.contains(version), "{}", failure.detail);
         }
@@ -260,7 +260,7 @@ mod tests {
     #[test]
     fn a_replica_is_refused_and_its_master_named() {
         let replica = "role:slave\r\nmaster_host:10.0.0.1\r\nmaster_port:6379\r\n";
-        let failure = Server::judge(&server("7.0.0"), replica).unwrap_err();
+        let failure = Server::from_info(&server("7.0.0"), replica).unwrap_err();
         assert_eq!(failure.kind, NodeErrorKind::ReadOnly);
         assert!(failure.detail.contains("10.0.0.1:6379"), "{}", failure.detail);
     }
@@ -269,7 +269,7 @@ mod tests {
     fn incomplete_or_unsafe_info_is_refused() {
         let odd = "redis_version:7.0.0\r\nrun_id:a b\r\n";
         for (server, replication) in [("", MASTER), (odd, MASTER), (&server("7.0.0")[..], "")] {
-            assert_eq!(Server::judge(server, replication).unwrap_err().kind, NodeErrorKind::Protocol);
+            assert_eq!(Server::from_info(server, replication).unwrap_err().kind, NodeErrorKind::Protocol);
         }
     }
 }

@@ -50,9 +50,9 @@ pub(crate) fn rule(config: &RedisConfig) -> String {
 
 /// Whether the user probably has this right. Trying it would leave an entry in the server's `ACL LOG`, where
 /// security alarms look. The default user usually has all permissions, and other users those of [`rule`].
-pub(crate) fn is_expected(right: &str, config: &RedisConfig) -> bool {
+pub(crate) fn is_expected(permission: &str, config: &RedisConfig) -> bool {
     let is_default = config.access.login.username.as_deref().is_none_or(|user| user == "default");
-    is_default || rule(config).split(' ').any(|word| word == right)
+    is_default || rule(config).split(' ').any(|word| word == permission)
 }
 
 /// Adds all needed permissions to a failure, since not every server says which one is missing.

@@ -24,7 +24,7 @@ impl RedisNode {
     ///
     /// Clients of version 0.2.0 take a queue of more than 64 entries for an empty one. So further tickets are in a
     /// list of their own, which only gives each waiter the ticket to watch.
-    pub(crate) async fn watch_room(self: Arc<Self>, place: QueuePlace) -> Result<Watch, NodeError> {
+    pub(crate) async fn watch_full_queue(self: Arc<Self>, place: QueuePlace) -> Result<Watch, NodeError> {
         let session = self.session()?;
         let main = self.key(&place.queue);
         let keys = Siblings::of(&main);

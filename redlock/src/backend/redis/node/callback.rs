@@ -71,28 +71,29 @@ impl Callback {
                     (decoded, _) => reply_to(decoded.map(|(refused, _)| refused)),
                 }
             }
-            Self::Release { origin, name, owner, unsettled, reply_to } => match origin
-                .decode(outcome, Returned::was_held)
-            {
-                Ok((was_held, clock)) => {
-                    // Without any stated deadline, no request was sent that could still run.
-                    let settled_after = unsettled.and_then(|until| origin.node.times().settled_after(until));
-                    let settled = settled_after.is_none_or(|settled| clock > Some(settled));
-                    reply_to(Ok(Released {
-                        was_held,
-                        settled,
-                        has_left: origin.script == Script::ReleaseAndLeave,
-                    }));
-                }
-                Err(error) => {
-                    // A repeat carries no ticket, so the engine leaves the wait queue by itself.
-                    let mut request = ReleaseRequest::new(name, owner, unsettled);
-                    if origin.script == Script::ReleaseShared {
-                        request.mode = LockMode::Shared;
+            Self::Release { origin, name, owner, unsettled, reply_to } => {
+                match origin.decode(outcome, Returned::was_held) {
+                    Ok((was_held, clock)) => {
+                        // Without any stated deadline, no request was sent that could still run.
+                        let settled_after =
+                            unsettled.and_then(|until| origin.node.node_clock().settled_after(until));
+                        let settled = settled_after.is_none_or(|settled| clock > Some(settled));
+                        reply_to(Ok(Released {
+                            was_held,
+                            settled,
+                            has_left: origin.script == Script::ReleaseAndLeave,
+                        }));
                     }
-                    origin.repeat_or_fail(error, reply_to, |to| NodeRequest::Release(request, to));
+                    Err(error) => {
+                        // A repeat carries no ticket, so the engine leaves the wait queue by itself.
+                        let mut request = ReleaseRequest::new(name, owner, unsettled);
+                        if origin.script == Script::ReleaseShared {
+                            request.mode = LockMode::Shared;
+                        }
+                        origin.repeat_or_fail(error, reply_to, |to| NodeRequest::Release(request, to));
+                    }
                 }
-            },
+            }
             Self::Other(callback) => callback(outcome),
         }
     }

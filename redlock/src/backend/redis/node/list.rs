@@ -16,7 +16,7 @@ use crate::id::LockName;
 use crate::node::{NamePage, NodeErrorKind, NodeFuture};
 
 /// How many keys the server looks at in one step. It does nothing else meanwhile.
-const STEP: i64 = 1_000;
+const SCAN_COUNT: i64 = 1_000;
 
 #[derive(Clone, Copy)]
 pub(crate) enum Listed {
@@ -36,10 +36,12 @@ pub(crate) fn first_page(node: Arc<RedisNode>, listed: Listed) -> NodeFuture<Nam
 /// All pages use one session, because a cursor means nothing to another server process.
 fn page(node: Arc<RedisNode>, session: Arc<Session>, listed: Listed, cursor: Value) -> NodeFuture<NamePage> {
     Box::pin(async move {
-        let scanned = scan(&node.core.config, &session.connection, listed, cursor).await;
+        let scanned = scan(&node.state.config, &session.connection, listed, cursor).await;
         let (names, next) = scanned.map_err(|failure| failure.to_error(&node.address))?;
         // SCAN does not show a flush. A probe returns no counter bound if the marker has changed.
-        if next.is_none() && session.marker.stored().is_some() && node.look(&session).await?.ceiling.is_none()
+        if next.is_none()
+            && session.marker.stored().is_some()
+            && node.probe_session(&session).await?.ceiling.is_none()
         {
             return Err(node.unmarked());
         }
@@ -78,17 +80,18 @@ async fn scan(
         "MATCH".into(),
         (&*pattern).into(),
         "COUNT".into(),
-        STEP.into(),
+        SCAN_COUNT.into(),
         "TYPE".into(),
         "string".into(),
     ];
-    let reply = connection.command("SCAN", arguments).await.map_err(|failure| with_right(failure, listed))?;
-    let (next, keys) = step(&reply).ok_or_else(|| not_redis("its reply to SCAN is malformed"))?;
+    let reply =
+        connection.command("SCAN", arguments).await.map_err(|failure| with_scan_hint(failure, listed))?;
+    let (next, keys) = parse_scan(&reply).ok_or_else(|| not_redis("its reply to SCAN is malformed"))?;
     Ok((keys.filter_map(name_of).collect(), (next != b"0").then(|| Value::from(next))))
 }
 
 /// The next cursor, and the keys that were found.
-fn step(reply: &Resp3Frame) -> Option<(&[u8], impl Iterator<Item = &[u8]>)> {
+fn parse_scan(reply: &Resp3Frame) -> Option<(&[u8], impl Iterator<Item = &[u8]>)> {
     let Resp3Frame::Array { data, .. } = reply else { return None };
     let [Resp3Frame::BlobString { data: next, .. }, Resp3Frame::Array { data: keys, .. }] = data.as_slice()
     else {
@@ -102,7 +105,7 @@ fn step(reply: &Resp3Frame) -> Option<(&[u8], impl Iterator<Item = &[u8]>)> {
 }
 
 /// Nothing else needs this right, so it is not in the usual rule.
-fn with_right(failure: Failure, listed: Listed) -> Failure {
+fn with_scan_hint(failure: Failure, listed: Listed) -> Failure {
     match (failure.kind, listed) {
         (NodeErrorKind::Denied, Listed::Locks) => {
             failure.about("a list of locks needs the ACL permission +scan")

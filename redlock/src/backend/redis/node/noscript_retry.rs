@@ -12,7 +12,7 @@ use super::request::{Attempt, NEVER};
 use crate::backend::common::reconnect::ConnectionState;
 use crate::backend::common::task::until;
 use crate::backend::redis::RedisNode;
-use crate::backend::redis::codec::failure::is_for;
+use crate::backend::redis::codec::failure::has_reason;
 use crate::backend::redis::session::state::Session;
 use crate::id::Instant;
 use crate::node::{NodeError, NodeRequest, ReplyTo};
@@ -21,21 +21,21 @@ use crate::node::{NodeError, NodeRequest, ReplyTo};
 const MAX_REPEATS: u8 = 3;
 
 impl RedisNode {
-    /// Calls `ask`, and again if only a script was missing.
-    pub(crate) async fn despite_lost_scripts<T, F: Future<Output = Result<T, NodeError>>>(
+    /// Calls `send`, and again if only a script was missing.
+    pub(crate) async fn retry_on_noscript<T, F: Future<Output = Result<T, NodeError>>>(
         &self,
         session: &Arc<Session>,
-        ask: impl Fn() -> F,
+        send: impl Fn() -> F,
     ) -> Result<T, NodeError> {
         for _ in 0..MAX_REPEATS {
             let current = self.session().ok().filter(|current| has_same_scripts(current, session));
-            match (ask().await, current) {
+            match (send().await, current) {
                 (Err(error), Some(current))
                     if lacks_script(&error) && self.has_reloaded(&current, NEVER).await => {}
                 (result, _) => return result,
             }
         }
-        ask().await
+        send().await
     }
 
     /// Waits for the next session. Returns whether it has the same scripts.
@@ -44,7 +44,7 @@ impl RedisNode {
             let is_next =
                 |state: &ConnectionState<Session>| !state.session().is_some_and(|now| Arc::ptr_eq(now, old));
             // Each step of a set-up has its own timeout, so the wait ends without a deadline too.
-            let next = until(&*self.core.env, deadline, self.core.state.wait_for(is_next)).await;
+            let next = until(&*self.state.env, deadline, self.state.connectivity.wait_for(is_next)).await;
             next.is_some_and(|next| next.is_ok_and(|next| has_same_scripts(&next, old)))
         })
     }
@@ -65,7 +65,7 @@ impl Origin {
         }
         let attempt =
             Attempt { give_up_at: Some(give_up_at).filter(|&at| at != NEVER), repeats: repeats + 1 };
-        Arc::clone(&node.core.env).spawn(Box::pin(async move {
+        Arc::clone(&node.state.env).spawn(Box::pin(async move {
             match node.has_reloaded(&session, give_up_at).await {
                 true => node.submit_attempt(request(reply_to), attempt),
                 false => reply_to(Err(error)),
@@ -81,5 +81,5 @@ fn has_same_scripts(one: &Session, other: &Session) -> bool {
 }
 
 fn lacks_script(error: &NodeError) -> bool {
-    is_for(&error.detail, "NOSCRIPT")
+    has_reason(&error.detail, "NOSCRIPT")
 }

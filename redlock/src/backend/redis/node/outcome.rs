@@ -2,7 +2,7 @@
 
 use crate::backend::common::reconnect::ControlRequest;
 use crate::backend::redis::RedisNode;
-use crate::backend::redis::codec::failure::{is_for, refused_by_server};
+use crate::backend::redis::codec::failure::{has_reason, refused_by_server};
 use crate::backend::redis::codec::reply::{ProtocolError, Returned, ScriptReply};
 use crate::backend::redis::codec::scripts::Script;
 use crate::backend::redis::config::acl;
@@ -44,17 +44,18 @@ impl RedisNode {
         match outcome {
             Outcome::Replied(ScriptReply::Returned(_)) => self.unmarked(),
             Outcome::Replied(ScriptReply::Refused(text)) => {
-                if let Some(why) = session.connection.refuses_scripts().filter(|_| is_for(&text, "NOSCRIPT"))
+                if let Some(why) =
+                    session.connection.script_refusal().filter(|_| has_reason(&text, "NOSCRIPT"))
                 {
                     return why.about(UNKNOWN_SCRIPTS).to_error(&self.address);
                 }
                 // Only the guard's keys still lie in other slots once the connection knows of the shards.
-                if is_for(&text, "CROSSSLOT") && !self.core.config.restart_guard {
+                if has_reason(&text, "CROSSSLOT") && !self.state.config.restart_guard {
                     let detail = "the server is sharded (CROSSSLOT); further requests use one slot each";
                     return NodeError::without_effect(&self.address, NodeErrorKind::NotReady, detail);
                 }
-                let rights = || acl::rule(&self.core.config);
-                refused_by_server(&self.address, script.name(), &text, rights)
+                let acl_rule = || acl::rule(&self.state.config);
+                refused_by_server(&self.address, script.name(), &text, acl_rule)
             }
             Outcome::Replied(ScriptReply::ProtocolError(why)) => self.protocol_error(session, script, &why),
             Outcome::NotSent(why) if why.kind == NodeErrorKind::Overloaded => why.to_error(&self.address),
@@ -79,7 +80,7 @@ impl RedisNode {
 
     /// The request has done nothing, since the server's memory is not the expected one.
     pub(crate) fn unmarked(&self) -> NodeError {
-        if let Some(error) = &*lock(&self.unwritten) {
+        if let Some(error) = &*lock(&self.marker_refusal) {
             let detail = format!(
                 "it is new, restarted or flushed, and its marker cannot be written: {}",
                 error.detail

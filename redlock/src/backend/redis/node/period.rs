@@ -7,7 +7,7 @@ use fred::interfaces::Resp3Frame;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::period::parse;
 use crate::backend::redis::RedisNode;
-use crate::backend::redis::codec::failure::{is_for, not_redis};
+use crate::backend::redis::codec::failure::{has_reason, not_redis};
 use crate::backend::redis::codec::keys;
 use crate::backend::redis::codec::script_call::ScriptCall;
 use crate::backend::redis::codec::scripts::Script;
@@ -22,11 +22,11 @@ impl RedisNode {
         prefix: &str,
         request: PeriodRequest,
     ) -> Result<Option<PeriodRecord>, NodeError> {
-        let to_error = |failure| acl::with_rule(failure, &self.core.config).to_error(&self.address);
+        let to_error = |failure| acl::with_rule(failure, &self.state.config).to_error(&self.address);
         // A new process has its lock before a distant node is connected. That node should get the record too.
-        let session = self.core.state.first().await.map_err(to_error)?;
+        let session = self.state.connectivity.first().await.map_err(to_error)?;
         let send = || async { self.send_period(&session, prefix, &request).await.map_err(to_error) };
-        self.despite_lost_scripts(&session, send).await
+        self.retry_on_noscript(&session, send).await
     }
 
     async fn send_period(
@@ -39,12 +39,13 @@ impl RedisNode {
         let mut call = ScriptCall::new(session.hashes.of(Script::Period), [key.clone()]);
         if let Some(write) = &request.write {
             call.texts = vec![write.record.to_text(), millis_up(write.retention()).to_string()];
-            call.texts
-                .extend(self.core.protections.period_order().then(|| PeriodRecord::HEADER_BYTES.to_string()));
+            call.texts.extend(
+                self.state.protections.period_order().then(|| PeriodRecord::HEADER_BYTES.to_string()),
+            );
         }
         let reply = session.connection.call_numbered(call).await.of_command(Script::Period.name(), false);
         let reply = reply.map_err(|failure| {
-            if is_for(&failure.detail, "NOSCRIPT") {
+            if has_reason(&failure.detail, "NOSCRIPT") {
                 session.connection.on_missing_script();
             }
             let effect = if request.write.is_some() { Effect::Unknown } else { Effect::None };

@@ -9,7 +9,7 @@ use super::callback::{Callback, Origin, Repeat};
 use super::outcome::{Decoded, Decoder};
 use crate::backend::redis::RedisNode;
 use crate::backend::redis::codec::keys;
-use crate::backend::redis::codec::operation::{Count, Least, Operation, Queued, Terms};
+use crate::backend::redis::codec::operation::{MinCounter, Operation, Queued, Terms, TokenSpan};
 use crate::backend::redis::codec::readers::Action;
 use crate::backend::redis::codec::reply::Returned;
 use crate::backend::redis::codec::script_call::ScriptCall;
@@ -111,7 +111,7 @@ impl RedisNode {
         };
         let proposed = operation.counter();
         send_confirmed(
-            &self.core,
+            &self.state,
             &self.address,
             &session,
             context,
@@ -137,7 +137,7 @@ impl RedisNode {
         let &ReleaseRequest { ref name, owner, unsettled, .. } = request;
         let operation = match (request.mode, request.leaving, unsettled) {
             (LockMode::Exclusive, Some(ticket), None) => Operation::ReleaseAndLeave { owner, ticket },
-            (LockMode::Exclusive, ..) => Operation::Release { owner, tells_time: unsettled.is_some() },
+            (LockMode::Exclusive, ..) => Operation::Release { owner, returns_clock: unsettled.is_some() },
             (LockMode::Shared, ..) => Operation::ReleaseShared { owner },
         };
         self.send_script(&session, name, operation, attempt, |origin| Callback::Release {
@@ -194,7 +194,7 @@ impl RedisNode {
         };
         let request = Request {
             hashes: &session.hashes,
-            prefix: &self.core.config.prefix,
+            prefix: &self.state.config.prefix,
             name,
             operation: &operation,
         };
@@ -209,17 +209,17 @@ impl RedisNode {
         call: ScriptCall,
         decoder: Decoder<T>,
     ) -> Decoded<T> {
-        let ask = || async {
-            let sent = self.core.env.now();
+        let send = || async {
+            let sent = self.state.env.now();
             let outcome = session.connection.call_script(call.clone()).await;
             let decoded = self.decode_reply(session, script, outcome, decoder);
             // A reply that is read late may come from a server that is not the node any more.
             if let (Ok((_, Some(clock))), None) = (&decoded, session.connection.end()) {
-                self.core.sample(*clock, sent);
+                self.state.sample(*clock, sent);
             }
             decoded
         };
-        self.despite_lost_scripts(session, ask).await
+        self.retry_on_noscript(session, send).await
     }
 
     fn encode_acquire(&self, request: &AcquireRequest) -> Result<(Arc<Session>, Operation), NodeError> {
@@ -227,12 +227,12 @@ impl RedisNode {
         let description = request.description.clone();
         let session = self.session()?;
 
-        let silence = self.core.ttls.validate_silence(ttl, || session.connection.replies());
+        let silence = self.state.ttls.validate_silence(ttl, || session.connection.replies());
         silence.map_err(|failure| failure.to_error(&self.address))?;
 
         let terms = self.terms(owner, ttl, deadline)?;
         if request.mode == LockMode::Shared {
-            let fence = fence.map(|fence| least(ttl, &Raise::new(fence.hint, fence.retention)));
+            let fence = fence.map(|fence| min_counter(ttl, &Raise::new(fence.hint, fence.retention)));
             let ticket = request.place.as_ref().map(|place| place.ticket);
             return Ok((
                 session,
@@ -241,7 +241,7 @@ impl RedisNode {
         }
         let fence = fence.map(|fence| {
             let last = fence.hint.min(FencingToken::MAX).saturating_add(fence.span.max(1) - 1);
-            Count { keep: keep(ttl, fence.retention), last, span: fence.span.max(1), description }
+            TokenSpan { keep: counter_ttl(ttl, fence.retention), last, span: fence.span.max(1), description }
         });
         // The queue of a semaphore and its permits lie in different slots.
         let is_reachable =
@@ -260,17 +260,17 @@ impl RedisNode {
         let terms = self.terms(owner, ttl, deadline)?;
         if request.mode == LockMode::Shared {
             let action = if restore { Action::Restore } else { Action::Extend };
-            let fence = fence.map(|fence| least(ttl, &fence));
+            let fence = fence.map(|fence| min_counter(ttl, &fence));
             return Ok((session, Operation::Shared { action, terms, fence, description, ticket: None }));
         }
-        let fence = fence.map(|fence| Least { description, ..least(ttl, &fence) });
+        let fence = fence.map(|fence| MinCounter { description, ..min_counter(ttl, &fence) });
         Ok((session, Operation::Extend { terms, fence, restore }))
     }
 
     fn encode_raise(&self, request: &RaiseRequest) -> Result<(Arc<Session>, Operation), NodeError> {
         let session = self.session()?;
         let terms = self.terms(request.owner, request.ttl, request.deadline)?;
-        let fence = least(request.ttl, &request.fence);
+        let fence = min_counter(request.ttl, &request.fence);
         if request.mode == LockMode::Shared {
             let (action, fence) = (Action::Raise, Some(fence));
             return Ok((
@@ -293,9 +293,12 @@ impl RedisNode {
             let call = revoke.alone(hashes.of(script), &self.key(&name), hashes.guard_keys(script));
             return Ok(self.call_script(&session, script, call, Returned::vote).await?.0);
         }
-        let fence = Least { description, ..least(ttl, &Raise::new(0, retention)) };
-        let text =
-            Script::Revoke.render(&session.server.run_id, Guard::of(&session.marker), &self.core.protections);
+        let fence = MinCounter { description, ..min_counter(ttl, &Raise::new(0, retention)) };
+        let text = Script::Revoke.render(
+            &session.server.run_id,
+            Guard::of(&session.marker),
+            &self.state.protections,
+        );
         let hash = script_loading::load(&session.connection, session.server.bind(text)).await;
         let hash = hash.map_err(|failure| failure.to_error(&self.address))?;
         let guard_keys = session.hashes.guard_keys(Script::Revoke);
@@ -305,31 +308,35 @@ impl RedisNode {
     }
 
     pub(crate) fn key(&self, name: &LockName) -> Vec<u8> {
-        keys::main(&self.core.config.prefix, name)
+        keys::main(&self.state.config.prefix, name)
     }
 
     /// The terms of a vote, in the server's time.
     fn terms(&self, owner: OwnerToken, ttl: Ttl, deadline: Instant) -> Result<Terms, NodeError> {
-        self.core.ttls.note(ttl);
+        self.state.ttls.note(ttl);
         Ok(Terms { owner, ttl: ttl.as_millis_up(), deadline: self.deadline(deadline)? })
     }
 
     /// `at` in the server's time, in microseconds.
     fn deadline(&self, at: Instant) -> Result<u64, NodeError> {
         // Every connection reads the clock before it is used, so this only fails without a connection.
-        let deadline = self.times().deadline(at);
+        let deadline = self.node_clock().deadline(at);
         deadline.ok_or_else(|| self.not_connected("the server's clock is not known yet"))
     }
 }
 
-fn least(ttl: Ttl, raise: &Raise) -> Least {
-    Least { keep: keep(ttl, raise.retention), to: raise.to.min(FencingToken::MAX), description: None }
+fn min_counter(ttl: Ttl, raise: &Raise) -> MinCounter {
+    MinCounter {
+        keep: counter_ttl(ttl, raise.retention),
+        to: raise.to.min(FencingToken::MAX),
+        description: None,
+    }
 }
 
 /// How long a counter is kept, in milliseconds. This is enough for a counter that is up to a second ahead of
 /// the server's time, and for hints that are a second late. A server accepts no longer TTL.
-fn keep(ttl: Ttl, retention: Duration) -> u64 {
-    const LONGEST: Duration = Duration::from_secs(100 * 365 * 86_400);
-    const AHEAD: Duration = Duration::from_secs(2);
-    millis_up(ttl.get().saturating_add(retention).saturating_add(AHEAD).min(LONGEST))
+fn counter_ttl(ttl: Ttl, retention: Duration) -> u64 {
+    const MAX_TTL: Duration = Duration::from_secs(100 * 365 * 86_400);
+    const SKEW_ALLOWANCE: Duration = Duration::from_secs(2);
+    millis_up(ttl.get().saturating_add(retention).saturating_add(SKEW_ALLOWANCE).min(MAX_TTL))
 }

@@ -11,7 +11,7 @@ use crate::backend::common::reconnect::ControlRequest;
 use crate::backend::redis::RedisNode;
 use crate::backend::redis::codec::reply::Returned;
 use crate::backend::redis::codec::scripts::Script;
-use crate::backend::redis::session::marker::{Marker, look_call, mark_call};
+use crate::backend::redis::session::marker::{Marker, mark_call, probe_call};
 use crate::backend::redis::session::state::Session;
 use crate::backend::redis::session::{aof, roster, server_reads};
 use crate::env::lock;
@@ -19,29 +19,29 @@ use crate::id::LockName;
 use crate::node::{Identity, Inspection, MarkRequest, MemoryStatus, NodeError, NodeErrorKind};
 
 /// The server's ids are read this often at most. Every script compares the process and the marker anyway.
-const JUDGE_EVERY: Duration = Duration::from_secs(10);
+const IDENTIFY_INTERVAL: Duration = Duration::from_secs(10);
 
 impl RedisNode {
     /// Reads the server's identity. With the restart guard this usually takes one round trip.
-    pub(crate) async fn look(&self, session: &Arc<Session>) -> Result<Identity, NodeError> {
+    pub(crate) async fn probe_session(&self, session: &Arc<Session>) -> Result<Identity, NodeError> {
         if let Some(preview) = &mut *lock(&session.preview) {
             preview.readings = None;
         }
         if session.marker == Marker::Unguarded {
-            let clock = server_reads::read_clock(&self.core, &session.connection);
-            return join(clock, self.judge_again(session, None)).await.1;
+            let clock = server_reads::read_clock(&self.state, &session.connection);
+            return join(clock, self.identify_again(session, None)).await.1;
         }
-        let looked =
-            self.call_script(session, Script::Look, look_call(&session.hashes), Returned::counter_bound);
-        let (looked, roster) = join(looked, roster::read(&session.connection)).await;
-        let is_recent = self.core.last_judged() < JUDGE_EVERY;
-        let identity = match looked {
+        let probed =
+            self.call_script(session, Script::Probe, probe_call(&session.hashes), Returned::counter_bound);
+        let (probed, roster) = join(probed, roster::read(&session.connection)).await;
+        let is_recent = self.state.since_identified() < IDENTIFY_INTERVAL;
+        let identity = match probed {
             Ok((counter_bound, _)) if is_recent => {
                 Identity { ceiling: counter_bound, ..session.server.identity() }
             }
-            Ok((counter_bound, _)) => self.judge_again(session, counter_bound).await?,
+            Ok((counter_bound, _)) => self.identify_again(session, counter_bound).await?,
             // The process or its incarnation has changed.
-            Err(error) if error.kind == NodeErrorKind::NotReady => self.judge_again(session, None).await?,
+            Err(error) if error.kind == NodeErrorKind::NotReady => self.identify_again(session, None).await?,
             Err(error) => return Err(error),
         };
         Ok(Identity { roster: roster.map_err(|failure| failure.to_error(&self.address))?, ..identity })
@@ -49,28 +49,28 @@ impl RedisNode {
 
     /// Inspects a name. If the marker has changed, reads the new one and asks once more.
     pub(crate) async fn inspect_name(self: Arc<Self>, name: LockName) -> Result<Inspection, NodeError> {
-        let ask = |name: LockName| {
+        let send = |name: LockName| {
             Arc::clone(&self).await_reply(move |node, callback| node.send_inspect(&name, callback))
         };
         let session = self.session()?;
-        match self.despite_lost_scripts(&session, || ask(name.clone())).await {
+        match self.retry_on_noscript(&session, || send(name.clone())).await {
             Err(error) if error == self.unmarked() => {}
             reply => return reply,
         }
         // The reply has already requested the next session.
-        self.core.state.refresh(&session, || (), |_| true).await;
-        ask(name).await
+        self.state.connectivity.refresh(&session, || (), |_| true).await;
+        send(name).await
     }
 
-    fn judge_again<'a>(
+    fn identify_again<'a>(
         &'a self,
         session: &'a Arc<Session>,
         counter_bound: Option<u64>,
     ) -> BoxFuture<'a, Result<Identity, NodeError>> {
         Box::pin(async move {
-            let server = server_reads::judge(&session.connection).await;
+            let server = server_reads::read_server(&session.connection).await;
             let server = server.map_err(|failure| failure.to_error(&self.address))?;
-            let must_ask = self.core.config.trust_aof && session.marker != Marker::Unguarded;
+            let must_ask = self.state.config.trust_aof && session.marker != Marker::Unguarded;
             let mode = match must_ask {
                 true => aof::read_settings(&session.connection).await.map(|settings| settings.mode(&server)),
                 false => Ok(session.aof),
@@ -79,7 +79,7 @@ impl RedisNode {
             // A proxy may have led the connection to another process, its data may have been replaced, or an
             // operator has changed how it writes to disk.
             if server.is_same(&session.server) && mode == session.aof {
-                self.core.note_judged();
+                self.state.record_identified();
             } else {
                 session.connection.control.ask(ControlRequest::SetUp);
             }
@@ -96,7 +96,7 @@ impl RedisNode {
             Marker::Unmarked { stored, .. } => (stored, None),
             Marker::Marked { stored, text } => (stored, Some(text)),
         };
-        let is_counted_from_marker = self.core.protections.quarantine_from_marker();
+        let is_counted_from_marker = self.state.protections.quarantine_from_marker();
         let past = if is_counted_from_marker { Duration::ZERO } else { session.server.uptime };
         let Some(new) = changed(request, text, past) else { return Ok(session.marker.status()) };
         let (born, until, lasts) = match new.times {
@@ -119,7 +119,7 @@ impl RedisNode {
         // Another client may have been first. What is stored now counts.
         self.call_script(&session, Script::Mark, call, Returned::marked).await?;
         let set_up = || session.connection.control.ask(ControlRequest::SetUp);
-        self.core.state.refresh(&session, set_up, |now| now.marker != session.marker).await;
+        self.state.connectivity.refresh(&session, set_up, |now| now.marker != session.marker).await;
         Ok(self.session()?.marker.status())
     }
 }

@@ -26,21 +26,21 @@ use crate::backend::common::reconnect::{ConnectionState, not_yet, pause};
 use crate::backend::common::watchers::Watchers;
 use crate::backend::redis::codec::failure::closed_early;
 use crate::backend::redis::config::{RedisConfig, acl};
-use crate::backend::redis::session::state::Core;
+use crate::backend::redis::session::state::NodeState;
 use crate::backend::redis::transport::connection::Connection;
-use crate::backend::redis::transport::fred_client::{Client, Running};
+use crate::backend::redis::transport::fred_client::{Client, ClientGuard};
 use crate::backend::redis::transport::login;
 use crate::id::Instant;
 use crate::node::{NodeError, NodeErrorKind, NodeFuture, Watch};
 use crate::telemetry;
-use key_watch::{KeyState, Look};
+use key_watch::{KeyState, KeyWatch};
 
 /// How long the connection stays when nobody waits.
-const IDLE: Duration = Duration::from_secs(5);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a server is left alone that refuses notifications; at most twice as long. A connection and a
 /// login cost as much as hundreds of rounds. Fifty processes that tried as often as with a server that is
 /// down had no time left for locks.
-const REFUSED: Duration = Duration::from_secs(30);
+const REFUSAL_PAUSE: Duration = Duration::from_secs(30);
 
 /// The state of a key that completes a watch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -57,7 +57,7 @@ pub(crate) enum Until {
 pub(crate) struct Wakeups(Arc<WakeupConnection>);
 
 struct WakeupConnection {
-    core: Arc<Core>,
+    node_state: Arc<NodeState>,
     state: watch::Sender<WakeupState>,
     watchers: Arc<Watchers<Vec<u8>, ()>>,
     /// The watches that use the connection, or wait for it.
@@ -93,9 +93,9 @@ impl WakeupState {
 
 impl Wakeups {
     /// Connects to nothing yet.
-    pub(crate) fn new(core: &Arc<Core>) -> Self {
+    pub(crate) fn new(node_state: &Arc<NodeState>) -> Self {
         Self(Arc::new(WakeupConnection {
-            core: Arc::clone(core),
+            node_state: Arc::clone(node_state),
             state: watch::Sender::new(WakeupState::unused()),
             watchers: Arc::default(),
             users: AtomicUsize::new(0),
@@ -109,24 +109,24 @@ impl Wakeups {
         let (wakeups, node) = (Arc::clone(&self.0), Arc::clone(node));
         Box::pin(async move {
             let user = User::new(&wakeups);
-            let connection = wakeups.connection().await.map_err(|why| cannot_tell(&node, &why))?;
-            let mut look = Look::new(node, key, connection, user);
-            let mut seen = look.once().await?;
+            let connection = wakeups.connection().await.map_err(|why| watch_error(&node, &why))?;
+            let mut key_watch = KeyWatch::new(node, key, connection, user);
+            let mut seen = key_watch.read().await?;
             let watch: Watch = Box::pin(async move {
                 loop {
                     let expires_in = match (until, seen) {
                         (Until::Gone | Until::GoneOrChanged, KeyState::Free)
                         | (Until::Set, KeyState::Held(_)) => return Ok(()),
                         (Until::Set, KeyState::Free) => {
-                            look.notified().await;
+                            key_watch.notified().await;
                             return Ok(());
                         }
                         (_, KeyState::Held(left)) => left,
                     };
-                    if look.changed(expires_in).await && until != Until::Gone {
+                    if key_watch.changed(expires_in).await && until != Until::Gone {
                         return Ok(());
                     }
-                    seen = look.again().await?;
+                    seen = key_watch.read_again().await?;
                 }
             });
             Ok(watch)
@@ -160,7 +160,7 @@ impl WakeupConnection {
     /// Returns the connection, and opens it if needed. If an attempt has just failed, returns the reason.
     async fn connection(self: &Arc<Self>) -> Result<Arc<Client>, Failure> {
         let mut state = self.state.subscribe();
-        let now = self.core.env.now();
+        let now = self.node_state.env.now();
         let opens = self.state.send_if_modified(|state| match state {
             WakeupState::Down { again_at, failures, refused, .. }
                 if now >= *again_at || refused.as_ref().is_some_and(|by| !self.is_used(by)) =>
@@ -171,7 +171,7 @@ impl WakeupConnection {
             _ => false,
         });
         if opens {
-            self.core.env.spawn(Box::pin(Arc::clone(self).keep()));
+            self.node_state.env.spawn(Box::pin(Arc::clone(self).run()));
         }
         match state.wait_for(|state| !matches!(state, WakeupState::Opening { .. })).await.as_deref() {
             Ok(WakeupState::Up(client)) => Ok(Arc::clone(client)),
@@ -183,14 +183,14 @@ impl WakeupConnection {
 
     /// Whether this is the node's own connection.
     fn is_used(&self, connection: &Weak<Connection>) -> bool {
-        let ConnectionState::Connected(session) = &*self.core.state.now() else { return true };
+        let ConnectionState::Connected(session) = &*self.node_state.connectivity.now() else { return true };
         std::ptr::eq(connection.as_ptr(), Arc::as_ptr(&session.connection))
     }
 
     /// Opens the connection and keeps it as long as it is needed.
-    async fn keep(self: Arc<Self>) {
+    async fn run(self: Arc<Self>) {
         // Where the other connection has found the server.
-        let found = match &*self.core.state.now() {
+        let found = match &*self.node_state.connectivity.now() {
             ConnectionState::Connected(session) => {
                 Ok((session.config.clone(), Arc::clone(&session.connection)))
             }
@@ -200,7 +200,7 @@ impl WakeupConnection {
         let (failure, other) = match found {
             Err(failure) => (Some(failure), None),
             Ok((config, other)) => {
-                let life = std::pin::pin!(self.live(&config, &other));
+                let life = std::pin::pin!(self.connect_and_listen(&config, &other));
                 match select(std::pin::pin!(self.stop.notified()), life).await {
                     Either::Left(_) => return self.close(),
                     Either::Right((failure, _)) => (failure, Some(Arc::downgrade(&other))),
@@ -208,13 +208,13 @@ impl WakeupConnection {
             }
         };
         if let Some(why) = failure {
-            telemetry::events::wakeups_unavailable(&self.core.config.address(), &why.detail);
+            telemetry::events::wakeups_unavailable(&self.node_state.config.address(), &why.detail);
             if why == Failure::reply_mismatch() {
-                telemetry::events::wakeups_mismatched(&self.core.config.address(), &why.detail);
+                telemetry::events::wakeups_mismatched(&self.node_state.config.address(), &why.detail);
             }
             let refused = other.filter(|_| is_refusal(why.kind));
             if refused.is_some() && !self.is_refusal_logged.swap(true, Ordering::Relaxed) {
-                telemetry::events::wakeups_refused(&self.core.config.address(), &why.detail);
+                telemetry::events::wakeups_refused(&self.node_state.config.address(), &why.detail);
             }
             self.pause(why, refused);
         }
@@ -232,7 +232,7 @@ impl WakeupConnection {
 
     /// Records a failure, and delays the next attempt to connect.
     fn pause(&self, why: Failure, refused: Option<Weak<Connection>>) {
-        let env = &*self.core.env;
+        let env = &*self.node_state.env;
         let random = env.jitter();
         self.state.send_modify(|state| {
             let failures = match state {
@@ -240,7 +240,8 @@ impl WakeupConnection {
                 WakeupState::Up(_) => 0,
             };
             let pause = match &refused {
-                Some(_) => REFUSED.saturating_add(Duration::from_nanos(random % REFUSED.as_nanos() as u64)),
+                Some(_) => REFUSAL_PAUSE
+                    .saturating_add(Duration::from_nanos(random % REFUSAL_PAUSE.as_nanos() as u64)),
                 None => pause(failures, random),
             };
             let again_at = env.now().saturating_add(pause);
@@ -250,29 +251,29 @@ impl WakeupConnection {
 
     /// Connects, and passes notifications on until the connection ends. Returns why it ended, or `None` if
     /// nobody has waited for a while.
-    async fn live(&self, config: &RedisConfig, votes: &Connection) -> Option<Failure> {
-        let core = &*self.core;
-        let mut running = match Running::connect(config, &core.dialer, &votes.peer, RespVersion::RESP3).await
-        {
-            Ok(running) => running,
-            Err(failure) => return Some(acl::with_rule(failure, &core.config)),
-        };
+    async fn connect_and_listen(&self, config: &RedisConfig, votes: &Connection) -> Option<Failure> {
+        let node_state = &*self.node_state;
+        let mut running =
+            match ClientGuard::connect(config, &node_state.dialer, &votes.peer, RespVersion::RESP3).await {
+                Ok(running) => running,
+                Err(failure) => return Some(acl::with_rule(failure, &node_state.config)),
+            };
         let client = Arc::clone(&running.client);
-        let told = client.fred.invalidation_rx();
+        let invalidations = client.fred.invalidation_rx();
         let opened = async {
             if config.database() != 0 {
                 client.command("SELECT", vec![i64::from(config.database()).into()]).await?;
             }
             client.command("CLIENT", vec!["TRACKING".into(), "ON".into()]).await
         };
-        let ended = match core.dialer.step("CLIENT TRACKING", opened).await {
+        let ended = match node_state.dialer.step("CLIENT TRACKING", opened).await {
             Ok(_) => {
                 self.state.send_replace(WakeupState::Up(Arc::clone(&client)));
                 let auth = |arguments| client.command("AUTH", arguments);
-                let logins = login::stay_logged_in(&core.dialer, config, running.valid_for, auth);
+                let logins = login::stay_logged_in(&node_state.dialer, config, running.valid_for, auth);
                 tokio::select! {
                     biased;
-                    ended = self.listen(&mut running, told) => ended,
+                    ended = self.listen(&mut running, invalidations) => ended,
                     // The node may be another server from now on.
                     why = votes.ended() => {
                         Some(Failure::new(NodeErrorKind::Unreachable, why.detail).about("the connection for votes has ended"))
@@ -280,7 +281,7 @@ impl WakeupConnection {
                     never = logins => match never {},
                 }
             }
-            Err(failure) => Some(acl::with_rule(failure, &core.config)),
+            Err(failure) => Some(acl::with_rule(failure, &node_state.config)),
         };
         // The connection is closed before its state changes, so that nobody waits on it.
         client.close(ended.clone().unwrap_or_else(nobody_waits));
@@ -288,13 +289,17 @@ impl WakeupConnection {
     }
 
     /// Forwards invalidation messages to the watchers.
-    async fn listen(&self, running: &mut Running, mut told: Receiver<Invalidation>) -> Option<Failure> {
+    async fn listen(
+        &self,
+        running: &mut ClientGuard,
+        mut invalidations: Receiver<Invalidation>,
+    ) -> Option<Failure> {
         let client = Arc::clone(&running.client);
         let mut idle = Box::pin(self.idle());
         loop {
             tokio::select! {
                 biased;
-                invalidation = told.recv() => match invalidation {
+                invalidation = invalidations.recv() => match invalidation {
                     Ok(invalidation) => {
                         invalidation.keys.iter().for_each(|key| self.watchers.tell(key.as_bytes(), ()));
                     }
@@ -316,12 +321,12 @@ impl WakeupConnection {
 
     /// Completes when nobody has waited for a while. Then there is no connection.
     async fn idle(&self) {
-        let env = &self.core.env;
+        let env = &self.node_state.env;
         loop {
             while self.users.load(Ordering::SeqCst) > 0 {
-                env.sleep_until(env.now().saturating_add(IDLE)).await;
+                env.sleep_until(env.now().saturating_add(IDLE_TIMEOUT)).await;
             }
-            env.sleep_until(env.now().saturating_add(IDLE)).await;
+            env.sleep_until(env.now().saturating_add(IDLE_TIMEOUT)).await;
             // A new waiter is counted before it reads the state, so none is missed.
             let closed = self.state.send_if_modified(|state| {
                 let unused = self.users.load(Ordering::SeqCst) == 0;
@@ -346,7 +351,7 @@ fn nobody_waits() -> Failure {
     Failure::new(NodeErrorKind::Unreachable, "nobody has waited for this node")
 }
 
-fn cannot_tell(node: &Arc<str>, why: &Failure) -> NodeError {
+fn watch_error(node: &Arc<str>, why: &Failure) -> NodeError {
     let detail = format!("cannot tell when a lock becomes free: {}", why.detail);
     NodeError::without_effect(node, why.kind, detail)
 }

@@ -12,11 +12,11 @@ use super::query_timeout;
 use super::warnings::{Cause, warn};
 use crate::backend::common::failure::Failure;
 use crate::backend::common::task::{sleep, within};
-use crate::backend::redis::codec::failure::is_for;
+use crate::backend::redis::codec::failure::has_reason;
 use crate::backend::redis::config::RedisConfig;
 use crate::backend::redis::session::script_loading;
-use crate::backend::redis::session::state::Core;
-use crate::backend::redis::transport::connection_guard::Opened;
+use crate::backend::redis::session::state::NodeState;
+use crate::backend::redis::transport::connection_guard::ConnectionGuard;
 use crate::backend::redis::transport::login;
 use crate::node::NodeErrorKind;
 use crate::protocol::safety::failover::MAX_REPLICAS;
@@ -31,66 +31,69 @@ pub(super) fn wait_arguments() -> Vec<Value> {
 }
 
 /// Requests acknowledgements whenever a renewal waits for them.
-pub(super) async fn request_on_demand(core: &Core, master: &RedisConfig) -> Infallible {
-    let mut kept: Option<Opened> = None;
+pub(super) async fn request_on_demand(state: &NodeState, master: &RedisConfig) -> Infallible {
+    let mut kept: Option<ConnectionGuard> = None;
     loop {
-        core.failover.acks_due.notified().await;
-        if core.failover.master().refuses_wait {
+        state.failover.acks_due.notified().await;
+        if state.failover.master().refuses_wait {
             continue;
         }
 
         // The server may have closed an idle connection, or its login may have expired. A new one mends both.
         if let Some(opened) = kept.take()
-            && send_wait(core, &opened).await.is_ok()
+            && send_wait(state, &opened).await.is_ok()
         {
             kept = Some(opened);
             continue;
         }
 
-        kept = request_on_new_connection(core, master).await;
+        kept = request_on_new_connection(state, master).await;
         if kept.is_none() {
-            sleep(&*core.env, RETRY_PAUSE).await;
+            sleep(&*state.env, RETRY_PAUSE).await;
         }
     }
 }
 
 /// Requests acknowledgements once. Returns the connection, or warns of the failure.
-pub(super) async fn request_on_new_connection(core: &Core, master: &RedisConfig) -> Option<Opened> {
-    let failure = match Box::pin(connect_and_send_wait(core, master)).await {
+pub(super) async fn request_on_new_connection(
+    state: &NodeState,
+    master: &RedisConfig,
+) -> Option<ConnectionGuard> {
+    let failure = match Box::pin(connect_and_send_wait(state, master)).await {
         Ok(opened) => return Some(opened),
         Err(failure) => failure,
     };
 
-    if is_for(&failure.detail, "NOPERM") {
-        give_up(core, Cause::WaitDenied);
+    if has_reason(&failure.detail, "NOPERM") {
+        give_up(state, Cause::WaitDenied);
     } else if failure.kind == NodeErrorKind::Unsupported {
-        give_up(core, Cause::WaitFails(failure.detail));
+        give_up(state, Cause::WaitFails(failure.detail));
     } else {
-        warn(core, Cause::WaitFails(failure.detail));
+        warn(state, Cause::WaitFails(failure.detail));
     }
     None
 }
 
 /// Sends no further `WAIT` until the next reconnect. Each denied one would leave an entry in the `ACL LOG`.
-pub(super) fn give_up(core: &Core, cause: Cause) {
-    core.failover.master().refuses_wait = true;
-    warn(core, cause);
+pub(super) fn give_up(state: &NodeState, cause: Cause) {
+    state.failover.master().refuses_wait = true;
+    warn(state, cause);
 }
 
-async fn connect_and_send_wait(core: &Core, master: &RedisConfig) -> Result<Opened, Failure> {
-    let credentials = login::credentials(&core.dialer, master).await?;
-    let opened = Opened::open(&core.dialer, master, credentials.as_ref()).await?;
+async fn connect_and_send_wait(state: &NodeState, master: &RedisConfig) -> Result<ConnectionGuard, Failure> {
+    let credentials = login::credentials(&state.dialer, master).await?;
+    let opened = ConnectionGuard::open(&state.dialer, master, credentials.as_ref()).await?;
 
-    send_wait(core, &opened).await?;
+    send_wait(state, &opened).await?;
     Ok(opened)
 }
 
-async fn send_wait(core: &Core, opened: &Opened) -> Result<(), Failure> {
+async fn send_wait(state: &NodeState, opened: &ConnectionGuard) -> Result<(), Failure> {
     // The connection of the votes keeps that script loaded.
     script_loading::expect_echo(&opened.connection);
 
-    let timeout = query_timeout(core);
-    match within(&*core.env, timeout, opened.connection.command("WAIT", wait_arguments())).await {
+    let timeout = query_timeout(state);
+    match within(&*state.env, timeout, opened.connection.command("WAIT", wait_arguments())).await {
         Some(reply) => reply.map(drop),
         None => Err(Failure::new(NodeErrorKind::Timeout, format!("no reply within {timeout:.1?}"))),
     }

@@ -15,7 +15,7 @@ use super::warnings::{Cause, warn};
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::task::within;
-use crate::backend::redis::session::state::{Core, Session};
+use crate::backend::redis::session::state::{NodeState, Session};
 use crate::backend::redis::transport::connection::Connection;
 use crate::env::lock;
 use crate::id::{Instant, Ttl};
@@ -72,7 +72,7 @@ struct CheckedGrant {
 /// Sends a vote with `send`. Behind sentinels, a grant is checked before it reaches `callback`.
 #[inline]
 pub(crate) fn send_confirmed(
-    core: &Arc<Core>,
+    state: &Arc<NodeState>,
     address: &Arc<str>,
     session: &Session,
     context: VoteContext,
@@ -80,15 +80,15 @@ pub(crate) fn send_confirmed(
     callback: ReplyTo<Reply>,
     send: impl FnOnce(ReplyTo<Reply>),
 ) {
-    if !core.config.topology.has_sentinels() {
+    if !state.config.topology.has_sentinels() {
         return send(callback);
     }
 
     let VoteContext { ttl, is_renewal, notice } = context;
-    let state_for_reply = Arc::clone(core);
+    let state_for_reply = Arc::clone(state);
     let address = Arc::clone(address);
     let connection = Arc::clone(&session.connection);
-    let timeout = give_up_at.unwrap_or_default().saturating_since(core.env.now());
+    let timeout = give_up_at.unwrap_or_default().saturating_since(state.env.now());
     let pipelined_check = Arc::new(OnceLock::new());
     let known_check = Arc::clone(&pipelined_check);
 
@@ -108,7 +108,7 @@ pub(crate) fn send_confirmed(
 
     // A renewal is nearly always granted, so its check does not wait for the reply.
     if is_renewal {
-        pipelined_check.get_or_init(|| core.failover.checks.request(timeout));
+        pipelined_check.get_or_init(|| state.failover.checks.request(timeout));
     }
 }
 
@@ -157,7 +157,11 @@ impl CheckQueue {
 }
 
 /// Treats the master's writes so far as a renewal with this TTL, and waits for the decision.
-pub(super) async fn confirm_as_renewal(core: &Core, session: &Session, ttl: Ttl) -> Result<(), Failure> {
+pub(super) async fn confirm_as_renewal(
+    state: &NodeState,
+    session: &Session,
+    ttl: Ttl,
+) -> Result<(), Failure> {
     let (sender, receiver) = oneshot::channel();
     let grant = HeldGrant {
         connection: Arc::clone(&session.connection),
@@ -167,21 +171,21 @@ pub(super) async fn confirm_as_renewal(core: &Core, session: &Session, ttl: Ttl)
         callback: Box::new(|result| drop(sender.send(result))),
     };
 
-    core.failover.checks.push(grant, None);
+    state.failover.checks.push(grant, None);
     receiver.await.unwrap_or_else(|_| Err(ended()))
 }
 
 /// Checks the grants, and runs their callbacks.
-pub(crate) async fn confirm_grants(core: &Core) -> Infallible {
+pub(crate) async fn confirm_grants(state: &NodeState) -> Infallible {
     let mut waiting: Vec<CheckedGrant> = Vec::new();
     loop {
         let waiting_since = waiting.first().map(|checked| checked.position.reached_at);
-        let requested_timeout = next_check(core, waiting_since).await;
+        let requested_timeout = next_check(state, waiting_since).await;
         let timeout =
             waiting.iter().map(|checked| checked.grant.timeout).fold(requested_timeout, Duration::max);
 
-        let checked = Box::pin(check(core, timeout)).await;
-        let new_grants = core.failover.checks.finish();
+        let checked = Box::pin(check(state, timeout)).await;
+        let new_grants = state.failover.checks.finish();
 
         let (connection, position) = match checked {
             Ok(checked) => checked,
@@ -194,13 +198,13 @@ pub(crate) async fn confirm_grants(core: &Core) -> Infallible {
         };
 
         let has_renewal = new_grants.iter().any(|grant| grant.is_renewal);
-        if has_renewal && core.failover.master().replicas.await_acks(position) {
-            core.failover.acks_due.notify_one();
+        if has_renewal && state.failover.master().replicas.await_acks(position) {
+            state.failover.acks_due.notify_one();
         }
         waiting.extend(new_grants.into_iter().map(|grant| CheckedGrant { grant, position }));
 
         for checked in std::mem::take(&mut waiting) {
-            match conclude(core, &connection, &checked) {
+            match conclude(state, &connection, &checked) {
                 Some(result) => (checked.grant.callback)(result),
                 None => waiting.push(checked),
             }
@@ -209,11 +213,11 @@ pub(crate) async fn confirm_grants(core: &Core) -> Infallible {
 }
 
 /// Waits until a check is due, starts it, and returns its timeout.
-async fn next_check(core: &Core, waiting_since: Option<Instant>) -> Duration {
-    let checks = &core.failover.checks;
+async fn next_check(state: &NodeState, waiting_since: Option<Instant>) -> Duration {
+    let checks = &state.failover.checks;
     loop {
         if let Some(requested) = checks.start() {
-            return requested.max(core.config.access.reply_timeout(MIN_TIMEOUT));
+            return requested.max(state.config.access.reply_timeout(MIN_TIMEOUT));
         }
 
         let Some(since) = waiting_since else {
@@ -221,22 +225,22 @@ async fn next_check(core: &Core, waiting_since: Option<Instant>) -> Duration {
             continue;
         };
 
-        let pause = core.env.now().saturating_since(since).clamp(MIN_PAUSE, MAX_PAUSE);
-        if within(&*core.env, pause, checks.due.notified()).await.is_none() {
+        let pause = state.env.now().saturating_since(since).clamp(MIN_PAUSE, MAX_PAUSE);
+        if within(&*state.env, pause, checks.due.notified()).await.is_none() {
             checks.request(Duration::ZERO);
         }
     }
 }
 
 /// Records the master's replicas. Returns the connection that was used, and the end of the master's stream.
-async fn check(core: &Core, timeout: Duration) -> Result<(Arc<Connection>, Position), Failure> {
-    let session = core.state.now().session().cloned().ok_or_else(ended)?;
+async fn check(state: &NodeState, timeout: Duration) -> Result<(Arc<Connection>, Position), Failure> {
+    let session = state.connectivity.now().session().cloned().ok_or_else(ended)?;
     let connection = &session.connection;
 
     // A command would overtake the renewals that wait for their batch.
     connection.send_collected();
-    let requested_at = core.env.now();
-    let Some(info) = within(&*core.env, timeout, read_info(connection, vec!["replication".into()])).await
+    let requested_at = state.env.now();
+    let Some(info) = within(&*state.env, timeout, read_info(connection, vec!["replication".into()])).await
     else {
         return Err(Failure::new(NodeErrorKind::Timeout, format!("no reply to INFO within {timeout:.1?}")));
     };
@@ -247,22 +251,22 @@ async fn check(core: &Core, timeout: Duration) -> Result<(Arc<Connection>, Posit
         return Err(ended());
     }
 
-    let now = core.env.now();
-    let mut master = core.failover.master();
+    let now = state.env.now();
+    let mut master = state.failover.master();
     master.replication_id = replication_id;
     let has_new_suspect = master.replicas.update(Listing { requested_at, replicas }, now);
     drop(master);
 
     if has_new_suspect {
-        core.failover.inquiry_due.notify_one();
-        core.failover.suspected.notify_one();
+        state.failover.inquiry_due.notify_one();
+        state.failover.suspected.notify_one();
     }
     Ok((Arc::clone(connection), Position { offset, reached_at: now }))
 }
 
 /// Returns the result of a grant after a check on `connection`, or `None` if the grant must wait.
 fn conclude(
-    core: &Core,
+    state: &NodeState,
     connection: &Arc<Connection>,
     checked: &CheckedGrant,
 ) -> Option<Result<(), Failure>> {
@@ -270,15 +274,15 @@ fn conclude(
         return Some(Err(ended()));
     }
 
-    let master = core.failover.master();
+    let master = state.failover.master();
     // Without `WAIT`, each renewal would take until the next periodic acknowledgement.
     let awaits_acks = checked.grant.is_renewal && !master.refuses_wait;
     let grant = PendingGrant {
         ttl: checked.grant.ttl.get(),
-        node_timeout: core.config.access.reply_timeout(Duration::ZERO),
+        node_timeout: state.config.access.reply_timeout(Duration::ZERO),
         position: awaits_acks.then_some(checked.position),
     };
-    let decision = master.replicas.decide(&grant, &core.protections, core.env.now());
+    let decision = master.replicas.decide(&grant, &state.protections, state.env.now());
     drop(master);
 
     match decision {
@@ -286,7 +290,7 @@ fn conclude(
         Decision::Refuse(objection) => Some(Err(refusal(&objection))),
         Decision::Count(gaps) => {
             for gap in gaps {
-                warn(core, Cause::Replica(gap));
+                warn(state, Cause::Replica(gap));
             }
             Some(Ok(()))
         }

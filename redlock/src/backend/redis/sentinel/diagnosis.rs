@@ -9,27 +9,27 @@ use super::warnings::Cause;
 use super::{acks, confirm, suspects};
 use crate::backend::common::task::Task;
 use crate::backend::redis::session::preflight;
-use crate::backend::redis::session::state::{Core, Session};
+use crate::backend::redis::session::state::{NodeState, Session};
 use crate::id::Ttl;
 use crate::node::{Diagnosis, FindingKind, Severity};
 
-pub(crate) fn diagnosis(core: &Arc<Core>) -> Diagnosis {
-    let core = Arc::downgrade(core);
-    Diagnosis::new(move |ttl| Box::pin(run_on_io_thread(Weak::clone(&core), ttl)))
+pub(crate) fn diagnosis(state: &Arc<NodeState>) -> Diagnosis {
+    let state = Arc::downgrade(state);
+    Diagnosis::new(move |ttl| Box::pin(run_on_io_thread(Weak::clone(&state), ttl)))
 }
 
 /// The caller may have no runtime in which a connection can be opened.
-async fn run_on_io_thread(core: Weak<Core>, ttl: Ttl) -> Vec<FindingKind> {
-    let Some(core) = core.upgrade() else { return Vec::new() };
-    let env = Arc::clone(&core.env);
+async fn run_on_io_thread(state: Weak<NodeState>, ttl: Ttl) -> Vec<FindingKind> {
+    let Some(state) = state.upgrade() else { return Vec::new() };
+    let env = Arc::clone(&state.env);
 
     let (sender, findings) = oneshot::channel();
-    let _task = Task::start(&*env, async move { drop(sender.send(diagnose(&core, ttl).await)) });
+    let _task = Task::start(&*env, async move { drop(sender.send(diagnose(&state, ttl).await)) });
     findings.await.unwrap_or_default()
 }
 
-async fn diagnose(core: &Core, ttl: Ttl) -> Vec<FindingKind> {
-    let Some(session) = core.state.now().session().cloned() else {
+async fn diagnose(state: &NodeState, ttl: Ttl) -> Vec<FindingKind> {
+    let Some(session) = state.connectivity.now().session().cloned() else {
         let what = vec!["the state of the replicas".to_owned()];
         return vec![FindingKind::Unreadable { what, reason: "the connection has ended".to_owned() }];
     };
@@ -37,14 +37,14 @@ async fn diagnose(core: &Core, ttl: Ttl) -> Vec<FindingKind> {
     let master = session.config.endpoint();
     let renewal = async {
         // The request also extends the replication stream, so the replicas of an idle master have work too.
-        request_acks(core, &session).await;
-        confirm::confirm_as_renewal(core, &session, ttl).await
+        request_acks(state, &session).await;
+        confirm::confirm_as_renewal(state, &session, ttl).await
     };
     // A sentinel that denies its list leaves a warning.
-    let (confirmed, _) = join(renewal, suspects::query_sentinels(core, &master, &[])).await;
+    let (confirmed, _) = join(renewal, suspects::query_sentinels(state, &master, &[])).await;
 
     let mut findings = Vec::new();
-    for cause in core.failover.warnings.current(core.env.now()) {
+    for cause in state.failover.warnings.current(state.env.now()) {
         let what = format!("a planned failover can give a lock a second holder: {}", cause.description());
         findings.push(warning(what, cause.advice()));
     }
@@ -55,13 +55,13 @@ async fn diagnose(core: &Core, ttl: Ttl) -> Vec<FindingKind> {
     findings
 }
 
-async fn request_acks(core: &Core, session: &Session) {
+async fn request_acks(state: &NodeState, session: &Session) {
     let command = [vec!["WAIT".into()], acks::wait_arguments()].concat();
-    if preflight::is_denied(core, session, command).await {
-        return acks::give_up(core, Cause::WaitDenied);
+    if preflight::is_denied(state, session, command).await {
+        return acks::give_up(state, Cause::WaitDenied);
     }
 
-    acks::request_on_new_connection(core, &session.config).await;
+    acks::request_on_new_connection(state, &session.config).await;
 }
 
 fn warning(what: String, advice: &str) -> FindingKind {

@@ -8,13 +8,13 @@ use futures::future::{join, pending};
 
 use super::listing::read_info;
 use super::warnings::{Cause, warn};
-use super::{SentinelReply, ask_one, poll_pause, query_timeout};
+use super::{SentinelReply, poll_pause, query_one, query_timeout};
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::task::{sleep, within};
 use crate::backend::redis::codec::server_info::field;
 use crate::backend::redis::config::topology::Topology;
-use crate::backend::redis::session::state::Core;
-use crate::backend::redis::transport::connection_guard::Opened;
+use crate::backend::redis::session::state::NodeState;
+use crate::backend::redis::transport::connection_guard::ConnectionGuard;
 use crate::backend::redis::transport::login;
 use crate::compact::join_all;
 use crate::protocol::safety::failover::Gap;
@@ -22,53 +22,53 @@ use crate::protocol::safety::failover::suspect::{Inquiry, SentinelEvidence, Sent
 
 /// Queries each new suspect at once. It repeats the queries, because a failover can be abandoned, and a silent
 /// replica can reply later.
-pub(super) async fn investigate(core: &Core, master: &Endpoint) -> Infallible {
+pub(super) async fn investigate(state: &NodeState, master: &Endpoint) -> Infallible {
     loop {
         // A new suspect starts a new round, because earlier replies of the sentinels say nothing about it.
         tokio::select! {
             biased;
-            () = core.failover.inquiry_due.notified() => {}
-            () = Box::pin(run_round(core, master)) => {}
+            () = state.failover.inquiry_due.notified() => {}
+            () = Box::pin(run_round(state, master)) => {}
         }
     }
 }
 
 /// Completes when the next round is due.
-async fn run_round(core: &Core, master: &Endpoint) {
-    let suspects = core.failover.master().replicas.suspects();
+async fn run_round(state: &NodeState, master: &Endpoint) {
+    let suspects = state.failover.master().replicas.suspects();
     if suspects.is_empty() {
         return pending().await;
     }
 
     let inquiries = suspects.iter().map(|replica| async move {
-        let inquiry = inquire(core, replica).await;
-        core.failover.master().replicas.record_inquiry(replica, inquiry);
+        let inquiry = inquire(state, replica).await;
+        state.failover.master().replicas.record_inquiry(replica, inquiry);
     });
     let sentinels = async {
-        if !core.failover.master().replicas.needs_sentinels() {
+        if !state.failover.master().replicas.needs_sentinels() {
             return;
         }
 
-        let evidence = query_sentinels(core, master, &suspects).await;
-        core.failover.master().replicas.record_sentinels(&suspects, evidence);
+        let evidence = query_sentinels(state, master, &suspects).await;
+        state.failover.master().replicas.record_sentinels(&suspects, evidence);
     };
     join(join_all(inquiries), sentinels).await;
 
-    sleep(&*core.env, poll_pause(core)).await;
+    sleep(&*state.env, poll_pause(state)).await;
 }
 
 /// Asks every sentinel whether it replaces this master.
 pub(super) async fn query_sentinels(
-    core: &Core,
+    state: &NodeState,
     master: &Endpoint,
     suspects: &[Endpoint],
 ) -> SentinelEvidence {
-    let Topology::Sentinel { master_name, sentinels } = &core.config.topology else {
+    let Topology::Sentinel { master_name, sentinels } = &state.config.topology else {
         return SentinelEvidence::Inconclusive;
     };
 
     let reports = sentinels.iter().map(|sentinel| async move {
-        match within_running_time(core, ask_one(core, master_name, sentinel, true)).await {
+        match within_running_time(state, query_one(state, master_name, sentinel, true)).await {
             Some(Ok(reply)) => report(&reply, master, suspects),
             Some(Err(failure)) if failure.is_connection_refused() => SentinelReport::Stopped,
             Some(Err(_)) | None => SentinelReport::Unknown,
@@ -100,32 +100,33 @@ fn report(reply: &SentinelReply, master: &Endpoint, suspects: &[Endpoint]) -> Se
 }
 
 /// Asks a suspect whether it has succeeded its master.
-async fn inquire(core: &Core, replica: &Endpoint) -> Inquiry {
-    let connect = async { core.dialer.open_tcp(core.dialer.resolve(replica).await?).await };
-    let address = match within_running_time(core, connect).await {
+async fn inquire(state: &NodeState, replica: &Endpoint) -> Inquiry {
+    let connect = async { state.dialer.open_tcp(state.dialer.resolve(replica).await?).await };
+    let address = match within_running_time(state, connect).await {
         Some(Ok((_, address))) => address,
         Some(Err(failure)) if failure.is_connection_refused() => return Inquiry::Stopped,
         Some(Err(_)) | None => return Inquiry::Unreachable,
     };
 
     let query = async {
-        let credentials = login::credentials(&core.dialer, &core.config.at(replica)).await?;
-        let (opened, _) = Opened::connect(&core.dialer, replica, vec![address], credentials.as_ref()).await?;
+        let credentials = login::credentials(&state.dialer, &state.config.at(replica)).await?;
+        let (opened, _) =
+            ConnectionGuard::connect(&state.dialer, replica, vec![address], credentials.as_ref()).await?;
         read_info(&opened.connection, Vec::new()).await
     };
-    let info = match within(&*core.env, evidence_timeout(core), query).await {
+    let info = match within(&*state.env, evidence_timeout(state), query).await {
         Some(Ok(info)) => info,
         Some(Err(_)) => return Inquiry::Unreachable,
         None => return Inquiry::Silent,
     };
 
-    if is_successor(&info, &core.failover.master().replication_id) {
+    if is_successor(&info, &state.failover.master().replication_id) {
         return Inquiry::Promoted;
     }
 
     // Sentinels may still choose a replica whose link is down.
     if field(&info, "master_link_status") == Some("down") {
-        warn(core, Cause::Replica(Gap::NotReplicating(replica.clone())));
+        warn(state, Cause::Replica(Gap::NotReplicating(replica.clone())));
     }
     Inquiry::NotPromoted
 }
@@ -138,18 +139,18 @@ fn is_successor(info: &str, replication_id: &str) -> bool {
 }
 
 /// Ends before the timeout of any step of a connection, so that silence is not taken for a failed login.
-fn evidence_timeout(core: &Core) -> Duration {
-    query_timeout(core).min(core.config.access.connect_timeout / 2)
+fn evidence_timeout(state: &NodeState) -> Duration {
+    query_timeout(state).min(state.config.access.connect_timeout / 2)
 }
 
 /// Runs `work` within the timeout for evidence. It counts slices and not time: after a pause of this process the
 /// reply may be there, unnoticed.
-async fn within_running_time<T>(core: &Core, work: impl Future<Output = T> + Send) -> Option<T> {
+async fn within_running_time<T>(state: &NodeState, work: impl Future<Output = T> + Send) -> Option<T> {
     const SLICES: u32 = 4;
 
     let mut work = pin!(work);
     for _ in 0..SLICES {
-        if let Some(output) = within(&*core.env, evidence_timeout(core) / SLICES, &mut work).await {
+        if let Some(output) = within(&*state.env, evidence_timeout(state) / SLICES, &mut work).await {
             return Some(output);
         }
     }

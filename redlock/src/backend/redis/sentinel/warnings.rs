@@ -4,7 +4,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use crate::backend::common::endpoint::Endpoint;
-use crate::backend::redis::session::state::Core;
+use crate::backend::redis::session::state::NodeState;
 use crate::env::lock;
 use crate::id::Instant;
 use crate::protocol::safety::failover::Gap;
@@ -29,10 +29,10 @@ pub(super) enum Cause {
 pub(super) struct Warnings(Mutex<Vec<(Cause, Instant)>>);
 
 /// Logs a cause, unless it is known.
-pub(super) fn warn(core: &Core, cause: Cause) {
-    let is_new = core.failover.warnings.record(&cause, core.env.now());
+pub(super) fn warn(state: &NodeState, cause: Cause) {
+    let is_new = state.failover.warnings.record(&cause, state.env.now());
     if is_new {
-        events::failover_unprotected(&core.config.address(), &cause.description(), cause.advice());
+        events::failover_unprotected(&state.config.address(), &cause.description(), cause.advice());
     }
 }
 

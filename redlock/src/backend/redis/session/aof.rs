@@ -12,11 +12,11 @@ use futures::future::{BoxFuture, join4, pending};
 
 use super::marker::Marker;
 use super::roster;
-use super::state::Core;
+use super::state::NodeState;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::marker_text::Text;
 use crate::backend::common::task::sleep;
-use crate::backend::redis::codec::failure::{is_for, not_redis};
+use crate::backend::redis::codec::failure::{has_reason, not_redis};
 use crate::backend::redis::codec::scripts::Hashes;
 use crate::backend::redis::codec::server_info::{Server, field, is_at_least};
 use crate::backend::redis::codec::{keys, reply};
@@ -61,10 +61,10 @@ pub(crate) fn read_settings(connection: &Arc<Connection>) -> BoxFuture<'_, Resul
         let (has_aof, fsync, pauses, repair_limit) =
             join4(get("appendonly"), get("appendfsync"), get("no-appendfsync-on-rewrite"), get(REPAIR_LIMIT))
                 .await;
-        let is_synced = reply::second(&has_aof?) == Some("yes")
-        && reply::second(&fsync?) == Some("always")
+        let is_synced = reply::config_value(&has_aof?) == Some("yes")
+        && reply::config_value(&fsync?) == Some("always")
         // With `yes` nothing is synced while the server writes a snapshot or rewrites its AOF.
-        && reply::second(&pauses?) == Some("no");
+        && reply::config_value(&pauses?) == Some("no");
         let repairs_itself =
             is_synced && !matches!(reply::texts(&repair_limit?).as_deref(), Some([] | [_, "0"]));
         Ok(Settings { is_synced, repairs_itself })
@@ -91,26 +91,32 @@ pub(crate) fn sign<'a>(
             return Ok(());
         }
         let (hash, process) = (hashes.sign.clone(), server.run_id.as_str());
-        let arguments = vec![hash.into(), 2.into(), keys::LOG.into(), keys::SIGNATURE.into(), process.into()];
+        let arguments = vec![
+            hash.into(),
+            2.into(),
+            keys::LEGACY_SIGNATURE.into(),
+            keys::SIGNATURE.into(),
+            process.into(),
+        ];
         connection.command("EVALSHA", arguments).await.map(drop)
     })
 }
 
 /// Repeats the signature, because it gets too old, and because a rewrite of the AOF drops it.
-pub(crate) async fn keep_signed(core: &Core) -> Infallible {
-    if !core.config.trust_aof {
+pub(crate) async fn keep_signed(state: &NodeState) -> Infallible {
+    if !state.config.trust_aof {
         return pending().await;
     }
-    let session = || core.state.now().session().cloned();
+    let session = || state.connectivity.now().session().cloned();
     loop {
         let max_ttl = session().and_then(|session| Some(session.marker.marker()?.charter.max_ttl));
         let interval = max_ttl.unwrap_or_default() / 4;
-        sleep(&*core.env, interval.clamp(MIN_SIGN_INTERVAL, MAX_SIGN_INTERVAL)).await;
+        sleep(&*state.env, interval.clamp(MIN_SIGN_INTERVAL, MAX_SIGN_INTERVAL)).await;
         if let Some(session) = session()
             && let Err(failure) =
                 sign(&session.connection, &session.server, &session.hashes, &session.marker, session.aof)
                     .await
-            && is_for(&failure.detail, "NOSCRIPT")
+            && has_reason(&failure.detail, "NOSCRIPT")
         {
             session.connection.on_missing_script();
         }
@@ -142,7 +148,7 @@ pub(crate) fn read_replay(connection: &Arc<Connection>) -> BoxFuture<'_, Result<
 
 /// Judges a server that has the marker of an earlier process.
 pub(crate) fn judge_restart(
-    core: &Core,
+    state: &NodeState,
     server: &Server,
     earlier: &Text,
     mode: AofMode,
@@ -156,13 +162,13 @@ pub(crate) fn judge_restart(
         max_ttl: config.max_ttl,
         mode,
         was_promoted: server.was_promoted,
-        is_outside_roster: roster.is_some_and(|roster| roster.excludes(&core.config.address())),
+        is_outside_roster: roster.is_some_and(|roster| roster.excludes(&state.config.address())),
         may_evict: reply::text(&info).is_none_or(may_evict),
         dropped_commands: reply::text(&info).and_then(dropped_commands),
         signature: reply::text(&signature).and_then(parse_signature),
         now,
     };
-    judge_aof(&evidence, &core.protections)
+    judge_aof(&evidence, &state.protections)
 }
 
 /// The number of commands that failed while the server read its AOF. Some versions check the permissions of

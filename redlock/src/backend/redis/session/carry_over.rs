@@ -7,7 +7,7 @@ use futures::future::{BoxFuture, join};
 
 use super::handshake::Facts;
 use super::marker::{self, Marker, mark_call};
-use super::state::Core;
+use super::state::NodeState;
 use super::{aof, script_loading};
 use crate::backend::common::failure::Failure;
 use crate::backend::common::marker_text::{self, Text};
@@ -22,32 +22,32 @@ use crate::protocol::safety::aof::AofVerdict;
 ///
 /// Returns the marker that is stored afterwards.
 pub(crate) fn carry_over<'a>(
-    core: &'a Core,
+    state: &'a NodeState,
     connection: &'a Arc<Connection>,
     facts: &'a Facts,
 ) -> BoxFuture<'a, Result<Marker, Failure>> {
     Box::pin(async move {
         let Facts { server, marker, aof: mode, .. } = facts;
-        let is_synced = |text: &Text| if core.config.trust_aof { mode.is_synced() } else { text.durable };
+        let is_synced = |text: &Text| if state.config.trust_aof { mode.is_synced() } else { text.durable };
         let kept = match marker {
             Marker::Unmarked { earlier: Some(text), .. } => {
-                let check = has_kept_data(core, connection, facts, text);
-                core.dialer.step("the check for lost data", check).await?.then_some(text)
+                let check = has_kept_data(state, connection, facts, text);
+                state.dialer.step("the check for lost data", check).await?.then_some(text)
             }
             Marker::Marked { text, .. } if text.durable != is_synced(text) => Some(text),
             _ => return Ok(marker.clone()),
         };
         if let Some(text) = kept {
-            let update = update(core, connection, server, marker, text, is_synced(text));
-            return core.dialer.step("the update of the marker", update).await;
+            let update = update(state, connection, server, marker, text, is_synced(text));
+            return state.dialer.step("the update of the marker", update).await;
         }
         // Another client may have passed the check, and then removed the signature.
-        core.dialer.step("the read of the marker", marker::read(connection, server)).await
+        state.dialer.step("the read of the marker", marker::read(connection, server)).await
     })
 }
 
 async fn has_kept_data(
-    core: &Core,
+    state: &NodeState,
     connection: &Arc<Connection>,
     facts: &Facts,
     earlier: &Text,
@@ -57,19 +57,19 @@ async fn has_kept_data(
         return Ok(!may_have_followed(connection, server, earlier.marker.charter.max_ttl).await?);
     }
     let Some(replay) = facts.replay.clone() else { return Ok(false) };
-    Ok(aof::judge_restart(core, server, earlier, facts.aof, replay?) == AofVerdict::Trusted)
+    Ok(aof::judge_restart(state, server, earlier, facts.aof, replay?) == AofVerdict::Trusted)
 }
 
 /// Stores `text` with the server's ids, unless the marker has changed since it was read. Returns the stored one.
 async fn update(
-    core: &Core,
+    state: &NodeState,
     connection: &Arc<Connection>,
     server: &Server,
     marker: &Marker,
     text: &Text,
     is_synced: bool,
 ) -> Result<Marker, Failure> {
-    let mark = server.bind(Script::Mark.render(&server.run_id, Guard::of(marker), &core.protections));
+    let mark = server.bind(Script::Mark.render(&server.run_id, Guard::of(marker), &state.protections));
     let texts = [
         marker.stored().cloned().unwrap_or_default(),
         marker_text::head(text.marker.incarnation, &text.marker.charter),
@@ -107,7 +107,7 @@ async fn may_have_followed(
     // Redis 6 does not count these bytes. It forgets the id of a former master `repl-backlog-ttl` after its
     // last replica has left (0: never).
     let ttl = match connection.command("CONFIG", vec!["GET".into(), "repl-backlog-ttl".into()]).await {
-        Ok(frame) => reply::second(&frame).and_then(|seconds| seconds.parse().ok()),
+        Ok(frame) => reply::config_value(&frame).and_then(|seconds| seconds.parse().ok()),
         Err(failure) if failure.kind.is_transient() => return Err(failure),
         Err(_) => None,
     };

@@ -16,8 +16,8 @@ use super::carry_over::carry_over;
 use super::marker::{self, Marker};
 use super::preflight::{self, Checked, Preview};
 use super::script_loading::{Bundle, load_echo};
-use super::server_reads::{judge, read_clock};
-use super::state::{Core, Session};
+use super::server_reads::{read_clock, read_server};
+use super::state::{NodeState, Session};
 use super::{aof, roster};
 use crate::backend::common::failure::Failure;
 use crate::backend::redis::codec::failure::not_redis;
@@ -32,7 +32,7 @@ use crate::node::{ClockReading, Identity, NodeErrorKind};
 use crate::protocol::safety::aof::AofMode;
 
 /// The longest wait for the scripts, in connect timeouts.
-const MAX_PATIENCE: u32 = 16;
+const MAX_TIMEOUT_FACTOR: u32 = 16;
 
 /// The results of the first round trip.
 pub(crate) struct Facts {
@@ -48,61 +48,63 @@ pub(crate) struct Facts {
 
 /// Each step has its own timeout. Nothing is written before `login` has succeeded.
 pub(crate) fn set_up<'a>(
-    core: &'a Core,
+    state: &'a NodeState,
     config: &'a RedisConfig,
     connection: &'a Arc<Connection>,
     login: BoxFuture<'a, Result<(), Failure>>,
 ) -> BoxFuture<'a, Result<Session, Failure>> {
     Box::pin(async move {
         let reads =
-            async { Ok(core.dialer.step("the first commands (INFO, TIME)", read(core, connection)).await) };
+            async { Ok(state.dialer.step("the first commands (INFO, TIME)", read(state, connection)).await) };
         let mut facts = try_join(login, reads).await?.1?;
-        core.note_judged();
-        let marker = carry_over(core, connection, &facts).await?;
+        state.record_identified();
+        let marker = carry_over(state, connection, &facts).await?;
         // The scripts contain the marker. A server without ids may be a proxy, whose shards have different scripts.
         let lacks_scripts =
             connection.take_missing_script() || marker != facts.marker || facts.server.missing_id().is_some();
         facts.marker = marker;
         connection.allow_batches(facts.server.accepts_batches());
-        let bundle = Bundle::new(core, &facts.server, &facts.marker);
-        let open = |must_load| open(core, config, connection, &facts, &bundle, must_load);
+        let bundle = Bundle::new(state, &facts.server, &facts.marker);
+        let open = |must_load| open(state, config, connection, &facts, &bundle, must_load);
         let mut session = None;
         if !lacks_scripts {
-            session = core.dialer.step("the test for the scripts", open(false)).await?;
+            session = state.dialer.step("the test for the scripts", open(false)).await?;
         }
         if session.is_none() {
             // If all clients of a slow server gave up and loaded again, it would stay too slow for any to succeed.
-            let patience = core.patience.load(Ordering::Relaxed);
-            let loaded =
-                core.dialer.long_step(patience, "SCRIPT LOAD", open(true).map(Ok::<_, Failure>)).await;
-            let next = if loaded.is_ok() { 1 } else { MAX_PATIENCE.min(patience * 4) };
-            core.patience.store(next, Ordering::Relaxed);
+            let load_timeout_factor = state.load_timeout_factor.load(Ordering::Relaxed);
+            let loaded = state
+                .dialer
+                .long_step(load_timeout_factor, "SCRIPT LOAD", open(true).map(Ok::<_, Failure>))
+                .await;
+            let next = if loaded.is_ok() { 1 } else { MAX_TIMEOUT_FACTOR.min(load_timeout_factor * 4) };
+            state.load_timeout_factor.store(next, Ordering::Relaxed);
             session = loaded??;
         }
         let session = session.ok_or_else(|| not_redis("it has lost a script"))?;
-        core.is_new.store(false, Ordering::Relaxed);
+        state.is_new.store(false, Ordering::Relaxed);
         if session.server.missing_id().is_some() {
             let detection = detect_shards(connection, &session.hashes).map(Ok::<_, Failure>);
-            core.dialer.step("the test for shards", detection).await?;
+            state.dialer.step("the test for shards", detection).await?;
         }
         Ok(session)
     })
 }
 
-fn read<'a>(core: &'a Core, connection: &'a Arc<Connection>) -> BoxFuture<'a, Result<Facts, Failure>> {
+fn read<'a>(state: &'a NodeState, connection: &'a Arc<Connection>) -> BoxFuture<'a, Result<Facts, Failure>> {
     Box::pin(async move {
-        let (config, db) = (&core.config, i64::from(core.config.database()));
+        let (config, db) = (&state.config, i64::from(state.config.database()));
         let select = OptionFuture::from((db != 0).then(|| connection.command("SELECT", vec![db.into()])));
         let stored = OptionFuture::from(config.restart_guard.then(|| marker::read_text(connection)));
         let evidence = (config.restart_guard && config.trust_aof)
             .then(|| join(aof::read_settings(connection), aof::read_replay(connection)));
-        let is_new = core.is_new.load(Ordering::Relaxed);
-        let has_failed = core.has_failed.load(Ordering::Relaxed);
+        let is_new = state.is_new.load(Ordering::Relaxed);
+        let has_failed = state.has_failed.load(Ordering::Relaxed);
         // After a failed attempt, the server has probably restarted and lost its scripts.
         let loaded = OptionFuture::from((is_new || has_failed).then(|| load_echo(connection)));
-        let identify = join3(select, read_clock(core, connection), judge(connection));
+        let identify = join3(select, read_clock(state, connection), read_server(connection));
         // A later session is probed anew before it is examined.
-        let is_examined_next = is_new && !has_failed && core.protections.preflight();
+        let is_examined_next = is_new && !has_failed && state.protections.preflight();
         let permissions =
             async { if is_examined_next { preflight::permissions(connection).await } else { None } };
         let (loaded, (selected, clock, server), stored, evidence, permissions) =
@@ -127,7 +129,7 @@ fn read<'a>(core: &'a Core, connection: &'a Arc<Connection>) -> BoxFuture<'a, Re
 
 /// Returns `None` if the server lacks the scripts, and `must_load` is not set.
 fn open<'a>(
-    core: &'a Core,
+    state: &'a NodeState,
     config: &'a RedisConfig,
     connection: &'a Arc<Connection>,
     facts: &'a Facts,
@@ -148,7 +150,7 @@ fn open<'a>(
             };
             Some((
                 known.clone(),
-                preflight::read_ahead(core, config, connection, server, known.clone()).await,
+                preflight::read_ahead(state, config, connection, server, known.clone()).await,
             ))
         };
         // These may fail. `keep_signed`, the probe and the examination then ask again.
@@ -157,9 +159,9 @@ fn open<'a>(
             probe(connection, facts, &bundle.hashes),
             preview,
         );
-        let (sent, again) = (core.env.now(), connection.command("INFO", vec!["server".into()]));
+        let (sent, again) = (state.env.now(), connection.command("INFO", vec!["server".into()]));
         let (clock, hashes, (_, identity, preview), again) =
-            join4(read_clock(core, connection), scripts, calls, again).await;
+            join4(read_clock(state, connection), scripts, calls, again).await;
         // A proxy may have led the connection to another server meanwhile, which must not get or run these scripts.
         if !reply::text(&again?).is_some_and(|info| server.is_described_by(info)) {
             let detail = "another server took over while the connection was being set up";
@@ -198,10 +200,10 @@ async fn probe(connection: &Arc<Connection>, facts: &Facts, hashes: &Hashes) -> 
     if facts.marker == Marker::Unguarded {
         return Some(facts.server.identity());
     }
-    let look = connection.call_numbered(marker::look_call(hashes));
-    let (looked, roster) = join(look, roster::read(connection)).await;
-    let Outcome::Replied(looked) = looked else { return None };
-    let ScriptReply::Returned(returned) = ScriptReply::of_one(&looked) else { return None };
+    let look = connection.call_numbered(marker::probe_call(hashes));
+    let (probed, roster) = join(look, roster::read(connection)).await;
+    let Outcome::Replied(probed) = probed else { return None };
+    let ScriptReply::Returned(returned) = ScriptReply::of_one(&probed) else { return None };
     Some(Identity {
         ceiling: returned.counter_bound().ok()?,
         roster: roster.ok()?,

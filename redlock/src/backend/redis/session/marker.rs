@@ -70,8 +70,8 @@ pub(crate) async fn read_text(connection: &Arc<Connection>) -> Result<String, Fa
 }
 
 /// The call that compares the marker and reads the counter bound.
-pub(crate) fn look_call(hashes: &Hashes) -> ScriptCall {
-    ScriptCall::new(hashes.of(Script::Look), [keys::MARKER, keys::TOP])
+pub(crate) fn probe_call(hashes: &Hashes) -> ScriptCall {
+    ScriptCall::new(hashes.of(Script::Probe), [keys::MARKER, keys::TOP])
 }
 
 /// The call that changes the marker.

@@ -17,7 +17,7 @@ use super::aof::{REPAIR_LIMIT, judge_restart, read_replay, read_settings};
 use super::marker::Marker;
 use super::script_loading::hash_of;
 use super::server_reads::read_clock;
-use super::state::{Core, Session};
+use super::state::{NodeState, Session};
 use crate::backend::common::failure::Failure;
 use crate::backend::redis::codec::failure::not_redis;
 use crate::backend::redis::codec::reply;
@@ -67,13 +67,13 @@ pub(crate) async fn permissions(connection: &Connection) -> Option<Checked> {
 
 /// Takes the readings of a [`Preview`]. All commands are sent at the first poll.
 pub(crate) async fn read_ahead(
-    core: &Core,
+    state: &NodeState,
     config: &RedisConfig,
     connection: &Arc<Connection>,
     server: &Server,
     permissions: Checked,
 ) -> Option<Readings> {
-    read(core, config, connection, server, &CheckResult::ScriptReply(permissions)).await.ok()
+    read(state, config, connection, server, &CheckResult::ScriptReply(permissions)).await.ok()
 }
 
 /// A server's description of itself, as far as the ACL permits reading it.
@@ -83,9 +83,9 @@ pub(crate) struct Readings {
     /// In the order of [`SETTINGS`].
     settings: [Result<String, Unread>; SETTINGS.len()],
     /// Whether it starts from a log whose end is missing (`aof-load-truncated`).
-    loads_truncated_log: bool,
+    loads_truncated_aof: bool,
     /// Whether it cuts a damaged end from its log when it starts.
-    repairs_log: bool,
+    repairs_aof: bool,
     /// The error reply with which it refuses every write, if it does.
     refusal: Option<String>,
     /// The permissions that the scripts need and the ACL denies.
@@ -99,11 +99,14 @@ pub(crate) struct Readings {
 }
 
 /// Reads whatever the session's [`Preview`] lacks.
-async fn complete_preview(core: &Core, session: &Session) -> Result<(Vec<ClockReading>, Readings), Failure> {
+async fn complete_preview(
+    state: &NodeState,
+    session: &Session,
+) -> Result<(Vec<ClockReading>, Readings), Failure> {
     let Session { config, connection, server, .. } = session;
-    let clock = || read_clock(core, connection);
+    let clock = || read_clock(state, connection);
     let is_recent =
-        |preview: &Preview| core.env.now().saturating_since(preview.clocks[1].taken) < MAX_PREVIEW_AGE;
+        |preview: &Preview| state.env.now().saturating_since(preview.clocks[1].taken) < MAX_PREVIEW_AGE;
     let preview = lock(&session.preview).take().filter(is_recent);
     let ([first, second], permissions) = match preview {
         // One slow round trip must not make a server look slow, and two have no median.
@@ -115,37 +118,37 @@ async fn complete_preview(core: &Core, session: &Session) -> Result<(Vec<ClockRe
             let check = check::check(
                 connection,
                 server,
-                permissions::main_key(&core.config),
+                permissions::main_key(&state.config),
                 optional_commands().into(),
             );
             let (first, permissions) = join(clock(), check).await;
             ([first?, clock().await?], permissions?)
         }
     };
-    let (third, readings) = join(clock(), read(core, config, connection, server, &permissions)).await;
+    let (third, readings) = join(clock(), read(state, config, connection, server, &permissions)).await;
     Ok((vec![first, second, third?], readings?))
 }
 
-pub(crate) async fn examine(core: &Core, session: &Session) -> Result<Examination, Failure> {
-    let (clocks, readings) = complete_preview(core, session).await?;
+pub(crate) async fn examine(state: &NodeState, session: &Session) -> Result<Examination, Failure> {
+    let (clocks, readings) = complete_preview(state, session).await?;
     let client = Client {
-        user: core.config.access.login.username.as_deref().unwrap_or("default"),
+        user: state.config.access.login.username.as_deref().unwrap_or("default"),
         host: &session.config.host,
-        has_tls: core.config.has_tls(),
-        has_password: core.config.access.login.password.is_some(),
-        has_guard: core.config.restart_guard,
-        trusts_aof: core.config.trust_aof || core.config.expects_config_get,
+        has_tls: state.config.has_tls(),
+        has_password: state.config.access.login.password.is_some(),
+        has_guard: state.config.restart_guard,
+        trusts_aof: state.config.trust_aof || state.config.expects_config_get,
     };
     let mut examination = Examination::new(judge::judge(&readings, &client));
     if let Some(field) = session.server.missing_id() {
         examination.findings.extend(judge::without_id(field, &readings.info));
     }
     if client.trusts_aof && examination.findings.iter().any(|kind| matches!(kind, FindingKind::Durable)) {
-        examination.findings.extend(pending_quarantine(core, session).await?);
+        examination.findings.extend(pending_quarantine(state, session).await?);
     }
     examination.aof = Some(aof::setup(&readings, client.user));
     examination.processes.extend(session.server.process());
-    examination.expiring = core.dialer.expiring_certificates();
+    examination.expiring = state.dialer.expiring_certificates();
     examination.host = Some(session.config.host.clone());
     examination.eviction_policy = judge::eviction_policy(&readings.info).map(str::to_owned);
     examination.clock = clocks.iter().copied().min_by_key(ClockReading::error);
@@ -154,19 +157,19 @@ pub(crate) async fn examine(core: &Core, session: &Session) -> Result<Examinatio
 }
 
 /// Whether the ACL certainly forbids this command. The test leaves no entry in the `ACL LOG`.
-pub(crate) async fn is_denied(core: &Core, session: &Session, command: Vec<Value>) -> bool {
-    let key = permissions::main_key(&core.config);
+pub(crate) async fn is_denied(state: &NodeState, session: &Session, command: Vec<Value>) -> bool {
+    let key = permissions::main_key(&state.config);
     let checked = check::check(&session.connection, &session.server, key, vec![command]).await;
     checked.is_ok_and(|checked| checked.may() == Some(&[check::May::No]))
 }
 
 /// The cause for which `trustAof` distrusts a restarted server. The new marker of a quarantine replaces the evidence.
-async fn pending_quarantine(core: &Core, session: &Session) -> Result<Option<FindingKind>, Failure> {
+async fn pending_quarantine(state: &NodeState, session: &Session) -> Result<Option<FindingKind>, Failure> {
     let Session { connection, server, marker, .. } = session;
     match marker {
         Marker::Unmarked { earlier: Some(text), .. } if text.process != server.run_id => {
             let (settings, replay) = join(read_settings(connection), read_replay(connection)).await;
-            let verdict = judge_restart(core, server, text, settings?.mode(server), replay?);
+            let verdict = judge_restart(state, server, text, settings?.mode(server), replay?);
             let is_pending = super::marker::read(connection, server).await? == *marker;
             Ok(aof::distrust(verdict).filter(|_| is_pending))
         }
@@ -176,30 +179,32 @@ async fn pending_quarantine(core: &Core, session: &Session) -> Result<Option<Fin
 
 /// Reads everything at once. `permissions` are those for [`optional_commands`].
 fn read<'a>(
-    core: &'a Core,
+    state: &'a NodeState,
     config: &'a RedisConfig,
     connection: &'a Arc<Connection>,
     server: &'a Server,
     permissions: &'a CheckResult,
 ) -> BoxFuture<'a, Result<Readings, Failure>> {
     Box::pin(async move {
-        let needed = permissions::needed(&core.config);
+        let needed = permissions::needed(&state.config);
         // A further command shows whether waiters are notified.
         let tracking = vec!["CLIENT".into(), "TRACKING".into(), "ON".into()];
         let commands = needed.iter().map(|need| need.words.clone()).chain([tracking]);
         let checked =
-            check::check(connection, server, permissions::main_key(&core.config), commands.collect());
+            check::check(connection, server, permissions::main_key(&state.config), commands.collect());
 
-        let may = |index: usize, right: &str| permissions::may_ask(&core.config, permissions, index, right);
+        let may = |index: usize, permission: &str| {
+            permissions::may_send(&state.config, permissions, index, permission)
+        };
         let (may_read, may_look_up) = (may(0, permissions::CONFIG_GET), may(1, permissions::ACL_GETUSER));
         let settings = join_all(SETTINGS.map(|name| setting(connection, name, may_read.clone())));
         let pauses = setting(connection, "no-appendfsync-on-rewrite", may_read.clone());
         let truncated = setting(connection, "aof-load-truncated", may_read.clone());
         let repair_limit = setting(connection, REPAIR_LIMIT, may_read.clone());
-        let asks_for_default = judge::asks_for_default_user(
+        let asks_for_default = judge::must_examine_default_user(
             &config.host,
-            core.config.access.login.username.as_deref(),
-            core.config.access.login.password.is_some(),
+            state.config.access.login.username.as_deref(),
+            state.config.access.login.password.is_some(),
         );
         let replays_as_default = aof::replays_as_default_user(&server.compatible);
         let user = async {
@@ -214,13 +219,13 @@ fn read<'a>(
         let info = info?;
         let info = reply::text(&info).ok_or_else(|| not_redis("its reply to INFO is not text"))?.to_owned();
         // The server may have become a replica since it was last judged.
-        Server::judge(&info, &info)?;
+        Server::from_info(&info, &info)?;
         let checked = checked?;
         let may_replay =
             user.as_ref().filter(|_| replays_as_default).and_then(|user| user.as_ref().ok()?.may_replay);
         let open = user.filter(|_| asks_for_default).map(|user| user.map(|user| user.is_open));
-        let loads_truncated_log = truncated.as_deref() == Ok("yes");
-        let repairs_log = repair_limit.is_ok_and(|bytes| bytes != "0");
+        let loads_truncated_aof = truncated.as_deref() == Ok("yes");
+        let repairs_aof = repair_limit.is_ok_and(|bytes| bytes != "0");
         // With this setting nothing is synced while the server writes a snapshot or rewrites its log.
         if let (Some(Ok(fsync)), Ok("yes")) = (settings.first_mut(), pauses.as_deref())
             && fsync == "always"
@@ -237,8 +242,8 @@ fn read<'a>(
         Ok(Readings {
             info,
             settings,
-            loads_truncated_log,
-            repairs_log,
+            loads_truncated_aof,
+            repairs_aof,
             refusal,
             missing,
             must_poll,
@@ -254,7 +259,7 @@ async fn setting(
     may: Result<(), Unread>,
 ) -> Result<String, Unread> {
     may?;
-    let frame = ask(connection, "CONFIG", vec!["GET".into(), name.into()]).await?;
+    let frame = query(connection, "CONFIG", vec!["GET".into(), name.into()]).await?;
     judge::setting(reply::texts(&frame).as_deref(), name)
 }
 
@@ -266,7 +271,7 @@ struct DefaultUser {
 
 async fn default_user(connection: &Arc<Connection>, may: Result<(), Unread>) -> Result<DefaultUser, Unread> {
     may?;
-    let frame = ask(connection, "ACL", vec!["GETUSER".into(), "default".into()]).await?;
+    let frame = query(connection, "ACL", vec!["GETUSER".into(), "default".into()]).await?;
     // The reply contains hashes of passwords. Only the flags and permissions are read.
     let Resp3Frame::Array { data, .. } = &frame else { return Err(Unread::new("no list of flags")) };
     let value = |name| data.get(data.iter().position(|item| reply::text(item) == Some(name))? + 1);
@@ -279,7 +284,7 @@ async fn default_user(connection: &Arc<Connection>, may: Result<(), Unread>) -> 
     })
 }
 
-async fn ask(
+async fn query(
     connection: &Arc<Connection>,
     name: &'static str,
     arguments: Vec<Value>,

@@ -9,7 +9,7 @@ use fred::bytes_utils::Str;
 use futures::future::{BoxFuture, join};
 
 use super::marker::Marker;
-use super::state::Core;
+use super::state::NodeState;
 use super::{aof, preflight};
 use crate::backend::common::failure::Failure;
 use crate::backend::redis::codec::failure::not_redis;
@@ -33,9 +33,10 @@ pub(crate) struct Bundle {
 }
 
 impl Bundle {
-    pub(crate) fn new(core: &Core, server: &Server, marker: &Marker) -> Self {
-        let render =
-            |script: Script| server.bind(script.render(&server.run_id, Guard::of(marker), &core.protections));
+    pub(crate) fn new(state: &NodeState, server: &Server, marker: &Marker) -> Self {
+        let render = |script: Script| {
+            server.bind(script.render(&server.run_id, Guard::of(marker), &state.protections))
+        };
         let (operations, others) =
             (Script::ALL.map(render), [aof::script(server), preflight::SCRIPT.to_owned()]);
         let hashes = operations.each_ref().map(|text| hash_of(text));
@@ -46,7 +47,7 @@ impl Bundle {
             receipt.extend([" ", hash]);
         }
         receipt.push('\n');
-        let is_guarded = core.config.restart_guard;
+        let is_guarded = state.config.restart_guard;
         Self {
             receipt: hash_of(&receipt),
             texts: [ECHO.to_owned()].into_iter().chain(operations).chain(others).chain([receipt]).collect(),
@@ -106,7 +107,7 @@ pub(crate) fn load(connection: &Arc<Connection>, text: String) -> BoxFuture<'_, 
         let text = Str::from(text);
         let reply = connection.command("SCRIPT", vec!["LOAD".into(), text.clone().into()]).await;
         let refusal = reply.as_ref().err().filter(|failure| failure.kind == NodeErrorKind::ReadOnly);
-        connection.note_script(refusal.cloned());
+        connection.set_script_refusal(refusal.cloned());
         if refusal.is_some() {
             return Ok(hash_of(&text));
         }

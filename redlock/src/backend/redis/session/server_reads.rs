@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures::future::{BoxFuture, join};
 
-use super::state::Core;
+use super::state::NodeState;
 use crate::backend::common::failure::Failure;
 use crate::backend::redis::codec::failure::not_redis;
 use crate::backend::redis::codec::reply;
@@ -14,20 +14,20 @@ use crate::node::ClockReading;
 
 /// Reads the server's clock, however many requests wait.
 pub(crate) fn read_clock<'a>(
-    core: &'a Core,
+    state: &'a NodeState,
     connection: &'a Connection,
 ) -> BoxFuture<'a, Result<ClockReading, Failure>> {
     Box::pin(async move {
-        let sent = core.env.now();
+        let sent = state.env.now();
         let frame = connection.call_unbounded("TIME", Vec::new()).await.of_command("TIME", false)?;
         let micros = reply::time(&frame).ok_or_else(|| not_redis("its reply to TIME is malformed"))?;
-        core.sample(micros, sent);
-        Ok(ClockReading::new(micros, sent, core.env.now()))
+        state.sample(micros, sent);
+        Ok(ClockReading::new(micros, sent, state.env.now()))
     })
 }
 
 /// Reads who the server is, and whether it can be a node.
-pub(crate) fn judge(connection: &Arc<Connection>) -> BoxFuture<'_, Result<Server, Failure>> {
+pub(crate) fn read_server(connection: &Arc<Connection>) -> BoxFuture<'_, Result<Server, Failure>> {
     Box::pin(async move {
         let (server, replication) = join(
             connection.command("INFO", vec!["server".into()]),
@@ -36,6 +36,6 @@ pub(crate) fn judge(connection: &Arc<Connection>) -> BoxFuture<'_, Result<Server
         .await;
         let (server, replication) = (server?, replication?);
         let text = |frame| reply::text(frame).ok_or_else(|| not_redis("its reply to INFO is not text"));
-        Server::judge(text(&server)?, text(&replication)?)
+        Server::from_info(text(&server)?, text(&replication)?)
     })
 }

@@ -14,7 +14,7 @@ use crate::backend::redis::codec::server_info::Server;
 use crate::backend::redis::config::RedisConfig;
 use crate::backend::redis::sentinel;
 use crate::backend::redis::transport::connection::Connection;
-use crate::backend::redis::transport::topology_query::Queries;
+use crate::backend::redis::transport::topology_query::TopologyQueries;
 use crate::env::{Env, lock};
 use crate::id::{Incarnation, Instant};
 use crate::node::Identity;
@@ -24,24 +24,24 @@ use crate::protocol::safety::aof::AofMode;
 use crate::telemetry;
 
 /// The state that the node and its task share.
-pub(crate) struct Core {
+pub(crate) struct NodeState {
     pub(crate) config: RedisConfig,
     pub(crate) dialer: Arc<Dialer>,
-    pub(crate) queries: Queries,
+    pub(crate) queries: TopologyQueries,
     pub(crate) failover: sentinel::FailoverState,
     pub(crate) protections: Protections,
     pub(crate) env: Arc<dyn Env>,
     pub(crate) clock: Mutex<NodeClock>,
     /// The time at which the server's identity was last read.
-    pub(crate) judged: Mutex<Instant>,
+    pub(crate) identified_at: Mutex<Instant>,
     /// The next set-up waits for its scripts for this many connect timeouts.
-    pub(crate) patience: AtomicU32,
+    pub(crate) load_timeout_factor: AtomicU32,
     pub(crate) ttls: Ttls,
     /// No set-up has succeeded yet.
     pub(crate) is_new: AtomicBool,
     /// The latest attempt to connect has failed.
     pub(crate) has_failed: AtomicBool,
-    pub(crate) state: Connectivity<Session>,
+    pub(crate) connectivity: Connectivity<Session>,
     pub(crate) telemetry: telemetry::Link,
 }
 
@@ -70,7 +70,7 @@ impl Session {
     }
 }
 
-impl Core {
+impl NodeState {
     /// Takes the server's clock out of a reply.
     pub(crate) fn sample(&self, micros: u64, sent: Instant) {
         let received = self.env.now();
@@ -78,13 +78,13 @@ impl Core {
     }
 
     /// The time since the server's identity was last read.
-    pub(crate) fn last_judged(&self) -> Duration {
-        let judged = *lock(&self.judged);
-        self.env.now().saturating_since(judged)
+    pub(crate) fn since_identified(&self) -> Duration {
+        let identified_at = *lock(&self.identified_at);
+        self.env.now().saturating_since(identified_at)
     }
 
     /// Records that the server's identity was read now.
-    pub(crate) fn note_judged(&self) {
-        *lock(&self.judged) = self.env.now();
+    pub(crate) fn record_identified(&self) {
+        *lock(&self.identified_at) = self.env.now();
     }
 }

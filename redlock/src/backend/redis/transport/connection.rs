@@ -32,7 +32,7 @@ use tokio::sync::{Notify, oneshot};
 use crate::backend::common::dial::{Dialer, Stream};
 use crate::backend::common::failure::Failure;
 use crate::backend::common::reconnect::{Control, ControlRequest};
-use crate::backend::redis::codec::failure::{closed_early, is_for, refused_command};
+use crate::backend::redis::codec::failure::{closed_early, has_reason, refused_command};
 use crate::backend::redis::codec::operation::Operation;
 use crate::backend::redis::codec::reply::{self, ScriptReply};
 use crate::backend::redis::codec::script_call::ScriptCall;
@@ -159,7 +159,7 @@ impl Connection {
 
     /// Sends a command at the first poll, behind all earlier requests.
     pub(crate) async fn call(&self, command: &'static str, arguments: Vec<Value>) -> Outcome {
-        if let Err(why) = self.output_with_room() {
+        if let Err(why) = self.output_with_capacity() {
             return Outcome::NotSent(why);
         }
         self.call_unbounded(command, arguments).await
@@ -190,7 +190,7 @@ impl Connection {
     /// Calls a script at the first poll, and returns its reply without the call id.
     pub(crate) fn call_numbered(&self, call: ScriptCall) -> BoxFuture<'_, Outcome> {
         Box::pin(async move {
-            if let Err(why) = self.output_with_room() {
+            if let Err(why) = self.output_with_capacity() {
                 return Outcome::NotSent(why);
             }
             self.exchange(move |output, now, awaited| output.send_script(now, &call, self.base(), awaited))
@@ -241,7 +241,7 @@ impl Connection {
     /// Sends an operation behind all earlier requests, alone or in a batch.
     pub(crate) fn request(&self, request: Request<'_>, give_up_at: Option<Instant>, callback: Callback) {
         let now = self.env.now();
-        let mut output = match self.output_with_room() {
+        let mut output = match self.output_with_capacity() {
             Ok(output) => output,
             Err(why) => return callback.call(Outcome::NotSent(why)),
         };
@@ -264,7 +264,7 @@ impl Connection {
     }
 
     /// As [`open_output`](Self::open_output), but also fails if too many requests wait.
-    fn output_with_room(&self) -> Result<MutexGuard<'_, Output>, Failure> {
+    fn output_with_capacity(&self) -> Result<MutexGuard<'_, Output>, Failure> {
         let output = self.open_output()?;
         if output.queue.is_full() {
             let detail = format!("{MAX_PENDING} requests are waiting for this node's replies already");
@@ -286,11 +286,13 @@ impl Connection {
     /// Sets the connection up again, or closes it, if a reply requires that.
     fn handle(&self, reply: &ScriptReply) {
         match reply {
-            ScriptReply::Refused(text) if is_for(text, "NOSCRIPT") => self.on_missing_script(),
+            ScriptReply::Refused(text) if has_reason(text, "NOSCRIPT") => self.on_missing_script(),
             // The server has become a replica.
-            ScriptReply::Refused(text) if is_for(text, "READONLY") => self.control.ask(ControlRequest::SetUp),
+            ScriptReply::Refused(text) if has_reason(text, "READONLY") => {
+                self.control.ask(ControlRequest::SetUp)
+            }
             // A proxy had hidden that this is a Cluster.
-            ScriptReply::Refused(text) if is_for(text, "CROSSSLOT") => {
+            ScriptReply::Refused(text) if has_reason(text, "CROSSSLOT") => {
                 self.is_sharded.store(true, Ordering::Release);
                 self.allow_batches(false);
             }
@@ -344,7 +346,7 @@ impl Connection {
         }
     }
 
-    pub(crate) fn is_waited_for(&self) -> bool {
+    pub(crate) fn has_pending(&self) -> bool {
         !lock(&self.output).queue.is_empty()
     }
 
@@ -354,12 +356,12 @@ impl Connection {
     }
 
     /// Why the server takes no scripts, if it does not: its memory is full.
-    pub(crate) fn refuses_scripts(&self) -> Option<Failure> {
+    pub(crate) fn script_refusal(&self) -> Option<Failure> {
         lock(&self.script_refusal).clone()
     }
 
     /// Records the result of loading a script.
-    pub(crate) fn note_script(&self, refusal: Option<Failure>) {
+    pub(crate) fn set_script_refusal(&self, refusal: Option<Failure>) {
         *lock(&self.script_refusal) = refusal;
     }
 

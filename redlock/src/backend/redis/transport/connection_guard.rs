@@ -18,12 +18,12 @@ use crate::id::Instant;
 use crate::node::NodeErrorKind;
 
 /// Closes the connection when it is dropped.
-pub(crate) struct Opened {
+pub(crate) struct ConnectionGuard {
     pub(crate) connection: Arc<Connection>,
     _reader: Task,
 }
 
-impl Opened {
+impl ConnectionGuard {
     pub(crate) fn start(
         dialer: &Dialer,
         connection: Arc<Connection>,
@@ -103,7 +103,7 @@ impl Opened {
     }
 }
 
-impl Drop for Opened {
+impl Drop for ConnectionGuard {
     fn drop(&mut self) {
         self.connection.close(Failure::new(NodeErrorKind::Disconnected, "the node was dropped"));
     }

@@ -43,7 +43,7 @@ pub(crate) struct Client {
 }
 
 /// fred's task for a connection. Dropping this closes it, whatever is in its queue.
-pub(crate) struct Running {
+pub(crate) struct ClientGuard {
     pub(crate) client: Arc<Client>,
     task: ConnectHandle,
     errors: broadcast::Receiver<(fred::error::Error, Option<Address>)>,
@@ -51,7 +51,7 @@ pub(crate) struct Running {
     pub(crate) valid_for: Option<Duration>,
 }
 
-impl Running {
+impl ClientGuard {
     /// Connects to `peer` and logs in, with the current certificates and credentials.
     pub(crate) async fn connect(
         config: &RedisConfig,
@@ -135,7 +135,7 @@ impl Running {
     }
 }
 
-impl Drop for Running {
+impl Drop for ClientGuard {
     fn drop(&mut self) {
         self.client.close(Failure::new(NodeErrorKind::Disconnected, "the node was dropped"));
         self.task.abort();
@@ -186,7 +186,7 @@ impl Client {
                 Either::Left((Ok(_), _)) if self.closed.get().is_some() => String::new(),
                 Either::Left((Ok(frame), _)) => {
                     self.replied.fetch_max(number, Ordering::AcqRel);
-                    if reply::error(&frame).is_some_and(|text| failure::is_for(&text, "NOAUTH")) {
+                    if reply::error(&frame).is_some_and(|text| failure::has_reason(&text, "NOAUTH")) {
                         // The next connection logs in again.
                         self.control.ask(ControlRequest::Close);
                     }
@@ -270,7 +270,7 @@ fn fred_client(client: Config, connect_timeout: Duration) -> FredClient {
         PerformanceConfig { default_command_timeout: Duration::ZERO, ..PerformanceConfig::default() };
 
     // Without a policy, fred's task ends with its connection, and warns of each queued command. With this one it fails
-    // them quietly, and sleeps for 49 days. `Running` aborts it long before.
+    // them quietly, and sleeps for 49 days. `ClientGuard` aborts it long before.
     let never = ReconnectPolicy::new_constant(1, u32::MAX);
     FredClient::new(client, Some(performance), Some(connection), Some(never))
 }

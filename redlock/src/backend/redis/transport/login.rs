@@ -7,12 +7,12 @@ use fred::interfaces::Resp3Frame;
 use fred::types::Value;
 use futures::future::BoxFuture;
 
-use super::connection_guard::Opened;
+use super::connection_guard::ConnectionGuard;
 use crate::backend::common::credentials::Credentials;
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::task::sleep;
-use crate::backend::redis::codec::failure::{NO_PASSWORD, is_for};
+use crate::backend::redis::codec::failure::{NO_PASSWORD, has_reason};
 use crate::backend::redis::config::RedisConfig;
 use crate::node::NodeErrorKind;
 use crate::telemetry::events;
@@ -82,7 +82,7 @@ async fn log_in_again<F: Future<Output = Result<Resp3Frame, Failure>> + Send>(
     let Some(credentials) = credentials(dialer, config).await? else { return Ok(None) };
     // Redis from 7.2 may omit its reply to a refused AUTH on a busy connection, which then has to close. So a new
     // connection tries the token first.
-    let trial = Opened::open(dialer, config, Some(&credentials)).await.map(drop);
+    let trial = ConnectionGuard::open(dialer, config, Some(&credentials)).await.map(drop);
 
     // A server at its limit of connections allows no trial, and the open connection must not expire for that.
     if let Err(failure) = trial
@@ -98,5 +98,5 @@ async fn log_in_again<F: Future<Output = Result<Resp3Frame, Failure>> + Send>(
 /// A full server closes a new connection at once, even before the TLS handshake. So its error may be lost.
 fn may_be_full(failure: &Failure) -> bool {
     matches!(failure.kind, NodeErrorKind::Unreachable | NodeErrorKind::Tls)
-        || is_for(&failure.detail, "max number of clients")
+        || has_reason(&failure.detail, "max number of clients")
 }

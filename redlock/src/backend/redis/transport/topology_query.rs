@@ -9,8 +9,8 @@ use fred::types::{RespVersion, Value};
 use futures::future::{BoxFuture, join};
 
 use super::connection::Peer;
-use super::connection_guard::Opened;
-use super::fred_client::Running;
+use super::connection_guard::ConnectionGuard;
+use super::fred_client::ClientGuard;
 use super::login;
 use crate::backend::common::credentials::Credentials;
 use crate::backend::common::dial::Dialer;
@@ -26,25 +26,25 @@ const MAX_LOGINS: usize = 64;
 /// fred logs the reply to a refused login, which may repeat the password. So a login is first tried on our own
 /// connection, unless the latest query to that server has succeeded with it.
 #[derive(Default)]
-pub(crate) struct Queries {
+pub(crate) struct TopologyQueries {
     /// The logins of those queries, oldest first.
     accepted: Mutex<VecDeque<(SocketAddr, Credentials)>>,
 }
 
-impl Queries {
+impl TopologyQueries {
     /// Connects, logs in, sends the command and closes. An error reply is a failure.
-    pub(crate) async fn ask(
+    pub(crate) async fn send(
         &self,
         config: &RedisConfig,
         dialer: &Dialer,
         name: &'static str,
         arguments: Vec<Value>,
     ) -> Result<Resp3Frame, Failure> {
-        Ok(self.ask_after(config, dialer, name, None, arguments).await?.1)
+        Ok(self.send_after(config, dialer, name, None, arguments).await?.1)
     }
 
-    /// As [`ask`](Self::ask), after the same command with the arguments `optional`, whose failure is ignored.
-    pub(crate) fn ask_after<'a>(
+    /// As [`send`](Self::send), after the same command with the arguments `optional`, whose failure is ignored.
+    pub(crate) fn send_after<'a>(
         &'a self,
         config: &'a RedisConfig,
         dialer: &'a Dialer,
@@ -59,18 +59,19 @@ impl Queries {
             // With several addresses, fred would never get past one that drops packets.
             let address = match (&credentials, &addresses[..]) {
                 (None, _) if dialer.access.likely_scheme.is_some() => {
-                    Opened::connect(dialer, &server, addresses, None).await?.1
+                    ConnectionGuard::connect(dialer, &server, addresses, None).await?.1
                 }
                 (None, &[only]) => only,
                 (None, _) => dialer.open_tcp(addresses).await?.1,
                 (Some(credentials), &[only]) if self.take_login(only, credentials) => only,
                 (Some(credentials), _) => {
-                    Opened::connect(dialer, &server, addresses, Some(credentials)).await?.1
+                    ConnectionGuard::connect(dialer, &server, addresses, Some(credentials)).await?.1
                 }
             };
             let peer = Peer::Tcp(address);
             let running =
-                Running::connect_as(config, dialer, &peer, RespVersion::RESP2, credentials.clone()).await?;
+                ClientGuard::connect_as(config, dialer, &peer, RespVersion::RESP2, credentials.clone())
+                    .await?;
             let send = |arguments| dialer.step(name, running.client.command(name, arguments));
             let (first, reply) = join(async { send(optional?).await.ok() }, send(arguments)).await;
             let reply = (first, reply?);

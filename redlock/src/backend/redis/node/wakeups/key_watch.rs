@@ -6,11 +6,11 @@ use std::time::Duration;
 use fred::interfaces::Resp3Frame;
 use futures::future::{Either, select};
 
-use super::{User, cannot_tell};
+use super::{User, watch_error};
 use crate::backend::common::failure::Failure;
 use crate::backend::common::reconnect::ControlRequest;
 use crate::backend::common::watchers::Watcher;
-use crate::backend::redis::codec::failure::{is_for, refused_by_server};
+use crate::backend::redis::codec::failure::{has_reason, refused_by_server};
 use crate::backend::redis::codec::reply;
 use crate::backend::redis::config::acl;
 use crate::backend::redis::transport::connection::Outcome;
@@ -20,10 +20,10 @@ use crate::node::{NodeError, NodeErrorKind};
 
 /// A watched key is read at least this often, or up to half as much later. This finds what no notification
 /// tells: a late expiry, a `FLUSHALL`, and the like.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// A waiter may read its key this often at once, and then once in each interval.
-const LOOKS_AT_ONCE: u32 = 10;
-const LOOK_SPACING: Duration = Duration::from_millis(20);
+const MAX_BURST_READS: u32 = 10;
+const READ_SPACING: Duration = Duration::from_millis(20);
 
 /// The known state of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,81 +49,81 @@ impl KeyState {
 
 /// Limits the rate of reads in the long run.
 #[derive(Default)]
-struct Pace {
+struct RateLimiter {
     /// The reads have used up their share of time up to here.
     spent: Instant,
 }
 
-impl Pace {
+impl RateLimiter {
     /// Counts a read, and returns when it may be made.
     fn take(&mut self, now: Instant) -> Instant {
-        let burst_start = now.saturating_sub(LOOK_SPACING * LOOKS_AT_ONCE);
-        self.spent = self.spent.max(burst_start).saturating_add(LOOK_SPACING);
+        let burst_start = now.saturating_sub(READ_SPACING * MAX_BURST_READS);
+        self.spent = self.spent.max(burst_start).saturating_add(READ_SPACING);
         self.spent
     }
 }
 
 /// Watches one key for one waiter.
-pub(super) struct Look {
+pub(super) struct KeyWatch {
     node: Arc<str>,
     key: Vec<u8>,
     client: Arc<Client>,
     watcher: Watcher<Vec<u8>, ()>,
-    pace: Pace,
+    rate_limiter: RateLimiter,
     user: User,
 }
 
-impl Look {
+impl KeyWatch {
     pub(super) fn new(node: Arc<str>, key: Vec<u8>, client: Arc<Client>, user: User) -> Self {
         let watcher = user.0.watchers.watch(key.clone());
-        Self { node, key, client, watcher, pace: Pace::default(), user }
+        Self { node, key, client, watcher, rate_limiter: RateLimiter::default(), user }
     }
 
     /// Reads the key, which requests a notification of its next change.
-    pub(super) async fn once(&mut self) -> Result<KeyState, NodeError> {
+    pub(super) async fn read(&mut self) -> Result<KeyState, NodeError> {
         // This comes before the request is sent, so that later notifications are not mistaken for earlier
         // ones.
         self.watcher.skip_earlier();
-        let core = &self.user.0.core;
-        let session = core.state.now().session().cloned();
+        let node_state = &self.user.0.node_state;
+        let session = node_state.connectivity.now().session().cloned();
         let lost = || Failure::new(NodeErrorKind::Unreachable, "the connection for votes has ended");
-        let session = session.ok_or_else(|| cannot_tell(&self.node, &lost()))?;
-        let looked = std::pin::pin!(self.client.call_echo(&session.hashes.echo, &self.key));
-        let patience = core.config.access.connect_timeout;
-        let limit = core.env.sleep_until(core.env.now().saturating_add(patience));
-        let outcome = match select(looked, limit).await {
+        let session = session.ok_or_else(|| watch_error(&self.node, &lost()))?;
+        let reading = std::pin::pin!(self.client.call_echo(&session.hashes.echo, &self.key));
+        let timeout = node_state.config.access.connect_timeout;
+        let limit = node_state.env.sleep_until(node_state.env.now().saturating_add(timeout));
+        let outcome = match select(reading, limit).await {
             Either::Left((outcome, _)) => outcome,
             Either::Right(_) => {
                 self.client.control.ask(ControlRequest::Close);
-                return Err(cannot_tell(&self.node, &not_in_time(patience)));
+                return Err(watch_error(&self.node, &timed_out(timeout)));
             }
         };
         let frame = match outcome {
             Outcome::Replied(frame) => frame,
-            Outcome::NotSent(why) => return Err(cannot_tell(&self.node, &why)),
+            Outcome::NotSent(why) => return Err(watch_error(&self.node, &why)),
             Outcome::Lost(why) => {
-                return Err(cannot_tell(&self.node, &Failure::new(NodeErrorKind::Disconnected, why)));
+                return Err(watch_error(&self.node, &Failure::new(NodeErrorKind::Disconnected, why)));
             }
-            Outcome::GivenUp(waited) => return Err(cannot_tell(&self.node, &not_in_time(waited))),
+            Outcome::GivenUp(waited) => return Err(watch_error(&self.node, &timed_out(waited))),
         };
         if let Some(text) = reply::error(&frame) {
-            if is_for(&text, "NOSCRIPT") {
+            if has_reason(&text, "NOSCRIPT") {
                 session.connection.on_missing_script();
             }
-            let rights = || acl::rule(&core.config);
-            return Err(refused_by_server(&self.node, "watch", &text, rights));
+            let acl_rule = || acl::rule(&node_state.config);
+            return Err(refused_by_server(&self.node, "watch", &text, acl_rule));
         }
         KeyState::read(&frame).ok_or_else(|| {
             let why = Failure::new(NodeErrorKind::Protocol, "its reply to PTTL is not a number");
-            cannot_tell(&self.node, &why)
+            watch_error(&self.node, &why)
         })
     }
 
     /// Reads the key again, at a limited rate.
-    pub(super) async fn again(&mut self) -> Result<KeyState, NodeError> {
-        let env = &self.user.0.core.env;
-        env.sleep_until(self.pace.take(env.now())).await;
-        self.once().await
+    pub(super) async fn read_again(&mut self) -> Result<KeyState, NodeError> {
+        let env = &self.user.0.node_state.env;
+        env.sleep_until(self.rate_limiter.take(env.now())).await;
+        self.read().await
     }
 
     /// Completes at the next notification.
@@ -133,9 +133,9 @@ impl Look {
 
     /// Returns `true` on a notification, or `false` when the key has expired or a routine read is due.
     pub(super) async fn changed(&mut self, left: Option<Duration>) -> bool {
-        let env = Arc::clone(&self.user.0.core.env);
-        let half = u64::try_from(LOOK_EVERY.as_nanos() / 2).unwrap_or(u64::MAX);
-        let routine = LOOK_EVERY.saturating_add(Duration::from_nanos(env.jitter() % half));
+        let env = Arc::clone(&self.user.0.node_state.env);
+        let half = u64::try_from(POLL_INTERVAL.as_nanos() / 2).unwrap_or(u64::MAX);
+        let routine = POLL_INTERVAL.saturating_add(Duration::from_nanos(env.jitter() % half));
         // A millisecond later, so that it has expired.
         let expired = left.map_or(Duration::MAX, |left| left.saturating_add(Duration::from_millis(1)));
         let timer = env.sleep_until(env.now().saturating_add(expired.min(routine)));
@@ -143,8 +143,8 @@ impl Look {
     }
 }
 
-fn not_in_time(patience: Duration) -> Failure {
-    Failure::new(NodeErrorKind::Timeout, format!("no reply within {patience:?}"))
+fn timed_out(timeout: Duration) -> Failure {
+    Failure::new(NodeErrorKind::Timeout, format!("no reply within {timeout:?}"))
 }
 
 #[cfg(test)]
@@ -154,10 +154,13 @@ mod tests {
     #[test]
     fn inspections_are_rate_limited_after_a_burst() {
         let at = |millis: u64| Instant::from_nanos(1_000_000_000_000 + millis * 1_000_000);
-        let mut pace = Pace::default();
+        let mut rate_limiter = RateLimiter::default();
         for now in [0, 10_000] {
-            assert!((0..10).all(|_| pace.take(at(now)) <= at(now)));
-            assert_eq!([pace.take(at(now)), pace.take(at(now))], [at(now + 20), at(now + 40)]);
+            assert!((0..10).all(|_| rate_limiter.take(at(now)) <= at(now)));
+            assert_eq!(
+                [rate_limiter.take(at(now)), rate_limiter.take(at(now))],
+                [at(now + 20), at(now + 40)]
+            );
         }
     }
 

@@ -19,7 +19,7 @@ pub(super) fn setup(readings: &Readings, user: &str) -> AofSetup {
     let mut missing_settings: Vec<_> =
         needs.into_iter().filter_map(|(line, is_missing)| is_missing.then_some(line)).collect();
     // Trust works without this line, but is safer with it. A server that needs no other line gets a note instead.
-    if !missing_settings.is_empty() && (readings.loads_truncated_log || fsync.is_err()) {
+    if !missing_settings.is_empty() && (readings.loads_truncated_aof || fsync.is_err()) {
         missing_settings.push("aof-load-truncated no");
     }
     // The count of the last replay stays after the permissions were corrected.
@@ -45,7 +45,7 @@ pub(super) fn defect(readings: &Readings) -> Option<AofDefect> {
             remedy: "upgrade the server to Redis 6.2 or later",
         });
     }
-    readings.repairs_log.then_some(AofDefect {
+    readings.repairs_aof.then_some(AofDefect {
         cause: "it cuts a damaged end from its append only file (aof-load-corrupt-tail-max-size)",
         remedy: "set `aof-load-corrupt-tail-max-size 0` in its configuration file",
     })

@@ -13,7 +13,7 @@ use futures::future::BoxFuture;
 
 use super::judge::Unread;
 use crate::backend::common::failure::Failure;
-use crate::backend::redis::codec::failure::is_for;
+use crate::backend::redis::codec::failure::has_reason;
 use crate::backend::redis::codec::reply;
 use crate::backend::redis::codec::server_info::Server;
 use crate::backend::redis::session::script_loading::load_and_call;
@@ -60,7 +60,7 @@ impl CheckResult {
                     failure.about("it cannot run the lock's Lua scripts, which need TIME and cmsgpack");
                 Err(Failure::new(NodeErrorKind::Unsupported, failure.detail))
             }
-            _ if is_for(&failure.detail, "CLUSTERDOWN") => {
+            _ if has_reason(&failure.detail, "CLUSTERDOWN") => {
                 Ok(Self::ScriptReply(Checked { refusal: Some(failure.detail), may: None }))
             }
             _ => Ok(Self::Unread(super::judge::unread(&failure.detail))),
@@ -104,7 +104,7 @@ pub(super) fn check<'a>(
                 || CheckResult::Unread(Unread::new("its reply to a script is malformed")),
                 CheckResult::ScriptReply,
             )),
-            Err(failure) => match connection.refuses_scripts() {
+            Err(failure) => match connection.script_refusal() {
                 // Its memory is full: it does not even take the script.
                 Some(refusal) if failure.kind == NodeErrorKind::NotReady => {
                     Ok(CheckResult::ScriptReply(Checked { refusal: Some(refusal.detail), may: None }))

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::{Readings, SETTINGS, aof};
-use crate::backend::redis::codec::failure::{NEEDED_REPLICAS, is_for, refusing_setting, server_error};
+use crate::backend::redis::codec::failure::{NEEDED_REPLICAS, has_reason, refusing_setting, server_error};
 use crate::backend::redis::codec::server_info::{field, version};
 use crate::backend::redis::session::aof::dropped_commands;
 use crate::id::Readable;
@@ -47,7 +47,7 @@ pub(super) fn eviction_policy(info: &str) -> Option<&str> {
 /// Whether the default user must be examined. It does not matter on a server that only this machine can
 /// reach. A client that logs in as the default user without a password knows this already. One with a password
 /// does not: the server may accept any.
-pub(super) fn asks_for_default_user(host: &str, username: Option<&str>, has_password: bool) -> bool {
+pub(super) fn must_examine_default_user(host: &str, username: Option<&str>, has_password: bool) -> bool {
     match username {
         None | Some("default") => has_password,
         Some(_) => !is_this_machine(host),
@@ -64,7 +64,7 @@ pub(super) fn setting(reply: Option<&[&str]>, name: &str) -> Result<String, Unre
 
 pub(super) fn judge(readings: &Readings, client: &Client<'_>) -> Vec<FindingKind> {
     let mut judgement = Judgement { info: &readings.info, found: Vec::new(), unread: Vec::new() };
-    judgement.place();
+    judgement.topology();
     judgement.memory();
     judgement.writes(readings.refusal.as_deref());
     judgement.disk(readings, client);
@@ -98,7 +98,7 @@ struct Judgement<'a> {
 
 impl Judgement<'_> {
     /// Checks the server's version and topology.
-    fn place(&mut self) {
+    fn topology(&mut self) {
         if let Some(version) = version(self.info) {
             self.found.push(FindingKind::Version { version: version.to_owned() });
         }
@@ -119,9 +119,9 @@ impl Judgement<'_> {
 
     /// `refusal`: the error reply to a write.
     fn writes(&mut self, refusal: Option<&str>) {
-        match refusal
-            .filter(|text| server_error(text) == Some(NodeErrorKind::ReadOnly) || is_for(text, "CLUSTERDOWN"))
-        {
+        match refusal.filter(|text| {
+            server_error(text) == Some(NodeErrorKind::ReadOnly) || has_reason(text, "CLUSTERDOWN")
+        }) {
             Some(text) => {
                 let setting = refusing_setting(text).map(str::to_owned);
                 self.found.push(FindingKind::RefusesWrites { reason: text.to_owned(), setting });
@@ -205,7 +205,7 @@ impl Judgement<'_> {
                 ),
             });
         }
-        if readings.loads_truncated_log && self.found.iter().any(|kind| matches!(kind, FindingKind::Durable))
+        if readings.loads_truncated_aof && self.found.iter().any(|kind| matches!(kind, FindingKind::Durable))
         {
             self.found.push(FindingKind::Other {
                 severity: Severity::Note,

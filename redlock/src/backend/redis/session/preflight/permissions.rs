@@ -58,7 +58,7 @@ pub(super) fn needed(config: &RedisConfig) -> Vec<Need> {
 /// The `needed` permissions that the user lacks.
 pub(super) fn missing(needed: &[Need], checked: &CheckResult) -> Result<Vec<String>, Unread> {
     let may = match checked {
-        CheckResult::ScriptReply(_) => checked.may().ok_or_else(cannot_tell)?,
+        CheckResult::ScriptReply(_) => checked.may().ok_or_else(untestable)?,
         CheckResult::Lacks(command) => return Ok(vec![(*command).to_owned()]),
         CheckResult::Unread(why) => return Err(why.clone()),
     };
@@ -81,27 +81,29 @@ pub(super) fn missing(needed: &[Need], checked: &CheckResult) -> Result<Vec<Stri
 }
 
 /// Whether a command may be tried. A refused one would leave an entry in the server's `ACL LOG`. `index` is
-/// the place of its reply, and `right` how a rule spells it.
-pub(super) fn may_ask(
+/// the place of its reply, and `permission` how a rule spells it.
+pub(super) fn may_send(
     config: &RedisConfig,
     checked: &CheckResult,
     index: usize,
-    right: &str,
+    permission: &str,
 ) -> Result<(), Unread> {
     match checked.may().and_then(|may| may.get(index)) {
         Some(May::Yes | May::NoSuchCommand) => Ok(()),
         Some(May::No) => {
             let user = config.access.login.username.as_deref().unwrap_or("default");
-            Err(Unread::new(format!("user {user} lacks the permission ({right})")))
+            Err(Unread::new(format!("user {user} lacks the permission ({permission})")))
         }
-        None if acl::is_expected(right, config) || (right == CONFIG_GET && config.expects_config_get) => {
+        None if acl::is_expected(permission, config)
+            || (permission == CONFIG_GET && config.expects_config_get) =>
+        {
             Ok(())
         }
-        None => Err(cannot_tell()),
+        None => Err(untestable()),
     }
 }
 
-fn cannot_tell() -> Unread {
+fn untestable() -> Unread {
     Unread::new(
         "Redis 6 cannot test permissions, and would record a refusal in its ACL LOG; `redlock doctor --try` tries them",
     )
@@ -146,12 +148,14 @@ mod tests {
 
     #[test]
     fn possibly_denied_command_is_not_sent() {
-        let told = |may| CheckResult::ScriptReply(Checked { refusal: None, may });
-        let ask = |config: &RedisConfig, may| may_ask(config, &told(may), 0, CONFIG_GET).is_ok();
-        assert!(ask(&config(), Some(vec![May::Yes])) && ask(&config(), Some(vec![May::NoSuchCommand])));
-        assert!(!ask(&config(), Some(vec![May::No])) && !ask(&config(), None));
+        let checked = |may| CheckResult::ScriptReply(Checked { refusal: None, may });
+        let is_sent = |config: &RedisConfig, may| may_send(config, &checked(may), 0, CONFIG_GET).is_ok();
+        assert!(
+            is_sent(&config(), Some(vec![May::Yes])) && is_sent(&config(), Some(vec![May::NoSuchCommand]))
+        );
+        assert!(!is_sent(&config(), Some(vec![May::No])) && !is_sent(&config(), None));
         // The permission is unknown, but the documented ACL rule grants it.
-        assert!(ask(&config().trust_aof(true), None));
-        assert!(ask(&RedisConfig::new("h"), None));
+        assert!(is_sent(&config().trust_aof(true), None));
+        assert!(is_sent(&RedisConfig::new("h"), None));
     }
 }

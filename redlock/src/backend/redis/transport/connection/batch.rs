@@ -22,7 +22,7 @@ use crate::backend::redis::codec::packed::Packed;
 use crate::backend::redis::codec::scripts::{Hashes, Run, Script};
 
 /// The most operations in one call. The server does nothing else meanwhile.
-const MAX_SIZE: usize = 128;
+const MAX_OPERATIONS: usize = 128;
 
 /// Operations that are sent together.
 #[derive(Default)]
@@ -97,7 +97,7 @@ impl Batch {
     /// Whether another operation fits. Another hash means another marker, which needs a batch of its own.
     pub(super) fn accepts(&self, hashes: &Hashes) -> bool {
         let (ours, theirs): (&str, &str) = (&self.hash, hashes.of(Script::Batch));
-        self.size < MAX_SIZE && (std::ptr::eq(ours, theirs) || ours == theirs)
+        self.size < MAX_OPERATIONS && (std::ptr::eq(ours, theirs) || ours == theirs)
     }
 
     pub(super) fn add(&mut self, request: Request<'_>) {

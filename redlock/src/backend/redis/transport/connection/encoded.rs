@@ -84,7 +84,7 @@ mod tests {
     use std::sync::mpsc;
 
     use super::*;
-    use crate::backend::redis::codec::operation::{Count, Least, Terms};
+    use crate::backend::redis::codec::operation::{MinCounter, Terms, TokenSpan};
     use crate::backend::redis::codec::readers::Action;
     use crate::backend::redis::codec::scripts::{Hashes, Script};
     use crate::id::OwnerToken;
@@ -97,12 +97,12 @@ mod tests {
     fn operations((owner, ttl, deadline): (u8, u64, u64)) -> [Operation; 6] {
         let owner = OwnerToken::from_bytes([owner; OwnerToken::BYTES]);
         let terms = Terms { owner, ttl, deadline };
-        let count = |last| Some(Count { keep: 9, last, span: 1, description: None });
+        let count = |last| Some(TokenSpan { keep: 9, last, span: 1, description: None });
         [
             Operation::Acquire { terms, fence: count(1), queue: None },
             Operation::Acquire { terms, fence: count(2), queue: None },
             Operation::Extend { terms, fence: None, restore: false },
-            Operation::Raise { terms, fence: Least { keep: 9, to: 1, description: None } },
+            Operation::Raise { terms, fence: MinCounter { keep: 9, to: 1, description: None } },
             Operation::Shared {
                 action: Action::Acquire,
                 terms,
@@ -110,7 +110,7 @@ mod tests {
                 description: None,
                 ticket: None,
             },
-            Operation::Release { owner, tells_time: false },
+            Operation::Release { owner, returns_clock: false },
         ]
     }
 
@@ -141,21 +141,21 @@ mod tests {
         struct EncodesOnDrop(mpsc::Sender<Vec<u8>>);
         impl Drop for EncodesOnDrop {
             fn drop(&mut self) {
-                let tell = |encoded: &Encoded| self.0.send(encoded.main_key.clone()).unwrap();
+                let sender = |encoded: &Encoded| self.0.send(encoded.main_key.clone()).unwrap();
                 with_request("", "a", &Operation::Inspect, |request| {
-                    Encoded::with(request, Form::Alone, tell)
+                    Encoded::with(request, Form::Alone, sender)
                 });
             }
         }
         thread_local! {
             static GUARD: RefCell<Option<EncodesOnDrop>> = const { RefCell::new(None) };
         }
-        let (tell, told) = mpsc::channel();
+        let (sender, receiver) = mpsc::channel();
         std::thread::spawn(move || {
             // On Linux, the variable that was used first is dropped last.
-            GUARD.set(Some(EncodesOnDrop(tell.clone())));
-            drop(EncodesOnDrop(tell));
+            GUARD.set(Some(EncodesOnDrop(sender.clone())));
+            drop(EncodesOnDrop(sender));
         });
-        assert_eq!(told.iter().collect::<Vec<_>>(), [b"a", b"a"]);
+        assert_eq!(receiver.iter().collect::<Vec<_>>(), [b"a", b"a"]);
     }
 }

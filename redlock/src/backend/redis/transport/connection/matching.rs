@@ -200,9 +200,9 @@ mod tests {
                 Arrival::NeedsEcho => stream.push_back(send(&mut matcher, 0, Awaited::ErrorEcho, false)),
                 Arrival::Proven => {
                     let proven = std::iter::from_fn(|| matcher.take_proven());
-                    let asked = proven
+                    let requested = proven
                         .filter(|(sent, _)| matches!(sent.awaited, Awaited::Alone | Awaited::Command(_)));
-                    delivered.extend(asked.map(|(sent, reply)| {
+                    delivered.extend(requested.map(|(sent, reply)| {
                         let number = match &reply {
                             Resp3Frame::Number { data, .. } => data.unsigned_abs() - 1,
                             Resp3Frame::SimpleError { data, .. } => data.parse().unwrap(),

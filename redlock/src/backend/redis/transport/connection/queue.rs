@@ -23,7 +23,7 @@ use crate::id::Instant;
 pub(crate) const MAX_PENDING: usize = 8_192;
 
 /// The time for which more operations are expected after a batch of several.
-const BUSY_FOR: Duration = Duration::from_millis(20);
+const BUSY_WINDOW: Duration = Duration::from_millis(20);
 
 /// The way in which an operation is sent.
 #[derive(Debug, PartialEq, Eq)]
@@ -107,7 +107,7 @@ impl SendQueue {
         if !self.has_batches {
             return Route::Alone;
         }
-        if self.last_size > 1 && now.saturating_since(self.last_batch) < BUSY_FOR {
+        if self.last_size > 1 && now.saturating_since(self.last_batch) < BUSY_WINDOW {
             // The caller's other tasks are likely to add operations.
             return Route::Batch(Flush::ByCaller);
         }

@@ -17,15 +17,15 @@ use super::{Connection, Outcome, resp};
 use crate::backend::common::dial::ReadHalf;
 use crate::backend::common::failure::Failure;
 use crate::backend::redis::codec::failure::{
-    closed_early, is_closed, is_final, is_for, not_redis, of_io, refused_command, server_error,
+    closed_early, has_reason, is_closed, is_final, not_redis, of_io, refused_command, server_error,
 };
 use crate::backend::redis::codec::reply::{self, ScriptReply};
 use crate::env::lock;
 use crate::id::Instant;
 use crate::node::NodeErrorKind;
 
-/// The room for replies. It grows for a longer one, up to [`resp::LARGEST`].
-const READ_AT_ONCE: usize = 16 * 1_024;
+/// The room for replies. It grows for a longer one, up to [`resp::MAX_REPLY_BYTES`].
+const READ_BUFFER_BYTES: usize = 16 * 1_024;
 
 /// The reading side of a connection, which works for as long as [`run`](Self::run) does.
 pub(crate) struct Reader {
@@ -39,7 +39,7 @@ enum End {
     Closed,
     LoginExpired,
     Broken(io::Error),
-    Nonsense(&'static str),
+    Malformed(&'static str),
     Mismatch(Mismatch),
 }
 
@@ -52,8 +52,11 @@ impl Reader {
     /// with the time at which the request was sent.
     pub(crate) async fn run(mut self, on_clock: impl Fn(u64, Instant)) {
         let connection = Arc::clone(&self.connection);
-        let duties =
-            pin!(join3(connection.flush_on_demand(), connection.flush_overdue(), connection.give_up()));
+        let duties = pin!(join3(
+            connection.flush_on_demand(),
+            connection.flush_overdue(),
+            connection.expire_operations()
+        ));
         let end = match select(pin!(self.deliver(on_clock)), duties).await {
             Either::Left((Err(End::Broken(error)), _)) if is_closed(&error) && connection.replies() > 0 => {
                 End::Closed
@@ -71,7 +74,7 @@ impl Reader {
             }
             End::Mismatch(Mismatch { has_seen_id: true }) => Failure::reply_mismatch(),
             End::Mismatch(_) => Failure::unmatched(not_redis),
-            End::Nonsense(why) => not_redis(why),
+            End::Malformed(why) => not_redis(why),
             End::Closed if connection.replies() == 0 => closed_early("no reply to any request"),
             End::Closed => Failure::new(NodeErrorKind::Unreachable, "the server closed the connection"),
             End::Broken(error) => of_io(&error, self.has_tls),
@@ -82,16 +85,16 @@ impl Reader {
     }
 
     async fn deliver(&mut self, on_clock: impl Fn(u64, Instant)) -> Result<Infallible, End> {
-        let mut input = Vec::with_capacity(READ_AT_ONCE);
+        let mut input = Vec::with_capacity(READ_BUFFER_BYTES);
         let (mut proven, mut operations) = (Vec::new(), Vec::new());
         loop {
             if self.input.read_buf(&mut input).await.map_err(End::Broken)? == 0 {
                 return Err(End::Closed);
             }
             let mut read = 0;
-            while let Some((frame, length)) = resp::decode(&input[read..]).map_err(End::Nonsense)? {
+            while let Some((frame, length)) = resp::decode(&input[read..]).map_err(End::Malformed)? {
                 read += length;
-                if reply::error(&frame).is_some_and(|text| is_for(&text, "NOAUTH"))
+                if reply::error(&frame).is_some_and(|text| has_reason(&text, "NOAUTH"))
                     && self.connection.is_logged_in.load(Ordering::Acquire)
                 {
                     return Err(End::LoginExpired);
@@ -103,7 +106,7 @@ impl Reader {
                 }
             }
             input.drain(..read);
-            if input.len() >= READ_AT_ONCE {
+            if input.len() >= READ_BUFFER_BYTES {
                 // A long reply is decoded again after each read, which must not hold up the other nodes.
                 tokio::task::yield_now().await;
             }
@@ -177,7 +180,7 @@ impl Connection {
     }
 
     /// Runs the callbacks of operations that time out.
-    async fn give_up(&self) -> Infallible {
+    async fn expire_operations(&self) -> Infallible {
         loop {
             let timer = lock(&self.output).queue.reset_timer();
             let Some(at) = timer else {
@@ -195,5 +198,5 @@ impl Connection {
 
 /// Whether the server will run a refused script again without a set-up, as after BUSY or LOADING.
 fn ends_by_itself(refusal: &str) -> bool {
-    server_error(refusal) == Some(NodeErrorKind::NotReady) && !is_for(refusal, "NOSCRIPT")
+    server_error(refusal) == Some(NodeErrorKind::NotReady) && !has_reason(refusal, "NOSCRIPT")
 }

@@ -4,9 +4,9 @@ use fred::interfaces::Resp3Frame;
 use fred::types::Value;
 
 /// The longest reply that is read, in bytes. A full batch of inspections with descriptions stays far below.
-pub(super) const LARGEST: usize = 4 * 1_024 * 1_024;
+pub(super) const MAX_REPLY_BYTES: usize = 4 * 1_024 * 1_024;
 /// The deepest nesting of arrays.
-const DEEPEST: usize = 8;
+const MAX_DEPTH: usize = 8;
 
 /// Appends a command.
 pub(super) fn encode(out: &mut Vec<u8>, command: &str, arguments: &[Value]) {
@@ -106,9 +106,9 @@ fn bulk(out: &mut Vec<u8>, bytes: &[u8]) {
 /// Reads a reply from the beginning of `input`, with its length. `None`: the rest of it has not come yet.
 pub(super) fn decode(input: &[u8]) -> Result<Option<(Resp3Frame, usize)>, &'static str> {
     let mut reader = Reader { input, at: 0 };
-    match reader.frame(DEEPEST) {
+    match reader.frame(MAX_DEPTH) {
         Ok(frame) => Ok(Some((frame, reader.at))),
-        Err(Stop::Incomplete) if input.len() < LARGEST => Ok(None),
+        Err(Stop::Incomplete) if input.len() < MAX_REPLY_BYTES => Ok(None),
         Err(Stop::Incomplete) => Err("its reply exceeds the size limit"),
         Err(Stop::Invalid(why)) => Err(why),
     }
@@ -209,7 +209,7 @@ fn number(digits: &[u8]) -> Result<i64, Stop> {
 fn length(digits: &[u8]) -> Result<Option<usize>, Stop> {
     match number(digits)? {
         -1 => Ok(None),
-        length => match usize::try_from(length).ok().filter(|&length| length <= LARGEST) {
+        length => match usize::try_from(length).ok().filter(|&length| length <= MAX_REPLY_BYTES) {
             Some(length) => Ok(Some(length)),
             None => Err(Stop::Invalid("a length out of range")),
         },
@@ -258,7 +258,7 @@ mod tests {
 
     #[test]
     fn malformed_or_unbounded_reply_is_refused() {
-        let nested = b"*1\r\n".repeat(DEEPEST + 1);
+        let nested = b"*1\r\n".repeat(MAX_DEPTH + 1);
         for input in [
             &b"HTTP/1.1 400\r\n"[..],
             b"\r\n",
@@ -272,6 +272,6 @@ mod tests {
         ] {
             assert!(decode(input).is_err(), "{}", String::from_utf8_lossy(input));
         }
-        assert!(decode(&vec![b'+'; LARGEST]).is_err());
+        assert!(decode(&vec![b'+'; MAX_REPLY_BYTES]).is_err());
     }
 }

@@ -17,11 +17,11 @@ fn silent() -> (Arc<Connection>, TcpListener) {
     let env: Arc<dyn Env> = Arc::new(RealEnv::start(|_| ()).unwrap());
     let config = RedisConfig::new("127.0.0.1").port(listener.local_addr().unwrap().port());
     let config = config.connect_timeout(Duration::from_secs(30));
-    let (tell, opened) = mpsc::channel();
+    let (sender, opened) = mpsc::channel();
     let of_task = Arc::clone(&env);
     env.spawn(Box::pin(async move {
         let (connection, reader) = open(&config, &config.dialer(&of_task).unwrap()).await.unwrap();
-        tell.send(connection).unwrap();
+        sender.send(connection).unwrap();
         reader.run(|_, _| ()).await;
     }));
     (opened.recv().unwrap(), listener)
@@ -57,34 +57,34 @@ fn reply_to_oldest(queue: &mut SendQueue, operations: &mut Vec<Waiting>) -> Opti
 
 /// Sends an operation. Its outcome comes through the channel.
 fn request(connection: &Connection, give_up_at: Option<Instant>) -> mpsc::Receiver<Outcome<ScriptReply>> {
-    let (tell, told) = mpsc::channel();
-    let callback = Callback::other(move |outcome| tell.send(outcome).unwrap());
+    let (sender, receiver) = mpsc::channel();
+    let callback = Callback::other(move |outcome| sender.send(outcome).unwrap());
     inspect(|request| connection.request(request, give_up_at, callback));
-    told
+    receiver
 }
 
 #[test]
 fn close_ends_pending_command() {
     let (connection, _server) = silent();
     let mut waiting = Box::pin(connection.call("TIME", vec![]));
-    assert!(waiting.as_mut().now_or_never().is_none() && connection.is_waited_for());
+    assert!(waiting.as_mut().now_or_never().is_none() && connection.has_pending());
     close(&connection);
     let outcome = block_on(waiting);
     assert!(matches!(&outcome, Outcome::Lost(why) if why == "closed by the test"), "{outcome:?}");
     let outcome = block_on(connection.call("TIME", vec![]));
     assert!(matches!(&outcome, Outcome::NotSent(_)), "{outcome:?}");
-    assert!(!connection.is_waited_for());
+    assert!(!connection.has_pending());
 }
 
 #[test]
 fn abandoned_command_stays_pending() {
     let (connection, _server) = silent();
     drop(connection.call("TIME", vec![]));
-    assert!(!connection.is_waited_for());
+    assert!(!connection.has_pending());
     assert!(connection.call("TIME", vec![]).now_or_never().is_none());
-    assert!(connection.is_waited_for());
+    assert!(connection.has_pending());
     close(&connection);
-    assert!(!connection.is_waited_for());
+    assert!(!connection.has_pending());
 }
 
 #[test]
@@ -97,7 +97,7 @@ fn pending_requests_are_bounded() {
     assert!(matches!(block_on(connection.call("TIME", vec![])), Outcome::NotSent(_)));
     close(&connection);
     // The first operation was sent alone. The reader may have sent some of the others before the close.
-    let outcomes: Vec<_> = all.into_iter().map(|told| told.recv().unwrap()).collect();
+    let outcomes: Vec<_> = all.into_iter().map(|receiver| receiver.recv().unwrap()).collect();
     let lost = outcomes.iter().take_while(|outcome| matches!(outcome, Outcome::Lost(_))).count();
     assert!(lost > 0 && outcomes[lost..].iter().all(|outcome| matches!(outcome, Outcome::NotSent(_))));
 }
@@ -109,10 +109,10 @@ fn operations_time_out_on_every_route() {
     let soon = connection.env.now().saturating_add(std::time::Duration::from_millis(20));
     // Sent alone, in a batch, and collected behind it.
     let all: Vec<_> = (0..6).map(|_| request(&connection, Some(soon))).collect();
-    for told in all {
-        assert!(matches!(told.recv().unwrap(), Outcome::GivenUp(_)));
+    for receiver in all {
+        assert!(matches!(receiver.recv().unwrap(), Outcome::GivenUp(_)));
     }
-    assert!(connection.env.now() >= soon && connection.is_waited_for());
+    assert!(connection.env.now() >= soon && connection.has_pending());
     close(&connection);
 }
 
@@ -198,11 +198,11 @@ fn route_follows_the_load() {
 
 #[test]
 fn each_call_ends_its_own_operations() {
-    let (tell, told) = mpsc::channel();
+    let (sender, receiver) = mpsc::channel();
     let now = Instant::from_nanos(0);
     let numbered = |number: u8| {
-        let tell = tell.clone();
-        Waiting::new(now, None, Callback::other(move |outcome| tell.send((number, outcome)).unwrap()))
+        let sender = sender.clone();
+        Waiting::new(now, None, Callback::other(move |outcome| sender.send((number, outcome)).unwrap()))
     };
     let (mut queue, mut out) = (SendQueue::default(), Vec::new());
     inspect(|request| queue.send_alone(request, 0, numbered(0), &mut out));
@@ -217,10 +217,10 @@ fn each_call_ends_its_own_operations() {
         let mut operations = Vec::new();
         reply_to_oldest(&mut queue, &mut operations).unwrap();
         operations.into_iter().for_each(|waiting| waiting.end(Outcome::GivenUp(Duration::ZERO)));
-        assert_eq!(told.try_iter().map(|(number, _)| number).collect::<Vec<_>>(), expected);
+        assert_eq!(receiver.try_iter().map(|(number, _)| number).collect::<Vec<_>>(), expected);
     }
     queue.fail_all(&Failure::new(NodeErrorKind::Unreachable, "closed by the test"));
-    let rest: Vec<_> = told.try_iter().collect();
+    let rest: Vec<_> = receiver.try_iter().collect();
     assert!(
         matches!(rest[..], [(3, Outcome::Lost(_)), (4, Outcome::Lost(_)), (5, Outcome::NotSent(_))]),
         "{rest:?}"

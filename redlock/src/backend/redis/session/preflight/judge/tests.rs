@@ -34,8 +34,8 @@ fn readings(info: String) -> Readings {
     Readings {
         info,
         settings,
-        loads_truncated_log: false,
-        repairs_log: false,
+        loads_truncated_aof: false,
+        repairs_aof: false,
         refusal: None,
         missing: Ok(Vec::new()),
         must_poll: false,
@@ -82,8 +82,8 @@ fn empty_info_is_only_unknown() {
     let readings = Readings {
         info: String::new(),
         settings: [(); 5].map(|()| Err(denied())),
-        loads_truncated_log: false,
-        repairs_log: false,
+        loads_truncated_aof: false,
+        repairs_aof: false,
         refusal: None,
         missing: Err(Unread::new("ERR unknown subcommand")),
         must_poll: false,
@@ -189,10 +189,10 @@ fn only_this_machine_needs_neither_tls_nor_a_password() {
         assert_eq!(kinds.iter().any(|kind| matches!(kind, FindingKind::PlainText)), is_exposed, "{host}");
         assert_eq!(kinds.iter().any(|kind| matches!(kind, FindingKind::NoPassword)), is_exposed, "{host}");
         for default in [None, Some("default")] {
-            assert!(!asks_for_default_user(host, default, false));
-            assert!(asks_for_default_user(host, default, true), "it may have no password, and take any");
+            assert!(!must_examine_default_user(host, default, false));
+            assert!(must_examine_default_user(host, default, true), "it may have no password, and take any");
         }
-        assert_eq!(asks_for_default_user(host, Some("locker"), true), is_exposed, "{host}");
+        assert_eq!(must_examine_default_user(host, Some("locker"), true), is_exposed, "{host}");
     }
     let safe = Client { host: "redis", has_tls: true, has_password: true, ..HERE };
     assert!(bad(&readings(info(&[])), &safe).is_empty());
@@ -250,7 +250,7 @@ proptest! {
         let info = lines.iter().map(|(name, value)| format!("{name}:{value}\r\n")).collect();
         let read: Vec<_> = settings.iter().map(|value| value.clone().ok_or_else(denied)).collect();
         let may = missing.clone().ok_or_else(denied);
-        let readings = Readings { info, settings: read.try_into().unwrap(), loads_truncated_log: false, repairs_log: false, refusal: None, missing: may, must_poll: false, open: None, may_replay: None };
+        let readings = Readings { info, settings: read.try_into().unwrap(), loads_truncated_aof: false, repairs_aof: false, refusal: None, missing: may, must_poll: false, open: None, may_replay: None };
         let kinds = judge(&readings, &HERE);
         let has = |wanted: fn(&FindingKind) -> bool| kinds.iter().any(wanted);
         let is_always = settings[0].as_deref() == Some("always");
