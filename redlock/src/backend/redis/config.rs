@@ -334,7 +334,10 @@ impl RedisConfig {
         if self.access.login.is_set() {
             access.login = self.access.login;
         }
-        access.tls = access.tls.or(self.access.tls).filter(|_| self.socket.is_none());
+
+        // A Unix socket has no TLS, even if the other nodes do.
+        access.tls = if self.socket.is_some() { None } else { access.tls.or(self.access.tls) };
+
         Self { db: self.db.or(common.db), prefix: common.prefix.clone(), access, ..self }
     }
 
@@ -345,18 +348,8 @@ impl RedisConfig {
 
     /// Validates the complete configuration.
     pub(crate) fn validate(&self) -> Result<(), RedisConfigError> {
-        match &self.topology {
-            Topology::Fixed if self.host.is_empty() => return Err(RedisConfigError::MissingHost),
-            Topology::Cluster { .. } if self.restart_guard => return Err(RedisConfigError::ClusterGuard),
-            Topology::Cluster { .. } if self.database() != 0 => {
-                return Err(RedisConfigError::ClusterDatabase { db: self.database() });
-            }
-            Topology::Sentinel { .. } => {}
-            _ if self.sentinel_login.is_set() => {
-                return Err(RedisConfigError::NoSentinels);
-            }
-            _ => {}
-        }
+        self.validate_topology()?;
+
         if self.socket.is_some() && self.has_tls() {
             return Err(RedisConfigError::UnixSocket);
         }
@@ -365,6 +358,23 @@ impl RedisConfig {
         }
         if self.access.connect_timeout.is_zero() {
             return Err(RedisConfigError::ZeroConnectTimeout);
+        }
+        Ok(())
+    }
+
+    /// Refuses settings that do not fit the way in which the master is found.
+    fn validate_topology(&self) -> Result<(), RedisConfigError> {
+        if self.topology == Topology::Fixed && self.host.is_empty() {
+            return Err(RedisConfigError::MissingHost);
+        }
+        if self.is_cluster() && self.restart_guard {
+            return Err(RedisConfigError::ClusterGuard);
+        }
+        if self.is_cluster() && self.database() != 0 {
+            return Err(RedisConfigError::ClusterDatabase { db: self.database() });
+        }
+        if self.sentinel_login.is_set() && !self.topology.has_sentinels() {
+            return Err(RedisConfigError::NoSentinels);
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use fred::interfaces::Resp3Frame;
 
 /// Ids lie above every other number in a reply, and below 2^53, up to which Lua counts exactly.
 const FIRST: i64 = 1 << 52;
-/// The distance between two ids. It leaves room for a reply code, or for 268 s in microseconds.
+/// The distance between two ids. It leaves space for a reply code, or for 268 s in microseconds.
 pub(crate) const STEP: i64 = 1 << 28;
 /// Begins the name of a command that no server knows.
 const UNKNOWN_COMMAND: &str = "redlock-echo-";
@@ -43,7 +43,12 @@ impl CallId {
             Resp3Frame::SimpleError { data, .. } => quoted(data)?,
             _ => return None,
         };
-        (FIRST..2 * FIRST).contains(&number).then_some(Self(number - number % STEP))
+        if !(FIRST..2 * FIRST).contains(&number) {
+            return None;
+        }
+
+        // The remainder is the reply's code or clock.
+        Some(Self(number - number % STEP))
     }
 
     /// Takes this id out of its reply. A bare number then is the server's clock, or -1 if the script has not read it.

@@ -39,11 +39,19 @@ impl StoredHolder {
         if main.starts_with(readers::HEADER) {
             return Self { owner: OwnerId::SHARED, description: None };
         }
-        let description =
-            behind_counter.split_at_checked(MARK_BYTES).filter(|(mark, _)| main.starts_with(mark));
-        let text = description.and_then(|(_, text)| text.strip_prefix(b" "));
-        Self { owner: OwnerId::of_stored(main), description: text.and_then(Description::from_stored) }
+
+        Self { owner: OwnerId::of_stored(main), description: description_of(main, behind_counter) }
     }
+}
+
+/// The stored description, unless its mark shows that an earlier owner has left it.
+fn description_of(owner: &[u8], behind_counter: &[u8]) -> Option<Description> {
+    let (mark, rest) = behind_counter.split_at_checked(MARK_BYTES)?;
+    if !owner.starts_with(mark) {
+        return None;
+    }
+
+    Description::from_stored(rest.strip_prefix(b" ")?)
 }
 
 #[cfg(test)]

@@ -60,7 +60,9 @@ fn without_echo(text: &str) -> &'static str {
     }
 }
 
+/// Part of the reply of a server whose AUTH takes no user name.
 const WRONG_ARGUMENTS: &str = "wrong number of arguments";
+/// Advice for a server that does not behave like Redis.
 const PROTOCOL_HINT: &str = "is it Redis or Valkey, and do both sides agree on TLS?";
 
 /// A server that is up and does not behave like Redis.
@@ -103,9 +105,12 @@ pub(crate) fn is_closed(error: &io::Error) -> bool {
 /// fred passes on only the Debug text of an I/O error, or a text of its own at the end of the stream.
 fn restore_io_error(text: &str) -> io::Error {
     let mut kinds = CLOSED.into_iter().chain([io::ErrorKind::InvalidData, io::ErrorKind::ConnectionRefused]);
-    let kind = kinds.find(|kind| text.contains(&format!("{kind:?}")));
-    let kind = kind.or(text.contains("Connection closed").then_some(io::ErrorKind::UnexpectedEof));
-    io::Error::new(kind.unwrap_or(io::ErrorKind::Other), message(text))
+    let kind = match kinds.find(|kind| text.contains(&format!("{kind:?}"))) {
+        Some(kind) => kind,
+        None if text.contains("Connection closed") => io::ErrorKind::UnexpectedEof,
+        None => io::ErrorKind::Other,
+    };
+    io::Error::new(kind, message(text))
 }
 
 /// The last field of `Os { .., message: "..." }` or `Custom { .., error: ... }`; the text itself if it is neither.
@@ -137,7 +142,7 @@ const REASONS: &[(&str, NodeErrorKind)] = &[
     ("invalid password", NodeErrorKind::Denied),
     (NO_PASSWORD, NodeErrorKind::Denied),
     ("Client sent AUTH", NodeErrorKind::Denied),
-    // A missing right in a script. Redis before 7.2 says the first, later versions and Valkey the second.
+    // A missing permission in a script. Redis before 7.2 says the first, later versions and Valkey the second.
     ("The user executing the script", NodeErrorKind::Denied),
     ("ACL failure in script", NodeErrorKind::Denied),
     ("DB index", NodeErrorKind::Unsupported),
@@ -167,15 +172,22 @@ pub(crate) const NO_PASSWORD: &str = "AUTH <password> called without any passwor
 /// since keys, users and arguments come later or in quotes.
 fn reason(text: &str) -> Option<(&'static str, NodeErrorKind)> {
     let unquoted = text.split(['\'', '"', '`']).next().unwrap_or_default();
-    unquoted.split(": ").find_map(|part| {
-        let part = part.trim_start_matches(['-', ' ']);
-        // An error that a script raises again gets a second "ERR ".
-        let part = part.trim_start_matches("ERR ").trim_start_matches('-');
-        REASONS.iter().copied().find(|(lead, _)| {
-            let rest = part.strip_prefix(lead);
-            rest.is_some_and(|rest| !rest.starts_with(|next: char| next.is_ascii_alphanumeric()))
-        })
-    })
+    unquoted.split(": ").find_map(leading_reason)
+}
+
+/// The reason with which one part of an error reply begins.
+fn leading_reason(part: &str) -> Option<(&'static str, NodeErrorKind)> {
+    let part = part.trim_start_matches(['-', ' ']);
+    // An error that a script raises again gets a second "ERR ".
+    let part = part.trim_start_matches("ERR ").trim_start_matches('-');
+
+    REASONS.iter().copied().find(|(lead, _)| starts_with_word(part, lead))
+}
+
+/// Only a whole word counts: BUSYGROUP is not BUSY.
+fn starts_with_word(text: &str, word: &str) -> bool {
+    let Some(rest) = text.strip_prefix(word) else { return false };
+    !rest.starts_with(|next: char| next.is_ascii_alphanumeric())
 }
 
 /// The meaning of an error reply. `None`: it does not prove that nothing changed.
@@ -213,6 +225,7 @@ pub(crate) fn refusing_setting(text: &str) -> Option<&'static str> {
 /// How many replicas a server must have to take writes. Before Redis 7.0 scripts write all the same.
 pub(crate) const NEEDED_REPLICAS: &str = "min-replicas-to-write";
 
+/// Advice for a redirection that reaches a node without Cluster support.
 const CLUSTER_HINT: &str = "; this server is a member of a Redis Cluster: give several of its addresses \
     (RedisConfig::cluster, addrs in [lock.redis]), or set cluster = true (--cluster)";
 
@@ -242,11 +255,12 @@ pub(crate) fn refused_command(name: &str, text: &str) -> Failure {
     // A proxy without its server refuses the first commands in its own words.
     let may_be_outage = matches!(name, "AUTH" | "INFO") && !text.contains(WRONG_ARGUMENTS);
     let text = if name == "AUTH" { without_echo(text) } else { text };
-    let kind = server_error(text).unwrap_or(if may_be_outage {
-        NodeErrorKind::NotReady
-    } else {
-        NodeErrorKind::Protocol
-    });
+
+    let kind = match server_error(text) {
+        Some(kind) => kind,
+        None if may_be_outage => NodeErrorKind::NotReady,
+        None => NodeErrorKind::Protocol,
+    };
     Failure::new(kind, format!("the server refused {name}: {text}{}", remedy(text)))
 }
 
@@ -269,6 +283,8 @@ pub(crate) fn refused_by_server(
         }
         _ => remedy(text).to_owned(),
     };
+
+    // Only a known reason proves that the script has changed nothing.
     let detail = format!("{operation} was refused: {}{hint}", without_script(text));
     match kind {
         Some(kind) => NodeError::without_effect(node, kind, detail),

@@ -10,6 +10,7 @@ use fred::util::redis_keyslot;
 pub(crate) use crate::backend::common::main_key::{escaped, main, name_of, unescaped, write_main};
 use crate::node::Ticket;
 
+/// The start of the key of a fencing counter.
 const AUXILIARY: &[u8] = b"#redlock:aux:{";
 /// The start of the key of a period record.
 pub(crate) const PERIOD: &str = "#redlock:aux:period:{";
@@ -22,7 +23,7 @@ pub(crate) const TOP: &str = "#redlock:top";
 
 /// The key of the roster.
 pub(crate) const ROSTER: &str = "#redlock:aux:roster";
-/// The signature of a process, with a time. The key is only ever in a server's log, never in its memory. The
+/// The signature of a process, with a time. The key is only ever in a server's AOF, never in its memory. The
 /// auxiliary keys of names have a brace, so none has this name.
 pub(crate) const SIGNATURE: &str = "#redlock:aux:signature";
 /// As [`SIGNATURE`], without a time, for clients up to version 0.2.0.
@@ -38,9 +39,12 @@ pub(crate) fn main_of_period(key: &[u8]) -> Option<&[u8]> {
     main_behind_brace(key.strip_prefix(PERIOD.as_bytes())?)
 }
 
+/// Parses `tag}rest`, as [`Siblings`] writes it. The tag is the main key if nothing follows it.
 fn main_behind_brace(behind: &[u8]) -> Option<&[u8]> {
     let close = behind.iter().position(|&byte| byte == b'}')?;
-    let (tag, rest) = (&behind[..close], &behind[close + 1..]);
+    let tag = &behind[..close];
+    let rest = &behind[close + 1..];
+
     Some(if rest.is_empty() { tag } else { rest })
 }
 
@@ -64,8 +68,10 @@ impl<'a> Siblings<'a> {
         }
         // The main key cannot be a tag, since the tag would end at its brace. Without a tag of its own, another
         // one in the same slot takes its place.
-        let tag =
-            hash_tag(main).map_or_else(|| tag_in_slot(redis_keyslot(main)).into_bytes().into(), Cow::from);
+        let tag = match hash_tag(main) {
+            Some(tag) => Cow::Borrowed(tag),
+            None => Cow::Owned(tag_in_slot(redis_keyslot(main)).into_bytes()),
+        };
         Self { tag, rest: main }
     }
 

@@ -14,25 +14,14 @@ use crate::node::{Description, Ticket};
 /// An operation on a name, in the numbers that the scripts take.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Operation {
-    Acquire {
-        terms: Terms,
-        fence: Option<TokenSpan>,
-        queue: Option<Queued>,
-    },
-    Extend {
-        terms: Terms,
-        fence: Option<MinCounter>,
-        restore: bool,
-    },
-    Raise {
-        terms: Terms,
-        fence: MinCounter,
-    },
-    /// `returns_clock`: the reply must contain the server's clock.
-    Release {
-        owner: OwnerToken,
-        returns_clock: bool,
-    },
+    /// Takes a free name, with fencing tokens and a place in the wait queue if they are given.
+    Acquire { terms: Terms, fence: Option<TokenSpan>, queue: Option<Queued> },
+    /// Prolongs the owner's lock. With `restore`, a missing key is created again.
+    Extend { terms: Terms, fence: Option<MinCounter>, restore: bool },
+    /// Raises the fencing counter of the owner's lock.
+    Raise { terms: Terms, fence: MinCounter },
+    /// Deletes the owner's lock. With `returns_clock`, the reply must contain the server's clock.
+    Release { owner: OwnerToken, returns_clock: bool },
     /// A request of a reader. The description goes into its entry, not beside the counter.
     Shared {
         action: Action,
@@ -41,17 +30,14 @@ pub(crate) enum Operation {
         description: Option<Description>,
         ticket: Option<Ticket>,
     },
-    ReleaseShared {
-        owner: OwnerToken,
-    },
+    /// Removes a reader's entry.
+    ReleaseShared { owner: OwnerToken },
+    /// Reads the holder, the counter and the number of waiters.
     Inspect,
-    Leave {
-        ticket: Ticket,
-    },
-    ReleaseAndLeave {
-        owner: OwnerToken,
-        ticket: Ticket,
-    },
+    /// Removes a ticket from the wait queue.
+    Leave { ticket: Ticket },
+    /// Deletes the owner's lock, and removes its ticket from the wait queue.
+    ReleaseAndLeave { owner: OwnerToken, ticket: Ticket },
 }
 
 /// A ticket in a wait queue.
@@ -72,7 +58,7 @@ pub(crate) struct Terms {
     pub(crate) deadline: u64,
 }
 
-/// How a counter is raised, and how long it is kept, in milliseconds.
+/// The fencing tokens that an acquire proposes. The counter is kept for `keep` milliseconds.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct TokenSpan {
     pub(crate) keep: u64,
@@ -172,6 +158,8 @@ impl Operation {
             push(&[main]);
             return 1;
         }
+
+        // The scripts find their keys by position, so an unused counter still precedes the queue.
         let own = Siblings::of(main);
         let other;
         let all: &[&[&[u8]]] = match self {
@@ -188,7 +176,10 @@ impl Operation {
             }
             _ => &[&[main], &own.counter()],
         };
-        all.iter().for_each(|key| push(key));
+
+        for key in all {
+            push(key);
+        }
         all.len()
     }
 
@@ -217,6 +208,7 @@ impl Operation {
         let Self::Acquire { terms, fence: Some(tokens), queue } = self else { return };
         push(&[&terms.owner.hex()]);
         with_counter_text(tokens.last, &terms.owner, tokens.description.as_ref(), push);
+
         details.deadline(terms.deadline);
         details.wide_number(tokens.last);
         if let Some(queue) = queue {
@@ -241,6 +233,7 @@ impl Operation {
                     packed.counter(tokens.keep, tokens.last, terms, tokens.description.as_ref());
                     packed.number(tokens.span);
                 } else if queue.is_some() {
+                    // The ticket keeps its position behind the four values of a counter.
                     packed.nothing(4);
                 }
                 if let Some(queue) = queue {
@@ -255,6 +248,8 @@ impl Operation {
                     }
                     None => packed.nothing(3),
                 }
+
+                // An extension has no span.
                 packed.nothing(1);
                 packed.boolean(*restore);
             }

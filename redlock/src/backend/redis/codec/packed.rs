@@ -15,11 +15,15 @@ pub(crate) struct Packed {
     deadline_at: Option<usize>,
 }
 
+/// The boolean false, which also stands for an absent value.
 const FALSE: u8 = 0xc2;
+/// The boolean true.
 const TRUE: u8 = 0xc3;
-/// The leads of a number of eight bytes, and of a text of up to 255 bytes. A text shorter than 32 has its length in its lead.
+/// The lead of a number of eight bytes.
 const NUMBER: u8 = 0xcf;
+/// The lead of a text of up to 255 bytes.
 const TEXT: u8 = 0xd9;
+/// The lead of a text of fewer than 32 bytes. Its low bits are the length.
 const SHORT_TEXT: u8 = 0xa0;
 /// The lead of a text with its length in two bytes.
 const LONG_TEXT: u8 = 0xda;
@@ -115,6 +119,7 @@ impl Packed {
         self.bytes.push(if value { TRUE } else { FALSE });
     }
 
+    /// Fills the positions of absent values.
     pub(crate) fn nothing(&mut self, values: usize) {
         self.bytes.extend(std::iter::repeat_n(FALSE, values));
     }

@@ -15,10 +15,15 @@ const MAX_DESCRIPTION_BYTES: usize = 200;
 /// The actions of `scripts/shared.lua`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Action {
+    /// Adds a reader's entry.
     Acquire,
+    /// Prolongs an entry.
     Extend,
+    /// Prolongs an entry, or adds it again if it is missing.
     Restore,
+    /// Raises the fencing counter.
     Raise,
+    /// Revokes an entry.
     Revoke,
 }
 
@@ -35,20 +40,34 @@ pub(crate) fn stored_description(description: &Description) -> impl ExactSizeIte
 pub(crate) fn parse(main: &[u8], ttl: i64, clock: u64) -> Vec<ReaderEntry> {
     let lines = main.strip_prefix(HEADER).unwrap_or_default().split(|&byte| byte == b'\n');
     let entries: Vec<_> = lines.filter_map(parse_line).collect();
-    let now = match (entries.iter().map(|(_, ends, _)| *ends).max(), u64::try_from(ttl)) {
+
+    let latest_end = entries.iter().map(|(_, ends, _)| *ends).max();
+    let now = match (latest_end, u64::try_from(ttl)) {
         (Some(latest), Ok(ttl)) => latest.saturating_sub(ttl),
         _ => clock / 1_000,
     };
-    let live = entries.into_iter().filter_map(|(owner, ends, description)| {
-        let remaining = Duration::from_millis(ends.checked_sub(now)?);
-        Some(ReaderEntry::new(OwnerId::of_stored(owner), remaining, Description::from_stored(description)))
-    });
-    live.collect()
+
+    let mut live = Vec::new();
+    for (owner, ends, description) in entries {
+        if ends < now {
+            continue;
+        }
+
+        let remaining = Duration::from_millis(ends - now);
+        live.push(ReaderEntry::new(
+            OwnerId::of_stored(owner),
+            remaining,
+            Description::from_stored(description),
+        ));
+    }
+    live
 }
 
 /// The owner, the end in milliseconds, and the description.
 fn parse_line(line: &[u8]) -> Option<(&[u8], u64, &[u8])> {
     let mut fields = line.splitn(3, |&byte| byte == b' ');
-    let (owner, ends, description) = (fields.next()?, fields.next()?, fields.next()?);
-    Some((owner, str::from_utf8(ends).ok()?.parse().ok()?, description))
+    let owner = fields.next()?;
+    let ends = str::from_utf8(fields.next()?).ok()?.parse().ok()?;
+    let description = fields.next()?;
+    Some((owner, ends, description))
 }

@@ -1,6 +1,5 @@
 //! Reads the replies of the scripts, after their call id was removed. A server may send anything, and only an exact reply is a grant.
 
-use std::slice::from_ref;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,7 +22,7 @@ pub(crate) struct Returned {
     code: i64,
     /// The server's clock when the script ran, in microseconds, if the script has read it.
     pub(crate) clock: Option<u64>,
-    /// A grant's fencing counter, or what PTTL said of the holder, if the script asked.
+    /// A grant's fencing counter, or the holder's PTTL, if the script has returned one.
     number: Option<i64>,
     /// The fencing counter of an inspection.
     counter: Option<i64>,
@@ -51,13 +50,23 @@ pub(crate) struct ProtocolError(pub(crate) &'static str);
 /// The reply to one operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum ScriptReply {
+    /// The script has run. Its result may be a refusal of the lock.
     Returned(Returned),
     /// An error reply.
     Refused(Arc<str>),
+    /// A malformed reply, which leaves the effect unknown.
     ProtocolError(ProtocolError),
 }
 
 impl ScriptReply {
+    /// The server's clock, if the script has run and read it.
+    pub(crate) fn clock(&self) -> Option<u64> {
+        match self {
+            Self::Returned(returned) => returned.clock,
+            Self::Refused(_) | Self::ProtocolError(_) => None,
+        }
+    }
+
     /// Reads the reply to an operation that was sent alone.
     pub(crate) fn of_one(frame: &Resp3Frame) -> Self {
         match error(frame) {
@@ -79,41 +88,51 @@ pub(crate) struct Batch {
 /// Reads the reply to a batch of `count` operations. If one value does not fit, or their number is wrong,
 /// the whole reply is a protocol error: nobody can tell which value belongs to which operation.
 pub(crate) fn of_batch(frame: &Resp3Frame, count: usize) -> Batch {
-    let all = |parsed| Batch { clock: None, each: vec![parsed; count] };
     if let Some(text) = error(frame) {
-        return all(ScriptReply::Refused(text.into()));
+        return Batch { clock: None, each: vec![ScriptReply::Refused(text.into()); count] };
     }
-    let read = || {
-        let Resp3Frame::Array { data, .. } = frame else { return Err(ProtocolError("not an array")) };
-        if let [Resp3Frame::Number { data: code::ALL_DONE, .. }, time, done] = &data[..] {
-            let clock = clock(number(time)?)?.filter(|&clock| clock >= MIN_CLOCK as u64);
-            if clock.is_none() || usize::try_from(number(done)?) != Ok(count) {
-                return Err(ProtocolError("a summary that does not fit the batch"));
-            }
-            let success =
-                |_| ScriptReply::Returned(Returned { code: code::DONE, clock, ..Returned::default() });
-            return Ok((0..count).map(success).collect());
-        }
-        let [Resp3Frame::Number { data: code::DONE, .. }, Resp3Frame::Array { data, .. }] = &data[..] else {
-            return Err(UNEXPECTED);
-        };
-        if data.len() != count {
-            return Err(ProtocolError("an array of another length than the batch"));
-        }
-        let mut each = Vec::with_capacity(count);
-        for frame in data {
-            each.push(in_batch(frame)?);
-        }
-        Ok(each)
+
+    match split_batch(frame, count) {
+        Ok(each) => Batch { clock: each.iter().find_map(ScriptReply::clock), each },
+        Err(error) => Batch { clock: None, each: vec![ScriptReply::ProtocolError(error); count] },
+    }
+}
+
+/// Returns exactly one reply for each of the `count` operations.
+fn split_batch(frame: &Resp3Frame, count: usize) -> Result<Vec<ScriptReply>, ProtocolError> {
+    let Resp3Frame::Array { data, .. } = frame else { return Err(ProtocolError("not an array")) };
+    if let [Resp3Frame::Number { data: code::ALL_DONE, .. }, time, done] = &data[..] {
+        return expand_summary(time, done, count);
+    }
+
+    let [Resp3Frame::Number { data: code::DONE, .. }, Resp3Frame::Array { data, .. }] = &data[..] else {
+        return Err(UNEXPECTED);
     };
-    match read() {
-        Ok(each) => {
-            let clock =
-                |parsed: &ScriptReply| if let ScriptReply::Returned(it) = parsed { it.clock } else { None };
-            Batch { clock: each.iter().find_map(clock), each }
-        }
-        Err(error) => all(ScriptReply::ProtocolError(error)),
+    if data.len() != count {
+        return Err(ProtocolError("an array of another length than the batch"));
     }
+
+    let mut each = Vec::with_capacity(count);
+    for frame in data {
+        each.push(in_batch(frame)?);
+    }
+    Ok(each)
+}
+
+/// Expands the short reply of a batch in which every operation has succeeded.
+fn expand_summary(
+    time: &Resp3Frame,
+    done: &Resp3Frame,
+    count: usize,
+) -> Result<Vec<ScriptReply>, ProtocolError> {
+    let clock = clock(number(time)?)?;
+    let has_plausible_clock = clock.is_some_and(|clock| clock >= MIN_CLOCK as u64);
+    if !has_plausible_clock || usize::try_from(number(done)?) != Ok(count) {
+        return Err(ProtocolError("a summary that does not fit the batch"));
+    }
+
+    let successes = (0..count).map(|_| Returned { code: code::DONE, clock, ..Returned::default() });
+    Ok(successes.map(ScriptReply::Returned).collect())
 }
 
 /// An operation that has failed says why in a text.
@@ -130,8 +149,11 @@ fn clock(number: i64) -> Result<Option<u64>, ProtocolError> {
     if number == NOT_READ {
         return Ok(None);
     }
-    let clock = u64::try_from(number).ok().filter(|clock| (1..CLOCK_LIMIT).contains(clock));
-    clock.map(Some).ok_or(ProtocolError("a clock out of range"))
+
+    match u64::try_from(number) {
+        Ok(clock @ 1..CLOCK_LIMIT) => Ok(Some(clock)),
+        _ => Err(ProtocolError("a clock out of range")),
+    }
 }
 
 impl Returned {
@@ -151,46 +173,56 @@ impl Returned {
         }
     }
 
-    /// `rest` has up to two numbers. One text may follow a single number, and two texts may follow two
-    /// numbers. An inspection ends with the number of waiters, if there are any.
+    /// Parses the values that follow the code and the clock. Their number and types show the kind of reply.
     fn from_values(code: i64, clock: Option<u64>, rest: &[Resp3Frame]) -> Result<Self, ProtocolError> {
+        let mut returned = Self { code, clock, ..Self::default() };
         match (code, rest) {
+            // A refusal by the wait queue.
             (code::QUEUED, [left, ticket]) => {
-                let ahead = Ticket::from_bytes(bytes(ticket)?);
-                let details = Some(Box::new(Details { ahead, ..Details::default() }));
-                return Ok(Self { code, clock, number: Some(number(left)?), counter: None, details });
+                returned.details.get_or_insert_default().ahead = Ticket::from_bytes(bytes(ticket)?);
+                returned.number = Some(number(left)?);
             }
+            // An inspection ends with the number of waiters, if there are any.
             (code::MISSING, [_, _, waiters]) | (code::HELD, [_, _, _, _, waiters]) => {
                 let waiters = u8::try_from(number(waiters)?)
                     .map_err(|_| ProtocolError("a number of waiters out of range"))?;
-                let mut returned = Self::from_values(code, clock, &rest[..rest.len() - 1])?;
+                returned = Self::from_values(code, clock, &rest[..rest.len() - 1])?;
                 returned.details.get_or_insert_default().waiters = waiters;
-                return Ok(returned);
             }
-            _ => {}
-        }
-        let (numbers, holder) = match rest {
-            [number, Resp3Frame::BlobString { data, .. }] => {
-                (from_ref(number), Some(StoredHolder::of(data, b"")))
+            (_, []) => {}
+            (_, [value]) => returned.number = Some(number(value)?),
+            // A refusal that names the holder.
+            (_, [ttl, Resp3Frame::BlobString { data: main, .. }]) => {
+                returned.number = Some(number(ttl)?);
+                returned.details.get_or_insert_default().holder = Some(StoredHolder::of(main, b""));
             }
-            [] | [_] | [_, _] => (rest, None),
-            [_, _, main, auxiliary] => (rest, Some(StoredHolder::of(bytes(main)?, bytes(auxiliary)?))),
+            // An inspection of a free name.
+            (_, [ttl, counter]) => {
+                returned.number = Some(number(ttl)?);
+                returned.counter = Some(number(counter)?);
+            }
+            // An inspection of a held name.
+            (_, [ttl, counter, main, auxiliary]) => {
+                let main = bytes(main)?;
+                let holder = Some(StoredHolder::of(main, bytes(auxiliary)?));
+                let ttl = number(ttl)?;
+                let readers = clock.map(|clock| readers::parse(main, ttl, clock).into());
+
+                returned.number = Some(ttl);
+                returned.counter = Some(number(counter)?);
+                returned.details = Some(Box::new(Details { holder, readers, ..Details::default() }));
+            }
             _ => return Err(WRONG_LENGTH),
-        };
-        let readers = match (rest, clock) {
-            ([ttl, _, main, _], Some(clock)) => {
-                Some(readers::parse(bytes(main)?, number(ttl)?, clock).into())
-            }
-            _ => None,
-        };
-        let optional = |index: usize| numbers.get(index).map(number).transpose();
-        Ok(Self {
-            code,
-            clock,
-            number: optional(0)?,
-            counter: optional(1)?,
-            details: holder.is_some().then(|| Box::new(Details { holder, readers, ..Details::default() })),
-        })
+        }
+        Ok(returned)
+    }
+
+    /// The code and its number. Fails if a second number follows, which only an inspection has.
+    fn code_and_number(&self) -> Result<(i64, Option<i64>), ProtocolError> {
+        if self.counter.is_some() {
+            return Err(UNEXPECTED);
+        }
+        Ok((self.code, self.number))
     }
 
     /// Whether the server's marker is not the one that the script was made for.
@@ -198,20 +230,20 @@ impl Returned {
         self.code == code::UNMARKED
     }
 
-    /// For a look at the server: the bound of all fencing counters, if the server keeps a marker.
+    /// Decodes the reply to a probe: the bound of all fencing counters, if the server keeps a marker.
     pub(crate) fn counter_bound(self) -> Result<Option<u64>, ProtocolError> {
-        match (self.code, self.number, self.counter) {
-            (code::DONE, None, None) => Ok(None),
-            (code::DONE, Some(counter_bound), None) => Ok(Some(token(counter_bound)?.get())),
+        match self.code_and_number()? {
+            (code::DONE, None) => Ok(None),
+            (code::DONE, Some(counter_bound)) => Ok(Some(token(counter_bound)?.get())),
             _ => Err(UNEXPECTED),
         }
     }
 
     /// Returns whether the marker was changed. The server refuses a change that comes too early.
     pub(crate) fn marked(self) -> Result<bool, ProtocolError> {
-        match (self.code, self.number, self.counter) {
-            (code::DONE, None, None) => Ok(true),
-            (code::QUARANTINED, None, None) => Ok(false),
+        match self.code_and_number()? {
+            (code::DONE, None) => Ok(true),
+            (code::QUARANTINED, None) => Ok(false),
             _ => Err(UNEXPECTED),
         }
     }
@@ -226,28 +258,31 @@ impl Returned {
 
     /// For acquire, extend and raise with a fence. A grant without a counter gives the one that was asked for.
     pub(crate) fn fenced_vote(self) -> Result<Reply, ProtocolError> {
+        // The script of every vote reads the clock, to check its deadline.
         if self.clock.is_none() {
             return Err(UNEXPECTED);
         }
-        let (reason, remaining) = match (self.code, self.number, self.counter) {
-            (code::DONE, None, None) => return Ok(Reply::Granted(Grant::default())),
-            (code::DONE, Some(counter), None) => {
+
+        let refusal = match self.code_and_number()? {
+            (code::DONE, None) => return Ok(Reply::Granted(Grant::default())),
+            (code::DONE, Some(counter)) => {
                 return Ok(Reply::Granted(Grant::with_counter(token(counter)?.get())));
             }
-            (code::HELD, Some(pttl), None) => (RefusalReason::Held, remaining(pttl)?),
-            (code::QUEUED, Some(left), None) => (RefusalReason::Queued, remaining(left)?),
-            (code::MISSING, None, None) => (RefusalReason::Missing, None),
-            (code::STALE, None, None) => (RefusalReason::Stale, None),
-            (code::EXHAUSTED, None, None) => (RefusalReason::Exhausted, None),
-            (code::QUARANTINED, Some(left), None) => (RefusalReason::Quarantined, remaining(left)?),
+            (code::HELD, Some(pttl)) => Refusal::new(RefusalReason::Held, remaining(pttl)?),
+            (code::QUEUED, Some(left)) => Refusal::new(RefusalReason::Queued, remaining(left)?),
+            (code::MISSING, None) => Refusal::new(RefusalReason::Missing, None),
+            (code::STALE, None) => Refusal::new(RefusalReason::Stale, None),
+            (code::EXHAUSTED, None) => Refusal::new(RefusalReason::Exhausted, None),
+            (code::QUARANTINED, Some(left)) => Refusal::new(RefusalReason::Quarantined, remaining(left)?),
             _ => return Err(UNEXPECTED),
         };
+
         let details = self.details.unwrap_or_default();
         let owner = details.holder.map(|holder| holder.owner);
-        Ok(Reply::Refused(Refusal { owner, ahead: details.ahead, ..Refusal::new(reason, remaining) }))
+        Ok(Reply::Refused(Refusal { owner, ahead: details.ahead, ..refusal }))
     }
 
-    /// For a waiter behind a full queue: the ticket that it must watch, or `None` if there is room.
+    /// For a waiter behind a full queue: the ticket that it must watch, or `None` if the queue has capacity.
     pub(crate) fn ahead(self) -> Result<Option<Ticket>, ProtocolError> {
         match (self.code, self.number, self.details) {
             (code::DONE, None, None) => Ok(None),
@@ -258,27 +293,31 @@ impl Returned {
 
     /// Decodes the reply to a release: whether the owner had the name.
     pub(crate) fn was_held(self) -> Result<bool, ProtocolError> {
-        match (self.code, self.number, self.counter) {
-            (code::DONE, None, None) => Ok(true),
-            (code::MISSING, None, None) => Ok(false),
+        match self.code_and_number()? {
+            (code::DONE, None) => Ok(true),
+            (code::MISSING, None) => Ok(false),
             _ => Err(UNEXPECTED),
         }
     }
 
+    /// Decodes the reply to an inspection. A counter of 0 means that none is stored.
     pub(crate) fn inspection(self) -> Result<Inspection, ProtocolError> {
         let counter = match self.counter {
             Some(0) => None,
             Some(counter) => Some(token(counter)?.get()),
             None => return Err(UNEXPECTED),
         };
+        let pttl = self.number.ok_or(UNEXPECTED)?;
+
         let details = self.details.unwrap_or_default();
-        let inspection = match (self.code, self.number, details.holder) {
-            (code::HELD, Some(pttl), Some(StoredHolder { owner, description })) => {
-                Inspection::new(true, remaining(pttl)?).of_owner(owner, description)
+        let inspection = match (self.code, details.holder) {
+            (code::HELD, Some(holder)) => {
+                Inspection::new(true, remaining(pttl)?).of_owner(holder.owner, holder.description)
             }
-            (code::MISSING, Some(_), None) => Inspection::new(false, None),
+            (code::MISSING, None) => Inspection::new(false, None),
             _ => return Err(UNEXPECTED),
         };
+
         let readers = details.readers.unwrap_or_default().into();
         Ok(Inspection { counter, waiters: details.waiters.into(), readers, ..inspection })
     }
@@ -289,20 +328,31 @@ fn token(counter: i64) -> Result<FencingToken, ProtocolError> {
     token.ok_or(ProtocolError("a fencing counter out of range"))
 }
 
+/// No script returns this number of values.
 const WRONG_LENGTH: ProtocolError = ProtocolError("an array of unexpected length");
+/// The code, or the values behind it, do not fit the script that was called.
 const UNEXPECTED: ProtocolError = ProtocolError("an unknown result code");
 
-/// The command TIME: seconds and microseconds. Redis sends strings, Dragonfly integers.
+/// Parses the reply to TIME into microseconds. Returns `None` if it is malformed or out of range.
 pub(crate) fn time(frame: &Resp3Frame) -> Option<u64> {
     let Resp3Frame::Array { data, .. } = frame else { return None };
     let [seconds, micros] = data.as_slice() else { return None };
-    let parse = |part: &Resp3Frame| match part {
+
+    let micros = time_part(micros)?;
+    if micros >= 1_000_000 {
+        return None;
+    }
+
+    let total = time_part(seconds)?.checked_mul(1_000_000)?.checked_add(micros)?;
+    (1..CLOCK_LIMIT).contains(&total).then_some(total)
+}
+
+/// Redis sends strings, and Dragonfly integers.
+fn time_part(part: &Resp3Frame) -> Option<u64> {
+    match part {
         Resp3Frame::Number { data, .. } => u64::try_from(*data).ok(),
         _ => text(part)?.parse().ok(),
-    };
-    let micros = parse(micros).filter(|&micros| micros < 1_000_000)?;
-    let total = parse(seconds)?.checked_mul(1_000_000)?.checked_add(micros)?;
-    Some(total).filter(|total| (1..CLOCK_LIMIT).contains(total))
+    }
 }
 
 /// The text of a string reply. An error reply gives `None`.
@@ -323,7 +373,7 @@ fn bytes(frame: &Resp3Frame) -> Result<&[u8], ProtocolError> {
     }
 }
 
-/// The value in a reply of a name and its value.
+/// The value in a reply to CONFIG GET.
 pub(crate) fn config_value(frame: &Resp3Frame) -> Option<&str> {
     match frame {
         Resp3Frame::Array { data, .. } => data.get(1).and_then(text),

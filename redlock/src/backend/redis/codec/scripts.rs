@@ -44,7 +44,7 @@ const PLACEHOLDER: char = '\0';
 pub(crate) enum Guard<'a> {
     /// Nothing: the restart guard is off.
     Off,
-    /// The server has no marker of its present memory, but this text. It grants nothing.
+    /// The server has no marker of its present incarnation, but this text. It grants nothing.
     Unmarked { stored: &'a str },
     /// The server has this marker. Without a floor for counters it grants nothing new.
     Marked { text: &'a str, marker: &'a Marker },
@@ -53,21 +53,29 @@ pub(crate) enum Guard<'a> {
 /// The operations, in the order in which their scripts are loaded.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Script {
+    /// Takes a free name.
     Acquire,
+    /// Prolongs the owner's lock.
     Extend,
+    /// Raises the fencing counter of the owner's lock.
     Raise,
+    /// Deletes the owner's lock.
     Release,
+    /// Reads the holder, the counter and the number of waiters.
     Inspect,
+    /// Checks that the marker is unchanged, and reads the bound of all fencing counters.
     Probe,
+    /// Replaces the marker by compare-and-set.
     Mark,
     /// Many operations on names in one call.
     Batch,
-    /// A release that also tells the time.
+    /// A release that also returns the server's clock.
     Settle,
     /// Removes a ticket from a wait queue.
     Leave,
     /// Any request of a reader but its release.
     Shared,
+    /// Removes a reader's entry.
     ReleaseShared,
     /// The release of a holder that has an entry in the wait queue.
     ReleaseAndLeave,
@@ -83,12 +91,19 @@ pub(crate) enum Script {
 pub(crate) mod code {
     /// A success. In the reply to a batch, the array of the operations' replies follows.
     pub(crate) const DONE: i64 = 0;
+    /// The name has a holder. For a vote, that is another owner.
     pub(crate) const HELD: i64 = 1;
+    /// The owner does not have the name. For an inspection, nobody has it.
     pub(crate) const MISSING: i64 = 2;
+    /// The request has arrived after its deadline.
     pub(crate) const STALE: i64 = 3;
+    /// The fencing counter can rise no further.
     pub(crate) const EXHAUSTED: i64 = 4;
+    /// The server's quarantine has not ended.
     pub(crate) const QUARANTINED: i64 = 5;
+    /// The server does not have the marker that the script expects.
     pub(crate) const UNMARKED: i64 = 6;
+    /// An earlier ticket in the wait queue has precedence.
     pub(crate) const QUEUED: i64 = 7;
     /// Every operation of a batch was a plain success. Their number follows the clock.
     pub(crate) const ALL_DONE: i64 = 8;
@@ -99,6 +114,7 @@ pub(crate) mod code {
 pub(crate) enum Run {
     /// Acquires with the settings of the batch.
     Rows,
+    /// Releases of exclusive locks.
     Releases,
     /// Any other operations.
     Entries,
@@ -181,7 +197,8 @@ impl Script {
     /// The Lua statements that set the parameters of the file, and `id`, `base` and `success`. The keys come first.
     /// `KEYS[2]` is the counter's key only if the operation has a counter, and `KEYS[3]` the queue's only if it has a ticket.
     fn declarations(self) -> String {
-        let parameters: Vec<_> = self.parts().0.split(", ").filter(|name| !name.is_empty()).collect();
+        let (parameters, _) = self.parts();
+        let parameters: Vec<_> = parameters.split(", ").filter(|name| !name.is_empty()).collect();
         let key_count = match self {
             Self::Batch => return format!("local {} = KEYS, ARGV\n", parameters.join(", ")),
             Self::Probe => 0,
@@ -193,21 +210,26 @@ impl Script {
             Self::ReleaseAndLeave => 4,
         };
         let (keys, values) = parameters.split_at(key_count.min(parameters.len()));
-        // Stored texts can be too long to be packed.
-        let (packed, texts) =
-            if matches!(self, Self::Mark | Self::Period) { (&[][..], values) } else { (values, &[][..]) };
-        let mut lua =
-            format!("local {} = cmsgpack.unpack(ARGV[1])\n", [&["id", "base"], packed].concat().join(", "));
-        for (names, table, first) in [(keys, "KEYS", 1), (texts, "ARGV", 2)] {
-            for (name, index) in names.iter().zip(first..) {
-                lua += &format!("local {name} = {table}[{index}]\n");
-            }
+
+        // Stored texts can be too long to be packed, so each is an argument of its own.
+        let packed_count = if matches!(self, Self::Mark | Self::Period) { 0 } else { values.len() };
+        let (packed, texts) = values.split_at(packed_count);
+
+        let unpacked = [&["id", "base"], packed].concat().join(", ");
+        let mut lua = format!("local {unpacked} = cmsgpack.unpack(ARGV[1])\n");
+        for (name, index) in keys.iter().zip(1..) {
+            lua += &format!("local {name} = KEYS[{index}]\n");
         }
-        lua + if self.reads_clock() {
-            include_str!("scripts/lib/success.lua")
+        for (name, index) in texts.iter().zip(2..) {
+            lua += &format!("local {name} = ARGV[{index}]\n");
+        }
+
+        if self.reads_clock() {
+            lua += include_str!("scripts/lib/success.lua");
         } else {
-            "local success = id\n"
+            lua += "local success = id\n";
         }
+        lua
     }
 
     /// Reading the clock would cost as much as the rest of a release.
@@ -220,23 +242,33 @@ impl Script {
         // Assembling costs more than the rest of a connection, so all connections share the result.
         static TEMPLATES: [OnceLock<String>; Script::ALL.len()] =
             [const { OnceLock::new() }; Script::ALL.len()];
-        let template = match TEMPLATES.get(self as usize).filter(|_| *protections == Protections::default()) {
-            Some(cached) => cached.get_or_init(|| self.template(protections)),
-            None => &self.template(protections),
+
+        let has_all_safeguards = *protections == Protections::default();
+        let template = match TEMPLATES.get(self as usize) {
+            Some(cached) if has_all_safeguards => cached.get_or_init(|| self.template(protections)),
+            _ => &self.template(protections),
         };
-        let values = guard.constants();
+
+        // The first line gives the script another hash in each process.
         let mut text = format!("-- redlock {run_id}\n");
+        let constants = guard.constants();
         for part in template.split(PLACEHOLDER) {
-            text.push_str(values.iter().find(|(name, _)| *name == part).map_or(part, |(_, value)| value));
+            match constants.iter().find(|(name, _)| *name == part) {
+                Some((_, value)) => text.push_str(value),
+                None => text.push_str(part),
+            }
         }
         text
     }
 
     /// The script with placeholders for the constants of a [`Guard`].
     fn template(self, protections: &Protections) -> String {
-        let placeholder = |(name, _)| (name, format!("{PLACEHOLDER}{name}{PLACEHOLDER}"));
         let mut constants = assemble::lua_constants();
-        constants.extend(rust_constants().into_iter().chain(Guard::Off.constants().map(placeholder)));
+        constants.extend(rust_constants());
+        for (name, _) in Guard::Off.constants() {
+            constants.push((name, format!("{PLACEHOLDER}{name}{PLACEHOLDER}")));
+        }
+
         let mut script = String::new();
         assemble::append(&mut script, &self.source(), &constants, protections);
         script
@@ -246,22 +278,32 @@ impl Script {
     fn source(self) -> String {
         const CLOCK: &str = include_str!("scripts/lib/clock.lua");
         const MARKER: &str = include_str!("scripts/lib/marker.lua");
+
         let mut source = "local call = redis.call\n".to_owned();
         source += if self.reads_clock() { CLOCK } else { "local now = -1\n" };
         if let Self::Acquire | Self::Extend | Self::Raise | Self::Shared | Self::Revoke | Self::Batch = self {
             source += MARKER;
         }
+        source += &self.declarations();
+
+        let (_, body) = self.parts();
+        source + &body.replacen("-- include: operations", &self.included_operations(), 1)
+    }
+
+    /// The other scripts that this one calls, as Lua functions.
+    fn included_operations(self) -> String {
         let operations: &[Self] = match self {
             Self::Batch => &Self::BATCHED,
             Self::ReleaseAndLeave => &[Self::Release, Self::Leave],
             _ => &[],
         };
+
         let mut functions = String::new();
         for operation in operations {
             let (parameters, body) = operation.parts();
             functions.extend(["local function ", operation.name(), "(", parameters, ")", body, "end\n"]);
         }
-        source + &self.declarations() + &self.parts().1.replacen("-- include: operations", &functions, 1)
+        functions
     }
 
     /// Splits the file at its first statement, `local a, b = ...`, into the parameters and the body.
@@ -283,24 +325,33 @@ impl<'a> Guard<'a> {
     /// The constants that describe the server's marker.
     fn constants(self) -> [(&'static str, String); 5] {
         // No text under the marker's key is equal to a number.
-        const NONE: &str = "0";
-        let (expected, stored, marker) = match self {
-            Self::Off => ("nil".to_owned(), "nil".to_owned(), None),
-            Self::Unmarked { stored } if marker_text::is_plain(stored) => {
-                (NONE.to_owned(), quoted(stored), None)
-            }
-            Self::Unmarked { .. } => (NONE.to_owned(), NONE.to_owned(), None),
-            Self::Marked { text, marker } => (quoted(text), quoted(text), Some(marker)),
+        const MATCHES_NOTHING: &str = "0";
+
+        // The marker with which the server grants. Without the restart guard there is none.
+        let expected = match self {
+            Self::Off => "nil".to_owned(),
+            Self::Unmarked { .. } => MATCHES_NOTHING.to_owned(),
+            Self::Marked { text, .. } => quoted(text),
         };
+
+        // The value of the marker's key when the connection was set up. Only plain text may become part of a script.
+        let stored = match self {
+            Self::Unmarked { stored } if marker_text::is_plain(stored) => quoted(stored),
+            _ => expected.clone(),
+        };
+
+        let marker = match self {
+            Self::Marked { marker, .. } => Some(marker),
+            Self::Off | Self::Unmarked { .. } => None,
+        };
+        // Fencing counters begin at the floor. There is none in quarantine.
         let floor = marker.map_or(Some(0), |marker| marker.floor);
         let end = marker.map_or(0, |marker| marker.until);
         let admission = marker.and_then(Marker::latest_admission).unwrap_or(0);
+
         [
-            // The marker with which the server grants. Without the restart guard there is none.
             ("MARKER", expected),
-            // The value of the marker's key when the connection was set up.
             ("STORED", stored),
-            // Where fencing counters begin. There is none in quarantine.
             ("FLOOR", floor.map_or_else(|| "nil".to_owned(), |floor| floor.to_string())),
             ("QUARANTINE_END", end.to_string()),
             ("LATEST_ADMISSION", admission.to_string()),

@@ -42,59 +42,51 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Reads the sections `server` and `replication`.
+    /// Reads the sections `server` and `replication`. Fails unless the server is a supported master.
     pub(crate) fn from_info(server: &str, replication: &str) -> Result<Self, Failure> {
         if let Some((_, why)) = UNSUPPORTED.iter().find(|(name, _)| field(server, name).is_some()) {
             return Err(unsupported(format!("the server is {why}; use Redis or Valkey")));
         }
+
         let mode = field(server, "server_mode").or(field(server, "redis_mode"));
         if mode == Some("sentinel") {
-            return Err(unsupported(
-                "the server is a Sentinel, which stores no locks; give masterName and addrs in \
-                 [lock.redis] (RedisConfig::sentinel), or the address of a master",
-            ));
+            let detail = "the server is a Sentinel, which stores no locks; give masterName and addrs in \
+                          [lock.redis] (RedisConfig::sentinel), or the address of a master";
+            return Err(unsupported(detail));
         }
+
         let compatible = field(server, "redis_version").ok_or_else(|| missing("redis_version"))?;
         if !is_at_least(compatible, MIN_VERSION) {
             let detail = format!("the server is version {compatible}; 6.0 or later is needed");
             return Err(unsupported(detail));
         }
+
         let run_id = id(server, "run_id")?;
-        match field(replication, "role") {
-            Some("master") => {
-                let uptime = field(server, "uptime_in_seconds").and_then(|seconds| seconds.parse().ok());
-                let previous = field(replication, "master_replid2").unwrap_or_default();
-                Ok(Self {
-                    run_id,
-                    version: version(server).unwrap_or(compatible).to_owned(),
-                    history: id(replication, "master_replid")?,
-                    is_member: mode == Some("cluster"),
-                    compatible: compatible.to_owned(),
-                    was_promoted: previous.bytes().any(|byte| byte != b'0'),
-                    uptime: Duration::from_secs(uptime.unwrap_or(0)),
-                })
-            }
-            Some(role @ ("slave" | "replica")) => {
-                let master = match (field(replication, "master_host"), field(replication, "master_port")) {
-                    (Some(host), Some(port)) => format!(" of {host}:{port}"),
-                    _ => String::new(),
-                };
-                let detail =
-                    format!("the server is a replica{master} (role:{role}); a lock node must be a master");
-                Err(Failure::new(NodeErrorKind::ReadOnly, detail))
-            }
-            Some("active-replica") => Err(unsupported(
-                "the server is an active replica of KeyDB (role:active-replica), so another master could \
-                 grant the same lock; set active-replica no",
-            )),
-            _ => Err(missing("role")),
-        }
+        require_master(replication)?;
+
+        let uptime = field(server, "uptime_in_seconds").and_then(|seconds| seconds.parse().ok());
+        // This id consists of zeros unless the server continues an earlier history.
+        let previous_history = field(replication, "master_replid2").unwrap_or_default();
+        Ok(Self {
+            run_id,
+            version: version(server).unwrap_or(compatible).to_owned(),
+            history: id(replication, "master_replid")?,
+            is_member: mode == Some("cluster"),
+            compatible: compatible.to_owned(),
+            was_promoted: previous_history.bytes().any(|byte| byte != b'0'),
+            uptime: Duration::from_secs(uptime.unwrap_or(0)),
+        })
     }
 
     /// The field of INFO with an id that the server does not report, if there is one.
     pub(crate) fn missing_id(&self) -> Option<&'static str> {
-        let ids = [("run_id", &self.run_id), ("master_replid", &self.history)];
-        ids.into_iter().find(|(_, id)| *id == NO_ID).map(|(field, _)| field)
+        if self.run_id == NO_ID {
+            return Some("run_id");
+        }
+        if self.history == NO_ID {
+            return Some("master_replid");
+        }
+        None
     }
 
     /// Fails unless the server reports the ids that a marker contains.
@@ -163,9 +155,33 @@ impl Server {
 
 /// An id. It becomes part of a script and of the marker, so only plain digits and letters are accepted.
 fn id(info: &str, name: &str) -> Result<String, Failure> {
-    let is_plain = |byte: u8| byte.is_ascii_digit() || byte.is_ascii_lowercase();
-    let id = Some(field(info, name).unwrap_or(NO_ID)).filter(|id| id.len() <= 64 && id.bytes().all(is_plain));
-    id.map(str::to_owned).ok_or_else(|| missing(name))
+    let id = field(info, name).unwrap_or(NO_ID);
+    let is_plain = id.bytes().all(|byte| byte.is_ascii_digit() || byte.is_ascii_lowercase());
+    if id.len() > 64 || !is_plain {
+        return Err(missing(name));
+    }
+
+    Ok(id.to_owned())
+}
+
+fn require_master(replication: &str) -> Result<(), Failure> {
+    match field(replication, "role") {
+        Some("master") => Ok(()),
+        Some(role @ ("slave" | "replica")) => {
+            let master = match (field(replication, "master_host"), field(replication, "master_port")) {
+                (Some(host), Some(port)) => format!(" of {host}:{port}"),
+                _ => String::new(),
+            };
+            let detail =
+                format!("the server is a replica{master} (role:{role}); a lock node must be a master");
+            Err(Failure::new(NodeErrorKind::ReadOnly, detail))
+        }
+        Some("active-replica") => Err(unsupported(
+            "the server is an active replica of KeyDB (role:active-replica), so another master could \
+             grant the same lock; set active-replica no",
+        )),
+        _ => Err(missing("role")),
+    }
 }
 
 /// The value of a field of INFO. `None`: it is missing or empty.

@@ -28,27 +28,34 @@ const DATABASE: &str = "+select";
 /// A renewal behind sentinels waits for the replicas.
 const SENTINEL: &str = "+wait";
 
-/// The least rule, as ACL SETUSER takes it: one word for each right.
+/// The minimal rule, as ACL SETUSER takes it: one word for each permission.
 pub(crate) fn rule(config: &RedisConfig) -> String {
-    let mut words: Vec<String> = Vec::new();
-    let own = main_keys(&config.prefix);
-    // A user with the right to all keys needs no further patterns.
-    let all = own == "*";
-    words.push(format!("~{own}"));
-    if !all {
+    let lock_keys = main_keys(&config.prefix);
+    let mut words = vec![format!("~{lock_keys}")];
+
+    // A user who may access all keys needs no further patterns.
+    if lock_keys != "*" {
         words.push(format!("~{}", auxiliary_keys()));
+        if config.restart_guard {
+            words.extend([keys::MARKER, keys::TOP].map(|key| format!("~{key}")));
+        }
     }
-    if config.restart_guard && !all {
-        words.extend([keys::MARKER, keys::TOP].map(|key| format!("~{key}")));
-    }
+
     words.extend(COMMANDS.map(str::to_owned));
-    words.extend((config.restart_guard && config.trust_aof).then(|| TRUST_AOF.to_owned()));
-    words.extend((config.database() != 0).then(|| DATABASE.to_owned()));
-    words.extend(config.topology.has_sentinels().then(|| SENTINEL.to_owned()));
+    if config.restart_guard && config.trust_aof {
+        words.push(TRUST_AOF.to_owned());
+    }
+    if config.database() != 0 {
+        words.push(DATABASE.to_owned());
+    }
+    if config.topology.has_sentinels() {
+        words.push(SENTINEL.to_owned());
+    }
+
     words.join(" ")
 }
 
-/// Whether the user probably has this right. Trying it would leave an entry in the server's `ACL LOG`, where
+/// Whether the user probably has this permission. Trying it would leave an entry in the server's `ACL LOG`, where
 /// security alarms look. The default user usually has all permissions, and other users those of [`rule`].
 pub(crate) fn is_expected(permission: &str, config: &RedisConfig) -> bool {
     let is_default = config.access.login.username.as_deref().is_none_or(|user| user == "default");
@@ -97,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_setting_adds_its_own_rights() {
+    fn every_setting_adds_its_own_permissions() {
         let plain = RedisConfig::new("h");
         let commands = COMMANDS.join(" ");
         assert_eq!(rule(&plain), format!("~redlock:* ~#redlock:aux:* {commands}"));

@@ -15,7 +15,6 @@ use crate::backend::common::url::{self, ServerUrl};
 
 /// No error repeats the input: whatever is misplaced in it may be a password.
 pub(crate) fn parse(text: &str) -> Result<RedisConfig, RedisConfigError> {
-    let malformed = |reason: &str| RedisConfigError::Malformed { reason: reason.to_owned() };
     let url = ServerUrl::parse(text).map_err(|error| malformed(&error.to_string()))?;
     let tls = match url.scheme.as_str() {
         "redis" | "valkey" => None,
@@ -23,32 +22,44 @@ pub(crate) fn parse(text: &str) -> Result<RedisConfig, RedisConfigError> {
         "unix" | "redis+unix" | "redis+socket" => return socket(text, &url),
         _ => return Err(RedisConfigError::Scheme),
     };
-    let endpoint =
-        Endpoint::parse(url.endpoints, RedisConfig::DEFAULT_PORT).map_err(|reason| match reason {
-            MISSING_HOST => RedisConfigError::MissingHost,
-            reason => malformed(reason),
-        })?;
+
+    let endpoint = match Endpoint::parse(url.endpoints, RedisConfig::DEFAULT_PORT) {
+        Ok(endpoint) => endpoint,
+        Err(MISSING_HOST) => return Err(RedisConfigError::MissingHost),
+        Err(reason) => return Err(malformed(reason)),
+    };
     if let Some(part) = url.trailing {
         return Err(RedisConfigError::Trailing { part });
     }
-    Ok(RedisConfig {
-        db: database(url.path)?,
-        access: Access { login: login(&url)?, tls, ..Access::default() },
-        port: endpoint.port,
-        ..RedisConfig::new(endpoint.host)
-    })
+
+    let db = database(url.path)?;
+    let access = Access { login: login(&url)?, tls, ..Access::default() };
+    Ok(RedisConfig { db, access, port: endpoint.port, ..RedisConfig::new(endpoint.host) })
 }
 
+fn malformed(reason: &str) -> RedisConfigError {
+    RedisConfigError::Malformed { reason: reason.to_owned() }
+}
+
+/// Parses `unix://[user[:password]@]/path[?db=N]`.
 fn socket(text: &str, url: &ServerUrl<'_>) -> Result<RedisConfig, RedisConfigError> {
     // An `@` in the path is the sign of a password with a slash, which must not become part of the address.
     let is_path = url.endpoints.is_empty() && url.path.len() > 1 && !url.path.contains('@');
-    let path = url::decode(url.path).filter(|_| is_path).ok_or(RedisConfigError::UnixSocket)?;
-    let db = text.find(['?', '#']).map(|start| {
-        let number = text[start..].trim_end().strip_prefix("?db=");
-        number.and_then(|number| number.parse().ok()).ok_or(RedisConfigError::UnixSocket)
-    });
+    if !is_path {
+        return Err(RedisConfigError::UnixSocket);
+    }
+
+    let path = url::decode(url.path).ok_or(RedisConfigError::UnixSocket)?;
     let access = Access { login: login(url)?, ..Access::default() };
-    Ok(RedisConfig { db: db.transpose()?, access, ..RedisConfig::unix(path) })
+    Ok(RedisConfig { db: socket_database(text)?, access, ..RedisConfig::unix(path) })
+}
+
+/// Parses `?db=N`, the only option that a socket's URL may have.
+fn socket_database(text: &str) -> Result<Option<u32>, RedisConfigError> {
+    let Some(start) = text.find(['?', '#']) else { return Ok(None) };
+
+    let number = text[start..].trim_end().strip_prefix("?db=").ok_or(RedisConfigError::UnixSocket)?;
+    number.parse().map(Some).map_err(|_| RedisConfigError::UnixSocket)
 }
 
 /// The URL of a Unix socket.
@@ -58,13 +69,18 @@ pub(crate) fn of_socket(path: &Path) -> String {
 }
 
 fn login(url: &ServerUrl<'_>) -> Result<Login, RedisConfigError> {
-    let decode = |text: Option<&str>, part| match text {
+    let (user, password) = url.login.unzip();
+    let username = decode_login_part(user, "user")?;
+    let password = decode_login_part(password.flatten(), "password")?;
+    Ok(Login { username, password: password.map(Password::Text) })
+}
+
+/// An empty user or password counts as none.
+fn decode_login_part(text: Option<&str>, part: &'static str) -> Result<Option<String>, RedisConfigError> {
+    match text {
         None | Some("") => Ok(None),
         Some(text) => url::decode(text).map(Some).ok_or(RedisConfigError::Encoding { part }),
-    };
-    let (user, password) = url.login.unzip();
-    let username = decode(user, "user")?;
-    Ok(Login { username, password: decode(password.flatten(), "password")?.map(Password::Text) })
+    }
 }
 
 impl RedisConfig {

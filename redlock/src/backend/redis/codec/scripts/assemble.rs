@@ -11,6 +11,7 @@
 
 use crate::protections::Protections;
 
+/// Separates a line of Lua from the name of its safeguard.
 pub(super) const SAFEGUARD: &str = " -- safeguard: ";
 
 /// Names and values, both as Lua text.
@@ -40,10 +41,14 @@ fn substitute(script: &mut String, mut code: &str, constants: &Constants) {
     while let Some(start) = code.as_bytes().iter().position(u8::is_ascii_uppercase) {
         let (before, rest) = code.split_at(start);
         let (word, after) = rest.split_at(rest.find(is_separator).unwrap_or(rest.len()));
-        let is_whole = before.is_empty() || before.ends_with(is_separator);
-        let constant = constants.iter().find(|(name, _)| is_whole && *name == word);
         script.push_str(before);
-        script.push_str(constant.map_or(word, |(_, value)| value));
+
+        let is_whole_word = before.is_empty() || before.ends_with(is_separator);
+        if is_whole_word && let Some((_, value)) = constants.iter().find(|(name, _)| *name == word) {
+            script.push_str(value);
+        } else {
+            script.push_str(word);
+        }
         code = after;
     }
     script.push_str(code);
@@ -65,11 +70,14 @@ fn code<'a>(line: &'a str, protections: &Protections) -> Option<&'a str> {
     if line.is_empty() || line.starts_with("--") {
         return None;
     }
-    // Few lines have a colon, and that search is far cheaper.
-    match line.find(':').and_then(|_| line.split_once(SAFEGUARD)) {
-        Some((code, safeguard)) => is_on(protections, safeguard).then_some(code),
-        None => Some(line),
+
+    // Few lines have a colon, and that search is far cheaper than the next one.
+    if !line.contains(':') {
+        return Some(line);
     }
+
+    let Some((code, safeguard)) = line.split_once(SAFEGUARD) else { return Some(line) };
+    is_on(protections, safeguard).then_some(code)
 }
 
 pub(super) fn is_separator(character: char) -> bool {

@@ -26,13 +26,20 @@ impl RedisConfig {
     /// password.
     pub(crate) fn refuse_foreign_format(text: &str) -> Result<(), RedisConfigError> {
         Self::refuse_sentinel_format(text)?;
-        let found = command_line(text)
-            .map(|url| ("a redis-cli command", url))
-            .or_else(|| connection_string(text).map(|url| ("an Azure or .NET connection string", url)));
-        match found {
-            Some((format, url)) => Err(RedisConfigError::ForeignFormat { format, url: url.to_string() }),
-            None => Ok(()),
+
+        if let Some(url) = command_line(text) {
+            return Err(RedisConfigError::ForeignFormat {
+                format: "a redis-cli command",
+                url: url.to_string(),
+            });
         }
+        if let Some(url) = connection_string(text) {
+            return Err(RedisConfigError::ForeignFormat {
+                format: "an Azure or .NET connection string",
+                url: url.to_string(),
+            });
+        }
+        Ok(())
     }
 }
 
@@ -43,11 +50,20 @@ fn names_sentinels(text: &str) -> bool {
         Some((scheme, _)) => !scheme.contains([',', ' ', '\n', ':']) && scheme.contains("sentinel"),
         None => text.starts_with("sentinel:") && text.contains('@'),
     };
+    if has_scheme {
+        return true;
+    }
+
     // A password may contain anything.
     let after_login = if text.contains("://") { text.rsplit('@').next().unwrap_or_default() } else { &text };
-    let keys = after_login.split(['?', '&', ',']).skip(1).filter_map(|option| option.split_once('='));
-    let mut keys = keys.map(|(key, _)| key.trim().replace(['_', '-'], ""));
-    has_scheme || keys.any(|key| matches!(&*key, "mastername" | "servicename") || key.starts_with("sentinel"))
+    after_login.split(['?', '&', ',']).skip(1).any(is_sentinel_option)
+}
+
+fn is_sentinel_option(option: &str) -> bool {
+    let Some((key, _)) = option.split_once('=') else { return false };
+
+    let key = key.trim().replace(['_', '-'], "");
+    matches!(&*key, "mastername" | "servicename") || key.starts_with("sentinel")
 }
 
 /// The parts of the suggested URL. A part that does not parse is shown as a placeholder.
@@ -64,56 +80,93 @@ struct Suggestion {
 /// Parses `host:port,password=...,ssl=True`, the format of StackExchange.Redis.
 fn connection_string(text: &str) -> Option<Suggestion> {
     let text = text.trim().trim_matches(['"', '\'']);
-    let address = text.split(',').next().filter(|address| !address.contains("://"))?;
-    let option = |name: &str| {
-        let mut options = text.split(',').filter_map(|option| option.split_once('='));
-        options.find(|(key, _)| key.trim().eq_ignore_ascii_case(name)).map(|(_, value)| value.trim())
-    };
-    ["password", "ssl", "abortConnect", "defaultDatabase"].into_iter().find_map(option)?;
-    let tls = option("ssl").is_some_and(|value| value.eq_ignore_ascii_case("true"));
+    let address = text.split(',').next()?;
+    if address.contains("://") {
+        return None;
+    }
+
+    // Without a typical option, the text may be a plain list of addresses.
+    let typical = ["password", "ssl", "abortConnect", "defaultDatabase"];
+    if typical.iter().all(|name| string_option(text, name).is_none()) {
+        return None;
+    }
+
+    let tls = string_option(text, "ssl").is_some_and(|value| value.eq_ignore_ascii_case("true"));
     let port = if tls { AZURE_TLS_PORT } else { RedisConfig::DEFAULT_PORT };
     Some(Suggestion {
         tls,
-        user: option("user").unwrap_or_default().to_owned(),
-        has_password: option("password").is_some(),
+        user: string_option(text, "user").unwrap_or_default().to_owned(),
+        has_password: string_option(text, "password").is_some(),
         endpoint: Endpoint::parse(address.trim(), port).ok(),
         socket: None,
-        db: option("defaultDatabase").and_then(|db| db.parse().ok()),
+        db: string_option(text, "defaultDatabase").and_then(|db| db.parse().ok()),
     })
+}
+
+/// The value of an option in a connection string.
+fn string_option<'a>(text: &'a str, name: &str) -> Option<&'a str> {
+    let mut options = text.split(',').filter_map(|option| option.split_once('='));
+    let (_, value) = options.find(|(key, _)| key.trim().eq_ignore_ascii_case(name))?;
+    Some(value.trim())
 }
 
 /// Parses `redis-cli -h host -p port ...`. Without an option, `redis-cli` is a host name.
 fn command_line(text: &str) -> Option<Suggestion> {
-    let is_program = |word: &&str| {
-        matches!(
-            word.trim_end_matches(".exe").rsplit('/').next(),
-            Some("redis-cli" | "valkey-cli" | "redis6-cli")
-        )
-    };
-    let words: Vec<&str> = shell_words(text).skip_while(|word| !is_program(word)).collect();
+    let words: Vec<&str> = shell_words(text).skip_while(|word| !is_cli_program(word)).collect();
     if !words.iter().any(|word| word.starts_with('-')) {
         return None;
     }
-    let option = |name: &str| words.iter().copied().skip_while(|word| *word != name).nth(1);
-    let mut url = option("-u").map(from_url).unwrap_or_else(|| {
-        let port = option("-p").map_or(Some(RedisConfig::DEFAULT_PORT.into()), |port| port.parse().ok());
-        let endpoint = port.and_then(|port| Endpoint::from_server(option("-h").unwrap_or("127.0.0.1"), port));
-        Suggestion { endpoint, socket: option("-s").map(str::to_owned), ..Suggestion::default() }
-    });
-    url.tls |= words.contains(&"--tls");
-    url.has_password |=
-        text.contains("CLI_AUTH=") || ["-a", "--pass", "--askpass"].iter().any(|name| words.contains(name));
-    url.user = option("--user").map_or(url.user, str::to_owned);
-    url.db = option("-n").and_then(|db| db.parse().ok()).or(url.db);
+
+    let mut url = match cli_option(&words, "-u") {
+        Some(url) => from_url(url),
+        None => Suggestion {
+            endpoint: cli_endpoint(&words),
+            socket: cli_option(&words, "-s").map(str::to_owned),
+            ..Suggestion::default()
+        },
+    };
+
+    // Separate options override the URL of `-u`.
+    if words.contains(&"--tls") {
+        url.tls = true;
+    }
+    if text.contains("CLI_AUTH=") || ["-a", "--pass", "--askpass"].iter().any(|name| words.contains(name)) {
+        url.has_password = true;
+    }
+    if let Some(user) = cli_option(&words, "--user") {
+        url.user = user.to_owned();
+    }
+    if let Some(Ok(db)) = cli_option(&words, "-n").map(str::parse) {
+        url.db = Some(db);
+    }
     Some(url)
+}
+
+fn is_cli_program(word: &str) -> bool {
+    let program = word.trim_end_matches(".exe").rsplit('/').next();
+    matches!(program, Some("redis-cli" | "valkey-cli" | "redis6-cli"))
+}
+
+/// The word that follows an option.
+fn cli_option<'a>(words: &[&'a str], name: &str) -> Option<&'a str> {
+    words.iter().copied().skip_while(|word| *word != name).nth(1)
+}
+
+/// The host and port, with the defaults of `redis-cli`.
+fn cli_endpoint(words: &[&str]) -> Option<Endpoint> {
+    let port = match cli_option(words, "-p") {
+        Some(port) => port.parse().ok()?,
+        None => RedisConfig::DEFAULT_PORT.into(),
+    };
+    Endpoint::from_server(cli_option(words, "-h").unwrap_or("127.0.0.1"), port)
 }
 
 /// Parses the argument of `redis-cli -u`.
 fn from_url(text: &str) -> Suggestion {
     // In an invalid URL, a part of the password may look like the host.
-    let (Ok(url), Ok(config)) = (ServerUrl::parse(text), super::parse(text)) else {
-        return Suggestion::default();
-    };
+    let Ok(url) = ServerUrl::parse(text) else { return Suggestion::default() };
+    let Ok(config) = super::parse(text) else { return Suggestion::default() };
+
     // A login without a colon is a password to redis-cli.
     let user = url.login.and_then(|(user, password)| password.and(Some(user)));
     Suggestion {
@@ -143,19 +196,26 @@ fn shell_words(text: &str) -> impl Iterator<Item = &str> {
 impl fmt::Display for Suggestion {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let is_plain = self.user.chars().all(|c| c.is_ascii_alphanumeric() || "-._".contains(c));
-        let login = match self.has_password || !self.user.is_empty() {
-            true => format!("{}:PASSWORD@", if is_plain { &self.user } else { "USER" }),
-            false => String::new(),
-        };
+        let user = if is_plain { &self.user } else { "USER" };
+        let has_login = self.has_password || !self.user.is_empty();
+        let login = if has_login { format!("{user}:PASSWORD@") } else { String::new() };
+
         if let Some(socket) = &self.socket {
             write!(f, "unix://{login}{}", socket.escape_debug())?;
-            return self.db.map_or(Ok(()), |db| write!(f, "?db={db}"));
+            if let Some(db) = self.db {
+                write!(f, "?db={db}")?;
+            }
+            return Ok(());
         }
+
         write!(f, "{}://{login}", if self.tls { "rediss" } else { "redis" })?;
         match &self.endpoint {
             Some(endpoint) => write!(f, "{endpoint}")?,
             None => write!(f, "HOST:{}", RedisConfig::DEFAULT_PORT)?,
         }
-        self.db.map_or(Ok(()), |db| write!(f, "/{db}"))
+        if let Some(db) = self.db {
+            write!(f, "/{db}")?;
+        }
+        Ok(())
     }
 }
