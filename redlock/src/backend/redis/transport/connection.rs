@@ -52,7 +52,9 @@ pub(crate) use reader::Reader;
 /// The socket at which a server was reached.
 #[derive(Debug, Clone)]
 pub(crate) enum Peer {
+    /// The address that has accepted the connection.
     Tcp(SocketAddr),
+    /// The path of a Unix socket.
     #[cfg(unix)]
     Unix(std::path::PathBuf),
 }
@@ -69,9 +71,9 @@ pub(crate) struct Connection {
     lacks_script: AtomicBool,
     output: Mutex<Output>,
     flusher: Flusher,
-    /// Tells the reader that a request has an earlier timeout than all others.
+    /// Notifies the reader that a request has an earlier timeout than all others.
     timer_needed: Notify,
-    /// The number of replies so far. Tells a slow server from a silent one.
+    /// The number of replies so far. Distinguishes a slow server from a silent one.
     replies: AtomicU64,
     /// Just before the server's time in the latest reply of a script. The next one counts from here.
     base: AtomicU64,
@@ -198,6 +200,7 @@ impl Connection {
         })
     }
 
+    /// Runs `send` with the output locked, and waits for the outcome of its command.
     async fn exchange(&self, send: impl FnOnce(&mut Output, Instant, Awaited) -> Flush) -> Outcome {
         let (sender, receiver) = oneshot::channel();
         let now = self.env.now();
@@ -245,8 +248,12 @@ impl Connection {
             Ok(output) => output,
             Err(why) => return callback.call(Outcome::NotSent(why)),
         };
-        let flush = output.send_operation(now, request, self.base(), Waiting::new(now, give_up_at, callback));
+
+        let waiting = Waiting::new(now, give_up_at, callback);
+        let flush = output.send_operation(now, request, self.base(), waiting);
         let has_timer_moved = output.queue.advance_timer(give_up_at);
+
+        // No task may be woken while the output is locked.
         drop(output);
         if has_timer_moved {
             self.timer_needed.notify_one();
@@ -311,6 +318,7 @@ impl Connection {
         self.control.ask(ControlRequest::SetUp);
     }
 
+    /// Returns whether the server has replied NOSCRIPT since the last call of this function.
     pub(crate) fn take_missing_script(&self) -> bool {
         self.lacks_script.swap(false, Ordering::AcqRel)
     }
@@ -318,11 +326,15 @@ impl Connection {
     /// Ends every request on the connection. Collected ones are never sent. The first reason stays.
     pub(crate) fn close(&self, why: Failure) {
         let mut output = lock(&self.output);
-        if self.closed.set(why.clone()).is_err() {
+        let was_closed = self.closed.set(why.clone()).is_err();
+        if was_closed {
             return;
         }
+
         let stream = output.stream.take();
         let queue = std::mem::take(&mut output.queue);
+
+        // A callback may send another request, which locks the output.
         drop(output);
         drop(stream);
         queue.fail_all(&why);
@@ -346,6 +358,7 @@ impl Connection {
         }
     }
 
+    /// Whether any request still lacks its reply, even if its caller has given up.
     pub(crate) fn has_pending(&self) -> bool {
         !lock(&self.output).queue.is_empty()
     }

@@ -3,6 +3,8 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use fred::interfaces::Resp3Frame;
+use fred::types::Value;
 use futures::future::BoxFuture;
 
 use super::connection::{self, Connection, Outcome, Peer, Reader};
@@ -56,10 +58,15 @@ impl ConnectionGuard {
             let (stream, address) = dialer.open_at(server, addresses).await?;
             let (connection, reader) = Connection::new(dialer, stream, Peer::Tcp(address));
             let opened = Self::start(dialer, connection, reader, |_, _| ());
-            opened.verify_protocol(dialer).await.map_err(|failure| match opened.connection.replies() {
-                0 => dialer.access.advise_scheme(failure),
-                _ => failure,
-            })?;
+
+            if let Err(failure) = opened.verify_protocol(dialer).await {
+                // A server that has never replied may need another scheme.
+                if opened.connection.replies() == 0 {
+                    return Err(dialer.access.advise_scheme(failure));
+                }
+                return Err(failure);
+            }
+
             opened.log_in(dialer, credentials).await?;
             Ok((opened, address))
         })
@@ -81,14 +88,13 @@ impl ConnectionGuard {
     ) -> BoxFuture<'a, Result<(), Failure>> {
         Box::pin(async move {
             let Some(credentials) = credentials else { return Ok(()) };
-            let auth = |arguments| async {
-                self.connection
-                    .call_first("AUTH", arguments)
-                    .await
-                    .of_command("AUTH", self.connection.replies() == 0)
-            };
-            login::log_in(dialer, credentials, auth).await
+            login::log_in(dialer, credentials, |arguments| self.send_auth(arguments)).await
         })
+    }
+
+    async fn send_auth(&self, arguments: Vec<Value>) -> Result<Resp3Frame, Failure> {
+        let outcome = self.connection.call_first("AUTH", arguments).await;
+        outcome.of_command("AUTH", self.connection.replies() == 0)
     }
 
     /// Succeeds if the server speaks Redis's protocol. An error reply such as NOAUTH shows that too.

@@ -74,11 +74,16 @@ impl ClientGuard {
         Box::pin(async move {
             #[cfg(feature = "_tls")]
             let tls = dialer.current_tls().await.map(|tls| TlsConnector::from((*tls.config).clone()).into());
-            let username = credentials.as_ref().and_then(|credentials| credentials.username.clone());
+
+            // A server without a password refuses AUTH only if that has no user.
+            let mut username = credentials.as_ref().and_then(|credentials| credentials.username.clone());
+            if username.is_none() && version == RespVersion::RESP3 {
+                username = Some("default".to_owned());
+            }
+
             let settings = Config {
                 fail_fast: true,
-                // A server without a password refuses AUTH only if that has no user.
-                username: username.or_else(|| (version == RespVersion::RESP3).then(|| "default".to_owned())),
+                username,
                 password: credentials.as_ref().map(|credentials| credentials.password.clone()),
                 server: server(config, peer),
                 // With RESP3 fred logs in by HELLO, which it sends inline and without quotes. A blank or a line end in
@@ -88,44 +93,39 @@ impl ClientGuard {
                 tls,
                 ..Config::default()
             };
-            let client = Arc::new(Client {
-                fred: fred_client(settings, config.access.connect_timeout),
-                sent: AtomicU64::new(0),
-                replied: AtomicU64::new(0),
-                calls: AtomicU64::new(0),
-                closed: OnceLock::new(),
-                closing: Notify::new(),
-                control: Control::default(),
-            });
-            // fred only notifies listeners that are registered already.
+            let client = Arc::new(Client::new(settings, config.access.connect_timeout));
+
+            // fred only notifies listeners that are registered already, and the first poll registers this one.
             let mut connected = Box::pin(client.fred.wait_for_connect());
             let early = connected.as_mut().now_or_never();
-            let valid_for = credentials.as_ref().and_then(|credentials| credentials.valid_for);
             let errors = client.fred.error_rx();
-            let running = Self { client: Arc::clone(&client), task: start(&client.fred)?, errors, valid_for };
+
+            let valid_for = credentials.as_ref().and_then(|credentials| credentials.valid_for);
+            let guard = Self { client: Arc::clone(&client), task: start(&client.fred)?, errors, valid_for };
+
             let connecting = async {
                 let result = match early {
                     Some(result) => result,
                     None => connected.await,
                 };
-                result.map_err(|error| match &credentials {
-                    Some(credentials) => failure::of_attempt_with_password(&error, config.has_tls())
-                        .of_login(Some(credentials)),
-                    None => failure::of_attempt(&error, config.has_tls()),
-                })?;
+                result.map_err(|error| connect_failure(&error, config, credentials.as_ref()))?;
+
                 if version == RespVersion::RESP3 {
                     let switched = client.switch_to_resp3().await;
                     switched.map_err(|error| failure::of_attempt(&error, config.has_tls()))?;
                 }
                 Ok::<(), Failure>(())
             };
+
             // fred does not report its progress, so these steps share a timeout.
-            let (factor, steps) = match config.has_tls() {
-                true => (2, "the connect, the TLS handshake or the login; does the server speak TLS?"),
-                false => (1, "the connect or the login"),
+            let timeout_factor = if config.has_tls() { 2 } else { 1 };
+            let steps = if config.has_tls() {
+                "the connect, the TLS handshake or the login; does the server speak TLS?"
+            } else {
+                "the connect or the login"
             };
-            dialer.long_step(factor, steps, connecting).await?;
-            Ok(running)
+            dialer.long_step(timeout_factor, steps, connecting).await?;
+            Ok(guard)
         })
     }
 
@@ -143,6 +143,18 @@ impl Drop for ClientGuard {
 }
 
 impl Client {
+    fn new(settings: Config, connect_timeout: Duration) -> Self {
+        Self {
+            fred: fred_client(settings, connect_timeout),
+            sent: AtomicU64::new(0),
+            replied: AtomicU64::new(0),
+            calls: AtomicU64::new(0),
+            closed: OnceLock::new(),
+            closing: Notify::new(),
+            control: Control::default(),
+        }
+    }
+
     fn switch_to_resp3(&self) -> BoxFuture<'_, Result<(), fred::error::Error>> {
         Box::pin(self.fred.hello(RespVersion::RESP3, None, None))
     }
@@ -161,42 +173,59 @@ impl Client {
         id: Option<CallId>,
     ) -> BoxFuture<'_, Outcome> {
         Box::pin(async move {
-            // Made before the look at `closed`, so that a close in between is not missed.
+            // Created before `closed` is read, so that a close in between is not missed.
             let closing = std::pin::pin!(self.closing.notified());
             if let Some(why) = self.closed.get() {
                 return Outcome::NotSent(why.clone());
             }
+
             let number = self.sent.fetch_add(1, Ordering::AcqRel) + 1;
-            if number - self.replied().min(number) > MAX_PENDING as u64 {
+            let unanswered = number.saturating_sub(self.replied());
+            if unanswered > MAX_PENDING as u64 {
                 self.control.ask(ControlRequest::Close);
                 let detail = "too many commands in a row were not answered";
                 return Outcome::NotSent(Failure::new(NodeErrorKind::Overloaded, detail));
             }
+
             let command = CustomCommand::new_static(command, None::<u16>, false);
             let pending: BoxFuture<'_, _> = Box::pin(self.fred.custom_raw(command, arguments));
+
             // After its connection has ended, fred keeps new commands for ever. The second signal ends them.
-            let why = match select(pending, closing).await {
-                Either::Left((Ok(frame), _))
-                    if CallId::of(&frame) != id && reply::error(&frame).is_none() =>
-                {
-                    self.close(Failure::reply_mismatch());
-                    self.control.ask(ControlRequest::Close);
-                    String::new()
-                }
-                Either::Left((Ok(_), _)) if self.closed.get().is_some() => String::new(),
-                Either::Left((Ok(frame), _)) => {
-                    self.replied.fetch_max(number, Ordering::AcqRel);
-                    if reply::error(&frame).is_some_and(|text| failure::has_reason(&text, "NOAUTH")) {
-                        // The next connection logs in again.
-                        self.control.ask(ControlRequest::Close);
-                    }
-                    return Outcome::Replied(frame);
-                }
-                Either::Left((Err(error), _)) => error.details().to_owned(),
-                Either::Right(_) => String::new(),
-            };
-            Outcome::Lost(self.closed.get().map_or(why, |why| why.detail.clone()))
+            match select(pending, closing).await {
+                Either::Left((Ok(frame), _)) => self.on_reply(frame, number, id),
+                Either::Left((Err(error), _)) => self.lost(error.details()),
+                Either::Right(_) => self.lost(""),
+            }
         })
+    }
+
+    /// Accepts the reply to the command with this number, unless it may answer another one.
+    fn on_reply(&self, frame: Resp3Frame, number: u64, id: Option<CallId>) -> Outcome {
+        let error = reply::error(&frame);
+        if CallId::of(&frame) != id && error.is_none() {
+            self.close(Failure::reply_mismatch());
+            self.control.ask(ControlRequest::Close);
+        }
+
+        // No reply counts after a close, because a mismatch may have caused that.
+        if let Some(why) = self.closed.get() {
+            return Outcome::Lost(why.detail.clone());
+        }
+
+        self.replied.fetch_max(number, Ordering::AcqRel);
+        if error.is_some_and(|text| failure::has_reason(&text, "NOAUTH")) {
+            // The next connection logs in again.
+            self.control.ask(ControlRequest::Close);
+        }
+        Outcome::Replied(frame)
+    }
+
+    /// The outcome of a command without a reply. Our own reason for a close is more precise than fred's error.
+    fn lost(&self, fred_error: &str) -> Outcome {
+        match self.closed.get() {
+            Some(why) => Outcome::Lost(why.detail.clone()),
+            None => Outcome::Lost(fred_error.to_owned()),
+        }
     }
 
     /// A command whose effect does not matter.
@@ -273,4 +302,16 @@ fn fred_client(client: Config, connect_timeout: Duration) -> FredClient {
     // them quietly, and sleeps for 49 days. `ClientGuard` aborts it long before.
     let never = ReconnectPolicy::new_constant(1, u32::MAX);
     FredClient::new(client, Some(performance), Some(connection), Some(never))
+}
+
+/// Describes a failed attempt, without any text that may repeat the password.
+fn connect_failure(
+    error: &fred::error::Error,
+    config: &RedisConfig,
+    credentials: Option<&Credentials>,
+) -> Failure {
+    if credentials.is_none() {
+        return failure::of_attempt(error, config.has_tls());
+    }
+    failure::of_attempt_with_password(error, config.has_tls()).of_login(credentials)
 }

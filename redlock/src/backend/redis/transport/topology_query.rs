@@ -14,6 +14,7 @@ use super::fred_client::ClientGuard;
 use super::login;
 use crate::backend::common::credentials::Credentials;
 use crate::backend::common::dial::Dialer;
+use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
 use crate::backend::redis::config::RedisConfig;
 use crate::env::lock;
@@ -40,7 +41,8 @@ impl TopologyQueries {
         name: &'static str,
         arguments: Vec<Value>,
     ) -> Result<Resp3Frame, Failure> {
-        Ok(self.send_after(config, dialer, name, None, arguments).await?.1)
+        let (_, reply) = self.send_after(config, dialer, name, None, arguments).await?;
+        Ok(reply)
     }
 
     /// As [`send`](Self::send), after the same command with the arguments `optional`, whose failure is ignored.
@@ -56,39 +58,62 @@ impl TopologyQueries {
             let server = config.endpoint();
             let addresses = dialer.resolve(&server).await?;
             let credentials = login::credentials(dialer, config).await?;
-            // With several addresses, fred would never get past one that drops packets.
-            let address = match (&credentials, &addresses[..]) {
-                (None, _) if dialer.access.likely_scheme.is_some() => {
-                    ConnectionGuard::connect(dialer, &server, addresses, None).await?.1
-                }
-                (None, &[only]) => only,
-                (None, _) => dialer.open_tcp(addresses).await?.1,
-                (Some(credentials), &[only]) if self.take_login(only, credentials) => only,
-                (Some(credentials), _) => {
-                    ConnectionGuard::connect(dialer, &server, addresses, Some(credentials)).await?.1
-                }
-            };
+            let address = self.choose_address(dialer, &server, addresses, credentials.as_ref()).await?;
+
             let peer = Peer::Tcp(address);
-            let running =
+            let guard =
                 ClientGuard::connect_as(config, dialer, &peer, RespVersion::RESP2, credentials.clone())
                     .await?;
-            let send = |arguments| dialer.step(name, running.client.command(name, arguments));
-            let (first, reply) = join(async { send(optional?).await.ok() }, send(arguments)).await;
-            let reply = (first, reply?);
+
+            let send = |arguments| dialer.step(name, guard.client.command(name, arguments));
+            let send_optional = async { send(optional?).await.ok() };
+            let (optional_reply, reply) = join(send_optional, send(arguments)).await;
+            let reply = reply?;
+
             if let Some(credentials) = credentials {
                 self.store_login(address, credentials);
             }
-            Ok(reply)
+            Ok((optional_reply, reply))
         })
     }
 
-    /// Forgets the login at this address, and says whether it had these credentials.
+    /// Returns one address for fred, which would never get past one that drops packets. Tries it on our own
+    /// connection first if the login or the protocol is in doubt.
+    async fn choose_address(
+        &self,
+        dialer: &Dialer,
+        server: &Endpoint,
+        addresses: Vec<SocketAddr>,
+        credentials: Option<&Credentials>,
+    ) -> Result<SocketAddr, Failure> {
+        if credentials.is_none() && dialer.access.likely_scheme.is_none() {
+            if let [only] = addresses[..] {
+                return Ok(only);
+            }
+            let (_, address) = dialer.open_tcp(addresses).await?;
+            return Ok(address);
+        }
+
+        if let Some(credentials) = credentials
+            && let [only] = addresses[..]
+        {
+            let was_accepted = self.take_login(only, credentials);
+            if was_accepted {
+                return Ok(only);
+            }
+        }
+
+        let (_, address) = ConnectionGuard::connect(dialer, server, addresses, credentials).await?;
+        Ok(address)
+    }
+
+    /// Forgets the login at this address. Returns whether it had these credentials.
     fn take_login(&self, address: SocketAddr, credentials: &Credentials) -> bool {
         let mut accepted = lock(&self.accepted);
-        let index = accepted.iter().position(|(known, _)| *known == address);
-        index.and_then(|index| accepted.remove(index)).is_some_and(|(_, known)| {
-            known.username == credentials.username && known.password == credentials.password
-        })
+        let Some(index) = accepted.iter().position(|(known, _)| *known == address) else { return false };
+        let Some((_, known)) = accepted.remove(index) else { return false };
+
+        known.username == credentials.username && known.password == credentials.password
     }
 
     fn store_login(&self, address: SocketAddr, credentials: Credentials) {

@@ -20,6 +20,7 @@ use crate::backend::redis::codec::call_id::CallId;
 use crate::backend::redis::codec::operation::Operation;
 use crate::backend::redis::codec::packed::Packed;
 use crate::backend::redis::codec::scripts::{Hashes, Run, Script};
+use crate::id::OwnerToken;
 
 /// The most operations in one call. The server does nothing else meanwhile.
 const MAX_OPERATIONS: usize = 128;
@@ -79,7 +80,11 @@ impl Rows {
 
     /// Returns `None` if the settings differ.
     fn join(self, other: Self) -> Option<Self> {
-        (self.settings == other.settings).then(|| Self {
+        if self.settings != other.settings {
+            return None;
+        }
+
+        Some(Self {
             settings: self.settings,
             count: self.count + other.count,
             earliest_deadline: self.earliest_deadline.min(other.earliest_deadline),
@@ -96,44 +101,65 @@ impl Batch {
 
     /// Whether another operation fits. Another hash means another marker, which needs a batch of its own.
     pub(super) fn accepts(&self, hashes: &Hashes) -> bool {
-        let (ours, theirs): (&str, &str) = (&self.hash, hashes.of(Script::Batch));
-        self.size < MAX_OPERATIONS && (std::ptr::eq(ours, theirs) || ours == theirs)
+        if self.size >= MAX_OPERATIONS {
+            return false;
+        }
+
+        // Equal hashes usually share their bytes, which saves the comparison.
+        let ours: &str = &self.hash;
+        let theirs: &str = hashes.of(Script::Batch);
+        std::ptr::eq(ours, theirs) || ours == theirs
     }
 
+    /// Appends an operation, in the cheapest form that fits it.
     pub(super) fn add(&mut self, request: Request<'_>) {
         if self.size == 0 {
             self.hash = request.hashes.of(Script::Batch).clone();
             self.guard_keys = request.hashes.guard_keys(Script::Batch);
         }
         self.size += 1;
-        let rows =
-            Rows::of(request.operation).and_then(|row| self.rows.map_or(Some(row), |rows| rows.join(row)));
-        if rows.is_some() {
-            self.rows = rows;
+
+        if let Some(rows) = self.rows_with(request.operation) {
+            self.rows = Some(rows);
             self.extend_run(Run::Rows);
-            return Encoded::with(request, Form::Row, |encoded| {
+            Encoded::with(request, Form::Row, |encoded| {
                 self.call.keys.extend(&encoded.keys);
                 self.call.values.extend(&encoded.values);
                 self.details.extend_from_slice(encoded.packed.bytes());
             });
+            return;
         }
-        if let Operation::Release { owner, .. } = request.operation {
-            // A run reads all keys before it deletes any, but a repeated release must find its key gone.
-            let &[a, b, c, d, ..] = owner.as_bytes();
-            let start = u32::from_ne_bytes([a, b, c, d]);
-            if self.releasing.contains(&start) {
-                self.begin_run(Run::Releases);
-            } else {
-                self.extend_run(Run::Releases);
-            }
-            self.releasing.push(start);
-        } else {
-            self.extend_run(Run::Entries);
+
+        match request.operation {
+            Operation::Release { owner, .. } => self.extend_releases(owner),
+            _ => self.extend_run(Run::Entries),
         }
         Encoded::with(request, Form::Entry, |encoded| {
             self.call.keys.extend(&encoded.keys);
             self.call.values.push(&[encoded.packed.bytes()]);
         });
+    }
+
+    /// The summary of the rows including `operation`, or `None` if that cannot be a row of this batch.
+    fn rows_with(&self, operation: &Operation) -> Option<Rows> {
+        let row = Rows::of(operation)?;
+        match self.rows {
+            Some(rows) => rows.join(row),
+            None => Some(row),
+        }
+    }
+
+    fn extend_releases(&mut self, owner: &OwnerToken) {
+        let &[a, b, c, d, ..] = owner.as_bytes();
+        let owner_start = u32::from_ne_bytes([a, b, c, d]);
+
+        // A run reads all keys before it deletes any, but a repeated release must find its key gone.
+        if self.releasing.contains(&owner_start) {
+            self.begin_run(Run::Releases);
+        } else {
+            self.extend_run(Run::Releases);
+        }
+        self.releasing.push(owner_start);
     }
 
     fn extend_run(&mut self, kind: Run) {
@@ -158,6 +184,7 @@ impl Batch {
             summary.number(kind as u64);
             summary.number(length);
         }
+
         if let Some(Rows { settings, count, earliest_deadline, first_token, last_token }) = self.rows.take() {
             summary.text(settings.ttl);
             summary.text(settings.keep);
@@ -171,6 +198,7 @@ impl Batch {
             self.call.values.push(&[&self.details]);
             self.details.clear();
         }
+
         self.call.values.push(&[summary.bytes()]);
         self.call.finish(&self.hash, self.guard_keys, out);
         self.size = 0;

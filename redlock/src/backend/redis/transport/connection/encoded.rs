@@ -19,6 +19,7 @@ thread_local! {
 /// The way in which an operation is passed to a script.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Form {
+    /// The packed argument of a call of its own.
     Alone,
     /// One value of a batch.
     Entry,
@@ -42,11 +43,13 @@ impl Encoded {
     /// Calls `read` once with the encoding of `request`. `read` must not encode another request.
     pub(super) fn with(request: Request<'_>, form: Form, mut read: impl FnMut(&Self)) {
         // A guard may be dropped while its thread ends, after `LAST` is gone.
-        if LAST.try_with(|last| read(last.borrow_mut().update(request, form))).is_err() {
+        let cached = LAST.try_with(|last| read(last.borrow_mut().update(request, form)));
+        if cached.is_err() {
             read(Self::default().update(request, form));
         }
     }
 
+    /// Reuses the last encoding if only the deadline differs, and encodes the request otherwise.
     fn update(&mut self, request: Request<'_>, form: Form) -> &Self {
         if let Some((last_form, name, operation)) = &mut self.source
             && *last_form == form
@@ -68,12 +71,14 @@ impl Encoded {
         self.keys.clear();
         self.values.clear();
         self.packed.clear();
+
         let key_count = operation.keys(&self.main_key, |key| self.keys.push(key));
         match form {
             Form::Alone => operation.pack(&mut self.packed),
             Form::Entry => operation.pack_entry(key_count, &mut self.packed),
             Form::Row => operation.pack_row(&mut self.packed, |value| self.values.push(value)),
         }
+
         prefix.clone_into(&mut self.prefix);
         self.source = Some((form, name.clone(), operation.clone()));
     }

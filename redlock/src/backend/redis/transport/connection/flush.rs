@@ -26,6 +26,7 @@ pub(super) const MAX_TASKS: usize = 64;
 pub(super) enum Flush {
     /// Everything is written, or an earlier flush will send it.
     NotNeeded,
+    /// By the reader's task on the I/O thread, at once.
     ByReader,
     /// By a task on the caller's runtime. The reader takes over after [`MAX_DEFERRAL`].
     ByCaller,
@@ -34,17 +35,22 @@ pub(super) enum Flush {
 pub(super) struct Flusher {
     connection: Weak<Connection>,
     process: Process,
-    /// Tells the reader to flush now.
+    /// Notifies the reader to flush now.
     needed: Notify,
-    /// Tells the reader to flush within [`MAX_DEFERRAL`].
+    /// Notifies the reader to flush within [`MAX_DEFERRAL`].
     deferred: Notify,
     tasks: Arc<Semaphore>,
 }
 
 impl Flusher {
     pub(super) fn new(connection: Weak<Connection>) -> Self {
-        let (process, tasks) = (Process::current(), Arc::new(Semaphore::new(MAX_TASKS)));
-        Self { connection, process, needed: Notify::new(), deferred: Notify::new(), tasks }
+        Self {
+            connection,
+            process: Process::current(),
+            needed: Notify::new(),
+            deferred: Notify::new(),
+            tasks: Arc::new(Semaphore::new(MAX_TASKS)),
+        }
     }
 
     /// Wakes or starts the task that flushes. The output must be unlocked.
@@ -56,25 +62,20 @@ impl Flusher {
         }
     }
 
+    /// Leaves the flush to a task on the caller's runtime, if there is one with capacity.
     fn defer(&self) {
-        let permit = Arc::clone(&self.tasks).try_acquire_owned();
-        let (Some(runtime), Ok(permit)) = (callers_runtime(), permit) else {
+        let Ok(permit) = Arc::clone(&self.tasks).try_acquire_owned() else {
             return self.arrange(Flush::ByReader);
         };
-        let (connection, process) = (self.connection.clone(), self.process);
+        let Some(runtime) = callers_runtime() else {
+            drop(permit);
+            return self.arrange(Flush::ByReader);
+        };
+
+        let connection = self.connection.clone();
+        let process = self.process;
         runtime.spawn(async move {
-            let mut size = 0;
-            loop {
-                // A runtime may come back here before all ready tasks have run. That affects only the size of the batch.
-                tokio::task::yield_now().await;
-                // In a forked child the socket is the parent's.
-                let Some(connection) = connection.upgrade().filter(|_| !process.was_left()) else { break };
-                let grown = lock(&connection.output).queue.grown_from(size);
-                match grown {
-                    Some(grown) => size = grown,
-                    None => break connection.send_collected(),
-                }
-            }
+            flush_when_complete(connection, process).await;
             drop(permit);
         });
         self.deferred.notify_one();
@@ -82,6 +83,7 @@ impl Flusher {
 }
 
 impl Connection {
+    /// Sends the collected batches now.
     pub(crate) fn send_collected(&self) {
         let now = self.env.now();
         let flush = lock(&self.output).send_collected(now);
@@ -109,6 +111,27 @@ impl Connection {
             // All connections use the same instants, so that the thread wakes up once.
             self.env.sleep_until(Instant::from_nanos(self.env.now().as_nanos().next_multiple_of(STEP))).await;
             self.send_collected();
+        }
+    }
+}
+
+/// Lets the runtime's other tasks add to the batch, and sends it when it has stopped growing.
+async fn flush_when_complete(connection: Weak<Connection>, process: Process) {
+    let mut size = 0;
+    loop {
+        // A runtime may come back here before all ready tasks have run. That affects only the size of the batch.
+        tokio::task::yield_now().await;
+
+        let Some(connection) = connection.upgrade() else { return };
+        // In a forked child the socket is the parent's.
+        if process.was_left() {
+            return;
+        }
+
+        let grown = lock(&connection.output).queue.grown_from(size);
+        match grown {
+            Some(grown) => size = grown,
+            None => return connection.send_collected(),
         }
     }
 }

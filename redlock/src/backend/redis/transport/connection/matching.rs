@@ -39,7 +39,9 @@ pub(super) enum Proof {
 
 /// The recipient of a reply.
 pub(super) enum Awaited {
+    /// A caller that awaits the reply to its command or script.
     Command(oneshot::Sender<Outcome>),
+    /// One operation, whose callback is in the send queue.
     Alone,
     /// A batch with this number of operations.
     Batch(usize),
@@ -62,6 +64,7 @@ pub(super) struct Mismatch {
 pub(super) enum Arrival {
     /// It and all held replies can be delivered.
     Proven,
+    /// The reply has no id, so it waits for a later one that has.
     Held,
     /// A script was refused. An [`Awaited::ErrorEcho`] must be sent, because no later reply with an id is certain.
     NeedsEcho,
@@ -99,33 +102,57 @@ impl Matcher {
     #[inline]
     pub(super) fn receive(&mut self, mut frame: Resp3Frame) -> Result<Arrival, Mismatch> {
         let named = CallId::of(&frame);
-        self.has_seen_id |= named.is_some();
+        if named.is_some() {
+            self.has_seen_id = true;
+        }
+
         let mismatch = Mismatch { has_seen_id: self.has_seen_id };
         let Some(sent) = self.expected() else { return Err(mismatch) };
+
         let arrival = match (sent.proof, named) {
             (Proof::Id { id, base }, Some(named)) if id == named || self.trusts_order => {
                 named.remove(&mut frame, base);
                 Arrival::Proven
             }
             _ if self.trusts_order => Arrival::Proven,
-            (Proof::Echo, None) => Arrival::Held,
-            (Proof::NotNeeded, None) if self.arrived.is_empty() && is_status(&frame) => Arrival::Proven,
-            (Proof::Id { .. }, None) if is_error(&frame) => self.on_refusal().ok_or(mismatch)?,
-            _ => return Err(mismatch),
+            // The reply names another call.
+            (_, Some(_)) => return Err(mismatch),
+            (proof, None) => self.arrival_without_id(proof, &frame).ok_or(mismatch)?,
         };
+
         self.arrived.push_back(frame);
         Ok(arrival)
     }
 
+    /// Classifies a reply that has no id. Returns `None` if it cannot answer a request with this proof.
+    fn arrival_without_id(&self, proof: Proof, frame: &Resp3Frame) -> Option<Arrival> {
+        match proof {
+            Proof::Echo => Some(Arrival::Held),
+            // Such a status proves nothing, so it must not release a held reply.
+            Proof::NotNeeded if self.arrived.is_empty() && is_status(frame) => Some(Arrival::Proven),
+            Proof::Id { .. } if is_error(frame) => self.on_refusal(),
+            Proof::NotNeeded | Proof::Id { .. } => None,
+        }
+    }
+
+    /// Classifies an error that has come in place of a reply with an id. Returns `None` for a mismatch.
     #[cold]
     fn on_refusal(&self) -> Option<Arrival> {
-        let is_error_echo = |sent: &Sent| matches!(sent.awaited, Awaited::ErrorEcho);
-        match self.sent.iter().skip(self.arrived.len()).position(is_error_echo) {
-            // A proxy without its server refuses every command alike. Its errors are all that can be delivered.
-            Some(0) => self.arrived.iter().all(is_error).then_some(Arrival::Proven),
-            Some(_) => Some(Arrival::Held),
-            None => Some(Arrival::NeedsEcho),
+        let mut unanswered = self.sent.iter().skip(self.arrived.len());
+        let Some(echo_distance) = unanswered.position(|sent| matches!(sent.awaited, Awaited::ErrorEcho))
+        else {
+            return Some(Arrival::NeedsEcho);
+        };
+        if echo_distance > 0 {
+            return Some(Arrival::Held);
         }
+
+        // Even the echo has come back without its id. A proxy without its server refuses every command alike. Its
+        // errors are all that can be delivered.
+        if !self.arrived.iter().all(is_error) {
+            return None;
+        }
+        Some(Arrival::Proven)
     }
 
     /// Takes the oldest request with its reply. Only to be called after [`Arrival::Proven`].

@@ -52,18 +52,24 @@ impl Output {
     ) -> Flush {
         self.queue.sent(now, proof, awaited);
         resp::encode(&mut self.unsent, name, arguments);
-        match (proof, &self.echo_script) {
-            (Proof::Echo, Some(hash)) => {
-                let id = self.queue.sent.next_id();
-                self.queue.sent(now, Proof::Id { id, base: 0 }, Awaited::ScriptEcho);
-                resp::encode(&mut self.unsent, "EVALSHA", &[hash.clone().into(), 0.into(), id.get().into()]);
-                self.try_write()
-            }
-            (Proof::Echo, None) => self.send_error_echo(now),
-            _ => self.try_write(),
+
+        match proof {
+            Proof::Echo => self.send_echo(now),
+            Proof::Id { .. } | Proof::NotNeeded => self.try_write(),
         }
     }
 
+    /// Sends a request whose reply has an id, and so proves the position of the reply before it.
+    fn send_echo(&mut self, now: Instant) -> Flush {
+        let Some(hash) = &self.echo_script else { return self.send_error_echo(now) };
+
+        let id = self.queue.sent.next_id();
+        self.queue.sent(now, Proof::Id { id, base: 0 }, Awaited::ScriptEcho);
+        resp::encode(&mut self.unsent, "EVALSHA", &[hash.clone().into(), 0.into(), id.get().into()]);
+        self.try_write()
+    }
+
+    /// Sends an echo that needs no script: an unknown command, which the server quotes in its error.
     pub(super) fn send_error_echo(&mut self, now: Instant) -> Flush {
         let id = self.queue.sent.next_id();
         self.queue.sent(now, Proof::Id { id, base: 0 }, Awaited::ErrorEcho);
@@ -78,10 +84,17 @@ impl Output {
         base: u64,
         awaited: Awaited,
     ) -> Flush {
+        let id_and_base = self.queue.sent_script(now, base, awaited);
+
         let mut encoded = resp::Call::default();
-        call.keys.iter().for_each(|key| encoded.keys.push(&[key]));
-        encoded.values.push(&[&self.queue.sent_script(now, base, awaited), &call.packed]);
-        call.texts.iter().for_each(|text| encoded.values.push(&[text.as_bytes()]));
+        for key in &call.keys {
+            encoded.keys.push(&[key]);
+        }
+        encoded.values.push(&[&id_and_base, &call.packed]);
+        for text in &call.texts {
+            encoded.values.push(&[text.as_bytes()]);
+        }
+
         encoded.finish(&call.hash, &[], &mut self.unsent);
         self.try_write()
     }
@@ -126,14 +139,18 @@ impl Output {
     pub(super) fn write(&mut self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let Some(stream) = &mut self.stream else { return Poll::Ready(Ok(())) };
         self.is_blocked = true;
-        while let Some(rest) = self.unsent.get(self.written..).filter(|rest| !rest.is_empty()) {
-            match ready!(Pin::new(&mut *stream).poll_write(context, rest))? {
-                0 => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-                more => self.written += more,
+
+        while self.written < self.unsent.len() {
+            let rest = &self.unsent[self.written..];
+            let accepted = ready!(Pin::new(&mut *stream).poll_write(context, rest))?;
+            if accepted == 0 {
+                return Poll::Ready(Err(io::ErrorKind::WriteZero.into()));
             }
+            self.written += accepted;
         }
         self.unsent.clear();
         self.written = 0;
+
         ready!(Pin::new(stream).poll_flush(context))?;
         self.is_blocked = false;
         Poll::Ready(Ok(()))

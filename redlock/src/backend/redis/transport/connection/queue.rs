@@ -80,8 +80,13 @@ impl Waiting {
 
     /// Takes the callback if the request has timed out, with the time that it waited.
     fn take_late(&mut self, now: Instant) -> Option<(Callback, Duration)> {
-        let at = self.give_up_at.filter(|&at| at <= now)?;
-        Some((self.callback.take()?, at.saturating_since(self.since)))
+        let give_up_at = self.give_up_at?;
+        if now < give_up_at {
+            return None;
+        }
+
+        let callback = self.callback.take()?;
+        Some((callback, give_up_at.saturating_since(self.since)))
     }
 }
 
@@ -145,6 +150,7 @@ impl SendQueue {
         }
     }
 
+    /// Stops counting the oldest call, and moves its operations to `operations`.
     fn remove(&mut self, awaited: &Awaited, operations: &mut Vec<Waiting>) {
         match *awaited {
             Awaited::Command(_) => self.commands -= 1,
@@ -166,7 +172,9 @@ impl SendQueue {
         out: &mut Vec<u8>,
     ) {
         debug_assert!(self.collected.is_empty(), "replies are assigned in the order of `operations`");
-        let (hashes, script) = (request.hashes, request.operation.script());
+        let hashes = request.hashes;
+        let script = request.operation.script();
+
         let head = self.sent_script(waiting.since, base, Awaited::Alone);
         Encoded::with(request, Form::Alone, |encoded| {
             self.single.keys.extend(&encoded.keys);
@@ -189,13 +197,20 @@ impl SendQueue {
 
     /// The size of the collected batch, if it is above `size`. `None` once a second batch has begun.
     pub(super) fn grown_from(&self, size: usize) -> Option<usize> {
-        self.collected.front().map(Batch::size).filter(|&now| now > size && self.collected.len() == 1)
+        if self.collected.len() != 1 {
+            return None;
+        }
+
+        let current = self.collected.front()?.size();
+        (current > size).then_some(current)
     }
 
     /// Appends the collected batches to `out`.
     pub(super) fn send_batches(&mut self, now: Instant, out: &mut Vec<u8>) {
         while let Some(mut batch) = self.collected.pop_front() {
-            (self.last_size, self.last_batch) = (batch.size(), now);
+            self.last_size = batch.size();
+            self.last_batch = now;
+
             let id = self.sent.next_id();
             self.sent(now, Proof::Id { id, base: 0 }, Awaited::Batch(batch.size()));
             batch.finish(id, out);
@@ -212,8 +227,14 @@ impl SendQueue {
                 drop(sender.send(Outcome::Lost(why.detail.clone())));
             }
         }
-        lost.into_iter().for_each(|waiting| waiting.end(Outcome::Lost(why.detail.clone())));
-        self.operations.into_iter().for_each(|waiting| waiting.end(Outcome::NotSent(why.clone())));
+        for waiting in lost {
+            waiting.end(Outcome::Lost(why.detail.clone()));
+        }
+
+        // The remaining operations were only collected, so they certainly had no effect.
+        for waiting in self.operations {
+            waiting.end(Outcome::NotSent(why.clone()));
+        }
     }
 
     /// Takes the callbacks of the operations that have timed out.
@@ -223,11 +244,13 @@ impl SendQueue {
 
     /// Sets the timer to a new operation's timeout if that is earlier. Returns whether it is.
     pub(super) fn advance_timer(&mut self, give_up_at: Option<Instant>) -> bool {
-        let is_earlier = give_up_at.is_some_and(|at| self.timer_at.is_none_or(|timer| at < timer));
-        if is_earlier {
-            self.timer_at = give_up_at;
+        let Some(give_up_at) = give_up_at else { return false };
+        if self.timer_at.is_some_and(|timer| timer <= give_up_at) {
+            return false;
         }
-        is_earlier
+
+        self.timer_at = Some(give_up_at);
+        true
     }
 
     /// Sets the timer to the earliest timeout, and returns that.

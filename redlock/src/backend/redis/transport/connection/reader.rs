@@ -24,7 +24,7 @@ use crate::env::lock;
 use crate::id::Instant;
 use crate::node::NodeErrorKind;
 
-/// The room for replies. It grows for a longer one, up to [`resp::MAX_REPLY_BYTES`].
+/// The initial capacity of the input buffer. It grows for a longer reply, up to [`resp::MAX_REPLY_BYTES`].
 const READ_BUFFER_BYTES: usize = 16 * 1_024;
 
 /// The reading side of a connection, which works for as long as [`run`](Self::run) does.
@@ -36,10 +36,15 @@ pub(crate) struct Reader {
 
 /// Why nothing more is read.
 enum End {
+    /// The server has closed the connection.
     Closed,
+    /// The server has replied NOAUTH after it had accepted a login.
     LoginExpired,
+    /// A read has failed.
     Broken(io::Error),
+    /// The input is not valid RESP, for this reason.
     Malformed(&'static str),
+    /// A reply does not answer the request whose turn it is.
     Mismatch(Mismatch),
 }
 
@@ -57,7 +62,9 @@ impl Reader {
             connection.flush_overdue(),
             connection.expire_operations()
         ));
+
         let end = match select(pin!(self.deliver(on_clock)), duties).await {
+            // After a first reply, a reset is an ordinary close and no sign of another protocol.
             Either::Left((Err(End::Broken(error)), _)) if is_closed(&error) && connection.replies() > 0 => {
                 End::Closed
             }
@@ -65,49 +72,62 @@ impl Reader {
             Either::Left((Ok(never), _)) => match never {},
             Either::Right((never, _)) => match never.0 {},
         };
-        let last_words =
-            lock(&connection.output).queue.sent.first_held().and_then(reply::error).unwrap_or_default();
-        connection.close(match end {
-            // A server at its limit of clients, or in protected mode, says so and closes the connection.
-            End::Closed | End::Broken(_) if is_final(&last_words) => {
-                refused_command("the connection", &last_words)
+
+        connection.close(self.failure_of(end));
+    }
+
+    /// The failure that the pending requests get.
+    fn failure_of(&self, end: End) -> Failure {
+        let held_error = lock(&self.connection.output).queue.sent.first_held().and_then(reply::error);
+        let held_error = held_error.unwrap_or_default();
+
+        match end {
+            // A server at its limit of clients, or in protected mode, sends an error and closes the connection.
+            End::Closed | End::Broken(_) if is_final(&held_error) => {
+                refused_command("the connection", &held_error)
             }
             End::Mismatch(Mismatch { has_seen_id: true }) => Failure::reply_mismatch(),
             End::Mismatch(_) => Failure::unmatched(not_redis),
             End::Malformed(why) => not_redis(why),
-            End::Closed if connection.replies() == 0 => closed_early("no reply to any request"),
+            End::Closed if self.connection.replies() == 0 => closed_early("no reply to any request"),
             End::Closed => Failure::new(NodeErrorKind::Unreachable, "the server closed the connection"),
             End::Broken(error) => of_io(&error, self.has_tls),
             End::LoginExpired => {
                 Failure::new(NodeErrorKind::Unreachable, "the login has expired (NOAUTH); logging in again")
             }
-        });
+        }
     }
 
+    /// Decodes replies, and passes each one to its caller as soon as it is proven.
     async fn deliver(&mut self, on_clock: impl Fn(u64, Instant)) -> Result<Infallible, End> {
         let mut input = Vec::with_capacity(READ_BUFFER_BYTES);
-        let (mut proven, mut operations) = (Vec::new(), Vec::new());
+        let mut proven = Vec::new();
+        let mut operations = Vec::new();
+
         loop {
-            if self.input.read_buf(&mut input).await.map_err(End::Broken)? == 0 {
+            let received = self.input.read_buf(&mut input).await.map_err(End::Broken)?;
+            if received == 0 {
                 return Err(End::Closed);
             }
-            let mut read = 0;
-            while let Some((frame, length)) = resp::decode(&input[read..]).map_err(End::Malformed)? {
-                read += length;
-                if reply::error(&frame).is_some_and(|text| has_reason(&text, "NOAUTH"))
-                    && self.connection.is_logged_in.load(Ordering::Acquire)
-                {
+
+            let mut decoded = 0;
+            while let Some((frame, length)) = resp::decode(&input[decoded..]).map_err(End::Malformed)? {
+                decoded += length;
+                if self.connection.shows_expired_login(&frame) {
                     return Err(End::LoginExpired);
                 }
+
+                // These are two steps, because no callback may run while `receive` locks the output.
                 self.connection.receive(frame, &mut proven, &mut operations).map_err(End::Mismatch)?;
                 let mut operations = operations.drain(..);
                 for (sent, frame) in proven.drain(..) {
                     self.connection.dispatch(sent, &mut operations, frame, &on_clock);
                 }
             }
-            input.drain(..read);
+            input.drain(..decoded);
+
+            // A long reply is decoded again after each read, which must not hold up the other nodes.
             if input.len() >= READ_BUFFER_BYTES {
-                // A long reply is decoded again after each read, which must not hold up the other nodes.
                 tokio::task::yield_now().await;
             }
         }
@@ -124,11 +144,14 @@ impl Connection {
     ) -> Result<(), Mismatch> {
         self.replies.fetch_add(1, Ordering::AcqRel);
         let mut output = lock(&self.output);
+
+        // Once the server cannot run `echo.lua`, further echoes are unknown commands.
         let is_echo =
             output.queue.sent.expected().is_some_and(|sent| matches!(sent.awaited, Awaited::ScriptEcho));
         if is_echo && reply::error(&frame).is_some_and(|text| !ends_by_itself(&text)) {
             output.echo_script = None;
         }
+
         match output.queue.sent.receive(frame)? {
             Arrival::Proven => output.queue.take_proven(proven, operations),
             Arrival::Held => {}
@@ -141,6 +164,7 @@ impl Connection {
         Ok(())
     }
 
+    /// Passes a proven reply to its recipients. A script call takes its own from the front of `operations`.
     fn dispatch(
         &self,
         sent: Sent,
@@ -148,35 +172,46 @@ impl Connection {
         frame: Resp3Frame,
         on_clock: impl Fn(u64, Instant),
     ) {
-        let on_clock = |clock: u64| {
-            self.base.store(clock.saturating_sub(1), Ordering::Relaxed);
-            on_clock(clock, sent.at);
-        };
         match sent.awaited {
             Awaited::ScriptEcho | Awaited::ErrorEcho => {}
             // The send fails if the caller has gone.
             Awaited::Command(sender) => drop(sender.send(Outcome::Replied(frame))),
             Awaited::Alone => {
                 let reply = ScriptReply::of_one(&frame);
-                if let ScriptReply::Returned(returned) = &reply {
-                    returned.clock.into_iter().for_each(on_clock);
-                }
+                self.record_clock(reply.clock(), sent.at, on_clock);
                 self.handle(&reply);
+
                 if let Some(waiting) = operations.next() {
                     waiting.end(Outcome::Replied(reply));
                 }
             }
             Awaited::Batch(size) => {
                 let batch = reply::of_batch(&frame, size);
-                batch.clock.into_iter().for_each(on_clock);
-                batch.each.iter().for_each(|reply| self.handle(reply));
-                batch
-                    .each
-                    .into_iter()
-                    .zip(operations)
-                    .for_each(|(reply, waiting)| waiting.end(Outcome::Replied(reply)));
+                self.record_clock(batch.clock, sent.at, on_clock);
+                for reply in &batch.each {
+                    self.handle(reply);
+                }
+
+                for (reply, waiting) in batch.each.into_iter().zip(operations) {
+                    waiting.end(Outcome::Replied(reply));
+                }
             }
         }
+    }
+
+    /// Makes the clock of a reply the base of the next calls, and passes it on.
+    fn record_clock(&self, clock: Option<u64>, sent_at: Instant, on_clock: impl Fn(u64, Instant)) {
+        let Some(clock) = clock else { return };
+
+        // The base lies before the clock, because a distance of 0 means that a script has not read the clock.
+        self.base.store(clock.saturating_sub(1), Ordering::Relaxed);
+        on_clock(clock, sent_at);
+    }
+
+    #[inline]
+    fn shows_expired_login(&self, frame: &Resp3Frame) -> bool {
+        let Some(error) = reply::error(frame) else { return false };
+        has_reason(&error, "NOAUTH") && self.is_logged_in.load(Ordering::Acquire)
     }
 
     /// Runs the callbacks of operations that time out.
@@ -187,11 +222,15 @@ impl Connection {
                 self.timer_needed.notified().await;
                 continue;
             };
+
             // A new request may have a shorter timeout.
             select(self.env.sleep_until(at), pin!(self.timer_needed.notified())).await;
+
             let now = self.env.now();
             let late = lock(&self.output).queue.take_late(now);
-            late.into_iter().for_each(|(callback, waited)| callback.call(Outcome::GivenUp(waited)));
+            for (callback, waited) in late {
+                callback.call(Outcome::GivenUp(waited));
+            }
         }
     }
 }

@@ -119,38 +119,49 @@ struct Reader<'a> {
     at: usize,
 }
 
+/// The reason why no reply was decoded.
 enum Stop {
+    /// The rest of the reply has not arrived.
     Incomplete,
+    /// The input is no RESP, for this reason.
     Invalid(&'static str),
 }
 
 impl<'a> Reader<'a> {
+    /// Reads one value, in which arrays may be nested `depth` deep.
     fn frame(&mut self, depth: usize) -> Result<Resp3Frame, Stop> {
         let (&kind, line) = self.line()?.split_first().ok_or(Stop::Invalid("an empty line"))?;
-        let text = |line: &[u8]| String::from_utf8_lossy(line).into_owned();
         match kind {
             b'+' => Ok(Resp3Frame::SimpleString { data: line.to_vec().into(), attributes: None }),
-            b'-' => Ok(Resp3Frame::SimpleError { data: text(line).into(), attributes: None }),
+            b'-' => {
+                let text = String::from_utf8_lossy(line).into_owned();
+                Ok(Resp3Frame::SimpleError { data: text.into(), attributes: None })
+            }
             b':' => Ok(Resp3Frame::Number { data: number(line)?, attributes: None }),
-            b'$' => match length(line)? {
-                None => Ok(Resp3Frame::Null),
-                Some(length) => {
-                    let data = self.take(length)?.to_vec().into();
-                    match self.take(2)? {
-                        b"\r\n" => Ok(Resp3Frame::BlobString { data, attributes: None }),
-                        _ => Err(Stop::Invalid("a string that differs from its declared length")),
-                    }
-                }
-            },
-            b'*' => match length(line)? {
-                None => Ok(Resp3Frame::Null),
-                Some(_) if depth == 0 => Err(Stop::Invalid("a reply that is nested too deeply")),
-                Some(length) => {
-                    Ok(Resp3Frame::Array { data: self.elements(length, depth - 1)?, attributes: None })
-                }
-            },
+            b'$' => self.string(line),
+            b'*' => self.array(line, depth),
             _ => Err(Stop::Invalid("an unknown reply type")),
         }
+    }
+
+    fn string(&mut self, header: &[u8]) -> Result<Resp3Frame, Stop> {
+        let Some(length) = length(header)? else { return Ok(Resp3Frame::Null) };
+
+        let data = self.take(length)?.to_vec().into();
+        let terminator = self.take(2)?;
+        if terminator != b"\r\n" {
+            return Err(Stop::Invalid("a string that differs from its declared length"));
+        }
+        Ok(Resp3Frame::BlobString { data, attributes: None })
+    }
+
+    fn array(&mut self, header: &[u8], depth: usize) -> Result<Resp3Frame, Stop> {
+        let Some(length) = length(header)? else { return Ok(Resp3Frame::Null) };
+        if depth == 0 {
+            return Err(Stop::Invalid("a reply that is nested too deeply"));
+        }
+
+        Ok(Resp3Frame::Array { data: self.elements(length, depth - 1)?, attributes: None })
     }
 
     fn elements(&mut self, count: usize, depth: usize) -> Result<Vec<Resp3Frame>, Stop> {
@@ -194,25 +205,31 @@ impl<'a> Reader<'a> {
 
 fn number(digits: &[u8]) -> Result<i64, Stop> {
     // Each reply has a call id of 16 digits. Up to 18 cannot overflow, which saves half of the work.
-    let append =
-        |number: i64, digit: &u8| digit.is_ascii_digit().then(|| number * 10 + i64::from(digit - b'0'));
     if let 1..=18 = digits.len()
-        && let Some(number) = digits.iter().try_fold(0, append)
+        && let Some(number) = digits.iter().try_fold(0, append_digit)
     {
         return Ok(number);
     }
+
     let number = std::str::from_utf8(digits).ok().and_then(|digits| digits.parse().ok());
     number.ok_or(Stop::Invalid("an invalid number"))
 }
 
+#[inline]
+fn append_digit(number: i64, digit: &u8) -> Option<i64> {
+    digit.is_ascii_digit().then(|| number * 10 + i64::from(digit - b'0'))
+}
+
 /// Parses a length. Returns `None` for a null value.
 fn length(digits: &[u8]) -> Result<Option<usize>, Stop> {
-    match number(digits)? {
-        -1 => Ok(None),
-        length => match usize::try_from(length).ok().filter(|&length| length <= MAX_REPLY_BYTES) {
-            Some(length) => Ok(Some(length)),
-            None => Err(Stop::Invalid("a length out of range")),
-        },
+    let length = number(digits)?;
+    if length == -1 {
+        return Ok(None);
+    }
+
+    match usize::try_from(length) {
+        Ok(length) if length <= MAX_REPLY_BYTES => Ok(Some(length)),
+        _ => Err(Stop::Invalid("a length out of range")),
     }
 }
 
