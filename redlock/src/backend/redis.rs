@@ -65,19 +65,18 @@ use crate::node::{
 };
 use crate::protections::Protections;
 use crate::telemetry;
+pub use cluster::RedisClusterNode;
+#[cfg(feature = "testing")]
+pub use codec::bench::{script_argument, script_texts};
 use codec::keys;
+pub use config::{RedisConfig, RedisConfigError, TlsFiles};
 use node::wakeups::{Until, Wakeups};
 use node::{list, reconnect};
 use session::state::{NodeState, Session};
 use session::{preflight, roster};
-use transport::topology_query::TopologyQueries;
-
-pub use cluster::RedisClusterNode;
-#[cfg(feature = "testing")]
-pub use codec::bench::{script_argument, script_texts};
-pub use config::{RedisConfig, RedisConfigError, TlsFiles};
 #[cfg(fuzzing)]
 pub use transport::connection::fuzz;
+use transport::topology_query::TopologyQueries;
 
 /// One Redis master as a node.
 ///
@@ -110,7 +109,7 @@ pub use transport::connection::fuzz;
 /// Cluster also needs `+cluster|slots`.
 ///
 /// # Wake-ups
-/// The server tells waiters when a lock is deleted or expires, by client-side caching (`CLIENT TRACKING`).
+/// The server notifies waiters when a lock is deleted or expires, by client-side caching (`CLIENT TRACKING`).
 /// This takes a second connection, in RESP3, which is opened for the first waiter and closed some seconds
 /// after the last. If the server refuses it, or a proxy does not speak RESP3, waiters poll, and another
 /// attempt follows after half a minute or more. A waiter in the queue costs the server two script calls
@@ -171,6 +170,7 @@ impl RedisNode {
             connectivity: Connectivity::new(),
             telemetry: telemetry::Link::new(&address),
         });
+
         let task = Task::start(&*state.env, reconnect::run(Arc::clone(&state)));
         let wakeups = Wakeups::new(&state);
         Arc::new(Self {
@@ -183,7 +183,7 @@ impl RedisNode {
         })
     }
 
-    /// The connection, if there is one.
+    /// The current session, or the reason why there is none.
     fn session(&self) -> Result<Arc<Session>, NodeError> {
         match &*self.state.connectivity.now() {
             ConnectionState::Connected(session) => Ok(Arc::clone(session)),
@@ -257,7 +257,7 @@ impl Node for RedisNode {
         Box::pin(async move { self.revoke_owner(request).await })
     }
 
-    /// Needs the right `+scan`.
+    /// Needs the permission `+scan`.
     fn list(self: Arc<Self>) -> NodeFuture<Vec<LockName>> {
         Box::pin(async move { self.list_pages().await?.into_all().await })
     }
@@ -356,10 +356,12 @@ impl Node for RedisNode {
     fn mark(self: Arc<Self>, request: MarkRequest) -> NodeFuture<MemoryStatus> {
         Box::pin(async move {
             let changed = self.change_marker(&request).await;
-            // `NotReady` means that another client has changed the marker first.
-            let is_refusal =
-                |error: &&NodeError| error.effect == Effect::None && error.kind != NodeErrorKind::NotReady;
-            let refusal = changed.as_ref().err().filter(is_refusal).cloned();
+
+            // Later requests report this as the reason why the server has no marker.
+            let refusal = match &changed {
+                Err(error) if is_marker_refusal(error) => Some(error.clone()),
+                _ => None,
+            };
             *lock(&self.marker_refusal) = refusal;
             changed
         })
@@ -390,4 +392,9 @@ pub(crate) fn start(
     } else {
         Ok(RedisNode::start(config, env, protections)?)
     }
+}
+
+/// Whether the server has refused to write its marker. `NotReady` means that another client has changed it first.
+fn is_marker_refusal(error: &NodeError) -> bool {
+    error.effect == Effect::None && error.kind != NodeErrorKind::NotReady
 }

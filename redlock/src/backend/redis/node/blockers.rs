@@ -13,11 +13,16 @@ use crate::id::LockName;
 use crate::node::{Blocker, Node, NodeError, OwnerId, QueuePlace, Watch};
 
 impl RedisNode {
-    /// Watches for [`Blocker::Writer`]. Readers may have followed the writer before the watch was active.
+    /// Watches for [`Blocker::Writer`].
     pub(crate) async fn watch_writer(self: Arc<Self>, name: LockName) -> Result<Watch, NodeError> {
         let changed = Arc::clone(&self).watch_blocker(Blocker::Holder(name.clone())).await?;
-        let is_shared = self.inspect(name).await?.owner == Some(OwnerId::SHARED);
-        Ok(if is_shared { Box::pin(std::future::ready(Ok(()))) } else { changed })
+
+        // Readers may have followed the writer before the watch was active.
+        let inspection = self.inspect(name).await?;
+        if inspection.owner == Some(OwnerId::SHARED) {
+            return Ok(completed());
+        }
+        Ok(changed)
     }
 
     /// Watches for [`Blocker::FullQueue`].
@@ -28,6 +33,7 @@ impl RedisNode {
         let session = self.session()?;
         let main = self.key(&place.queue);
         let keys = Siblings::of(&main);
+
         let mut ticket = Packed::default();
         ticket.short_text(place.ticket.as_bytes());
         let lists = [keys.queue().concat(), keys.overflow().concat()];
@@ -35,9 +41,14 @@ impl RedisNode {
             packed: ticket.bytes().to_vec(),
             ..ScriptCall::new(session.hashes.of(Script::Overflow), lists)
         };
-        match self.call_script(&session, Script::Overflow, call, Returned::ahead).await?.0 {
-            Some(ahead) => self.wakeups.watch(&self.address, keys.left(&ahead), Until::Set).await,
-            None => Ok(Box::pin(std::future::ready(Ok(())))),
-        }
+
+        let (ahead, _) = self.call_script(&session, Script::Overflow, call, Returned::ahead).await?;
+        let Some(ahead) = ahead else { return Ok(completed()) };
+        self.wakeups.watch(&self.address, keys.left(&ahead), Until::Set).await
     }
+}
+
+/// The watch for a blocker that is gone already.
+fn completed() -> Watch {
+    Box::pin(std::future::ready(Ok(())))
 }

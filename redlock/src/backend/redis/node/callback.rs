@@ -17,12 +17,7 @@ pub(crate) type Repeat = Box<dyn FnOnce(ReplyTo<Reply>) -> NodeRequest + Send>;
 /// Runs once, on any thread, and under no lock. Votes and releases are variants, which saves an allocation.
 pub(crate) enum Callback {
     /// A grant without a counter has stored the `proposed` one.
-    Vote {
-        origin: Origin,
-        proposed: Option<u64>,
-        repeat: Option<Repeat>,
-        reply_to: ReplyTo<Reply>,
-    },
+    Vote { origin: Origin, proposed: Option<u64>, repeat: Option<Repeat>, reply_to: ReplyTo<Reply> },
     /// Keeps only what a repeat needs. A queued operation of more than 128 bytes costs a `memcpy` at each move.
     Release {
         origin: Origin,
@@ -31,6 +26,7 @@ pub(crate) enum Callback {
         unsettled: Option<Instant>,
         reply_to: ReplyTo<Released>,
     },
+    /// Any other operation, which decodes its outcome itself.
     Other(Box<dyn FnOnce(Outcome<ScriptReply>) + Send>),
 }
 
@@ -48,6 +44,66 @@ impl Origin {
     pub(crate) fn decode<T>(&self, outcome: Outcome<ScriptReply>, decoder: Decoder<T>) -> Decoded<T> {
         self.node.decode_reply(&self.session, self.script, outcome, decoder)
     }
+
+    #[inline]
+    fn finish_vote(
+        self,
+        outcome: Outcome<ScriptReply>,
+        proposed: Option<u64>,
+        repeat: Option<Repeat>,
+        reply_to: ReplyTo<Reply>,
+    ) {
+        let decoder = if proposed.is_some() { Returned::fenced_vote } else { Returned::vote };
+
+        match self.decode(outcome, decoder) {
+            Ok((Reply::Granted(grant), _)) => {
+                // The script grants only in the process and with the marker of its session, so the grant names those.
+                let session = &self.session;
+                let grant = Grant { counter: grant.counter.or(proposed), process: session.process, ..grant };
+                reply_to(Ok(Reply::Granted(session.marker.sign(grant, session.incarnation()))));
+            }
+            Ok((refused, _)) => reply_to(Ok(refused)),
+            Err(error) => match repeat {
+                Some(repeat) => self.repeat_or_fail(error, reply_to, repeat),
+                None => reply_to(Err(error)),
+            },
+        }
+    }
+
+    #[inline]
+    fn finish_release(
+        self,
+        outcome: Outcome<ScriptReply>,
+        name: LockName,
+        owner: OwnerToken,
+        unsettled: Option<Instant>,
+        reply_to: ReplyTo<Released>,
+    ) {
+        match self.decode(outcome, Returned::was_held) {
+            Ok((was_held, clock)) => {
+                let settled = self.is_settled(unsettled, clock);
+                let has_left = self.script == Script::ReleaseAndLeave;
+                reply_to(Ok(Released { was_held, settled, has_left }));
+            }
+            Err(error) => {
+                // A repeat carries no ticket, so the engine leaves the wait queue by itself.
+                let mut request = ReleaseRequest::new(name, owner, unsettled);
+                if self.script == Script::ReleaseShared {
+                    request.mode = LockMode::Shared;
+                }
+                self.repeat_or_fail(error, reply_to, |to| NodeRequest::Release(request, to));
+            }
+        }
+    }
+
+    /// Whether a request with the deadline `unsettled` can no longer run after a release at this server time.
+    fn is_settled(&self, unsettled: Option<Instant>, released_at: Option<u64>) -> bool {
+        let Some(deadline) = unsettled else { return true };
+
+        // Without any stated deadline, no request was sent that could still run.
+        let Some(settled_after) = self.node.node_clock().settled_after(deadline) else { return true };
+        released_at.is_some_and(|released_at| released_at > settled_after)
+    }
 }
 
 impl Callback {
@@ -58,41 +114,10 @@ impl Callback {
     pub(crate) fn call(self, outcome: Outcome<ScriptReply>) {
         match self {
             Self::Vote { origin, proposed, repeat, reply_to } => {
-                let decoder = if proposed.is_some() { Returned::fenced_vote } else { Returned::vote };
-                match (origin.decode(outcome, decoder), repeat) {
-                    (Ok((Reply::Granted(grant), _)), _) => {
-                        let process = origin.session.process;
-                        let grant = Grant { counter: grant.counter.or(proposed), process, ..grant };
-                        reply_to(Ok(Reply::Granted(
-                            origin.session.marker.sign(grant, origin.session.incarnation()),
-                        )));
-                    }
-                    (Err(error), Some(repeat)) => origin.repeat_or_fail(error, reply_to, repeat),
-                    (decoded, _) => reply_to(decoded.map(|(refused, _)| refused)),
-                }
+                origin.finish_vote(outcome, proposed, repeat, reply_to)
             }
             Self::Release { origin, name, owner, unsettled, reply_to } => {
-                match origin.decode(outcome, Returned::was_held) {
-                    Ok((was_held, clock)) => {
-                        // Without any stated deadline, no request was sent that could still run.
-                        let settled_after =
-                            unsettled.and_then(|until| origin.node.node_clock().settled_after(until));
-                        let settled = settled_after.is_none_or(|settled| clock > Some(settled));
-                        reply_to(Ok(Released {
-                            was_held,
-                            settled,
-                            has_left: origin.script == Script::ReleaseAndLeave,
-                        }));
-                    }
-                    Err(error) => {
-                        // A repeat carries no ticket, so the engine leaves the wait queue by itself.
-                        let mut request = ReleaseRequest::new(name, owner, unsettled);
-                        if origin.script == Script::ReleaseShared {
-                            request.mode = LockMode::Shared;
-                        }
-                        origin.repeat_or_fail(error, reply_to, |to| NodeRequest::Release(request, to));
-                    }
-                }
+                origin.finish_release(outcome, name, owner, unsettled, reply_to)
             }
             Self::Other(callback) => callback(outcome),
         }

@@ -15,12 +15,15 @@ use crate::backend::redis::transport::connection::Connection;
 use crate::id::LockName;
 use crate::node::{NamePage, NodeErrorKind, NodeFuture};
 
-/// How many keys the server looks at in one step. It does nothing else meanwhile.
+/// The number of keys that the server scans in one step. It does nothing else meanwhile.
 const SCAN_COUNT: i64 = 1_000;
 
+/// The kind of names in a list.
 #[derive(Clone, Copy)]
 pub(crate) enum Listed {
+    /// The locks of this client's prefix.
     Locks,
+    /// The period records of this client's prefix.
     Periods,
     /// The period records of all prefixes.
     PeriodKeys,
@@ -38,14 +41,18 @@ fn page(node: Arc<RedisNode>, session: Arc<Session>, listed: Listed, cursor: Val
     Box::pin(async move {
         let scanned = scan(&node.state.config, &session.connection, listed, cursor).await;
         let (names, next) = scanned.map_err(|failure| failure.to_error(&node.address))?;
-        // SCAN does not show a flush. A probe returns no counter bound if the marker has changed.
-        if next.is_none()
-            && session.marker.stored().is_some()
-            && node.probe_session(&session).await?.ceiling.is_none()
-        {
-            return Err(node.unmarked());
+        if let Some(cursor) = next {
+            return Ok(NamePage::new(names, Some(page(node, session, listed, cursor))));
         }
-        Ok(NamePage::new(names, next.map(|cursor| page(node, session, listed, cursor))))
+
+        // SCAN does not show a flush. A probe returns no counter bound if the marker has changed.
+        if session.marker.stored().is_some() {
+            let identity = node.probe_session(&session).await?;
+            if identity.ceiling.is_none() {
+                return Err(node.unmarked());
+            }
+        }
+        Ok(NamePage::new(names, None))
     })
 }
 
@@ -57,23 +64,10 @@ async fn scan(
     listed: Listed,
     cursor: Value,
 ) -> Result<(Vec<LockName>, Option<Value>), Failure> {
-    let has_prefix = !config.prefix.is_empty();
     let pattern = match listed {
         Listed::Periods | Listed::PeriodKeys => format!("{}*", keys::PERIOD),
-        Listed::Locks if has_prefix => acl::main_keys(&config.prefix),
-        Listed::Locks => acl::auxiliary_keys(),
-    };
-    let name_of = |key: &[u8]| {
-        let main = match listed {
-            Listed::Periods => keys::main_of_period(key)?,
-            Listed::PeriodKeys => {
-                let plain = keys::unescaped(keys::main_of_period(key)?);
-                return LockName::with_prefix(plain, RedisConfig::MAX_PREFIX);
-            }
-            Listed::Locks if has_prefix => key,
-            Listed::Locks => keys::main_of(key)?,
-        };
-        keys::name_of(&config.prefix, main)
+        Listed::Locks if config.prefix.is_empty() => acl::auxiliary_keys(),
+        Listed::Locks => acl::main_keys(&config.prefix),
     };
     let arguments = vec![
         cursor,
@@ -84,10 +78,27 @@ async fn scan(
         "TYPE".into(),
         "string".into(),
     ];
+
     let reply =
         connection.command("SCAN", arguments).await.map_err(|failure| with_scan_hint(failure, listed))?;
     let (next, keys) = parse_scan(&reply).ok_or_else(|| not_redis("its reply to SCAN is malformed"))?;
-    Ok((keys.filter_map(name_of).collect(), (next != b"0").then(|| Value::from(next))))
+
+    let names = keys.filter_map(|key| name_of(key, &config.prefix, listed)).collect();
+    let next = if next == b"0" { None } else { Some(Value::from(next)) };
+    Ok((names, next))
+}
+
+/// The name that a scanned key belongs to, or `None` if it is not for this list.
+fn name_of(key: &[u8], prefix: &str, listed: Listed) -> Option<LockName> {
+    match listed {
+        Listed::Locks if prefix.is_empty() => keys::name_of(prefix, keys::main_of(key)?),
+        Listed::Locks => keys::name_of(prefix, key),
+        Listed::Periods => keys::name_of(prefix, keys::main_of_period(key)?),
+        Listed::PeriodKeys => {
+            let plain = keys::unescaped(keys::main_of_period(key)?);
+            LockName::with_prefix(plain, RedisConfig::MAX_PREFIX)
+        }
+    }
 }
 
 /// The next cursor, and the keys that were found.
@@ -104,7 +115,7 @@ fn parse_scan(reply: &Resp3Frame) -> Option<(&[u8], impl Iterator<Item = &[u8]>)
     Some((&next[..], keys))
 }
 
-/// Nothing else needs this right, so it is not in the usual rule.
+/// Nothing else needs this permission, so it is not in the usual rule.
 fn with_scan_hint(failure: Failure, listed: Listed) -> Failure {
     match (failure.kind, listed) {
         (NodeErrorKind::Denied, Listed::Locks) => {

@@ -28,24 +28,38 @@ impl RedisNode {
         send: impl Fn() -> F,
     ) -> Result<T, NodeError> {
         for _ in 0..MAX_REPEATS {
-            let current = self.session().ok().filter(|current| has_same_scripts(current, session));
-            match (send().await, current) {
-                (Err(error), Some(current))
-                    if lacks_script(&error) && self.has_reloaded(&current, NEVER).await => {}
-                (result, _) => return result,
+            let current = self.session_like(session);
+            let error = match send().await {
+                Err(error) if lacks_script(&error) => error,
+                result => return result,
+            };
+
+            // The request is meant for one process and marker, so no other may get it.
+            let Some(current) = current else { return Err(error) };
+            if !self.has_reloaded(&current, NEVER).await {
+                return Err(error);
             }
         }
+
         send().await
+    }
+
+    /// The current session, if it has the same scripts as `original`.
+    fn session_like(&self, original: &Session) -> Option<Arc<Session>> {
+        let current = self.session().ok()?;
+        has_same_scripts(&current, original).then_some(current)
     }
 
     /// Waits for the next session. Returns whether it has the same scripts.
     fn has_reloaded<'a>(&'a self, old: &'a Arc<Session>, deadline: Instant) -> BoxFuture<'a, bool> {
         Box::pin(async move {
-            let is_next =
-                |state: &ConnectionState<Session>| !state.session().is_some_and(|now| Arc::ptr_eq(now, old));
+            let replaced = self.state.connectivity.wait_for(|state| !has_session(state, old));
+
             // Each step of a set-up has its own timeout, so the wait ends without a deadline too.
-            let next = until(&*self.state.env, deadline, self.state.connectivity.wait_for(is_next)).await;
-            next.is_some_and(|next| next.is_ok_and(|next| has_same_scripts(&next, old)))
+            match until(&*self.state.env, deadline, replaced).await {
+                Some(Ok(next)) => has_same_scripts(&next, old),
+                Some(Err(_)) | None => false,
+            }
         })
     }
 }
@@ -63,13 +77,14 @@ impl Origin {
         if repeats == MAX_REPEATS || !lacks_script(&error) {
             return reply_to(Err(error));
         }
+
         let attempt =
-            Attempt { give_up_at: Some(give_up_at).filter(|&at| at != NEVER), repeats: repeats + 1 };
+            Attempt { give_up_at: (give_up_at != NEVER).then_some(give_up_at), repeats: repeats + 1 };
         Arc::clone(&node.state.env).spawn(Box::pin(async move {
-            match node.has_reloaded(&session, give_up_at).await {
-                true => node.submit_attempt(request(reply_to), attempt),
-                false => reply_to(Err(error)),
+            if !node.has_reloaded(&session, give_up_at).await {
+                return reply_to(Err(error));
             }
+            node.submit_attempt(request(reply_to), attempt);
         }));
     }
 }
@@ -82,4 +97,8 @@ fn has_same_scripts(one: &Session, other: &Session) -> bool {
 
 fn lacks_script(error: &NodeError) -> bool {
     has_reason(&error.detail, "NOSCRIPT")
+}
+
+fn has_session(state: &ConnectionState<Session>, session: &Arc<Session>) -> bool {
+    state.session().is_some_and(|current| Arc::ptr_eq(current, session))
 }

@@ -39,24 +39,13 @@ impl RedisNode {
         Ok((result, clock))
     }
 
+    /// The error for an outcome that is no result. A request that may have run gets an unknown effect.
     #[cold]
     fn error_of(&self, session: &Session, script: Script, outcome: Outcome<ScriptReply>) -> NodeError {
         match outcome {
+            // Of all returned codes, only a wrong marker is an error.
             Outcome::Replied(ScriptReply::Returned(_)) => self.unmarked(),
-            Outcome::Replied(ScriptReply::Refused(text)) => {
-                if let Some(why) =
-                    session.connection.script_refusal().filter(|_| has_reason(&text, "NOSCRIPT"))
-                {
-                    return why.about(UNKNOWN_SCRIPTS).to_error(&self.address);
-                }
-                // Only the guard's keys still lie in other slots once the connection knows of the shards.
-                if has_reason(&text, "CROSSSLOT") && !self.state.config.restart_guard {
-                    let detail = "the server is sharded (CROSSSLOT); further requests use one slot each";
-                    return NodeError::without_effect(&self.address, NodeErrorKind::NotReady, detail);
-                }
-                let acl_rule = || acl::rule(&self.state.config);
-                refused_by_server(&self.address, script.name(), &text, acl_rule)
-            }
+            Outcome::Replied(ScriptReply::Refused(text)) => self.refused(session, script, &text),
             Outcome::Replied(ScriptReply::ProtocolError(why)) => self.protocol_error(session, script, &why),
             Outcome::NotSent(why) if why.kind == NodeErrorKind::Overloaded => why.to_error(&self.address),
             Outcome::NotSent(why) => self.not_connected(&why.detail),
@@ -66,6 +55,23 @@ impl RedisNode {
                 NodeError::with_unknown_effect(&self.address, NodeErrorKind::Timeout, detail)
             }
         }
+    }
+
+    /// The error for an error reply of the server.
+    fn refused(&self, session: &Session, script: Script, text: &str) -> NodeError {
+        if let Some(why) = session.connection.script_refusal()
+            && has_reason(text, "NOSCRIPT")
+        {
+            return why.about(UNKNOWN_SCRIPTS).to_error(&self.address);
+        }
+
+        // Only the guard's keys still lie in other slots once the connection knows of the shards.
+        if has_reason(text, "CROSSSLOT") && !self.state.config.restart_guard {
+            let detail = "the server is sharded (CROSSSLOT); further requests use one slot each";
+            return NodeError::without_effect(&self.address, NodeErrorKind::NotReady, detail);
+        }
+
+        refused_by_server(&self.address, script.name(), text, || acl::rule(&self.state.config))
     }
 
     pub(crate) fn not_connected(&self, why: &str) -> NodeError {
@@ -78,7 +84,7 @@ impl RedisNode {
         NodeError::with_unknown_effect(&self.address, NodeErrorKind::Disconnected, detail)
     }
 
-    /// The request has done nothing, since the server's memory is not the expected one.
+    /// The request has done nothing, since the server's marker is not the expected one.
     pub(crate) fn unmarked(&self) -> NodeError {
         if let Some(error) = &*lock(&self.marker_refusal) {
             let detail = format!(

@@ -1,6 +1,6 @@
 //! Period records: one string key with a TTL for each name.
 //!
-//! A record is valid in any memory of the server, so these requests ignore the restart guard.
+//! A record is valid in any incarnation of the server, so these requests ignore the restart guard.
 
 use fred::interfaces::Resp3Frame;
 
@@ -29,6 +29,7 @@ impl RedisNode {
         self.retry_on_noscript(&session, send).await
     }
 
+    /// Sends the read or write once. Returns the record in the server's reply.
     async fn send_period(
         &self,
         session: &Session,
@@ -39,18 +40,25 @@ impl RedisNode {
         let mut call = ScriptCall::new(session.hashes.of(Script::Period), [key.clone()]);
         if let Some(write) = &request.write {
             call.texts = vec![write.record.to_text(), millis_up(write.retention()).to_string()];
-            call.texts.extend(
-                self.state.protections.period_order().then(|| PeriodRecord::HEADER_BYTES.to_string()),
-            );
-        }
-        let reply = session.connection.call_numbered(call).await.of_command(Script::Period.name(), false);
-        let reply = reply.map_err(|failure| {
-            if has_reason(&failure.detail, "NOSCRIPT") {
-                session.connection.on_missing_script();
+
+            // With this length the script compares the headers, so that only a greater version replaces a record.
+            if self.state.protections.period_order() {
+                call.texts.push(PeriodRecord::HEADER_BYTES.to_string());
             }
-            let effect = if request.write.is_some() { Effect::Unknown } else { Effect::None };
-            failure.with_effect(effect).about(&String::from_utf8_lossy(&key))
-        })?;
+        }
+
+        let outcome = session.connection.call_numbered(call).await;
+        let reply = match outcome.of_command(Script::Period.name(), false) {
+            Ok(reply) => reply,
+            Err(failure) => {
+                if has_reason(&failure.detail, "NOSCRIPT") {
+                    session.connection.on_missing_script();
+                }
+                let effect = if request.write.is_some() { Effect::Unknown } else { Effect::None };
+                return Err(failure.with_effect(effect).about(&String::from_utf8_lossy(&key)));
+            }
+        };
+
         let stored = if let Resp3Frame::Array { data, .. } = &reply { data.get(1) } else { None };
         match stored {
             Some(Resp3Frame::Null) => Ok(None),

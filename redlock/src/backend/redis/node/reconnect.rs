@@ -16,7 +16,7 @@ use crate::backend::redis::config::{RedisConfig, acl};
 use crate::backend::redis::sentinel;
 use crate::backend::redis::session::handshake::set_up;
 use crate::backend::redis::session::server_reads::{read_clock, read_server};
-use crate::backend::redis::session::state::NodeState;
+use crate::backend::redis::session::state::{NodeState, Session};
 use crate::backend::redis::session::{aof, script_loading};
 use crate::backend::redis::transport::connection::{self, Connection, Peer};
 use crate::backend::redis::transport::connection_guard::ConnectionGuard;
@@ -39,61 +39,91 @@ async fn connect_and_serve(state: &Arc<NodeState>) -> Failure {
         Ok(config) => config,
         Err(failure) => return failure,
     };
-    if state.config.topology != Topology::Fixed {
+
+    // The sentinels may have named another master, which has another clock.
+    let is_discovered = state.config.topology != Topology::Fixed;
+    if is_discovered {
         lock(&state.clock).begin_anew();
     }
-    let opened = async {
-        let credentials = login::credentials(&state.dialer, &config).await?;
-        let (connection, reader) = connection::open(&config, &state.dialer).await.map_err(|failure| {
-            // Another store has another default port.
-            let is_other_port =
-                config.port == RedisConfig::DEFAULT_PORT && config.access.likely_scheme != Some("rediss");
-            if is_other_port { config.access.advise_scheme(failure) } else { failure }
-        })?;
-        state.connectivity.on_opened();
-        script_loading::expect_echo(&connection);
-        if !state.protections.reply_id() {
-            connection.trust_order();
-        }
-        let noted = Arc::clone(state);
-        let opened = ConnectionGuard::start(&state.dialer, connection, reader, move |micros, sent| {
-            noted.sample(micros, sent)
-        });
-        let session = async {
-            opened.verify_protocol(&state.dialer).await?;
-            let login = opened.log_in(&state.dialer, credentials.as_ref());
-            set_up(state, &config, &opened.connection, login).await
-        };
-        let session = session.await.map_err(|failure| match opened.connection.end() {
-            // The reader's error explains the missing reply more precisely.
-            Some(why) if failure.kind == NodeErrorKind::Unreachable => why.clone(),
-            _ => failure,
-        });
-        let session = session.map_err(|failure| match opened.connection.replies() {
-            0 => config.access.advise_scheme(failure),
-            _ => failure,
-        })?;
-        if credentials.is_some() {
-            opened.connection.on_login();
-        }
-        Ok((opened, session, credentials.and_then(|credentials| credentials.valid_for)))
-    };
-    let opened = opened.await;
-    state.has_failed.store(opened.is_err(), Ordering::Relaxed);
-    let mut failure = match opened {
-        Ok((opened, session, valid_for)) => {
+
+    let connected = connect(state, &config).await;
+    state.has_failed.store(connected.is_err(), Ordering::Relaxed);
+
+    let mut failure = match connected {
+        Ok(Connected { guard, session, valid_for }) => {
             state.dialer.on_accepted();
             state.connectivity.set(ConnectionState::Connected(Arc::new(session)));
             let _up = state.telemetry.up();
-            let failure = serve(state, &config, &opened.connection, valid_for).await;
+            let failure = serve(state, &config, &guard.connection, valid_for).await;
+
             // The connection is closed before its state changes, so that nobody waits on it.
-            opened.connection.close(failure.clone());
+            guard.connection.close(failure.clone());
             failure
         }
         Err(failure) => acl::with_rule(failure, &state.config),
     };
-    if state.config.topology != Topology::Fixed {
+
+    if is_discovered {
         failure.detail = format!("master {}: {}", config.address(), failure.detail);
+    }
+    failure
+}
+
+/// A new connection with its first session.
+struct Connected {
+    guard: ConnectionGuard,
+    session: Session,
+    /// The time for which the token of the login is valid.
+    valid_for: Option<Duration>,
+}
+
+async fn connect(state: &Arc<NodeState>, config: &RedisConfig) -> Result<Connected, Failure> {
+    let credentials = login::credentials(&state.dialer, config).await?;
+    let opened = connection::open(config, &state.dialer).await;
+    let (connection, reader) = opened.map_err(|failure| explain_failed_open(failure, config))?;
+    state.connectivity.on_opened();
+
+    script_loading::expect_echo(&connection);
+    if !state.protections.reply_id() {
+        connection.trust_order();
+    }
+    let readers_state = Arc::clone(state);
+    let guard = ConnectionGuard::start(&state.dialer, connection, reader, move |micros, sent| {
+        readers_state.sample(micros, sent)
+    });
+
+    let handshake = async {
+        guard.verify_protocol(&state.dialer).await?;
+        let login = guard.log_in(&state.dialer, credentials.as_ref());
+        set_up(state, config, &guard.connection, login).await
+    };
+    let session =
+        handshake.await.map_err(|failure| explain_failed_handshake(failure, config, &guard.connection))?;
+
+    if credentials.is_some() {
+        guard.connection.on_login();
+    }
+    Ok(Connected { guard, session, valid_for: credentials.and_then(|credentials| credentials.valid_for) })
+}
+
+/// Suggests a scheme only if that would change the port, as the scheme of another store does.
+fn explain_failed_open(failure: Failure, config: &RedisConfig) -> Failure {
+    if config.port != RedisConfig::DEFAULT_PORT || config.access.likely_scheme == Some("rediss") {
+        return failure;
+    }
+    config.access.advise_scheme(failure)
+}
+
+fn explain_failed_handshake(failure: Failure, config: &RedisConfig, connection: &Connection) -> Failure {
+    let failure = match connection.end() {
+        // The reader's error explains the missing reply more precisely.
+        Some(why) if failure.kind == NodeErrorKind::Unreachable => why.clone(),
+        _ => failure,
+    };
+
+    // A server that has never replied may need another scheme.
+    if connection.replies() == 0 {
+        return config.access.advise_scheme(failure);
     }
     failure
 }
@@ -106,18 +136,22 @@ async fn until_moved(state: &NodeState, config: &RedisConfig, connection: &Conne
     state.dialer.until_moved(&config.endpoint(), vec![address], is_same).await
 }
 
+/// Whether these addresses lead to the server of the current session.
 async fn is_current_server(
     state: &NodeState,
     config: &RedisConfig,
     addresses: Vec<SocketAddr>,
 ) -> Result<bool, Failure> {
     let credentials = login::credentials(&state.dialer, config).await?;
-    let (opened, _) =
+    let (guard, _) =
         ConnectionGuard::connect(&state.dialer, &config.endpoint(), addresses, credentials.as_ref()).await?;
-    let server = read_server(&opened.connection).await?;
-    // Servers without ids all look the same.
-    Ok(server.missing_id().is_none()
-        && state.connectivity.now().session().is_some_and(|session| session.server.is_same(&server)))
+    let server = read_server(&guard.connection).await?;
+
+    // Servers without ids cannot be distinguished.
+    if server.missing_id().is_some() {
+        return Ok(false);
+    }
+    Ok(state.connectivity.now().session().is_some_and(|session| session.server.is_same(&server)))
 }
 
 /// Whether a new connection to the server of `config` gets a reply or is refused.
@@ -128,8 +162,39 @@ async fn reacts_anew(dialer: &Dialer, config: &RedisConfig) -> bool {
     gets_reaction(opened.map(|(stream, _)| stream), PING).await
 }
 
-/// Lets the connection to the server of `config` be used until it ends; returns why it did.
+/// Sets up a new session whenever one is requested, until the connection must end. Returns the reason.
 async fn serve(
+    state: &NodeState,
+    config: &RedisConfig,
+    connection: &Arc<Connection>,
+    valid_for: Option<Duration>,
+) -> Failure {
+    let mut unusable = Box::pin(until_unusable(state, config, connection, valid_for));
+    loop {
+        let request = match select(std::pin::pin!(connection.control.next()), &mut unusable).await {
+            Either::Left((request, _)) => request,
+            Either::Right((reason, _)) => return reason,
+        };
+
+        match request {
+            ControlRequest::Close => {
+                let detail = "the connection was closed after a malformed reply";
+                return Failure::new(NodeErrorKind::Protocol, detail);
+            }
+            ControlRequest::SetUp => {
+                let logged_in = Box::pin(async { Ok(()) });
+                match set_up(state, config, connection, logged_in).await {
+                    Ok(session) => state.connectivity.set(ConnectionState::Connected(Arc::new(session))),
+                    Err(failure) => return failure,
+                }
+            }
+        }
+    }
+}
+
+/// Completes when the connection has ended, is silent, or leads to the wrong server. Until then it renews the login
+/// and the signature of the AOF.
+async fn until_unusable(
     state: &NodeState,
     config: &RedisConfig,
     connection: &Arc<Connection>,
@@ -141,32 +206,23 @@ async fn serve(
         Ok(())
     };
     let ping_anew = || reacts_anew(&state.dialer, config);
-    let (has_waiting, replies) = (|| connection.has_pending(), || connection.replies());
+    let silent = until_silent(
+        &*state.env,
+        &state.config.access,
+        &state.ttls,
+        || connection.has_pending(),
+        || connection.replies(),
+        (ping, ping_anew),
+    );
     let auth = |arguments| connection.command("AUTH", arguments);
-    let mut reason = Box::pin(async {
-        tokio::select! {
-            biased;
-            why = connection.ended() => why,
-            why = until_silent(&*state.env, &state.config.access, &state.ttls, has_waiting, replies, (ping, ping_anew)) => why,
-            why = sentinel::watch(state, config) => why,
-            why = until_moved(state, config, connection) => why,
-            never = aof::keep_signed(state) => match never {},
-            never = login::stay_logged_in(&state.dialer, config, valid_for, auth) => match never {},
-        }
-    });
-    loop {
-        match select(std::pin::pin!(connection.control.next()), &mut reason).await {
-            Either::Left((ControlRequest::Close, _)) => {
-                let detail = "the connection was closed after a malformed reply";
-                return Failure::new(NodeErrorKind::Protocol, detail);
-            }
-            Either::Left((ControlRequest::SetUp, _)) => {
-                match set_up(state, config, connection, Box::pin(async { Ok(()) })).await {
-                    Ok(session) => state.connectivity.set(ConnectionState::Connected(Arc::new(session))),
-                    Err(failure) => return failure,
-                }
-            }
-            Either::Right((reason, _)) => return reason,
-        }
+
+    tokio::select! {
+        biased;
+        why = connection.ended() => why,
+        why = silent => why,
+        why = sentinel::watch(state, config) => why,
+        why = until_moved(state, config, connection) => why,
+        never = aof::keep_signed(state) => match never {},
+        never = login::stay_logged_in(&state.dialer, config, valid_for, auth) => match never {},
     }
 }

@@ -24,6 +24,7 @@ use crate::node::{
     Raise, RaiseRequest, ReleaseRequest, Released, Reply, ReplyTo, RevokeRequest,
 };
 
+/// Stands for "no timeout" where an `Option` would take more space.
 pub(crate) const NEVER: Instant = Instant::from_nanos(u64::MAX);
 
 /// One sending of a request.
@@ -41,38 +42,34 @@ impl RedisNode {
         self.submit_attempt(request, Attempt { give_up_at, repeats: 0 });
     }
 
+    /// Encodes and sends a request. One that can create a lock gets no [`Repeat`], which could run after its release.
     pub(crate) fn submit_attempt(self: &Arc<Self>, request: NodeRequest, attempt: Attempt) {
         match request {
             NodeRequest::Acquire(request, callback) => {
                 let context = VoteContext { ttl: request.ttl, is_renewal: false, notice: None };
-                self.send_vote(
-                    &request.name,
-                    self.encode_acquire(&request),
-                    context,
-                    attempt,
-                    None,
-                    callback,
-                );
+                let encoded = self.encode_acquire(&request);
+                self.send_vote(&request.name, encoded, context, attempt, None, callback);
             }
             NodeRequest::Extend(request, callback) => {
-                let (name, encoded) = (request.name.clone(), self.encode_extend(&request));
+                let name = request.name.clone();
+                let encoded = self.encode_extend(&request);
                 let context =
                     VoteContext { ttl: request.ttl, is_renewal: true, notice: request.notice.clone() };
-                let repeat =
-                    (!request.restore).then(|| Box::new(|to| NodeRequest::Extend(request, to)) as Repeat);
+
+                let repeat: Option<Repeat> = if request.restore {
+                    None
+                } else {
+                    Some(Box::new(|to| NodeRequest::Extend(request, to)))
+                };
                 self.send_vote(&name, encoded, context, attempt, repeat, callback);
             }
             NodeRequest::Raise(request, callback) => {
-                let (name, encoded) = (request.name.clone(), self.encode_raise(&request));
+                let name = request.name.clone();
+                let encoded = self.encode_raise(&request);
                 let context = VoteContext { ttl: request.ttl, is_renewal: false, notice: None };
-                self.send_vote(
-                    &name,
-                    encoded,
-                    context,
-                    attempt,
-                    Some(Box::new(|to| NodeRequest::Raise(request, to))),
-                    callback,
-                );
+
+                let repeat: Repeat = Box::new(|to| NodeRequest::Raise(request, to));
+                self.send_vote(&name, encoded, context, attempt, Some(repeat), callback);
             }
             NodeRequest::Release(request, callback) => self.send_release(&request, attempt, callback),
         }
@@ -109,6 +106,7 @@ impl RedisNode {
             Ok(encoded) => encoded,
             Err(error) => return callback(Err(error)),
         };
+
         let proposed = operation.counter();
         send_confirmed(
             &self.state,
@@ -134,13 +132,9 @@ impl RedisNode {
             Ok(session) => session,
             Err(error) => return callback(Err(error)),
         };
+
         let &ReleaseRequest { ref name, owner, unsettled, .. } = request;
-        let operation = match (request.mode, request.leaving, unsettled) {
-            (LockMode::Exclusive, Some(ticket), None) => Operation::ReleaseAndLeave { owner, ticket },
-            (LockMode::Exclusive, ..) => Operation::Release { owner, returns_clock: unsettled.is_some() },
-            (LockMode::Shared, ..) => Operation::ReleaseShared { owner },
-        };
-        self.send_script(&session, name, operation, attempt, |origin| Callback::Release {
+        self.send_script(&session, name, encode_release(request), attempt, |origin| Callback::Release {
             origin,
             name: name.clone(),
             owner,
@@ -166,14 +160,14 @@ impl RedisNode {
         decoder: Decoder<T>,
         callback: ReplyTo<T>,
     ) {
-        match self.session() {
-            Ok(session) => self.send_script(&session, name, operation, Attempt::default(), |origin| {
-                Callback::other(move |outcome| {
-                    callback(origin.decode(outcome, decoder).map(|(value, _)| value))
-                })
-            }),
-            Err(error) => callback(Err(error)),
-        }
+        let session = match self.session() {
+            Ok(session) => session,
+            Err(error) => return callback(Err(error)),
+        };
+
+        self.send_script(&session, name, operation, Attempt::default(), |origin| {
+            Callback::other(move |outcome| callback(origin.decode(outcome, decoder).map(|(value, _)| value)))
+        });
     }
 
     /// Sends an operation on a name, alone or in a batch.
@@ -209,17 +203,26 @@ impl RedisNode {
         call: ScriptCall,
         decoder: Decoder<T>,
     ) -> Decoded<T> {
-        let send = || async {
-            let sent = self.state.env.now();
-            let outcome = session.connection.call_script(call.clone()).await;
-            let decoded = self.decode_reply(session, script, outcome, decoder);
-            // A reply that is read late may come from a server that is not the node any more.
-            if let (Ok((_, Some(clock))), None) = (&decoded, session.connection.end()) {
-                self.state.sample(*clock, sent);
-            }
-            decoded
-        };
-        self.retry_on_noscript(session, send).await
+        self.retry_on_noscript(session, || self.call_script_once(session, script, &call, decoder)).await
+    }
+
+    async fn call_script_once<T>(
+        &self,
+        session: &Session,
+        script: Script,
+        call: &ScriptCall,
+        decoder: Decoder<T>,
+    ) -> Decoded<T> {
+        let sent = self.state.env.now();
+        let outcome = session.connection.call_script(call.clone()).await;
+        let (value, clock) = self.decode_reply(session, script, outcome, decoder)?;
+
+        // A reply that is read late may come from a server that is not the node any more.
+        let is_connected = session.connection.end().is_none();
+        if is_connected && let Some(clock) = clock {
+            self.state.sample(clock, sent);
+        }
+        Ok((value, clock))
     }
 
     fn encode_acquire(&self, request: &AcquireRequest) -> Result<(Arc<Session>, Operation), NodeError> {
@@ -234,23 +237,31 @@ impl RedisNode {
         if request.mode == LockMode::Shared {
             let fence = fence.map(|fence| min_counter(ttl, &Raise::new(fence.hint, fence.retention)));
             let ticket = request.place.as_ref().map(|place| place.ticket);
-            return Ok((
-                session,
-                Operation::Shared { action: Action::Acquire, terms, fence, description, ticket },
-            ));
+            let operation = Operation::Shared { action: Action::Acquire, terms, fence, description, ticket };
+            return Ok((session, operation));
         }
+
         let fence = fence.map(|fence| {
-            let last = fence.hint.min(FencingToken::MAX).saturating_add(fence.span.max(1) - 1);
-            TokenSpan { keep: counter_ttl(ttl, fence.retention), last, span: fence.span.max(1), description }
+            let span = fence.span.max(1);
+            let last = fence.hint.min(FencingToken::MAX).saturating_add(span - 1);
+            TokenSpan { keep: counter_ttl(ttl, fence.retention), last, span, description }
         });
-        // The queue of a semaphore and its permits lie in different slots.
-        let is_reachable =
-            |place: &&QueuePlace| !session.connection.is_sharded() || place.queue.permit().is_none();
-        let queue = request.place.as_ref().filter(is_reachable).map(|place| Queued {
-            other_key: (place.queue != request.name).then(|| self.key(&place.queue)),
-            ticket: place.ticket,
-        });
+        let queue = self.encode_place(&session, request);
         Ok((session, Operation::Acquire { terms, fence, queue }))
+    }
+
+    /// The request's place in a wait queue, if it has one that its script can reach.
+    #[inline]
+    fn encode_place(&self, session: &Session, request: &AcquireRequest) -> Option<Queued> {
+        let place = request.place.as_ref()?;
+
+        // The queue of a semaphore and its permits lie in different slots.
+        if session.connection.is_sharded() && place.queue.permit().is_some() {
+            return None;
+        }
+
+        let other_key = (place.queue != request.name).then(|| self.key(&place.queue));
+        Some(Queued { other_key, ticket: place.ticket })
     }
 
     fn encode_extend(&self, request: &ExtendRequest) -> Result<(Arc<Session>, Operation), NodeError> {
@@ -271,40 +282,48 @@ impl RedisNode {
         let session = self.session()?;
         let terms = self.terms(request.owner, request.ttl, request.deadline)?;
         let fence = min_counter(request.ttl, &request.fence);
-        if request.mode == LockMode::Shared {
-            let (action, fence) = (Action::Raise, Some(fence));
-            return Ok((
-                session,
-                Operation::Shared { action, terms, fence, description: None, ticket: None },
-            ));
-        }
-        Ok((session, Operation::Raise { terms, fence }))
+
+        let operation = match request.mode {
+            LockMode::Exclusive => Operation::Raise { terms, fence },
+            LockMode::Shared => Operation::Shared {
+                action: Action::Raise,
+                terms,
+                fence: Some(fence),
+                description: None,
+                ticket: None,
+            },
+        };
+        Ok((session, operation))
     }
 
-    /// Few clients ever revoke, so its script is loaded only now.
+    /// Replaces an owner by its tombstone.
     pub(crate) async fn revoke_owner(&self, request: RevokeRequest) -> Result<Reply, NodeError> {
         let RevokeRequest { name, owner, mode, ttl, deadline, retention, description } = request;
         let session = self.session()?;
+        let hashes = &session.hashes;
         let terms = self.terms(owner.tombstone(), ttl, deadline)?;
+
         if mode == LockMode::Shared {
             let revoke =
                 Operation::Shared { action: Action::Revoke, terms, fence: None, description, ticket: None };
-            let (script, hashes) = (revoke.script(), &session.hashes);
+            let script = revoke.script();
             let call = revoke.alone(hashes.of(script), &self.key(&name), hashes.guard_keys(script));
-            return Ok(self.call_script(&session, script, call, Returned::vote).await?.0);
+            let (reply, _) = self.call_script(&session, script, call, Returned::vote).await?;
+            return Ok(reply);
         }
-        let fence = MinCounter { description, ..min_counter(ttl, &Raise::new(0, retention)) };
-        let text = Script::Revoke.render(
-            &session.server.run_id,
-            Guard::of(&session.marker),
-            &self.state.protections,
-        );
+
+        // Few clients ever revoke, so this script is loaded only now.
+        let guard = Guard::of(&session.marker);
+        let text = Script::Revoke.render(&session.server.run_id, guard, &self.state.protections);
         let hash = script_loading::load(&session.connection, session.server.bind(text)).await;
         let hash = hash.map_err(|failure| failure.to_error(&self.address))?;
-        let guard_keys = session.hashes.guard_keys(Script::Revoke);
+
         // The script takes the arguments of a raise.
-        let call = Operation::Raise { terms, fence }.alone(&hash, &self.key(&name), guard_keys);
-        Ok(self.call_script(&session, Script::Revoke, call, Returned::fenced_vote).await?.0)
+        let fence = MinCounter { description, ..min_counter(ttl, &Raise::new(0, retention)) };
+        let revoke = Operation::Raise { terms, fence };
+        let call = revoke.alone(&hash, &self.key(&name), hashes.guard_keys(Script::Revoke));
+        let (reply, _) = self.call_script(&session, Script::Revoke, call, Returned::fenced_vote).await?;
+        Ok(reply)
     }
 
     pub(crate) fn key(&self, name: &LockName) -> Vec<u8> {
@@ -339,4 +358,21 @@ fn counter_ttl(ttl: Ttl, retention: Duration) -> u64 {
     const MAX_TTL: Duration = Duration::from_secs(100 * 365 * 86_400);
     const SKEW_ALLOWANCE: Duration = Duration::from_secs(2);
     millis_up(ttl.get().saturating_add(retention).saturating_add(SKEW_ALLOWANCE).min(MAX_TTL))
+}
+
+fn encode_release(request: &ReleaseRequest) -> Operation {
+    let owner = request.owner;
+    if request.mode == LockMode::Shared {
+        return Operation::ReleaseShared { owner };
+    }
+
+    // Only the server's clock settles an unanswered request, and the script that also leaves does not read it.
+    if request.unsettled.is_some() {
+        return Operation::Release { owner, returns_clock: true };
+    }
+
+    match request.leaving {
+        Some(ticket) => Operation::ReleaseAndLeave { owner, ticket },
+        None => Operation::Release { owner, returns_clock: false },
+    }
 }

@@ -1,4 +1,4 @@
-//! Looks at a server's memory, and changes its marker.
+//! The node's part of the restart guard: it probes the server's ids and marker, and changes the marker.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,12 +11,12 @@ use crate::backend::common::reconnect::ControlRequest;
 use crate::backend::redis::RedisNode;
 use crate::backend::redis::codec::reply::Returned;
 use crate::backend::redis::codec::scripts::Script;
-use crate::backend::redis::session::marker::{Marker, mark_call, probe_call};
+use crate::backend::redis::session::marker::{Marker, MarkerUpdate, probe_call};
 use crate::backend::redis::session::state::Session;
 use crate::backend::redis::session::{aof, roster, server_reads};
 use crate::env::lock;
 use crate::id::LockName;
-use crate::node::{Identity, Inspection, MarkRequest, MemoryStatus, NodeError, NodeErrorKind};
+use crate::node::{Identity, Inspection, MarkRequest, MemoryStatus, NodeError, NodeErrorKind, NodeFuture};
 
 /// The server's ids are read this often at most. Every script compares the process and the marker anyway.
 const IDENTIFY_INTERVAL: Duration = Duration::from_secs(10);
@@ -24,16 +24,21 @@ const IDENTIFY_INTERVAL: Duration = Duration::from_secs(10);
 impl RedisNode {
     /// Reads the server's identity. With the restart guard this usually takes one round trip.
     pub(crate) async fn probe_session(&self, session: &Arc<Session>) -> Result<Identity, NodeError> {
+        // An examination must not use readings that are older than the latest probe.
         if let Some(preview) = &mut *lock(&session.preview) {
             preview.readings = None;
         }
+
         if session.marker == Marker::Unguarded {
             let clock = server_reads::read_clock(&self.state, &session.connection);
-            return join(clock, self.identify_again(session, None)).await.1;
+            let (_, identity) = join(clock, self.identify_again(session, None)).await;
+            return identity;
         }
-        let probed =
+
+        let probe =
             self.call_script(session, Script::Probe, probe_call(&session.hashes), Returned::counter_bound);
-        let (probed, roster) = join(probed, roster::read(&session.connection)).await;
+        let (probed, roster) = join(probe, roster::read(&session.connection)).await;
+
         let is_recent = self.state.since_identified() < IDENTIFY_INTERVAL;
         let identity = match probed {
             Ok((counter_bound, _)) if is_recent => {
@@ -44,24 +49,29 @@ impl RedisNode {
             Err(error) if error.kind == NodeErrorKind::NotReady => self.identify_again(session, None).await?,
             Err(error) => return Err(error),
         };
-        Ok(Identity { roster: roster.map_err(|failure| failure.to_error(&self.address))?, ..identity })
+
+        let roster = roster.map_err(|failure| failure.to_error(&self.address))?;
+        Ok(Identity { roster, ..identity })
     }
 
-    /// Inspects a name. If the marker has changed, reads the new one and asks once more.
+    /// Inspects a name. If the marker has changed, reads the new one and inspects once more.
     pub(crate) async fn inspect_name(self: Arc<Self>, name: LockName) -> Result<Inspection, NodeError> {
-        let send = |name: LockName| {
-            Arc::clone(&self).await_reply(move |node, callback| node.send_inspect(&name, callback))
-        };
         let session = self.session()?;
-        match self.retry_on_noscript(&session, || send(name.clone())).await {
+        match self.retry_on_noscript(&session, || self.inspect_once(name.clone())).await {
             Err(error) if error == self.unmarked() => {}
             reply => return reply,
         }
+
         // The reply has already requested the next session.
         self.state.connectivity.refresh(&session, || (), |_| true).await;
-        send(name).await
+        self.inspect_once(name).await
     }
 
+    fn inspect_once(self: &Arc<Self>, name: LockName) -> NodeFuture<Inspection> {
+        Arc::clone(self).await_reply(move |node, callback| node.send_inspect(&name, callback))
+    }
+
+    /// Reads the server's ids, and requests a new session if this one no longer describes the server.
     fn identify_again<'a>(
         &'a self,
         session: &'a Arc<Session>,
@@ -70,12 +80,13 @@ impl RedisNode {
         Box::pin(async move {
             let server = server_reads::read_server(&session.connection).await;
             let server = server.map_err(|failure| failure.to_error(&self.address))?;
-            let must_ask = self.state.config.trust_aof && session.marker != Marker::Unguarded;
-            let mode = match must_ask {
-                true => aof::read_settings(&session.connection).await.map(|settings| settings.mode(&server)),
-                false => Ok(session.aof),
-            };
-            let mode = mode.map_err(|failure| failure.to_error(&self.address))?;
+
+            let mut mode = session.aof;
+            if self.state.config.trust_aof && session.marker != Marker::Unguarded {
+                let settings = aof::read_settings(&session.connection).await;
+                mode = settings.map_err(|failure| failure.to_error(&self.address))?.mode(&server);
+            }
+
             // A proxy may have led the connection to another process, its data may have been replaced, or an
             // operator has changed how it writes to disk.
             if server.is_same(&session.server) && mode == session.aof {
@@ -83,6 +94,7 @@ impl RedisNode {
             } else {
                 session.connection.control.ask(ControlRequest::SetUp);
             }
+
             Ok(Identity { ceiling: counter_bound, ..server.identity() })
         })
     }
@@ -96,28 +108,24 @@ impl RedisNode {
             Marker::Unmarked { stored, .. } => (stored, None),
             Marker::Marked { stored, text } => (stored, Some(text)),
         };
+
+        // The uptime must not shorten a quarantine, because a flush loses the data without a restart.
         let is_counted_from_marker = self.state.protections.quarantine_from_marker();
         let past = if is_counted_from_marker { Duration::ZERO } else { session.server.uptime };
         let Some(new) = changed(request, text, past) else { return Ok(session.marker.status()) };
-        let (born, until, lasts) = match new.times {
-            Ok((born, until)) => (born.to_string(), until.to_string(), 0),
-            Err(lasts) => {
-                (String::new(), String::new(), u64::try_from(lasts.as_micros()).unwrap_or(u64::MAX))
-            }
+
+        let update = MarkerUpdate {
+            expected: stored.clone(),
+            head: marker_text::head(new.incarnation, new.config),
+            times: new.times,
+            floor: new.floor,
+            tail: marker_text::tail(session.aof.is_synced(), &session.server.run_id, &session.server.history),
+            not_before: new.not_before,
         };
-        let texts = [
-            stored.clone(),
-            marker_text::head(new.incarnation, new.config),
-            born,
-            until,
-            lasts.to_string(),
-            marker_text::floor(new.floor),
-            marker_text::tail(session.aof.is_synced(), &session.server.run_id, &session.server.history),
-            new.not_before.map(|point| point.to_string()).unwrap_or_default(),
-        ];
-        let call = mark_call(session.hashes.of(Script::Mark), texts);
-        // Another client may have been first. What is stored now counts.
+        let call = update.call(session.hashes.of(Script::Mark));
         self.call_script(&session, Script::Mark, call, Returned::marked).await?;
+
+        // The scripts contain the marker, so they need a new session. The marker that it reads is the result.
         let set_up = || session.connection.control.ask(ControlRequest::SetUp);
         self.state.connectivity.refresh(&session, set_up, |now| now.marker != session.marker).await;
         Ok(self.session()?.marker.status())

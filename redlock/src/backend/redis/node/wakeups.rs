@@ -1,6 +1,6 @@
-//! Wake-ups: the server tells which keys have changed (client-side caching, `CLIENT TRACKING`).
+//! Wake-ups: the server reports which keys have changed (client-side caching, `CLIENT TRACKING`).
 //!
-//! This uses a connection of its own. A server tells of changes to the keys that a connection has read, and
+//! This uses a connection of its own. A server reports changes to the keys that a connection has read, and
 //! the scripts on the other connection read keys all the time. To watch a key is to read it with `PTTL`,
 //! which says whether the lock is free and requests the next notification. `echo.lua` does that, so that each reply
 //! has a call id.
@@ -70,16 +70,10 @@ struct WakeupConnection {
 enum WakeupState {
     /// There is no connection, for this reason. None is opened before `again_at`, unless the node's own
     /// connection has changed since the one on which notifications were `refused`: the user may have got the
-    /// right, or it is another server.
-    Down {
-        why: Failure,
-        again_at: Instant,
-        failures: u32,
-        refused: Option<Weak<Connection>>,
-    },
-    Opening {
-        failures: u32,
-    },
+    /// permission, or it is another server.
+    Down { why: Failure, again_at: Instant, failures: u32, refused: Option<Weak<Connection>> },
+    /// An attempt to connect is under way, after this many failed ones.
+    Opening { failures: u32 },
     /// The server sends change notifications.
     Up(Arc<Client>),
 }
@@ -106,32 +100,41 @@ impl Wakeups {
 
     /// [`Node::watch`](crate::node::Node::watch) for a key.
     pub(crate) fn watch(&self, node: &Arc<str>, key: Vec<u8>, until: Until) -> NodeFuture<Watch> {
-        let (wakeups, node) = (Arc::clone(&self.0), Arc::clone(node));
+        let wakeups = Arc::clone(&self.0);
+        let node = Arc::clone(node);
+
         Box::pin(async move {
             let user = User::new(&wakeups);
             let connection = wakeups.connection().await.map_err(|why| watch_error(&node, &why))?;
+
+            // The watch is active once the key has been read.
             let mut key_watch = KeyWatch::new(node, key, connection, user);
-            let mut seen = key_watch.read().await?;
-            let watch: Watch = Box::pin(async move {
-                loop {
-                    let expires_in = match (until, seen) {
-                        (Until::Gone | Until::GoneOrChanged, KeyState::Free)
-                        | (Until::Set, KeyState::Held(_)) => return Ok(()),
-                        (Until::Set, KeyState::Free) => {
-                            key_watch.notified().await;
-                            return Ok(());
-                        }
-                        (_, KeyState::Held(left)) => left,
-                    };
-                    if key_watch.changed(expires_in).await && until != Until::Gone {
-                        return Ok(());
-                    }
-                    seen = key_watch.read_again().await?;
-                }
-            });
+            let seen = key_watch.read().await?;
+
+            let watch: Watch = Box::pin(wait_until(until, key_watch, seen));
             Ok(watch)
         })
     }
+}
+
+/// Completes when the key reaches the state `until`. `seen` is the result of its first read.
+async fn wait_until(until: Until, mut key_watch: KeyWatch, mut seen: KeyState) -> Result<(), NodeError> {
+    if until == Until::Set {
+        if seen == KeyState::Free {
+            key_watch.notified().await;
+        }
+        return Ok(());
+    }
+
+    while let KeyState::Held(expires_in) = seen {
+        let was_notified = key_watch.changed(expires_in).await;
+        if was_notified && until == Until::GoneOrChanged {
+            return Ok(());
+        }
+
+        seen = key_watch.read_again().await?;
+    }
+    Ok(())
 }
 
 impl Drop for Wakeups {
@@ -161,18 +164,12 @@ impl WakeupConnection {
     async fn connection(self: &Arc<Self>) -> Result<Arc<Client>, Failure> {
         let mut state = self.state.subscribe();
         let now = self.node_state.env.now();
-        let opens = self.state.send_if_modified(|state| match state {
-            WakeupState::Down { again_at, failures, refused, .. }
-                if now >= *again_at || refused.as_ref().is_some_and(|by| !self.is_used(by)) =>
-            {
-                *state = WakeupState::Opening { failures: *failures };
-                true
-            }
-            _ => false,
-        });
-        if opens {
+
+        let must_open = self.state.send_if_modified(|state| self.begin_opening(state, now));
+        if must_open {
             self.node_state.env.spawn(Box::pin(Arc::clone(self).run()));
         }
+
         match state.wait_for(|state| !matches!(state, WakeupState::Opening { .. })).await.as_deref() {
             Ok(WakeupState::Up(client)) => Ok(Arc::clone(client)),
             Ok(WakeupState::Down { why, .. }) => Err(why.clone()),
@@ -181,7 +178,22 @@ impl WakeupConnection {
         }
     }
 
-    /// Whether this is the node's own connection.
+    /// Changes the state to `Opening` if an attempt is due. Returns whether it did.
+    fn begin_opening(&self, state: &mut WakeupState, now: Instant) -> bool {
+        let WakeupState::Down { again_at, failures, refused, .. } = state else { return false };
+
+        if now < *again_at {
+            let is_refusal_outdated = refused.as_ref().is_some_and(|votes| !self.is_used(votes));
+            if !is_refusal_outdated {
+                return false;
+            }
+        }
+
+        *state = WakeupState::Opening { failures: *failures };
+        true
+    }
+
+    /// Whether the node still uses this connection for votes, or has no other yet.
     fn is_used(&self, connection: &Weak<Connection>) -> bool {
         let ConnectionState::Connected(session) = &*self.node_state.connectivity.now() else { return true };
         std::ptr::eq(connection.as_ptr(), Arc::as_ptr(&session.connection))
@@ -189,37 +201,50 @@ impl WakeupConnection {
 
     /// Opens the connection and keeps it as long as it is needed.
     async fn run(self: Arc<Self>) {
-        // Where the other connection has found the server.
-        let found = match &*self.node_state.connectivity.now() {
+        match self.vote_connection() {
+            Err(why) => self.on_failure(why, None),
+            Ok((config, votes)) => {
+                let listening = std::pin::pin!(self.connect_and_listen(&config, &votes));
+                match select(std::pin::pin!(self.stop.notified()), listening).await {
+                    Either::Left(_) => return self.close(),
+                    Either::Right((Some(why), _)) => self.on_failure(why, Some(Arc::downgrade(&votes))),
+                    Either::Right((None, _)) => {}
+                }
+            }
+        }
+
+        // Wake the waiters, so that they find the connection closed and stop relying on notifications.
+        self.watchers.tell_all(());
+    }
+
+    /// The connection for votes, and the configuration of its server. Wake-ups must come from the same server.
+    fn vote_connection(&self) -> Result<(RedisConfig, Arc<Connection>), Failure> {
+        match &*self.node_state.connectivity.now() {
             ConnectionState::Connected(session) => {
                 Ok((session.config.clone(), Arc::clone(&session.connection)))
             }
             ConnectionState::Disconnected(failure) => Err(failure.clone()),
             ConnectionState::Connecting => Err(not_yet()),
-        };
-        let (failure, other) = match found {
-            Err(failure) => (Some(failure), None),
-            Ok((config, other)) => {
-                let life = std::pin::pin!(self.connect_and_listen(&config, &other));
-                match select(std::pin::pin!(self.stop.notified()), life).await {
-                    Either::Left(_) => return self.close(),
-                    Either::Right((failure, _)) => (failure, Some(Arc::downgrade(&other))),
-                }
-            }
-        };
-        if let Some(why) = failure {
-            telemetry::events::wakeups_unavailable(&self.node_state.config.address(), &why.detail);
-            if why == Failure::reply_mismatch() {
-                telemetry::events::wakeups_mismatched(&self.node_state.config.address(), &why.detail);
-            }
-            let refused = other.filter(|_| is_refusal(why.kind));
-            if refused.is_some() && !self.is_refusal_logged.swap(true, Ordering::Relaxed) {
-                telemetry::events::wakeups_refused(&self.node_state.config.address(), &why.detail);
-            }
-            self.pause(why, refused);
         }
-        // Wake the waiters, so that they find the connection closed and stop relying on notifications.
-        self.watchers.tell_all(());
+    }
+
+    /// Logs a failure, and delays the next attempt. `votes` is the connection whose server was tried, if any.
+    fn on_failure(&self, why: Failure, votes: Option<Weak<Connection>>) {
+        let address = self.node_state.config.address();
+        telemetry::events::wakeups_unavailable(&address, &why.detail);
+        if why == Failure::reply_mismatch() {
+            telemetry::events::wakeups_mismatched(&address, &why.detail);
+        }
+
+        if votes.is_none() || !is_refusal(why.kind) {
+            return self.pause(why, None);
+        }
+
+        let was_logged = self.is_refusal_logged.swap(true, Ordering::Relaxed);
+        if !was_logged {
+            telemetry::events::wakeups_refused(&address, &why.detail);
+        }
+        self.pause(why, votes);
     }
 
     /// Ends all watches, and refuses later ones: the node was dropped.
@@ -252,37 +277,34 @@ impl WakeupConnection {
     /// Connects, and passes notifications on until the connection ends. Returns why it ended, or `None` if
     /// nobody has waited for a while.
     async fn connect_and_listen(&self, config: &RedisConfig, votes: &Connection) -> Option<Failure> {
-        let node_state = &*self.node_state;
-        let mut running =
-            match ClientGuard::connect(config, &node_state.dialer, &votes.peer, RespVersion::RESP3).await {
-                Ok(running) => running,
-                Err(failure) => return Some(acl::with_rule(failure, &node_state.config)),
-            };
-        let client = Arc::clone(&running.client);
+        let NodeState { dialer, config: node_config, .. } = &*self.node_state;
+        let mut guard = match ClientGuard::connect(config, dialer, &votes.peer, RespVersion::RESP3).await {
+            Ok(guard) => guard,
+            Err(failure) => return Some(acl::with_rule(failure, node_config)),
+        };
+        let client = Arc::clone(&guard.client);
         let invalidations = client.fred.invalidation_rx();
-        let opened = async {
-            if config.database() != 0 {
-                client.command("SELECT", vec![i64::from(config.database()).into()]).await?;
+
+        if let Err(failure) = dialer.step("CLIENT TRACKING", enable_tracking(&client, config)).await {
+            let failure = acl::with_rule(failure, node_config);
+            client.close(failure.clone());
+            return Some(failure);
+        }
+        self.state.send_replace(WakeupState::Up(Arc::clone(&client)));
+
+        let auth = |arguments| client.command("AUTH", arguments);
+        let logins = login::stay_logged_in(dialer, config, guard.valid_for, auth);
+        let ended = tokio::select! {
+            biased;
+            ended = self.listen(&mut guard, invalidations) => ended,
+            // The node may be another server from now on.
+            why = votes.ended() => {
+                let failure = Failure::new(NodeErrorKind::Unreachable, why.detail);
+                Some(failure.about("the connection for votes has ended"))
             }
-            client.command("CLIENT", vec!["TRACKING".into(), "ON".into()]).await
+            never = logins => match never {},
         };
-        let ended = match node_state.dialer.step("CLIENT TRACKING", opened).await {
-            Ok(_) => {
-                self.state.send_replace(WakeupState::Up(Arc::clone(&client)));
-                let auth = |arguments| client.command("AUTH", arguments);
-                let logins = login::stay_logged_in(&node_state.dialer, config, running.valid_for, auth);
-                tokio::select! {
-                    biased;
-                    ended = self.listen(&mut running, invalidations) => ended,
-                    // The node may be another server from now on.
-                    why = votes.ended() => {
-                        Some(Failure::new(NodeErrorKind::Unreachable, why.detail).about("the connection for votes has ended"))
-                    }
-                    never = logins => match never {},
-                }
-            }
-            Err(failure) => Some(acl::with_rule(failure, &node_state.config)),
-        };
+
         // The connection is closed before its state changes, so that nobody waits on it.
         client.close(ended.clone().unwrap_or_else(nobody_waits));
         ended
@@ -291,11 +313,12 @@ impl WakeupConnection {
     /// Forwards invalidation messages to the watchers.
     async fn listen(
         &self,
-        running: &mut ClientGuard,
+        guard: &mut ClientGuard,
         mut invalidations: Receiver<Invalidation>,
     ) -> Option<Failure> {
-        let client = Arc::clone(&running.client);
+        let client = Arc::clone(&guard.client);
         let mut idle = Box::pin(self.idle());
+
         loop {
             tokio::select! {
                 biased;
@@ -306,13 +329,16 @@ impl WakeupConnection {
                     Err(RecvError::Lagged(_)) => self.watchers.tell_all(()),
                     Err(RecvError::Closed) => return Some(closed_early("the notification client has stopped")),
                 },
-                () = running.broken() => {
+                () = guard.broken() => {
                     let why = "the server closed the connection";
                     return Some(Failure::new(NodeErrorKind::Unreachable, why));
                 }
                 _ = client.control.next() => {
-                    let why = "the server does not answer";
-                    return Some(client.end().cloned().unwrap_or_else(|| Failure::new(NodeErrorKind::Unreachable, why)));
+                    // A mismatch has closed the client already, with its own reason.
+                    if let Some(why) = client.end() {
+                        return Some(why.clone());
+                    }
+                    return Some(Failure::new(NodeErrorKind::Unreachable, "the server does not answer"));
                 }
                 () = &mut idle => return None,
             }
@@ -327,18 +353,22 @@ impl WakeupConnection {
                 env.sleep_until(env.now().saturating_add(IDLE_TIMEOUT)).await;
             }
             env.sleep_until(env.now().saturating_add(IDLE_TIMEOUT)).await;
-            // A new waiter is counted before it reads the state, so none is missed.
-            let closed = self.state.send_if_modified(|state| {
-                let unused = self.users.load(Ordering::SeqCst) == 0;
-                if unused {
-                    *state = WakeupState::unused();
-                }
-                unused
-            });
-            if closed {
+
+            let is_closed = self.state.send_if_modified(|state| self.close_if_unused(state));
+            if is_closed {
                 return;
             }
         }
+    }
+
+    fn close_if_unused(&self, state: &mut WakeupState) -> bool {
+        // A new waiter is counted before it reads the state, so none is missed.
+        if self.users.load(Ordering::SeqCst) > 0 {
+            return false;
+        }
+
+        *state = WakeupState::unused();
+        true
     }
 }
 
@@ -354,4 +384,13 @@ fn nobody_waits() -> Failure {
 fn watch_error(node: &Arc<str>, why: &Failure) -> NodeError {
     let detail = format!("cannot tell when a lock becomes free: {}", why.detail);
     NodeError::without_effect(node, why.kind, detail)
+}
+
+async fn enable_tracking(client: &Client, config: &RedisConfig) -> Result<(), Failure> {
+    if config.database() != 0 {
+        client.command("SELECT", vec![i64::from(config.database()).into()]).await?;
+    }
+
+    client.command("CLIENT", vec!["TRACKING".into(), "ON".into()]).await?;
+    Ok(())
 }

@@ -24,7 +24,9 @@ use crate::backend::redis::transport::connection::Connection;
 use crate::id::Roster;
 use crate::protocol::safety::aof::{AofEvidence, AofMode, AofSignature, AofVerdict, judge_aof};
 
+/// The shortest pause between two signatures.
 const MIN_SIGN_INTERVAL: Duration = Duration::from_millis(250);
+/// The longest pause between two signatures.
 const MAX_SIGN_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The number of bytes that a server may cut from a damaged AOF. Redis 7 and Valkey lack this setting.
@@ -43,34 +45,51 @@ pub(crate) struct Settings {
 
 impl Settings {
     pub(crate) fn mode(&self, server: &Server) -> AofMode {
-        match self {
-            Self { is_synced: false, .. } => AofMode::Unsynced,
-            _ if ignores_failed_sync(&server.version) => AofMode::IgnoresFailedSync,
-            Self { repairs_itself: true, .. } => AofMode::RepairsItself,
-            _ => AofMode::Durable,
+        if !self.is_synced {
+            return AofMode::Unsynced;
         }
+        if ignores_failed_sync(&server.version) {
+            return AofMode::IgnoresFailedSync;
+        }
+        if self.repairs_itself {
+            return AofMode::RepairsItself;
+        }
+        AofMode::Durable
     }
 }
 
 pub(crate) fn read_settings(connection: &Arc<Connection>) -> BoxFuture<'_, Result<Settings, Failure>> {
     Box::pin(async move {
-        let get = |name: &'static str| async move {
-            let frame = connection.command("CONFIG", vec!["GET".into(), name.into()]).await;
-            frame.map_err(|failure| failure.about("trustAof needs to read the server's settings with CONFIG GET; allow that, or turn trustAof off"))
-        };
-        let (has_aof, fsync, pauses, repair_limit) =
-            join4(get("appendonly"), get("appendfsync"), get("no-appendfsync-on-rewrite"), get(REPAIR_LIMIT))
-                .await;
+        let (has_aof, fsync, pauses, repair_limit) = join4(
+            read_setting(connection, "appendonly"),
+            read_setting(connection, "appendfsync"),
+            read_setting(connection, "no-appendfsync-on-rewrite"),
+            read_setting(connection, REPAIR_LIMIT),
+        )
+        .await;
+
+        // With pauses, nothing is synced while the server writes a snapshot or rewrites its AOF.
         let is_synced = reply::config_value(&has_aof?) == Some("yes")
-        && reply::config_value(&fsync?) == Some("always")
-        // With `yes` nothing is synced while the server writes a snapshot or rewrites its AOF.
-        && reply::config_value(&pauses?) == Some("no");
-        let repairs_itself =
-            is_synced && !matches!(reply::texts(&repair_limit?).as_deref(), Some([] | [_, "0"]));
-        Ok(Settings { is_synced, repairs_itself })
+            && reply::config_value(&fsync?) == Some("always")
+            && reply::config_value(&pauses?) == Some("no");
+        if !is_synced {
+            return Ok(Settings { is_synced, repairs_itself: false });
+        }
+
+        // A server without this setting replies with an empty list.
+        let never_repairs = matches!(reply::texts(&repair_limit?).as_deref(), Some([] | [_, "0"]));
+        Ok(Settings { is_synced, repairs_itself: !never_repairs })
     })
 }
 
+async fn read_setting(connection: &Connection, name: &'static str) -> Result<Resp3Frame, Failure> {
+    let advice =
+        "trustAof needs to read the server's settings with CONFIG GET; allow that, or turn trustAof off";
+    let reply = connection.command("CONFIG", vec!["GET".into(), name.into()]).await;
+    reply.map_err(|failure| failure.about(advice))
+}
+
+/// The text of `sign.lua` for this process.
 pub(crate) fn script(server: &Server) -> String {
     server.bind(format!("-- redlock {}\n{}", server.run_id, include_str!("../codec/scripts/sign.lua")))
 }
@@ -90,7 +109,9 @@ pub(crate) fn sign<'a>(
         if mode != AofMode::Durable || marker.marker().is_none() {
             return Ok(());
         }
-        let (hash, process) = (hashes.sign.clone(), server.run_id.as_str());
+
+        let hash = hashes.sign.clone();
+        let process = server.run_id.as_str();
         let arguments = vec![
             hash.into(),
             2.into(),
@@ -107,20 +128,25 @@ pub(crate) async fn keep_signed(state: &NodeState) -> Infallible {
     if !state.config.trust_aof {
         return pending().await;
     }
-    let session = || state.connectivity.now().session().cloned();
+
     loop {
-        let max_ttl = session().and_then(|session| Some(session.marker.marker()?.charter.max_ttl));
-        let interval = max_ttl.unwrap_or_default() / 4;
-        sleep(&*state.env, interval.clamp(MIN_SIGN_INTERVAL, MAX_SIGN_INTERVAL)).await;
-        if let Some(session) = session()
-            && let Err(failure) =
-                sign(&session.connection, &session.server, &session.hashes, &session.marker, session.aof)
-                    .await
-            && has_reason(&failure.detail, "NOSCRIPT")
-        {
+        sleep(&*state.env, sign_interval(state)).await;
+        let Some(session) = state.connectivity.now().session().cloned() else { continue };
+
+        let signed =
+            sign(&session.connection, &session.server, &session.hashes, &session.marker, session.aof).await;
+        if signed.is_err_and(|failure| has_reason(&failure.detail, "NOSCRIPT")) {
             session.connection.on_missing_script();
         }
     }
+}
+
+/// A signature counts for one `maxExpiration`, so it is repeated several times within that.
+fn sign_interval(state: &NodeState) -> Duration {
+    let Some(session) = state.connectivity.now().session().cloned() else { return MIN_SIGN_INTERVAL };
+    let Some(marker) = session.marker.marker() else { return MIN_SIGN_INTERVAL };
+
+    (marker.charter.max_ttl / 4).clamp(MIN_SIGN_INTERVAL, MAX_SIGN_INTERVAL)
 }
 
 /// The replies that show how a server has replayed its AOF.
@@ -154,15 +180,22 @@ pub(crate) fn judge_restart(
     mode: AofMode,
     replay: Replay,
 ) -> AofVerdict {
-    let (Replay { roster, signature, info, now }, config) = (replay, earlier.marker.charter);
-    let roster = roster.and_then(|text| Roster::parse(&text)).filter(|roster| roster.fleet == config.fleet);
+    let Replay { roster, signature, info, now } = replay;
+    let config = earlier.marker.charter;
+
+    // The roster of another fleet is no evidence.
+    let is_outside_roster = match roster.and_then(|text| Roster::parse(&text)) {
+        Some(roster) if roster.fleet == config.fleet => roster.excludes(&state.config.address()),
+        _ => false,
+    };
+
     let evidence = AofEvidence {
         earlier_process: &earlier.process,
         was_synced: earlier.durable,
         max_ttl: config.max_ttl,
         mode,
         was_promoted: server.was_promoted,
-        is_outside_roster: roster.is_some_and(|roster| roster.excludes(&state.config.address())),
+        is_outside_roster,
         may_evict: reply::text(&info).is_none_or(may_evict),
         dropped_commands: reply::text(&info).and_then(dropped_commands),
         signature: reply::text(&signature).and_then(parse_signature),
@@ -177,10 +210,14 @@ pub(crate) fn dropped_commands(info: &str) -> Option<u64> {
     field(info, "unexpected_error_replies")?.parse().ok()
 }
 
+/// Whether the server can evict keys, or has done so. A missing field counts against it.
 fn may_evict(info: &str) -> bool {
-    let is = |name, value| field(info, name) == Some(value);
-    let keeps_keys = is("maxmemory_policy", "noeviction") || is("maxmemory", "0");
-    !(keeps_keys && is("evicted_keys", "0"))
+    if field(info, "evicted_keys") != Some("0") {
+        return true;
+    }
+
+    let has_memory_limit = field(info, "maxmemory") != Some("0");
+    has_memory_limit && field(info, "maxmemory_policy") != Some("noeviction")
 }
 
 fn parse_signature(text: &str) -> Option<AofSignature<'_>> {

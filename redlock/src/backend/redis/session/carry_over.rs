@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::{BoxFuture, join};
 
 use super::handshake::Facts;
-use super::marker::{self, Marker, mark_call};
+use super::marker::{self, Marker, MarkerUpdate};
 use super::state::NodeState;
 use super::{aof, script_loading};
 use crate::backend::common::failure::Failure;
@@ -27,25 +27,33 @@ pub(crate) fn carry_over<'a>(
     facts: &'a Facts,
 ) -> BoxFuture<'a, Result<Marker, Failure>> {
     Box::pin(async move {
-        let Facts { server, marker, aof: mode, .. } = facts;
-        let is_synced = |text: &Text| if state.config.trust_aof { mode.is_synced() } else { text.durable };
-        let kept = match marker {
+        let Facts { server, marker, .. } = facts;
+        let text = match marker {
             Marker::Unmarked { earlier: Some(text), .. } => {
                 let check = has_kept_data(state, connection, facts, text);
-                state.dialer.step("the check for lost data", check).await?.then_some(text)
+                let is_intact = state.dialer.step("the check for lost data", check).await?;
+                if !is_intact {
+                    // Another client may have passed the check, and then removed the signature.
+                    let read = marker::read(connection, server);
+                    return state.dialer.step("the read of the marker", read).await;
+                }
+                text
             }
-            Marker::Marked { text, .. } if text.durable != is_synced(text) => Some(text),
+            Marker::Marked { text, .. } if text.durable != is_synced(state, facts, text) => text,
             _ => return Ok(marker.clone()),
         };
-        if let Some(text) = kept {
-            let update = update(state, connection, server, marker, text, is_synced(text));
-            return state.dialer.step("the update of the marker", update).await;
-        }
-        // Another client may have passed the check, and then removed the signature.
-        state.dialer.step("the read of the marker", marker::read(connection, server)).await
+
+        let update = update(state, connection, server, marker, text, is_synced(state, facts, text));
+        state.dialer.step("the update of the marker", update).await
     })
 }
 
+/// Whether the marker should state that each write is synced. Only a client with `trustAof` has read the settings.
+fn is_synced(state: &NodeState, facts: &Facts, text: &Text) -> bool {
+    if state.config.trust_aof { facts.aof.is_synced() } else { text.durable }
+}
+
+/// Whether the server still has every lock that it granted under the `earlier` marker.
 async fn has_kept_data(
     state: &NodeState,
     connection: &Arc<Connection>,
@@ -53,11 +61,17 @@ async fn has_kept_data(
     earlier: &Text,
 ) -> Result<bool, Failure> {
     let server = &facts.server;
+
+    // Without a restart, only replication can have replaced the data.
     if earlier.process == server.run_id {
-        return Ok(!may_have_followed(connection, server, earlier.marker.charter.max_ttl).await?);
+        let may_be_replaced = may_have_followed(connection, server, earlier.marker.charter.max_ttl).await?;
+        return Ok(!may_be_replaced);
     }
+
+    // After a restart, only `trustAof` has evidence.
     let Some(replay) = facts.replay.clone() else { return Ok(false) };
-    Ok(aof::judge_restart(state, server, earlier, facts.aof, replay?) == AofVerdict::Trusted)
+    let verdict = aof::judge_restart(state, server, earlier, facts.aof, replay?);
+    Ok(verdict == AofVerdict::Trusted)
 }
 
 /// Stores `text` with the server's ids, unless the marker has changed since it was read. Returns the stored one.
@@ -69,22 +83,21 @@ async fn update(
     text: &Text,
     is_synced: bool,
 ) -> Result<Marker, Failure> {
-    let mark = server.bind(Script::Mark.render(&server.run_id, Guard::of(marker), &state.protections));
-    let texts = [
-        marker.stored().cloned().unwrap_or_default(),
-        marker_text::head(text.marker.incarnation, &text.marker.charter),
-        text.born.to_string(),
-        text.marker.until.to_string(),
-        "0".to_owned(),
-        marker_text::floor(text.marker.floor),
-        marker_text::tail(is_synced, &server.run_id, &server.history),
-        String::new(),
-    ];
-    let call = |hash| {
-        join(connection.call_numbered(mark_call(&hash, texts.clone())), marker::read(connection, server))
+    let script = server.bind(Script::Mark.render(&server.run_id, Guard::of(marker), &state.protections));
+    let update = MarkerUpdate {
+        expected: marker.stored().cloned().unwrap_or_default(),
+        head: marker_text::head(text.marker.incarnation, &text.marker.charter),
+        times: Ok((text.born, text.marker.until)),
+        floor: text.marker.floor,
+        tail: marker_text::tail(is_synced, &server.run_id, &server.history),
+        not_before: None,
     };
-    let (updated, stored) = script_loading::load_and_call(connection, mark, call).await?;
-    updated.of_command("EVALSHA", false).and(stored)
+
+    // Another client may be first, so the marker is read back in the same pipeline.
+    let call = |hash| join(connection.call_numbered(update.call(&hash)), marker::read(connection, server));
+    let (updated, stored) = script_loading::load_and_call(connection, script, call).await?;
+    updated.of_command("EVALSHA", false)?;
+    stored
 }
 
 /// Whether this process may have been a replica within the last `max_ttl`, and so may have replaced its data.
@@ -99,18 +112,27 @@ async fn may_have_followed(
     if server.was_promoted {
         return Ok(true);
     }
+
     let stats = connection.command("INFO", vec!["stats".into()]).await?;
     let received = reply::text(&stats).and_then(|stats| field(stats, "total_net_repl_input_bytes"));
     if let Some(bytes) = received {
         return Ok(bytes != "0");
     }
+
     // Redis 6 does not count these bytes. It forgets the id of a former master `repl-backlog-ttl` after its
-    // last replica has left (0: never).
-    let ttl = match connection.command("CONFIG", vec!["GET".into(), "repl-backlog-ttl".into()]).await {
+    // last replica has left.
+    let backlog_ttl = match connection.command("CONFIG", vec!["GET".into(), "repl-backlog-ttl".into()]).await
+    {
         Ok(frame) => reply::config_value(&frame).and_then(|seconds| seconds.parse().ok()),
         Err(failure) if failure.kind.is_transient() => return Err(failure),
         Err(_) => None,
     };
-    // Twice the time covers any drift of the clocks.
-    Ok(ttl.is_none_or(|seconds| seconds != 0 && Duration::from_secs(seconds) < max_ttl.saturating_mul(2)))
+
+    match backlog_ttl {
+        None => Ok(true),
+        // The id is kept permanently, so `was_promoted` would show a former master.
+        Some(0) => Ok(false),
+        // Twice the time covers any drift of the clocks.
+        Some(seconds) => Ok(Duration::from_secs(seconds) < max_ttl.saturating_mul(2)),
+    }
 }

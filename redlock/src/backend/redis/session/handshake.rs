@@ -14,7 +14,7 @@ use futures::future::{BoxFuture, FutureExt as _, OptionFuture, join, join3, join
 
 use super::carry_over::carry_over;
 use super::marker::{self, Marker};
-use super::preflight::{self, Checked, Preview};
+use super::preflight::{self, Checked, Preview, Readings};
 use super::script_loading::{Bundle, load_echo};
 use super::server_reads::{read_clock, read_server};
 use super::state::{NodeState, Session};
@@ -54,35 +54,36 @@ pub(crate) fn set_up<'a>(
     login: BoxFuture<'a, Result<(), Failure>>,
 ) -> BoxFuture<'a, Result<Session, Failure>> {
     Box::pin(async move {
-        let reads =
-            async { Ok(state.dialer.step("the first commands (INFO, TIME)", read(state, connection)).await) };
-        let mut facts = try_join(login, reads).await?.1?;
+        // Only a failed login ends the join early, because it explains why the reads fail too.
+        let reads = async {
+            Ok(state.dialer.step("the first commands (INFO, TIME)", read_facts(state, connection)).await)
+        };
+        let ((), facts) = try_join(login, reads).await?;
+        let mut facts = facts?;
         state.record_identified();
+
         let marker = carry_over(state, connection, &facts).await?;
+
         // The scripts contain the marker. A server without ids may be a proxy, whose shards have different scripts.
+        let has_missed_script = connection.take_missing_script();
         let lacks_scripts =
-            connection.take_missing_script() || marker != facts.marker || facts.server.missing_id().is_some();
+            has_missed_script || marker != facts.marker || facts.server.missing_id().is_some();
         facts.marker = marker;
         connection.allow_batches(facts.server.accepts_batches());
+
         let bundle = Bundle::new(state, &facts.server, &facts.marker);
-        let open = |must_load| open(state, config, connection, &facts, &bundle, must_load);
         let mut session = None;
         if !lacks_scripts {
-            session = state.dialer.step("the test for the scripts", open(false)).await?;
+            let test = open(state, config, connection, &facts, &bundle, Scripts::Test);
+            session = state.dialer.step("the test for the scripts", test).await?;
         }
         if session.is_none() {
-            // If all clients of a slow server gave up and loaded again, it would stay too slow for any to succeed.
-            let load_timeout_factor = state.load_timeout_factor.load(Ordering::Relaxed);
-            let loaded = state
-                .dialer
-                .long_step(load_timeout_factor, "SCRIPT LOAD", open(true).map(Ok::<_, Failure>))
-                .await;
-            let next = if loaded.is_ok() { 1 } else { MAX_TIMEOUT_FACTOR.min(load_timeout_factor * 4) };
-            state.load_timeout_factor.store(next, Ordering::Relaxed);
-            session = loaded??;
+            let load = open(state, config, connection, &facts, &bundle, Scripts::Load);
+            session = with_load_timeout(state, load).await?;
         }
         let session = session.ok_or_else(|| not_redis("it has lost a script"))?;
         state.is_new.store(false, Ordering::Relaxed);
+
         if session.server.missing_id().is_some() {
             let detection = detect_shards(connection, &session.hashes).map(Ok::<_, Failure>);
             state.dialer.step("the test for shards", detection).await?;
@@ -91,92 +92,139 @@ pub(crate) fn set_up<'a>(
     })
 }
 
-fn read<'a>(state: &'a NodeState, connection: &'a Arc<Connection>) -> BoxFuture<'a, Result<Facts, Failure>> {
+/// Runs a load of the scripts, whose timeout grows each time it expires. If all clients of a slow server gave up
+/// and loaded again, it would stay too slow for any to succeed.
+async fn with_load_timeout(
+    state: &NodeState,
+    load: BoxFuture<'_, Result<Option<Session>, Failure>>,
+) -> Result<Option<Session>, Failure> {
+    let factor = state.load_timeout_factor.load(Ordering::Relaxed);
+    let in_time = state.dialer.long_step(factor, "SCRIPT LOAD", load.map(Ok::<_, Failure>)).await;
+
+    let next_factor = if in_time.is_ok() { 1 } else { MAX_TIMEOUT_FACTOR.min(factor * 4) };
+    state.load_timeout_factor.store(next_factor, Ordering::Relaxed);
+    in_time?
+}
+
+/// The first round trip.
+fn read_facts<'a>(
+    state: &'a NodeState,
+    connection: &'a Arc<Connection>,
+) -> BoxFuture<'a, Result<Facts, Failure>> {
     Box::pin(async move {
-        let (config, db) = (&state.config, i64::from(state.config.database()));
-        let select = OptionFuture::from((db != 0).then(|| connection.command("SELECT", vec![db.into()])));
-        let stored = OptionFuture::from(config.restart_guard.then(|| marker::read_text(connection)));
-        let evidence = (config.restart_guard && config.trust_aof)
-            .then(|| join(aof::read_settings(connection), aof::read_replay(connection)));
+        let config = &state.config;
         let is_new = state.is_new.load(Ordering::Relaxed);
         let has_failed = state.has_failed.load(Ordering::Relaxed);
+
         // After a failed attempt, the server has probably restarted and lost its scripts.
-        let loaded = OptionFuture::from((is_new || has_failed).then(|| load_echo(connection)));
+        let echo = run_if(is_new || has_failed, || load_echo(connection));
+
+        let db = i64::from(config.database());
+        let select = run_if(db != 0, || connection.command("SELECT", vec![db.into()]));
         let identify = join3(select, read_clock(state, connection), read_server(connection));
+
+        let stored = run_if(config.restart_guard, || marker::read_text(connection));
+        let evidence = run_if(config.restart_guard && config.trust_aof, || {
+            join(aof::read_settings(connection), aof::read_replay(connection))
+        });
+
         // A later session is probed anew before it is examined.
         let is_examined_next = is_new && !has_failed && state.protections.preflight();
-        let permissions =
-            async { if is_examined_next { preflight::permissions(connection).await } else { None } };
-        let (loaded, (selected, clock, server), stored, evidence, permissions) =
-            join5(loaded, identify, stored, OptionFuture::from(evidence), permissions).await;
+        let permissions = run_if(is_examined_next, || preflight::permissions(connection));
+
+        let (echo, (selected, clock, server), stored, evidence, permissions) =
+            join5(echo, identify, stored, evidence, permissions).await;
+
         // The server's identity comes first, since it explains why other commands fail.
         let server = server?;
-        let clock = selected.transpose().and(clock)?;
+        selected.transpose()?;
+        let clock = clock?;
         if config.restart_guard {
             server.require_ids()?;
         }
+
         let (settings, replay) = evidence.unzip();
-        let aof = settings.transpose()?.map_or(AofMode::Unsynced, |settings| settings.mode(&server));
-        let compare = |stored| marker::compare(stored, &server.run_id, &server.history);
-        let marker = stored.transpose()?.map_or(Marker::Unguarded, compare);
+        let aof = match settings {
+            Some(settings) => settings?.mode(&server),
+            None => AofMode::Unsynced,
+        };
+        let marker = match stored {
+            Some(stored) => marker::compare(stored?, &server.run_id, &server.history),
+            None => Marker::Unguarded,
+        };
+
         // A user that may not load scripts must fail now, and not only after the server's next restart.
-        loaded.filter(|_| is_new).transpose()?;
+        if is_new && let Some(Err(failure)) = echo {
+            return Err(failure);
+        }
+
         // A shard may refuse the key of the check, which would then be repeated after the handshake's last command.
-        let permissions = permissions.filter(|_| server.accepts_batches());
+        let permissions = if server.accepts_batches() { permissions.flatten() } else { None };
+
         Ok(Facts { server, marker, aof, replay, clock, permissions })
     })
 }
 
-/// Returns `None` if the server lacks the scripts, and `must_load` is not set.
+/// An optional part of a pipeline. Its result is `None` if it is left out.
+fn run_if<F: Future>(is_needed: bool, start: impl FnOnce() -> F) -> OptionFuture<F> {
+    is_needed.then(start).into()
+}
+
+/// The way in which the second round trip makes sure of the scripts.
+#[derive(Clone, Copy)]
+enum Scripts {
+    /// Test whether the server has them already.
+    Test,
+    /// Load them all.
+    Load,
+}
+
+/// The second round trip. Returns `None` if [`Scripts::Test`] finds that the server lacks the scripts.
 fn open<'a>(
     state: &'a NodeState,
     config: &'a RedisConfig,
     connection: &'a Arc<Connection>,
     facts: &'a Facts,
     bundle: &'a Bundle,
-    must_load: bool,
+    scripts: Scripts,
 ) -> BoxFuture<'a, Result<Option<Session>, Failure>> {
     Box::pin(async move {
         let Facts { server, marker, aof, .. } = facts;
-        let scripts = async {
-            if must_load {
-                return bundle.load(connection).await.map(Some);
-            }
-            Ok(bundle.is_loaded(connection).await.then(|| bundle.hashes.clone()))
-        };
-        let preview = async {
-            let Some(known) = &facts.permissions else {
-                return Some((preflight::permissions(connection).await?, None));
-            };
-            Some((
-                known.clone(),
-                preflight::read_ahead(state, config, connection, server, known.clone()).await,
-            ))
-        };
-        // These may fail. `keep_signed`, the probe and the examination then ask again.
-        let calls = join3(
+
+        // These may fail. `keep_signed`, the probe and the examination then repeat them.
+        let optional = join3(
             aof::sign(connection, server, &bundle.hashes, marker, *aof),
             probe(connection, facts, &bundle.hashes),
-            preview,
+            read_preview(state, config, connection, facts),
         );
-        let (sent, again) = (state.env.now(), connection.command("INFO", vec!["server".into()]));
-        let (clock, hashes, (_, identity, preview), again) =
-            join4(read_clock(state, connection), scripts, calls, again).await;
+        let sent = state.env.now();
+        let (clock, hashes, (_, mut identity, mut preview), last_info) = join4(
+            read_clock(state, connection),
+            script_hashes(connection, bundle, scripts),
+            optional,
+            connection.command("INFO", vec!["server".into()]),
+        )
+        .await;
+
         // A proxy may have led the connection to another server meanwhile, which must not get or run these scripts.
-        if !reply::text(&again?).is_some_and(|info| server.is_described_by(info)) {
+        let is_same_process = reply::text(&last_info?).is_some_and(|info| server.is_described_by(info));
+        if !is_same_process {
             let detail = "another server took over while the connection was being set up";
             return Err(Failure::new(NodeErrorKind::NotReady, detail));
         }
+
         let clocks = [facts.clock, clock?];
         let Some(hashes) = hashes? else { return Ok(None) };
         connection.set_echo_script(Some(hashes.echo.clone()));
+
         // A server or proxy that edits scripts names other hashes than those that were called.
-        let (identity, preview) = if hashes == bundle.hashes {
-            (identity, preview)
-        } else {
+        if hashes != bundle.hashes {
             let _ = aof::sign(connection, server, &hashes, marker, *aof).await;
-            (None, None)
-        };
+            identity = None;
+            preview = None;
+        }
+
+        let preview = preview.map(|(permissions, readings)| Preview { clocks, permissions, readings });
         Ok(Some(Session {
             connection: Arc::clone(connection),
             config: config.clone(),
@@ -186,13 +234,39 @@ fn open<'a>(
             marker: marker.clone(),
             aof: *aof,
             first_probe: identity.map(|identity| (sent, identity)),
-            preview: Mutex::new(preview.map(|(permissions, readings)| Preview {
-                clocks,
-                permissions,
-                readings,
-            })),
+            preview: Mutex::new(preview),
         }))
     })
+}
+
+/// The hashes under which the server has the scripts, or `None` if it lacks them.
+async fn script_hashes(
+    connection: &Arc<Connection>,
+    bundle: &Bundle,
+    scripts: Scripts,
+) -> Result<Option<Hashes>, Failure> {
+    if let Scripts::Load = scripts {
+        return bundle.load(connection).await.map(Some);
+    }
+
+    let is_loaded = bundle.is_loaded(connection).await;
+    Ok(is_loaded.then(|| bundle.hashes.clone()))
+}
+
+/// Takes the readings for preflight if the permissions are known. Otherwise it reads only the permissions.
+async fn read_preview(
+    state: &NodeState,
+    config: &RedisConfig,
+    connection: &Arc<Connection>,
+    facts: &Facts,
+) -> Option<(Checked, Option<Readings>)> {
+    let Some(permissions) = &facts.permissions else {
+        let permissions = preflight::permissions(connection).await?;
+        return Some((permissions, None));
+    };
+
+    let readings = preflight::read_ahead(state, config, connection, &facts.server, permissions.clone()).await;
+    Some((permissions.clone(), readings))
 }
 
 /// The server's identity, if its marker is unchanged.
@@ -200,15 +274,14 @@ async fn probe(connection: &Arc<Connection>, facts: &Facts, hashes: &Hashes) -> 
     if facts.marker == Marker::Unguarded {
         return Some(facts.server.identity());
     }
-    let look = connection.call_numbered(marker::probe_call(hashes));
-    let (probed, roster) = join(look, roster::read(connection)).await;
-    let Outcome::Replied(probed) = probed else { return None };
-    let ScriptReply::Returned(returned) = ScriptReply::of_one(&probed) else { return None };
-    Some(Identity {
-        ceiling: returned.counter_bound().ok()?,
-        roster: roster.ok()?,
-        ..facts.server.identity()
-    })
+
+    let call = connection.call_numbered(marker::probe_call(hashes));
+    let (outcome, roster) = join(call, roster::read(connection)).await;
+    let Outcome::Replied(frame) = outcome else { return None };
+    let ScriptReply::Returned(returned) = ScriptReply::of_one(&frame) else { return None };
+
+    let ceiling = returned.counter_bound().ok()?;
+    Some(Identity { ceiling, roster: roster.ok()?, ..facts.server.identity() })
 }
 
 /// Reads keys of several slots, so that the connection learns of a sharding proxy before a lock is refused.

@@ -1,6 +1,7 @@
 //! Reads a server's marker, and detects a restart or replaced data.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use fred::bytes_utils::Str;
 use fred::interfaces::Resp3Frame;
@@ -46,19 +47,14 @@ pub(crate) fn read<'a>(
     Box::pin(async move { Ok(compare(read_text(connection).await?, &server.run_id, &server.history)) })
 }
 
+/// Reads the stored marker, which is empty if there is none. Fails if a later version has written it.
 pub(crate) async fn read_text(connection: &Arc<Connection>) -> Result<String, Failure> {
-    let frame = connection.command("GET", vec![keys::MARKER.into()]).await.map_err(|failure| {
-        let kind = match failure.kind {
-            // Nobody locks this key. The node works again as soon as somebody has deleted it.
-            NodeErrorKind::WrongType => NodeErrorKind::NotReady,
-            kind => kind,
-        };
-        Failure { kind, ..failure.about(&format!("its marker ({}) cannot be read", keys::MARKER)) }
-    })?;
+    let frame = connection.command("GET", vec![keys::MARKER.into()]).await.map_err(unreadable)?;
     let stored = match &frame {
         Resp3Frame::Null => "",
         frame => reply::text(frame).ok_or_else(|| not_redis("its reply to GET is not text"))?,
     };
+
     if marker_text::is_of_a_later_version(stored) {
         let detail = format!(
             "its marker ({}) was written by a later version of this library; update this client",
@@ -69,14 +65,49 @@ pub(crate) async fn read_text(connection: &Arc<Connection>) -> Result<String, Fa
     Ok(stored.to_owned())
 }
 
+fn unreadable(failure: Failure) -> Failure {
+    let kind = match failure.kind {
+        // Nobody locks this key. The node works again as soon as somebody has deleted it.
+        NodeErrorKind::WrongType => NodeErrorKind::NotReady,
+        kind => kind,
+    };
+    Failure { kind, ..failure.about(&format!("its marker ({}) cannot be read", keys::MARKER)) }
+}
+
 /// The call that compares the marker and reads the counter bound.
 pub(crate) fn probe_call(hashes: &Hashes) -> ScriptCall {
     ScriptCall::new(hashes.of(Script::Probe), [keys::MARKER, keys::TOP])
 }
 
-/// The call that changes the marker.
-pub(crate) fn mark_call(hash: &Str, texts: [String; 8]) -> ScriptCall {
-    ScriptCall { texts: texts.into(), ..ScriptCall::new(hash, [keys::MARKER, keys::AUXILIARY_LEAD]) }
+/// The arguments of `mark.lua`.
+pub(crate) struct MarkerUpdate {
+    /// The update does nothing unless this text is still stored.
+    pub(crate) expected: String,
+    pub(crate) head: String,
+    /// The start and the end of the quarantine in the server's microseconds, or the length of one that starts now.
+    pub(crate) times: Result<(u64, u64), Duration>,
+    pub(crate) floor: Option<u64>,
+    pub(crate) tail: String,
+    /// The server refuses the update until its clock shows this time.
+    pub(crate) not_before: Option<u64>,
+}
+
+impl MarkerUpdate {
+    pub(crate) fn call(&self, hash: &Str) -> ScriptCall {
+        let mut texts = vec![self.expected.clone(), self.head.clone()];
+        match self.times {
+            Ok((born, until)) => texts.extend([born.to_string(), until.to_string(), "0".to_owned()]),
+            Err(length) => {
+                let micros = u64::try_from(length.as_micros()).unwrap_or(u64::MAX);
+                texts.extend([String::new(), String::new(), micros.to_string()]);
+            }
+        }
+        texts.push(marker_text::floor(self.floor));
+        texts.push(self.tail.clone());
+        texts.push(self.not_before.map(|time| time.to_string()).unwrap_or_default());
+
+        ScriptCall { texts, ..ScriptCall::new(hash, [keys::MARKER, keys::AUXILIARY_LEAD]) }
+    }
 }
 
 #[cfg(test)]

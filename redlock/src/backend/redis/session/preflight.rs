@@ -14,9 +14,9 @@ use fred::types::Value;
 use futures::future::{BoxFuture, join, join3, join5};
 
 use super::aof::{REPAIR_LIMIT, judge_restart, read_replay, read_settings};
-use super::marker::Marker;
+use super::marker::{self, Marker};
 use super::script_loading::hash_of;
-use super::server_reads::read_clock;
+use super::server_reads::{info_text, read_clock};
 use super::state::{NodeState, Session};
 use crate::backend::common::failure::Failure;
 use crate::backend::redis::codec::failure::not_redis;
@@ -31,7 +31,7 @@ use check::CheckResult;
 pub(crate) use check::{Checked, SCRIPT};
 use judge::{Client, Unread};
 
-/// Settings that INFO does not tell. None of them is a secret, and no other setting may be read.
+/// Settings that INFO does not report. None of them is a secret, and no other setting may be read.
 const SETTINGS: [&str; 5] = ["appendfsync", "save", "timeout", "maxclients", "stop-writes-on-bgsave-error"];
 
 /// An examination ignores an older [`Preview`].
@@ -54,15 +54,18 @@ fn optional_commands() -> [Vec<Value>; 2] {
     ]
 }
 
-/// Asks for the permissions of a [`Preview`]. Loads no script, and touches no key.
+/// Reads the permissions of a [`Preview`]. Loads no script, and touches no key.
 pub(crate) async fn permissions(connection: &Connection) -> Option<Checked> {
     // Without a login, a server closes the connection at a command of more than ten words. One call would have eleven.
     let hash = hash_of(SCRIPT);
     let [config, acl] = optional_commands()
         .map(|command| connection.command("EVALSHA", check::arguments(&hash, None, &[command])));
     let (config, acl) = join(config, acl).await;
-    let (config, acl) = (check::read(&config.ok()?)?, check::read(&acl.ok()?)?);
-    Some(Checked { refusal: None, may: config.may.zip(acl.may).map(|(config, acl)| [config, acl].concat()) })
+
+    let config = check::read(&config.ok()?)?;
+    let acl = check::read(&acl.ok()?)?;
+    let may = config.may.zip(acl.may).map(|(config, acl)| [config, acl].concat());
+    Some(Checked { refusal: None, may })
 }
 
 /// Takes the readings of a [`Preview`]. All commands are sent at the first poll.
@@ -82,9 +85,9 @@ pub(crate) struct Readings {
     info: String,
     /// In the order of [`SETTINGS`].
     settings: [Result<String, Unread>; SETTINGS.len()],
-    /// Whether it starts from a log whose end is missing (`aof-load-truncated`).
+    /// Whether it starts from an AOF whose end is missing (`aof-load-truncated`).
     loads_truncated_aof: bool,
-    /// Whether it cuts a damaged end from its log when it starts.
+    /// Whether it cuts a damaged end from its AOF when it starts.
     repairs_aof: bool,
     /// The error reply with which it refuses every write, if it does.
     refusal: Option<String>,
@@ -104,31 +107,36 @@ async fn complete_preview(
     session: &Session,
 ) -> Result<(Vec<ClockReading>, Readings), Failure> {
     let Session { config, connection, server, .. } = session;
-    let clock = || read_clock(state, connection);
-    let is_recent =
-        |preview: &Preview| state.env.now().saturating_since(preview.clocks[1].taken) < MAX_PREVIEW_AGE;
-    let preview = lock(&session.preview).take().filter(is_recent);
-    let ([first, second], permissions) = match preview {
-        // One slow round trip must not make a server look slow, and two have no median.
+    let ([first, second], permissions) = match take_recent_preview(state, session) {
         Some(Preview { clocks: [first, second], readings: Some(readings), .. }) => {
-            return Ok((vec![if first.error() < second.error() { first } else { second }], readings));
+            // One slow round trip must not make a server seem slow, and two have no median.
+            let faster = if first.error() < second.error() { first } else { second };
+            return Ok((vec![faster], readings));
         }
         Some(Preview { clocks, permissions, .. }) => (clocks, CheckResult::ScriptReply(permissions)),
         None => {
-            let check = check::check(
-                connection,
-                server,
-                permissions::main_key(&state.config),
-                optional_commands().into(),
-            );
-            let (first, permissions) = join(clock(), check).await;
-            ([first?, clock().await?], permissions?)
+            let key = permissions::main_key(&state.config);
+            let check = check::check(connection, server, key, optional_commands().into());
+            let (first, permissions) = join(read_clock(state, connection), check).await;
+            let first = first?;
+
+            let second = read_clock(state, connection).await?;
+            ([first, second], permissions?)
         }
     };
-    let (third, readings) = join(clock(), read(state, config, connection, server, &permissions)).await;
+
+    let (third, readings) =
+        join(read_clock(state, connection), read(state, config, connection, server, &permissions)).await;
     Ok((vec![first, second, third?], readings?))
 }
 
+fn take_recent_preview(state: &NodeState, session: &Session) -> Option<Preview> {
+    let preview = lock(&session.preview).take()?;
+    let age = state.env.now().saturating_since(preview.clocks[1].taken);
+    (age < MAX_PREVIEW_AGE).then_some(preview)
+}
+
+/// Reads the server's settings, and returns the findings on them.
 pub(crate) async fn examine(state: &NodeState, session: &Session) -> Result<Examination, Failure> {
     let (clocks, readings) = complete_preview(state, session).await?;
     let client = Client {
@@ -139,6 +147,7 @@ pub(crate) async fn examine(state: &NodeState, session: &Session) -> Result<Exam
         has_guard: state.config.restart_guard,
         trusts_aof: state.config.trust_aof || state.config.expects_config_get,
     };
+
     let mut examination = Examination::new(judge::judge(&readings, &client));
     if let Some(field) = session.server.missing_id() {
         examination.findings.extend(judge::without_id(field, &readings.info));
@@ -146,6 +155,7 @@ pub(crate) async fn examine(state: &NodeState, session: &Session) -> Result<Exam
     if client.trusts_aof && examination.findings.iter().any(|kind| matches!(kind, FindingKind::Durable)) {
         examination.findings.extend(pending_quarantine(state, session).await?);
     }
+
     examination.aof = Some(aof::setup(&readings, client.user));
     examination.processes.extend(session.server.process());
     examination.expiring = state.dialer.expiring_certificates();
@@ -166,15 +176,21 @@ pub(crate) async fn is_denied(state: &NodeState, session: &Session, command: Vec
 /// The cause for which `trustAof` distrusts a restarted server. The new marker of a quarantine replaces the evidence.
 async fn pending_quarantine(state: &NodeState, session: &Session) -> Result<Option<FindingKind>, Failure> {
     let Session { connection, server, marker, .. } = session;
-    match marker {
-        Marker::Unmarked { earlier: Some(text), .. } if text.process != server.run_id => {
-            let (settings, replay) = join(read_settings(connection), read_replay(connection)).await;
-            let verdict = judge_restart(state, server, text, settings?.mode(server), replay?);
-            let is_pending = super::marker::read(connection, server).await? == *marker;
-            Ok(aof::distrust(verdict).filter(|_| is_pending))
-        }
-        _ => Ok(None),
+    let Marker::Unmarked { earlier: Some(text), .. } = marker else { return Ok(None) };
+    let has_restarted = text.process != server.run_id;
+    if !has_restarted {
+        return Ok(None);
     }
+
+    let (settings, replay) = join(read_settings(connection), read_replay(connection)).await;
+    let verdict = judge_restart(state, server, text, settings?.mode(server), replay?);
+
+    // A client that has replaced the marker meanwhile may have removed the evidence too.
+    let current = marker::read(connection, server).await?;
+    if current != *marker {
+        return Ok(None);
+    }
+    Ok(aof::distrust(verdict))
 }
 
 /// Reads everything at once. `permissions` are those for [`optional_commands`].
@@ -186,71 +202,93 @@ fn read<'a>(
     permissions: &'a CheckResult,
 ) -> BoxFuture<'a, Result<Readings, Failure>> {
     Box::pin(async move {
-        let needed = permissions::needed(&state.config);
         // A further command shows whether waiters are notified.
+        let needed = permissions::needed(&state.config);
         let tracking = vec!["CLIENT".into(), "TRACKING".into(), "ON".into()];
-        let commands = needed.iter().map(|need| need.words.clone()).chain([tracking]);
-        let checked =
-            check::check(connection, server, permissions::main_key(&state.config), commands.collect());
+        let commands = needed.iter().map(|need| need.words.clone()).chain([tracking]).collect();
+        let check = check::check(connection, server, permissions::main_key(&state.config), commands);
 
-        let may = |index: usize, permission: &str| {
-            permissions::may_send(&state.config, permissions, index, permission)
-        };
-        let (may_read, may_look_up) = (may(0, permissions::CONFIG_GET), may(1, permissions::ACL_GETUSER));
+        let may_read = permissions::may_send(&state.config, permissions, 0, permissions::CONFIG_GET);
         let settings = join_all(SETTINGS.map(|name| setting(connection, name, may_read.clone())));
         let pauses = setting(connection, "no-appendfsync-on-rewrite", may_read.clone());
         let truncated = setting(connection, "aof-load-truncated", may_read.clone());
-        let repair_limit = setting(connection, REPAIR_LIMIT, may_read.clone());
-        let asks_for_default = judge::must_examine_default_user(
-            &config.host,
-            state.config.access.login.username.as_deref(),
-            state.config.access.login.password.is_some(),
-        );
-        let replays_as_default = aof::replays_as_default_user(&server.compatible);
-        let user = async {
-            match asks_for_default || replays_as_default {
-                true => Some(default_user(connection, may_look_up).await),
-                false => None,
-            }
-        };
+        let repair_limit = setting(connection, REPAIR_LIMIT, may_read);
+        let user = examine_default_user(state, config, connection, server, permissions);
+
         let optional = join5(settings, pauses, truncated, repair_limit, user);
-        let (info, checked, (mut settings, pauses, truncated, repair_limit, user)) =
-            join3(connection.command("INFO", vec![]), checked, optional).await;
-        let info = info?;
-        let info = reply::text(&info).ok_or_else(|| not_redis("its reply to INFO is not text"))?.to_owned();
-        // The server may have become a replica since it was last judged.
+        let (info, checked, optional) = join3(connection.command("INFO", vec![]), check, optional).await;
+        let (mut settings, pauses, truncated, repair_limit, user) = optional;
+
+        // The server may have become a replica since it was last identified.
+        let info = info_text(&info?)?.to_owned();
         Server::from_info(&info, &info)?;
         let checked = checked?;
-        let may_replay =
-            user.as_ref().filter(|_| replays_as_default).and_then(|user| user.as_ref().ok()?.may_replay);
-        let open = user.filter(|_| asks_for_default).map(|user| user.map(|user| user.is_open));
-        let loads_truncated_aof = truncated.as_deref() == Ok("yes");
-        let repairs_aof = repair_limit.is_ok_and(|bytes| bytes != "0");
-        // With this setting nothing is synced while the server writes a snapshot or rewrites its log.
-        if let (Some(Ok(fsync)), Ok("yes")) = (settings.first_mut(), pauses.as_deref())
+
+        // With this setting nothing is synced while the server writes a snapshot or rewrites its AOF.
+        if pauses.as_deref() == Ok("yes")
+            && let Some(Ok(fsync)) = settings.first_mut()
             && fsync == "always"
         {
             fsync.push_str(", no-appendfsync-on-rewrite yes");
         }
         let settings = settings.try_into().map_err(|_| not_redis("a reply is missing"))?;
+
         let missing = permissions::missing(&needed, &checked);
-        let must_poll = checked.may().and_then(|may| may.get(needed.len())) == Some(&check::May::No);
+        let may_track = checked.may().and_then(|may| may.get(needed.len()));
+        let must_poll = may_track == Some(&check::May::No);
         let refusal = match checked {
             CheckResult::ScriptReply(checked) => checked.refusal,
             CheckResult::Lacks(_) | CheckResult::Unread(_) => None,
         };
+
         Ok(Readings {
             info,
             settings,
-            loads_truncated_aof,
-            repairs_aof,
+            loads_truncated_aof: truncated.as_deref() == Ok("yes"),
+            repairs_aof: repair_limit.is_ok_and(|bytes| bytes != "0"),
             refusal,
             missing,
             must_poll,
-            open,
-            may_replay,
+            open: user.open,
+            may_replay: user.may_replay,
         })
     })
+}
+
+/// The fields of [`Readings`] that describe the default user.
+#[derive(Default)]
+struct DefaultUserReadings {
+    open: Option<Result<bool, Unread>>,
+    may_replay: Option<bool>,
+}
+
+/// Reads the default user, as far as it matters for the access to this server or for the replay of its AOF.
+async fn examine_default_user(
+    state: &NodeState,
+    config: &RedisConfig,
+    connection: &Arc<Connection>,
+    server: &Server,
+    permissions: &CheckResult,
+) -> DefaultUserReadings {
+    let login = &state.config.access.login;
+    let affects_access =
+        judge::must_examine_default_user(&config.host, login.username.as_deref(), login.password.is_some());
+    let affects_replay = aof::replays_as_default_user(&server.compatible);
+    if !affects_access && !affects_replay {
+        return DefaultUserReadings::default();
+    }
+
+    let may_read = permissions::may_send(&state.config, permissions, 1, permissions::ACL_GETUSER);
+    let user = default_user(connection, may_read).await;
+
+    let mut readings = DefaultUserReadings::default();
+    if affects_replay && let Ok(user) = &user {
+        readings.may_replay = user.may_replay;
+    }
+    if affects_access {
+        readings.open = Some(user.map(|user| user.is_open));
+    }
+    readings
 }
 
 async fn setting(
@@ -272,16 +310,24 @@ struct DefaultUser {
 async fn default_user(connection: &Arc<Connection>, may: Result<(), Unread>) -> Result<DefaultUser, Unread> {
     may?;
     let frame = query(connection, "ACL", vec!["GETUSER".into(), "default".into()]).await?;
+
     // The reply contains hashes of passwords. Only the flags and permissions are read.
     let Resp3Frame::Array { data, .. } = &frame else { return Err(Unread::new("no list of flags")) };
-    let value = |name| data.get(data.iter().position(|item| reply::text(item) == Some(name))? + 1);
-    let flags = value("flags").and_then(reply::texts);
-    let flags = flags.ok_or_else(|| Unread::new("its reply to ACL GETUSER has no flags"))?;
-    let rules = value("commands").and_then(reply::text).zip(value("keys").and_then(reply::text));
+    let Some(flags) = value_after(data, "flags").and_then(reply::texts) else {
+        return Err(Unread::new("its reply to ACL GETUSER has no flags"));
+    };
+    let commands = value_after(data, "commands").and_then(reply::text);
+    let keys = value_after(data, "keys").and_then(reply::text);
+
     Ok(DefaultUser {
         is_open: flags.contains(&"nopass") && flags.contains(&"on"),
-        may_replay: rules.and_then(|(commands, keys)| aof::may_replay(commands, keys)),
+        may_replay: commands.zip(keys).and_then(|(commands, keys)| aof::may_replay(commands, keys)),
     })
+}
+
+fn value_after<'a>(items: &'a [Resp3Frame], name: &str) -> Option<&'a Resp3Frame> {
+    let index = items.iter().position(|item| reply::text(item) == Some(name))?;
+    items.get(index + 1)
 }
 
 async fn query(

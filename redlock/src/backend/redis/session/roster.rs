@@ -25,6 +25,7 @@ pub(crate) fn read(connection: &Arc<Connection>) -> BoxFuture<'_, Result<Option<
     })
 }
 
+/// Stores `new` if the roster is still `expected`. Returns the roster that is stored afterwards.
 pub(crate) async fn swap(
     connection: &Arc<Connection>,
     expected: &[u8],

@@ -34,19 +34,21 @@ pub(crate) struct Bundle {
 
 impl Bundle {
     pub(crate) fn new(state: &NodeState, server: &Server, marker: &Marker) -> Self {
-        let render = |script: Script| {
-            server.bind(script.render(&server.run_id, Guard::of(marker), &state.protections))
-        };
-        let (operations, others) =
-            (Script::ALL.map(render), [aof::script(server), preflight::SCRIPT.to_owned()]);
+        let guard = Guard::of(marker);
+        let operations =
+            Script::ALL.map(|script| server.bind(script.render(&server.run_id, guard, &state.protections)));
+        let others = [aof::script(server), preflight::SCRIPT.to_owned()];
+
         let hashes = operations.each_ref().map(|text| hash_of(text));
         let [sign, check] = others.each_ref().map(|text| hash_of(text));
         let echo = hash_of(ECHO);
+
         let mut receipt = format!("-- redlock {}", server.run_id);
         for hash in hashes.iter().chain([&sign, &check, &echo]) {
             receipt.extend([" ", hash]);
         }
         receipt.push('\n');
+
         let is_guarded = state.config.restart_guard;
         Self {
             receipt: hash_of(&receipt),
@@ -65,11 +67,16 @@ impl Bundle {
     pub(crate) async fn load(&self, connection: &Arc<Connection>) -> Result<Hashes, Failure> {
         expect_echo(connection);
         let hashes = try_join_all(self.texts.iter().map(|text| load(connection, text.clone()))).await?;
-        let split = hashes.split_first().and_then(|(echo, rest)| Some((echo, rest.split_first_chunk()?)));
-        let Some((echo, (hashes, [sign, ..]))) = split else {
-            return Err(not_redis("it has lost a script"));
-        };
-        Ok(Hashes::new(hashes.clone(), [sign.clone(), echo.clone()], self.is_guarded))
+
+        self.assign(&hashes).ok_or_else(|| not_redis("it has lost a script"))
+    }
+
+    /// Assigns hashes to their scripts, by the order of `texts`.
+    fn assign(&self, hashes: &[Str]) -> Option<Hashes> {
+        let (echo, rest) = hashes.split_first()?;
+        let (operations, rest) = rest.split_first_chunk()?;
+        let sign = rest.first()?;
+        Some(Hashes::new(operations.clone(), [sign.clone(), echo.clone()], self.is_guarded))
     }
 }
 
@@ -106,13 +113,18 @@ pub(crate) fn load(connection: &Arc<Connection>, text: String) -> BoxFuture<'_, 
     Box::pin(async move {
         let text = Str::from(text);
         let reply = connection.command("SCRIPT", vec!["LOAD".into(), text.clone().into()]).await;
-        let refusal = reply.as_ref().err().filter(|failure| failure.kind == NodeErrorKind::ReadOnly);
-        connection.set_script_refusal(refusal.cloned());
-        if refusal.is_some() {
+
+        if let Err(refusal) = &reply
+            && refusal.kind == NodeErrorKind::ReadOnly
+        {
+            connection.set_script_refusal(Some(refusal.clone()));
             return Ok(hash_of(&text));
         }
-        let frame = reply?;
-        let hash = reply::text(&frame).filter(|hash| hash.len() == 40);
-        hash.map(Str::from).ok_or_else(|| not_redis("its reply to SCRIPT LOAD is not a hash"))
+        connection.set_script_refusal(None);
+
+        match reply::text(&reply?) {
+            Some(hash) if hash.len() == 40 => Ok(Str::from(hash)),
+            _ => Err(not_redis("its reply to SCRIPT LOAD is not a hash")),
+        }
     })
 }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use fred::interfaces::Resp3Frame;
 use futures::future::{BoxFuture, join};
 
 use super::state::NodeState;
@@ -26,7 +27,7 @@ pub(crate) fn read_clock<'a>(
     })
 }
 
-/// Reads who the server is, and whether it can be a node.
+/// Reads the server's identity. Fails if it cannot be a node.
 pub(crate) fn read_server(connection: &Arc<Connection>) -> BoxFuture<'_, Result<Server, Failure>> {
     Box::pin(async move {
         let (server, replication) = join(
@@ -34,8 +35,14 @@ pub(crate) fn read_server(connection: &Arc<Connection>) -> BoxFuture<'_, Result<
             connection.command("INFO", vec!["replication".into()]),
         )
         .await;
-        let (server, replication) = (server?, replication?);
-        let text = |frame| reply::text(frame).ok_or_else(|| not_redis("its reply to INFO is not text"));
-        Server::from_info(text(&server)?, text(&replication)?)
+        let server = server?;
+        let replication = replication?;
+
+        Server::from_info(info_text(&server)?, info_text(&replication)?)
     })
+}
+
+/// The text of a reply to INFO.
+pub(crate) fn info_text(frame: &Resp3Frame) -> Result<&str, Failure> {
+    reply::text(frame).ok_or_else(|| not_redis("its reply to INFO is not text"))
 }

@@ -45,7 +45,7 @@ pub(crate) struct NodeState {
     pub(crate) telemetry: telemetry::Link,
 }
 
-/// A connection to a server that has been judged and knows our scripts.
+/// A connection to a server that has been identified and has our scripts.
 #[derive(Debug)]
 pub(crate) struct Session {
     pub(crate) connection: Arc<Connection>,
@@ -71,7 +71,7 @@ impl Session {
 }
 
 impl NodeState {
-    /// Takes the server's clock out of a reply.
+    /// Records the server's clock, from the reply to a request that was sent at `sent`.
     pub(crate) fn sample(&self, micros: u64, sent: Instant) {
         let received = self.env.now();
         lock(&self.clock).sample(micros, sent, received);

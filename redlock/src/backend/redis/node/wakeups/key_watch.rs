@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use fred::bytes_utils::Str;
 use fred::interfaces::Resp3Frame;
 use futures::future::{Either, select};
 
@@ -19,15 +20,17 @@ use crate::id::Instant;
 use crate::node::{NodeError, NodeErrorKind};
 
 /// A watched key is read at least this often, or up to half as much later. This finds what no notification
-/// tells: a late expiry, a `FLUSHALL`, and the like.
+/// reports: a late expiry, a `FLUSHALL`, and the like.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// A waiter may read its key this often at once, and then once in each interval.
+/// The number of reads that a waiter may make without a pause.
 const MAX_BURST_READS: u32 = 10;
+/// The pause between further reads.
 const READ_SPACING: Duration = Duration::from_millis(20);
 
 /// The known state of a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum KeyState {
+    /// The key does not exist.
     Free,
     /// Held, with the remaining TTL if the key expires.
     Held(Option<Duration>),
@@ -81,48 +84,56 @@ impl KeyWatch {
 
     /// Reads the key, which requests a notification of its next change.
     pub(super) async fn read(&mut self) -> Result<KeyState, NodeError> {
-        // This comes before the request is sent, so that later notifications are not mistaken for earlier
-        // ones.
+        // This comes before the request is sent, so that later notifications are not mistaken for earlier ones.
         self.watcher.skip_earlier();
-        let node_state = &self.user.0.node_state;
-        let session = node_state.connectivity.now().session().cloned();
-        let lost = || Failure::new(NodeErrorKind::Unreachable, "the connection for votes has ended");
-        let session = session.ok_or_else(|| watch_error(&self.node, &lost()))?;
-        let reading = std::pin::pin!(self.client.call_echo(&session.hashes.echo, &self.key));
-        let timeout = node_state.config.access.connect_timeout;
-        let limit = node_state.env.sleep_until(node_state.env.now().saturating_add(timeout));
-        let outcome = match select(reading, limit).await {
-            Either::Left((outcome, _)) => outcome,
-            Either::Right(_) => {
-                self.client.control.ask(ControlRequest::Close);
-                return Err(watch_error(&self.node, &timed_out(timeout)));
-            }
+
+        let state = &self.user.0.node_state;
+        let Some(session) = state.connectivity.now().session().cloned() else {
+            let why = Failure::new(NodeErrorKind::Unreachable, "the connection for votes has ended");
+            return Err(watch_error(&self.node, &why));
         };
-        let frame = match outcome {
-            Outcome::Replied(frame) => frame,
-            Outcome::NotSent(why) => return Err(watch_error(&self.node, &why)),
-            Outcome::Lost(why) => {
-                return Err(watch_error(&self.node, &Failure::new(NodeErrorKind::Disconnected, why)));
-            }
-            Outcome::GivenUp(waited) => return Err(watch_error(&self.node, &timed_out(waited))),
-        };
+        let frame =
+            self.request_ttl(&session.hashes.echo).await.map_err(|why| watch_error(&self.node, &why))?;
+
         if let Some(text) = reply::error(&frame) {
+            // Only the connection for votes loads scripts.
             if has_reason(&text, "NOSCRIPT") {
                 session.connection.on_missing_script();
             }
-            let acl_rule = || acl::rule(&node_state.config);
-            return Err(refused_by_server(&self.node, "watch", &text, acl_rule));
+            return Err(refused_by_server(&self.node, "watch", &text, || acl::rule(&state.config)));
         }
+
         KeyState::read(&frame).ok_or_else(|| {
             let why = Failure::new(NodeErrorKind::Protocol, "its reply to PTTL is not a number");
             watch_error(&self.node, &why)
         })
     }
 
+    /// Calls `echo.lua` with the key. A server that does not reply in time loses this connection.
+    async fn request_ttl(&self, echo_hash: &Str) -> Result<Resp3Frame, Failure> {
+        let state = &self.user.0.node_state;
+        let call = std::pin::pin!(self.client.call_echo(echo_hash, &self.key));
+        let timeout = state.config.access.connect_timeout;
+        let timer = state.env.sleep_until(state.env.now().saturating_add(timeout));
+
+        let Either::Left((outcome, _)) = select(call, timer).await else {
+            self.client.control.ask(ControlRequest::Close);
+            return Err(timed_out(timeout));
+        };
+
+        match outcome {
+            Outcome::Replied(frame) => Ok(frame),
+            Outcome::NotSent(why) => Err(why),
+            Outcome::Lost(why) => Err(Failure::new(NodeErrorKind::Disconnected, why)),
+            Outcome::GivenUp(waited) => Err(timed_out(waited)),
+        }
+    }
+
     /// Reads the key again, at a limited rate.
     pub(super) async fn read_again(&mut self) -> Result<KeyState, NodeError> {
         let env = &self.user.0.node_state.env;
-        env.sleep_until(self.rate_limiter.take(env.now())).await;
+        let allowed_at = self.rate_limiter.take(env.now());
+        env.sleep_until(allowed_at).await;
         self.read().await
     }
 

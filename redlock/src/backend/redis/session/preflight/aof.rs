@@ -6,38 +6,56 @@ use crate::backend::redis::session::aof::{dropped_commands, ignores_failed_sync}
 use crate::node::{AofDefect, AofSetup, FindingKind, SettingsAccess, Severity};
 use crate::protocol::safety::aof::AofVerdict;
 
+/// Lists everything that keeps `trustAof` from trusting this server.
 pub(super) fn setup(readings: &Readings, user: &str) -> AofSetup {
+    let drops_locks = match readings.may_replay {
+        Some(may_replay) => !may_replay,
+        // This is weaker evidence: the count of the last replay stays after the permissions were corrected.
+        None => dropped_commands(&readings.info).is_some_and(|count| count > 0),
+    };
+    let replay_needs_permissions =
+        field(&readings.info, "redis_version").is_some_and(replays_as_default_user);
+
     let [fsync, ..] = &readings.settings;
-    let needs = [
-        ("appendonly yes", field(&readings.info, "aof_enabled") != Some("1")),
-        ("appendfsync always", !fsync.as_ref().is_ok_and(|fsync| fsync.starts_with("always"))),
-        (
-            "no-appendfsync-on-rewrite no",
-            fsync.as_ref().is_ok_and(|fsync| fsync.ends_with("no-appendfsync-on-rewrite yes")),
-        ),
-    ];
-    let mut missing_settings: Vec<_> =
-        needs.into_iter().filter_map(|(line, is_missing)| is_missing.then_some(line)).collect();
-    // Trust works without this line, but is safer with it. A server that needs no other line gets a note instead.
-    if !missing_settings.is_empty() && (readings.loads_truncated_aof || fsync.is_err()) {
-        missing_settings.push("aof-load-truncated no");
-    }
-    // The count of the last replay stays after the permissions were corrected.
-    let has_dropped = dropped_commands(&readings.info).is_some_and(|count| count > 0);
+    let access = match fsync {
+        Ok(_) => SettingsAccess::Readable,
+        Err(why) if why.is_about_permissions() => SettingsAccess::Denied { user: user.to_owned() },
+        Err(_) => SettingsAccess::Hidden,
+    };
+
     AofSetup {
-        missing_settings,
+        missing_settings: missing_settings(readings),
         defect: defect(readings),
-        drops_locks: readings.may_replay.map_or(has_dropped, |may| !may),
-        is_replay_unchecked: readings.may_replay.is_none()
-            && field(&readings.info, "redis_version").is_some_and(replays_as_default_user),
-        access: match fsync {
-            Ok(_) => SettingsAccess::Readable,
-            Err(why) if why.is_about_permissions() => SettingsAccess::Denied { user: user.to_owned() },
-            Err(_) => SettingsAccess::Hidden,
-        },
+        drops_locks,
+        is_replay_unchecked: replay_needs_permissions && readings.may_replay.is_none(),
+        access,
     }
 }
 
+/// The lines that the server's configuration file needs.
+fn missing_settings(readings: &Readings) -> Vec<&'static str> {
+    let [fsync, ..] = &readings.settings;
+    let policy = fsync.as_deref().unwrap_or_default();
+
+    let mut lines = Vec::new();
+    if field(&readings.info, "aof_enabled") != Some("1") {
+        lines.push("appendonly yes");
+    }
+    if !policy.starts_with("always") {
+        lines.push("appendfsync always");
+    }
+    if policy.ends_with("no-appendfsync-on-rewrite yes") {
+        lines.push("no-appendfsync-on-rewrite no");
+    }
+
+    // Trust works without this line, but is safer with it. A server that needs no other line gets a note instead.
+    if !lines.is_empty() && (readings.loads_truncated_aof || fsync.is_err()) {
+        lines.push("aof-load-truncated no");
+    }
+    lines
+}
+
+/// The reason why the server can lose a confirmed write although it syncs each one.
 pub(super) fn defect(readings: &Readings) -> Option<AofDefect> {
     if version(&readings.info).is_some_and(ignores_failed_sync) {
         return Some(AofDefect {
@@ -72,7 +90,7 @@ pub(super) fn replays_as_default_user(version: &str) -> bool {
     is_at_least(version, (7, 0)) && !is_at_least(version, (8, 6))
 }
 
-/// Whether a user with these rules may run what the log contains. `None` if the rules allow only some commands or keys.
+/// Whether a user with these rules may run what the AOF contains. `None` if the rules allow only some commands or keys.
 pub(super) fn may_replay(commands: &str, keys: &str) -> Option<bool> {
     match (commands, keys) {
         ("+@all", "~*") => Some(true),

@@ -26,7 +26,9 @@ pub(crate) const SCRIPT: &str = include_str!("../../codec/scripts/check.lua");
 /// Whether we may run a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum May {
+    /// The ACL allows it.
     Yes,
+    /// The ACL denies it.
     No,
     /// The server lacks the command, so trying it violates no ACL rule.
     NoSuchCommand,
@@ -37,16 +39,18 @@ pub(super) enum May {
 pub(crate) struct Checked {
     /// The error reply to a write that would have changed nothing.
     pub(super) refusal: Option<String>,
-    /// In the order of the commands; `None`: it cannot tell (Redis 6).
+    /// In the order of the commands; `None`: it cannot test them (Redis 6).
     pub(super) may: Option<Vec<May>>,
 }
 
 /// The outcome of the check.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum CheckResult {
+    /// The server has run the check, or refuses all writes.
     ScriptReply(Checked),
     /// The user may not run this command, which the check itself needs.
     Lacks(&'static str),
+    /// The check has failed for another reason.
     Unread(Unread),
 }
 
@@ -67,7 +71,7 @@ impl CheckResult {
         }
     }
 
-    /// Whether we may run each command that was asked for, if the server told.
+    /// Whether we may run each tested command, if the server can test that.
     pub(super) fn may(&self) -> Option<&[May]> {
         match self {
             Self::ScriptReply(checked) => checked.may.as_deref(),
@@ -85,34 +89,42 @@ pub(super) fn check<'a>(
     commands: Vec<Vec<Value>>,
 ) -> BoxFuture<'a, Result<CheckResult, Failure>> {
     Box::pin(async move {
-        let (key, commands) = (&key, &commands);
-        let run = |hash| async move {
-            match connection.command("EVALSHA", arguments(&hash, Some(key.clone()), commands)).await {
-                // The key is forbidden, or belongs to another master. The permissions can be checked without it.
-                Err(failure) if matches!(failure.kind, NodeErrorKind::Denied | NodeErrorKind::Moved) => {
-                    connection.command("EVALSHA", arguments(&hash, None, commands)).await
-                }
-                reply => reply,
-            }
+        let script = server.bind(SCRIPT.to_owned());
+        let reply =
+            match load_and_call(connection, script, |hash| call(connection, hash, &key, &commands)).await {
+                Ok(reply) => reply,
+                Err(failure) => return CheckResult::of(failure, "SCRIPT LOAD"),
+            };
+
+        let failure = match reply.map(|frame| read(&frame)) {
+            Ok(Some(checked)) => return Ok(CheckResult::ScriptReply(checked)),
+            Ok(None) => return Ok(CheckResult::Unread(Unread::new("its reply to a script is malformed"))),
+            Err(failure) => failure,
         };
-        let reply = match load_and_call(connection, server.bind(SCRIPT.to_owned()), run).await {
-            Ok(reply) => reply,
-            Err(failure) => return CheckResult::of(failure, "SCRIPT LOAD"),
-        };
-        match reply {
-            Ok(frame) => Ok(read(&frame).map_or_else(
-                || CheckResult::Unread(Unread::new("its reply to a script is malformed")),
-                CheckResult::ScriptReply,
-            )),
-            Err(failure) => match connection.script_refusal() {
-                // Its memory is full: it does not even take the script.
-                Some(refusal) if failure.kind == NodeErrorKind::NotReady => {
-                    Ok(CheckResult::ScriptReply(Checked { refusal: Some(refusal.detail), may: None }))
-                }
-                _ => CheckResult::of(failure, "EVALSHA"),
-            },
+
+        // A server whose memory is full does not even take the script.
+        if let Some(refusal) = connection.script_refusal()
+            && failure.kind == NodeErrorKind::NotReady
+        {
+            return Ok(CheckResult::ScriptReply(Checked { refusal: Some(refusal.detail), may: None }));
         }
+        CheckResult::of(failure, "EVALSHA")
     })
+}
+
+async fn call(
+    connection: &Connection,
+    hash: Str,
+    key: &Value,
+    commands: &[Vec<Value>],
+) -> Result<Resp3Frame, Failure> {
+    match connection.command("EVALSHA", arguments(&hash, Some(key.clone()), commands)).await {
+        // The key is forbidden, or belongs to another master. The permissions can be checked without it.
+        Err(failure) if matches!(failure.kind, NodeErrorKind::Denied | NodeErrorKind::Moved) => {
+            connection.command("EVALSHA", arguments(&hash, None, commands)).await
+        }
+        reply => reply,
+    }
 }
 
 /// The arguments of EVALSHA.
@@ -126,16 +138,25 @@ pub(super) fn arguments(hash: &Str, key: Option<Value>, commands: &[Vec<Value>])
     all
 }
 
+/// Parses the reply of `check.lua`: the error of the write or an empty text, and a code for each command.
 pub(super) fn read(frame: &Resp3Frame) -> Option<Checked> {
     let Resp3Frame::Array { data, .. } = frame else { return None };
-    let (refusal, may) = data.split_first()?;
-    let refusal = Some(reply::text(refusal)?.trim_end().to_owned()).filter(|text| !text.is_empty());
-    let may = may.iter().map(|reply| match reply {
+    let (refusal, codes) = data.split_first()?;
+
+    let refusal = reply::text(refusal)?.trim_end();
+    let may = codes.iter().map(parse_permission).collect::<Option<Vec<_>>>()?;
+
+    Some(Checked {
+        refusal: if refusal.is_empty() { None } else { Some(refusal.to_owned()) },
+        may: if may.is_empty() { None } else { Some(may) },
+    })
+}
+
+fn parse_permission(code: &Resp3Frame) -> Option<May> {
+    match code {
         Resp3Frame::Number { data: 0, .. } => Some(May::No),
         Resp3Frame::Number { data: 1, .. } => Some(May::Yes),
         Resp3Frame::Number { data: 2, .. } => Some(May::NoSuchCommand),
         _ => None,
-    });
-    let may = may.collect::<Option<Vec<_>>>()?;
-    Some(Checked { refusal, may: Some(may).filter(|may| !may.is_empty()) })
+    }
 }

@@ -1,4 +1,4 @@
-//! Judges what a server has said of itself, without any I/O.
+//! Turns a server's readings into findings, without any I/O.
 
 use std::time::Duration;
 
@@ -67,11 +67,15 @@ pub(super) fn judge(readings: &Readings, client: &Client<'_>) -> Vec<FindingKind
     judgement.topology();
     judgement.memory();
     judgement.writes(readings.refusal.as_deref());
-    judgement.disk(readings, client);
+    judgement.persistence(readings, client);
+    judgement.disk_failures(readings);
     judgement.replay(readings);
     judgement.replicas(readings, client);
-    judgement.connections(readings);
-    judgement.access(readings, client);
+    judgement.idle_timeout(readings);
+    judgement.connection_limit(readings);
+    judgement.permissions(readings, client);
+    judgement.encryption(client);
+    judgement.password(readings, client);
     judgement.unreadable();
     judgement.found
 }
@@ -117,21 +121,20 @@ impl Judgement<'_> {
         }
     }
 
-    /// `refusal`: the error reply to a write.
+    /// Reports a server that takes no writes. `refusal` is its error reply to one.
     fn writes(&mut self, refusal: Option<&str>) {
-        match refusal.filter(|text| {
-            server_error(text) == Some(NodeErrorKind::ReadOnly) || has_reason(text, "CLUSTERDOWN")
-        }) {
-            Some(text) => {
-                let setting = refusing_setting(text).map(str::to_owned);
-                self.found.push(FindingKind::RefusesWrites { reason: text.to_owned(), setting });
-            }
-            // INFO has this line only while the setting is in force. Early releases of Redis 6 let scripts
-            // write all the same.
-            None if self.number("min_slaves_good_slaves") == Some(0) => {
-                self.found.push(FindingKind::LacksReplicas { setting: NEEDED_REPLICAS.to_owned() });
-            }
-            None => {}
+        if let Some(text) = refusal
+            && refuses_all_writes(text)
+        {
+            let setting = refusing_setting(text).map(str::to_owned);
+            self.found.push(FindingKind::RefusesWrites { reason: text.to_owned(), setting });
+            return;
+        }
+
+        // INFO has this line only while the setting is in force. Early releases of Redis 6 let scripts
+        // write all the same.
+        if self.number("min_slaves_good_slaves") == Some(0) {
+            self.found.push(FindingKind::LacksReplicas { setting: NEEDED_REPLICAS.to_owned() });
         }
     }
 
@@ -146,46 +149,65 @@ impl Judgement<'_> {
             }
             (_, None) => self.found.push(FindingKind::MayEvict { policy: policy.to_owned() }),
         }
-        if let (Some(used), Some(maxmemory @ 1..)) = (self.number("used_memory"), maxmemory)
+
+        // A limit of 0 means that there is none.
+        if let Some(maxmemory @ 1..) = maxmemory
+            && let Some(used) = self.number("used_memory")
             && is_nearly(used, maxmemory)
         {
             self.found.push(FindingKind::MemoryNearlyFull { used, maxmemory });
         }
     }
 
-    fn disk(&mut self, readings: &Readings, client: &Client<'_>) {
-        let [fsync, save, _, _, stops] = &readings.settings;
-        match (field(self.info, "aof_enabled"), fsync, save) {
-            (Some("1"), Ok(fsync), _) if fsync == "always" => self.found.push(match aof::defect(readings) {
-                None => FindingKind::Durable,
-                Some(defect) => FindingKind::Other {
-                    severity: if client.trusts_aof { Severity::Warning } else { Severity::Note },
-                    what: format!("can lose locks in a restart: {}", defect.cause),
-                    advice: Some(defect.remedy.to_owned()),
-                },
-            }),
-            (Some("1"), Ok(fsync), _) => self.forgets(Persistence::AppendOnly { fsync: fsync.clone() }),
-            (Some("1"), Err(why), _) => self.unread.push((SETTINGS[0].to_owned(), why.clone())),
-            (Some(_), _, Ok(save)) if save.is_empty() => self.forgets(Persistence::Nothing),
-            (Some(_), _, Ok(_)) => self.forgets(Persistence::Snapshots),
-            (Some(_), _, Err(_)) => self.forgets(Persistence::NoAppendOnlyFile),
-            (None, ..) => self.not_in_info("aof_enabled"),
+    /// Reports whether locks survive a restart.
+    fn persistence(&mut self, readings: &Readings, client: &Client<'_>) {
+        let [fsync, save, ..] = &readings.settings;
+        let Some(aof_enabled) = field(self.info, "aof_enabled") else {
+            return self.not_in_info("aof_enabled");
+        };
+
+        if aof_enabled != "1" {
+            let persistence = match save {
+                Ok(save) if save.is_empty() => Persistence::Nothing,
+                Ok(_) => Persistence::Snapshots,
+                Err(_) => Persistence::NoAppendOnlyFile,
+            };
+            return self.forgets(persistence);
         }
-        if field(self.info, "aof_last_write_status").is_some_and(|status| status != "ok") {
+
+        match fsync {
+            Ok(fsync) if fsync == "always" => self.found.push(durability(readings, client)),
+            Ok(fsync) => self.forgets(Persistence::AppendOnly { fsync: fsync.clone() }),
+            Err(why) => self.unread.push((SETTINGS[0].to_owned(), why.clone())),
+        }
+    }
+
+    /// Reports a failed write to disk, if it makes the server refuse locks.
+    fn disk_failures(&mut self, readings: &Readings) {
+        if self.has_failed("aof_last_write_status") {
             self.found.push(FindingKind::DiskFails { file: "append only file" });
         }
-        if field(self.info, "rdb_last_bgsave_status").is_some_and(|status| status != "ok") {
-            match (stops, save) {
-                // The server goes on without snapshots.
-                (Ok(stops), _) if stops == "no" => {}
-                (_, Ok(save)) if save.is_empty() => {}
-                (Ok(_), Ok(_)) => self.found.push(FindingKind::DiskFails { file: "snapshot" }),
-                (Err(why), _) | (_, Err(why)) => {
-                    let what = "whether it takes locks although its last snapshot failed";
-                    self.unread.push((what.to_owned(), why.clone()));
-                }
+        if !self.has_failed("rdb_last_bgsave_status") {
+            return;
+        }
+
+        // With either of these values, the server goes on without snapshots.
+        let [_, save, _, _, stops_writes] = &readings.settings;
+        if stops_writes.as_deref() == Ok("no") || save.as_deref() == Ok("") {
+            return;
+        }
+
+        match (stops_writes, save) {
+            (Ok(_), Ok(_)) => self.found.push(FindingKind::DiskFails { file: "snapshot" }),
+            (Err(why), _) | (_, Err(why)) => {
+                let what = "whether it takes locks although its last snapshot failed";
+                self.unread.push((what.to_owned(), why.clone()));
             }
         }
+    }
+
+    fn has_failed(&self, status: &str) -> bool {
+        field(self.info, status).is_some_and(|status| status != "ok")
     }
 
     /// Reports why a replay of the append only file was incomplete, or could be.
@@ -193,6 +215,7 @@ impl Judgement<'_> {
         if field(self.info, "aof_enabled") != Some("1") {
             return;
         }
+
         if let Some(count @ 1..) = dropped_commands(self.info) {
             self.found.push(FindingKind::Other {
                 severity: Severity::Warning,
@@ -205,6 +228,7 @@ impl Judgement<'_> {
                 ),
             });
         }
+
         if readings.loads_truncated_aof && self.found.iter().any(|kind| matches!(kind, FindingKind::Durable))
         {
             self.found.push(FindingKind::Other {
@@ -234,52 +258,71 @@ impl Judgement<'_> {
         self.found.push(FindingKind::ForgetsOnRestart { persistence });
     }
 
-    fn connections(&mut self, readings: &Readings) {
-        let [_, _, timeout, maxclients, _] = &readings.settings;
-        match timeout.as_ref().map(|seconds| seconds.parse()) {
-            Ok(Ok(0)) => {}
-            Ok(Ok(seconds)) => {
-                self.found.push(FindingKind::ClosesIdle { after: Duration::from_secs(seconds) });
-            }
-            Ok(Err(_)) => self.unread.push(("timeout".to_owned(), Unread::new("it is not a number"))),
-            Err(why) => self.unread.push(("timeout".to_owned(), why.clone())),
-        }
-        // INFO has it in newer versions only.
-        let limit =
-            self.number("maxclients").map_or_else(|| maxclients.clone(), |limit| Ok(limit.to_string()));
-        match (self.number("connected_clients"), limit.map(|limit| limit.parse())) {
-            (Some(connected), Ok(Ok(limit))) if is_nearly(connected, limit) => {
-                self.found.push(FindingKind::ClientsNearlyFull { connected, limit });
-            }
-            (Some(_), Ok(Ok(_))) => {}
-            (_, Err(why)) => self.unread.push(("maxclients".to_owned(), why)),
-            _ => self.not_in_info("connected_clients"),
+    fn idle_timeout(&mut self, readings: &Readings) {
+        let [_, _, timeout, ..] = &readings.settings;
+        let timeout = match timeout {
+            Ok(timeout) => timeout,
+            Err(why) => return self.unread.push(("timeout".to_owned(), why.clone())),
+        };
+
+        match timeout.parse() {
+            Ok(0) => {}
+            Ok(seconds) => self.found.push(FindingKind::ClosesIdle { after: Duration::from_secs(seconds) }),
+            Err(_) => self.unread.push(("timeout".to_owned(), Unread::new("it is not a number"))),
         }
     }
 
-    fn access(&mut self, readings: &Readings, client: &Client<'_>) {
-        match &readings.missing {
-            Ok(missing) if missing.is_empty() && readings.must_poll => self.found.push(FindingKind::Other {
+    fn connection_limit(&mut self, readings: &Readings) {
+        // INFO has the limit in newer versions only.
+        let [_, _, _, maxclients, _] = &readings.settings;
+        let limit = match (self.number("maxclients"), maxclients) {
+            (Some(limit), _) => Some(limit),
+            (None, Ok(setting)) => setting.parse().ok(),
+            (None, Err(why)) => return self.unread.push(("maxclients".to_owned(), why.clone())),
+        };
+
+        let Some((connected, limit)) = self.number("connected_clients").zip(limit) else {
+            return self.not_in_info("connected_clients");
+        };
+        if is_nearly(connected, limit) {
+            self.found.push(FindingKind::ClientsNearlyFull { connected, limit });
+        }
+    }
+
+    fn permissions(&mut self, readings: &Readings, client: &Client<'_>) {
+        let missing = match &readings.missing {
+            Ok(missing) => missing,
+            Err(why) => {
+                let what = format!("the permissions of user {}", client.user);
+                return self.unread.push((what, why.clone()));
+            }
+        };
+
+        let finding = if !missing.is_empty() {
+            FindingKind::NotPermitted { user: client.user.to_owned(), missing: missing.clone() }
+        } else if readings.must_poll {
+            FindingKind::Other {
                 severity: Severity::Note,
                 what: "does not allow CLIENT TRACKING, so waiters poll and are not served in order"
                     .to_owned(),
                 advice: Some(format!("ACL SETUSER {} +client|tracking", Readable(client.user))),
-            }),
-            Ok(missing) if missing.is_empty() => self.found.push(FindingKind::Permitted),
-            Ok(missing) => {
-                let (user, missing) = (client.user.to_owned(), missing.clone());
-                self.found.push(FindingKind::NotPermitted { user, missing });
             }
-            Err(why) => {
-                let what = format!("the permissions of user {}", client.user);
-                self.unread.push((what, why.clone()));
-            }
+        } else {
+            FindingKind::Permitted
+        };
+        self.found.push(finding);
+    }
+
+    fn encryption(&mut self, client: &Client<'_>) {
+        if client.has_tls {
+            self.found.push(FindingKind::Encrypted);
+        } else if !is_this_machine(client.host) {
+            self.found.push(FindingKind::PlainText);
         }
-        match client.has_tls {
-            true => self.found.push(FindingKind::Encrypted),
-            false if is_this_machine(client.host) => {}
-            false => self.found.push(FindingKind::PlainText),
-        }
+    }
+
+    /// Reports a server that anybody can use without a password.
+    fn password(&mut self, readings: &Readings, client: &Client<'_>) {
         match &readings.open {
             Some(Ok(true)) if client.user == "default" => self.found.push(FindingKind::UnusedPassword),
             Some(Ok(true)) => self.found.push(FindingKind::NoPassword),
@@ -321,6 +364,22 @@ impl Judgement<'_> {
 /// Whether at least 90 % of the limit is used.
 fn is_nearly(used: u64, limit: u64) -> bool {
     u128::from(used) * 10 >= u128::from(limit) * 9
+}
+
+/// A missing permission is no such error. It has its own finding.
+fn refuses_all_writes(error: &str) -> bool {
+    server_error(error) == Some(NodeErrorKind::ReadOnly) || has_reason(error, "CLUSTERDOWN")
+}
+
+/// The finding for a server that syncs each write.
+fn durability(readings: &Readings, client: &Client<'_>) -> FindingKind {
+    let Some(defect) = aof::defect(readings) else { return FindingKind::Durable };
+
+    FindingKind::Other {
+        severity: if client.trusts_aof { Severity::Warning } else { Severity::Note },
+        what: format!("can lose locks in a restart: {}", defect.cause),
+        advice: Some(defect.remedy.to_owned()),
+    }
 }
 
 #[cfg(test)]

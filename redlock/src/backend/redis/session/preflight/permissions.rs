@@ -8,8 +8,9 @@ use crate::backend::redis::codec::keys;
 use crate::backend::redis::config::{RedisConfig, acl};
 use crate::id::LockName;
 
-/// Rights that preflight uses if the user has them, as a rule spells them.
+/// The optional permission to read settings, as a rule spells it.
 pub(super) const CONFIG_GET: &str = "+config|get";
+/// The optional permission to read the default user.
 pub(super) const ACL_GETUSER: &str = "+acl|getuser";
 
 /// A command that the scripts run.
@@ -34,25 +35,32 @@ fn plain_main_key(config: &RedisConfig) -> Vec<u8> {
 /// All commands that the scripts run, with their keys.
 pub(super) fn needed(config: &RedisConfig) -> Vec<Need> {
     let main = plain_main_key(config);
-    let own = acl::main_keys(&config.prefix);
-    let mut places = vec![(own.clone(), main.clone()), (acl::auxiliary_keys(), keys::auxiliary(&main))];
+    let main_pattern = acl::main_keys(&config.prefix);
+
+    // One key stands for each pattern of the ACL rule.
+    let mut samples =
+        vec![(main_pattern.clone(), main.clone()), (acl::auxiliary_keys(), keys::auxiliary(&main))];
     if config.restart_guard {
-        places.extend([keys::MARKER, keys::TOP].map(|key| (key.to_owned(), key.as_bytes().to_vec())));
+        samples.extend([keys::MARKER, keys::TOP].map(|key| (key.to_owned(), key.as_bytes().to_vec())));
     }
-    let need = |name: &'static str, has_value: bool, (keys, key): &(String, Vec<u8>)| {
-        let key = Value::from(key.clone().into_boxed_slice());
-        let words = [name.into(), key].into_iter().chain(has_value.then(|| Value::from(1))).collect();
-        Need { name, keys: keys.clone(), words }
-    };
-    let mut all: Vec<Need> = Vec::new();
-    for (name, has_value) in [("SET", true), ("GET", false)] {
-        all.extend(places.iter().map(|place| need(name, has_value, place)));
+
+    let mut all = Vec::new();
+    for name in ["SET", "GET"] {
+        all.extend(samples.iter().map(|(pattern, key)| need(name, pattern, key)));
     }
-    let main = (own, main);
-    all.extend(
-        [("DEL", false), ("PTTL", false), ("PEXPIRE", true)].map(|(name, value)| need(name, value, &main)),
-    );
+    for name in ["DEL", "PTTL", "PEXPIRE"] {
+        all.push(need(name, &main_pattern, &main));
+    }
     all
+}
+
+/// The command with all its arguments, which the check requires.
+fn need(name: &'static str, pattern: &str, key: &[u8]) -> Need {
+    let mut words = vec![name.into(), Value::from(Box::<[u8]>::from(key))];
+    if matches!(name, "SET" | "PEXPIRE") {
+        words.push(Value::from(1));
+    }
+    Need { name, keys: pattern.to_owned(), words }
 }
 
 /// The `needed` permissions that the user lacks.
@@ -62,20 +70,21 @@ pub(super) fn missing(needed: &[Need], checked: &CheckResult) -> Result<Vec<Stri
         CheckResult::Lacks(command) => return Ok(vec![(*command).to_owned()]),
         CheckResult::Unread(why) => return Err(why.clone()),
     };
-    let replies: Vec<(&Need, bool)> =
-        needed.iter().zip(may).map(|(need, may)| (need, *may == May::Yes)).collect();
-    let is_any = |wanted: &dyn Fn(&Need) -> bool| replies.iter().any(|(need, may)| *may && wanted(need));
+    let (allowed, denied): (Vec<_>, Vec<_>) = needed.iter().zip(may).partition(|(_, may)| **may == May::Yes);
+
     let mut missing = Vec::new();
-    for (need, _) in replies.iter().filter(|(_, may)| !may) {
-        let on_other_keys = is_any(&|other| other.name == need.name);
-        let of_other_commands = is_any(&|other| other.keys == need.keys);
-        // The server does not say whether the command or the key is forbidden. Other allowed commands and
-        // keys show it.
-        missing.push(match of_other_commands && !on_other_keys {
-            true => need.name.to_owned(),
-            false => format!("{} on keys {}", need.name, need.keys),
-        });
+    for (need, _) in denied {
+        // The server does not report whether the command or the key is forbidden. The allowed combinations show it.
+        let is_command_allowed = allowed.iter().any(|(other, _)| other.name == need.name);
+        let is_key_allowed = allowed.iter().any(|(other, _)| other.keys == need.keys);
+
+        if is_key_allowed && !is_command_allowed {
+            missing.push(need.name.to_owned());
+        } else {
+            missing.push(format!("{} on keys {}", need.name, need.keys));
+        }
     }
+
     missing.dedup();
     Ok(missing)
 }

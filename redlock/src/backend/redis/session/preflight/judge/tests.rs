@@ -218,7 +218,7 @@ fn write_refusal_names_the_setting() {
     assert!(severity == Severity::Error && text.contains("set min-replicas-to-write to 0"), "{text}");
     let (severity, text) = refuses("@user_script: 1: -OOM command not allowed when used memory").unwrap();
     assert!(severity == Severity::Error && text.contains("OOM"), "{text}");
-    // A missing right is told as one.
+    // A missing permission has its own finding.
     assert_eq!(refuses("ERR ACL failure in script: No permissions to access a key"), None);
 }
 
