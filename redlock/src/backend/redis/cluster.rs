@@ -9,6 +9,7 @@ mod refresh;
 
 use std::fmt;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use fred::util::redis_keyslot;
 use futures::future::BoxFuture;
@@ -25,9 +26,9 @@ use crate::compact::join_all;
 use crate::env::{Env, lock};
 use crate::id::{Instant, LockName};
 use crate::node::{
-    Abilities, AcquireRequest, Blocker, ClockReading, Examination, ExtendRequest, FindingKind, Identity,
-    Inspection, NamePage, Node, NodeError, NodeErrorKind, NodeFuture, PeriodRecord, PeriodRequest,
-    QueuePlace, RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest, Severity, Watch,
+    Abilities, AcquireRequest, Blocker, ClockReading, Examination, ExtendRequest, Identity, Inspection,
+    NamePage, Node, NodeError, NodeErrorKind, NodeFuture, PeriodRecord, PeriodRequest, QueuePlace,
+    RaiseRequest, ReleaseRequest, Released, Reply, RevokeRequest, Watch,
 };
 use crate::protections::Protections;
 use map::{SlotMap, View};
@@ -64,6 +65,7 @@ impl RedisClusterNode {
         let Topology::Cluster { seeds } = config.topology.clone() else {
             return Err(RedisConfigError::Topology { expected: "a Cluster; one master is a RedisNode" });
         };
+
         let dialer = config.dialer(&env)?;
         let address = config.address().into();
         let state = Arc::new(ClusterState {
@@ -91,24 +93,37 @@ impl RedisClusterNode {
         let slot = redis_keyslot(&keys::main(&self.state.config.prefix, name));
         let map = self.map()?;
         let first = self.master(&map, slot)?;
-        let error = match send(Arc::clone(&first)).await {
+
+        let moved = match send(Arc::clone(&first)).await {
             Ok(reply) => return Ok((reply, first)),
             Err(error) if error.kind == NodeErrorKind::Moved => error,
             Err(error) => return Err(self.on_master_error(error)),
         };
-        // The request had no effect. The member that replied knows where the slot is now.
+
+        // The request had no effect, so it may be repeated. The member that replied knows where the slot is now.
         self.state.request_refresh(first.server());
-        let next = self.master_after_refresh(&map, slot).await;
-        match next.filter(|next| !Arc::ptr_eq(next, &first)) {
-            Some(next) => match send(Arc::clone(&next)).await {
-                Ok(reply) => Ok((reply, next)),
-                Err(error) => Err(self.on_master_error(error)),
-            },
-            None => Err(self.on_master_error(error)),
+        let next = match self.master_after_refresh(&map, slot).await {
+            Some(next) if !Arc::ptr_eq(&next, &first) => next,
+            _ => return Err(self.on_master_error(moved)),
+        };
+
+        match send(Arc::clone(&next)).await {
+            Ok(reply) => Ok((reply, next)),
+            Err(error) => Err(self.on_master_error(error)),
         }
     }
 
-    /// The master of the slot after the next look at the Cluster. `None`: the look does not end in time.
+    /// As [`route`](Self::route), but returns only the reply.
+    async fn forward<T>(
+        &self,
+        name: &LockName,
+        send: &(dyn Fn(Arc<RedisNode>) -> NodeFuture<T> + Sync),
+    ) -> Result<T, NodeError> {
+        let (reply, _) = self.route(name, send).await?;
+        Ok(reply)
+    }
+
+    /// The master of the slot in the map that follows `old`. `None` if there is none in time.
     fn master_after_refresh<'a>(
         &'a self,
         old: &'a Arc<SlotMap>,
@@ -116,13 +131,12 @@ impl RedisClusterNode {
     ) -> BoxFuture<'a, Option<Arc<RedisNode>>> {
         Box::pin(async move {
             let mut view = self.state.view.subscribe();
-            let newer = |view: &View| matches!(view, View::Known(map) if !Arc::ptr_eq(map, old));
-            let limit = self.state.config.access.connect_timeout;
-            let changed = within(&*self.state.env, limit, view.wait_for(newer)).await?.ok()?;
-            match &*changed {
-                View::Known(map) => map.master(slot).cloned(),
-                _ => None,
-            }
+            let refreshed = view.wait_for(|view| matches!(view, View::Known(map) if !Arc::ptr_eq(map, old)));
+            let timeout = self.state.config.access.connect_timeout;
+            let refreshed = within(&*self.state.env, timeout, refreshed).await?.ok()?;
+
+            let View::Known(map) = &*refreshed else { return None };
+            map.master(slot).cloned()
         })
     }
 
@@ -148,25 +162,31 @@ impl RedisClusterNode {
         })
     }
 
+    /// The master of a slot. Requests a refresh if the map has none.
     fn master(&self, map: &SlotMap, slot: u16) -> Result<Arc<RedisNode>, NodeError> {
-        map.master(slot).cloned().ok_or_else(|| {
-            self.state.refresh_due.notify_one();
-            let detail = format!("no master of the Cluster keeps slot {slot} now");
-            NodeError::without_effect(&self.address, NodeErrorKind::NotReady, detail)
-        })
+        if let Some(master) = map.master(slot) {
+            return Ok(Arc::clone(master));
+        }
+
+        self.state.refresh_due.notify_one();
+        let detail = format!("no master of the Cluster keeps slot {slot} now");
+        Err(NodeError::without_effect(&self.address, NodeErrorKind::NotReady, detail))
     }
 
-    /// Turns an error of one master into one of the Cluster. If another look at the slots may help, it is
-    /// requested.
+    /// Turns an error of one master into one of the Cluster. Requests a refresh of the slots if that may help.
     fn on_master_error(&self, error: NodeError) -> NodeError {
         use NodeErrorKind::{Disconnected, Moved, NotReady, ReadOnly, Unreachable};
         if matches!(error.kind, Disconnected | Moved | NotReady | ReadOnly | Unreachable) {
             self.state.refresh_due.notify_one();
         }
-        let (kind, detail) = match error.kind {
-            Moved => (NotReady, "the name's slot is changing masters, and its new one is not known yet"),
-            kind => (kind, &error.detail[..]),
-        };
+
+        let mut kind = error.kind;
+        let mut detail = &error.detail[..];
+        if kind == Moved {
+            kind = NotReady;
+            detail = "the name's slot is changing masters, and its new one is not known yet";
+        }
+
         let detail = format!("master {}: {detail}", error.node);
         NodeError { node: Arc::clone(&self.address), kind, detail, is_of_member: true, ..error }
     }
@@ -178,19 +198,28 @@ impl RedisClusterNode {
         if !self.state.protections.settle_everywhere() {
             return true;
         }
+
         let now = self.state.env.now();
         let Ok(map) = self.map() else { return false };
+
+        // A former master may still run the request, and its clock may lag behind ours.
+        let retired_lag = Duration::from_micros(*lock(&self.state.retired_lag_micros));
+        if now <= unsettled.saturating_add(retired_lag) {
+            return false;
+        }
+
         let mut others = map.masters().iter().filter(|master| !Arc::ptr_eq(master, replier));
-        let retired_lag_micros = *lock(&self.state.retired_lag_micros);
-        let clock_lag = std::time::Duration::from_micros(retired_lag_micros);
-        now > unsettled.saturating_add(clock_lag)
-            && others.all(|other| {
-                let clock = other.node_clock();
-                clock
-                    .settled_after(unsettled)
-                    .is_none_or(|settled| clock.at(now).is_some_and(|at| at > settled))
-            })
+        others.all(|master| has_deadline_passed(master, unsettled, now))
     }
+}
+
+/// Whether this master's clock has passed the deadline. An unknown clock has not.
+fn has_deadline_passed(master: &RedisNode, deadline: Instant, now: Instant) -> bool {
+    let clock = master.node_clock();
+
+    // Without any stated deadline, no request was sent that could still run.
+    let Some(settled_after) = clock.settled_after(deadline) else { return true };
+    clock.at(now).is_some_and(|time| time > settled_after)
 }
 
 impl RedisConfig {
@@ -225,45 +254,49 @@ impl Node for RedisClusterNode {
             // The sender lives in `self`, so that this cannot fail.
             drop(view.wait_for(|view| !matches!(view, View::Starting)).await);
             let map = self.map()?;
-            let replies = join_all(map.masters().iter().map(|master| Arc::clone(master).probe())).await;
-            let (known, failed): (Vec<_>, Vec<_>) = replies.into_iter().partition(Result::is_ok);
-            // Failures that do not heal by themselves come first.
-            match failed
-                .into_iter()
-                .min_by_key(|reply| reply.as_ref().is_err_and(|error| error.kind.is_transient()))
-            {
-                Some(failed) => failed.map_err(|error| self.on_master_error(error)),
-                None => Ok(combined(known.into_iter().flatten())),
+
+            let mut identities = Vec::new();
+            let mut errors = Vec::new();
+            for reply in join_all(map.masters().iter().map(|master| Arc::clone(master).probe())).await {
+                match reply {
+                    Ok(identity) => identities.push(identity),
+                    Err(error) => errors.push(error),
+                }
             }
+
+            // Failures that do not heal by themselves come first.
+            if let Some(error) = errors.into_iter().min_by_key(|error| error.kind.is_transient()) {
+                return Err(self.on_master_error(error));
+            }
+            Ok(combined(identities))
         })
     }
 
     fn acquire(self: Arc<Self>, mut request: AcquireRequest) -> NodeFuture<Reply> {
         // The queue of a semaphore and its permits lie in different slots, which one script cannot use.
         request.place.take_if(|place| place.queue.permit().is_some());
-        Box::pin(
-            async move { Ok(self.route(&request.name, &|master| master.acquire(request.clone())).await?.0) },
-        )
+        Box::pin(async move { self.forward(&request.name, &|master| master.acquire(request.clone())).await })
     }
 
     fn extend(self: Arc<Self>, request: ExtendRequest) -> NodeFuture<Reply> {
-        Box::pin(
-            async move { Ok(self.route(&request.name, &|master| master.extend(request.clone())).await?.0) },
-        )
+        Box::pin(async move { self.forward(&request.name, &|master| master.extend(request.clone())).await })
     }
 
     fn raise(self: Arc<Self>, request: RaiseRequest) -> NodeFuture<Reply> {
-        Box::pin(
-            async move { Ok(self.route(&request.name, &|master| master.raise(request.clone())).await?.0) },
-        )
+        Box::pin(async move { self.forward(&request.name, &|master| master.raise(request.clone())).await })
     }
 
     fn release(self: Arc<Self>, request: ReleaseRequest) -> NodeFuture<Released> {
         Box::pin(async move {
-            let (released, by) = self.route(&request.name, &|master| master.release(request.clone())).await?;
-            let elsewhere =
-                request.unsettled.is_none_or(|unsettled| self.is_settled_elsewhere(unsettled, &by));
-            Ok(Released { settled: released.settled && elsewhere, ..released })
+            let (mut released, replier) =
+                self.route(&request.name, &|master| master.release(request.clone())).await?;
+
+            if let Some(unsettled) = request.unsettled
+                && !self.is_settled_elsewhere(unsettled, &replier)
+            {
+                released.settled = false;
+            }
+            Ok(released)
         })
     }
 
@@ -272,9 +305,7 @@ impl Node for RedisClusterNode {
     }
 
     fn revoke(self: Arc<Self>, request: RevokeRequest) -> NodeFuture<Reply> {
-        Box::pin(
-            async move { Ok(self.route(&request.name, &|master| master.revoke(request.clone())).await?.0) },
-        )
+        Box::pin(async move { self.forward(&request.name, &|master| master.revoke(request.clone())).await })
     }
 
     fn list(self: Arc<Self>) -> NodeFuture<Vec<LockName>> {
@@ -294,9 +325,7 @@ impl Node for RedisClusterNode {
     }
 
     fn period(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
-        Box::pin(
-            async move { Ok(self.route(&request.name, &|master| master.period(request.clone())).await?.0) },
-        )
+        Box::pin(async move { self.forward(&request.name, &|master| master.period(request.clone())).await })
     }
 
     fn list_periods(self: Arc<Self>) -> NodeFuture<NamePage> {
@@ -308,13 +337,13 @@ impl Node for RedisClusterNode {
     }
 
     fn inspect(self: Arc<Self>, name: LockName) -> NodeFuture<Inspection> {
-        Box::pin(async move { Ok(self.route(&name, &|master| master.inspect(name.clone())).await?.0) })
+        Box::pin(async move { self.forward(&name, &|master| master.inspect(name.clone())).await })
     }
 
-    /// The master of the name's slot tells the waiter. If the slot moves, the waiter learns of a release
-    /// late, or by looking again.
+    /// The master of the name's slot notifies the waiter. If the slot moves, the waiter learns of a release
+    /// late, or by polling.
     fn watch(self: Arc<Self>, name: LockName) -> NodeFuture<Watch> {
-        Box::pin(async move { Ok(self.route(&name, &|master| master.watch(name.clone())).await?.0) })
+        Box::pin(async move { self.forward(&name, &|master| master.watch(name.clone())).await })
     }
 
     fn can_share(&self) -> bool {
@@ -333,7 +362,7 @@ impl Node for RedisClusterNode {
 
     fn watch_blocker(self: Arc<Self>, blocker: Blocker) -> NodeFuture<Watch> {
         Box::pin(async move {
-            Ok(self.route(blocker.name(), &|master| master.watch_blocker(blocker.clone())).await?.0)
+            self.forward(blocker.name(), &|master| master.watch_blocker(blocker.clone())).await
         })
     }
 
@@ -341,33 +370,29 @@ impl Node for RedisClusterNode {
     fn examine(self: Arc<Self>) -> NodeFuture<Examination> {
         Box::pin(async move {
             let map = self.map()?;
-            let replies = map.masters().iter().map(|master| Arc::clone(master).examine());
-            let mut all = Examination::new(vec![FindingKind::Other {
-                severity: Severity::Note,
-                what: "is a Cluster, which has no restart guard: after a failover or restart it can grant \
-                       a held lock again"
-                    .to_owned(),
-                advice: Some("use independent masters if two holders would do harm".to_owned()),
-            }]);
-            let (mut of_masters, mut absent) = (Vec::new(), Vec::new());
-            for (master, reply) in map.masters().iter().zip(join_all(replies).await) {
-                let Examination {
-                    findings, eviction_policy, clock, round_trips, processes, expiring, ..
-                } = match reply {
+            let replies = join_all(map.masters().iter().map(|master| Arc::clone(master).examine())).await;
+
+            let mut all = Examination::new(vec![findings::no_restart_guard()]);
+            let mut of_masters = Vec::new();
+            let mut absent = Vec::new();
+            for (master, reply) in map.masters().iter().zip(replies) {
+                let examination = match reply {
                     Ok(examination) => examination,
                     Err(error) => {
                         absent.push(self.on_master_error(error));
                         continue;
                     }
                 };
-                all.processes.extend(processes);
+
+                of_masters.push((master.address(), examination.findings));
+                all.processes.extend(examination.processes);
+                all.round_trips.extend(examination.round_trips);
+                all.eviction_policy = all.eviction_policy.or(examination.eviction_policy);
+                all.clock = all.clock.or(examination.clock);
                 // The masters share their TLS settings.
-                all.expiring = expiring;
-                of_masters.push((master.address(), findings));
-                all.eviction_policy = all.eviction_policy.or(eviction_policy);
-                all.clock = all.clock.or(clock);
-                all.round_trips.extend(round_trips);
+                all.expiring = examination.expiring;
             }
+
             all.findings.extend(findings::merge(&of_masters));
             all.without(absent)
         })
@@ -383,13 +408,17 @@ impl Node for RedisClusterNode {
 }
 
 /// A Cluster is identified by all its masters together.
-fn combined(masters: impl Iterator<Item = Identity>) -> Identity {
-    let (mut instances, mut versions, mut processes) = (Vec::new(), Vec::new(), Vec::new());
+fn combined(masters: Vec<Identity>) -> Identity {
+    let mut instances = Vec::new();
+    let mut versions = Vec::new();
+    let mut processes = Vec::new();
     for master in masters {
         instances.extend(master.instance);
         versions.extend(master.version);
         processes.extend(master.processes);
     }
+
+    // The order of the masters changes when slots move.
     instances.sort_unstable();
     versions.sort_unstable();
     versions.dedup();

@@ -72,6 +72,7 @@ pub(super) async fn watch(state: &NodeState, current: &RedisConfig) -> Failure {
     Failure::new(NodeErrorKind::Unreachable, detail)
 }
 
+/// Polls the sentinels in turn, until a majority names another master than `current`.
 async fn await_successor(
     state: &NodeState,
     master_name: &str,
@@ -93,7 +94,9 @@ async fn await_successor(
         }
 
         let named = query_all(state, master_name, sentinels, false).await.named_by_majority();
-        if let Some(successor) = named.filter(|named| named != current) {
+        if let Some(successor) = named
+            && successor != *current
+        {
             return successor;
         }
     }
@@ -141,7 +144,7 @@ fn query_timeout(state: &NodeState) -> Duration {
     state.config.access.reply_timeout(Duration::from_millis(125)).saturating_mul(4)
 }
 
-/// Asks all at once; returns when more than half of them agree, or all have replied or failed.
+/// Queries all at once. Returns when more than half of them agree, or all have replied or failed.
 fn query_all<'a>(
     state: &'a NodeState,
     master_name: &'a str,
@@ -149,20 +152,16 @@ fn query_all<'a>(
     with_replicas: bool,
 ) -> BoxFuture<'a, Replies> {
     Box::pin(async move {
-        let ask = |sentinel| {
-            query_one(state, master_name, sentinel, with_replicas).map(move |reply| (sentinel, reply))
-        };
-        let mut queried: FuturesUnordered<_> = sentinels.iter().map(ask).collect();
+        let mut queries = FuturesUnordered::new();
+        for sentinel in sentinels {
+            let query = query_one(state, master_name, sentinel, with_replicas);
+            queries.push(query.map(move |reply| (sentinel, reply)));
+        }
+
         let mut replies = Replies { queried: sentinels.len(), ..Replies::default() };
-        while let Some((sentinel, reply)) = queried.next().await {
-            match reply {
-                Ok(SentinelReply { master: Some(master), replicas }) => {
-                    replies.count(master);
-                    replies.replicas.extend(replicas.unwrap_or_default());
-                }
-                Ok(SentinelReply { master: None, .. }) => replies.unknown += 1,
-                Err(failure) => replies.failed.push((sentinel.clone(), failure)),
-            }
+        while let Some((sentinel, reply)) = queries.next().await {
+            replies.record(sentinel, reply);
+
             let first_is_enough = !state.protections.sentinel_majority() && !replies.named.is_empty();
             if replies.named_by_majority().is_some() || first_is_enough {
                 break;
@@ -186,17 +185,14 @@ async fn query_one(
     sentinel: &Endpoint,
     with_replicas: bool,
 ) -> Result<SentinelReply, Failure> {
-    let query = |subcommand: &str| vec![subcommand.into(), master_name.into()];
     // The replicas come first. A sentinel that switches in between would name the old master, and omit the new one.
-    let (first, second) = (with_replicas.then(|| query("replicas")), query("get-master-addr-by-name"));
+    let list_replicas = with_replicas.then(|| vec!["replicas".into(), master_name.into()]);
+    let get_master = vec!["get-master-addr-by-name".into(), master_name.into()];
+
     let config = state.config.at_sentinel(sentinel);
-    let replies = state.queries.send_after(&config, &state.dialer, "SENTINEL", first, second).await;
-    let (replicas, master) = replies.map_err(|mut failure| {
-        if failure.kind == NodeErrorKind::Denied {
-            failure.detail += " (sentinels have their own login: sentinelPassword or sentinelPasswordFile)";
-        }
-        failure
-    })?;
+    let replies =
+        state.queries.send_after(&config, &state.dialer, "SENTINEL", list_replicas, get_master).await;
+    let (replicas, master) = replies.map_err(with_login_hint)?;
 
     let master = read(&master)?;
     if with_replicas && master.is_some() && replicas.is_none() {
@@ -207,6 +203,14 @@ async fn query_one(
     Ok(SentinelReply { master, replicas })
 }
 
+fn with_login_hint(mut failure: Failure) -> Failure {
+    if failure.kind == NodeErrorKind::Denied {
+        failure.detail += " (sentinels have their own login: sentinelPassword or sentinelPasswordFile)";
+    }
+    failure
+}
+
+/// Parses the master's address. Returns `None` if the sentinel knows no master of that name.
 fn read(frame: &Resp3Frame) -> Result<Option<Endpoint>, Failure> {
     let malformed = || not_redis("its reply about the master is not a host and port; is it a sentinel?");
     let data = match frame {
@@ -235,6 +239,17 @@ struct Replies {
 }
 
 impl Replies {
+    fn record(&mut self, sentinel: &Endpoint, reply: Result<SentinelReply, Failure>) {
+        match reply {
+            Ok(SentinelReply { master: Some(master), replicas }) => {
+                self.count(master);
+                self.replicas.extend(replicas.unwrap_or_default());
+            }
+            Ok(SentinelReply { master: None, .. }) => self.unknown += 1,
+            Err(failure) => self.failed.push((sentinel.clone(), failure)),
+        }
+    }
+
     fn count(&mut self, master: Endpoint) {
         match self.named.iter_mut().find(|(named, _)| *named == master) {
             Some((_, votes)) => *votes += 1,
@@ -250,12 +265,13 @@ impl Replies {
     /// The master that was named most often. Among equals `random` decides, so that another attempt tries
     /// another one.
     fn master(self, random: usize) -> Result<Endpoint, NoMaster> {
-        let most = self.named.iter().map(|&(_, votes)| votes).max().unwrap_or(0);
-        let mut best: Vec<_> = self.named.iter().filter(|&&(_, votes)| votes == most).collect();
-        match best.len() {
-            0 => Err(NoMaster { unknown: self.unknown, failed: self.failed }),
-            equals => Ok(best.swap_remove(random % equals).0.clone()),
-        }
+        let Some(max_votes) = self.named.iter().map(|&(_, votes)| votes).max() else {
+            return Err(NoMaster { unknown: self.unknown, failed: self.failed });
+        };
+
+        let tied: Vec<_> = self.named.iter().filter(|&&(_, votes)| votes == max_votes).collect();
+        let (master, _) = tied[random % tied.len()];
+        Ok(master.clone())
     }
 }
 
@@ -271,9 +287,12 @@ impl NoMaster {
         let failed: Vec<_> =
             self.failed.iter().map(|(sentinel, failure)| format!("{sentinel}: {}", failure.detail)).collect();
         let failed = failed.join("; ");
+
+        // An unknown name is a mistake in the configuration, which does not end by itself.
         let unknown = std::iter::repeat_n(NodeErrorKind::Unsupported, self.unknown);
         let kinds = unknown.chain(self.failed.iter().map(|(_, failure)| failure.kind));
         let kind = permanent_kind(kinds).unwrap_or(NodeErrorKind::Unreachable);
+
         if self.unknown > 0 {
             let others = if failed.is_empty() { failed } else { format!("; {failed}") };
             let detail = format!(

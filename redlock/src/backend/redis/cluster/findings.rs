@@ -10,30 +10,43 @@ pub(super) fn merge(masters: &[(&str, Vec<FindingKind>)]) -> Vec<FindingKind> {
     let mut merged: Vec<FindingKind> = Vec::new();
     for finding in masters.iter().flat_map(|(_, findings)| findings) {
         let text = finding.to_string();
-        if matches!(finding, FindingKind::ClusterMember)
-            || merged.iter().any(|known| known.to_string() == text)
-        {
+        let is_known = merged.iter().any(|known| known.to_string() == text);
+        if is_known || matches!(finding, FindingKind::ClusterMember) {
             continue;
         }
-        let is_alike = |other: &FindingKind| {
-            discriminant(other) == discriminant(finding) && other.severity() == finding.severity()
-        };
-        let affected: Vec<&str> = masters
-            .iter()
-            .filter(|(_, findings)| findings.iter().any(is_alike))
-            .map(|(address, _)| *address)
-            .collect();
+
+        let affected = masters_with(finding, masters);
         if affected.len() == masters.len() {
             merged.push(finding.clone());
         } else if finding.severity() != Severity::Good {
             let what = format!("only on {}: {text}", affected.join(", "));
-            merged.extend([
-                finding.clone(),
-                FindingKind::Other { severity: Severity::Note, what, advice: None },
-            ]);
+            merged.push(finding.clone());
+            merged.push(FindingKind::Other { severity: Severity::Note, what, advice: None });
         }
     }
     merged
+}
+
+/// The addresses of the masters with a finding like this one.
+fn masters_with<'a>(finding: &FindingKind, masters: &[(&'a str, Vec<FindingKind>)]) -> Vec<&'a str> {
+    let affected =
+        masters.iter().filter(|(_, findings)| findings.iter().any(|other| is_alike(finding, other)));
+    affected.map(|(address, _)| *address).collect()
+}
+
+fn is_alike(one: &FindingKind, other: &FindingKind) -> bool {
+    discriminant(one) == discriminant(other) && one.severity() == other.severity()
+}
+
+/// The note that every Cluster gets, in place of [`FindingKind::ClusterMember`].
+pub(super) fn no_restart_guard() -> FindingKind {
+    FindingKind::Other {
+        severity: Severity::Note,
+        what: "is a Cluster, which has no restart guard: after a failover or restart it can grant \
+               a held lock again"
+            .to_owned(),
+        advice: Some("use independent masters if two holders would do harm".to_owned()),
+    }
 }
 
 #[test]

@@ -12,15 +12,17 @@ use crate::backend::redis::codec::failure::not_redis;
 use crate::backend::redis::codec::reply;
 use crate::node::NodeErrorKind;
 
+/// The number of slots in every Cluster.
 const SLOT_COUNT: i64 = 16_384;
 
 /// The known state of a Cluster.
 #[derive(Debug, Clone)]
 pub(super) enum View {
-    /// The first look is under way.
+    /// The first read of the slots is under way.
     Starting,
+    /// The result of the latest successful read.
     Known(Arc<SlotMap>),
-    /// No look has succeeded yet; further ones follow.
+    /// No read has succeeded yet. Further ones follow.
     Unknown(Failure),
 }
 
@@ -32,7 +34,7 @@ pub(super) struct Range<M> {
     pub(super) master: M,
 }
 
-/// The masters of a Cluster and their slots, as one look has shown them.
+/// The masters of a Cluster and their slots, as one member has reported them.
 #[derive(Debug)]
 pub(super) struct SlotMap {
     /// In the order of their slots.
@@ -46,20 +48,22 @@ impl SlotMap {
         ranges: Vec<Range<Endpoint>>,
         mut node: impl FnMut(&Endpoint) -> Arc<RedisNode>,
     ) -> Self {
-        let mut masters: Vec<(Endpoint, Arc<RedisNode>)> = Vec::new();
-        let mut known = |address: Endpoint| match masters.iter().find(|(master, _)| *master == address) {
-            Some((_, known)) => Arc::clone(known),
-            None => {
-                let master = node(&address);
-                masters.push((address, Arc::clone(&master)));
-                master
-            }
-        };
-        let ranges = ranges
-            .into_iter()
-            .map(|Range { first, last, master }| Range { first, last, master: known(master) })
-            .collect();
-        Self { ranges, masters: masters.into_iter().map(|(_, master)| master).collect() }
+        let mut addresses = Vec::new();
+        let mut map = Self { ranges: Vec::new(), masters: Vec::new() };
+
+        for Range { first, last, master: address } in ranges {
+            let master = match addresses.iter().position(|known| *known == address) {
+                Some(index) => Arc::clone(&map.masters[index]),
+                None => {
+                    let master = node(&address);
+                    addresses.push(address);
+                    map.masters.push(Arc::clone(&master));
+                    master
+                }
+            };
+            map.ranges.push(Range { first, last, master });
+        }
+        map
     }
 
     pub(super) fn masters(&self) -> &[Arc<RedisNode>] {
@@ -85,25 +89,34 @@ pub(super) fn read(frame: &Resp3Frame, queried: &Endpoint) -> Result<Vec<Range<E
         let detail = "it knows no slots: it has not joined a Cluster yet, or no slots are assigned";
         return Err(Failure::new(NodeErrorKind::NotReady, detail));
     }
-    if ranges.windows(2).any(|pair| pair[0].last >= pair[1].first) {
+
+    let has_overlap = ranges.windows(2).any(|pair| pair[0].last >= pair[1].first);
+    if has_overlap {
         return Err(malformed());
     }
     Ok(ranges)
 }
 
+/// Parses one entry of the reply: the first slot, the last slot, and their master.
 fn range(entry: &Resp3Frame, queried: &Endpoint) -> Result<Range<Endpoint>, Failure> {
     let Resp3Frame::Array { data, .. } = entry else { return Err(malformed()) };
     // Replicas follow, which do not matter.
     let [first, last, master, ..] = data.as_slice() else { return Err(malformed()) };
-    let (first, last) = (slot(first)?, slot(last)?);
-    let master = Member::read(master).ok_or_else(malformed)?;
-    let Some(host) = master.host(queried) else {
+    let first = slot(first)?;
+    let last = slot(last)?;
+
+    let member = Member::read(master).ok_or_else(malformed)?;
+    let Some(host) = member.host(queried) else {
         let detail = format!("it does not know where the master of the slots {first} to {last} is");
         return Err(Failure::new(NodeErrorKind::NotReady, detail));
     };
-    let master = u64::try_from(master.port).ok().and_then(|port| Endpoint::from_server(host, port));
-    let master = master.ok_or_else(malformed)?;
-    if first > last { Err(malformed()) } else { Ok(Range { first, last, master }) }
+    let port = u64::try_from(member.port).map_err(|_| malformed())?;
+    let master = Endpoint::from_server(host, port).ok_or_else(malformed)?;
+
+    if first > last {
+        return Err(malformed());
+    }
+    Ok(Range { first, last, master })
 }
 
 /// The host names of masters that are listed by IP address. Their certificates may be for these names.
@@ -113,14 +126,16 @@ fn range(entry: &Resp3Frame, queried: &Endpoint) -> Result<Range<Endpoint>, Fail
 )]
 pub(super) fn names(frame: &Resp3Frame, queried: &Endpoint) -> Vec<(IpAddr, String)> {
     let Resp3Frame::Array { data, .. } = frame else { return Vec::new() };
-    let masters = data.iter().filter_map(|entry| match entry {
-        Resp3Frame::Array { data, .. } => Member::read(data.get(2)?),
-        _ => None,
-    });
-    let named = masters.filter_map(|master| {
-        Some((master.host(queried)?.parse().ok()?, master.detail("hostname")?.to_owned()))
-    });
-    named.collect()
+    data.iter().filter_map(|entry| master_name(entry, queried)).collect()
+}
+
+fn master_name(entry: &Resp3Frame, queried: &Endpoint) -> Option<(IpAddr, String)> {
+    let Resp3Frame::Array { data, .. } = entry else { return None };
+    let master = Member::read(data.get(2)?)?;
+
+    let address = master.host(queried)?.parse().ok()?;
+    let name = master.detail("hostname")?;
+    Some((address, name.to_owned()))
 }
 
 /// The description of one member.

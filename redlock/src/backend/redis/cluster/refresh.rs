@@ -31,7 +31,7 @@ pub(super) struct ClusterState {
     pub(super) env: Arc<dyn Env>,
     pub(super) seeds: Vec<Endpoint>,
     pub(super) view: watch::Sender<View>,
-    /// Somebody has a reason to look again.
+    /// Notifies the task that the slots may have changed.
     pub(super) refresh_due: Notify,
     /// The member that knows of the latest change.
     pub(super) informant: Mutex<Option<Endpoint>>,
@@ -41,7 +41,7 @@ pub(super) struct ClusterState {
 }
 
 impl ClusterState {
-    /// Requests a look at the slots, which asks this member first.
+    /// Requests a refresh of the slots, which queries this member first.
     pub(super) fn request_refresh(&self, informant: Endpoint) {
         *lock(&self.informant) = Some(informant);
         self.refresh_due.notify_one();
@@ -64,33 +64,38 @@ pub(super) async fn run(state: Arc<ClusterState>) {
 /// Reads the slots from a seed whose name has moved to another Cluster. Masters are mostly known by their IP
 /// addresses, so their own connections would not notice.
 async fn follow_seed(state: &ClusterState, seed: &Endpoint) {
-    let is_same_cluster = |_| async {
-        let ranges = read_slots(state, seed).await?;
-        let masters = state.masters();
-        Ok(ranges.iter().any(|range| masters.iter().any(|master| master.server() == range.master)))
-    };
     loop {
-        state.dialer.until_moved(seed, Vec::new(), is_same_cluster).await;
+        state.dialer.until_moved(seed, Vec::new(), |_| is_same_cluster(state, seed)).await;
         state.request_refresh(seed.clone());
     }
+}
+
+/// Whether the seed names any of the known masters.
+async fn is_same_cluster(state: &ClusterState, seed: &Endpoint) -> Result<bool, Failure> {
+    let ranges = read_slots(state, seed).await?;
+    let masters = state.masters();
+    Ok(ranges.iter().any(|range| masters.iter().any(|master| master.server() == range.master)))
 }
 
 async fn follow_slots(state: &ClusterState) {
     let mut failures: u32 = 0;
     loop {
-        let helped = refresh(state).await;
-        failures = if helped { 0 } else { failures.saturating_add(1) };
-        // The pause is at least half of its length, so that members are not asked all the time.
-        let longest = longest_pause(failures.saturating_add(1));
+        let is_healthy = refresh(state).await;
+        failures = if is_healthy { 0 } else { failures.saturating_add(1) };
+
+        // The pause is at least half of its limit, so that members are not queried all the time.
+        let max_pause = longest_pause(failures.saturating_add(1));
         let random = u32::try_from(state.env.jitter() % 1_000).unwrap_or(0);
-        sleep(&*state.env, longest / 2 + longest / 2 * random / 1_000).await;
-        if failures == 0 || !state.masters().is_empty() {
+        sleep(&*state.env, max_pause / 2 + max_pause / 2 * random / 1_000).await;
+
+        // Until there is a map, the next attempt needs no reason.
+        if is_healthy || !state.masters().is_empty() {
             until_refresh_is_due(state).await;
         }
     }
 }
 
-/// Completes when there is a reason to look again.
+/// Completes when a refresh is requested, or a master fails.
 async fn until_refresh_is_due(state: &ClusterState) {
     let masters = state.masters();
     let any_failing = async {
@@ -110,43 +115,59 @@ async fn until_failing(state: &ClusterState, master: &Arc<RedisNode>) {
         () = master.state.ttls.until_silence_is_excused() => {}
     }
 
-    // The silent master still counts as connected, and must not be the first that is asked.
-    let is_other =
-        |other: &Arc<RedisNode>| !Arc::ptr_eq(other, master) && !other.state.connectivity.now().is_down();
-    if let Some(other) = state.masters().into_iter().find(is_other) {
+    // The silent master still counts as connected, and must not be the first that is queried.
+    for other in state.masters() {
+        if Arc::ptr_eq(&other, master) || other.state.connectivity.now().is_down() {
+            continue;
+        }
+
         lock(&state.informant).get_or_insert(other.server());
+        return;
     }
 }
 
-/// Reads the slots and publishes them. Says whether all masters are connected.
+/// Reads the slots and publishes them. Returns whether that has succeeded, and no master is down.
 async fn refresh(state: &ClusterState) -> bool {
-    match query_members(state).await {
-        Ok(ranges) => {
-            let old = state.masters();
-            let map = SlotMap::new(ranges, |address| {
-                let known = old.iter().find(|master| master.server() == *address);
-                known.map_or_else(|| start_master(state, address), Arc::clone)
-            });
-            let gone = old.iter().filter(|old| !map.masters().iter().any(|new| Arc::ptr_eq(old, new)));
-            gone.for_each(|master| retire(state, master));
-            let is_down = |master: &Arc<RedisNode>| master.state.connectivity.now().is_down();
-            let all_up = !map.masters().iter().any(is_down);
-            state.view.send_replace(View::Known(Arc::new(map)));
-            all_up
-        }
+    let ranges = match query_members(state).await {
+        Ok(ranges) => ranges,
         Err(failure) => {
-            crate::telemetry::events::slots_unknown(&state.config.address(), &failure.detail);
-            // The known slots stay. The masters themselves report what is wrong with them.
-            state.view.send_if_modified(|view| {
-                let knows_nothing = !matches!(view, View::Known(_));
-                if knows_nothing {
-                    *view = View::Unknown(failure);
-                }
-                knows_nothing
-            });
-            false
+            publish_failure(state, failure);
+            return false;
+        }
+    };
+
+    // A master that stays keeps its node, with its connection and its clock.
+    let previous = state.masters();
+    let map =
+        SlotMap::new(ranges, |address| match previous.iter().find(|master| master.server() == *address) {
+            Some(known) => Arc::clone(known),
+            None => start_master(state, address),
+        });
+
+    for master in &previous {
+        let stays = map.masters().iter().any(|current| Arc::ptr_eq(current, master));
+        if !stays {
+            retire(state, master);
         }
     }
+
+    let is_any_down = map.masters().iter().any(|master| master.state.connectivity.now().is_down());
+    state.view.send_replace(View::Known(Arc::new(map)));
+    !is_any_down
+}
+
+fn publish_failure(state: &ClusterState, failure: Failure) {
+    crate::telemetry::events::slots_unknown(&state.config.address(), &failure.detail);
+
+    state.view.send_if_modified(|view| {
+        // The known slots stay. The masters themselves report what is wrong with them.
+        if matches!(view, View::Known(_)) {
+            return false;
+        }
+
+        *view = View::Unknown(failure);
+        true
+    });
 }
 
 fn start_master(state: &ClusterState, master: &Endpoint) -> Arc<RedisNode> {
@@ -164,7 +185,10 @@ fn retire(state: &ClusterState, master: &RedisNode) {
 
 /// How much later, in microseconds, deadlines may pass by the node's clock than by ours.
 fn clock_lag(clock: &NodeClock, now: Instant) -> u64 {
-    clock.settled_after(now).map_or(0, |settled| settled.saturating_sub(clock.at(now).unwrap_or(0)))
+    let Some(settled_after) = clock.settled_after(now) else { return 0 };
+
+    // An unknown clock may be behind by any amount.
+    settled_after.saturating_sub(clock.at(now).unwrap_or(0))
 }
 
 /// Asks the member that knows of the latest change first, then connected masters, then the seeds. The first
@@ -172,16 +196,20 @@ fn clock_lag(clock: &NodeClock, now: Instant) -> u64 {
 async fn query_members(state: &ClusterState) -> Result<Vec<Range<Endpoint>>, Failure> {
     let mut members: Vec<Endpoint> = Vec::new();
     members.extend(lock(&state.informant).take());
-    let masters = state.masters();
-    let is_up = |master: &&Arc<RedisNode>| master.state.connectivity.now().session().is_some();
-    members.extend(masters.iter().filter(is_up).map(|master| master.server()));
+    for master in state.masters() {
+        if master.state.connectivity.now().session().is_some() {
+            members.push(master.server());
+        }
+    }
     members.extend(state.seeds.iter().cloned());
-    // One that cannot be reached is not tried twice.
+
     let mut failed: Vec<(Endpoint, Failure)> = Vec::new();
     for member in members {
+        // A member can be in the list several times.
         if failed.iter().any(|(queried, _)| *queried == member) {
             continue;
         }
+
         match read_slots(state, &member).await {
             Ok(ranges) => return Ok(ranges),
             Err(failure) => failed.push((member, failure)),
@@ -201,6 +229,7 @@ async fn read_slots(state: &ClusterState, member: &Endpoint) -> Result<Vec<Range
     Ok(ranges)
 }
 
+/// The failure after every member has failed to report the slots.
 fn no_map(failed: &[(Endpoint, Failure)]) -> Failure {
     let alone = failed.iter().find(|(_, failure)| failure.detail.contains("cluster support disabled"));
     if let Some((member, _)) = alone {

@@ -8,9 +8,9 @@ use fred::types::Value;
 use super::endpoint;
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
-use crate::backend::redis::codec::failure::not_redis;
 use crate::backend::redis::codec::reply;
 use crate::backend::redis::codec::server_info::field;
+use crate::backend::redis::session::server_reads::info_text;
 use crate::backend::redis::transport::connection::Connection;
 use crate::node::NodeErrorKind;
 use crate::protocol::safety::failover::{ListedReplica, MAX_REPLICAS};
@@ -38,7 +38,7 @@ pub(super) struct MonitoredReplica {
 
 pub(super) async fn read_info(connection: &Connection, sections: Vec<Value>) -> Result<String, Failure> {
     let frame = connection.call_unbounded("INFO", sections).await.of_command("INFO", false)?;
-    reply::text(&frame).map(str::to_owned).ok_or_else(|| not_redis("its reply to INFO is not text"))
+    info_text(&frame).map(str::to_owned)
 }
 
 impl MasterInfo {

@@ -16,9 +16,11 @@ const RETENTION: Duration = Duration::from_secs(60);
 /// A reason why the protection is off.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Cause {
+    /// A replica may lack the master's writes, or its role is unknown.
     Replica(Gap<Endpoint>),
+    /// The user lacks the permission for `WAIT`.
     WaitDenied,
-    /// With the error.
+    /// `WAIT` has failed with this error.
     WaitFails(String),
     /// This sentinel does not list the replicas.
     ListDenied(Endpoint),
