@@ -1,62 +1,54 @@
 //! Redis and Valkey, one master as a node.
 //!
 //! A lock is a plain string key with an owner token and a TTL, as other Redlock clients store it. Every
-//! operation is one script. Votes use the library's own connection (`connection`). Notifications, and queries
-//! to sentinels and Cluster members, use the crate fred (`client`), without its reconnects, retries and timeouts.
+//! operation is one script. Votes use the library's own connection. Notifications, and queries to sentinels and
+//! Cluster members, use the crate fred, without its reconnects, retries and timeouts.
+//!
+//! Most programs need only [`RedisConfig`]. The rest of this page is for readers of the source.
+//!
+//! # Layers
+//! | folder | job |
+//! |---|---|
+//! | `cluster/` | Routes each request of a [`RedisClusterNode`] to the [`RedisNode`] of its slot |
+//! | `node/` | The operations of a [`RedisNode`], and the task that keeps it connected |
+//! | `sentinel/` | Finds the master, and holds its grants back during a planned failover |
+//! | `session/` | Sets a connection up: identifies the server, reads its marker, and loads the scripts |
+//! | `transport/` | Connections: the login, batches, and the proof that a reply answers its request |
+//! | `config/` | Addresses, URLs and the ACL rule |
+//! | `codec/` | Keys, Lua scripts, their arguments and their replies. No I/O |
+//!
+//! A folder uses only the rows below it, with two exceptions. A connection stores the node's callbacks by value, which
+//! saves an allocation. The state in `session/state.rs` includes that of `sentinel/`. The test `repository::layers`
+//! enforces this.
+//!
+//! # One acquire and its reply
+//! Beforehand, `node/reconnect.rs` has connected, and `session/handshake.rs` has set up a *session*. Its scripts run
+//! only in one server process, and grant only with one marker. Without a session a request fails at once.
+//!
+//! The request goes down in the caller's thread:
+//! 1. [`Node::submit`] gets the request and a callback.
+//! 2. `node/request.rs` takes the current session, and converts the deadline to the server's clock.
+//! 3. `codec/operation.rs` encodes the keys and the arguments.
+//! 4. `transport/connection.rs` adds a call id and writes the call. On a busy connection the request joins a batch,
+//!    which is written a moment later.
+//!
+//! The server runs `codec/scripts/acquire.lua`. The reply comes up on the library's I/O thread:
+//! 1. `transport/connection/reader.rs` reads it, and `matching.rs` checks its call id. A mismatch ends the connection.
+//! 2. `codec/reply.rs` parses it. Only an exact reply is a grant.
+//! 3. `node/outcome.rs` turns a failure into an error that states whether the request may have had an effect.
+//! 4. `node/callback.rs` adds the session's process and marker to a grant, and calls back. Behind sentinels,
+//!    `sentinel/confirm.rs` holds the grant back until it has checked the replicas.
 
-mod acl;
-mod aof;
-mod ask;
-mod auxiliary;
-#[cfg(feature = "testing")]
-mod bench;
-mod call_id;
-mod callback;
-mod carry_over;
-mod client;
 mod cluster;
+mod codec;
 mod config;
-mod connection;
-mod decode;
-mod examine;
-mod failure;
-mod handshake;
-mod identity;
-mod keys;
-mod link;
-mod list;
-mod loading;
-mod login;
-mod marker;
-mod marking;
-mod opened;
-mod operation;
-mod overflow;
-mod packed;
-mod period;
-mod readers;
-mod reload;
-mod reply;
-mod request;
-mod roster;
-mod scripts;
+mod node;
 mod sentinel;
-mod topology;
-mod url;
-mod wake;
+mod session;
+mod transport;
 
 use std::fmt;
 use std::sync::{Arc, Mutex};
-
-#[cfg(feature = "testing")]
-pub use bench::{script_argument, script_texts};
-pub use cluster::RedisClusterNode;
-pub use config::{RedisConfig, RedisConfigError, TlsFiles};
-#[cfg(fuzzing)]
-pub use connection::fuzz;
-
-use link::{Core, Session};
-use wake::{Until, Wakeups};
 
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::reconnect::{ConnectionState, Connectivity};
@@ -73,6 +65,18 @@ use crate::node::{
 };
 use crate::protections::Protections;
 use crate::telemetry;
+pub use cluster::RedisClusterNode;
+#[cfg(feature = "testing")]
+pub use codec::bench::{script_argument, script_texts};
+use codec::keys;
+pub use config::{RedisConfig, RedisConfigError, TlsFiles};
+use node::wakeups::{Until, Wakeups};
+use node::{list, reconnect};
+use session::state::{NodeState, Session};
+use session::{preflight, roster};
+#[cfg(fuzzing)]
+pub use transport::connection::fuzz;
+use transport::topology_query::TopologyQueries;
 
 /// One Redis master as a node.
 ///
@@ -105,7 +109,7 @@ use crate::telemetry;
 /// Cluster also needs `+cluster|slots`.
 ///
 /// # Wake-ups
-/// The server tells waiters when a lock is deleted or expires, by client-side caching (`CLIENT TRACKING`).
+/// The server notifies waiters when a lock is deleted or expires, by client-side caching (`CLIENT TRACKING`).
 /// This takes a second connection, in RESP3, which is opened for the first waiter and closed some seconds
 /// after the last. If the server refuses it, or a proxy does not speak RESP3, waiters poll, and another
 /// attempt follows after half a minute or more. A waiter in the queue costs the server two script calls
@@ -113,10 +117,10 @@ use crate::telemetry;
 pub struct RedisNode {
     address: Arc<str>,
     process: Process,
-    core: Arc<Core>,
+    state: Arc<NodeState>,
     wakeups: Wakeups,
     /// Why the last attempt to change the marker failed, if it did.
-    unwritten: Mutex<Option<NodeError>>,
+    marker_refusal: Mutex<Option<NodeError>>,
     /// Keeps the connection.
     _task: Task,
 }
@@ -150,37 +154,38 @@ impl RedisNode {
         protections: Protections,
     ) -> Arc<Self> {
         let address: Arc<str> = config.address().into();
-        let core = Arc::new(Core {
+        let state = Arc::new(NodeState {
             config,
             dialer,
-            queries: ask::Queries::default(),
+            queries: TopologyQueries::default(),
             failover: sentinel::FailoverState::default(),
             protections,
             env,
             clock: Mutex::new(NodeClock::default()),
-            judged: Mutex::new(Instant::from_nanos(0)),
-            patience: 1.into(),
+            identified_at: Mutex::new(Instant::from_nanos(0)),
+            load_timeout_factor: 1.into(),
             ttls: Ttls::default(),
             is_new: true.into(),
             has_failed: false.into(),
-            state: Connectivity::new(),
+            connectivity: Connectivity::new(),
             telemetry: telemetry::Link::new(&address),
         });
-        let task = Task::start(&*core.env, link::keep(Arc::clone(&core)));
-        let wakeups = Wakeups::new(&core);
+
+        let task = Task::start(&*state.env, reconnect::run(Arc::clone(&state)));
+        let wakeups = Wakeups::new(&state);
         Arc::new(Self {
             address,
             process: Process::current(),
-            core,
+            state,
             wakeups,
-            unwritten: Mutex::default(),
+            marker_refusal: Mutex::default(),
             _task: task,
         })
     }
 
-    /// The connection, if there is one.
+    /// The current session, or the reason why there is none.
     fn session(&self) -> Result<Arc<Session>, NodeError> {
-        match &*self.core.state.now() {
+        match &*self.state.connectivity.now() {
             ConnectionState::Connected(session) => Ok(Arc::clone(session)),
             ConnectionState::Connecting => Err(self.not_connected("the first attempt is under way")),
             // Such a failure, a wrong password for example, does not go away by itself.
@@ -191,8 +196,8 @@ impl RedisNode {
         }
     }
 
-    fn times(&self) -> std::sync::MutexGuard<'_, NodeClock> {
-        lock(&self.core.clock)
+    fn node_clock(&self) -> std::sync::MutexGuard<'_, NodeClock> {
+        lock(&self.state.clock)
     }
 }
 
@@ -202,24 +207,25 @@ impl Node for RedisNode {
     }
 
     fn abilities(&self) -> Abilities {
-        let awaits_replicas = self.core.config.topology.has_sentinels();
+        let awaits_replicas = self.state.config.topology.has_sentinels();
         Abilities { notification: true, descriptions: true, awaits_replicas, ..Abilities::default() }
     }
 
     fn probe(self: Arc<Self>) -> NodeFuture<Identity> {
         Box::pin(async move {
-            let asked = self.core.env.now();
-            let session = self.core.state.first().await.map_err(|failure| failure.to_error(&self.address))?;
+            let called_at = self.state.env.now();
+            let session =
+                self.state.connectivity.first().await.map_err(|failure| failure.to_error(&self.address))?;
             match &session.first_probe {
                 // A floor relies on the counter bound, so no result may be older than its call.
-                Some((sent, identity)) if *sent > asked => Ok(identity.clone()),
-                _ => self.look(&session).await,
+                Some((sent, identity)) if *sent > called_at => Ok(identity.clone()),
+                _ => self.probe_session(&session).await,
             }
         })
     }
 
     fn reconnect(&self) -> Option<NodeFuture<()>> {
-        Some(self.core.state.reconnect(&self.address))
+        Some(self.state.connectivity.reconnect(&self.address))
     }
 
     fn acquire(self: Arc<Self>, request: AcquireRequest) -> NodeFuture<Reply> {
@@ -251,7 +257,7 @@ impl Node for RedisNode {
         Box::pin(async move { self.revoke_owner(request).await })
     }
 
-    /// Needs the right `+scan`.
+    /// Needs the permission `+scan`.
     fn list(self: Arc<Self>) -> NodeFuture<Vec<LockName>> {
         Box::pin(async move { self.list_pages().await?.into_all().await })
     }
@@ -265,7 +271,7 @@ impl Node for RedisNode {
     }
 
     fn period(self: Arc<Self>, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
-        Box::pin(async move { self.apply_period(&self.core.config.prefix, request).await })
+        Box::pin(async move { self.apply_period(&self.state.config.prefix, request).await })
     }
 
     fn list_periods(self: Arc<Self>) -> NodeFuture<NamePage> {
@@ -302,7 +308,7 @@ impl Node for RedisNode {
                 let place = place.clone();
                 Arc::clone(&self).await_reply(move |node, callback| node.send_leave(&place, callback))
             };
-            self.despite_lost_scripts(&self.session()?, leave).await
+            self.retry_on_noscript(&self.session()?, leave).await
         })
     }
 
@@ -311,7 +317,7 @@ impl Node for RedisNode {
         match blocker {
             Blocker::Holder(_) => self.wakeups.watch(&self.address, key, Until::GoneOrChanged),
             Blocker::Writer(name) => Box::pin(self.watch_writer(name)),
-            Blocker::FullQueue(place) => Box::pin(self.watch_room(place)),
+            Blocker::FullQueue(place) => Box::pin(self.watch_full_queue(place)),
             Blocker::Waiter(place) => {
                 self.wakeups.watch(&self.address, keys::Siblings::of(&key).left(&place.ticket), Until::Set)
             }
@@ -321,30 +327,42 @@ impl Node for RedisNode {
     fn examine(self: Arc<Self>) -> NodeFuture<Examination> {
         Box::pin(async move {
             let session = self.session()?;
-            examine::examine(&self.core, &session).await.map_err(|failure| failure.to_error(&self.address))
+            let examined = preflight::examine(&self.state, &session).await;
+            let mut examination = examined.map_err(|failure| failure.to_error(&self.address))?;
+
+            if self.state.config.topology.has_sentinels() {
+                examination.diagnosis = Some(sentinel::diagnosis(&self.state));
+            }
+            Ok(examination)
         })
     }
 
     fn clock(&self) -> Option<ClockReading> {
-        self.times().latest()
+        self.node_clock().latest()
     }
 
     fn standing(&self) -> MemoryStatus {
-        self.core.state.now().session().map_or(MemoryStatus::Unknown, |session| session.marker.status())
+        self.state
+            .connectivity
+            .now()
+            .session()
+            .map_or(MemoryStatus::Unknown, |session| session.marker.status())
     }
 
     fn incarnation(&self) -> Option<Incarnation> {
-        self.core.state.now().session()?.incarnation()
+        self.state.connectivity.now().session()?.incarnation()
     }
 
     fn mark(self: Arc<Self>, request: MarkRequest) -> NodeFuture<MemoryStatus> {
         Box::pin(async move {
             let changed = self.change_marker(&request).await;
-            // `NotReady` means that another client has changed the marker first.
-            let is_refusal =
-                |error: &&NodeError| error.effect == Effect::None && error.kind != NodeErrorKind::NotReady;
-            let refusal = changed.as_ref().err().filter(is_refusal).cloned();
-            *lock(&self.unwritten) = refusal;
+
+            // Later requests report this as the reason why the server has no marker.
+            let refusal = match &changed {
+                Err(error) if is_marker_refusal(error) => Some(error.clone()),
+                _ => None,
+            };
+            *lock(&self.marker_refusal) = refusal;
             changed
         })
     }
@@ -374,4 +392,9 @@ pub(crate) fn start(
     } else {
         Ok(RedisNode::start(config, env, protections)?)
     }
+}
+
+/// Whether the server has refused to write its marker. `NotReady` means that another client has changed it first.
+fn is_marker_refusal(error: &NodeError) -> bool {
+    error.effect == Effect::None && error.kind != NodeErrorKind::NotReady
 }

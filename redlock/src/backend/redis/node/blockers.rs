@@ -1,0 +1,54 @@
+//! Watches the blockers of a waiter that need more than one watched key.
+
+use std::sync::Arc;
+
+use super::wakeups::Until;
+use crate::backend::redis::RedisNode;
+use crate::backend::redis::codec::keys::Siblings;
+use crate::backend::redis::codec::packed::Packed;
+use crate::backend::redis::codec::reply::Returned;
+use crate::backend::redis::codec::script_call::ScriptCall;
+use crate::backend::redis::codec::scripts::Script;
+use crate::id::LockName;
+use crate::node::{Blocker, Node, NodeError, OwnerId, QueuePlace, Watch};
+
+impl RedisNode {
+    /// Watches for [`Blocker::Writer`].
+    pub(crate) async fn watch_writer(self: Arc<Self>, name: LockName) -> Result<Watch, NodeError> {
+        let changed = Arc::clone(&self).watch_blocker(Blocker::Holder(name.clone())).await?;
+
+        // Readers may have followed the writer before the watch was active.
+        let inspection = self.inspect(name).await?;
+        if inspection.owner == Some(OwnerId::SHARED) {
+            return Ok(completed());
+        }
+        Ok(changed)
+    }
+
+    /// Watches for [`Blocker::FullQueue`].
+    ///
+    /// Clients of version 0.2.0 take a queue of more than 64 entries for an empty one. So further tickets are in a
+    /// list of their own, which only gives each waiter the ticket to watch.
+    pub(crate) async fn watch_full_queue(self: Arc<Self>, place: QueuePlace) -> Result<Watch, NodeError> {
+        let session = self.session()?;
+        let main = self.key(&place.queue);
+        let keys = Siblings::of(&main);
+
+        let mut ticket = Packed::default();
+        ticket.short_text(place.ticket.as_bytes());
+        let lists = [keys.queue().concat(), keys.overflow().concat()];
+        let call = ScriptCall {
+            packed: ticket.bytes().to_vec(),
+            ..ScriptCall::new(session.hashes.of(Script::Overflow), lists)
+        };
+
+        let (ahead, _) = self.call_script(&session, Script::Overflow, call, Returned::ahead).await?;
+        let Some(ahead) = ahead else { return Ok(completed()) };
+        self.wakeups.watch(&self.address, keys.left(&ahead), Until::Set).await
+    }
+}
+
+/// The watch for a blocker that is gone already.
+fn completed() -> Watch {
+    Box::pin(std::future::ready(Ok(())))
+}

@@ -1,0 +1,127 @@
+//! Finds the locks of a server, for [`Node::list`](crate::node::Node::list).
+
+use std::sync::Arc;
+
+use fred::interfaces::Resp3Frame;
+use fred::types::Value;
+
+use crate::backend::common::failure::Failure;
+use crate::backend::redis::RedisNode;
+use crate::backend::redis::codec::failure::not_redis;
+use crate::backend::redis::codec::keys;
+use crate::backend::redis::config::{RedisConfig, acl};
+use crate::backend::redis::session::state::Session;
+use crate::backend::redis::transport::connection::Connection;
+use crate::id::LockName;
+use crate::node::{NamePage, NodeErrorKind, NodeFuture};
+
+/// The number of keys that the server scans in one step. It does nothing else meanwhile.
+const SCAN_COUNT: i64 = 1_000;
+
+/// The kind of names in a list.
+#[derive(Clone, Copy)]
+pub(crate) enum Listed {
+    /// The locks of this client's prefix.
+    Locks,
+    /// The period records of this client's prefix.
+    Periods,
+    /// The period records of all prefixes.
+    PeriodKeys,
+}
+
+pub(crate) fn first_page(node: Arc<RedisNode>, listed: Listed) -> NodeFuture<NamePage> {
+    Box::pin(async move {
+        let session = node.session()?;
+        page(node, session, listed, Value::from("0")).await
+    })
+}
+
+/// All pages use one session, because a cursor means nothing to another server process.
+fn page(node: Arc<RedisNode>, session: Arc<Session>, listed: Listed, cursor: Value) -> NodeFuture<NamePage> {
+    Box::pin(async move {
+        let scanned = scan(&node.state.config, &session.connection, listed, cursor).await;
+        let (names, next) = scanned.map_err(|failure| failure.to_error(&node.address))?;
+        if let Some(cursor) = next {
+            return Ok(NamePage::new(names, Some(page(node, session, listed, cursor))));
+        }
+
+        // SCAN does not show a flush. A probe returns no counter bound if the marker has changed.
+        if session.marker.stored().is_some() {
+            let identity = node.probe_session(&session).await?;
+            if identity.ceiling.is_none() {
+                return Err(node.unmarked());
+            }
+        }
+        Ok(NamePage::new(names, None))
+    })
+}
+
+/// The names of one step, and the next cursor. With an empty prefix every key could be that of a lock, so only names
+/// with a fencing counter are found.
+async fn scan(
+    config: &RedisConfig,
+    connection: &Connection,
+    listed: Listed,
+    cursor: Value,
+) -> Result<(Vec<LockName>, Option<Value>), Failure> {
+    let pattern = match listed {
+        Listed::Periods | Listed::PeriodKeys => format!("{}*", keys::PERIOD),
+        Listed::Locks if config.prefix.is_empty() => acl::auxiliary_keys(),
+        Listed::Locks => acl::main_keys(&config.prefix),
+    };
+    let arguments = vec![
+        cursor,
+        "MATCH".into(),
+        (&*pattern).into(),
+        "COUNT".into(),
+        SCAN_COUNT.into(),
+        "TYPE".into(),
+        "string".into(),
+    ];
+
+    let reply =
+        connection.command("SCAN", arguments).await.map_err(|failure| with_scan_hint(failure, listed))?;
+    let (next, keys) = parse_scan(&reply).ok_or_else(|| not_redis("its reply to SCAN is malformed"))?;
+
+    let names = keys.filter_map(|key| name_of(key, &config.prefix, listed)).collect();
+    let next = if next == b"0" { None } else { Some(Value::from(next)) };
+    Ok((names, next))
+}
+
+/// The name that a scanned key belongs to, or `None` if it is not for this list.
+fn name_of(key: &[u8], prefix: &str, listed: Listed) -> Option<LockName> {
+    match listed {
+        Listed::Locks if prefix.is_empty() => keys::name_of(prefix, keys::main_of(key)?),
+        Listed::Locks => keys::name_of(prefix, key),
+        Listed::Periods => keys::name_of(prefix, keys::main_of_period(key)?),
+        Listed::PeriodKeys => {
+            let plain = keys::unescaped(keys::main_of_period(key)?);
+            LockName::with_prefix(plain, RedisConfig::MAX_PREFIX)
+        }
+    }
+}
+
+/// The next cursor, and the keys that were found.
+fn parse_scan(reply: &Resp3Frame) -> Option<(&[u8], impl Iterator<Item = &[u8]>)> {
+    let Resp3Frame::Array { data, .. } = reply else { return None };
+    let [Resp3Frame::BlobString { data: next, .. }, Resp3Frame::Array { data: keys, .. }] = data.as_slice()
+    else {
+        return None;
+    };
+    let keys = keys.iter().filter_map(|key| match key {
+        Resp3Frame::BlobString { data, .. } => Some(&data[..]),
+        _ => None,
+    });
+    Some((&next[..], keys))
+}
+
+/// Nothing else needs this permission, so it is not in the usual rule.
+fn with_scan_hint(failure: Failure, listed: Listed) -> Failure {
+    match (failure.kind, listed) {
+        (NodeErrorKind::Denied, Listed::Locks) => {
+            failure.about("a list of locks needs the ACL permission +scan")
+        }
+        (NodeErrorKind::Denied, _) => failure.about("a list of periods needs the ACL permission +scan"),
+        _ => failure,
+    }
+}

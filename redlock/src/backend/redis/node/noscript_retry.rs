@@ -1,0 +1,104 @@
+//! Repeats a request if the server has lost its scripts, as after `SCRIPT FLUSH`.
+//!
+//! NOSCRIPT proves that the request did nothing, and starts a set-up that loads the scripts. A repeated request can run
+//! behind a later one. So a request that creates a lock is never repeated here: the engine begins a new round instead.
+
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+
+use super::callback::Origin;
+use super::request::{Attempt, NEVER};
+use crate::backend::common::reconnect::ConnectionState;
+use crate::backend::common::task::until;
+use crate::backend::redis::RedisNode;
+use crate::backend::redis::codec::failure::has_reason;
+use crate::backend::redis::session::state::Session;
+use crate::id::Instant;
+use crate::node::{NodeError, NodeRequest, ReplyTo};
+
+/// A flush can hit the load that the previous flush has caused.
+const MAX_REPEATS: u8 = 3;
+
+impl RedisNode {
+    /// Calls `send`, and again if only a script was missing.
+    pub(crate) async fn retry_on_noscript<T, F: Future<Output = Result<T, NodeError>>>(
+        &self,
+        session: &Arc<Session>,
+        send: impl Fn() -> F,
+    ) -> Result<T, NodeError> {
+        for _ in 0..MAX_REPEATS {
+            let current = self.session_like(session);
+            let error = match send().await {
+                Err(error) if lacks_script(&error) => error,
+                result => return result,
+            };
+
+            // The request is meant for one process and marker, so no other may get it.
+            let Some(current) = current else { return Err(error) };
+            if !self.has_reloaded(&current, NEVER).await {
+                return Err(error);
+            }
+        }
+
+        send().await
+    }
+
+    /// The current session, if it has the same scripts as `original`.
+    fn session_like(&self, original: &Session) -> Option<Arc<Session>> {
+        let current = self.session().ok()?;
+        has_same_scripts(&current, original).then_some(current)
+    }
+
+    /// Waits for the next session. Returns whether it has the same scripts.
+    fn has_reloaded<'a>(&'a self, old: &'a Arc<Session>, deadline: Instant) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            let replaced = self.state.connectivity.wait_for(|state| !has_session(state, old));
+
+            // Each step of a set-up has its own timeout, so the wait ends without a deadline too.
+            match until(&*self.state.env, deadline, replaced).await {
+                Some(Ok(next)) => has_same_scripts(&next, old),
+                Some(Err(_)) | None => false,
+            }
+        })
+    }
+}
+
+impl Origin {
+    /// Passes an error on, unless only a script was missing. Then it sends `request` again.
+    #[cold]
+    pub(crate) fn repeat_or_fail<T: 'static>(
+        self,
+        error: NodeError,
+        reply_to: ReplyTo<T>,
+        request: impl FnOnce(ReplyTo<T>) -> NodeRequest + Send + 'static,
+    ) {
+        let Self { node, session, give_up_at, repeats, .. } = self;
+        if repeats == MAX_REPEATS || !lacks_script(&error) {
+            return reply_to(Err(error));
+        }
+
+        let attempt =
+            Attempt { give_up_at: (give_up_at != NEVER).then_some(give_up_at), repeats: repeats + 1 };
+        Arc::clone(&node.state.env).spawn(Box::pin(async move {
+            if !node.has_reloaded(&session, give_up_at).await {
+                return reply_to(Err(error));
+            }
+            node.submit_attempt(request(reply_to), attempt);
+        }));
+    }
+}
+
+fn has_same_scripts(one: &Session, other: &Session) -> bool {
+    Arc::ptr_eq(&one.connection, &other.connection)
+        && one.server.is_same(&other.server)
+        && one.marker == other.marker
+}
+
+fn lacks_script(error: &NodeError) -> bool {
+    has_reason(&error.detail, "NOSCRIPT")
+}
+
+fn has_session(state: &ConnectionState<Session>, session: &Arc<Session>) -> bool {
+    state.session().is_some_and(|current| Arc::ptr_eq(current, session))
+}

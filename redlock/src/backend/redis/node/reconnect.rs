@@ -1,0 +1,228 @@
+//! Keeps a node connected: one task per node that connects, watches the connection, and connects again.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures::future::{Either, join, pending, select};
+
+use crate::backend::common::dial::{Dialer, gets_reaction};
+use crate::backend::common::failure::Failure;
+use crate::backend::common::reconnect::{ConnectionState, ControlRequest, confirm_unmatched, keep_connected};
+use crate::backend::common::silence::until_silent;
+use crate::backend::redis::config::topology::Topology;
+use crate::backend::redis::config::{RedisConfig, acl};
+use crate::backend::redis::sentinel;
+use crate::backend::redis::session::handshake::set_up;
+use crate::backend::redis::session::server_reads::{read_clock, read_server};
+use crate::backend::redis::session::state::{NodeState, Session};
+use crate::backend::redis::session::{aof, script_loading};
+use crate::backend::redis::transport::connection::{self, Connection, Peer};
+use crate::backend::redis::transport::connection_guard::ConnectionGuard;
+use crate::backend::redis::transport::login;
+use crate::env::lock;
+use crate::node::NodeErrorKind;
+
+/// Runs until the node is dropped.
+pub(crate) async fn run(state: Arc<NodeState>) {
+    let timeout = state.config.access.connect_timeout;
+    let connection =
+        || async { state.dialer.on_failure(confirm_unmatched(|| Box::pin(connect_and_serve(&state))).await) };
+    let connected = keep_connected(&*state.env, timeout, &state.telemetry, &state.connectivity, connection);
+    join(connected, sentinel::confirm_grants(&state)).await;
+}
+
+/// Opens a connection and serves it. Returns the failure that ended it.
+async fn connect_and_serve(state: &Arc<NodeState>) -> Failure {
+    let config = match sentinel::find(state).await {
+        Ok(config) => config,
+        Err(failure) => return failure,
+    };
+
+    // The sentinels may have named another master, which has another clock.
+    let is_discovered = state.config.topology != Topology::Fixed;
+    if is_discovered {
+        lock(&state.clock).begin_anew();
+    }
+
+    let connected = connect(state, &config).await;
+    state.has_failed.store(connected.is_err(), Ordering::Relaxed);
+
+    let mut failure = match connected {
+        Ok(Connected { guard, session, valid_for }) => {
+            state.dialer.on_accepted();
+            state.connectivity.set(ConnectionState::Connected(Arc::new(session)));
+            let _up = state.telemetry.up();
+            let failure = serve(state, &config, &guard.connection, valid_for).await;
+
+            // The connection is closed before its state changes, so that nobody waits on it.
+            guard.connection.close(failure.clone());
+            failure
+        }
+        Err(failure) => acl::with_rule(failure, &state.config),
+    };
+
+    if is_discovered {
+        failure.detail = format!("master {}: {}", config.address(), failure.detail);
+    }
+    failure
+}
+
+/// A new connection with its first session.
+struct Connected {
+    guard: ConnectionGuard,
+    session: Session,
+    /// The time for which the token of the login is valid.
+    valid_for: Option<Duration>,
+}
+
+async fn connect(state: &Arc<NodeState>, config: &RedisConfig) -> Result<Connected, Failure> {
+    let credentials = login::credentials(&state.dialer, config).await?;
+    let opened = connection::open(config, &state.dialer).await;
+    let (connection, reader) = opened.map_err(|failure| explain_failed_open(failure, config))?;
+    state.connectivity.on_opened();
+
+    script_loading::expect_echo(&connection);
+    if !state.protections.reply_id() {
+        connection.trust_order();
+    }
+    let readers_state = Arc::clone(state);
+    let guard = ConnectionGuard::start(&state.dialer, connection, reader, move |micros, sent| {
+        readers_state.sample(micros, sent)
+    });
+
+    let handshake = async {
+        guard.verify_protocol(&state.dialer).await?;
+        let login = guard.log_in(&state.dialer, credentials.as_ref());
+        set_up(state, config, &guard.connection, login).await
+    };
+    let session =
+        handshake.await.map_err(|failure| explain_failed_handshake(failure, config, &guard.connection))?;
+
+    if credentials.is_some() {
+        guard.connection.on_login();
+    }
+    Ok(Connected { guard, session, valid_for: credentials.and_then(|credentials| credentials.valid_for) })
+}
+
+/// Suggests a scheme only if that would change the port, as the scheme of another store does.
+fn explain_failed_open(failure: Failure, config: &RedisConfig) -> Failure {
+    if config.port != RedisConfig::DEFAULT_PORT || config.access.likely_scheme == Some("rediss") {
+        return failure;
+    }
+    config.access.advise_scheme(failure)
+}
+
+fn explain_failed_handshake(failure: Failure, config: &RedisConfig, connection: &Connection) -> Failure {
+    let failure = match connection.end() {
+        // The reader's error explains the missing reply more precisely.
+        Some(why) if failure.kind == NodeErrorKind::Unreachable => why.clone(),
+        _ => failure,
+    };
+
+    // A server that has never replied may need another scheme.
+    if connection.replies() == 0 {
+        return config.access.advise_scheme(failure);
+    }
+    failure
+}
+
+/// Completes when the host name means another server than the one of this connection.
+async fn until_moved(state: &NodeState, config: &RedisConfig, connection: &Connection) -> Failure {
+    #[cfg_attr(windows, expect(irrefutable_let_patterns, reason = "no Unix sockets"))]
+    let Peer::Tcp(address) = connection.peer else { return pending().await };
+    let is_same = |addresses| is_current_server(state, config, addresses);
+    state.dialer.until_moved(&config.endpoint(), vec![address], is_same).await
+}
+
+/// Whether these addresses lead to the server of the current session.
+async fn is_current_server(
+    state: &NodeState,
+    config: &RedisConfig,
+    addresses: Vec<SocketAddr>,
+) -> Result<bool, Failure> {
+    let credentials = login::credentials(&state.dialer, config).await?;
+    let (guard, _) =
+        ConnectionGuard::connect(&state.dialer, &config.endpoint(), addresses, credentials.as_ref()).await?;
+    let server = read_server(&guard.connection).await?;
+
+    // Servers without ids cannot be distinguished.
+    if server.missing_id().is_some() {
+        return Ok(false);
+    }
+    Ok(state.connectivity.now().session().is_some_and(|session| session.server.is_same(&server)))
+}
+
+/// Whether a new connection to the server of `config` gets a reply or is refused.
+async fn reacts_anew(dialer: &Dialer, config: &RedisConfig) -> bool {
+    const PING: &[u8] = b"*1\r\n$4\r\nPING\r\n";
+
+    let opened = connection::open_stream(config, dialer).await;
+    gets_reaction(opened.map(|(stream, _)| stream), PING).await
+}
+
+/// Sets up a new session whenever one is requested, until the connection must end. Returns the reason.
+async fn serve(
+    state: &NodeState,
+    config: &RedisConfig,
+    connection: &Arc<Connection>,
+    valid_for: Option<Duration>,
+) -> Failure {
+    let mut unusable = Box::pin(until_unusable(state, config, connection, valid_for));
+    loop {
+        let request = match select(std::pin::pin!(connection.control.next()), &mut unusable).await {
+            Either::Left((request, _)) => request,
+            Either::Right((reason, _)) => return reason,
+        };
+
+        match request {
+            ControlRequest::Close => {
+                let detail = "the connection was closed after a malformed reply";
+                return Failure::new(NodeErrorKind::Protocol, detail);
+            }
+            ControlRequest::SetUp => {
+                let logged_in = Box::pin(async { Ok(()) });
+                match set_up(state, config, connection, logged_in).await {
+                    Ok(session) => state.connectivity.set(ConnectionState::Connected(Arc::new(session))),
+                    Err(failure) => return failure,
+                }
+            }
+        }
+    }
+}
+
+/// Completes when the connection has ended, is silent, or leads to the wrong server. Until then it renews the login
+/// and the signature of the AOF.
+async fn until_unusable(
+    state: &NodeState,
+    config: &RedisConfig,
+    connection: &Arc<Connection>,
+    valid_for: Option<Duration>,
+) -> Failure {
+    let ping = || async {
+        // A closed connection is reported separately, with its cause.
+        let _ = read_clock(state, connection).await;
+        Ok(())
+    };
+    let ping_anew = || reacts_anew(&state.dialer, config);
+    let silent = until_silent(
+        &*state.env,
+        &state.config.access,
+        &state.ttls,
+        || connection.has_pending(),
+        || connection.replies(),
+        (ping, ping_anew),
+    );
+    let auth = |arguments| connection.command("AUTH", arguments);
+
+    tokio::select! {
+        biased;
+        why = connection.ended() => why,
+        why = silent => why,
+        why = sentinel::watch(state, config) => why,
+        why = until_moved(state, config, connection) => why,
+        never = aof::keep_signed(state) => match never {},
+        never = login::stay_logged_in(&state.dialer, config, valid_for, auth) => match never {},
+    }
+}

@@ -1,0 +1,396 @@
+//! Wake-ups: the server reports which keys have changed (client-side caching, `CLIENT TRACKING`).
+//!
+//! This uses a connection of its own. A server reports changes to the keys that a connection has read, and
+//! the scripts on the other connection read keys all the time. To watch a key is to read it with `PTTL`,
+//! which says whether the lock is free and requests the next notification. `echo.lua` does that, so that each reply
+//! has a call id.
+//!
+//! The connection is opened for the first waiter, and closed when nobody has waited for a while.
+
+mod key_watch;
+
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use fred::interfaces::TrackingInterface;
+use fred::types::RespVersion;
+use fred::types::client::Invalidation;
+use futures::future::{Either, select};
+use tokio::sync::broadcast::Receiver;
+use tokio::sync::broadcast::error::RecvError;
+use tokio::sync::{Notify, watch};
+
+use crate::backend::common::failure::Failure;
+use crate::backend::common::reconnect::{ConnectionState, not_yet, pause};
+use crate::backend::common::watchers::Watchers;
+use crate::backend::redis::codec::failure::closed_early;
+use crate::backend::redis::config::{RedisConfig, acl};
+use crate::backend::redis::session::state::NodeState;
+use crate::backend::redis::transport::connection::Connection;
+use crate::backend::redis::transport::fred_client::{Client, ClientGuard};
+use crate::backend::redis::transport::login;
+use crate::id::Instant;
+use crate::node::{NodeError, NodeErrorKind, NodeFuture, Watch};
+use crate::telemetry;
+use key_watch::{KeyState, KeyWatch};
+
+/// How long the connection stays when nobody waits.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a server is left alone that refuses notifications; at most twice as long. A connection and a
+/// login cost as much as hundreds of rounds. Fifty processes that tried as often as with a server that is
+/// down had no time left for locks.
+const REFUSAL_PAUSE: Duration = Duration::from_secs(30);
+
+/// The state of a key that completes a watch.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Until {
+    /// The key is missing. A change may be a renewal, so the key is read again.
+    Gone,
+    /// The key is missing or has changed. This saves a round trip after a release.
+    GoneOrChanged,
+    /// The key exists. It is read only once, because its waiter asks the nodes now and then anyway.
+    Set,
+}
+
+/// The waiters on one node, and their connection. Dropping it closes the connection.
+pub(crate) struct Wakeups(Arc<WakeupConnection>);
+
+struct WakeupConnection {
+    node_state: Arc<NodeState>,
+    state: watch::Sender<WakeupState>,
+    watchers: Arc<Watchers<Vec<u8>, ()>>,
+    /// The watches that use the connection, or wait for it.
+    users: AtomicUsize,
+    is_refusal_logged: AtomicBool,
+    stop: Notify,
+}
+
+/// The connection.
+enum WakeupState {
+    /// There is no connection, for this reason. None is opened before `again_at`, unless the node's own
+    /// connection has changed since the one on which notifications were `refused`: the user may have got the
+    /// permission, or it is another server.
+    Down { why: Failure, again_at: Instant, failures: u32, refused: Option<Weak<Connection>> },
+    /// An attempt to connect is under way, after this many failed ones.
+    Opening { failures: u32 },
+    /// The server sends change notifications.
+    Up(Arc<Client>),
+}
+
+impl WakeupState {
+    /// The state while there is no waiter.
+    fn unused() -> Self {
+        Self::Down { why: nobody_waits(), again_at: Instant::from_nanos(0), failures: 0, refused: None }
+    }
+}
+
+impl Wakeups {
+    /// Connects to nothing yet.
+    pub(crate) fn new(node_state: &Arc<NodeState>) -> Self {
+        Self(Arc::new(WakeupConnection {
+            node_state: Arc::clone(node_state),
+            state: watch::Sender::new(WakeupState::unused()),
+            watchers: Arc::default(),
+            users: AtomicUsize::new(0),
+            is_refusal_logged: AtomicBool::new(false),
+            stop: Notify::new(),
+        }))
+    }
+
+    /// [`Node::watch`](crate::node::Node::watch) for a key.
+    pub(crate) fn watch(&self, node: &Arc<str>, key: Vec<u8>, until: Until) -> NodeFuture<Watch> {
+        let wakeups = Arc::clone(&self.0);
+        let node = Arc::clone(node);
+
+        Box::pin(async move {
+            let user = User::new(&wakeups);
+            let connection = wakeups.connection().await.map_err(|why| watch_error(&node, &why))?;
+
+            // The watch is active once the key has been read.
+            let mut key_watch = KeyWatch::new(node, key, connection, user);
+            let seen = key_watch.read().await?;
+
+            let watch: Watch = Box::pin(wait_until(until, key_watch, seen));
+            Ok(watch)
+        })
+    }
+}
+
+/// Completes when the key reaches the state `until`. `seen` is the result of its first read.
+async fn wait_until(until: Until, mut key_watch: KeyWatch, mut seen: KeyState) -> Result<(), NodeError> {
+    if until == Until::Set {
+        if seen == KeyState::Free {
+            key_watch.notified().await;
+        }
+        return Ok(());
+    }
+
+    while let KeyState::Held(expires_in) = seen {
+        let was_notified = key_watch.changed(expires_in).await;
+        if was_notified && until == Until::GoneOrChanged {
+            return Ok(());
+        }
+
+        seen = key_watch.read_again().await?;
+    }
+    Ok(())
+}
+
+impl Drop for Wakeups {
+    fn drop(&mut self) {
+        self.0.stop.notify_one();
+    }
+}
+
+/// Counts as a user of the connection until it is dropped.
+struct User(Arc<WakeupConnection>);
+
+impl User {
+    fn new(wakeups: &Arc<WakeupConnection>) -> Self {
+        wakeups.users.fetch_add(1, Ordering::SeqCst);
+        Self(Arc::clone(wakeups))
+    }
+}
+
+impl Drop for User {
+    fn drop(&mut self) {
+        self.0.users.fetch_sub(1, Ordering::SeqCst);
+    }
+}
+
+impl WakeupConnection {
+    /// Returns the connection, and opens it if needed. If an attempt has just failed, returns the reason.
+    async fn connection(self: &Arc<Self>) -> Result<Arc<Client>, Failure> {
+        let mut state = self.state.subscribe();
+        let now = self.node_state.env.now();
+
+        let must_open = self.state.send_if_modified(|state| self.begin_opening(state, now));
+        if must_open {
+            self.node_state.env.spawn(Box::pin(Arc::clone(self).run()));
+        }
+
+        match state.wait_for(|state| !matches!(state, WakeupState::Opening { .. })).await.as_deref() {
+            Ok(WakeupState::Up(client)) => Ok(Arc::clone(client)),
+            Ok(WakeupState::Down { why, .. }) => Err(why.clone()),
+            // The sender lives in `self`.
+            Ok(WakeupState::Opening { .. }) | Err(_) => Err(nobody_waits()),
+        }
+    }
+
+    /// Changes the state to `Opening` if an attempt is due. Returns whether it did.
+    fn begin_opening(&self, state: &mut WakeupState, now: Instant) -> bool {
+        let WakeupState::Down { again_at, failures, refused, .. } = state else { return false };
+
+        if now < *again_at {
+            let is_refusal_outdated = refused.as_ref().is_some_and(|votes| !self.is_used(votes));
+            if !is_refusal_outdated {
+                return false;
+            }
+        }
+
+        *state = WakeupState::Opening { failures: *failures };
+        true
+    }
+
+    /// Whether the node still uses this connection for votes, or has no other yet.
+    fn is_used(&self, connection: &Weak<Connection>) -> bool {
+        let ConnectionState::Connected(session) = &*self.node_state.connectivity.now() else { return true };
+        std::ptr::eq(connection.as_ptr(), Arc::as_ptr(&session.connection))
+    }
+
+    /// Opens the connection and keeps it as long as it is needed.
+    async fn run(self: Arc<Self>) {
+        match self.vote_connection() {
+            Err(why) => self.on_failure(why, None),
+            Ok((config, votes)) => {
+                let listening = std::pin::pin!(self.connect_and_listen(&config, &votes));
+                match select(std::pin::pin!(self.stop.notified()), listening).await {
+                    Either::Left(_) => return self.close(),
+                    Either::Right((Some(why), _)) => self.on_failure(why, Some(Arc::downgrade(&votes))),
+                    Either::Right((None, _)) => {}
+                }
+            }
+        }
+
+        // Wake the waiters, so that they find the connection closed and stop relying on notifications.
+        self.watchers.tell_all(());
+    }
+
+    /// The connection for votes, and the configuration of its server. Wake-ups must come from the same server.
+    fn vote_connection(&self) -> Result<(RedisConfig, Arc<Connection>), Failure> {
+        match &*self.node_state.connectivity.now() {
+            ConnectionState::Connected(session) => {
+                Ok((session.config.clone(), Arc::clone(&session.connection)))
+            }
+            ConnectionState::Disconnected(failure) => Err(failure.clone()),
+            ConnectionState::Connecting => Err(not_yet()),
+        }
+    }
+
+    /// Logs a failure, and delays the next attempt. `votes` is the connection whose server was tried, if any.
+    fn on_failure(&self, why: Failure, votes: Option<Weak<Connection>>) {
+        let address = self.node_state.config.address();
+        telemetry::events::wakeups_unavailable(&address, &why.detail);
+        if why == Failure::reply_mismatch() {
+            telemetry::events::wakeups_mismatched(&address, &why.detail);
+        }
+
+        if votes.is_none() || !is_refusal(why.kind) {
+            return self.pause(why, None);
+        }
+
+        let was_logged = self.is_refusal_logged.swap(true, Ordering::Relaxed);
+        if !was_logged {
+            telemetry::events::wakeups_refused(&address, &why.detail);
+        }
+        self.pause(why, votes);
+    }
+
+    /// Ends all watches, and refuses later ones: the node was dropped.
+    fn close(&self) {
+        let why = Failure::new(NodeErrorKind::Unreachable, "the node was dropped");
+        let again_at = Instant::from_nanos(u64::MAX);
+        self.state.send_replace(WakeupState::Down { why, again_at, failures: 0, refused: None });
+        self.watchers.tell_all(());
+    }
+
+    /// Records a failure, and delays the next attempt to connect.
+    fn pause(&self, why: Failure, refused: Option<Weak<Connection>>) {
+        let env = &*self.node_state.env;
+        let random = env.jitter();
+        self.state.send_modify(|state| {
+            let failures = match state {
+                WakeupState::Opening { failures } | WakeupState::Down { failures, .. } => *failures,
+                WakeupState::Up(_) => 0,
+            };
+            let pause = match &refused {
+                Some(_) => REFUSAL_PAUSE
+                    .saturating_add(Duration::from_nanos(random % REFUSAL_PAUSE.as_nanos() as u64)),
+                None => pause(failures, random),
+            };
+            let again_at = env.now().saturating_add(pause);
+            *state = WakeupState::Down { why, again_at, failures: failures.saturating_add(1), refused };
+        });
+    }
+
+    /// Connects, and passes notifications on until the connection ends. Returns why it ended, or `None` if
+    /// nobody has waited for a while.
+    async fn connect_and_listen(&self, config: &RedisConfig, votes: &Connection) -> Option<Failure> {
+        let NodeState { dialer, config: node_config, .. } = &*self.node_state;
+        let mut guard = match ClientGuard::connect(config, dialer, &votes.peer, RespVersion::RESP3).await {
+            Ok(guard) => guard,
+            Err(failure) => return Some(acl::with_rule(failure, node_config)),
+        };
+        let client = Arc::clone(&guard.client);
+        let invalidations = client.fred.invalidation_rx();
+
+        if let Err(failure) = dialer.step("CLIENT TRACKING", enable_tracking(&client, config)).await {
+            let failure = acl::with_rule(failure, node_config);
+            client.close(failure.clone());
+            return Some(failure);
+        }
+        self.state.send_replace(WakeupState::Up(Arc::clone(&client)));
+
+        let auth = |arguments| client.command("AUTH", arguments);
+        let logins = login::stay_logged_in(dialer, config, guard.valid_for, auth);
+        let ended = tokio::select! {
+            biased;
+            ended = self.listen(&mut guard, invalidations) => ended,
+            // The node may be another server from now on.
+            why = votes.ended() => {
+                let failure = Failure::new(NodeErrorKind::Unreachable, why.detail);
+                Some(failure.about("the connection for votes has ended"))
+            }
+            never = logins => match never {},
+        };
+
+        // The connection is closed before its state changes, so that nobody waits on it.
+        client.close(ended.clone().unwrap_or_else(nobody_waits));
+        ended
+    }
+
+    /// Forwards invalidation messages to the watchers.
+    async fn listen(
+        &self,
+        guard: &mut ClientGuard,
+        mut invalidations: Receiver<Invalidation>,
+    ) -> Option<Failure> {
+        let client = Arc::clone(&guard.client);
+        let mut idle = Box::pin(self.idle());
+
+        loop {
+            tokio::select! {
+                biased;
+                invalidation = invalidations.recv() => match invalidation {
+                    Ok(invalidation) => {
+                        invalidation.keys.iter().for_each(|key| self.watchers.tell(key.as_bytes(), ()));
+                    }
+                    Err(RecvError::Lagged(_)) => self.watchers.tell_all(()),
+                    Err(RecvError::Closed) => return Some(closed_early("the notification client has stopped")),
+                },
+                () = guard.broken() => {
+                    let why = "the server closed the connection";
+                    return Some(Failure::new(NodeErrorKind::Unreachable, why));
+                }
+                _ = client.control.next() => {
+                    // A mismatch has closed the client already, with its own reason.
+                    if let Some(why) = client.end() {
+                        return Some(why.clone());
+                    }
+                    return Some(Failure::new(NodeErrorKind::Unreachable, "the server does not answer"));
+                }
+                () = &mut idle => return None,
+            }
+        }
+    }
+
+    /// Completes when nobody has waited for a while. Then there is no connection.
+    async fn idle(&self) {
+        let env = &self.node_state.env;
+        loop {
+            while self.users.load(Ordering::SeqCst) > 0 {
+                env.sleep_until(env.now().saturating_add(IDLE_TIMEOUT)).await;
+            }
+            env.sleep_until(env.now().saturating_add(IDLE_TIMEOUT)).await;
+
+            let is_closed = self.state.send_if_modified(|state| self.close_if_unused(state));
+            if is_closed {
+                return;
+            }
+        }
+    }
+
+    fn close_if_unused(&self, state: &mut WakeupState) -> bool {
+        // A new waiter is counted before it reads the state, so none is missed.
+        if self.users.load(Ordering::SeqCst) > 0 {
+            return false;
+        }
+
+        *state = WakeupState::unused();
+        true
+    }
+}
+
+/// Whether the server refuses, and will go on refusing. Otherwise it is down or not ready yet.
+fn is_refusal(kind: NodeErrorKind) -> bool {
+    matches!(kind, NodeErrorKind::Denied | NodeErrorKind::Unsupported | NodeErrorKind::Protocol)
+}
+
+fn nobody_waits() -> Failure {
+    Failure::new(NodeErrorKind::Unreachable, "nobody has waited for this node")
+}
+
+fn watch_error(node: &Arc<str>, why: &Failure) -> NodeError {
+    let detail = format!("cannot tell when a lock becomes free: {}", why.detail);
+    NodeError::without_effect(node, why.kind, detail)
+}
+
+async fn enable_tracking(client: &Client, config: &RedisConfig) -> Result<(), Failure> {
+    if config.database() != 0 {
+        client.command("SELECT", vec![i64::from(config.database()).into()]).await?;
+    }
+
+    client.command("CLIENT", vec!["TRACKING".into(), "ON".into()]).await?;
+    Ok(())
+}

@@ -1,0 +1,237 @@
+//! Signs a server's append only file (AOF), and collects the evidence for [`judge_aof`].
+//!
+//! The signature is a key that is written to the AOF alone. Replicas never get it, and it is deleted from memory at
+//! once, so no snapshot has it. A replay brings it into memory, until a client signs again.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use fred::interfaces::Resp3Frame;
+use futures::future::{BoxFuture, join4, pending};
+
+use super::marker::Marker;
+use super::roster;
+use super::state::NodeState;
+use crate::backend::common::failure::Failure;
+use crate::backend::common::marker_text::Text;
+use crate::backend::common::task::sleep;
+use crate::backend::redis::codec::failure::{has_reason, not_redis};
+use crate::backend::redis::codec::scripts::Hashes;
+use crate::backend::redis::codec::server_info::{Server, field, is_at_least};
+use crate::backend::redis::codec::{keys, reply};
+use crate::backend::redis::transport::connection::Connection;
+use crate::id::Roster;
+use crate::protocol::safety::aof::{AofEvidence, AofMode, AofSignature, AofVerdict, judge_aof};
+
+/// The shortest pause between two signatures.
+const MIN_SIGN_INTERVAL: Duration = Duration::from_millis(250);
+/// The longest pause between two signatures.
+const MAX_SIGN_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The number of bytes that a server may cut from a damaged AOF. Redis 7 and Valkey lack this setting.
+pub(crate) const REPAIR_LIMIT: &str = "aof-load-corrupt-tail-max-size";
+
+/// Whether this version confirms a write although its fsync has failed. Later ones exit.
+pub(crate) fn ignores_failed_sync(version: &str) -> bool {
+    !is_at_least(version, (6, 2))
+}
+
+/// A server's persistence settings.
+pub(crate) struct Settings {
+    is_synced: bool,
+    repairs_itself: bool,
+}
+
+impl Settings {
+    pub(crate) fn mode(&self, server: &Server) -> AofMode {
+        if !self.is_synced {
+            return AofMode::Unsynced;
+        }
+        if ignores_failed_sync(&server.version) {
+            return AofMode::IgnoresFailedSync;
+        }
+        if self.repairs_itself {
+            return AofMode::RepairsItself;
+        }
+        AofMode::Durable
+    }
+}
+
+pub(crate) fn read_settings(connection: &Arc<Connection>) -> BoxFuture<'_, Result<Settings, Failure>> {
+    Box::pin(async move {
+        let (has_aof, fsync, pauses, repair_limit) = join4(
+            read_setting(connection, "appendonly"),
+            read_setting(connection, "appendfsync"),
+            read_setting(connection, "no-appendfsync-on-rewrite"),
+            read_setting(connection, REPAIR_LIMIT),
+        )
+        .await;
+
+        // With pauses, nothing is synced while the server writes a snapshot or rewrites its AOF.
+        let is_synced = reply::config_value(&has_aof?) == Some("yes")
+            && reply::config_value(&fsync?) == Some("always")
+            && reply::config_value(&pauses?) == Some("no");
+        if !is_synced {
+            return Ok(Settings { is_synced, repairs_itself: false });
+        }
+
+        // A server without this setting replies with an empty list.
+        let never_repairs = matches!(reply::texts(&repair_limit?).as_deref(), Some([] | [_, "0"]));
+        Ok(Settings { is_synced, repairs_itself: !never_repairs })
+    })
+}
+
+async fn read_setting(connection: &Connection, name: &'static str) -> Result<Resp3Frame, Failure> {
+    let advice =
+        "trustAof needs to read the server's settings with CONFIG GET; allow that, or turn trustAof off";
+    let reply = connection.command("CONFIG", vec!["GET".into(), name.into()]).await;
+    reply.map_err(|failure| failure.about(advice))
+}
+
+/// The text of `sign.lua` for this process.
+pub(crate) fn script(server: &Server) -> String {
+    server.bind(format!("-- redlock {}\n{}", server.run_id, include_str!("../codec/scripts/sign.lua")))
+}
+
+/// Names this process and its time in its AOF, if it is durable and has a valid marker.
+///
+/// Both keys are written in one transaction, like a lock and its counter. So a replay that drops locks drops the
+/// signature too. A failure is harmless: without a signature, the next restart only costs a quarantine.
+pub(crate) fn sign<'a>(
+    connection: &'a Arc<Connection>,
+    server: &'a Server,
+    hashes: &'a Hashes,
+    marker: &'a Marker,
+    mode: AofMode,
+) -> BoxFuture<'a, Result<(), Failure>> {
+    Box::pin(async move {
+        if mode != AofMode::Durable || marker.marker().is_none() {
+            return Ok(());
+        }
+
+        let hash = hashes.sign.clone();
+        let process = server.run_id.as_str();
+        let arguments = vec![
+            hash.into(),
+            2.into(),
+            keys::LEGACY_SIGNATURE.into(),
+            keys::SIGNATURE.into(),
+            process.into(),
+        ];
+        connection.command("EVALSHA", arguments).await.map(drop)
+    })
+}
+
+/// Repeats the signature, because it gets too old, and because a rewrite of the AOF drops it.
+pub(crate) async fn keep_signed(state: &NodeState) -> Infallible {
+    if !state.config.trust_aof {
+        return pending().await;
+    }
+
+    loop {
+        sleep(&*state.env, sign_interval(state)).await;
+        let Some(session) = state.connectivity.now().session().cloned() else { continue };
+
+        let signed =
+            sign(&session.connection, &session.server, &session.hashes, &session.marker, session.aof).await;
+        if signed.is_err_and(|failure| has_reason(&failure.detail, "NOSCRIPT")) {
+            session.connection.on_missing_script();
+        }
+    }
+}
+
+/// A signature counts for one `maxExpiration`, so it is repeated several times within that.
+fn sign_interval(state: &NodeState) -> Duration {
+    let Some(session) = state.connectivity.now().session().cloned() else { return MIN_SIGN_INTERVAL };
+    let Some(marker) = session.marker.marker() else { return MIN_SIGN_INTERVAL };
+
+    (marker.charter.max_ttl / 4).clamp(MIN_SIGN_INTERVAL, MAX_SIGN_INTERVAL)
+}
+
+/// The replies that show how a server has replayed its AOF.
+#[derive(Clone)]
+pub(crate) struct Replay {
+    roster: Option<Vec<u8>>,
+    signature: Resp3Frame,
+    info: Resp3Frame,
+    now: u64,
+}
+
+pub(crate) fn read_replay(connection: &Arc<Connection>) -> BoxFuture<'_, Result<Replay, Failure>> {
+    Box::pin(async move {
+        let (roster, signature, info, time) = join4(
+            roster::read(connection),
+            connection.command("GET", vec![keys::SIGNATURE.into()]),
+            connection.command("INFO", vec![]),
+            connection.command("TIME", vec![]),
+        )
+        .await;
+        let now = reply::time(&time?).ok_or_else(|| not_redis("its reply to TIME is malformed"))?;
+        Ok(Replay { roster: roster?, signature: signature?, info: info?, now })
+    })
+}
+
+/// Judges a server that has the marker of an earlier process.
+pub(crate) fn judge_restart(
+    state: &NodeState,
+    server: &Server,
+    earlier: &Text,
+    mode: AofMode,
+    replay: Replay,
+) -> AofVerdict {
+    let Replay { roster, signature, info, now } = replay;
+    let config = earlier.marker.charter;
+
+    // The roster of another fleet is no evidence.
+    let is_outside_roster = match roster.and_then(|text| Roster::parse(&text)) {
+        Some(roster) if roster.fleet == config.fleet => roster.excludes(&state.config.address()),
+        _ => false,
+    };
+
+    let evidence = AofEvidence {
+        earlier_process: &earlier.process,
+        was_synced: earlier.durable,
+        max_ttl: config.max_ttl,
+        mode,
+        was_promoted: server.was_promoted,
+        is_outside_roster,
+        may_evict: reply::text(&info).is_none_or(may_evict),
+        dropped_commands: reply::text(&info).and_then(dropped_commands),
+        signature: reply::text(&signature).and_then(parse_signature),
+        now,
+    };
+    judge_aof(&evidence, &state.protections)
+}
+
+/// The number of commands that failed while the server read its AOF. Some versions check the permissions of
+/// the default user then, and drop every transaction that it may not run.
+pub(crate) fn dropped_commands(info: &str) -> Option<u64> {
+    field(info, "unexpected_error_replies")?.parse().ok()
+}
+
+/// Whether the server can evict keys, or has done so. A missing field counts against it.
+fn may_evict(info: &str) -> bool {
+    if field(info, "evicted_keys") != Some("0") {
+        return true;
+    }
+
+    let has_memory_limit = field(info, "maxmemory") != Some("0");
+    has_memory_limit && field(info, "maxmemory_policy") != Some("noeviction")
+}
+
+fn parse_signature(text: &str) -> Option<AofSignature<'_>> {
+    let (process, signed_at) = text.split_once(' ')?;
+    Some(AofSignature { process, signed_at: signed_at.parse().ok()? })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn signature_needs_a_process_and_a_time() {
+        assert_eq!(parse_signature("a1 95"), Some(AofSignature { process: "a1", signed_at: 95 }));
+        assert_eq!(["a1", "a1 ", "a1 -1", ""].map(parse_signature), [None; 4]);
+    }
+}

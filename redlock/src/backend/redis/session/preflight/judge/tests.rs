@@ -1,0 +1,262 @@
+use proptest::collection::vec;
+use proptest::prelude::*;
+
+use super::*;
+use crate::node::Severity;
+
+/// The INFO of a healthy server, with these lines replaced.
+fn info(changed: &[(&str, &str)]) -> String {
+    let good = [
+        ("redis_version", "7.0.15"),
+        ("connected_clients", "3"),
+        ("maxclients", "10000"),
+        ("used_memory", "1000"),
+        ("maxmemory", "0"),
+        ("maxmemory_policy", "noeviction"),
+        ("loading", "0"),
+        ("rdb_last_bgsave_status", "ok"),
+        ("aof_enabled", "1"),
+        ("aof_last_write_status", "ok"),
+        ("role", "master"),
+        ("connected_slaves", "0"),
+        ("total_net_repl_input_bytes", "0"),
+        ("cluster_enabled", "0"),
+    ];
+    let line = |(name, value): &(&str, &str)| {
+        let value = changed.iter().find(|(other, _)| other == name).map_or(*value, |(_, value)| value);
+        format!("{name}:{value}\r\n")
+    };
+    good.iter().map(line).collect()
+}
+
+fn readings(info: String) -> Readings {
+    let settings = ["always", "", "0", "10000", "yes"].map(|value| Ok(value.to_owned()));
+    Readings {
+        info,
+        settings,
+        loads_truncated_aof: false,
+        repairs_aof: false,
+        refusal: None,
+        missing: Ok(Vec::new()),
+        must_poll: false,
+        open: None,
+        may_replay: None,
+    }
+}
+
+const HERE: Client<'_> = Client {
+    user: "default",
+    host: "127.0.0.1",
+    has_tls: false,
+    has_password: false,
+    has_guard: true,
+    trusts_aof: false,
+};
+
+fn bad(readings: &Readings, client: &Client<'_>) -> Vec<FindingKind> {
+    let mut kinds = judge(readings, client);
+    kinds.retain(|kind| kind.severity() > Severity::Good);
+    kinds
+}
+
+fn denied() -> Unread {
+    Unread::new("the server refused CONFIG: NOPERM")
+}
+
+#[test]
+fn healthy_server_passes() {
+    let kinds = judge(&readings(info(&[])), &HERE);
+    let texts: Vec<String> = kinds.iter().map(ToString::to_string).collect();
+    let good = [
+        "version 7.0.15",
+        "independent master",
+        "evicts nothing",
+        "writes to disk before it answers",
+        "all commands allowed",
+    ];
+    assert_eq!(texts, good);
+}
+
+#[test]
+fn empty_info_is_only_unknown() {
+    let readings = Readings {
+        info: String::new(),
+        settings: [(); 5].map(|()| Err(denied())),
+        loads_truncated_aof: false,
+        repairs_aof: false,
+        refusal: None,
+        missing: Err(Unread::new("ERR unknown subcommand")),
+        must_poll: false,
+        open: None,
+        may_replay: None,
+    };
+    let kinds = judge(&readings, &HERE);
+    assert!(kinds.iter().all(|kind| kind.severity() == Severity::Unknown), "{kinds:?}");
+    let texts = kinds.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
+    for name in [
+        "cluster_enabled",
+        "connected_slaves",
+        "maxmemory_policy",
+        "aof_enabled",
+        "maxclients",
+        "timeout",
+        "the permissions of user default",
+    ] {
+        assert!(texts.contains(name), "{name} in {texts}");
+    }
+}
+
+#[test]
+fn info_fields_produce_findings() {
+    for (line, expected) in [
+        (("connected_slaves", "2"), "has 2 replicas"),
+        (("cluster_enabled", "1"), "is part of a Cluster"),
+        (("loading", "1"), "is still loading"),
+        (("aof_last_write_status", "err"), "could not write its append only file"),
+        (("connected_clients", "9000"), "has 9000 of 10000 connections"),
+        (("maxmemory_policy", "volatile-lru"), "would evict locks if it had a memory limit"),
+        (("maxmemory_policy", "one-of-the-future"), "would evict locks"),
+    ] {
+        let kinds = bad(&readings(info(&[line])), &HERE);
+        assert!(matches!(&kinds[..], [kind] if kind.to_string().contains(expected)), "{line:?}: {kinds:?}");
+    }
+}
+
+#[test]
+fn memory_is_nearly_full_at_90_percent() {
+    let used = |used: &str| bad(&readings(info(&[("used_memory", used), ("maxmemory", "10000")])), &HERE);
+    assert!(used("8999").is_empty());
+    assert!(matches!(used("9000")[..], [FindingKind::MemoryNearlyFull { used: 9_000, maxmemory: 10_000 }]));
+    let huge = info(&[("used_memory", "18446744073709551615"), ("maxmemory", "18446744073709551615")]);
+    assert_eq!(bad(&readings(huge), &HERE).len(), 1);
+}
+
+#[test]
+fn connection_limit_falls_back_to_config() {
+    let old = |clients| info(&[("connected_clients", clients)]).replace("maxclients:10000\r\n", "");
+    assert!(bad(&readings(old("3")), &HERE).is_empty());
+    assert!(matches!(bad(&readings(old("9500")), &HERE)[..], [FindingKind::ClientsNearlyFull { .. }]));
+    let mut unread = readings(old("9500"));
+    unread.settings[3] = Err(denied());
+    assert!(
+        matches!(&bad(&unread, &HERE)[..], [FindingKind::Unreadable { what, .. }] if what[..] == ["maxclients"])
+    );
+}
+
+#[test]
+fn aof_with_unreadable_settings_is_not_durable() {
+    let mut unread = readings(info(&[]));
+    unread.settings[0] = Err(denied());
+    let kinds = judge(&unread, &HERE);
+    assert!(!kinds.iter().any(|kind| matches!(kind, FindingKind::Durable)));
+    assert!(
+        matches!(&bad(&unread, &HERE)[..], [FindingKind::Unreadable { what, .. }] if what[..] == ["appendfsync"])
+    );
+    // INFO shows that there is no AOF, even if the settings cannot be read.
+    let mut unread = readings(info(&[("aof_enabled", "0")]));
+    unread.settings[1] = Err(denied());
+    let expected = Persistence::NoAppendOnlyFile;
+    assert!(
+        matches!(&bad(&unread, &HERE)[..], [FindingKind::ForgetsOnRestart { persistence }] if *persistence == expected)
+    );
+}
+
+#[test]
+fn unreadable_backlog_ttl_is_reported_where_it_matters() {
+    let unread = |info: String, client: &Client<'_>| {
+        let mut readings = readings(info);
+        readings.settings[0] = Err(denied());
+        bad(&readings, client).iter().any(|kind| kind.to_string().contains("repl-backlog-ttl"))
+    };
+    let old = info(&[]).replace("total_net_repl_input_bytes:0\r\n", "");
+    assert!(unread(old.clone(), &HERE));
+    assert!(!unread(old, &Client { has_guard: false, ..HERE }));
+    assert!(!unread(info(&[]), &HERE));
+}
+
+#[test]
+fn only_this_machine_needs_neither_tls_nor_a_password() {
+    for (host, is_exposed) in [
+        ("localhost", false),
+        ("127.0.0.1", false),
+        ("127.9.9.9", false),
+        ("::1", false),
+        ("10.0.0.1", true),
+        ("redis", true),
+        ("::2", true),
+    ] {
+        let kinds = bad(&readings(info(&[])), &Client { host, ..HERE });
+        assert_eq!(kinds.iter().any(|kind| matches!(kind, FindingKind::PlainText)), is_exposed, "{host}");
+        assert_eq!(kinds.iter().any(|kind| matches!(kind, FindingKind::NoPassword)), is_exposed, "{host}");
+        for default in [None, Some("default")] {
+            assert!(!must_examine_default_user(host, default, false));
+            assert!(must_examine_default_user(host, default, true), "it may have no password, and take any");
+        }
+        assert_eq!(must_examine_default_user(host, Some("locker"), true), is_exposed, "{host}");
+    }
+    let safe = Client { host: "redis", has_tls: true, has_password: true, ..HERE };
+    assert!(bad(&readings(info(&[])), &safe).is_empty());
+}
+
+#[test]
+fn config_reply_must_name_the_setting() {
+    assert_eq!(setting(Some(&["save", ""]), "save"), Ok(String::new()));
+    for reply in [None, Some(&[][..]), Some(&["timeout", "0"][..]), Some(&["save"][..])] {
+        assert!(setting(reply, "save").is_err(), "{reply:?}");
+    }
+}
+
+#[test]
+fn write_refusal_names_the_setting() {
+    let refuses = |text: &str| {
+        let mut readings = readings(info(&[]));
+        readings.refusal = Some(text.to_owned());
+        let kinds = bad(&readings, &HERE);
+        kinds.first().map(|kind| (kind.severity(), format!("{kind}; {}", kind.advice().unwrap())))
+    };
+    let (severity, text) = refuses("NOREPLICAS Not enough good replicas to write.").unwrap();
+    assert!(severity == Severity::Error && text.contains("set min-replicas-to-write to 0"), "{text}");
+    let (severity, text) = refuses("@user_script: 1: -OOM command not allowed when used memory").unwrap();
+    assert!(severity == Severity::Error && text.contains("OOM"), "{text}");
+    // A missing permission has its own finding.
+    assert_eq!(refuses("ERR ACL failure in script: No permissions to access a key"), None);
+}
+
+#[test]
+fn missing_good_replicas_are_a_warning() {
+    let lacks = |good: &str| {
+        let info = info(&[]) + &format!("min_slaves_good_slaves:{good}\r\n");
+        bad(&readings(info), &HERE).iter().map(FindingKind::severity).collect::<Vec<_>>()
+    };
+    assert_eq!((lacks("0"), lacks("1")), (vec![Severity::Warning], vec![]));
+}
+
+#[test]
+fn unneeded_password_is_a_warning() {
+    let mut readings = readings(info(&[]));
+    readings.open = Some(Ok(true));
+    let client = Client { has_password: true, ..HERE };
+    assert!(matches!(bad(&readings, &client)[..], [FindingKind::UnusedPassword]));
+}
+
+proptest! {
+    /// A server may say anything.
+    #[test]
+    fn durable_and_permitted_need_evidence(
+        lines in vec(("[a-z_]{1,5}|aof_enabled|maxmemory|used_memory|maxmemory_policy|maxclients", "[01]|-?[0-9]{1,22}|noeviction|[ -~]{0,9}"), 0..12),
+        settings in vec(prop_oneof![Just(None), Just(Some("always".to_owned())), "[ -~]{0,9}".prop_map(Some)], 5),
+        missing in prop_oneof![Just(None), vec("[A-Z]{3}", 0..2).prop_map(Some)],
+    ) {
+        let info = lines.iter().map(|(name, value)| format!("{name}:{value}\r\n")).collect();
+        let read: Vec<_> = settings.iter().map(|value| value.clone().ok_or_else(denied)).collect();
+        let may = missing.clone().ok_or_else(denied);
+        let readings = Readings { info, settings: read.try_into().unwrap(), loads_truncated_aof: false, repairs_aof: false, refusal: None, missing: may, must_poll: false, open: None, may_replay: None };
+        let kinds = judge(&readings, &HERE);
+        let has = |wanted: fn(&FindingKind) -> bool| kinds.iter().any(wanted);
+        let is_always = settings[0].as_deref() == Some("always");
+        prop_assert!(!has(|kind| matches!(kind, FindingKind::Durable)) || is_always);
+        prop_assert_eq!(has(|kind| matches!(kind, FindingKind::Permitted)), missing.is_some_and(|list| list.is_empty()));
+        let policy = eviction_policy(&readings.info) == Some("noeviction");
+        prop_assert_eq!(has(|kind| matches!(kind, FindingKind::NeverEvicts)), policy);
+    }
+}

@@ -1,0 +1,170 @@
+//! The user's permissions on a server, and the missing ones.
+
+use fred::types::Value;
+
+use super::check::{CheckResult, May};
+use super::judge::Unread;
+use crate::backend::redis::codec::keys;
+use crate::backend::redis::config::{RedisConfig, acl};
+use crate::id::LockName;
+
+/// The optional permission to read settings, as a rule spells it.
+pub(super) const CONFIG_GET: &str = "+config|get";
+/// The optional permission to read the default user.
+pub(super) const ACL_GETUSER: &str = "+acl|getuser";
+
+/// A command that the scripts run.
+pub(super) struct Need {
+    name: &'static str,
+    /// The key pattern, as an ACL rule spells it.
+    keys: String,
+    /// The whole command.
+    pub(super) words: Vec<Value>,
+}
+
+/// The main key of a lock that nobody is likely to use.
+pub(super) fn main_key(config: &RedisConfig) -> Value {
+    plain_main_key(config).into_boxed_slice().into()
+}
+
+fn plain_main_key(config: &RedisConfig) -> Vec<u8> {
+    // The name is valid.
+    LockName::new("preflight").map(|name| keys::main(&config.prefix, &name)).unwrap_or_default()
+}
+
+/// All commands that the scripts run, with their keys.
+pub(super) fn needed(config: &RedisConfig) -> Vec<Need> {
+    let main = plain_main_key(config);
+    let main_pattern = acl::main_keys(&config.prefix);
+
+    // One key stands for each pattern of the ACL rule.
+    let mut samples =
+        vec![(main_pattern.clone(), main.clone()), (acl::auxiliary_keys(), keys::auxiliary(&main))];
+    if config.restart_guard {
+        samples.extend([keys::MARKER, keys::TOP].map(|key| (key.to_owned(), key.as_bytes().to_vec())));
+    }
+
+    let mut all = Vec::new();
+    for name in ["SET", "GET"] {
+        all.extend(samples.iter().map(|(pattern, key)| need(name, pattern, key)));
+    }
+    for name in ["DEL", "PTTL", "PEXPIRE"] {
+        all.push(need(name, &main_pattern, &main));
+    }
+    all
+}
+
+/// The command with all its arguments, which the check requires.
+fn need(name: &'static str, pattern: &str, key: &[u8]) -> Need {
+    let mut words = vec![name.into(), Value::from(Box::<[u8]>::from(key))];
+    if matches!(name, "SET" | "PEXPIRE") {
+        words.push(Value::from(1));
+    }
+    Need { name, keys: pattern.to_owned(), words }
+}
+
+/// The `needed` permissions that the user lacks.
+pub(super) fn missing(needed: &[Need], checked: &CheckResult) -> Result<Vec<String>, Unread> {
+    let may = match checked {
+        CheckResult::ScriptReply(_) => checked.may().ok_or_else(untestable)?,
+        CheckResult::Lacks(command) => return Ok(vec![(*command).to_owned()]),
+        CheckResult::Unread(why) => return Err(why.clone()),
+    };
+    let (allowed, denied): (Vec<_>, Vec<_>) = needed.iter().zip(may).partition(|(_, may)| **may == May::Yes);
+
+    let mut missing = Vec::new();
+    for (need, _) in denied {
+        // The server does not report whether the command or the key is forbidden. The allowed combinations show it.
+        let is_command_allowed = allowed.iter().any(|(other, _)| other.name == need.name);
+        let is_key_allowed = allowed.iter().any(|(other, _)| other.keys == need.keys);
+
+        if is_key_allowed && !is_command_allowed {
+            missing.push(need.name.to_owned());
+        } else {
+            missing.push(format!("{} on keys {}", need.name, need.keys));
+        }
+    }
+
+    missing.dedup();
+    Ok(missing)
+}
+
+/// Whether a command may be tried. A refused one would leave an entry in the server's `ACL LOG`. `index` is
+/// the place of its reply, and `permission` how a rule spells it.
+pub(super) fn may_send(
+    config: &RedisConfig,
+    checked: &CheckResult,
+    index: usize,
+    permission: &str,
+) -> Result<(), Unread> {
+    match checked.may().and_then(|may| may.get(index)) {
+        Some(May::Yes | May::NoSuchCommand) => Ok(()),
+        Some(May::No) => {
+            let user = config.access.login.username.as_deref().unwrap_or("default");
+            Err(Unread::new(format!("user {user} lacks the permission ({permission})")))
+        }
+        None if acl::is_expected(permission, config)
+            || (permission == CONFIG_GET && config.expects_config_get) =>
+        {
+            Ok(())
+        }
+        None => Err(untestable()),
+    }
+}
+
+fn untestable() -> Unread {
+    Unread::new(
+        "Redis 6 cannot test permissions, and would record a refusal in its ACL LOG; `redlock doctor --try` tries them",
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::check::Checked;
+    use super::*;
+
+    fn config() -> RedisConfig {
+        RedisConfig::new("h").restart_guard(true).username("locker")
+    }
+
+    /// The missing permissions on a server that allows only these.
+    fn missing_where(allows: impl Fn(&str, &str) -> bool) -> Vec<String> {
+        let needed = needed(&config());
+        let may = needed.iter().map(|need| match allows(need.name, &need.keys) {
+            true => May::Yes,
+            false => May::No,
+        });
+        let may = Some(may.collect());
+        missing(&needed, &CheckResult::ScriptReply(Checked { refusal: None, may })).unwrap()
+    }
+
+    #[test]
+    fn missing_permission_names_the_command_or_keys() {
+        assert_eq!(missing_where(|_, _| true), [""; 0]);
+        assert_eq!(missing_where(|name, _| name != "SET"), ["SET"]);
+        assert_eq!(missing_where(|name, _| name != "PTTL"), ["PTTL"]);
+        assert_eq!(
+            missing_where(|_, keys| keys != "#redlock:top"),
+            ["SET on keys #redlock:top", "GET on keys #redlock:top"]
+        );
+        // The auxiliary keys are read-only.
+        assert_eq!(
+            missing_where(|name, keys| name == "GET" || keys != "#redlock:aux:*"),
+            ["SET on keys #redlock:aux:*"]
+        );
+        assert!(missing_where(|_, _| false).contains(&"PEXPIRE on keys redlock:*".to_owned()));
+    }
+
+    #[test]
+    fn possibly_denied_command_is_not_sent() {
+        let checked = |may| CheckResult::ScriptReply(Checked { refusal: None, may });
+        let is_sent = |config: &RedisConfig, may| may_send(config, &checked(may), 0, CONFIG_GET).is_ok();
+        assert!(
+            is_sent(&config(), Some(vec![May::Yes])) && is_sent(&config(), Some(vec![May::NoSuchCommand]))
+        );
+        assert!(!is_sent(&config(), Some(vec![May::No])) && !is_sent(&config(), None));
+        // The permission is unknown, but the documented ACL rule grants it.
+        assert!(is_sent(&config().trust_aof(true), None));
+        assert!(is_sent(&RedisConfig::new("h"), None));
+    }
+}

@@ -1,0 +1,127 @@
+//! Queries to sentinels and Cluster members, each on a connection of its own.
+
+use std::collections::VecDeque;
+use std::net::SocketAddr;
+use std::sync::Mutex;
+
+use fred::interfaces::Resp3Frame;
+use fred::types::{RespVersion, Value};
+use futures::future::{BoxFuture, join};
+
+use super::connection::Peer;
+use super::connection_guard::ConnectionGuard;
+use super::fred_client::ClientGuard;
+use super::login;
+use crate::backend::common::credentials::Credentials;
+use crate::backend::common::dial::Dialer;
+use crate::backend::common::endpoint::Endpoint;
+use crate::backend::common::failure::Failure;
+use crate::backend::redis::config::RedisConfig;
+use crate::env::lock;
+
+/// The most logins that are remembered. Servers that have moved are never asked again.
+const MAX_LOGINS: usize = 64;
+
+/// Sends queries.
+///
+/// fred logs the reply to a refused login, which may repeat the password. So a login is first tried on our own
+/// connection, unless the latest query to that server has succeeded with it.
+#[derive(Default)]
+pub(crate) struct TopologyQueries {
+    /// The logins of those queries, oldest first.
+    accepted: Mutex<VecDeque<(SocketAddr, Credentials)>>,
+}
+
+impl TopologyQueries {
+    /// Connects, logs in, sends the command and closes. An error reply is a failure.
+    pub(crate) async fn send(
+        &self,
+        config: &RedisConfig,
+        dialer: &Dialer,
+        name: &'static str,
+        arguments: Vec<Value>,
+    ) -> Result<Resp3Frame, Failure> {
+        let (_, reply) = self.send_after(config, dialer, name, None, arguments).await?;
+        Ok(reply)
+    }
+
+    /// As [`send`](Self::send), after the same command with the arguments `optional`, whose failure is ignored.
+    pub(crate) fn send_after<'a>(
+        &'a self,
+        config: &'a RedisConfig,
+        dialer: &'a Dialer,
+        name: &'static str,
+        optional: Option<Vec<Value>>,
+        arguments: Vec<Value>,
+    ) -> BoxFuture<'a, Result<(Option<Resp3Frame>, Resp3Frame), Failure>> {
+        Box::pin(async move {
+            let server = config.endpoint();
+            let addresses = dialer.resolve(&server).await?;
+            let credentials = login::credentials(dialer, config).await?;
+            let address = self.choose_address(dialer, &server, addresses, credentials.as_ref()).await?;
+
+            let peer = Peer::Tcp(address);
+            let guard =
+                ClientGuard::connect_as(config, dialer, &peer, RespVersion::RESP2, credentials.clone())
+                    .await?;
+
+            let send = |arguments| dialer.step(name, guard.client.command(name, arguments));
+            let send_optional = async { send(optional?).await.ok() };
+            let (optional_reply, reply) = join(send_optional, send(arguments)).await;
+            let reply = reply?;
+
+            if let Some(credentials) = credentials {
+                self.store_login(address, credentials);
+            }
+            Ok((optional_reply, reply))
+        })
+    }
+
+    /// Returns one address for fred, which would never get past one that drops packets. Tries it on our own
+    /// connection first if the login or the protocol is in doubt.
+    async fn choose_address(
+        &self,
+        dialer: &Dialer,
+        server: &Endpoint,
+        addresses: Vec<SocketAddr>,
+        credentials: Option<&Credentials>,
+    ) -> Result<SocketAddr, Failure> {
+        if credentials.is_none() && dialer.access.likely_scheme.is_none() {
+            if let [only] = addresses[..] {
+                return Ok(only);
+            }
+            let (_, address) = dialer.open_tcp(addresses).await?;
+            return Ok(address);
+        }
+
+        if let Some(credentials) = credentials
+            && let [only] = addresses[..]
+        {
+            let was_accepted = self.take_login(only, credentials);
+            if was_accepted {
+                return Ok(only);
+            }
+        }
+
+        let (_, address) = ConnectionGuard::connect(dialer, server, addresses, credentials).await?;
+        Ok(address)
+    }
+
+    /// Forgets the login at this address. Returns whether it had these credentials.
+    fn take_login(&self, address: SocketAddr, credentials: &Credentials) -> bool {
+        let mut accepted = lock(&self.accepted);
+        let Some(index) = accepted.iter().position(|(known, _)| *known == address) else { return false };
+        let Some((_, known)) = accepted.remove(index) else { return false };
+
+        known.username == credentials.username && known.password == credentials.password
+    }
+
+    fn store_login(&self, address: SocketAddr, credentials: Credentials) {
+        let mut accepted = lock(&self.accepted);
+        accepted.retain(|(known, _)| *known != address);
+        if accepted.len() == MAX_LOGINS {
+            accepted.pop_front();
+        }
+        accepted.push_back((address, credentials));
+    }
+}

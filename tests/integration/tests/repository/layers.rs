@@ -1,0 +1,212 @@
+//! The allowed imports in the library (`docs/architecture.md`, "Code map"). Clippy checks the rest: `redlock/clippy.toml`.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::path::Path;
+
+/// The modules of the library, from the bottom, and the modules below that each may use. `root` is what the crate's root re-exports.
+const LAYERS: &[(&str, &[&str])] = &[
+    ("compact", &[]),
+    ("protections", &[]),
+    ("id", &[]),
+    ("env", &["id"]),
+    ("protocol", &["compact", "protections", "id"]),
+    ("node", &["protections", "id"]),
+    ("telemetry", &["id", "env", "protocol", "node"]),
+    ("backend", &["compact", "protections", "id", "env", "node", "telemetry"]),
+    ("engine", &["compact", "protections", "id", "env", "protocol", "node", "telemetry"]),
+    (
+        "api",
+        &[
+            "compact",
+            "protections",
+            "id",
+            "env",
+            "protocol",
+            "node",
+            "telemetry",
+            "backend",
+            "engine",
+            "root",
+        ],
+    ),
+    ("config", &["id", "protocol", "node", "telemetry", "backend", "engine", "api", "root"]),
+];
+
+/// The layers of the engine, from the bottom. A module may use only lower layers.
+const ENGINE: &[&[&str]] = &[
+    &["deadline", "settings"],
+    &["dispatch"],
+    &["fleet"],
+    &["hold"],
+    &["period"],
+    &["query"],
+    &["core"],
+    &["acquire", "node_set", "revoke"],
+];
+
+/// The only files of the engine that use a higher layer.
+const ENGINE_UPWARD: &[(&str, &str)] = &[
+    // A wrong clock or another fleet ends all leases at once, and a new server has them renewed.
+    ("fleet/driver.rs", "hold"),
+    // A lease registers with its client before the first request, so that a shutdown finds it.
+    ("hold/lease/acquire.rs", "core"),
+    // A guard keeps its client running after the last `Locks` is dropped.
+    ("hold/lease_guard.rs", "core"),
+];
+
+/// The layers of the Redis backend, from the bottom. `RedisNode` is defined in `redis.rs`, and `node` has its methods.
+const REDIS: &[&[&str]] = &[
+    &["codec"],
+    &["config"],
+    &["transport"],
+    &["session"],
+    &["sentinel"],
+    &["RedisNode"],
+    &["node"],
+    &["cluster"],
+];
+
+/// The only files of the Redis backend that use a higher layer.
+const REDIS_UPWARD: &[(&str, &str)] = &[
+    // A connection stores each callback by value, which saves an allocation for each vote and release.
+    ("transport/connection.rs", "node"),
+    // The knowledge of a master's replicas outlives a connection, so it is part of the node's state.
+    ("session/state.rs", "sentinel"),
+];
+
+/// The words that files below these paths must not contain.
+const NEVER: &[(&[&str], &[&str])] = &[
+    // Time and answers come in as arguments, decisions go out.
+    (
+        &["protocol", "id"],
+        &["async ", "tokio", "futures", "rand::", "std::sync::Mutex", "std::io", "std::env"],
+    ),
+    // Events, spans and metrics are worded in `telemetry` alone.
+    (&["api", "backend", "config", "engine", "env", "node", "protocol"], &["tracing::", "metrics::"]),
+    (&["api", "backend", "config", "engine", "node"], &["rand::", "getrandom"]),
+    // Elections reach the nodes only through `Locks`, `Lock` and their guards.
+    (&["api/election"], &["crate::engine", "crate::protocol", "crate::api::lock", "crate::backend"]),
+    (&[""], &["#[doc(hidden)]", "#[path", "include!("]),
+];
+
+#[test]
+fn modules_use_only_lower_layers_and_no_other_backend() {
+    let mut wrong = Vec::new();
+    for (file, code) in sources() {
+        let module = file.split(['/', '.']).next().unwrap().to_owned();
+        let Some((_, below)) = LAYERS.iter().find(|(name, _)| *name == module) else {
+            assert!(["lib", "testing"].contains(&&*module), "{file}: its module is in no layer");
+            continue;
+        };
+        // A backend applies two rules itself, because only it has the evidence.
+        let code = if module == "backend" {
+            code.replace("crate::protocol::safety::aof::", "")
+                .replace("crate::protocol::safety::failover::", "")
+        } else {
+            code
+        };
+        for used in named_after("crate::", &code) {
+            let used = if LAYERS.iter().any(|(name, _)| *name == used) { used } else { "root".to_owned() };
+            if used != module && !below.contains(&&*used) {
+                wrong.push(format!("{file}: {module} must not use {used}"));
+            }
+        }
+        let own =
+            file.strip_prefix("backend/").map_or("common", |rest| rest.split(['/', '.']).next().unwrap());
+        let others = named_after("crate::backend::", &code)
+            .into_iter()
+            .filter(|other| *other != own && other != "common");
+        if !["api", "config"].contains(&&*module) {
+            wrong.extend(others.map(|other| format!("{file}: it must not use the backend {other}")));
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn engine_modules_use_only_lower_layers() {
+    assert_layers("engine/", ENGINE, ENGINE_UPWARD);
+}
+
+#[test]
+fn redis_modules_use_only_lower_layers() {
+    assert_layers("backend/redis/", REDIS, REDIS_UPWARD);
+}
+
+/// Asserts that exactly the `allowed` files of a folder use a module that is not in a lower layer.
+fn assert_layers(folder: &str, layers: &[&[&str]], allowed: &[(&str, &str)]) {
+    let absolute = format!("crate::{}", folder.replace('/', "::"));
+
+    let mut upward = BTreeSet::new();
+    for (file, code) in sources() {
+        let Some(file) = file.strip_prefix(folder) else { continue };
+
+        // The search below would miss a relative path.
+        let relative = "super::".repeat(file.split('/').count());
+        assert!(!code.contains(&relative), "{file}: write {absolute} instead of {relative}");
+
+        let own = file.split(['/', '.']).next().unwrap();
+        let own_layer = layer_of(own, layers, file);
+        for used in named_after(&absolute, &code) {
+            if used != own && layer_of(&used, layers, file) >= own_layer {
+                upward.insert(format!("{file} uses {used}"));
+            }
+        }
+    }
+
+    let allowed: BTreeSet<_> = allowed.iter().map(|(file, used)| format!("{file} uses {used}")).collect();
+    assert_eq!(upward, allowed);
+}
+
+fn layer_of(module: &str, layers: &[&[&str]], file: &str) -> usize {
+    let found = layers.iter().position(|layer| layer.contains(&module));
+    found.unwrap_or_else(|| panic!("{file}: {module:?} is in no layer"))
+}
+
+#[test]
+fn restricted_names_stay_in_their_modules() {
+    let mut wrong = Vec::new();
+    for (file, code) in sources() {
+        for (_, words) in NEVER.iter().filter(|(below, _)| below.iter().any(|path| file.starts_with(path))) {
+            let found = words.iter().filter(|word| code.contains(**word));
+            wrong.extend(found.map(|word| format!("{file}: {word:?} must not be here")));
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+/// The names that follow this prefix.
+fn named_after(prefix: &str, code: &str) -> BTreeSet<String> {
+    let name = |rest: &str| rest.chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect();
+    code.split(prefix).skip(1).map(name).collect()
+}
+
+/// The files of the library, without their tests and comments.
+pub(crate) fn sources() -> Vec<(String, String)> {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../redlock/src");
+    let mut sources = Vec::new();
+    let mut folders = vec![root.clone()];
+    while let Some(folder) = folders.pop() {
+        for path in fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()) {
+            let is_for_tests = ["tests", "properties"].contains(&path.file_stem().unwrap().to_str().unwrap());
+            match path.is_dir() {
+                _ if is_for_tests => {}
+                true => folders.push(path),
+                false => sources.push((name_of(&path, &root), code_of(&path))),
+            }
+        }
+    }
+    assert!(sources.len() > 100, "the library is not where it was");
+    sources
+}
+
+fn name_of(path: &Path, root: &Path) -> String {
+    path.strip_prefix(root).unwrap().to_str().unwrap().to_owned()
+}
+
+fn code_of(path: &Path) -> String {
+    let text = fs::read_to_string(path).unwrap();
+    let code = text.split("#[cfg(test)]\nmod tests {").next().unwrap();
+    code.lines().filter(|line| !line.trim_start().starts_with("//")).collect::<Vec<_>>().join("\n")
+}
