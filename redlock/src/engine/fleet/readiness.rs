@@ -4,8 +4,8 @@
 //! Errors, events, `redlock status`, `doctor` and `run -v` all use this judgement. It is pure code; callers
 //! provide what is known of the nodes.
 
+mod display;
 mod prediction;
-mod words;
 
 #[cfg(test)]
 mod tests;
