@@ -1,6 +1,6 @@
 //! Carries out the flow control of [`Flow`]. All stores use it.
 //!
-//! A request with room is sent in the caller's thread. The others are sent by one background task, which keeps their
+//! A request with capacity is sent in the caller's thread. The others are sent by one background task, which keeps their
 //! order. That task runs only while a request or a caller waits. Probes, markers, watches and lists of names do not pass it.
 //!
 //! This layer uses no other part of the engine. It can delay or skip a request, but never reads a vote.
@@ -89,14 +89,14 @@ impl Dispatcher {
         lock(&self.state)
     }
 
-    /// Takes the room for a request that is sent now. Pass the result to [`finish`](Self::finish). Without room,
+    /// Takes the capacity for a request that is sent now. Pass the result to [`finish`](Self::finish). Without capacity,
     /// [`enqueue`](Self::enqueue) the request.
     pub(crate) fn try_send(&self, node: usize, envelope: &Envelope, now: Instant) -> Option<Sent> {
         let mut state = self.state();
         if state.sending.contains(node) { None } else { state.flow.try_send(node, envelope, now) }
     }
 
-    /// Runs `job` once: when the node has room, or with an error without effect.
+    /// Runs `job` once: when the node has capacity, or with an error without effect.
     pub(crate) fn enqueue(
         self: &Arc<Self>,
         node: usize,
@@ -111,7 +111,7 @@ impl Dispatcher {
         self.run_jobs(node, cancelled, now);
     }
 
-    /// Frees the room of a request that has its reply, or this error.
+    /// Frees the capacity of a request that has its reply, or this error.
     pub(crate) fn finish(&self, node: usize, sent: Sent, error: Option<&NodeError>) {
         let end = match error.map(|error| error.kind) {
             // The fault of one key says nothing about the node.
@@ -154,6 +154,7 @@ impl Dispatcher {
     }
 
     /// As [`Flow::room_for_renewals`].
+    // RENAME: capacity_for_renewals
     pub(crate) fn room_for_renewals(&self, now: Instant) -> usize {
         self.state().flow.room_for_renewals(now)
     }
@@ -215,7 +216,7 @@ impl Dispatcher {
         }
     }
 
-    /// Sends the requests and wakes the callers that have room. Returns the time of the next turn, if any.
+    /// Sends the requests and wakes the callers that have capacity. Returns the time of the next turn, if any.
     fn advance(&self) -> Option<Instant> {
         let now = self.env.now();
         for node in 0..self.addresses.len() {

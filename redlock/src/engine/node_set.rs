@@ -22,9 +22,9 @@ use crate::protocol::safety::membership::change::{Plan, Quarantines, Refusal, Ro
 use crate::protocol::safety::membership::plan::Proposal;
 use crate::telemetry::events;
 
-/// The pause before nodes are asked again.
+/// The pause before nodes are probed again.
 const PAUSE: Duration = Duration::from_millis(50);
-/// How often a look is repeated while markers keep changing.
+/// How often an inspection is repeated while markers keep changing.
 const MAX_REPEATS: usize = 20;
 
 /// A change, with the nodes of both sets.
@@ -81,32 +81,32 @@ impl Change {
 /// One call of an operator.
 pub(crate) struct Call<'a> {
     change: &'a Change,
-    /// The failures since the latest look began. They explain a refusal.
+    /// The failures since the latest inspection began. They explain a refusal.
     pub(crate) failed: Vec<NodeError>,
 }
 
 impl<'a> Call<'a> {
     pub(crate) async fn progress(&mut self) -> Result<Progress, Refusal> {
-        let view = self.look().await?;
+        let view = self.inspect().await?;
         self.progress_of(&view)
     }
 
     /// Opens the nodes to clients of the new set.
     pub(crate) async fn open(&mut self) -> Result<(), Refusal> {
         let plan = &self.change.plan;
-        let mut view = self.look().await?;
+        let mut view = self.inspect().await?;
         if matches!(self.progress_of(&view)?, Progress::Closing | Progress::Done) {
             return Ok(());
         }
         view.validate_joining()?;
         if admission::needs_joining(&view) {
             self.open_joining(&view).await?;
-            view = self.look().await?;
+            view = self.inspect().await?;
             self.progress_of(&view)?;
         }
         self.store_plan(&view).await?;
         self.write_stage(&view, plan.open(), 0).await?;
-        let view = self.look().await?;
+        let view = self.inspect().await?;
         match self.progress_of(&view)? {
             Progress::NotBegun | Progress::Opening => {
                 Err(Refusal::TooFew { needed: plan.new.quorum.size(), found: view.opened() })
@@ -120,7 +120,7 @@ impl<'a> Call<'a> {
         let env = &*self.change.driver.env;
         let mut quarantines = Quarantines::default();
         loop {
-            let view = self.look().await?;
+            let view = self.inspect().await?;
             quarantines.observe(&view, env.now());
             match self.progress_of(&view)? {
                 Progress::NotBegun | Progress::Opening => return Err(Refusal::NotOpen),
@@ -130,11 +130,11 @@ impl<'a> Call<'a> {
                 Progress::Open | Progress::Closing => view.validate_presence()?,
             }
             self.write_stage(&view, Stage::Closed, 0).await?;
-            let view = self.look().await?;
+            let view = self.inspect().await?;
             quarantines.observe(&view, env.now());
             let closure = view.closure(env.now())?;
             env.sleep_until(closure.ends).await;
-            let view = self.look().await?;
+            let view = self.inspect().await?;
             if let Some(floor) = view.floor_after(&closure)? {
                 self.write_stage(&view, Stage::Settled, floor).await?;
                 return self.admit_quorum(quarantines).await;
@@ -142,26 +142,26 @@ impl<'a> Call<'a> {
         }
     }
 
-    /// Looks at the nodes until two looks agree, because the known marker of a node may be outdated. Nodes
+    /// Inspects the nodes until two inspections agree, because the known marker of a node may be outdated. Nodes
     /// that keep changing count as unknown.
-    async fn look(&mut self) -> Result<View<'a>, Refusal> {
+    async fn inspect(&mut self) -> Result<View<'a>, Refusal> {
         let Change { driver, plan, .. } = self.change;
         for _ in 0..MAX_REPEATS {
-            if let (nodes, true) = self.look_once().await {
+            if let (nodes, true) = self.inspect_once().await {
                 return View::new(plan, nodes);
             }
             driver.env.sleep_until(driver.env.now().saturating_add(PAUSE)).await;
         }
-        View::new(plan, self.look_once().await.0)
+        View::new(plan, self.inspect_once().await.0)
     }
 
     /// Returns the nodes, and whether no marker has changed meanwhile.
-    async fn look_once(&mut self) -> (Vec<SeenNode<'a>>, bool) {
+    async fn inspect_once(&mut self) -> (Vec<SeenNode<'a>>, bool) {
         let Change { driver, plan, gone, .. } = self.change;
         let before: Vec<MemoryStatus> = driver.nodes().iter().map(|node| node.standing()).collect();
         let (mut nodes, mut is_fresh) = (Vec::new(), true);
         self.failed.clear();
-        for (index, reply) in driver.survey(0..before.len(), driver.admin_timeout()).await {
+        for (index, reply) in driver.probe_each(0..before.len(), driver.admin_timeout()).await {
             let mut node = SeenNode {
                 index,
                 address: driver.nodes()[index].address(),

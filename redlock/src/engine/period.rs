@@ -21,7 +21,7 @@ use crate::protocol::safety::period::validate_lock;
 
 pub(crate) use copy::copy_all;
 pub use query::{Period, PeriodError};
-pub(crate) use query::{list, look, look_at_each};
+pub(crate) use query::{inspect, list, look_at_each};
 pub(crate) use register::{NoQuorum, Register};
 
 /// A held lock in one group of nodes, with access to its record.
@@ -49,13 +49,13 @@ impl From<NoQuorum> for PeriodFailure {
 }
 
 /// Fails unless the lock is still held.
-pub(crate) fn ensure_held(hold: &Hold, on: &Protections) -> Result<(), PeriodFailure> {
+pub(crate) fn ensure_held(hold: &Hold, protections: &Protections) -> Result<(), PeriodFailure> {
     let lost = match hold.state() {
         LockState::Held | LockState::Suspect { .. } => None,
         LockState::Lost(reason) => Some(reason),
         LockState::Released => return Err(PeriodFailure::ShutDown),
     };
-    validate_lock(lost, on).map_err(|reason| PeriodFailure::Lost(hold.lease.name.clone(), reason))
+    validate_lock(lost, protections).map_err(|reason| PeriodFailure::Lost(hold.lease.name.clone(), reason))
 }
 
 /// Starts all periods or none. `deliver` is the last step, and must [ensure](ensure_held) that all locks are held.

@@ -3,6 +3,7 @@
 //! This layer may use `period`, `hold`, `fleet` and `dispatch`. `fleet` validates the replies, and
 //! `protocol::safety::query` decides whether they rule out a holder.
 
+// RENAME: inspect
 pub(crate) mod look;
 mod sharing;
 mod slots;
@@ -23,14 +24,14 @@ use sharing::Shared;
 pub(crate) use slots::SlotView;
 
 /// The callers of a small query that need not wait for a shared run.
-const DIRECT: usize = 16;
+const MAX_DIRECT_RUNS: usize = 16;
 
 #[derive(Debug)]
 pub(crate) struct Queries {
     driver: Arc<Driver>,
     timeout: Duration,
-    looks: Arc<Shared<(LockName, Duration), LockView>>,
-    surveys: Arc<Shared<(LineKey, Duration), Survey>>,
+    inspections: Arc<Shared<(LockName, Duration), LockView>>,
+    slot_inspections: Arc<Shared<(LineKey, Duration), Survey>>,
     lists: Arc<Shared<(), Result<Vec<LockView>, ListError>>>,
     periods: Arc<Shared<(), Result<Vec<Period>, PeriodError>>>,
     markers: Arc<Shared<(), Result<(), Vec<NodeError>>>>,
@@ -38,6 +39,7 @@ pub(crate) struct Queries {
 }
 
 /// A view of each slot of a lock.
+// RENAME: SlotViews
 pub(crate) type Survey = Arc<[SlotView]>;
 
 impl Queries {
@@ -45,20 +47,21 @@ impl Queries {
         Self {
             driver: Arc::clone(driver),
             timeout,
-            looks: Shared::with_pause(driver, DIRECT, |&(_, timeout), view, took| {
+            inspections: Shared::with_pause(driver, MAX_DIRECT_RUNS, |&(_, timeout), view, took| {
                 slots::pause_after(view, took, timeout)
             }),
-            surveys: Shared::with_pause(driver, 0, |&(_, timeout), survey: &Survey, took| {
-                survey.first().map_or(Duration::ZERO, |slot| slots::pause_after(&slot.view, took, timeout))
+            slot_inspections: Shared::with_pause(driver, 0, |&(_, timeout), views: &Survey, took| {
+                views.first().map_or(Duration::ZERO, |slot| slots::pause_after(&slot.view, took, timeout))
             }),
             lists: Shared::new(driver, 1),
             periods: Shared::new(driver, 1),
-            markers: Shared::new(driver, DIRECT),
+            markers: Shared::new(driver, MAX_DIRECT_RUNS),
             // If a caller polled the replies late, the nodes' clocks would seem wrong.
             preflights: Shared::new(driver, 0),
         }
     }
 
+    // RENAME: inspect
     pub(crate) fn look(&self, name: LockName) -> BoxFuture<'_, LockView> {
         Box::pin(async move {
             let (key, timeout) = (name.clone(), self.timeout);
@@ -66,11 +69,12 @@ impl Queries {
                 let name = name.clone();
                 async move { look::look(&driver, name, timeout).await }
             };
-            self.looks.run((key, timeout), look).await
+            self.inspections.run((key, timeout), look).await
         })
     }
 
     /// Inspects `names`, which are the slots of `key`.
+    // RENAME: inspect_slots
     pub(crate) fn survey(
         &self,
         key: LineKey,
@@ -78,8 +82,8 @@ impl Queries {
         timeout: Duration,
     ) -> BoxFuture<'_, Survey> {
         Box::pin(async move {
-            self.surveys
-                .run((key, timeout), move |driver| slots::survey(driver, names.clone(), timeout))
+            self.slot_inspections
+                .run((key, timeout), move |driver| slots::inspect_all(driver, names.clone(), timeout))
                 .await
         })
     }
@@ -97,7 +101,7 @@ impl Queries {
             let confirmed =
                 self.markers.run((), move |driver| async move { driver.confirm_markers(timeout).await });
             confirmed.await.map_err(|nodes| PeriodError::Unavailable { nodes })?;
-            period::look(&self.driver, name, timeout).await
+            period::inspect(&self.driver, name, timeout).await
         })
     }
 

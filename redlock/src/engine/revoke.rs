@@ -8,16 +8,16 @@ use crate::engine::core::Core;
 use crate::engine::fleet::round_log::{NOT_ASKED, RoundSummary, describe_reply};
 use crate::engine::fleet::{Driver, IndexedReply};
 use crate::engine::hold::holder::HolderInfo;
-use crate::engine::query::look::{Holding, LockView, look_at_all, look_with_retries};
+use crate::engine::query::look::{Holding, LockView, inspect_with_retries, look_at_all};
 use crate::engine::settings::DEFAULT_FENCING_RETENTION;
 use crate::id::{Instant, LockName, Ttl};
 use crate::node::{Description, Effect, LockMode, NodeError, Reply, RevokeRequest};
 use crate::protocol::safety::query::Snapshot;
 use crate::protocol::safety::revoke::{self, Revocation, RevocationState, Targets};
 
-/// The number of looks without progress that end a revocation.
+/// The number of inspections without progress that end a revocation.
 const MAX_STALLS: usize = 8;
-/// The range of the pause between two looks.
+/// The range of the pause between two inspections.
 const MIN_PAUSE: Duration = Duration::from_millis(50);
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// A wait is refused if it is longer than this, and longer than three TTLs.
@@ -42,8 +42,8 @@ pub(crate) async fn revoke(core: &Core, name: LockName) -> Result<Option<Holding
     let targets = |view: &LockView| {
         revoke::targets(&view.snapshot(), view.holder().is_some_and(|holder| holder.readers == 0))
     };
-    let mut view = look_with_retries(driver, name, timeout).await;
-    // A look ends when one holder is certain. Ruling out further readers may need the other replies.
+    let mut view = inspect_with_retries(driver, name, timeout).await;
+    // An inspection ends when one holder is certain. Ruling out further readers may need the other replies.
     if targets(&view) == Targets::TooFewNodes && view.nodes.iter().any(|node| !node.is_awaited) {
         view = look_at_all(driver, view.name, timeout).await;
     }
@@ -88,7 +88,7 @@ struct Target {
 }
 
 impl Revoker<'_> {
-    /// Writes tombstones and looks at the nodes in turn, until every owner has ended.
+    /// Writes tombstones and inspects the nodes in turn, until every owner has ended.
     async fn run(&self, mut open: Vec<Target>, mut view: LockView) -> Result<(), Failure> {
         let env = &self.core.driver.env;
         let mut has_written = false;
@@ -120,7 +120,7 @@ impl Revoker<'_> {
         }
     }
 
-    /// Acts on a look that does not show the end of this owner. Returns the pause before the next one.
+    /// Acts on an inspection that does not show the end of this owner. Returns the pause before the next one.
     async fn step(&self, target: &mut Target, view: &LockView, seen: &Snapshot) -> Result<Duration, Failure> {
         let env = &self.core.driver.env;
         let max_wait = LONG_WAIT.max(self.core.settings.ttl.get().saturating_mul(3));

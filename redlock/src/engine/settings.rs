@@ -58,6 +58,7 @@ pub(crate) struct Settings {
     /// How long the last drop waits for releases.
     pub(crate) linger: Duration,
     /// Whether the nodes are only examined, and nothing is created on them.
+    // RENAME: is_read_only
     pub(crate) only_looks: bool,
 }
 
@@ -110,10 +111,10 @@ impl Settings {
     /// How long a node may take to reply to a request about a lock with this TTL. The default is a twentieth of
     /// the TTL, within bounds, for each step that the nodes need.
     pub(crate) fn node_timeout(&self, ttl: Ttl) -> Duration {
-        const SHORTEST: Duration = Duration::from_millis(50);
-        const LONGEST: Duration = Duration::from_millis(500);
+        const MIN_STEP_TIMEOUT: Duration = Duration::from_millis(50);
+        const MAX_STEP_TIMEOUT: Duration = Duration::from_millis(500);
         let by_default = || {
-            let one_step = (ttl.get() / 20).clamp(SHORTEST, LONGEST);
+            let one_step = (ttl.get() / 20).clamp(MIN_STEP_TIMEOUT, MAX_STEP_TIMEOUT);
             // An acquisition can fail and succeed within one TTL.
             one_step.saturating_mul(self.steps).min((ttl.get() / 4).max(one_step))
         };

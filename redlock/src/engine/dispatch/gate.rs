@@ -1,4 +1,4 @@
-//! Holds acquisitions and queries back until a quorum of nodes has room. Their timeouts and validities begin after that.
+//! Holds acquisitions and queries back until a quorum of nodes has capacity. Their timeouts and validities begin after that.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -12,7 +12,7 @@ use super::{Dispatcher, State};
 use crate::id::Instant;
 use crate::protocol::{Budget, CROWD};
 
-/// Room is kept this long for a woken caller. Its future may never be polled again.
+/// Capacity is kept this long for a woken caller. Its future may never be polled again.
 const RESERVATION_TIME: Duration = Duration::from_millis(20);
 
 /// Calls that have begun go first. The other kinds take turns, so that none starves another.
@@ -86,9 +86,9 @@ impl Dispatcher {
         state.gate.waiting.is_empty() && state.flow.room_for_calls(now) > state.gate.woken.len()
     }
 
-    /// Waits for room. Returns `None` if too little of the budget is left by then, and many others wait.
+    /// Waits for capacity. Returns `None` if too little of the budget is left by then, and many others wait.
     ///
-    /// Cancel safe: a dropped future passes its room on.
+    /// Cancel safe: a dropped future passes its capacity on.
     pub(crate) fn enter(
         self: &Arc<Self>,
         rank: Rank,
@@ -113,7 +113,7 @@ impl Dispatcher {
                 if state.must_shed(budget, now) {
                     return None;
                 }
-                // After a long delay, later callers may have taken the room. This one is the first again then.
+                // After a long delay, later callers may have taken the capacity. This one is the first again then.
                 if state.gate.woken.contains_key(&reservation.key.1) || state.flow.room_for_calls(now) > 0 {
                     return Some(reservation);
                 }
@@ -121,7 +121,7 @@ impl Dispatcher {
         })
     }
 
-    /// Runs a query when there is room, or in an outage. Its first poll must dispatch its requests.
+    /// Runs a query when there is capacity, or in an outage. Its first poll must dispatch its requests.
     pub(crate) async fn when_open<T>(self: &Arc<Self>, rank: Rank, query: impl Future<Output = T>) -> T {
         let mut reservation = None;
         if !self.is_open()
@@ -149,8 +149,8 @@ impl Dispatcher {
         if !state.gate.waiting.is_empty() {
             state.gate.crowded_at = Some(now);
         }
-        let room = state.flow.room_for_calls(now);
-        while state.gate.woken.len() < room
+        let capacity = state.flow.room_for_calls(now);
+        while state.gate.woken.len() < capacity
             && let Some(((rank, id), (budget, sender))) = state.gate.take_next()
         {
             if state.must_shed(budget, now) {

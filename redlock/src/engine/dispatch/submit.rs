@@ -59,7 +59,7 @@ fn no_reply(address: &Arc<str>, timeout: Duration) -> NodeError {
 }
 
 impl Dispatcher {
-    /// Dispatches any other request. It runs in the background, so that it keeps its room when the caller has gone.
+    /// Dispatches any other request. It runs in the background, so that it keeps its capacity when the caller has gone.
     pub(crate) fn request<T: Send + 'static>(
         self: &Arc<Self>,
         node: usize,
@@ -95,7 +95,7 @@ impl Dispatcher {
     }
 
     /// As [`request`](Self::request), for a caller that waits.
-    pub(crate) fn ask<T: Send + 'static>(
+    pub(crate) fn request_reply<T: Send + 'static>(
         self: &Arc<Self>,
         node: usize,
         name: &LockName,

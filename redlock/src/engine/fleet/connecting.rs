@@ -172,7 +172,7 @@ impl Driver {
         let mut pause = MIN_PAUSE;
         while self.env.now() < deadline(limit) && !self.checks.is_unfit(node) {
             let timeout = deadline(limit).saturating_since(self.env.now());
-            let Some((_, probed)) = self.survey([node], timeout).await.pop() else { break };
+            let Some((_, probed)) = self.probe_each([node], timeout).await.pop() else { break };
             match probed {
                 Ok(_) if !self.is_vetted(node) => self.checks.request(node),
                 Ok(identity) if self.is_current(node, &identity) => return Awaited::Usable(node),

@@ -98,6 +98,7 @@ impl Driver {
     }
 
     /// Whether this process was forked off the one that has built it: threads and connections are the parent's.
+    // RENAME: is_forked
     pub(crate) fn was_left_by_fork(&self) -> bool {
         self.process.was_left()
     }
@@ -149,11 +150,11 @@ impl Driver {
         }
     }
 
-    /// Blocks the thread until no lease is being released, for `longest` at most.
-    pub(crate) fn linger(self: &Arc<Self>, longest: Duration) {
-        if !longest.is_zero() && self.unsettled() > 0 {
+    /// Blocks the thread until no lease is being released, for `timeout` at most.
+    pub(crate) fn linger(self: &Arc<Self>, timeout: Duration) {
+        if !timeout.is_zero() && self.unsettled() > 0 {
             let driver = Arc::clone(self);
-            wait_for(&*self.env, longest, async move { driver.all_settled().await });
+            wait_for(&*self.env, timeout, async move { driver.all_settled().await });
         }
     }
 

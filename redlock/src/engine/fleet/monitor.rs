@@ -1,7 +1,7 @@
 //! Monitors the nodes of one `Locks`: which nodes have lost their data, and which clocks are wrong.
 //!
 //! Pure code in `protocol::safety::{membership, restart, clocks}` decides what to do. This module does it, in one
-//! background task. The task looks at the nodes regularly, and at once when a vote shows a problem.
+//! background task. The task inspects the nodes regularly, and at once when a vote shows a problem.
 
 mod clocks;
 mod init;
@@ -25,7 +25,7 @@ use crate::protocol::safety::restart::{ObservedNode, Risk, Step};
 use crate::telemetry::events;
 
 /// Every node is asked for its identity this often, because votes do not show every problem.
-const ASK_EVERY: Duration = Duration::from_secs(5);
+const PROBE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Inspects the nodes of a driver, repairs their markers, and records their health.
 pub(crate) struct NodeMonitor<'a> {
@@ -67,7 +67,7 @@ impl<'a> NodeMonitor<'a> {
             tokio::select! {
                 biased;
                 () = self.health.wake.notified() => {
-                    // Wait a moment, to handle the problems of many rounds in one look.
+                    // Wait a moment, to handle the problems of many rounds in one inspection.
                     let moment = Duration::from_millis(1);
                     self.driver.env.sleep_until(self.driver.env.now().saturating_add(moment)).await;
                 }
@@ -79,7 +79,7 @@ impl<'a> NodeMonitor<'a> {
         }
     }
 
-    /// Lets the probes of the start serve the first look. `statuses` are those at the replies. The look repeats the
+    /// Lets the probes of the start serve the first inspection. `statuses` are those at the replies. The inspection repeats the
     /// probes unless all markers are unchanged since, and they and the rosters are in order.
     pub(crate) fn adopt_probes(
         &self,
@@ -106,7 +106,7 @@ impl<'a> NodeMonitor<'a> {
                 && !roster.as_ref().is_some_and(|roster| state.verdicts.roster(node).lacks(roster))
         };
         if replied.iter().all(is_in_order) {
-            replied.iter().for_each(|&node| state.nodes[node].asked = Some(sent));
+            replied.iter().for_each(|&node| state.nodes[node].probed_at = Some(sent));
         }
     }
 
@@ -114,8 +114,9 @@ impl<'a> NodeMonitor<'a> {
         self.driver.check_timeout(Duration::from_millis(500)).min(self.health.guard.quarantine)
     }
 
-    /// Looks at all nodes once, and does what is necessary. Returns whether there is a problem that needs
-    /// another look soon.
+    /// Inspects all nodes once, and does what is necessary. Returns whether there is a problem that needs
+    /// another inspection soon.
+    // RENAME: inspect
     pub(crate) fn look(&self) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             self.health.usage.observe_markers(self.driver.nodes());
@@ -124,13 +125,13 @@ impl<'a> NodeMonitor<'a> {
             let timeout = self.timeout();
             let now = self.driver.env.now();
             let fresh = now.saturating_sub(self.health.guard.quarantine / 10);
-            // Decide which quarantines are over before the nodes are asked: see `NodeTiming::was_due`.
+            // Decide which quarantines are over before the nodes are probed: see `NodeTiming::was_due`.
             let needs_floor =
                 |node: usize| self.health.guard.needs_floor(before[node], self.time_of(node, now));
             let quarantine_over: Vec<bool> = nodes.clone().map(needs_floor).collect();
             let is_at_risk = self.health.state().short_quarantines.end.is_some();
             let is_divided = self.health.state().verdicts.is_divided();
-            let must_ask_all = is_at_risk
+            let must_probe_all = is_at_risk
                 || is_divided
                 || self.health.state().clocks.any_moved()
                 || quarantine_over.contains(&true);
@@ -142,10 +143,10 @@ impl<'a> NodeMonitor<'a> {
                 let due = known.into_iter().filter(|&node| {
                     let is_fresh =
                         self.driver.nodes()[node].clock().is_some_and(|reading| reading.taken >= fresh);
-                    let asked = &mut state.nodes[node].asked;
-                    let is_due = must_ask_all
+                    let asked = &mut state.nodes[node].probed_at;
+                    let is_due = must_probe_all
                         || (self.health.watched[node] && !is_fresh)
-                        || asked.is_none_or(|asked| now.saturating_since(asked) >= ASK_EVERY);
+                        || asked.is_none_or(|asked| now.saturating_since(asked) >= PROBE_INTERVAL);
                     if is_due {
                         *asked = Some(now);
                     }
@@ -154,7 +155,7 @@ impl<'a> NodeMonitor<'a> {
                 due.collect()
             };
             let mut counter_bounds = vec![None; before.len()];
-            for (node, reply) in self.driver.survey(due, timeout).await {
+            for (node, reply) in self.driver.probe_each(due, timeout).await {
                 counter_bounds[node] =
                     reply.inspect_err(events::node_said_nothing).ok().and_then(|identity| identity.ceiling);
             }
@@ -166,11 +167,11 @@ impl<'a> NodeMonitor<'a> {
                 )
             };
             let seen: Vec<ObservedNode> = nodes.clone().map(observe).collect();
-            let has_max_ttl_problem = self.look_at_max_ttls(&seen);
-            let has_clock_problem = self.look_at_clocks(&seen, timeout).await;
+            let has_max_ttl_problem = self.inspect_max_ttls(&seen);
+            let has_clock_problem = self.inspect_clocks(&seen, timeout).await;
             // A verdict on an outdated marker would replace that on the current one.
             let seen: Vec<ObservedNode> = nodes.clone().map(observe).collect();
-            let has_marker_problem = self.look_at_markers(&seen, &quarantine_over, timeout).await;
+            let has_marker_problem = self.inspect_markers(&seen, &quarantine_over, timeout).await;
             nodes.for_each(|node| self.driver.request_probe(node));
             has_max_ttl_problem || has_marker_problem || has_clock_problem
         })
@@ -178,7 +179,7 @@ impl<'a> NodeMonitor<'a> {
 
     /// Gives up all locks if clients with a smaller `maxExpiration` may soon get them. Returns whether there is
     /// such a risk.
-    fn look_at_max_ttls(&self, seen: &[ObservedNode]) -> bool {
+    fn inspect_max_ttls(&self, seen: &[ObservedNode]) -> bool {
         let now = self.driver.env.now();
         let times: Vec<_> = (0..seen.len()).map(|node| self.time_of(node, now)).collect();
         let risk = self.health.state().short_quarantines.observe(&self.health.guard, seen, &times, now);

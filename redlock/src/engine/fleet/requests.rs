@@ -36,14 +36,14 @@ impl Driver {
     }
 
     /// Probes these nodes.
-    pub(crate) async fn survey(
+    pub(crate) async fn probe_each(
         &self,
         nodes: impl IntoIterator<Item = usize>,
         timeout: Duration,
     ) -> Vec<IndexedReply<Identity>> {
         let probes: Vec<_> = nodes.into_iter().map(|node| (node, self.probe(node).boxed())).collect();
         let sent = self.env.now();
-        let replies = self.ask_each(probes.into_iter(), timeout).await;
+        let replies = self.request_each(probes.into_iter(), timeout).await;
         // A thread of the parent may have held the dispatcher's mutex at the fork.
         for (node, _) in replies.iter().filter(|(_, reply)| reply.is_err() && !self.was_left_by_fork()) {
             self.dispatcher.note_failed_probe(*node, sent);
@@ -59,7 +59,7 @@ impl Driver {
         is_enough: impl Fn(&[IndexedReply<Inspection>]) -> bool,
     ) -> Vec<IndexedReply<Inspection>> {
         let looks = self.nodes.iter().map(|node| Arc::clone(node).inspect(name.clone())).enumerate();
-        let replies = self.ask_about(name, RequestKind::Query, looks, timeout, is_enough).await;
+        let replies = self.dispatch_until(name, RequestKind::Query, looks, timeout, is_enough).await;
         if self.quorum.blocked_by(replies.iter().filter(|(_, reply)| reply.is_err()).count()) {
             self.hasten_connections();
         }
@@ -79,7 +79,7 @@ impl Driver {
     ) -> BoxFuture<'_, Result<BTreeSet<LockName>, NodeError>> {
         Box::pin(async move {
             if self.was_left_by_fork() {
-                return Err(self.left_with_parent(node));
+                return Err(self.fork_error(node));
             }
             let address = &self.addresses[node];
             let timeout = self.node_timeout.max(MIN_PAGE_TIMEOUT);
@@ -104,7 +104,7 @@ impl Driver {
     ) -> Vec<IndexedReply<Reply>> {
         let calls =
             nodes.into_iter().map(|node| (node, Arc::clone(&self.nodes[node]).revoke(request.clone())));
-        self.ask_each(calls, timeout).await
+        self.request_each(calls, timeout).await
     }
 
     /// Changes markers, each with its own request. Returns the errors.
@@ -116,33 +116,33 @@ impl Driver {
         let marks = requests
             .into_iter()
             .map(|(index, request)| (index, Arc::clone(&self.nodes[index]).mark(request)));
-        self.ask_each(marks, timeout).await.into_iter().filter_map(|(_, reply)| reply.err()).collect()
+        self.request_each(marks, timeout).await.into_iter().filter_map(|(_, reply)| reply.err()).collect()
     }
 
     /// Why a forked child cannot ask this node.
-    pub(crate) fn left_with_parent(&self, node: usize) -> NodeError {
+    pub(crate) fn fork_error(&self, node: usize) -> NodeError {
         let detail =
             "its connection belongs to the parent of this forked process: build Locks after the fork";
         NodeError::without_effect(&self.addresses[node], NodeErrorKind::Unreachable, detail)
     }
 
     /// Returns every reply, in order of arrival. Late ones are errors.
-    async fn ask_each<T: Send, F: Future<Output = Result<T, NodeError>> + Send + Unpin>(
+    async fn request_each<T: Send, F: Future<Output = Result<T, NodeError>> + Send + Unpin>(
         &self,
         calls: impl Iterator<Item = (usize, F)>,
         timeout: Duration,
     ) -> Vec<IndexedReply<T>> {
-        self.ask_until(calls, timeout, |_| false).await
+        self.request_until(calls, timeout, |_| false).await
     }
 
-    pub(crate) async fn ask_until<T: Send, F: Future<Output = Result<T, NodeError>> + Send + Unpin>(
+    pub(crate) async fn request_until<T: Send, F: Future<Output = Result<T, NodeError>> + Send + Unpin>(
         &self,
         calls: impl Iterator<Item = (usize, F)>,
         timeout: Duration,
         is_enough: impl Fn(&[IndexedReply<T>]) -> bool,
     ) -> Vec<IndexedReply<T>> {
         if self.was_left_by_fork() {
-            return calls.map(|(node, _)| (node, Err(self.left_with_parent(node)))).collect();
+            return calls.map(|(node, _)| (node, Err(self.fork_error(node)))).collect();
         }
         let ask = |(node, call): (usize, F)| {
             boxed(async move { (node, reply_within(&*self.env, &self.addresses[node], timeout, call).await) })
@@ -150,8 +150,8 @@ impl Driver {
         collect(calls.map(ask).collect(), is_enough).await
     }
 
-    /// As [`ask_until`](Self::ask_until), for requests about a name. They pass the flow control.
-    pub(crate) async fn ask_about<T: Send + 'static>(
+    /// As [`request_until`](Self::request_until), for requests about a name. They pass the flow control.
+    pub(crate) async fn dispatch_until<T: Send + 'static>(
         &self,
         name: &LockName,
         kind: RequestKind,
@@ -160,18 +160,18 @@ impl Driver {
         is_enough: impl Fn(&[IndexedReply<T>]) -> bool,
     ) -> Vec<IndexedReply<T>> {
         if self.was_left_by_fork() {
-            return calls.map(|(node, _)| (node, Err(self.left_with_parent(node)))).collect();
+            return calls.map(|(node, _)| (node, Err(self.fork_error(node)))).collect();
         }
         let requests = FuturesUnordered::new();
         for (node, call) in calls {
-            let reply = self.dispatcher.ask(node, name, kind, timeout, call);
+            let reply = self.dispatcher.request_reply(node, name, kind, timeout, call);
             requests.push(boxed(async move { (node, reply.await) }));
         }
         collect(requests, is_enough).await
     }
 
-    /// Runs a query when a quorum of nodes has room for it.
-    pub(crate) async fn with_room<T>(&self, rank: Rank, query: BoxFuture<'_, T>) -> T {
+    /// Runs a query when a quorum of nodes has capacity for it.
+    pub(crate) async fn with_capacity<T>(&self, rank: Rank, query: BoxFuture<'_, T>) -> T {
         if self.was_left_by_fork() { query.await } else { self.dispatcher.when_open(rank, query).await }
     }
 }

@@ -4,6 +4,7 @@ use super::{Driver, IndexedReply};
 use crate::id::{Instant, LockName};
 use crate::telemetry::rounds;
 
+// RENAME: NOT_SENT
 pub(crate) const NOT_ASKED: &str = "not asked";
 pub(crate) const NO_REPLY_YET: &str = "no reply yet";
 

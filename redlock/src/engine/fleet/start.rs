@@ -23,10 +23,10 @@ pub(crate) use held::{held_locks, warn_of_held_locks};
 /// reply at about the same time.
 const MIN_GRACE: Duration = Duration::from_millis(5);
 /// How long a start waits for nodes if it needs no quorum, or if they cannot complete one.
-const WITHOUT_QUORUM: Duration = Duration::from_secs(2);
+const SHORT_WAIT: Duration = Duration::from_secs(2);
 /// How long a start waits for nodes that could complete a quorum of admitted ones, or show a mixed list.
 /// Their own connect timeouts usually end the wait before.
-const FOR_QUORUM: Duration = Duration::from_secs(15);
+const QUORUM_WAIT: Duration = Duration::from_secs(15);
 
 /// The reply of each node.
 type Probes = Vec<Result<Identity, NodeError>>;
@@ -53,11 +53,11 @@ pub(crate) fn probe_quorum<'a>(
             Arc::clone(node).probe().map(move |reply| (index, reply)).boxed()
         };
         let mut asked: FuturesUnordered<_> = nodes.iter().enumerate().map(ask).collect();
-        let mut replies: Vec<_> = nodes.iter().map(|node| Err(not_yet(&**node))).collect();
+        let mut replies: Vec<_> = nodes.iter().map(|node| Err(no_reply_yet(&**node))).collect();
         let mut statuses = vec![MemoryStatus::Unknown; nodes.len()];
         let mut replied = Vec::new();
         let mut limit: BoxFuture<'static, ()> = match needs_no_quorum {
-            true => env.sleep_until(started.saturating_add(WITHOUT_QUORUM)),
+            true => env.sleep_until(started.saturating_add(SHORT_WAIT)),
             false => pending().boxed(),
         };
         loop {
@@ -76,7 +76,7 @@ pub(crate) fn probe_quorum<'a>(
                 } else if replied.len() == quorum.size() && !needs_no_quorum {
                     // The other nodes may complete a quorum, or know the settings that these have forgotten.
                     let may_complete = admitted_together(&replied) + asked.len() >= quorum.size();
-                    let wait = if may_complete { FOR_QUORUM } else { WITHOUT_QUORUM };
+                    let wait = if may_complete { QUORUM_WAIT } else { SHORT_WAIT };
                     limit = env.sleep_until(now.saturating_add(as_long_again.max(wait)));
                 }
             }
@@ -84,7 +84,7 @@ pub(crate) fn probe_quorum<'a>(
         }
         while awaits_suspect(nodes, &replies)
             && let Some(Some((index, reply))) =
-                before(env, Some(started.saturating_add(FOR_QUORUM)), asked.next()).await
+                before(env, Some(started.saturating_add(QUORUM_WAIT)), asked.next()).await
         {
             (replies[index], statuses[index]) = (reply, nodes[index].standing());
         }
@@ -97,7 +97,7 @@ fn awaits_suspect(nodes: &[Arc<dyn Node>], replies: &[Result<Identity, NodeError
     let list: Vec<_> = nodes.iter().map(|node| node.address()).collect();
     let rosters = || replies.iter().flatten().filter_map(|identity| Roster::parse(identity.roster.as_ref()?));
     nodes.iter().zip(replies).any(|(node, reply)| {
-        *reply == Err(not_yet(&**node))
+        *reply == Err(no_reply_yet(&**node))
             && rosters().any(|roster| membership::is_suspect(node.address(), &list, &roster))
     })
 }
@@ -135,7 +135,7 @@ pub(crate) fn only_costs_a_vote(error: &NodeError) -> bool {
     matches!(error.kind, NodeErrorKind::ReadOnly | NodeErrorKind::Denied | NodeErrorKind::Tls)
 }
 
-fn not_yet(node: &dyn Node) -> NodeError {
+fn no_reply_yet(node: &dyn Node) -> NodeError {
     let detail = "no reply yet";
     NodeError::without_effect(&node.address().into(), NodeErrorKind::Timeout, detail)
 }

@@ -19,7 +19,7 @@ pub(super) fn needs_joining(view: &View<'_>) -> bool {
 
 impl Call<'_> {
     pub(crate) async fn time_to_open(&mut self) -> Result<Duration, Refusal> {
-        let view = self.look().await?;
+        let view = self.inspect().await?;
         let is_past = matches!(self.progress_of(&view)?, Progress::Closing | Progress::Done);
         Ok(if !is_past && needs_joining(&view) { view.plan.new.quarantine } else { Duration::ZERO })
     }
@@ -51,7 +51,7 @@ impl Call<'_> {
         let (env, new) = (&*self.change.driver.env, &self.change.plan.new);
         let (mut limit, mut was_late) = (None, false);
         loop {
-            let view = self.look().await?;
+            let view = self.inspect().await?;
             if is_enough(&view)? {
                 return Ok(());
             }

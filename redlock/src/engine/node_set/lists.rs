@@ -11,7 +11,7 @@ use crate::telemetry::events;
 impl Call<'_> {
     /// Deletes any plan for the new number. Returns whether there was one.
     pub(crate) async fn abandon(&mut self) -> Result<bool, Refusal> {
-        let view = self.look().await?;
+        let view = self.inspect().await?;
         let proposal = Proposal::new(&view)?;
         let planned = proposal.to_abandon()?;
         for (found, node) in planned.iter().enumerate() {

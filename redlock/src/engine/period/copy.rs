@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 
-use super::query::{MAX_READS, names_on};
+use super::query::{MAX_CONCURRENT_READS, names_on};
 use super::register::Scope;
 use super::{PeriodError, Register};
 use crate::compact::join_all;
@@ -85,6 +85,6 @@ async fn copy_each(
             Err(PeriodError::Unavailable { nodes })
         }
     };
-    let copies = futures::stream::iter(names).map(copy).buffer_unordered(MAX_READS);
+    let copies = futures::stream::iter(names).map(copy).buffer_unordered(MAX_CONCURRENT_READS);
     copies.fold(Ok(0), async |sum, running| Ok(sum? + running?)).await
 }

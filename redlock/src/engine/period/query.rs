@@ -19,7 +19,7 @@ use crate::protocol::safety::admit::Purpose;
 use crate::protocol::safety::period::Reading;
 
 /// The number of records that are read side by side.
-pub(super) const MAX_READS: usize = 64;
+pub(super) const MAX_CONCURRENT_READS: usize = 64;
 
 /// A period of [`Lock::once_per`](crate::Lock::once_per) that has not ended: its job has started, and is not due.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -90,7 +90,7 @@ impl Period {
 }
 
 /// The running period of a name. Confirm the markers first.
-pub(crate) async fn look(
+pub(crate) async fn inspect(
     driver: &Arc<Driver>,
     name: LockName,
     timeout: Duration,
@@ -100,6 +100,7 @@ pub(crate) async fn look(
 }
 
 /// The running periods of these names. Waits only for a quorum and for the `responsive` nodes.
+// RENAME: inspect_each
 pub(crate) async fn look_at_each(
     driver: &Arc<Driver>,
     names: BTreeSet<LockName>,
@@ -110,7 +111,7 @@ pub(crate) async fn look_at_each(
         let register = Register::for_query(driver, name, timeout);
         register.read_awaiting(responsive).await.map(|(reading, _)| Period::of(&register.name, &reading))
     });
-    let periods: Vec<Option<Period>> = reads.buffered(MAX_READS).try_collect().await?;
+    let periods: Vec<Option<Period>> = reads.buffered(MAX_CONCURRENT_READS).try_collect().await?;
     Ok(periods.into_iter().flatten().collect())
 }
 

@@ -61,7 +61,7 @@ impl Register {
         }
     }
 
-    /// A register for a caller without a lock, which waits for room on the nodes.
+    /// A register for a caller without a lock, which waits for capacity on the nodes.
     pub(super) fn for_query(driver: &Arc<Driver>, name: LockName, node_timeout: Duration) -> Self {
         Self { kind: RequestKind::Query, ..Self::new(driver, name, node_timeout) }
     }
@@ -83,7 +83,7 @@ impl Register {
         &self,
         awaited: &[usize],
     ) -> Result<(Reading, Vec<(usize, NodeError)>), NoQuorum> {
-        let replies = self.ask_quorum(None, awaited).await;
+        let replies = self.run_until_quorum(None, awaited).await;
         let records = replies.iter().filter_map(|(node, reply)| Some((*node, reply.clone().ok()?)));
         let reading =
             Reading::new(records.collect(), self.driver.quorum, self.now(), self.driver.protections);
@@ -93,7 +93,7 @@ impl Register {
 
     /// Sends a record to all nodes. Waits for a quorum, and for the `responsive` ones.
     pub(super) async fn write(&self, record: &PeriodRecord, responsive: &[usize]) -> Result<(), NoQuorum> {
-        let replies = self.ask_quorum(Some(record), responsive).await;
+        let replies = self.run_until_quorum(Some(record), responsive).await;
         self.confirm(
             replies,
             |stored| stored == record,
@@ -103,7 +103,7 @@ impl Register {
 
     /// Sends the cancellation of a start to all nodes. Waits as [`write`](Self::write) does.
     pub(super) async fn cancel(&self, start: &PeriodRecord, responsive: &[usize]) -> Result<(), NoQuorum> {
-        let replies = self.ask_quorum(Some(&cancellation(start)), responsive).await;
+        let replies = self.run_until_quorum(Some(&cancellation(start)), responsive).await;
         self.confirm(
             replies,
             |stored| is_outranked(start, stored),
@@ -130,33 +130,33 @@ impl Register {
     /// Copies the latest record to the nodes that lack it. Returns the errors of those that have failed.
     pub(super) async fn repair(&self, reading: &Reading) -> Vec<NodeError> {
         let Some((record, nodes)) = reading.repair() else { return Vec::new() };
-        let replies = self.ask(&nodes, Some(record), &nodes).await;
+        let replies = self.run_round(&nodes, Some(record), &nodes).await;
         replies.into_iter().filter_map(|(_, reply)| reply.err()).collect()
     }
 
-    async fn ask_quorum(&self, record: Option<&PeriodRecord>, awaited: &[usize]) -> Replies {
+    async fn run_until_quorum(&self, record: Option<&PeriodRecord>, awaited: &[usize]) -> Replies {
         let (env, all) = (&self.driver.env, Vec::from_iter(0..self.driver.nodes().len()));
         for pause in RETRY_PAUSES {
-            let replies = self.ask(&all, record, awaited).await;
+            let replies = self.run_round(&all, record, awaited).await;
             if self.has_quorum(&replies) || self.driver.was_left_by_fork() {
                 return replies;
             }
             env.sleep_until(env.now().saturating_add(pause)).await;
         }
-        self.ask(&all, record, awaited).await
+        self.run_round(&all, record, awaited).await
     }
 
     /// Asks `nodes`, until a quorum and the `awaited` ones have replied. Replies that do not count become errors.
-    async fn ask(&self, nodes: &[usize], record: Option<&PeriodRecord>, awaited: &[usize]) -> Replies {
-        let replies = self.ask_now(nodes, record, awaited);
+    async fn run_round(&self, nodes: &[usize], record: Option<&PeriodRecord>, awaited: &[usize]) -> Replies {
+        let replies = self.run_round_now(nodes, record, awaited);
         if self.kind == RequestKind::Query {
-            self.driver.with_room(Rank::Query, replies).await
+            self.driver.with_capacity(Rank::Query, replies).await
         } else {
             replies.await
         }
     }
 
-    fn ask_now<'a>(
+    fn run_round_now<'a>(
         &'a self,
         nodes: &'a [usize],
         record: Option<&'a PeriodRecord>,
@@ -181,7 +181,7 @@ impl Register {
             let calls: Vec<_> = nodes.iter().map(call).collect();
             let mut replies = self
                 .driver
-                .ask_about(&self.name, self.kind, calls.into_iter(), self.timeout, is_enough)
+                .dispatch_until(&self.name, self.kind, calls.into_iter(), self.timeout, is_enough)
                 .await;
             validator.validate(&mut replies);
 
@@ -195,7 +195,7 @@ impl Register {
     fn log_round(
         &self,
         started: Instant,
-        asked: &[usize],
+        recipients: &[usize],
         written: Option<&PeriodRecord>,
         replies: &Replies,
     ) {
@@ -207,7 +207,7 @@ impl Register {
 
         let round = RoundSummary { lock: Some(&self.name), operation, verdict, started };
         self.driver.log_round(round, &|node| {
-            let absence = if asked.contains(&node) { NO_REPLY_YET } else { NOT_ASKED };
+            let absence = if recipients.contains(&node) { NO_REPLY_YET } else { NOT_ASKED };
             describe_reply(replies, node, |stored| self.describe_record(stored.as_ref(), written))
                 .unwrap_or_else(|| absence.to_owned())
         });

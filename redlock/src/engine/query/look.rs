@@ -48,7 +48,7 @@ pub struct LockView {
     pub quorum: Quorum,
     /// The reply of every node, in the order in which the nodes were given.
     pub nodes: Vec<NodeView>,
-    /// The wall clock of this machine at the time of the look, in milliseconds since 1970.
+    /// The wall clock of this machine at the time of the inspection, in milliseconds since 1970.
     pub at: u64,
     /// Whether all nodes keep a wait queue.
     has_queue: bool,
@@ -62,7 +62,7 @@ pub struct LockView {
 pub struct NodeView {
     /// The node's address, without credentials.
     pub address: Arc<str>,
-    /// The known state of the node's memory, which decides whether it may grant.
+    /// The known state of the node's data, which decides whether it may grant.
     pub standing: MemoryStatus,
     /// The holder of the lock on this node, or why it did not reply. [`Locks::look`](crate::Locks::look) does
     /// not wait for nodes whose reply cannot change the result. They are shown with an error of the kind
@@ -70,7 +70,7 @@ pub struct NodeView {
     pub answer: Result<Inspection, NodeError>,
     /// The reason why its reply does not count.
     pub(crate) rejected: Option<RejectedReply>,
-    /// Whether the look has waited for its reply.
+    /// Whether the inspection has waited for its reply.
     pub(crate) is_awaited: bool,
 }
 
@@ -217,7 +217,7 @@ impl NodeView {
             .filter(|_| self.rejected.as_ref().is_none_or(|rejected| rejected.rejection.keeps_keys()))
     }
 
-    /// The vote of a node that did not reply in time during a round, as this later look shows it.
+    /// The vote of a node that did not reply in time during a round, as this later inspection shows it.
     pub(crate) fn vote_after(&self, round: &NodeReport) -> NodeVote {
         match (&self.answer, &self.rejected) {
             _ if !round.is_silent() => round.vote.clone(),
@@ -258,7 +258,8 @@ fn of_another_set(node: &NodeView) -> NodeError {
     NodeError::without_effect(&node.address, NodeErrorKind::NotReady, detail)
 }
 
-/// Looks at a name on every node, and waits for all of them.
+/// Inspects a name on every node, and waits for all of them.
+// RENAME: inspect_all_nodes
 pub(crate) async fn look_at_all(driver: &Driver, name: LockName, timeout: Duration) -> LockView {
     let look = async {
         let validator = driver.query_validator(Purpose::Query);
@@ -269,16 +270,17 @@ pub(crate) async fn look_at_all(driver: &Driver, name: LockName, timeout: Durati
         log::log_view(driver, started, &view);
         view
     };
-    driver.with_room(Rank::Query, Box::pin(look)).await
+    driver.with_capacity(Rank::Query, Box::pin(look)).await
 }
 
-/// Looks at a name on every node, and returns as soon as the holder is certain.
+/// Inspects a name on every node, and returns as soon as the holder is certain.
+// RENAME: inspect
 pub(crate) async fn look(driver: &Driver, name: LockName, timeout: Duration) -> LockView {
-    look_as(Rank::Query, driver, name, timeout).await
+    inspect_with_rank(Rank::Query, driver, name, timeout).await
 }
 
-/// As [`look`]. A look that needed a node which has skipped it is repeated.
-pub(crate) fn look_as(
+/// As [`look`]. An inspection that needed a node which has skipped it is repeated.
+pub(crate) fn inspect_with_rank(
     mut rank: Rank,
     driver: &Driver,
     name: LockName,
@@ -286,7 +288,7 @@ pub(crate) fn look_as(
 ) -> BoxFuture<'_, LockView> {
     Box::pin(async move {
         for _ in 0..MAX_SKIPS {
-            let view = driver.with_room(rank, look_now(driver, name.clone(), timeout)).await;
+            let view = driver.with_capacity(rank, inspect_now(driver, name.clone(), timeout)).await;
             let skipped =
                 view.nodes.iter().filter(|node| node.answer.as_ref().is_err_and(is_skipped)).count();
             if skipped == 0 || view.is_settled(skipped) {
@@ -294,11 +296,11 @@ pub(crate) fn look_as(
             }
             rank = Rank::Begun;
         }
-        driver.with_room(rank, look_now(driver, name, timeout)).await
+        driver.with_capacity(rank, inspect_now(driver, name, timeout)).await
     })
 }
 
-fn look_now(driver: &Driver, name: LockName, timeout: Duration) -> BoxFuture<'_, LockView> {
+fn inspect_now(driver: &Driver, name: LockName, timeout: Duration) -> BoxFuture<'_, LockView> {
     Box::pin(async move {
         let validator = driver.query_validator(Purpose::Query);
         let is_enough = |replies: &[IndexedReply<Inspection>]| {
@@ -317,7 +319,7 @@ fn look_now(driver: &Driver, name: LockName, timeout: Duration) -> BoxFuture<'_,
 }
 
 /// As [`look`], and repeats it a few times while the result is unknown.
-pub(crate) fn look_with_retries(
+pub(crate) fn inspect_with_retries(
     driver: &Driver,
     name: LockName,
     timeout: Duration,

@@ -3,16 +3,16 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use super::look::{Holding, LockView, look_as};
+use super::look::{Holding, LockView, inspect_with_rank};
 use crate::compact::join_all;
 use crate::engine::dispatch::Rank;
 use crate::engine::fleet::Driver;
 use crate::id::LockName;
 
 /// Comparing more readers than this keeps the I/O thread busy.
-const FEW_READERS: usize = 8;
+const MAX_CHEAP_READERS: usize = 8;
 
-/// The view of one slot, which all callers of a survey share.
+/// The view of one slot, which all callers of an inspection share.
 #[derive(Debug)]
 pub(crate) struct SlotView {
     pub(crate) view: LockView,
@@ -26,13 +26,17 @@ impl SlotView {
     }
 }
 
-pub(super) async fn survey(driver: Arc<Driver>, names: Vec<LockName>, timeout: Duration) -> Arc<[SlotView]> {
-    let looks = names.into_iter().map(|name| look_as(Rank::Begun, &driver, name, timeout));
-    join_all(looks).await.into_iter().map(|view| SlotView { view, holder: OnceLock::new() }).collect()
+pub(super) async fn inspect_all(
+    driver: Arc<Driver>,
+    names: Vec<LockName>,
+    timeout: Duration,
+) -> Arc<[SlotView]> {
+    let inspections = names.into_iter().map(|name| inspect_with_rank(Rank::Begun, &driver, name, timeout));
+    join_all(inspections).await.into_iter().map(|view| SlotView { view, holder: OnceLock::new() }).collect()
 }
 
-/// The pause after a shared look that took this long.
+/// The pause after a shared inspection that took this long.
 pub(super) fn pause_after(view: &LockView, took: Duration, timeout: Duration) -> Duration {
-    let is_costly = view.replies().any(|reply| reply.readers.len() > FEW_READERS);
+    let is_costly = view.replies().any(|reply| reply.readers.len() > MAX_CHEAP_READERS);
     if is_costly { took.saturating_mul(8).min(timeout / 2) } else { Duration::ZERO }
 }

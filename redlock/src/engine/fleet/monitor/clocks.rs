@@ -13,7 +13,7 @@ use crate::telemetry::events;
 
 impl NodeMonitor<'_> {
     /// Finds out which clock is wrong, if one has moved. Returns whether there was a problem.
-    pub(super) async fn look_at_clocks(&self, seen: &[ObservedNode], timeout: Duration) -> bool {
+    pub(super) async fn inspect_clocks(&self, seen: &[ObservedNode], timeout: Duration) -> bool {
         let now = self.driver.env.now();
         let culprit = {
             let mut state = self.health.state();

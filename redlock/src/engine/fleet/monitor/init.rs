@@ -86,7 +86,7 @@ impl NodeMonitor<'_> {
     async fn init_pass(&self) -> Result<Vec<usize>, Vec<NodeError>> {
         let (mut floor, mut nodes, mut errors) = (0, Vec::new(), Vec::new());
         for (node, reply) in
-            self.driver.survey(0..self.health.guard.quorum.nodes(), self.driver.admin_timeout()).await
+            self.driver.probe_each(0..self.health.guard.quorum.nodes(), self.driver.admin_timeout()).await
         {
             match reply {
                 Ok(identity) if self.driver.is_current(node, &identity) => {
@@ -105,8 +105,8 @@ impl NodeMonitor<'_> {
         let statuses: Vec<_> = self.driver.nodes().iter().map(|node| node.standing()).collect();
         let mut guarded =
             nodes.iter().map(|&(.., node)| node).filter(|&node| statuses[node] != MemoryStatus::Unguarded);
-        let request = |config, memory: Option<Incarnation>| {
-            let incarnation = memory.unwrap_or_else(|| new_incarnation(self.driver));
+        let request = |config, incarnation: Option<Incarnation>| {
+            let incarnation = incarnation.unwrap_or_else(|| new_incarnation(self.driver));
             MarkRequest::new(config, Mark::Init { incarnation, floor })
         };
         let requests: Vec<_> = match self.existing_fleet(&statuses) {

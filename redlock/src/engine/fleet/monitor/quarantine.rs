@@ -12,8 +12,8 @@ use crate::telemetry::events;
 
 impl NodeMonitor<'_> {
     /// Creates markers, and begins and ends quarantines. `quarantine_over` says which quarantines were over before the
-    /// nodes were asked. Returns whether there is a problem that needs another look soon.
-    pub(super) async fn look_at_markers(
+    /// nodes were probed. Returns whether there is a problem that needs another inspection soon.
+    pub(super) async fn inspect_markers(
         &self,
         seen: &[ObservedNode],
         quarantine_over: &[bool],
@@ -118,7 +118,8 @@ impl NodeMonitor<'_> {
             }
             // Do not log nodes that were in order from the start, or whose provisional floor became final.
             LoggedState::Admitted(_) if before.is_none() => {}
-            LoggedState::Admitted(memory) if before == Some(LoggedState::AdmittedProvisionally(memory)) => {}
+            LoggedState::Admitted(incarnation)
+                if before == Some(LoggedState::AdmittedProvisionally(incarnation)) => {}
             LoggedState::AdmittedProvisionally(_) if before.is_none() => {}
             LoggedState::AdmittedProvisionally(_) => {
                 self.driver.meters.admitted(node);

@@ -35,9 +35,9 @@ impl fmt::Display for Readiness {
             };
             write!(f, "{size} of {nodes} nodes are needed, {granting} {verb}: ")?;
         }
-        let mut groups: Vec<(Words<'_>, Vec<&str>)> = Vec::new();
+        let mut groups: Vec<(ObstacleText<'_>, Vec<&str>)> = Vec::new();
         for (Obstacle { node, kind }, wait) in self.obstacles.iter().zip(self.waits()) {
-            let words = Words { kind, are_many: false, is_due: wait == Some(Duration::ZERO) };
+            let words = ObstacleText { kind, are_many: false, is_due: wait == Some(Duration::ZERO) };
             let text = words.to_string();
             match groups.iter_mut().find(|(known, _)| known.to_string() == text) {
                 Some((_, nodes)) => nodes.push(node),
@@ -46,11 +46,11 @@ impl fmt::Display for Readiness {
         }
         for (index, (words, nodes)) in groups.iter().enumerate() {
             f.write_str(if index == 0 { "" } else { "; " })?;
-            write!(f, "{}{}", List(nodes), Words { are_many: nodes.len() > 1, ..*words })?;
+            write!(f, "{}{}", List(nodes), ObstacleText { are_many: nodes.len() > 1, ..*words })?;
         }
         // A single group of quarantines may have stated the time already.
         let is_stated = |wait: Duration| {
-            matches!(groups[..], [(Words { kind: &ObstacleKind::Quarantined { left, .. }, .. }, _)]
+            matches!(groups[..], [(ObstacleText { kind: &ObstacleKind::Quarantined { left, .. }, .. }, _)]
                 if WholeSeconds(wait).get() <= WholeSeconds(left).get())
         };
         match self.ready_in() {
@@ -125,13 +125,13 @@ impl Readiness {
 
 impl fmt::Display for Obstacle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}{}", self.node, Words { kind: &self.kind, are_many: false, is_due: false })
+        write!(f, "{}{}", self.node, ObstacleText { kind: &self.kind, are_many: false, is_due: false })
     }
 }
 
 /// The text that follows the address of a node.
 #[derive(Clone, Copy)]
-struct Words<'a> {
+struct ObstacleText<'a> {
     kind: &'a ObstacleKind,
     /// Whether it follows several addresses, and is in the plural.
     are_many: bool,
@@ -139,7 +139,7 @@ struct Words<'a> {
     is_due: bool,
 }
 
-impl fmt::Display for Words<'_> {
+impl fmt::Display for ObstacleText<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { kind, are_many, is_due } = *self;
         let (is, s) = if are_many { ("are", "") } else { ("is", "s") };

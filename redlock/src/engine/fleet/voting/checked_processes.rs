@@ -14,6 +14,7 @@ use crate::protocol::safety::process::{Processes, is_checked};
 #[derive(Debug, Clone)]
 pub(crate) struct Probed {
     pub(crate) identity: Identity,
+    // RENAME: incarnation
     pub(crate) memory: Option<Incarnation>,
 }
 
@@ -46,7 +47,7 @@ struct Record {
 /// The checks of all nodes.
 #[derive(Debug)]
 pub(crate) struct Checks {
-    on: Protections,
+    protections: Protections,
     records: Mutex<Vec<Record>>,
     /// For each node, wakes the task that vets it.
     wake: Box<[Notify]>,
@@ -56,9 +57,9 @@ pub(crate) struct Checks {
 }
 
 impl Checks {
-    pub(crate) fn new(nodes: usize, on: Protections) -> Self {
+    pub(crate) fn new(nodes: usize, protections: Protections) -> Self {
         Self {
-            on,
+            protections,
             records: Mutex::new((0..nodes).map(|_| Record::default()).collect()),
             wake: (0..nodes).map(|_| Notify::new()).collect(),
             attempted: Notify::new(),
@@ -70,7 +71,8 @@ impl Checks {
     pub(crate) fn observe(&self, node: usize, reply: Processes<'_>) -> bool {
         let mut records = lock(&self.records);
         let record = &mut records[node];
-        let is_from = |server: Option<&Probed>| is_checked(server.map(Probed::processes), reply, &self.on);
+        let is_from =
+            |server: Option<&Probed>| is_checked(server.map(Probed::processes), reply, &self.protections);
         let is_checked = is_from(record.passed.as_ref());
         let is_new = match record.state {
             CheckState::Passed => !is_checked,

@@ -59,8 +59,8 @@ pub(crate) struct State {
 pub(crate) struct NodeRecord {
     /// The minimum for its fencing counters. They may have reached it before the node's clock was set back.
     pub(crate) min_floor: u64,
-    /// When the node was last asked for its identity.
-    pub(crate) asked: Option<Instant>,
+    /// When the node was last probed.
+    pub(crate) probed_at: Option<Instant>,
     /// The last state that was logged, to log each state once.
     pub(crate) logged: Option<LoggedState>,
     /// When the last logged jump of its clock was noticed.

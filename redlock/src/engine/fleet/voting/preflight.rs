@@ -28,7 +28,7 @@ pub use restart::{RestartCost, RestartEffect};
 /// The minimum time that a node gets to describe its configuration. Backends detect nodes that hang before this.
 const MIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// An examination has several round trips, so it gets this many node timeouts.
-const NODE_TIMEOUTS: u32 = 4;
+const TIMEOUT_FACTOR: u32 = 4;
 
 /// The settings that the nodes are judged against.
 #[derive(Debug, Clone, Copy)]
@@ -60,7 +60,7 @@ impl Criteria {
 
     /// The time that a node gets for a probe or an examination.
     pub(crate) fn timeout(&self) -> Duration {
-        self.node_timeout.saturating_mul(NODE_TIMEOUTS).max(MIN_TIMEOUT)
+        self.node_timeout.saturating_mul(TIMEOUT_FACTOR).max(MIN_TIMEOUT)
     }
 }
 
@@ -87,7 +87,7 @@ pub(crate) async fn probe(
     nodes: &[Arc<dyn Node>],
     criteria: Criteria,
 ) -> Vec<Result<Identity, NodeError>> {
-    join_all(nodes.iter().map(|node| in_time(env, node, criteria, Arc::clone(node).probe()))).await
+    join_all(nodes.iter().map(|node| with_timeout(env, node, criteria, Arc::clone(node).probe()))).await
 }
 
 /// Asks nodes that were probed how they are configured.
@@ -97,8 +97,8 @@ pub(crate) async fn run_on_probed(
     identities: Vec<Result<Identity, NodeError>>,
     criteria: Criteria,
 ) -> Report {
-    let (looked, costs) = examine(env, nodes, identities, criteria).await;
-    report(&looked, costs, criteria)
+    let (examined, costs) = examine(env, nodes, identities, criteria).await;
+    report(&examined, costs, criteria)
 }
 
 /// As [`run_on_probed`], for one node. Its clock is compared with the known clocks of the others.
@@ -109,13 +109,14 @@ pub(crate) async fn run_on_one(
     identity: &Identity,
     criteria: Criteria,
 ) -> Report {
-    let (mut looked, costs) = examine(env, &nodes[index..=index], vec![Ok(identity.clone())], criteria).await;
+    let (mut examined, costs) =
+        examine(env, &nodes[index..=index], vec![Ok(identity.clone())], criteria).await;
     for (_, other) in nodes.iter().enumerate().filter(|&(other, _)| other != index) {
         let clock = other.clock().filter(|_| other.abilities().settable_clock);
         let reply = Ok((Identity::default(), Examination { clock, ..Examination::default() }));
-        looked.push(ExaminedNode { address: other.address().into(), reply });
+        examined.push(ExaminedNode { address: other.address().into(), reply });
     }
-    report(&looked, costs, criteria).about(nodes[index].address())
+    report(&examined, costs, criteria).about(nodes[index].address())
 }
 
 /// As [`run_on_probed`], for connections that only read. They skip the checks of `trust_aof`, so a node that
@@ -127,15 +128,15 @@ pub(crate) async fn run_for_client(
     criteria: Criteria,
     depth: Depth,
 ) -> Report {
-    let (mut looked, costs) = examine(env, nodes, identities, criteria).await;
+    let (mut examined, costs) = examine(env, nodes, identities, criteria).await;
     let contradicted = match depth {
         Depth::Diagnosis => {
-            join_all(looked.iter_mut().map(|node| diagnose(node, criteria.ttl))).await.concat()
+            join_all(examined.iter_mut().map(|node| diagnose(node, criteria.ttl))).await.concat()
         }
         Depth::Readiness => Vec::new(),
     };
 
-    for (node, cost) in looked.iter_mut().zip(&costs) {
+    for (node, cost) in examined.iter_mut().zip(&costs) {
         if let Ok((_, examination)) = &mut node.reply {
             examination.findings.append(&mut examination.expiring);
         }
@@ -146,9 +147,9 @@ pub(crate) async fn run_for_client(
     }
 
     // Findings about the whole fleet build on the passed checks, so those are removed last.
-    let mut findings = findings::judge(&looked, criteria);
+    let mut findings = findings::judge(&examined, criteria);
     findings.retain(|finding| !contradicted.iter().any(|passed| is_same_check(passed, finding)));
-    Report::new(criteria.quorum, &looked, findings).with_restart_costs(costs)
+    Report::new(criteria.quorum, &examined, findings).with_restart_costs(costs)
 }
 
 /// Adds the findings about a node's failover. Returns the passed checks that they contradict.
@@ -175,7 +176,7 @@ fn is_same_check(one: &Finding, other: &Finding) -> bool {
 pub(crate) fn run_on_driver(driver: &Driver, criteria: Criteria) -> BoxFuture<'_, Report> {
     Box::pin(async move {
         let (env, nodes) = (&driver.env, driver.nodes());
-        let mut probes = driver.survey(0..nodes.len(), criteria.timeout()).await;
+        let mut probes = driver.probe_each(0..nodes.len(), criteria.timeout()).await;
         probes.sort_few_by_key(|&(node, _)| node);
         let probes = probes.into_iter().map(|(_, reply)| reply).collect();
         let mut report = run_on_probed(env, nodes, probes, criteria).await;
@@ -213,27 +214,27 @@ fn examine<'a>(
         let looks = nodes.iter().zip(identities).map(|(node, identity)| async move {
             let reply = match identity {
                 Ok(identity) => {
-                    let examination = in_time(env, node, criteria, Arc::clone(node).examine()).await;
+                    let examination = with_timeout(env, node, criteria, Arc::clone(node).examine()).await;
                     examination.map(|examination| (identity, examination))
                 }
                 Err(error) => Err(error),
             };
             ExaminedNode { address: node.address().into(), reply }
         });
-        let looked = join_all(looks).await;
+        let examined = join_all(looks).await;
         let cost = |(node, reply): (&Arc<dyn Node>, _)| {
             restart::cost(reply, node.abilities().durability, node.standing(), criteria)
         };
-        let costs = nodes.iter().zip(&looked).map(cost).collect();
-        (looked, costs)
+        let costs = nodes.iter().zip(&examined).map(cost).collect();
+        (examined, costs)
     })
 }
 
-fn report(looked: &[ExaminedNode], costs: Vec<RestartCost>, criteria: Criteria) -> Report {
-    Report::new(criteria.quorum, looked, findings::judge(looked, criteria)).with_restart_costs(costs)
+fn report(examined: &[ExaminedNode], costs: Vec<RestartCost>, criteria: Criteria) -> Report {
+    Report::new(criteria.quorum, examined, findings::judge(examined, criteria)).with_restart_costs(costs)
 }
 
-async fn in_time<T>(
+async fn with_timeout<T>(
     env: &Arc<dyn Env>,
     node: &Arc<dyn Node>,
     criteria: Criteria,

@@ -166,7 +166,7 @@ impl Driver {
                 let is_enough = |replies: &[IndexedReply<()>]| validator.count(replies) >= self.quorum.size();
                 let probes: Vec<_> =
                     (0..self.nodes.len()).map(|node| (node, self.confirm_marker(node).boxed())).collect();
-                let mut replies = self.ask_until(probes.into_iter(), timeout, is_enough).await;
+                let mut replies = self.request_until(probes.into_iter(), timeout, is_enough).await;
                 let is_outdated = |(_, reply): &IndexedReply<()>| {
                     reply.as_ref().is_err_and(|error| error.kind == NodeErrorKind::NotReady)
                 };
@@ -193,7 +193,13 @@ impl Driver {
     /// Begins a query. Call it before the requests are sent.
     pub(crate) fn query_validator(&self, purpose: Purpose) -> QueryValidator<'_> {
         let servers = self.nodes.iter().map(|node| node.incarnation()).collect();
-        QueryValidator { driver: self, health: self.health.as_ref(), purpose, asked: self.env.now(), servers }
+        QueryValidator {
+            driver: self,
+            health: self.health.as_ref(),
+            purpose,
+            sent_at: self.env.now(),
+            servers,
+        }
     }
 }
 
@@ -203,7 +209,7 @@ pub(crate) struct QueryValidator<'a> {
     /// Without it, no marker is compared with the client's configuration, and no other node set is expected.
     health: Option<&'a NodeHealth>,
     purpose: Purpose,
-    asked: Instant,
+    sent_at: Instant,
     /// The server of each node before the requests were sent.
     servers: Vec<Option<Incarnation>>,
 }
@@ -222,13 +228,13 @@ impl QueryValidator<'_> {
         let seen = known_states(&driver.nodes);
         driver.judge(&seen);
         let verdicts = match self.health {
-            Some(health) => health.examine_replies(&driver.nodes, &seen, self.asked, driver.env.now()),
+            Some(health) => health.examine_replies(&driver.nodes, &seen, self.sent_at, driver.env.now()),
             None => vec![(Membership::Unguarded, Trust::Trusted); seen.len()],
         };
         let mut evidence = Vec::with_capacity(seen.len());
         for (index, (membership, clock)) in verdicts.into_iter().enumerate() {
             let (node, earlier_server) = (&driver.nodes[index], self.servers[index]);
-            let time = node.clock().map(|clock| clock.at(self.asked));
+            let time = node.clock().map(|clock| clock.at(self.sent_at));
             let may_have_forgotten = admit::may_have_forgotten(seen[index].status, time);
             let query = QueryFacts { membership, earlier_server, clock, may_have_forgotten };
             let facts =

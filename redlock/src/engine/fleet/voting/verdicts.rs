@@ -43,7 +43,7 @@ impl Driver {
         self.request_probe(node);
     }
 
-    /// Judges the known markers, without waiting for the monitor's next look.
+    /// Judges the known markers, without waiting for the monitor's next inspection.
     pub(crate) fn judge_promptly(&self) {
         if self.protections.judged_votes() {
             self.judge(&known_states(&self.nodes));

@@ -74,7 +74,7 @@ async fn keep_vetted(driver: &Driver, node: usize, criteria: Option<Criteria>, s
 
 /// Makes one attempt. The probe itself leads to the verdict on the marker.
 async fn vet(driver: &Driver, node: usize, criteria: Option<Criteria>, strict: bool) -> CheckState {
-    let server = match driver.survey([node], driver.node_timeout.max(RETRY_INTERVAL)).await.pop() {
+    let server = match driver.probe_each([node], driver.node_timeout.max(RETRY_INTERVAL)).await.pop() {
         Some((_, Ok(identity))) => Probed { identity, memory: driver.nodes()[node].incarnation() },
         Some((_, Err(error))) => {
             if error.kind.is_transient()

@@ -37,12 +37,12 @@ pub struct NodeState {
     pub address: Arc<str>,
     /// The node's identity, or why it cannot be reached.
     pub identity: Result<Identity, NodeError>,
-    /// The known state of the node's memory, which decides whether it may grant.
+    /// The known state of the node's data, which decides whether it may grant.
     pub standing: MemoryStatus,
     /// For how long it still grants no new locks, by its own clock; `None` if it is not in quarantine.
     pub quarantined_for: Option<Duration>,
     /// How far its clock is ahead of this machine's wall clock, in microseconds. The error is up to half a
-    /// round trip. `None` if the node does not tell the time of day.
+    /// round trip. `None` if the node does not report the time of day.
     pub clock_ahead: Option<i64>,
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 
-use super::{LockView, Occupancy, RETRY_PAUSES, look_with_retries};
+use super::{LockView, Occupancy, RETRY_PAUSES, inspect_with_retries};
 use crate::engine::fleet::Driver;
 use crate::engine::fleet::report::in_one_line;
 use crate::id::{LockName, debug_as_message};
@@ -15,7 +15,7 @@ use crate::node::{NodeError, NodeErrorKind};
 use crate::protocol::safety::admit::Purpose;
 
 /// How many names are inspected side by side.
-const MAX_LOOKS: usize = 64;
+const MAX_CONCURRENT_INSPECTIONS: usize = 64;
 
 /// The list of locks may be incomplete: too few nodes have listed their locks, or a lock's holder is unknown.
 #[derive(Clone, thiserror::Error)]
@@ -73,8 +73,10 @@ pub(crate) async fn list(driver: &Driver, timeout: Duration) -> Result<Vec<LockV
     driver.log_list("list", started, listed >= needed, &replies);
 
     let mut nodes: Vec<NodeError> = replies.into_iter().filter_map(|(_, reply)| reply.err()).collect();
-    let looks = futures::stream::iter(names).map(|name| look_with_retries(driver, name, timeout));
-    let looks = looks.buffered(MAX_LOOKS).filter(|view| std::future::ready(!view.is_held_by_nobody()));
+    let looks = futures::stream::iter(names).map(|name| inspect_with_retries(driver, name, timeout));
+    let looks = looks
+        .buffered(MAX_CONCURRENT_INSPECTIONS)
+        .filter(|view| std::future::ready(!view.is_held_by_nobody()));
     let found: Vec<LockView> = looks.collect().await;
     if listed >= needed {
         let Some(errors) = unknown(&found).next().map(LockView::doubts) else { return Ok(found) };
@@ -88,7 +90,7 @@ async fn names_and_clock_of(driver: &Driver, node: usize) -> Result<BTreeSet<Loc
     let names = names_of(driver, node).await?;
     if driver.health.is_some() && driver.nodes()[node].abilities().settable_clock {
         driver
-            .survey([node], driver.admin_timeout())
+            .probe_each([node], driver.admin_timeout())
             .await
             .into_iter()
             .try_for_each(|(_, reply)| reply.map(drop))?;

@@ -94,17 +94,17 @@ fn minority_is_no_holder() {
 }
 
 #[test]
-fn look_ends_when_the_result_is_certain() {
-    let not_yet = silent;
+fn inspection_ends_when_the_result_is_certain() {
+    let no_reply_yet = silent;
     let settled = |replies: Vec<_>, more| view(replies).is_settled(more);
     let (a, b) = (|| held(b"a", 1, 1), || held(b"b", 1, 1));
-    assert!(settled(vec![a(), b(), a(), a(), not_yet()], 1), "it has a majority");
-    assert!(settled(vec![free(), free(), free(), not_yet(), not_yet()], 2), "nobody can have one");
-    assert!(!settled(vec![a(), a(), free(), free(), not_yet()], 1), "the last node may be the third");
-    assert!(!settled(vec![a(), b(), free(), free(), not_yet()], 1), "it may be free, or not");
+    assert!(settled(vec![a(), b(), a(), a(), no_reply_yet()], 1), "it has a majority");
+    assert!(settled(vec![free(), free(), free(), no_reply_yet(), no_reply_yet()], 2), "nobody can have one");
+    assert!(!settled(vec![a(), a(), free(), free(), no_reply_yet()], 1), "the last node may be the third");
+    assert!(!settled(vec![a(), b(), free(), free(), no_reply_yet()], 1), "it may be free, or not");
     assert!(settled(vec![a(), a(), b(), b(), free()], 0) && settled(vec![a(), b(), a(), b(), b()], 0));
-    assert!(settled(vec![a(), b(), held(b"c", 1, 1), free(), not_yet()], 1), "one each, and one free");
-    let mut forgetful = view(vec![free(), free(), free(), not_yet(), not_yet()]);
+    assert!(settled(vec![a(), b(), held(b"c", 1, 1), free(), no_reply_yet()], 1), "one each, and one free");
+    let mut forgetful = view(vec![free(), free(), free(), no_reply_yet(), no_reply_yet()]);
     forgetful.nodes[0].standing = MemoryStatus::Unmarked(None);
     forgetful.nodes[0].rejected = rejected(Rejection::Forgetful);
     assert!(!forgetful.is_held_by_nobody() && !forgetful.is_settled(2), "what it forgot may be given back");

@@ -37,12 +37,12 @@ impl NodeHealth {
         (membership, state.clocks.trust(index, now), too_far)
     }
 
-    /// The verdict on each node's marker and clock, for a query that was `asked` at this time. It needs no monitor.
+    /// The verdict on each node's marker and clock, for a query that was sent at `sent_at`. It needs no monitor.
     pub(crate) fn examine_replies(
         &self,
         nodes: &[Arc<dyn Node>],
         seen: &[ObservedNode],
-        asked: Instant,
+        sent_at: Instant,
         now: Instant,
     ) -> Vec<(Membership, Trust)> {
         // Use a copy, because only a monitor clears a jump that was recorded.
@@ -58,7 +58,7 @@ impl NodeHealth {
         let state = self.state();
         let examine = |(index, seen): (usize, &ObservedNode)| {
             let trust = if self.is_watched(index) { clocks.trust(index, now) } else { Trust::Trusted };
-            (state.verdicts.of(index, marker_id(seen.status), asked), trust)
+            (state.verdicts.of(index, marker_id(seen.status), sent_at), trust)
         };
         seen.iter().enumerate().map(examine).collect()
     }

@@ -22,9 +22,9 @@ impl NodeHealth {
     ) -> BoxFuture<'a, (Vec<Obstacle>, Arc<FleetSnapshot>)> {
         Box::pin(async move {
             // The monitor of a running client has seen the nodes before.
-            let is_first_look = self.usage.get() == Usage::Unknown;
+            let is_first_inspection = self.usage.get() == Usage::Unknown;
             self.usage.observe_markers(nodes);
-            if is_first_look && self.usage.get() == Usage::New {
+            if is_first_inspection && self.usage.get() == Usage::New {
                 self.usage.search_new_nodes(env, nodes).await;
             }
             let now = env.now();

@@ -9,13 +9,13 @@ use crate::node::{ClockReading, Examination, Identity, NodeError, NodeErrorKind,
 
 /// A node is slow if its round trip takes more than one part in this many of the node timeout. It then has
 /// too little reserve for a bad moment.
-const SHARE_OF_TIMEOUT: u32 = 4;
+const SLOW_TIMEOUT_DIVISOR: u32 = 4;
 
-pub(super) fn judge(looked: &[ExaminedNode], criteria: Criteria) -> Vec<Finding> {
+pub(super) fn judge(examined: &[ExaminedNode], criteria: Criteria) -> Vec<Finding> {
     let mut findings: Vec<Finding> =
-        together(looked, criteria).map(|kind| Finding::new(None, kind)).collect();
-    let clocks = MedianClock::of(looked);
-    for ExaminedNode { address, reply } in looked {
+        fleet_findings(examined, criteria).map(|kind| Finding::new(None, kind)).collect();
+    let clocks = MedianClock::of(examined);
+    for ExaminedNode { address, reply } in examined {
         let kinds = match reply {
             Ok((_, examination)) => {
                 let found = examination.findings.iter().cloned();
@@ -24,10 +24,10 @@ pub(super) fn judge(looked: &[ExaminedNode], criteria: Criteria) -> Vec<Finding>
                     kinds.push(FindingKind::NotExamined);
                 }
                 kinds.extend(clocks.as_ref().and_then(|clocks| clocks.judge(examination, criteria)));
-                kinds.extend(speed(examination, criteria));
+                kinds.extend(judge_speed(examination, criteria));
                 kinds
             }
-            Err(error) => vec![failed(error)],
+            Err(error) => vec![judge_failure(error)],
         };
         findings.extend(kinds.into_iter().map(|kind| Finding::new(Some(Arc::clone(address)), kind)));
     }
@@ -55,7 +55,7 @@ fn apply_settings(kind: FindingKind, node: &Arc<str>, criteria: Criteria) -> Fin
     }
 }
 
-fn failed(error: &NodeError) -> FindingKind {
+fn judge_failure(error: &NodeError) -> FindingKind {
     let error = error.clone();
     match error.kind {
         // The probe found a replica. Waiting does not turn it into a master.
@@ -65,9 +65,10 @@ fn failed(error: &NodeError) -> FindingKind {
     }
 }
 
-fn together(looked: &[ExaminedNode], criteria: Criteria) -> impl Iterator<Item = FindingKind> {
-    let nodes = looked.len();
-    let replies = || looked.iter().filter_map(|looked| Some((&looked.address, looked.reply.as_ref().ok()?)));
+fn fleet_findings(examined: &[ExaminedNode], criteria: Criteria) -> impl Iterator<Item = FindingKind> {
+    let nodes = examined.len();
+    let replies =
+        || examined.iter().filter_map(|examined| Some((&examined.address, examined.reply.as_ref().ok()?)));
     let mut kinds = Vec::new();
 
     let usable = replies().count();
@@ -146,9 +147,9 @@ struct MedianClock {
 }
 
 impl MedianClock {
-    /// `None` if fewer than two nodes tell their time, because there is nothing to compare.
-    fn of(looked: &[ExaminedNode]) -> Option<Self> {
-        let clocks = looked.iter().filter_map(|looked| looked.reply.as_ref().ok()?.1.clock);
+    /// `None` if fewer than two nodes report their time, because there is nothing to compare.
+    fn of(examined: &[ExaminedNode]) -> Option<Self> {
+        let clocks = examined.iter().filter_map(|examined| examined.reply.as_ref().ok()?.1.clock);
         let mut clocks: Vec<ClockReading> = clocks.collect();
         clocks.sort_few_by_key(ClockReading::middle);
         let median = clocks.get(clocks.len() / 2).filter(|_| clocks.len() > 1).copied()?;
@@ -170,12 +171,12 @@ impl MedianClock {
     }
 }
 
-fn speed(examination: &Examination, criteria: Criteria) -> Option<FindingKind> {
+fn judge_speed(examination: &Examination, criteria: Criteria) -> Option<FindingKind> {
     let mut round_trips = examination.round_trips.clone();
     round_trips.sort_few();
     let median = *round_trips.get(round_trips.len() / 2)?;
     let timeout = criteria.node_timeout;
-    Some(if median > timeout / SHARE_OF_TIMEOUT {
+    Some(if median > timeout / SLOW_TIMEOUT_DIVISOR {
         FindingKind::Slow { median, timeout }
     } else {
         FindingKind::Prompt { median }

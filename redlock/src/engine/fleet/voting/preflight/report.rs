@@ -32,10 +32,10 @@ pub struct Report {
 }
 
 impl Report {
-    pub(super) fn new(quorum: Quorum, looked: &[ExaminedNode], findings: Vec<Finding>) -> Self {
-        let nodes = looked.iter().map(|looked| Arc::clone(&looked.address)).collect();
+    pub(super) fn new(quorum: Quorum, examined: &[ExaminedNode], findings: Vec<Finding>) -> Self {
+        let nodes = examined.iter().map(|examined| Arc::clone(&examined.address)).collect();
         let mut absent_members = Vec::new();
-        for ExaminedNode { address, reply } in looked {
+        for ExaminedNode { address, reply } in examined {
             let reasons = reply.iter().flat_map(|(_, examination)| &examination.absent_members);
             absent_members.extend(
                 reasons.map(|why| NodeError::without_effect(address, NodeErrorKind::NotReady, why.clone())),
@@ -53,7 +53,7 @@ impl Report {
             start_error: None,
             restart_costs: Vec::new(),
             absent_members,
-            processes: looked.iter().map(processes).collect(),
+            processes: examined.iter().map(processes).collect(),
         }
     }
 
@@ -140,7 +140,7 @@ impl Report {
     pub(crate) fn refused(&self, strict: bool) -> Vec<Finding> {
         let worst = if strict { &Severity::WORST_FIRST[..2] } else { &Severity::WORST_FIRST[..1] };
         let found = worst.iter().flat_map(|severity| self.of(*severity));
-        let found = found.filter(|found| is_set_up(&found.kind));
+        let found = found.filter(|found| is_configuration_problem(&found.kind));
         found.filter(|found| strict || !self.is_outvoted(&found.kind)).cloned().collect()
     }
 
@@ -157,7 +157,7 @@ impl Report {
         let warnings =
             [Severity::Error, Severity::Warning].into_iter().flat_map(|severity| self.of(severity));
         let warnings = warnings.filter(|found| {
-            is_set_up(&found.kind) || matches!(found.kind, FindingKind::RefusesWrites { .. })
+            is_configuration_problem(&found.kind) || matches!(found.kind, FindingKind::RefusesWrites { .. })
         });
         for Paragraph { text, kind, nodes } in paragraphs(warnings) {
             let advice = kind.advice().unwrap_or_default();
@@ -192,7 +192,7 @@ impl Report {
     }
 
     /// The nodes that a paragraph is about; `None` if it is about all of them together.
-    fn whom(&self, nodes: &[&Arc<str>]) -> Option<String> {
+    fn subject(&self, nodes: &[&Arc<str>]) -> Option<String> {
         match nodes {
             [] => None,
             [one] => Some(one.to_string()),
@@ -203,7 +203,7 @@ impl Report {
 }
 
 /// Whether a change of settings can solve it, rather than waiting.
-fn is_set_up(kind: &FindingKind) -> bool {
+fn is_configuration_problem(kind: &FindingKind) -> bool {
     !matches!(
         kind,
         FindingKind::Unreachable { .. }
@@ -270,8 +270,8 @@ impl fmt::Display for Report {
 
         for severity in Severity::WORST_FIRST.into_iter().filter(|severity| *severity > Severity::Good) {
             for Paragraph { text, kind, nodes } in paragraphs(self.of(severity)) {
-                match self.whom(&nodes) {
-                    Some(whom) => writeln!(f, "\n{severity:COLUMN$}{whom}\n{:COLUMN$}{text}", "")?,
+                match self.subject(&nodes) {
+                    Some(subject) => writeln!(f, "\n{severity:COLUMN$}{subject}\n{:COLUMN$}{text}", "")?,
                     None => writeln!(f, "\n{severity:COLUMN$}{text}")?,
                 }
                 if let Some(advice) = kind.advice() {

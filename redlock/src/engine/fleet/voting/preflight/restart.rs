@@ -48,50 +48,53 @@ type Prediction = (RestartEffect, String, Option<String>);
 pub(super) fn cost(
     node: &ExaminedNode,
     durability: Durability,
-    memory: MemoryStatus,
+    status: MemoryStatus,
     criteria: Criteria,
 ) -> RestartCost {
     let free = |reason: &str| (RestartEffect::Nothing, reason.to_owned(), None);
     let (effect, reason, advice) = match &node.reply {
         _ if durability == Durability::Durable => free("its store keeps locks over a restart"),
         Err(_) => (RestartEffect::Unknown, "it could not be examined".to_owned(), None),
-        Ok((_, seen)) if seen.findings.iter().any(|kind| matches!(kind, FindingKind::InProcess)) => {
+        Ok((_, examination))
+            if examination.findings.iter().any(|kind| matches!(kind, FindingKind::InProcess)) =>
+        {
             free("it ends with this process, as the holders of its locks do")
         }
-        Ok((_, seen)) if memory == MemoryStatus::Unguarded => without_guard(seen, criteria),
-        Ok((_, seen)) => with_guard(seen, criteria),
+        Ok((_, examination)) if status == MemoryStatus::Unguarded => without_guard(examination, criteria),
+        Ok((_, examination)) => with_guard(examination, criteria),
     };
     RestartCost { node: Arc::clone(&node.address), effect, reason, advice }
 }
 
-fn without_guard(seen: &Examination, criteria: Criteria) -> Prediction {
-    if let Some(aof) = &seen.aof
+fn without_guard(examination: &Examination, criteria: Criteria) -> Prediction {
+    if let Some(aof) = &examination.aof
         && (AofSetup { is_replay_unchecked: false, ..aof.clone() }) == AofSetup::default()
     {
         let reason = format!("it writes every change to disk before it replies{}", replay_condition(aof));
         return (RestartEffect::Nothing, reason, None);
     }
     // A node of several servers has no guard: a Cluster, or memcached servers that divide the keys.
-    let (reason, advice) = match criteria.restart_guard || seen.host.is_none() {
+    let (reason, advice) = match criteria.restart_guard || examination.host.is_none() {
         true => ("the restart guard does not cover it", "use independent servers, each as a node of its own"),
         false => ("the restart guard is off", "set `restartGuard = true` in every client"),
     };
     (RestartEffect::LostLocks, reason.to_owned(), Some(advice.to_owned()))
 }
 
-fn with_guard(seen: &Examination, criteria: Criteria) -> Prediction {
-    const INSTEAD: &str = "use Redis servers with `appendfsync always` and trustAof, or lower maxExpiration";
+fn with_guard(examination: &Examination, criteria: Criteria) -> Prediction {
+    const ALTERNATIVES: &str =
+        "use Redis servers with `appendfsync always` and trustAof, or lower maxExpiration";
     let max_ttl = criteria.max_ttl.get();
     let lasts = max_ttl.saturating_add(criteria.drift.allowance(criteria.max_ttl));
     let quarantine = RestartEffect::Quarantine { lasts, at_most: lasts.saturating_add(max_ttl) };
-    let Some(aof) = &seen.aof else {
+    let Some(aof) = &examination.aof else {
         return (
             quarantine,
             "its store cannot show that it has kept its locks".to_owned(),
-            Some(INSTEAD.to_owned()),
+            Some(ALTERNATIVES.to_owned()),
         );
     };
-    let forgets = seen.findings.iter().find_map(|kind| match kind {
+    let forgets = examination.findings.iter().find_map(|kind| match kind {
         FindingKind::ForgetsOnRestart { persistence } => Some(persistence.to_string()),
         _ => None,
     });
@@ -111,7 +114,7 @@ fn with_guard(seen: &Examination, criteria: Criteria) -> Prediction {
         None if aof.drops_locks => {
             (quarantine, "its default user may not replay its append only file".to_owned())
         }
-        None if seen
+        None if examination
             .findings
             .iter()
             .any(|kind| matches!(kind, FindingKind::Evicts { maxmemory: 1.., .. })) =>
@@ -128,7 +131,7 @@ fn with_guard(seen: &Examination, criteria: Criteria) -> Prediction {
             return (RestartEffect::Nothing, reason, None);
         }
     };
-    (effect, reason, Some(way_to_trust(aof, criteria.trust_aof)))
+    (effect, reason, Some(trust_aof_advice(aof, criteria.trust_aof)))
 }
 
 /// The end of a reason, if the prediction rests on permissions that are not known.
@@ -140,7 +143,7 @@ fn replay_condition(aof: &AofSetup) -> &'static str {
 }
 
 /// Lists everything that `trustAof` still needs, the server's part first.
-fn way_to_trust(aof: &AofSetup, is_on: bool) -> String {
+fn trust_aof_advice(aof: &AofSetup, is_on: bool) -> String {
     let mut steps = Vec::from_iter(aof.defect.map(|defect| defect.remedy.to_owned()));
     if !aof.missing_settings.is_empty() {
         let lines: Vec<_> = aof.missing_settings.iter().map(|line| format!("`{line}`")).collect();

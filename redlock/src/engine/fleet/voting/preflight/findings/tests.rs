@@ -24,20 +24,20 @@ fn node(number: usize, change: impl FnOnce(&mut Identity, &mut Examination)) -> 
 }
 
 /// The findings of this severity, as lines.
-fn found(looked: &[ExaminedNode], severity: Severity) -> Vec<String> {
-    let findings = judge(looked, measure(looked.len()));
+fn found(examined: &[ExaminedNode], severity: Severity) -> Vec<String> {
+    let findings = judge(examined, measure(examined.len()));
     findings.iter().filter(|found| found.severity() == severity).map(ToString::to_string).collect()
 }
 
 /// Nodes with these clocks in milliseconds, read with an error of half a round trip each.
 fn clocks<const N: usize>(clocks: [(u64, u64); N]) -> Vec<ExaminedNode> {
-    let looked = clocks.iter().enumerate().map(|(number, &(millis, round_trip))| {
+    let examined = clocks.iter().enumerate().map(|(number, &(millis, round_trip))| {
         node(number, |_, examination| {
             let (sent, received) = (Instant::from_nanos(0), Instant::from_nanos(round_trip * 1_000_000));
             examination.clock = Some(ClockReading::new(millis * 1_000, sent, received));
         })
     });
-    looked.collect()
+    examined.collect()
 }
 
 fn clocks_off<const N: usize>(of: [(u64, u64); N]) -> Vec<String> {
@@ -75,10 +75,10 @@ fn one_clock_alone_is_not_judged() {
 #[test]
 fn median_round_trip_decides_slowness() {
     let with = |millis: [u64; 3]| {
-        let looked = [node(0, |_, examination| {
+        let examined = [node(0, |_, examination| {
             examination.round_trips = millis.map(Duration::from_millis).to_vec();
         })];
-        found(&looked, Severity::Warning)
+        found(&examined, Severity::Warning)
     };
     assert_eq!(with([100, 900, 1]), [""; 0]);
     let [slow] = with([101, 900, 1]).try_into().unwrap();
@@ -108,12 +108,12 @@ fn versions_that_differ_are_noted() {
 #[test]
 fn nodes_on_hosts_of_their_own_are_not_mentioned() {
     let on = |number, host: &str| node(number, |_, examination| examination.host = Some(host.to_owned()));
-    let looked = [on(0, "10.0.0.1"), on(1, "10.0.0.2"), on(2, "localhost")];
-    assert!(found(&looked, Severity::Warning).is_empty() && found(&looked, Severity::Note).is_empty());
-    let looked = [on(0, "localhost"), on(1, "127.0.0.2"), on(2, "::1")];
-    assert_eq!(found(&looked, Severity::Note).len(), 1, "all names of this machine are one");
-    let looked = [on(0, "redis"), on(1, "other"), on(2, "redis")];
-    let [warning] = found(&looked, Severity::Warning).try_into().unwrap();
+    let examined = [on(0, "10.0.0.1"), on(1, "10.0.0.2"), on(2, "localhost")];
+    assert!(found(&examined, Severity::Warning).is_empty() && found(&examined, Severity::Note).is_empty());
+    let examined = [on(0, "localhost"), on(1, "127.0.0.2"), on(2, "::1")];
+    assert_eq!(found(&examined, Severity::Note).len(), 1, "all names of this machine are one");
+    let examined = [on(0, "redis"), on(1, "other"), on(2, "redis")];
+    let [warning] = found(&examined, Severity::Warning).try_into().unwrap();
     assert!(warning.contains("n0 and n2 run on one machine (redis)"), "{warning}");
 }
 
@@ -138,9 +138,9 @@ fn transient_failure_is_a_warning() {
         (Protocol, Severity::Error),
     ] {
         let error = NodeError::without_effect(&"n0".into(), kind, "its reason");
-        assert_eq!(failed(&error).severity(), severity, "{kind:?}");
-        let looked = [ExaminedNode { address: "n0".into(), reply: Err(error) }];
-        assert!(found(&looked, severity).iter().any(|text| text.starts_with("n0: its reason")));
+        assert_eq!(judge_failure(&error).severity(), severity, "{kind:?}");
+        let examined = [ExaminedNode { address: "n0".into(), reply: Err(error) }];
+        assert!(found(&examined, severity).iter().any(|text| text.starts_with("n0: its reason")));
     }
 }
 
@@ -155,7 +155,7 @@ fn control_characters_from_nodes_are_escaped() {
         FindingKind::Other { severity: Severity::Note, what: evil.clone(), advice: None },
         FindingKind::NotPermitted { user: evil.clone(), missing: Vec::new() },
     ];
-    let looked = [
+    let examined = [
         node(0, |identity, examination| {
             examination.findings = kinds;
             examination.eviction_policy = Some(evil.clone());
@@ -164,7 +164,7 @@ fn control_characters_from_nodes_are_escaped() {
         ExaminedNode { address: "n1".into(), reply: Err(error) },
         node(2, |identity, _| identity.version = Some("7".to_owned())),
     ];
-    let report = Report::new(measure(3).quorum, &looked, judge(&looked, measure(3)));
+    let report = Report::new(measure(3).quorum, &examined, judge(&examined, measure(3)));
     let text = report.to_string();
     assert!(text.chars().all(|c| c == '\n' || !c.is_control()), "{text:?}");
     assert_eq!(text.matches("\\u{1b}").count(), 8, "{text}");
@@ -173,17 +173,17 @@ fn control_characters_from_nodes_are_escaped() {
 #[test]
 fn too_slow_node_cannot_grant() {
     for (millis, is_ready) in [(300, true), (401, false)] {
-        let looked = [node(0, |_, seen| seen.round_trips = vec![Duration::from_millis(millis)])];
-        let report = Report::new(measure(1).quorum, &looked, judge(&looked, measure(1)));
+        let examined = [node(0, |_, seen| seen.round_trips = vec![Duration::from_millis(millis)])];
+        let report = Report::new(measure(1).quorum, &examined, judge(&examined, measure(1)));
         assert_eq!(report.readiness().is_ready(), is_ready);
     }
 }
 
 #[test]
 fn disabled_restart_guard_is_reported() {
-    let looked = [node(0, |_, seen| seen.findings.push(FindingKind::IndependentMaster))];
+    let examined = [node(0, |_, seen| seen.findings.push(FindingKind::IndependentMaster))];
     for restart_guard in [true, false] {
-        let findings = judge(&looked, Criteria { restart_guard, ..measure(1) });
+        let findings = judge(&examined, Criteria { restart_guard, ..measure(1) });
         assert_eq!(findings.iter().any(|found| found.to_string().contains("guard is off")), !restart_guard);
     }
 }
