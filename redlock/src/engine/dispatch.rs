@@ -28,11 +28,13 @@ pub(crate) use submit::{reply_within, submit};
 /// The longest pause of the background task.
 const TICK: Duration = Duration::from_millis(20);
 
+/// The detail of the error that [`is_skipped`] recognises.
 const SKIPPED: &str = "not asked: it cannot keep up with the requests of this client";
 
 /// Sends a request, or reports that it is never sent. Runs under no mutex.
 type Job = Box<dyn FnOnce(Result<Sent, NodeError>) + Send>;
 
+/// Limits the requests in flight on each node, and queues the others.
 pub(crate) struct Dispatcher {
     env: Arc<dyn Env>,
     quorum: Quorum,
@@ -50,6 +52,7 @@ struct State {
     gate: Gate,
     /// The latest error of each node.
     errors: Vec<Option<NodeError>>,
+    /// Whether the background task runs.
     has_task: bool,
     /// The nodes for which the task has taken requests that it has yet to send. No other one may overtake them.
     sending: NodeMask,
@@ -93,7 +96,12 @@ impl Dispatcher {
     /// [`enqueue`](Self::enqueue) the request.
     pub(crate) fn try_send(&self, node: usize, envelope: &Envelope, now: Instant) -> Option<Sent> {
         let mut state = self.state();
-        if state.sending.contains(node) { None } else { state.flow.try_send(node, envelope, now) }
+        if state.sending.contains(node) {
+            // This request would overtake those that the background task is about to send.
+            return None;
+        }
+
+        state.flow.try_send(node, envelope, now)
     }
 
     /// Runs `job` once: when the node has capacity, or with an error without effect.
@@ -119,6 +127,7 @@ impl Dispatcher {
             Some(NodeErrorKind::Timeout) => RequestEnd::TimedOut,
             Some(_) => RequestEnd::Failed,
         };
+
         let now = self.env.now();
         let mut state = self.state();
         let dropped = state.flow.on_end(node, sent, end, now);
@@ -127,6 +136,8 @@ impl Dispatcher {
         }
         let is_outage = end != RequestEnd::Replied && state.flow.has_outage();
         self.wake_task(state);
+
+        // The mutex is released now, so wakers and jobs may run.
         if is_outage {
             self.outage.notify_waiters();
         }
@@ -159,6 +170,7 @@ impl Dispatcher {
         self.state().flow.room_for_renewals(now)
     }
 
+    /// Runs the jobs that have left a node's outbox. A job that was dropped from it gets an error.
     fn run_jobs(&self, node: usize, departures: Departures<Job>, now: Instant) {
         for (job, sent) in departures {
             job(sent.ok_or_else(|| self.skip(node, now)));
@@ -167,16 +179,17 @@ impl Dispatcher {
 
     /// Reports a request that is never sent, and returns its error.
     fn skip(&self, node: usize, now: Instant) -> NodeError {
-        let (address, mut state) = (&self.addresses[node], self.state());
+        let address = &self.addresses[node];
+        let mut state = self.state();
         if state.flow.link(node) == Link::Silent {
-            return NodeError::without_effect(
-                address,
-                NodeErrorKind::Timeout,
-                "no reply to earlier requests",
-            );
+            // A node that has stopped replying is down, not overloaded.
+            let detail = "no reply to earlier requests";
+            return NodeError::without_effect(address, NodeErrorKind::Timeout, detail);
         }
+
         let is_lagging = state.flow.on_skip(node, now);
         drop(state);
+
         self.meters.skipped(node);
         if is_lagging {
             events::node_lags(address);
@@ -195,22 +208,28 @@ impl Dispatcher {
 
     /// Releases the mutex, and starts or wakes the background task.
     fn start_task(self: &Arc<Self>, mut state: MutexGuard<'_, State>) {
-        if std::mem::replace(&mut state.has_task, true) {
-            return self.wake_task(state);
+        if state.has_task {
+            self.wake_task(state);
+            return;
         }
+
+        state.has_task = true;
         drop(state);
         self.env.spawn(Box::pin(Arc::clone(self).run()));
     }
 
+    /// The background task. It takes a turn after each change and at each deadline, until nothing waits.
     async fn run(self: Arc<Self>) {
         let mut timer = None;
         while let Some(due) = self.advance() {
-            // Most turns follow a reply, and keep the timer.
+            // Most turns follow a reply. They keep the timer, unless it would fire too late.
             let kept = timer.take().filter(|&(at, _)| at <= due);
             let (at, sleep) = kept.unwrap_or_else(|| (due, self.env.sleep_until(due)));
+
             if let Either::Right(((), sleep)) = select(sleep, std::pin::pin!(self.changed.notified())).await {
                 timer = Some((at, sleep));
             }
+
             // Busy callers would otherwise keep this thread from reading replies.
             yield_now().await;
         }
@@ -220,20 +239,34 @@ impl Dispatcher {
     fn advance(&self) -> Option<Instant> {
         let now = self.env.now();
         for node in 0..self.addresses.len() {
-            let mut state = self.state();
-            let departures = state.flow.advance(node, now);
-            if !departures.is_empty() {
-                state.sending.insert(node);
-                drop(state);
-                self.run_jobs(node, departures, now);
-                self.state().sending.remove(node);
-            }
+            self.advance_outbox(node, now);
         }
         self.wake_callers(now);
+
         let mut state = self.state();
-        let (expiry, tick) = (state.flow.next_expiry(), now.saturating_add(TICK));
+        let expiry = state.flow.next_expiry();
         state.has_task = expiry.is_some() || !state.gate.is_empty();
-        state.has_task.then(|| expiry.map_or(tick, |expiry| expiry.min(tick)))
+        if !state.has_task {
+            return None;
+        }
+
+        let tick = now.saturating_add(TICK);
+        Some(expiry.map_or(tick, |expiry| expiry.min(tick)))
+    }
+
+    /// Sends the queued requests for which a node has capacity, and fails those that have expired.
+    fn advance_outbox(&self, node: usize, now: Instant) {
+        let mut state = self.state();
+        let departures = state.flow.advance(node, now);
+        if departures.is_empty() {
+            return;
+        }
+
+        // Jobs run without the mutex. `sending` keeps new requests behind them meanwhile.
+        state.sending.insert(node);
+        drop(state);
+        self.run_jobs(node, departures, now);
+        self.state().sending.remove(node);
     }
 }
 
@@ -241,9 +274,11 @@ impl Dispatcher {
 async fn yield_now() {
     let mut has_yielded = false;
     std::future::poll_fn(|context| {
-        if std::mem::replace(&mut has_yielded, true) {
+        if has_yielded {
             return std::task::Poll::Ready(());
         }
+
+        has_yielded = true;
         context.waker().wake_by_ref();
         std::task::Poll::Pending
     })

@@ -9,6 +9,11 @@ use crate::protocol::safety::restart::{DEFAULT_MAX_TTL, MaxTtlSource};
 /// The default TTL. A holder survives an outage of several seconds, and a dead one blocks others no longer than this.
 pub(crate) const DEFAULT_TTL: Ttl = Ttl::from_const(Duration::from_secs(10));
 
+/// The lower bound of the default timeout for one step of a request.
+const MIN_STEP_TIMEOUT: Duration = Duration::from_millis(50);
+/// The upper bound of that timeout.
+const MAX_STEP_TIMEOUT: Duration = Duration::from_millis(500);
+
 /// How locks are acquired, renewed and released. A single lock can override some of these settings.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Settings {
@@ -16,6 +21,7 @@ pub(crate) struct Settings {
     pub(crate) ttl: Ttl,
     /// The longest TTL that a lock may have.
     pub(crate) max_ttl: Ttl,
+    /// The origin of `max_ttl`, which decides how much of a TTL a holder may rely on.
     pub(crate) max_ttl_source: MaxTtlSource,
     /// How long a node may take to reply; `None` for the default, see [`Settings::node_timeout`].
     pub(crate) node_timeout: Option<Duration>,
@@ -23,7 +29,7 @@ pub(crate) struct Settings {
     pub(crate) steps: u32,
     /// The share of a TTL that is reserved for clock drift.
     pub(crate) drift_factor: DriftFactor,
-    /// About how often a waiting client asks again.
+    /// About how often a waiting client tries again.
     pub(crate) acquire_interval: Duration,
     /// How many times a failed attempt is repeated (N retries are N + 1 attempts); `None` for no limit.
     pub(crate) max_retries: Option<u32>,
@@ -31,13 +37,14 @@ pub(crate) struct Settings {
     pub(crate) wait_limit: Option<Duration>,
     /// How long a guard is renewed after its acquisition; `None` for no limit.
     pub(crate) renew_limit: Option<Duration>,
-    /// How many times a lease is handed to the next waiter of this process before others may ask; 0 for
+    /// How many times a lease is handed to the next waiter of this process before others may try; 0 for
     /// never.
     pub(crate) handoff: u32,
-    /// A limit for the calls that ask the nodes at a time, beside that of the flow control.
+    /// A limit for the calls that use the nodes at a time, beside that of the flow control.
     pub(crate) max_rounds: Option<usize>,
     /// Whether waiters use the wait queue of nodes that have one.
     pub(crate) wait_queue: bool,
+    /// How long the nodes keep a lock beyond its TTL, if its holder has not released it.
     pub(crate) takeover_delay: Duration,
     /// How long the nodes keep an unused fencing counter; `None` for no fencing tokens.
     pub(crate) fencing: Option<Duration>,
@@ -108,17 +115,19 @@ impl Settings {
         (valid, ttl.get().saturating_sub(valid.get()))
     }
 
-    /// How long a node may take to reply to a request about a lock with this TTL. The default is a twentieth of
-    /// the TTL, within bounds, for each step that the nodes need.
+    /// How long a node may take to reply to a request about a lock with this TTL. It never exceeds the TTL.
     pub(crate) fn node_timeout(&self, ttl: Ttl) -> Duration {
-        const MIN_STEP_TIMEOUT: Duration = Duration::from_millis(50);
-        const MAX_STEP_TIMEOUT: Duration = Duration::from_millis(500);
-        let by_default = || {
-            let one_step = (ttl.get() / 20).clamp(MIN_STEP_TIMEOUT, MAX_STEP_TIMEOUT);
-            // An acquisition can fail and succeed within one TTL.
-            one_step.saturating_mul(self.steps).min((ttl.get() / 4).max(one_step))
-        };
-        self.node_timeout.unwrap_or_else(by_default).min(ttl.get())
+        let timeout = self.node_timeout.unwrap_or_else(|| self.default_node_timeout(ttl));
+        timeout.min(ttl.get())
+    }
+
+    /// A twentieth of the TTL, within bounds, for each step that the nodes need.
+    fn default_node_timeout(&self, ttl: Ttl) -> Duration {
+        let one_step = (ttl.get() / 20).clamp(MIN_STEP_TIMEOUT, MAX_STEP_TIMEOUT);
+
+        // The limit lets an acquisition fail and then succeed within one TTL.
+        let limit = (ttl.get() / 4).max(one_step);
+        one_step.saturating_mul(self.steps).min(limit)
     }
 
     /// The node timeout of the longest TTL. No fixed limit may end a request before it.

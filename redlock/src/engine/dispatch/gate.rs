@@ -21,19 +21,23 @@ pub(crate) enum Rank {
     /// The call has cost requests already, which its failure would waste.
     #[default]
     Begun,
+    /// An acquisition that has sent nothing yet.
     New,
-    /// A waiter asks again.
+    /// A waiter tries again after a refusal.
     Refused,
+    /// A call that only reads.
     Query,
 }
 
-/// Dropping the sender sheds the caller.
+/// A waiting caller's time budget, and the sender that wakes it. Dropping the sender sheds the caller.
 type Caller = (Option<Budget>, oneshot::Sender<()>);
 
+/// The queue of the callers that wait for capacity.
 #[derive(Default)]
 pub(super) struct Gate {
     /// Callers by rank and order of arrival.
     waiting: BTreeMap<(Rank, u64), Caller>,
+    /// The rank that was served last, apart from [`Rank::Begun`].
     last_turn: Rank,
     /// The callers that were woken and have not sent their requests yet, with the time of that.
     woken: BTreeMap<u64, Instant>,
@@ -48,15 +52,32 @@ impl Gate {
         self.waiting.is_empty() && self.woken.is_empty()
     }
 
+    /// Removes the caller whose turn is next: a call that has begun, or else the oldest one of the next rank.
     fn take_next(&mut self) -> Option<((Rank, u64), Caller)> {
-        let first = *self.waiting.first_key_value()?.0;
-        let next_in_turn = self.waiting.range((self.last_turn, u64::MAX)..).next().map(|(key, _)| *key);
-        let key = next_in_turn.filter(|_| first.0 != Rank::Begun).unwrap_or(first);
-        self.waiting.remove_entry(&key)
+        let (&(first_rank, _), _) = self.waiting.first_key_value()?;
+        if first_rank == Rank::Begun {
+            return self.waiting.pop_first();
+        }
+
+        let mut later_ranks = self.waiting.range((self.last_turn, u64::MAX)..);
+        match later_ranks.next() {
+            Some((&key, _)) => self.waiting.remove_entry(&key),
+            None => self.waiting.pop_first(),
+        }
+    }
+
+    /// Frees the capacity that woken callers have not used in time.
+    fn expire_reservations(&mut self, now: Instant) {
+        while let Some(oldest) = self.woken.first_entry()
+            && now.saturating_since(*oldest.get()) >= RESERVATION_TIME
+        {
+            oldest.remove();
+        }
     }
 }
 
 impl State {
+    /// Whether a caller is turned away: many others wait, and it has too little time left to use the capacity.
     fn must_shed(&self, budget: Option<Budget>, now: Instant) -> bool {
         self.gate.waiting.len() >= CROWD && budget.is_some_and(|budget| self.flow.is_too_late(budget, now))
     }
@@ -70,10 +91,13 @@ pub(crate) struct Reservation<'a> {
 
 impl Drop for Reservation<'_> {
     fn drop(&mut self) {
+        let (_, arrival) = self.key;
         let mut state = self.dispatcher.state();
         let waiter = state.gate.waiting.remove(&self.key);
-        state.gate.woken.remove(&self.key.1);
+        state.gate.woken.remove(&arrival);
         self.dispatcher.wake_task(state);
+
+        // Dropping the sender can run a waker, so the mutex is released first.
         drop(waiter);
         self.dispatcher.meters.unthrottled();
     }
@@ -82,7 +106,10 @@ impl Drop for Reservation<'_> {
 impl Dispatcher {
     /// Whether a call may start without [`enter`](Self::enter).
     pub(crate) fn is_open(&self) -> bool {
-        let (now, state) = (self.env.now(), self.state());
+        let now = self.env.now();
+        let state = self.state();
+
+        // Each woken caller has reserved the capacity for one call.
         state.gate.waiting.is_empty() && state.flow.room_for_calls(now) > state.gate.woken.len()
     }
 
@@ -96,29 +123,42 @@ impl Dispatcher {
     ) -> BoxFuture<'_, Option<Reservation<'_>>> {
         Box::pin(async move {
             self.meters.throttled();
-            let reservation = {
-                let gate = &mut self.state().gate;
-                gate.arrivals += 1;
-                Reservation { dispatcher: self, key: (rank, gate.arrivals) }
-            };
+            let arrival = self.count_arrival();
+            let reservation = Reservation { dispatcher: self, key: (rank, arrival) };
+
             loop {
                 let (sender, woken) = oneshot::channel();
-                {
-                    let mut state = self.state();
-                    state.gate.waiting.insert(reservation.key, (budget, sender));
-                    self.start_task(state);
-                }
+                self.add_caller(reservation.key, (budget, sender));
+                // An error means that the background task has shed this caller.
                 woken.await.ok()?;
-                let (now, state) = (self.env.now(), self.state());
+
+                let now = self.env.now();
+                let state = self.state();
                 if state.must_shed(budget, now) {
                     return None;
                 }
-                // After a long delay, later callers may have taken the capacity. This one is the first again then.
-                if state.gate.woken.contains_key(&reservation.key.1) || state.flow.room_for_calls(now) > 0 {
+
+                // After a long delay, later callers may have taken the capacity. This one returns to its place then.
+                let is_reserved = state.gate.woken.contains_key(&arrival);
+                if is_reserved || state.flow.room_for_calls(now) > 0 {
                     return Some(reservation);
                 }
             }
         })
+    }
+
+    /// Returns a new caller's number in the order of arrival.
+    fn count_arrival(&self) -> u64 {
+        let mut state = self.state();
+        state.gate.arrivals += 1;
+        state.gate.arrivals
+    }
+
+    /// Queues a caller for the background task.
+    fn add_caller(self: &Arc<Self>, key: (Rank, u64), caller: Caller) {
+        let mut state = self.state();
+        state.gate.waiting.insert(key, caller);
+        self.start_task(state);
     }
 
     /// Runs a query when there is capacity, or in an outage. Its first poll must dispatch its requests.
@@ -130,40 +170,45 @@ impl Dispatcher {
         {
             reservation = entered;
         }
+
         let mut query = pin!(query);
         if let Some(output) = poll_immediate(&mut query).await {
             return output;
         }
+
+        // The dispatched requests now take the capacity themselves.
         drop(reservation);
         query.await
     }
 
+    /// Wakes as many callers as the nodes have capacity for, and sheds those whose turn comes too late.
     pub(super) fn wake_callers(&self, now: Instant) {
-        let (mut admitted, mut shed) = (Vec::new(), Vec::new());
+        // Using or dropping a sender runs a waker. So both kinds are kept until the mutex is released.
+        let mut admitted = Vec::new();
+        let mut shed = Vec::new();
+
         let mut state = self.state();
-        while let Some(oldest) = state.gate.woken.first_entry()
-            && now.saturating_since(*oldest.get()) >= RESERVATION_TIME
-        {
-            oldest.remove();
-        }
+        state.gate.expire_reservations(now);
         if !state.gate.waiting.is_empty() {
             state.gate.crowded_at = Some(now);
         }
+
         let capacity = state.flow.room_for_calls(now);
-        while state.gate.woken.len() < capacity
-            && let Some(((rank, id), (budget, sender))) = state.gate.take_next()
-        {
+        while state.gate.woken.len() < capacity {
+            let Some(((rank, arrival), (budget, sender))) = state.gate.take_next() else { break };
             if state.must_shed(budget, now) {
                 shed.push(sender);
-            } else {
-                if rank != Rank::Begun {
-                    state.gate.last_turn = rank;
-                }
-                state.gate.woken.insert(id, now);
-                admitted.push(sender);
+                continue;
             }
+
+            if rank != Rank::Begun {
+                state.gate.last_turn = rank;
+            }
+            state.gate.woken.insert(arrival, now);
+            admitted.push(sender);
         }
         drop(state);
+
         for sender in admitted {
             // The send fails if the caller has gone.
             let _ = sender.send(());
@@ -180,6 +225,7 @@ impl Dispatcher {
         self.state().gate.crowded_at >= Some(since)
     }
 
+    /// Limits the concurrent calls, whatever capacity the nodes have.
     pub(crate) fn limit_calls(&self, max: usize) {
         self.state().flow.max_calls = max;
     }

@@ -1,5 +1,7 @@
 //! Distinguishes an outage from an overload by the requests of other callers. An extra request would add to the load.
 
+use std::time::Duration;
+
 use super::{Dispatcher, TICK};
 use crate::id::Instant;
 use crate::node::{NodeError, NodeErrorKind};
@@ -8,32 +10,52 @@ use crate::protocol::Link;
 impl Dispatcher {
     /// Waits until a quorum has replied since `since`, no quorum replies, or `until` has come.
     pub(crate) async fn await_replies(&self, since: Instant, until: Instant) {
-        let is_decided = || {
-            let flow = &self.state().flow;
-            let replied = (0..self.quorum.nodes()).filter(|&node| flow.has_replied_since(node, since));
-            replied.count() >= self.quorum.size() || flow.has_outage()
-        };
-        while self.env.now() < until && !is_decided() {
-            self.env.sleep_until(self.env.now().next_tick(TICK).min(until)).await;
+        while self.env.now() < until && !self.has_quorum_or_outage(since) {
+            let next_check = self.env.now().next_tick(TICK).min(until);
+            self.env.sleep_until(next_check).await;
         }
     }
 
-    /// The error to report for a node whose reply a caller lacks. Returns one if the node has a pending request and has
-    /// not replied after `since`, or has stalled for most of that time.
+    /// Whether a quorum has replied since this time, or too few nodes reply for one.
+    fn has_quorum_or_outage(&self, since: Instant) -> bool {
+        let flow = &self.state().flow;
+        let replied = (0..self.quorum.nodes()).filter(|&node| flow.has_replied_since(node, since)).count();
+
+        replied >= self.quorum.size() || flow.has_outage()
+    }
+
+    /// The error to report for a node whose reply a caller has lacked since this time. `None` if nothing shows that the
+    /// node is at fault.
     pub(crate) fn presumed_error(&self, node: usize, since: Instant) -> Option<NodeError> {
-        let (waited, state) = (self.env.now().saturating_since(since), self.state());
+        let waited = self.env.now().saturating_since(since);
+        let state = self.state();
+        if let Some(error) = &state.errors[node]
+            && state.flow.link(node) != Link::Replying
+        {
+            return Some(error.clone());
+        }
+
+        // A stall for most of the wait explains it, even if the node replies again.
+        let quarter = waited / 4;
         let stalled = state.flow.stalled_since(node, since);
-        let silence = match &state.errors[node] {
-            Some(error) if state.flow.link(node) != Link::Replying => return Some(error.clone()),
-            _ if stalled > waited - waited / 4 => stalled,
-            _ if state.flow.has_replied_since(node, since) || state.flow.has_outage() => {
-                return None;
-            }
-            _ if !state.flow.owes_reply(node, since.saturating_add(waited / 4)) => return None,
-            _ => waited,
-        };
+        if stalled > waited - quarter {
+            return Some(self.silence_error(node, stalled));
+        }
+
+        if state.flow.has_replied_since(node, since) || state.flow.has_outage() {
+            return None;
+        }
+
+        // Silence is a fault only if the node has had a request for most of the wait.
+        if !state.flow.owes_reply(node, since.saturating_add(quarter)) {
+            return None;
+        }
+        Some(self.silence_error(node, waited))
+    }
+
+    fn silence_error(&self, node: usize, silence: Duration) -> NodeError {
         let detail = format!("no reply within {silence:.1?}");
-        Some(NodeError::without_effect(&self.addresses[node], NodeErrorKind::Timeout, detail))
+        NodeError::without_effect(&self.addresses[node], NodeErrorKind::Timeout, detail)
     }
 
     /// As [`Flow::dead_at`](crate::protocol::Flow::dead_at).

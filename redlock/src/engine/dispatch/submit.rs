@@ -11,7 +11,7 @@ use super::Dispatcher;
 use crate::env::Env;
 use crate::id::{Instant, LockName};
 use crate::node::{Node, NodeError, NodeErrorKind, NodeFuture, NodeRequest, ReplyTo};
-use crate::protocol::{Envelope, RequestKind};
+use crate::protocol::{Envelope, RequestKind, Sent};
 
 /// How often the timeout of one request begins again because the caller was not running.
 const MAX_RESTARTS: usize = 2;
@@ -19,13 +19,15 @@ const MAX_RESTARTS: usize = 2;
 /// Sends a request of a lease now. Without a reply it times out at `give_up_at`.
 #[inline]
 pub(crate) fn submit(env: &dyn Env, node: &Arc<dyn Node>, request: NodeRequest, give_up_at: Instant) {
-    let store = || Arc::clone(node);
-    match store().submit(request, give_up_at) {
-        None => {}
-        Some(NodeRequest::Acquire(request, to)) => poll(env, node, store().acquire(request), give_up_at, to),
-        Some(NodeRequest::Extend(request, to)) => poll(env, node, store().extend(request), give_up_at, to),
-        Some(NodeRequest::Raise(request, to)) => poll(env, node, store().raise(request), give_up_at, to),
-        Some(NodeRequest::Release(request, to)) => poll(env, node, store().release(request), give_up_at, to),
+    // A node that takes no callbacks returns the request. Its future is polled instead.
+    let Some(request) = Arc::clone(node).submit(request, give_up_at) else { return };
+
+    let store = Arc::clone(node);
+    match request {
+        NodeRequest::Acquire(request, to) => poll(env, node, store.acquire(request), give_up_at, to),
+        NodeRequest::Extend(request, to) => poll(env, node, store.extend(request), give_up_at, to),
+        NodeRequest::Raise(request, to) => poll(env, node, store.raise(request), give_up_at, to),
+        NodeRequest::Release(request, to) => poll(env, node, store.release(request), give_up_at, to),
     }
 }
 
@@ -38,9 +40,12 @@ fn poll<T: Send + 'static>(
     callback: ReplyTo<T>,
 ) {
     if let Poll::Ready(reply) = first_poll(&mut reply) {
-        return callback(reply);
+        callback(reply);
+        return;
     }
-    let (node, timeout) = (Arc::clone(node), give_up_at.saturating_since(env.now()));
+
+    let node = Arc::clone(node);
+    let timeout = give_up_at.saturating_since(env.now());
     let timer = env.sleep_until(give_up_at);
     env.spawn(Box::pin(async move {
         callback(match select(reply, timer).await {
@@ -50,47 +55,63 @@ fn poll<T: Send + 'static>(
     }));
 }
 
+/// Sends a request by polling it without a waker. The caller must poll a pending one again.
 fn first_poll<T>(reply: &mut NodeFuture<T>) -> Poll<Result<T, NodeError>> {
     reply.as_mut().poll(&mut Context::from_waker(Waker::noop()))
 }
 
+/// The error for a timeout. Its effect is unknown, because the node may have run the request, or may still run it.
 fn no_reply(address: &Arc<str>, timeout: Duration) -> NodeError {
     NodeError::with_unknown_effect(address, NodeErrorKind::Timeout, format!("no reply within {timeout:.1?}"))
 }
 
 impl Dispatcher {
-    /// Dispatches any other request. It runs in the background, so that it keeps its capacity when the caller has gone.
+    /// Dispatches a request that [`submit`] does not take, such as a query. It runs in the background, so that it keeps
+    /// its capacity when the caller has gone.
     pub(crate) fn request<T: Send + 'static>(
         self: &Arc<Self>,
         node: usize,
         name: &LockName,
         kind: RequestKind,
         timeout: Duration,
-        mut reply: NodeFuture<T>,
+        reply: NodeFuture<T>,
         callback: impl FnOnce(Result<T, NodeError>) + Send + 'static,
     ) {
-        let (dispatcher, now) = (Arc::clone(self), self.env.now());
-        let job = move |sent| {
-            let sent = match sent {
-                Ok(sent) => sent,
-                Err(error) => return callback(Err(error)),
-            };
-            let (env, address) = (Arc::clone(&dispatcher.env), Arc::clone(&dispatcher.addresses[node]));
-            let finish = move |reply: Result<T, NodeError>| {
-                dispatcher.finish(node, sent, reply.as_ref().err());
-                callback(reply);
-            };
-            match first_poll(&mut reply) {
-                Poll::Ready(reply) => finish(reply),
-                Poll::Pending => Arc::clone(&env).spawn(Box::pin(async move {
-                    finish(reply_within(&*env, &address, timeout, reply).await);
-                })),
-            }
+        let dispatcher = Arc::clone(self);
+        let now = self.env.now();
+        let job = move |sent| match sent {
+            Ok(sent) => dispatcher.send_now(node, sent, timeout, reply, callback),
+            Err(error) => callback(Err(error)),
         };
+
         let envelope = Envelope::new(kind, timeout, now);
         match self.try_send(node, &envelope, now) {
             Some(sent) => job(Ok(sent)),
             None => self.enqueue(node, name, envelope, now, Box::new(job)),
+        }
+    }
+
+    /// Sends a request that has got its capacity. Frees that capacity before the callback runs.
+    fn send_now<T: Send + 'static>(
+        self: Arc<Self>,
+        node: usize,
+        sent: Sent,
+        timeout: Duration,
+        mut reply: NodeFuture<T>,
+        callback: impl FnOnce(Result<T, NodeError>) + Send + 'static,
+    ) {
+        let env = Arc::clone(&self.env);
+        let address = Arc::clone(&self.addresses[node]);
+        let finish = move |reply: Result<T, NodeError>| {
+            self.finish(node, sent, reply.as_ref().err());
+            callback(reply);
+        };
+
+        match first_poll(&mut reply) {
+            Poll::Ready(reply) => finish(reply),
+            Poll::Pending => Arc::clone(&env).spawn(Box::pin(async move {
+                finish(reply_within(&*env, &address, timeout, reply).await);
+            })),
         }
     }
 
@@ -103,8 +124,10 @@ impl Dispatcher {
         timeout: Duration,
         reply: NodeFuture<T>,
     ) -> impl Future<Output = Result<T, NodeError>> + use<T> {
-        let ((sender, receiver), address) = (oneshot::channel(), Arc::clone(&self.addresses[node]));
+        let (sender, receiver) = oneshot::channel();
+        let address = Arc::clone(&self.addresses[node]);
         self.request(node, name, kind, timeout, reply, |reply| drop(sender.send(reply)));
+
         async move { receiver.await.unwrap_or_else(|_| Err(no_reply(&address, timeout))) }
     }
 }
@@ -128,6 +151,8 @@ pub(crate) async fn reply_within<T>(
             reply = &mut request => return reply,
             () = env.sleep_until(deadline) => {}
         }
+
+        // A timer that is noticed this late shows that the task was not running.
         let was_blocked = env.now().saturating_since(deadline) > timeout / 10;
         if !was_blocked {
             break;
