@@ -18,7 +18,9 @@ const MAX_WAIT: Duration = Duration::from_secs(2);
 /// The same for a node whose last connection was refused. Its server may have returned since, which an early
 /// attempt shows within this time. A lock with a short TTL waits for an eighth of that at most.
 const MAX_WAIT_IF_REFUSED: Duration = Duration::from_millis(750);
+/// The first pause between two probes of a node. Each further one is twice as long.
 const MIN_PAUSE: Duration = Duration::from_millis(2);
+/// The longest pause between two probes of a node.
 const MAX_PAUSE: Duration = Duration::from_millis(50);
 /// Backends ping idle connections more often than this. A longer silence means that this process was frozen.
 const MAX_IDLE: Duration = Duration::from_secs(10);
@@ -47,6 +49,7 @@ impl Outages {
 
 /// The end of the wait for one node.
 enum Awaited {
+    /// The node replies, and is vetted.
     Usable(usize),
     /// The node has had its full time.
     TimedOut(usize),
@@ -61,11 +64,12 @@ pub(crate) struct Disconnected {
 }
 
 impl Disconnected {
+    /// Whether so many nodes are still disconnected that the others are no quorum.
     pub(crate) fn block_quorum(&self) -> bool {
         self.quorum.blocked_by(self.attempts.len())
     }
 
-    /// Asks for early attempts, until one node has connected and the rest cannot block a quorum. Never completes if
+    /// Requests early attempts, until one node has connected and the rest cannot block a quorum. Never completes if
     /// there is no node.
     pub(crate) async fn until_reconnected(mut self) {
         while let Some(outcome) = self.attempts.next().await {
@@ -78,17 +82,26 @@ impl Disconnected {
 }
 
 impl Driver {
-    /// Asks the disconnected nodes for an early attempt to connect.
+    /// Requests an early attempt to connect from each disconnected node.
     pub(crate) fn hasten_connections(&self) {
-        self.nodes.iter().for_each(|node| drop(node.reconnect()));
+        for node in &self.nodes {
+            // The call itself requests the attempt.
+            drop(node.reconnect());
+        }
     }
 
     /// As [`hasten_connections`](Self::hasten_connections), and returns those nodes.
     pub(crate) fn disconnected(&self) -> Disconnected {
-        let attempts = self.nodes.iter().filter_map(|node| node.reconnect());
-        let attempts =
-            attempts.filter_map(|mut attempt| (&mut attempt).now_or_never().is_none().then_some(attempt));
-        Disconnected { quorum: self.quorum, attempts: attempts.collect() }
+        let attempts = FuturesUnordered::new();
+        for node in &self.nodes {
+            let Some(mut attempt) = node.reconnect() else { continue };
+            let is_pending = (&mut attempt).now_or_never().is_none();
+            if is_pending {
+                attempts.push(attempt);
+            }
+        }
+
+        Disconnected { quorum: self.quorum, attempts }
     }
 
     /// Waits for the nodes that gave no vote because they are connecting or being checked. Returns whether a
@@ -102,11 +115,16 @@ impl Driver {
         Box::pin(async move {
             let started = self.env.now();
             self.hasten_connections();
-            let candidates =
-                round.iter().enumerate().filter(|(node, report)| self.may_vote(*node, &report.vote, ttl));
-            let mut waits: FuturesUnordered<_> =
-                candidates.map(|(node, _)| self.await_connection(node, started, ttl, give_up_at)).collect();
-            let (mut connected, mut absent) = (Vec::new(), Vec::new());
+
+            let mut waits = FuturesUnordered::new();
+            for (node, report) in round.iter().enumerate() {
+                if self.may_vote(node, &report.vote, ttl) {
+                    waits.push(self.await_connection(node, started, ttl, give_up_at));
+                }
+            }
+
+            let mut connected = Vec::new();
+            let mut absent = Vec::new();
             while connected.len() + waits.len() >= self.quorum.size() {
                 match waits.next().await {
                     Some(Awaited::Usable(node)) => connected.push(node),
@@ -118,8 +136,11 @@ impl Driver {
                     return true;
                 }
             }
+
             // Only now is it an outage. Otherwise the next caller would not wait for a node that is being restarted.
-            absent.into_iter().for_each(|node| self.outages.begin(node));
+            for node in absent {
+                self.outages.begin(node);
+            }
             false
         })
     }
@@ -131,21 +152,26 @@ impl Driver {
             NodeVote::Granted | NodeVote::Pending => return !self.outages.contains(node),
             NodeVote::Failed(error) => error,
         };
-        let was_idle = || {
-            let last = self.nodes[node].clock();
-            last.is_some_and(|last| self.env.now().saturating_since(last.taken) > MAX_IDLE)
-        };
+        if self.outages.contains(node) {
+            return false;
+        }
+
         match error.kind {
-            _ if self.outages.contains(node) => false,
-            // A firewall may have dropped the connection without telling either end.
-            NodeErrorKind::Timeout => was_idle(),
+            // A firewall may have dropped the connection without notifying either end.
+            NodeErrorKind::Timeout => self.was_idle(node),
             // The first clock that is read after a pause cannot be compared with others yet.
             NodeErrorKind::Clock => true,
             _ => self.max_wait_after(node, error, ttl).is_some(),
         }
     }
 
-    /// The time to wait for a node after this error. `None` if it is not about to connect. Asks it for an early
+    /// Whether the latest reply with the node's time is older than [`MAX_IDLE`].
+    fn was_idle(&self, node: usize) -> bool {
+        let Some(reading) = self.nodes[node].clock() else { return false };
+        self.env.now().saturating_since(reading.taken) > MAX_IDLE
+    }
+
+    /// The time to wait for a node after this error. `None` if it is not about to connect. Requests an early
     /// attempt.
     fn max_wait_after(&self, node: usize, error: &NodeError, ttl: Duration) -> Option<Duration> {
         use NodeErrorKind::{Disconnected, NotReady, Unreachable};
@@ -159,7 +185,7 @@ impl Driver {
         }
     }
 
-    /// Probes a node until it is usable.
+    /// Probes a node until it is usable. Gives up at the node's own time limit, or at the caller's `give_up_at`.
     async fn await_connection(
         &self,
         node: usize,
@@ -168,23 +194,27 @@ impl Driver {
         give_up_at: Option<Instant>,
     ) -> Awaited {
         let mut limit = started.saturating_add(MAX_WAIT);
-        let deadline = |limit: Instant| give_up_at.map_or(limit, |at| at.min(limit));
         let mut pause = MIN_PAUSE;
-        while self.env.now() < deadline(limit) && !self.checks.is_unfit(node) {
-            let timeout = deadline(limit).saturating_since(self.env.now());
+
+        while self.env.now() < earlier(limit, give_up_at) && !self.checks.is_unfit(node) {
+            let timeout = earlier(limit, give_up_at).saturating_since(self.env.now());
             let Some((_, probed)) = self.probe_each([node], timeout).await.pop() else { break };
             match probed {
                 Ok(_) if !self.is_vetted(node) => self.checks.request(node),
                 Ok(identity) if self.is_current(node, &identity) => return Awaited::Usable(node),
+                // The backend has yet to read the current marker.
                 Ok(_) => {}
-                Err(error) => match self.max_wait_after(node, &error, ttl) {
-                    Some(wait) => limit = started.saturating_add(wait),
-                    None => break,
-                },
+                Err(error) => {
+                    let Some(wait) = self.max_wait_after(node, &error, ttl) else { break };
+                    limit = started.saturating_add(wait);
+                }
             }
-            self.env.sleep_until(self.env.now().saturating_add(pause).min(deadline(limit))).await;
+
+            let next_probe = self.env.now().saturating_add(pause);
+            self.env.sleep_until(next_probe.min(earlier(limit, give_up_at))).await;
             pause = (pause * 2).min(MAX_PAUSE);
         }
+
         if self.env.now() >= limit { Awaited::TimedOut(node) } else { Awaited::Abandoned }
     }
 
@@ -203,4 +233,9 @@ impl Driver {
         let obstacles = health.obstacles(&self.nodes, self.env.now());
         nodes.iter().filter(|&&node| obstacles.iter().all(|one| one.node != self.addresses[node])).count()
     }
+}
+
+/// The limit that comes first.
+fn earlier(limit: Instant, give_up_at: Option<Instant>) -> Instant {
+    give_up_at.map_or(limit, |at| at.min(limit))
 }

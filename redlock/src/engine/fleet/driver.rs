@@ -9,20 +9,22 @@ use tokio::sync::Notify;
 use super::connecting::Outages;
 use super::voting::checked_processes::Checks;
 use super::voting::replies::Duplicates;
-use crate::compact::SortFew as _;
 use crate::engine::dispatch::Dispatcher;
 use crate::engine::fleet::readiness::ObstacleKind;
 use crate::engine::fleet::report::{NodeReport, NodeVote};
 use crate::engine::fleet::voting::health::NodeHealth;
 use crate::engine::hold::renewal::Renewal;
 use crate::env::{Env, Process, Supervisor, wait_for};
+use crate::id::MemoryStatus;
 use crate::node::{Node, NodeError, RefusalReason, Reply};
 use crate::protections::Protections;
 use crate::protocol::{DriftFactor, Quorum, Vote};
 use crate::telemetry::{ConflictLog, LockLog, Meters};
 
+/// The nodes of one client, and everything that it knows about them.
 #[derive(Debug)]
 pub(crate) struct Driver {
+    /// The process that has built this driver, to detect a fork.
     process: Process,
     pub(crate) env: Arc<dyn Env>,
     /// The same object as `env`, if this is the driver of a `Locks`.
@@ -92,6 +94,11 @@ impl Driver {
         &self.nodes
     }
 
+    /// The known status of each node's marker. Contacts no node.
+    pub(crate) fn statuses(&self) -> Vec<MemoryStatus> {
+        self.nodes.iter().map(|node| node.standing()).collect()
+    }
+
     /// Whether all nodes keep a wait queue.
     pub(crate) fn has_queue(&self) -> bool {
         self.nodes.iter().all(|node| node.has_queue())
@@ -127,7 +134,8 @@ impl Driver {
 
     /// Stops waiting for a release, without the metric.
     pub(crate) fn uncount_release(&self) {
-        if self.unsettled.fetch_sub(1, Ordering::SeqCst) == 1 {
+        let before = self.unsettled.fetch_sub(1, Ordering::SeqCst);
+        if before == 1 {
             self.all_settled.notify_waiters();
         }
     }
@@ -140,9 +148,11 @@ impl Driver {
     /// Waits until no lease is being released.
     pub(crate) async fn all_settled(&self) {
         loop {
+            // Subscribe before checking, so that a release that settles in between is not missed.
             let changed = self.all_settled.notified();
             tokio::pin!(changed);
             changed.as_mut().enable();
+
             if self.unsettled() == 0 {
                 return;
             }
@@ -161,15 +171,19 @@ impl Driver {
     /// The median of the nodes' known times in microseconds, or 0 if none is known. Fencing counters follow it.
     pub(crate) fn hint(&self) -> u64 {
         let now = self.env.now();
-        let mut all = [0; Quorum::MAX_NODES];
-        let mut count = 0;
         let known = self.nodes.iter().filter_map(|node| Some(node.clock()?.at(now)));
-        for (slot, clock) in all.iter_mut().zip(known) {
-            (*slot, count) = (clock, count + 1);
+
+        // An array saves an allocation in each acquisition.
+        let mut buffer = [0; Quorum::MAX_NODES];
+        let mut count = 0;
+        for (slot, time) in buffer.iter_mut().zip(known) {
+            *slot = time;
+            count += 1;
         }
-        let clocks = &mut all[..count];
-        clocks.sort_few();
-        clocks.get(count / 2).copied().unwrap_or(0)
+
+        let times = &mut buffer[..count];
+        times.sort_unstable();
+        times.get(count / 2).copied().unwrap_or(0)
     }
 
     /// The number of times that this client has given up all its leases.
@@ -184,30 +198,41 @@ impl Driver {
     /// The reply of each node, for an error.
     pub(crate) fn report(&self, votes: impl IntoIterator<Item = NodeVote>) -> Vec<NodeReport> {
         let votes: Vec<NodeVote> = votes.into_iter().collect();
-        let health = self.health.as_ref().filter(|_| votes.iter().any(NodeVote::is_quarantined));
-        let snapshot = health.map(|health| health.snapshot(&self.nodes, self.env.now()));
-        let report = |(index, vote): (usize, NodeVote)| {
-            let vote = self
-                .health
-                .iter()
-                .fold(vote, |vote, health| health.explain(index, &self.addresses[index], vote));
-            let quarantine = vote.is_quarantined().then(|| self.quarantine(index)).flatten();
-            let node = Arc::clone(&self.addresses[index]);
-            NodeReport {
-                node,
+
+        // The end of one quarantine depends on the state of all nodes.
+        let has_quarantine = votes.iter().any(NodeVote::is_quarantined);
+        let snapshot = match &self.health {
+            Some(health) if has_quarantine => Some(health.snapshot(&self.nodes, self.env.now())),
+            _ => None,
+        };
+
+        let mut reports = Vec::with_capacity(votes.len());
+        for (index, mut vote) in votes.into_iter().enumerate() {
+            let address = &self.addresses[index];
+            if let Some(health) = &self.health {
+                vote = health.explain(index, address, vote);
+            }
+
+            let quarantine = if vote.is_quarantined() { self.quarantine(index) } else { None };
+            reports.push(NodeReport {
+                node: Arc::clone(address),
                 vote,
                 quorum: self.quorum,
                 quarantine,
                 snapshot: snapshot.clone(),
                 is_release: false,
-            }
-        };
-        votes.into_iter().enumerate().map(report).collect()
+            });
+        }
+        reports
     }
 
+    /// The obstacle that a node's known marker shows, such as the rest of its quarantine.
     fn quarantine(&self, node: usize) -> Option<ObstacleKind> {
         let node = self.nodes.get(node)?;
-        ObstacleKind::of_marker(node.standing(), node.clock().map(|clock| clock.at(self.env.now())))
+        let status = node.standing();
+        let time = node.clock().map(|clock| clock.at(self.env.now()));
+
+        ObstacleKind::of_marker(status, time)
     }
 }
 

@@ -24,8 +24,18 @@ use crate::protocol::safety::membership::roster_to_spread;
 use crate::protocol::safety::restart::{ObservedNode, Risk, Step};
 use crate::telemetry::events;
 
-/// Every node is asked for its identity this often, because votes do not show every problem.
+/// Every node is probed this often, because votes do not show every problem.
 const PROBE_INTERVAL: Duration = Duration::from_secs(5);
+/// The shortest regular pause between two inspections.
+const MIN_PAUSE: Duration = Duration::from_millis(5);
+/// The longest pause while all nodes are healthy.
+const MAX_PAUSE: Duration = Duration::from_secs(2);
+/// The longest pause while a problem lasts.
+const MAX_PAUSE_WITH_PROBLEM: Duration = Duration::from_millis(250);
+/// The delay after a wake-up, so that one inspection handles the problems of many rounds.
+const WAKE_DELAY: Duration = Duration::from_millis(1);
+/// The timeout of a request to nodes that are near.
+const BASE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Inspects the nodes of a driver, repairs their markers, and records their health.
 pub(crate) struct NodeMonitor<'a> {
@@ -51,36 +61,41 @@ impl<'a> NodeMonitor<'a> {
 
     /// Inspects the nodes until it is closed.
     async fn run(&self) {
+        let env = &self.driver.env;
         loop {
             let has_problem = self.look().await;
-            let share = if has_problem {
-                self.health.guard.quarantine / 64
-            } else {
-                self.health.guard.quarantine / 8
-            };
-            let longest = if has_problem { Duration::from_millis(250) } else { Duration::from_secs(2) };
-            let pause = share.clamp(Duration::from_millis(5), longest);
-            // Shorten the pause by up to a quarter, so that clients do not look at the same time.
-            let quarter = u64::try_from((pause / 4).as_nanos()).unwrap_or(u64::MAX).max(1);
-            let pause = pause.saturating_sub(Duration::from_nanos(self.driver.env.jitter() % quarter));
-            let timer = self.driver.env.sleep_until(self.driver.env.now().saturating_add(pause));
+
+            let pause = self.next_pause(has_problem);
+            let timer = env.sleep_until(env.now().saturating_add(pause));
             tokio::select! {
                 biased;
-                () = self.health.wake.notified() => {
-                    // Wait a moment, to handle the problems of many rounds in one inspection.
-                    let moment = Duration::from_millis(1);
-                    self.driver.env.sleep_until(self.driver.env.now().saturating_add(moment)).await;
-                }
+                () = self.health.wake.notified() => env.sleep_until(env.now().saturating_add(WAKE_DELAY)).await,
                 () = timer => {}
             }
+
             if self.health.closed.load(Ordering::SeqCst) {
                 return;
             }
         }
     }
 
-    /// Lets the probes of the start serve the first inspection. `statuses` are those at the replies. The inspection repeats the
-    /// probes unless all markers are unchanged since, and they and the rosters are in order.
+    /// Draws the pause before the next inspection. Several inspections fit into one quarantine.
+    fn next_pause(&self, has_problem: bool) -> Duration {
+        let quarantine = self.health.guard.quarantine;
+        let pause = if has_problem {
+            (quarantine / 64).clamp(MIN_PAUSE, MAX_PAUSE_WITH_PROBLEM)
+        } else {
+            (quarantine / 8).clamp(MIN_PAUSE, MAX_PAUSE)
+        };
+
+        // Shorten the pause by up to a quarter, so that clients do not inspect at the same time.
+        let quarter = u64::try_from((pause / 4).as_nanos()).unwrap_or(u64::MAX).max(1);
+        let jitter = Duration::from_nanos(self.driver.env.jitter() % quarter);
+        pause.saturating_sub(jitter)
+    }
+
+    /// Lets the probes of the start serve the first inspection. `statuses` are those at the replies. The inspection
+    /// repeats the probes unless all markers are unchanged since, and they and the rosters are in order.
     pub(crate) fn adopt_probes(
         &self,
         replies: &[Result<Identity, NodeError>],
@@ -94,24 +109,31 @@ impl<'a> NodeMonitor<'a> {
                 replied.push(node);
             }
         }
+
         let seen = known_states(self.driver.nodes());
         let Some(judgement) = self.driver.judge(&seen) else { return };
         let mut state = self.health.state();
         let roster = roster_to_spread(&state.verdicts.list(&seen), &judgement);
-        let is_in_order = |&node: &usize| {
-            statuses[node] != MemoryStatus::Unknown
-                && statuses[node] == seen[node].status
-                && judgement.steps[node] == Step::Rest
-                && !state.verdicts.needs_probe(node, seen[node].status)
-                && !roster.as_ref().is_some_and(|roster| state.verdicts.roster(node).lacks(roster))
-        };
-        if replied.iter().all(is_in_order) {
-            replied.iter().for_each(|&node| state.nodes[node].probed_at = Some(sent));
+
+        for &node in &replied {
+            let status = seen[node].status;
+            let is_unchanged = status != MemoryStatus::Unknown && status == statuses[node];
+            let needs_work = judgement.steps[node] != Step::Rest || state.verdicts.needs_probe(node, status);
+            let lacks_roster =
+                roster.as_ref().is_some_and(|roster| state.verdicts.roster(node).lacks(roster));
+            if !is_unchanged || needs_work || lacks_roster {
+                return;
+            }
+        }
+
+        for node in replied {
+            state.nodes[node].probed_at = Some(sent);
         }
     }
 
+    /// The timeout of each request of the monitor. It is never longer than a quarantine.
     fn timeout(&self) -> Duration {
-        self.driver.check_timeout(Duration::from_millis(500)).min(self.health.guard.quarantine)
+        self.driver.check_timeout(BASE_TIMEOUT).min(self.health.guard.quarantine)
     }
 
     /// Inspects all nodes once, and does what is necessary. Returns whether there is a problem that needs
@@ -120,61 +142,83 @@ impl<'a> NodeMonitor<'a> {
     pub(crate) fn look(&self) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             self.health.usage.observe_markers(self.driver.nodes());
-            let nodes = 0..self.health.guard.quorum.nodes();
-            let before: Vec<MemoryStatus> = self.driver.nodes().iter().map(|node| node.standing()).collect();
+            let before = self.driver.statuses();
             let timeout = self.timeout();
             let now = self.driver.env.now();
-            let fresh = now.saturating_sub(self.health.guard.quarantine / 10);
-            // Decide which quarantines are over before the nodes are probed: see `NodeTiming::was_due`.
-            let needs_floor =
-                |node: usize| self.health.guard.needs_floor(before[node], self.time_of(node, now));
-            let quarantine_over: Vec<bool> = nodes.clone().map(needs_floor).collect();
-            let is_at_risk = self.health.state().short_quarantines.end.is_some();
-            let is_divided = self.health.state().verdicts.is_divided();
-            let must_probe_all = is_at_risk
-                || is_divided
-                || self.health.state().clocks.any_moved()
-                || quarantine_over.contains(&true);
-            // A node that has never replied is left to `vetting`, so that it does not delay the start.
-            let known: Vec<usize> =
-                nodes.clone().filter(|&node| self.driver.checks.has_ever_passed(node)).collect();
-            let due: Vec<usize> = {
-                let mut state = self.health.state();
-                let due = known.into_iter().filter(|&node| {
-                    let is_fresh =
-                        self.driver.nodes()[node].clock().is_some_and(|reading| reading.taken >= fresh);
-                    let asked = &mut state.nodes[node].probed_at;
-                    let is_due = must_probe_all
-                        || (self.health.watched[node] && !is_fresh)
-                        || asked.is_none_or(|asked| now.saturating_since(asked) >= PROBE_INTERVAL);
-                    if is_due {
-                        *asked = Some(now);
-                    }
-                    is_due
-                });
-                due.collect()
-            };
+
+            // Decide which quarantines are over before the probes are sent. Only then have the other nodes stored
+            // every token that a quarantined one may have forgotten.
+            let mut quarantine_over = Vec::with_capacity(before.len());
+            for (node, &status) in before.iter().enumerate() {
+                quarantine_over.push(self.health.guard.needs_floor(status, self.time_of(node, now)));
+            }
+
+            let due = self.take_due_probes(self.must_probe_all(&quarantine_over), now);
             let mut counter_bounds = vec![None; before.len()];
             for (node, reply) in self.driver.probe_each(due, timeout).await {
-                counter_bounds[node] =
-                    reply.inspect_err(events::node_said_nothing).ok().and_then(|identity| identity.ceiling);
+                match reply {
+                    Ok(identity) => counter_bounds[node] = identity.ceiling,
+                    Err(error) => events::node_said_nothing(&error),
+                }
             }
-            let observe = |node: usize| {
-                self.health.guard.observed(
-                    before[node],
-                    counter_bounds[node],
-                    self.driver.nodes()[node].standing(),
-                )
-            };
-            let seen: Vec<ObservedNode> = nodes.clone().map(observe).collect();
+
+            let seen = self.observe(&before, &counter_bounds);
             let has_max_ttl_problem = self.inspect_max_ttls(&seen);
             let has_clock_problem = self.inspect_clocks(&seen, timeout).await;
-            // A verdict on an outdated marker would replace that on the current one.
-            let seen: Vec<ObservedNode> = nodes.clone().map(observe).collect();
+
+            // Observe again: a verdict on an outdated marker would replace that on the current one.
+            let seen = self.observe(&before, &counter_bounds);
             let has_marker_problem = self.inspect_markers(&seen, &quarantine_over, timeout).await;
-            nodes.for_each(|node| self.driver.request_probe(node));
+
+            for node in 0..seen.len() {
+                self.driver.request_probe(node);
+            }
             has_max_ttl_problem || has_marker_problem || has_clock_problem
         })
+    }
+
+    /// Whether a decision is pending that needs fresh replies from all nodes.
+    fn must_probe_all(&self, quarantine_over: &[bool]) -> bool {
+        let has_short_quarantine = self.health.state().short_quarantines.end.is_some();
+        let is_divided = self.health.state().verdicts.is_divided();
+
+        has_short_quarantine
+            || is_divided
+            || self.health.state().clocks.any_moved()
+            || quarantine_over.contains(&true)
+    }
+
+    /// Selects the nodes to probe now, and records this time for them.
+    fn take_due_probes(&self, must_probe_all: bool, now: Instant) -> Vec<usize> {
+        // A node that has never passed its checks is left to `vetting`, so that it does not delay the start.
+        let nodes = self.driver.nodes();
+        let known: Vec<usize> =
+            (0..nodes.len()).filter(|&node| self.driver.checks.has_ever_passed(node)).collect();
+        let fresh_since = now.saturating_sub(self.health.guard.quarantine / 10);
+
+        let mut state = self.health.state();
+        let mut due = Vec::new();
+        for node in known {
+            let has_fresh_clock = nodes[node].clock().is_some_and(|reading| reading.taken >= fresh_since);
+            let needs_clock = self.health.watched[node] && !has_fresh_clock;
+            let record = &mut state.nodes[node];
+            let is_overdue = record.probed_at.is_none_or(|at| now.saturating_since(at) >= PROBE_INTERVAL);
+
+            if must_probe_all || needs_clock || is_overdue {
+                record.probed_at = Some(now);
+                due.push(node);
+            }
+        }
+        due
+    }
+
+    /// The current state of each node. A probed counter bound counts only if the status is the same as `before` the probe.
+    fn observe(&self, before: &[MemoryStatus], counter_bounds: &[Option<u64>]) -> Vec<ObservedNode> {
+        let mut seen = Vec::with_capacity(before.len());
+        for (index, node) in self.driver.nodes().iter().enumerate() {
+            seen.push(self.health.guard.observed(before[index], counter_bounds[index], node.standing()));
+        }
+        seen
     }
 
     /// Gives up all locks if clients with a smaller `maxExpiration` may soon get them. Returns whether there is
@@ -183,7 +227,9 @@ impl<'a> NodeMonitor<'a> {
         let now = self.driver.env.now();
         let times: Vec<_> = (0..seen.len()).map(|node| self.time_of(node, now)).collect();
         let risk = self.health.state().short_quarantines.observe(&self.health.guard, seen, &times, now);
+
         match risk {
+            // The next inspection probes all nodes, which may rule the risk out.
             Risk::New => self.health.wake.notify_one(),
             Risk::Imminent => self.driver.lose_leases(LostReason::MaxTtlLowered),
             Risk::None | Risk::Pending => {}
@@ -197,6 +243,7 @@ impl<'a> NodeMonitor<'a> {
     }
 }
 
+/// Draws the random id of a new marker.
 pub(crate) fn new_incarnation(driver: &Driver) -> Incarnation {
     Incarnation::new(random_number(&*driver.env))
 }

@@ -13,7 +13,6 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::compact::SortFew as _;
 use crate::engine::fleet::voting::rejection::same_server;
 use crate::node::{Finding, FindingKind, MemoryStatus, NodeError, NodeErrorKind};
 use crate::protocol::Quorum;
@@ -81,20 +80,25 @@ impl Readiness {
                 obstacles.push(obstacle);
             }
         }
+
         // Clocks can only be compared if a quorum replies. If it does not, they are not the cause.
-        let others = obstacles.iter().filter(|obstacle| !obstacle.is_clock()).count();
-        if quorum.blocked_by(others) {
+        let other_causes = obstacles.iter().filter(|obstacle| !obstacle.is_clock()).count();
+        if quorum.blocked_by(other_causes) {
             obstacles.retain(|obstacle| !obstacle.is_clock());
         }
+
         Self { quorum, obstacles, pending: Vec::new(), start_error: None, snapshot: None }
     }
 
-    /// Adds the state of the nodes, and withdraws the late admissions that it rules out.
+    /// Adds the state of the nodes. If that shows that waiting does not end a quarantine, its `alone` becomes `None`.
     pub(crate) fn with_snapshot(mut self, snapshot: Option<Arc<FleetSnapshot>>) -> Self {
         self.snapshot = snapshot;
+
         let waits = self.waits();
         for (obstacle, wait) in self.obstacles.iter_mut().zip(waits) {
-            if let (ObstacleKind::Quarantined { alone, .. }, None) = (&mut obstacle.kind, wait) {
+            if wait.is_none()
+                && let ObstacleKind::Quarantined { alone, .. } = &mut obstacle.kind
+            {
                 *alone = None;
             }
         }
@@ -110,6 +114,12 @@ impl Readiness {
         !self.is_blocked() && self.start_error.is_none()
     }
 
+    /// Whether the node with this address would not grant now.
+    pub(super) fn has_obstacle(&self, address: &str) -> bool {
+        self.obstacles.iter().any(|obstacle| *obstacle.node == *address)
+    }
+
+    /// Whether the nodes without an obstacle are too few for a quorum.
     fn is_blocked(&self) -> bool {
         self.quorum.blocked_by(self.obstacles.len())
     }
@@ -136,58 +146,80 @@ impl Readiness {
         if !self.is_blocked() {
             return Some(Duration::ZERO);
         }
+
         let mut waits: Vec<Duration> = self.waits().into_iter().flatten().collect();
-        match &self.snapshot {
-            // A node without an obstacle may not have replied yet, and be in quarantine too.
-            Some(snapshot) => {
-                let all = snapshot.nodes.iter().zip(snapshot.waits(self.quorum, &self.obstacles));
-                let others =
-                    all.filter(|(node, _)| self.obstacles.iter().all(|one| one.node != node.address));
-                waits.extend(others.filter_map(|(_, wait)| wait));
-            }
-            None => waits.extend(std::iter::repeat_n(Duration::ZERO, self.unhindered())),
-        }
-        waits.sort_few();
+        waits.extend(self.waits_of_unhindered());
+
+        // The quorum is complete with the last of the nodes that return first.
+        waits.sort_unstable();
         waits.get(self.quorum.size().saturating_sub(1)).copied()
     }
 
-    /// For each obstacle, the longest time until it ends.
+    /// The known waits of the nodes without an obstacle. Such a node may not have replied yet, and be in quarantine too.
+    fn waits_of_unhindered(&self) -> Vec<Duration> {
+        let Some(snapshot) = &self.snapshot else { return vec![Duration::ZERO; self.unhindered()] };
+
+        let mut waits = Vec::new();
+        for (node, wait) in snapshot.nodes.iter().zip(snapshot.waits(self.quorum, &self.obstacles)) {
+            if !self.has_obstacle(&node.address) {
+                waits.extend(wait);
+            }
+        }
+        waits
+    }
+
+    /// For each obstacle, the longest time until it ends. `None` if waiting does not end it.
     fn waits(&self) -> Vec<Option<Duration>> {
-        let predicted =
-            self.snapshot.as_ref().map(|snapshot| (snapshot, snapshot.waits(self.quorum, &self.obstacles)));
-        let has_failures = self.obstacles.iter().any(|one| one.kind.failure().is_some());
-        let wait = |obstacle: &Obstacle| {
-            let ObstacleKind::Quarantined { left, alone } = obstacle.kind else { return None };
-            let known = predicted.as_ref().and_then(|(snapshot, waits)| {
-                let mut nodes = snapshot.nodes.iter().zip(waits);
-                nodes
-                    .find(|(node, _)| node.address == obstacle.node && node.status != MemoryStatus::Unguarded)
-            });
-            // Without markers to compare, only the node's own statement is known.
-            known.map_or(if has_failures { alone } else { Some(left) }, |(_, wait)| *wait)
+        let predicted = match &self.snapshot {
+            Some(snapshot) => snapshot.waits(self.quorum, &self.obstacles),
+            None => Vec::new(),
         };
-        self.obstacles.iter().map(wait).collect()
+
+        self.obstacles.iter().map(|obstacle| self.wait_for(obstacle, &predicted)).collect()
+    }
+
+    /// The longest time until one obstacle ends. `predicted` has the wait of each node of the snapshot.
+    fn wait_for(&self, obstacle: &Obstacle, predicted: &[Option<Duration>]) -> Option<Duration> {
+        let ObstacleKind::Quarantined { left, alone } = obstacle.kind else { return None };
+
+        if let Some(snapshot) = &self.snapshot {
+            for (node, &wait) in snapshot.nodes.iter().zip(predicted) {
+                if node.address == obstacle.node && node.status != MemoryStatus::Unguarded {
+                    return wait;
+                }
+            }
+        }
+
+        // Without markers to compare, only the node's own statement is known.
+        let has_failures = self.obstacles.iter().any(|other| other.kind.failure().is_some());
+        if has_failures { alone } else { Some(left) }
     }
 
     /// Whether somebody must change a setting or a key before a quorum can grant, so that waiting does not
     /// help.
     pub fn needs_people(&self) -> bool {
-        self.start_error.is_some()
-            || self.quorum.blocked_by(self.obstacles.iter().filter(|one| one.needs_people()).count())
+        let permanent = self.obstacles.iter().filter(|obstacle| obstacle.needs_people()).count();
+        self.start_error.is_some() || self.quorum.blocked_by(permanent)
     }
 
     /// Whether these nodes are all unused, as far as they reply, and a quorum of them does. A client only
     /// has to begin using them. `false` if they store locks or periods, or if this client has seen them in use.
     pub fn is_new(&self) -> bool {
-        let count = |wanted: fn(&ObstacleKind) -> bool| {
-            self.obstacles.iter().filter(|obstacle| wanted(&obstacle.kind)).count()
-        };
-        let new = count(|kind| matches!(kind, ObstacleKind::Unmarked { forgot: false }));
-        let silent = count(|kind| matches!(kind, ObstacleKind::Failed(_)));
-        self.start_error.is_none()
-            && self.usage() != Usage::Used
-            && new >= self.quorum.size()
-            && new + silent == self.quorum.nodes()
+        if self.start_error.is_some() || self.usage() == Usage::Used {
+            return false;
+        }
+
+        let mut new = 0;
+        let mut failed = 0;
+        for obstacle in &self.obstacles {
+            match obstacle.kind {
+                ObstacleKind::Unmarked { forgot: false } => new += 1,
+                ObstacleKind::Failed(_) => failed += 1,
+                ObstacleKind::Unmarked { forgot: true } | ObstacleKind::Quarantined { .. } => {}
+            }
+        }
+
+        new >= self.quorum.size() && new + failed == self.quorum.nodes()
     }
 }
 
@@ -202,14 +234,15 @@ impl Obstacle {
             let error = NodeError::without_effect(second, NodeErrorKind::Foreign, same_server(first));
             return Some(Self::failed(&error));
         }
+
+        // The other findings about the whole fleet cost no single node its vote.
         let node = finding.node.as_ref()?;
-        let full = "memory is full (maxmemory)";
         let (kind, detail) = match &finding.kind {
             FindingKind::Unreachable { error } | FindingKind::Unusable { error } => {
                 return Some(Self::failed(error));
             }
             FindingKind::MemoryNearlyFull { used, maxmemory } if used >= maxmemory => {
-                (NodeErrorKind::ReadOnly, full.to_owned())
+                (NodeErrorKind::ReadOnly, "memory is full (maxmemory)".to_owned())
             }
             FindingKind::Slow { median, timeout } if median > timeout => {
                 (NodeErrorKind::Timeout, finding.kind.to_string())
@@ -242,6 +275,7 @@ impl Obstacle {
 }
 
 impl ObstacleKind {
+    /// The kind of the error, if the node has failed.
     pub(super) fn failure(&self) -> Option<NodeErrorKind> {
         if let Self::Failed(error) = self { Some(error.kind) } else { None }
     }
@@ -250,10 +284,11 @@ impl ObstacleKind {
     pub(crate) fn of_marker(status: MemoryStatus, clock: Option<u64>) -> Option<Self> {
         match status {
             MemoryStatus::Marked(marker) if marker.floor.is_none() => {
-                let left =
-                    |until: u64| Duration::from_micros(until.saturating_sub(clock.unwrap_or(marker.until)));
-                let alone = marker.latest_admission().map(left);
-                Some(Self::Quarantined { left: left(marker.until), alone })
+                // Without the node's time, the quarantine counts as just over.
+                let now = clock.unwrap_or(marker.until);
+                let left = Duration::from_micros(marker.until.saturating_sub(now));
+                let alone = marker.latest_admission().map(|at| Duration::from_micros(at.saturating_sub(now)));
+                Some(Self::Quarantined { left, alone })
             }
             MemoryStatus::Unmarked(earlier) => Some(Self::Unmarked { forgot: earlier.is_some() }),
             MemoryStatus::Marked(_) | MemoryStatus::Unguarded | MemoryStatus::Unknown => None,

@@ -58,20 +58,10 @@ impl fmt::Display for NodeReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.vote {
             NodeVote::Granted if self.is_release => write!(f, "{}: released", self.node),
-            // This includes a node that was not asked, because it never got the lock.
+            // This includes a node that got no request, because it never got the lock.
             NodeVote::Refused(_) if self.is_release => write!(f, "{}: did not have the lock", self.node),
             NodeVote::Granted => write!(f, "{}: granted", self.node),
-            NodeVote::Refused(refusal) => {
-                if let Some(kind) = &self.quarantine {
-                    return Obstacle { node: Arc::clone(&self.node), kind: kind.clone() }.fmt(f);
-                }
-                write!(f, "{}: {}", self.node, refusal.reason)?;
-                // The entry of a waiter is refreshed, so its end says nothing.
-                match refusal.remaining.filter(|_| refusal.reason != RefusalReason::Queued) {
-                    Some(left) => write!(f, " for another {left:.1?}"),
-                    None => Ok(()),
-                }
-            }
+            NodeVote::Refused(refusal) => self.write_refusal(f, refusal),
             // The error already contains the address of the node.
             NodeVote::Failed(error) => write!(f, "{error}"),
             NodeVote::Pending => write!(f, "{}: no reply yet", self.node),
@@ -101,6 +91,25 @@ impl fmt::Display for Nodes<'_> {
 }
 
 impl NodeReport {
+    /// Writes the reason of a refusal, and how long it lasts.
+    fn write_refusal(&self, f: &mut fmt::Formatter<'_>, refusal: &Refusal) -> fmt::Result {
+        if let Some(kind) = &self.quarantine {
+            let obstacle = Obstacle { node: Arc::clone(&self.node), kind: kind.clone() };
+            return fmt::Display::fmt(&obstacle, f);
+        }
+
+        write!(f, "{}: {}", self.node, refusal.reason)?;
+        if refusal.reason == RefusalReason::Queued {
+            // The entry of a waiter is refreshed, so its expiry means nothing.
+            return Ok(());
+        }
+
+        match refusal.remaining {
+            Some(left) => write!(f, " for another {left:.1?}"),
+            None => Ok(()),
+        }
+    }
+
     /// Whether the node had no time to reply: no reply came, or the request reached it too late or never.
     pub(crate) fn is_silent(&self) -> bool {
         match &self.vote {
@@ -118,15 +127,18 @@ impl NodeReport {
             NodeVote::Refused(refusal) => refusal,
             NodeVote::Granted | NodeVote::Pending => return None,
         };
+
         let kind = match refusal.reason {
             RefusalReason::Quarantined => self.quarantine.clone().unwrap_or(ObstacleKind::Quarantined {
                 left: refusal.remaining.unwrap_or_default(),
                 alone: None,
             }),
+            // The request has reached the node after its deadline.
             RefusalReason::Stale => {
                 let why = refusal.reason.to_string();
                 ObstacleKind::Failed(NodeError::without_effect(&self.node, NodeErrorKind::Timeout, why))
             }
+            // The other refusals concern one lock, not the node.
             _ => return None,
         };
         Some(Obstacle { node: Arc::clone(&self.node), kind })
@@ -135,12 +147,17 @@ impl NodeReport {
 
 /// The nodes that prevented the success of a round; `None` if the nodes were not the cause.
 pub(crate) fn readiness_of(reports: &[NodeReport]) -> Option<Readiness> {
+    // All reports of a round have the same quorum and snapshot.
     let first = reports.first()?;
-    let readiness = Readiness::new(first.quorum, reports.iter().filter_map(NodeReport::obstacle));
-    let readiness = readiness.with_snapshot(first.snapshot.clone());
+    let obstacles = reports.iter().filter_map(NodeReport::obstacle);
+    let mut readiness = Readiness::new(first.quorum, obstacles).with_snapshot(first.snapshot.clone());
+    if readiness.is_ready() {
+        return None;
+    }
+
     let pending = reports.iter().filter(|report| report.vote == NodeVote::Pending);
-    let pending = pending.map(|report| Arc::clone(&report.node)).collect();
-    Some(Readiness { pending, ..readiness }).filter(|readiness| !readiness.is_ready())
+    readiness.pending = pending.map(|report| Arc::clone(&report.node)).collect();
+    Some(readiness)
 }
 
 /// Whether the nodes that did reply leave a quorum possible, so that a lack of time may be the only problem.

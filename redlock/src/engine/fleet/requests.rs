@@ -1,4 +1,4 @@
-//! Asks nodes about themselves and about names, and changes their markers: all requests outside of rounds.
+//! Sends all requests outside of rounds: probes, inspections, lists, revocations and changes of markers.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -19,7 +19,9 @@ use crate::protocol::RequestKind;
 
 /// Bounds the list of a server whose cursor never ends. A billion keys of Redis fit.
 const MAX_PAGES: usize = 1_000_000;
+/// The minimum time that a node gets for one page of a list.
 const MIN_PAGE_TIMEOUT: Duration = Duration::from_secs(10);
+/// The minimum time that a node gets for a request of an operator.
 const MIN_ADMIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Driver {
@@ -31,11 +33,14 @@ impl Driver {
     /// The timeout of a background check, which is repeated if it fails. A hung node delays the checks of the others
     /// by this time. So it grows from `min` towards the node timeout only as far as the round trips need it.
     pub(crate) fn check_timeout(&self, min: Duration) -> Duration {
+        // The error of a clock reading is half of its round trip.
         let round_trips = self.nodes.iter().filter_map(|node| Some(node.clock()?.error().saturating_mul(2)));
-        round_trips.max().unwrap_or_default().saturating_mul(4).min(self.node_timeout).max(min)
+        let slowest = round_trips.max().unwrap_or_default();
+
+        slowest.saturating_mul(4).min(self.node_timeout).max(min)
     }
 
-    /// Probes these nodes.
+    /// Probes these nodes, and reports their failures to the flow control. The replies are in order of arrival.
     pub(crate) async fn probe_each(
         &self,
         nodes: impl IntoIterator<Item = usize>,
@@ -44,9 +49,12 @@ impl Driver {
         let probes: Vec<_> = nodes.into_iter().map(|node| (node, self.probe(node).boxed())).collect();
         let sent = self.env.now();
         let replies = self.request_each(probes.into_iter(), timeout).await;
-        // A thread of the parent may have held the dispatcher's mutex at the fork.
-        for (node, _) in replies.iter().filter(|(_, reply)| reply.is_err() && !self.was_left_by_fork()) {
-            self.dispatcher.note_failed_probe(*node, sent);
+
+        for (node, reply) in &replies {
+            // A thread of the parent may have held the dispatcher's mutex at the fork.
+            if reply.is_err() && !self.was_left_by_fork() {
+                self.dispatcher.note_failed_probe(*node, sent);
+            }
         }
         replies
     }
@@ -58,15 +66,18 @@ impl Driver {
         timeout: Duration,
         is_enough: impl Fn(&[IndexedReply<Inspection>]) -> bool,
     ) -> Vec<IndexedReply<Inspection>> {
-        let looks = self.nodes.iter().map(|node| Arc::clone(node).inspect(name.clone())).enumerate();
-        let replies = self.dispatch_until(name, RequestKind::Query, looks, timeout, is_enough).await;
-        if self.quorum.blocked_by(replies.iter().filter(|(_, reply)| reply.is_err()).count()) {
+        let calls = self.nodes.iter().map(|node| Arc::clone(node).inspect(name.clone())).enumerate();
+        let replies = self.dispatch_until(name, RequestKind::Query, calls, timeout, is_enough).await;
+
+        // In an outage, early attempts to connect give the next query a better chance.
+        let failures = replies.iter().filter(|(_, reply)| reply.is_err()).count();
+        if self.quorum.blocked_by(failures) {
             self.hasten_connections();
         }
         replies
     }
 
-    /// Asks a node for the names that somebody may have there.
+    /// Lists the names that somebody may hold on a node.
     pub(crate) async fn list(&self, node: usize) -> Result<BTreeSet<LockName>, NodeError> {
         self.collect_pages(node, Arc::clone(&self.nodes[node]).list_pages()).await
     }
@@ -81,6 +92,7 @@ impl Driver {
             if self.was_left_by_fork() {
                 return Err(self.fork_error(node));
             }
+
             let address = &self.addresses[node];
             let timeout = self.node_timeout.max(MIN_PAGE_TIMEOUT);
             let mut names = BTreeSet::new();
@@ -90,12 +102,13 @@ impl Driver {
                 let Some(next) = page.next else { return Ok(names) };
                 request = next;
             }
+
             let detail = format!("its list has not ended after {MAX_PAGES} pages");
             Err(NodeError::without_effect(address, NodeErrorKind::Protocol, detail))
         })
     }
 
-    /// Asks these nodes to revoke an owner.
+    /// Revokes an owner on these nodes.
     pub(crate) async fn revoke(
         &self,
         nodes: Vec<usize>,
@@ -119,7 +132,7 @@ impl Driver {
         self.request_each(marks, timeout).await.into_iter().filter_map(|(_, reply)| reply.err()).collect()
     }
 
-    /// Why a forked child cannot ask this node.
+    /// The error of each request of a forked child.
     pub(crate) fn fork_error(&self, node: usize) -> NodeError {
         let detail =
             "its connection belongs to the parent of this forked process: build Locks after the fork";
@@ -135,6 +148,7 @@ impl Driver {
         self.request_until(calls, timeout, |_| false).await
     }
 
+    /// Sends the calls at once, without flow control. Returns when all have ended, or the replies are enough.
     pub(crate) async fn request_until<T: Send, F: Future<Output = Result<T, NodeError>> + Send + Unpin>(
         &self,
         calls: impl Iterator<Item = (usize, F)>,
@@ -144,10 +158,11 @@ impl Driver {
         if self.was_left_by_fork() {
             return calls.map(|(node, _)| (node, Err(self.fork_error(node)))).collect();
         }
-        let ask = |(node, call): (usize, F)| {
+
+        let requests = calls.map(|(node, call)| {
             boxed(async move { (node, reply_within(&*self.env, &self.addresses[node], timeout, call).await) })
-        };
-        collect(calls.map(ask).collect(), is_enough).await
+        });
+        collect(requests.collect(), is_enough).await
     }
 
     /// As [`request_until`](Self::request_until), for requests about a name. They pass the flow control.
@@ -162,6 +177,7 @@ impl Driver {
         if self.was_left_by_fork() {
             return calls.map(|(node, _)| (node, Err(self.fork_error(node)))).collect();
         }
+
         let requests = FuturesUnordered::new();
         for (node, call) in calls {
             let reply = self.dispatcher.request_reply(node, name, kind, timeout, call);
@@ -172,10 +188,16 @@ impl Driver {
 
     /// Runs a query when a quorum of nodes has capacity for it.
     pub(crate) async fn with_capacity<T>(&self, rank: Rank, query: BoxFuture<'_, T>) -> T {
-        if self.was_left_by_fork() { query.await } else { self.dispatcher.when_open(rank, query).await }
+        if self.was_left_by_fork() {
+            // The dispatcher belongs to the parent. The query's requests fail without it.
+            return query.await;
+        }
+
+        self.dispatcher.when_open(rank, query).await
     }
 }
 
+/// Collects replies in order of arrival, until they are enough. Drops the other futures.
 async fn collect<T>(
     mut requests: FuturesUnordered<BoxFuture<'_, IndexedReply<T>>>,
     is_enough: impl Fn(&[IndexedReply<T>]) -> bool,

@@ -17,13 +17,14 @@ const MAX_ATTEMPTS: usize = 8;
 pub(crate) enum RosterError<E> {
     /// The caller's function has refused the stored roster.
     Refused(E),
+    /// The node has failed, the roster is too long, or other clients have won every attempt.
     Node(NodeError),
 }
 
 /// Stores the result of `change`, which gets the stored roster. `copy` is the one that was last read. A node that
 /// keeps no roster is left alone.
 ///
-/// The node is asked even if `copy` needs no change, because it may have restarted since.
+/// The node gets a request even if `copy` needs no change, because it may have restarted since.
 pub(crate) async fn update<E>(
     driver: &Driver,
     node: usize,
@@ -33,28 +34,40 @@ pub(crate) async fn update<E>(
 ) -> Result<(), RosterError<E>> {
     let store = &driver.nodes()[node];
     let address: Arc<str> = store.address().into();
-    let failed = |kind, detail| RosterError::Node(NodeError::without_effect(&address, kind, detail));
+
     for _ in 0..MAX_ATTEMPTS {
-        let new = change(copy.roster()).map_err(RosterError::Refused)?.to_string().into_bytes();
+        let roster = change(copy.roster()).map_err(RosterError::Refused)?;
+        let new = roster.to_string().into_bytes();
         let expected = match copy {
             RosterCopy::NotKept => return Ok(()),
             RosterCopy::Unread => Vec::new(),
             RosterCopy::Stored(text, _) => text,
         };
         if new.len() > Roster::MAX_BYTES {
-            return Err(failed(NodeErrorKind::Unsupported, "the roster is too long; use shorter addresses"));
+            let detail = "the roster is too long; use shorter addresses";
+            let error = NodeError::without_effect(&address, NodeErrorKind::Unsupported, detail);
+            return Err(RosterError::Node(error));
         }
+
+        // The node replies with the roster that it has afterwards. After a conflict, the next attempt builds on that.
         let swap = Arc::clone(store).swap_roster(expected, new.clone());
         let stored = match reply_within(&*driver.env, &address, timeout, swap).await {
             Ok(stored) => Some(stored),
             Err(error) if error.kind == NodeErrorKind::Unsupported => None,
             Err(error) => return Err(RosterError::Node(error)),
         };
+
         copy = RosterCopy::of(stored.as_deref());
-        driver.health.iter().for_each(|health| health.note_roster(node, copy.clone()));
-        if stored.is_none_or(|stored| stored == new) {
+        if let Some(health) = &driver.health {
+            health.note_roster(node, copy.clone());
+        }
+
+        let has_conflict = stored.is_some_and(|stored| stored != new);
+        if !has_conflict {
             return Ok(());
         }
     }
-    Err(failed(NodeErrorKind::NotReady, "other clients keep changing the roster"))
+
+    let detail = "other clients keep changing the roster";
+    Err(RosterError::Node(NodeError::without_effect(&address, NodeErrorKind::NotReady, detail)))
 }

@@ -4,8 +4,10 @@ use super::{Driver, IndexedReply};
 use crate::id::{Instant, LockName};
 use crate::telemetry::rounds;
 
+/// The outcome on a node that got no request.
 // RENAME: NOT_SENT
 pub(crate) const NOT_ASKED: &str = "not asked";
+/// The outcome on a node whose reply the round has not waited for.
 pub(crate) const NO_REPLY_YET: &str = "no reply yet";
 
 /// The fields of a round's event, apart from its nodes.
@@ -36,7 +38,7 @@ impl Driver {
         });
     }
 
-    /// Logs a round that has asked every node for its names.
+    /// Logs a round that has requested the names of every node.
     pub(crate) fn log_list(
         &self,
         operation: &str,

@@ -13,7 +13,7 @@ use futures::stream::{FuturesUnordered, StreamExt};
 use crate::compact::join_all;
 use crate::engine::deadline::before;
 use crate::env::Env;
-use crate::id::{MemoryStatus, Roster};
+use crate::id::{Instant, MemoryStatus, Roster};
 use crate::node::{Identity, Node, NodeError, NodeErrorKind};
 use crate::protocol::Quorum;
 use crate::protocol::safety::membership;
@@ -49,64 +49,114 @@ pub(crate) fn probe_quorum<'a>(
 ) -> BoxFuture<'a, (Probes, Vec<MemoryStatus>)> {
     Box::pin(async move {
         let started = env.now();
-        let ask = |(index, node): (usize, &Arc<dyn Node>)| {
-            Arc::clone(node).probe().map(move |reply| (index, reply)).boxed()
-        };
-        let mut asked: FuturesUnordered<_> = nodes.iter().enumerate().map(ask).collect();
+        let mut probes = FuturesUnordered::new();
+        for (index, node) in nodes.iter().enumerate() {
+            probes.push(Arc::clone(node).probe().map(move |reply| (index, reply)).boxed());
+        }
+
         let mut replies: Vec<_> = nodes.iter().map(|node| Err(no_reply_yet(&**node))).collect();
         let mut statuses = vec![MemoryStatus::Unknown; nodes.len()];
-        let mut replied = Vec::new();
-        let mut limit: BoxFuture<'static, ()> = match needs_no_quorum {
-            true => env.sleep_until(started.saturating_add(SHORT_WAIT)),
-            false => pending().boxed(),
+        let mut wait = StartWait { quorum, needs_no_quorum, started, replied: Vec::new() };
+        let mut limit = if needs_no_quorum {
+            env.sleep_until(started.saturating_add(SHORT_WAIT))
+        } else {
+            pending().boxed()
         };
+
         loop {
             let next = tokio::select! {
                 biased;
-                next = asked.next() => next,
+                next = probes.next() => next,
                 () = &mut limit => None,
             };
             let Some((index, reply)) = next else { break };
-            if reply.is_ok() && admitted_together(&replied) < quorum.size() {
-                replied.push(nodes[index].standing());
-                let now = env.now();
-                let as_long_again = now.saturating_since(started).max(MIN_GRACE);
-                if admitted_together(&replied) >= quorum.size() {
-                    limit = env.sleep_until(now.saturating_add(as_long_again));
-                } else if replied.len() == quorum.size() && !needs_no_quorum {
-                    // The other nodes may complete a quorum, or know the settings that these have forgotten.
-                    let may_complete = admitted_together(&replied) + asked.len() >= quorum.size();
-                    let wait = if may_complete { QUORUM_WAIT } else { SHORT_WAIT };
-                    limit = env.sleep_until(now.saturating_add(as_long_again.max(wait)));
+
+            if reply.is_ok() && !wait.has_admitted_quorum() {
+                wait.replied.push(nodes[index].standing());
+                if let Some(deadline) = wait.new_deadline(probes.len(), env.now()) {
+                    limit = env.sleep_until(deadline);
                 }
             }
-            (replies[index], statuses[index]) = (reply, nodes[index].standing());
+            statuses[index] = nodes[index].standing();
+            replies[index] = reply;
         }
-        while awaits_suspect(nodes, &replies)
-            && let Some(Some((index, reply))) =
-                before(env, Some(started.saturating_add(QUORUM_WAIT)), asked.next()).await
-        {
-            (replies[index], statuses[index]) = (reply, nodes[index].standing());
+
+        // A suspect address may belong to another fleet, which must prevent the start.
+        let deadline = started.saturating_add(QUORUM_WAIT);
+        while awaits_suspect(nodes, &replies) {
+            let Some((index, reply)) = before(env, Some(deadline), probes.next()).await.flatten() else {
+                break;
+            };
+            statuses[index] = nodes[index].standing();
+            replies[index] = reply;
         }
+
         (replies, statuses)
     })
 }
 
-/// Whether a suspect address has neither replied nor failed.
+/// Decides how long a start waits for further nodes.
+struct StartWait {
+    quorum: Quorum,
+    needs_no_quorum: bool,
+    started: Instant,
+    /// The status of each node that has replied.
+    replied: Vec<MemoryStatus>,
+}
+
+impl StartWait {
+    fn has_admitted_quorum(&self) -> bool {
+        admitted_together(&self.replied) >= self.quorum.size()
+    }
+
+    /// The deadline for the `pending` probes, if the latest reply has completed a quorum of replies or of admitted nodes.
+    fn new_deadline(&self, pending: usize, now: Instant) -> Option<Instant> {
+        let grace = now.saturating_since(self.started).max(MIN_GRACE);
+        if self.has_admitted_quorum() {
+            return Some(now.saturating_add(grace));
+        }
+        if self.needs_no_quorum || self.replied.len() != self.quorum.size() {
+            return None;
+        }
+
+        // The other nodes may complete a quorum, or know the settings that these have forgotten.
+        let may_complete = admitted_together(&self.replied) + pending >= self.quorum.size();
+        let wait = if may_complete { QUORUM_WAIT } else { SHORT_WAIT };
+        Some(now.saturating_add(grace.max(wait)))
+    }
+}
+
+/// Whether a suspect address has neither replied nor failed. An address is suspect if a roster lacks it, but has others
+/// of the list.
 fn awaits_suspect(nodes: &[Arc<dyn Node>], replies: &[Result<Identity, NodeError>]) -> bool {
     let list: Vec<_> = nodes.iter().map(|node| node.address()).collect();
-    let rosters = || replies.iter().flatten().filter_map(|identity| Roster::parse(identity.roster.as_ref()?));
-    nodes.iter().zip(replies).any(|(node, reply)| {
-        *reply == Err(no_reply_yet(&**node))
-            && rosters().any(|roster| membership::is_suspect(node.address(), &list, &roster))
-    })
+
+    for (node, reply) in nodes.iter().zip(replies) {
+        let is_pending = *reply == Err(no_reply_yet(&**node));
+        if is_pending && rosters(replies).any(|roster| membership::is_suspect(node.address(), &list, &roster))
+        {
+            return true;
+        }
+    }
+    false
+}
+
+/// The valid rosters in these replies.
+fn rosters(replies: &[Result<Identity, NodeError>]) -> impl Iterator<Item = Roster> {
+    replies.iter().flatten().filter_map(|identity| Roster::parse(identity.roster.as_ref()?))
 }
 
 /// The largest number of these nodes that would grant to one client, by their markers.
 fn admitted_together(nodes: &[MemoryStatus]) -> usize {
-    let configs = || nodes.iter().filter_map(|node| node.admitted());
-    let equal = configs().map(|one| configs().filter(|&other| other == one).count()).max();
-    equal.unwrap_or(0) + nodes.iter().filter(|&&node| node == MemoryStatus::Unguarded).count()
+    let mut largest_group = 0;
+    for config in nodes.iter().filter_map(|node| node.admitted()) {
+        let group = nodes.iter().filter(|other| other.admitted() == Some(config)).count();
+        largest_group = largest_group.max(group);
+    }
+
+    // A node that keeps no marker grants to every client.
+    let unguarded = nodes.iter().filter(|&&node| node == MemoryStatus::Unguarded).count();
+    largest_group + unguarded
 }
 
 /// The addresses of two nodes whose probes show the same server.
@@ -135,6 +185,7 @@ pub(crate) fn only_costs_a_vote(error: &NodeError) -> bool {
     matches!(error.kind, NodeErrorKind::ReadOnly | NodeErrorKind::Denied | NodeErrorKind::Tls)
 }
 
+/// The placeholder for a probe that is still pending.
 fn no_reply_yet(node: &dyn Node) -> NodeError {
     let detail = "no reply yet";
     NodeError::without_effect(&node.address().into(), NodeErrorKind::Timeout, detail)

@@ -9,9 +9,10 @@ use std::time::Duration;
 use crate::engine::fleet::Driver;
 use crate::engine::fleet::readiness::{Obstacle, ObstacleKind};
 use crate::engine::fleet::voting::preflight::{self, Criteria, Report};
-use crate::node::{FindingKind, MemoryStatus, NodeErrorKind, Severity};
+use crate::node::{FindingKind, MemoryStatus, Node, NodeErrorKind, Severity};
 use crate::telemetry::{NodeFault, NodeStatus};
 
+/// The interval between two checks while all nodes can vote.
 const INTERVAL: Duration = Duration::from_secs(15);
 /// The interval while a node cannot vote.
 const SHORT_INTERVAL: Duration = Duration::from_secs(5);
@@ -19,7 +20,9 @@ const SHORT_INTERVAL: Duration = Duration::from_secs(5);
 /// Starts the task, which ends with the client.
 pub(crate) fn start(driver: &Arc<Driver>, criteria: Criteria) {
     let statuses = driver.nodes().iter().map(|node| NodeStatus::new(node.address())).collect();
-    let (shared, mut closed) = (Arc::clone(driver), driver.checks.closed.subscribe());
+    let shared = Arc::clone(driver);
+    let mut closed = driver.checks.closed.subscribe();
+
     driver.spawn_service(async move {
         tokio::select! {
             biased;
@@ -29,47 +32,59 @@ pub(crate) fn start(driver: &Arc<Driver>, criteria: Criteria) {
     });
 }
 
+/// Repeats the preflight checks forever, and updates the status of each node.
 async fn keep_reporting(driver: &Driver, criteria: Criteria, mut statuses: Vec<NodeStatus>) {
     let mut pause = INTERVAL;
     loop {
         driver.env.sleep_until(driver.env.now().saturating_add(pause)).await;
         let report = Box::pin(preflight::run_on_driver(driver, criteria)).await;
         let obstacles = report.readiness().obstacles;
+
         for (index, (node, status)) in driver.nodes().iter().zip(&mut statuses).enumerate() {
             // A server that vetting has refused has no vote, and is logged there.
             if !driver.checks.is_unfit(index) {
                 report_safety(&report, node.address(), status);
             }
-            match obstacles.iter().find(|obstacle| *obstacle.node == *node.address()).map(|found| &found.kind)
-            {
-                None => status.set(None),
-                Some(ObstacleKind::Failed(error)) => {
-                    let is_refusal = match error.kind {
-                        NodeErrorKind::ReadOnly | NodeErrorKind::Denied | NodeErrorKind::Tls => true,
-                        NodeErrorKind::NotReady => node.standing() == MemoryStatus::Unknown,
-                        // The connection and the monitor log the other faults when they happen.
-                        _ => false,
-                    };
-                    if is_refusal {
-                        status.refuses(error);
-                    }
-                    status.set(Some(NodeFault::of(error.kind)));
-                }
-                Some(_) => status.set(Some(NodeFault::Quarantined)),
-            }
+            report_fault(&obstacles, &**node, status);
         }
+
         pause = if obstacles.is_empty() { INTERVAL } else { SHORT_INTERVAL };
     }
 }
 
+/// Sets or clears the fault that keeps a node from voting. Also logs a node that refuses this client.
+fn report_fault(obstacles: &[Obstacle], node: &dyn Node, status: &mut NodeStatus) {
+    let Some(obstacle) = obstacles.iter().find(|obstacle| *obstacle.node == *node.address()) else {
+        status.set(None);
+        return;
+    };
+    let ObstacleKind::Failed(error) = &obstacle.kind else {
+        status.set(Some(NodeFault::Quarantined));
+        return;
+    };
+
+    let is_refusal = match error.kind {
+        NodeErrorKind::ReadOnly | NodeErrorKind::Denied | NodeErrorKind::Tls => true,
+        NodeErrorKind::NotReady => node.standing() == MemoryStatus::Unknown,
+        // The connection and the monitor log the other faults when they happen.
+        _ => false,
+    };
+    if is_refusal {
+        status.refuses(error);
+    }
+    status.set(Some(NodeFault::of(error.kind)));
+}
+
 /// A node is unsafe if it has an error that stops a new client, but not its votes. A node without a reply keeps its state.
 fn report_safety(report: &Report, node: &str, status: &mut NodeStatus) {
-    let findings = || report.findings().iter().filter(|finding| finding.node.as_deref() == Some(node));
-    if !findings()
-        .any(|found| matches!(found.kind, FindingKind::Unreachable { .. } | FindingKind::Unusable { .. }))
-    {
-        let found =
-            findings().find(|found| found.severity() == Severity::Error && Obstacle::found(found).is_none());
-        status.set_unsafe(found.map(|found| &found.kind));
+    let mut findings = report.findings().iter().filter(|finding| finding.node.as_deref() == Some(node));
+    let is_unexamined = findings
+        .clone()
+        .any(|found| matches!(found.kind, FindingKind::Unreachable { .. } | FindingKind::Unusable { .. }));
+    if is_unexamined {
+        return;
     }
+
+    let risk = findings.find(|found| found.severity() == Severity::Error && Obstacle::found(found).is_none());
+    status.set_unsafe(risk.map(|found| &found.kind));
 }

@@ -12,55 +12,77 @@ use crate::protocol::{ClockFault, Moved};
 use crate::telemetry::events;
 
 impl NodeMonitor<'_> {
-    /// Finds out which clock is wrong, if one has moved. Returns whether there was a problem.
+    /// Finds out which clock is wrong, if one has moved, and acts on that. Returns whether there was a problem.
     pub(super) async fn inspect_clocks(&self, seen: &[ObservedNode], timeout: Duration) -> bool {
         let now = self.driver.env.now();
-        let culprit = {
-            let mut state = self.health.state();
-            for (node, known) in self.driver.nodes().iter().enumerate() {
-                if let Some(reading) = known.clock().filter(|_| self.health.is_watched(node)) {
-                    state.clocks.observe(node, reading.least, reading.most, reading.taken);
-                }
-            }
-            state.clocks.culprit(now)
-        };
-        let moved = match culprit {
+        match self.find_clock_fault(now) {
             ClockFault::None => return false,
-            ClockFault::Undecided => return true,
-            ClockFault::Past(moved) => {
-                self.forget_past_moves(&moved, seen, timeout, now).await;
-                return true;
-            }
-            ClockFault::Own => {
-                events::own_clock_moved();
-                self.driver.meters.own_clock_moved();
-                let are_lost = self.health.guard.after_own_clock_move(&mut self.health.state().clocks, now);
-                if are_lost {
-                    self.health.void_acquisitions(&mut self.health.state(), LostReason::ClockMoved);
-                    self.driver.lose_leases(LostReason::ClockMoved);
-                }
-                return true;
-            }
-            ClockFault::Nodes(moved) => moved,
-        };
-        moved.iter().for_each(|&(node, moved)| self.log_clock_move(node, moved));
-        let requests = self.marks_for(moved.iter().copied(), seen, now);
-        let asked: Vec<usize> = requests.iter().map(|(node, _)| *node).collect();
-        let failed = self.driver.mark(requests, timeout).await;
+            // Too few clocks were read since the move. The next inspection probes all nodes.
+            ClockFault::Undecided => {}
+            ClockFault::Past(moved) => self.forget_past_moves(&moved, seen, timeout, now).await,
+            ClockFault::Own => self.handle_own_move(now),
+            ClockFault::Nodes(moved) => self.handle_node_moves(&moved, seen, timeout, now).await,
+        }
+        true
+    }
+
+    /// Records the latest reading of each watched clock, and compares them.
+    fn find_clock_fault(&self, now: Instant) -> ClockFault {
         let mut state = self.health.state();
-        for (node, _) in moved {
+        for (index, node) in self.driver.nodes().iter().enumerate() {
+            if let Some(reading) = node.clock()
+                && self.health.is_watched(index)
+            {
+                state.clocks.observe(index, reading.least, reading.most, reading.taken);
+            }
+        }
+
+        state.clocks.culprit(now)
+    }
+
+    /// Gives up all locks, because this client has measured their validity with a wrong clock.
+    fn handle_own_move(&self, now: Instant) {
+        events::own_clock_moved();
+        self.driver.meters.own_clock_moved();
+
+        let are_lost = self.health.guard.after_own_clock_move(&mut self.health.state().clocks, now);
+        if are_lost {
+            // Acquisitions are voided first, so that none becomes a lease after the leases have ended.
+            self.health.void_acquisitions(&mut self.health.state(), LostReason::ClockMoved);
+            self.driver.lose_leases(LostReason::ClockMoved);
+        }
+    }
+
+    /// Changes the markers of nodes whose clocks have moved. A move stays on record until that has succeeded, and
+    /// keeps its node from voting.
+    async fn handle_node_moves(
+        &self,
+        moves: &[(usize, Moved)],
+        seen: &[ObservedNode],
+        timeout: Duration,
+        now: Instant,
+    ) {
+        for &(node, moved) in moves {
+            self.log_clock_move(node, moved);
+        }
+
+        let requests = self.marks_for(moves.iter().copied(), seen, now);
+        let recipients: Vec<usize> = requests.iter().map(|(node, _)| *node).collect();
+        let failed = self.driver.mark(requests, timeout).await;
+
+        let mut state = self.health.state();
+        for &(node, _) in moves {
             let address = self.driver.nodes()[node].address();
-            // An unreachable node is handled when it comes back.
-            let is_done = if asked.contains(&node) {
+            let is_done = if recipients.contains(&node) {
                 failed.iter().all(|error| *error.node != *address)
             } else {
+                // An unreachable node is handled when it comes back.
                 seen[node].status != MemoryStatus::Unknown
             };
             if is_done {
                 state.clocks.forget(node, now);
             }
         }
-        true
     }
 
     /// Forgets clock changes that could not be explained, once everything that was held at that time has
@@ -72,17 +94,22 @@ impl NodeMonitor<'_> {
         timeout: Duration,
         now: Instant,
     ) {
-        let back = moved.iter().copied().filter(|(_, moved)| moved.by < 0);
-        let requests = self.marks_for(back, seen, now);
+        let set_back = moved.iter().copied().filter(|(_, moved)| moved.by < 0);
+        let requests = self.marks_for(set_back, seen, now);
         for error in self.driver.mark(requests, timeout).await {
             events::marker_not_changed(&error);
         }
-        let then = now.saturating_sub(self.health.guard.quarantine);
+
+        // `forget` ignores a clock's agreement with the others for one quarantine. That time has passed already.
+        let quarantine_ago = now.saturating_sub(self.health.guard.quarantine);
         let mut state = self.health.state();
-        moved.iter().for_each(|&(node, _)| state.clocks.forget(node, then));
+        for &(node, _) in moved {
+            state.clocks.forget(node, quarantine_ago);
+        }
     }
 
-    /// The changes of markers that are needed because clocks have moved.
+    /// The changes of markers that are needed because clocks have moved. Also raises the minimum for the fencing
+    /// counters of a node whose clock was set back.
     fn marks_for(
         &self,
         moved: impl Iterator<Item = (usize, Moved)>,
@@ -90,23 +117,33 @@ impl NodeMonitor<'_> {
         now: Instant,
     ) -> Vec<(usize, MarkRequest)> {
         let mut state = self.health.state();
-        let request = |(node, moved): (usize, Moved)| {
-            let (floor, fresh) = (&mut state.nodes[node].min_floor, || new_incarnation(self.driver));
-            Some((node, self.health.guard.after_clock_move(seen[node].status, moved, now, floor, fresh)?))
-        };
-        moved.filter_map(request).collect()
+        let mut requests = Vec::new();
+
+        for (node, moved) in moved {
+            let min_floor = &mut state.nodes[node].min_floor;
+            let request =
+                self.health.guard.after_clock_move(seen[node].status, moved, now, min_floor, || {
+                    new_incarnation(self.driver)
+                });
+            if let Some(request) = request {
+                requests.push((node, request));
+            }
+        }
+        requests
     }
 
     /// Logs that the clock of a node has moved: once for each move, even if it takes several attempts to
     /// handle it.
     fn log_clock_move(&self, node: usize, moved: Moved) {
         let mut state = self.health.state();
-        let Some(known) = state.nodes.get_mut(node) else { return };
-        let is_new = known.moved.replace(moved.at) != Some(moved.at);
-        drop(state);
-        if is_new {
-            self.driver.meters.clock_moved(node);
-            events::node_clock_moved(self.driver.nodes()[node].address(), Shift(moved.by));
+        let Some(record) = state.nodes.get_mut(node) else { return };
+        if record.moved == Some(moved.at) {
+            return;
         }
+        record.moved = Some(moved.at);
+        drop(state);
+
+        self.driver.meters.clock_moved(node);
+        events::node_clock_moved(self.driver.nodes()[node].address(), Shift(moved.by));
     }
 }

@@ -6,9 +6,8 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 
 use super::{NodeMonitor, new_incarnation};
-use crate::compact::SortFew as _;
 use crate::engine::fleet::Driver;
-use crate::id::{Incarnation, Members, MemoryStatus, NodeSetConfig, Roster};
+use crate::id::{Members, MemoryStatus, NodeSetConfig, Roster};
 use crate::node::{Mark, MarkRequest, NodeError, NodeErrorKind};
 use crate::protocol::safety::restart::most_frequent;
 
@@ -20,11 +19,13 @@ const PAUSE: Duration = Duration::from_millis(4);
 impl NodeMonitor<'_> {
     /// Whether `init` would change a marker, by what is known without a request.
     pub(crate) fn needs_init(&self) -> bool {
-        let statuses: Vec<_> = self.driver.nodes().iter().map(|node| node.standing()).collect();
-        let config = self.existing_fleet(&statuses);
-        statuses.iter().any(|status| {
-            *status != MemoryStatus::Unguarded && (config.is_none() || status.admitted() != config)
-        })
+        let statuses = self.driver.statuses();
+        let mut guarded = statuses.iter().filter(|&&status| status != MemoryStatus::Unguarded);
+
+        match self.existing_fleet(&statuses) {
+            Some(config) => guarded.any(|status| status.admitted() != Some(config)),
+            None => guarded.next().is_some(),
+        }
     }
 
     /// This client's configuration, in the fleet of most nodes that are admitted with it.
@@ -38,21 +39,30 @@ impl NodeMonitor<'_> {
     /// Admits every node in one fleet with this client's settings. Changes nothing unless every node replies.
     pub(crate) fn init(&self) -> BoxFuture<'_, Result<(), Vec<NodeError>>> {
         Box::pin(async move {
+            let env = &self.driver.env;
+            // The errors to return if no pass is left.
             let mut unfinished = Vec::new();
+
             for pass in 1..=MAX_PASSES {
-                unfinished = match self.init_pass().await {
+                match self.init_pass().await {
+                    // A pass without a write shows that all nodes are admitted.
                     Ok(marked) if marked.is_empty() => {
                         self.health.state().verdicts.forget_home();
-                        return self.start_roster(pass > 1).await;
+                        let has_changed_markers = pass > 1;
+                        return self.start_roster(has_changed_markers).await;
                     }
-                    Ok(marked) => marked.into_iter().map(|node| conflict(self.driver, node)).collect(),
+                    Ok(marked) => {
+                        unfinished = marked.into_iter().map(|node| conflict(self.driver, node)).collect();
+                    }
+                    // Another client may be changing the same markers.
                     Err(errors) if errors.iter().all(|error| error.kind == NodeErrorKind::NotReady) => {
-                        self.driver.env.sleep_until(self.driver.env.now().saturating_add(PAUSE * pass)).await;
-                        errors
+                        env.sleep_until(env.now().saturating_add(PAUSE * pass)).await;
+                        unfinished = errors;
                     }
                     Err(errors) => return Err(errors),
-                };
+                }
             }
+
             Err(unfinished)
         })
     }
@@ -60,38 +70,49 @@ impl NodeMonitor<'_> {
     /// Makes this client's list the only one of the fleet, if it has new members or a change of the node set is left.
     async fn start_roster(&self, has_changed_markers: bool) -> Result<(), Vec<NodeError>> {
         let nodes = self.driver.nodes();
-        let fleet = nodes.iter().find_map(|node| Some(node.standing().marker()?.charter.fleet));
-        let Some(fleet) = fleet else { return Ok(()) };
+        let Some(marker) = nodes.iter().find_map(|node| node.standing().marker()) else { return Ok(()) };
+        let fleet = marker.charter.fleet;
         let number = self.health.guard.wanted.epoch;
         let list = Members::of(nodes.iter().map(|node| node.address()));
+
         let copies: Vec<Roster> = (0..nodes.len())
             .filter_map(|node| self.health.state().verdicts.roster(node).roster().cloned())
             .collect();
         let known = Roster::merged(fleet, &copies);
-        let has_change = known.latest() > Some(number)
-            || copies.iter().any(|copy| copy.plan.is_some() || copy.outside == Some(number));
-        let has_new_members =
-            has_changed_markers && !known.set(number).is_some_and(|members| members.covers(&list));
-        if !has_change && !has_new_members {
+
+        let has_later_set = known.latest() > Some(number);
+        let has_trace_of_change =
+            copies.iter().any(|copy| copy.plan.is_some() || copy.outside == Some(number));
+        let is_list_known = known.set(number).is_some_and(|members| members.covers(&list));
+        let has_new_members = has_changed_markers && !is_list_known;
+        if !has_later_set && !has_trace_of_change && !has_new_members {
             return Ok(());
         }
+
         let mut roster = Roster::empty(fleet);
         roster.add(number, &list);
         let failed =
             self.write_rosters(0..nodes.len(), self.driver.admin_timeout(), |_| roster.clone()).await;
-        if failed.is_empty() { Ok(()) } else { Err(failed.into_iter().map(|(_, error)| error).collect()) }
+        if !failed.is_empty() {
+            return Err(failed.into_iter().map(|(_, error)| error).collect());
+        }
+        Ok(())
     }
 
     /// Reads all markers and takes the next step. Returns the nodes that were written to.
     async fn init_pass(&self) -> Result<Vec<usize>, Vec<NodeError>> {
-        let (mut floor, mut nodes, mut errors) = (0, Vec::new(), Vec::new());
-        for (node, reply) in
-            self.driver.probe_each(0..self.health.guard.quorum.nodes(), self.driver.admin_timeout()).await
-        {
+        let timeout = self.driver.admin_timeout();
+        let replies = self.driver.probe_each(0..self.health.guard.quorum.nodes(), timeout).await;
+
+        // The floor keeps new fencing tokens above the counters of every node.
+        let mut floor = 0;
+        let mut servers = Vec::new();
+        let mut errors = Vec::new();
+        for (node, reply) in replies {
             match reply {
                 Ok(identity) if self.driver.is_current(node, &identity) => {
                     floor = floor.max(identity.ceiling.unwrap_or(0));
-                    nodes.push((identity.instance, self.driver.nodes()[node].address(), node));
+                    servers.push((identity.instance, self.driver.nodes()[node].address(), node));
                 }
                 Ok(_) => errors.push(conflict(self.driver, node)),
                 Err(error) => errors.push(error),
@@ -100,29 +121,39 @@ impl NodeMonitor<'_> {
         if !errors.is_empty() {
             return Err(errors);
         }
-        // Clients may list the servers in different orders, and by different names.
-        nodes.sort_few_by_key(Clone::clone);
-        let statuses: Vec<_> = self.driver.nodes().iter().map(|node| node.standing()).collect();
-        let mut guarded =
-            nodes.iter().map(|&(.., node)| node).filter(|&node| statuses[node] != MemoryStatus::Unguarded);
-        let request = |config, incarnation: Option<Incarnation>| {
-            let incarnation = incarnation.unwrap_or_else(|| new_incarnation(self.driver));
-            MarkRequest::new(config, Mark::Init { incarnation, floor })
-        };
-        let requests: Vec<_> = match self.existing_fleet(&statuses) {
-            // Create a fleet on the first node alone. Of several clients only one succeeds.
-            None => {
-                Vec::from_iter(guarded.next().map(|node| (node, request(self.health.guard.wanted, None))))
-            }
-            // A node leaves another fleet only for a request that names its incarnation.
-            Some(config) => guarded
-                .filter(|&node| statuses[node].admitted() != Some(config))
-                .map(|node| (node, request(config, statuses[node].incarnation())))
-                .collect(),
-        };
+
+        // All clients must agree on the first server. They may list the servers in any order, and by different names.
+        servers.sort();
+        let requests = self.init_requests(servers.iter().map(|&(.., node)| node), floor);
         let marked = requests.iter().map(|&(node, _)| node).collect();
-        let errors = self.driver.mark(requests, self.driver.admin_timeout()).await;
+
+        let errors = self.driver.mark(requests, timeout).await;
         if errors.is_empty() { Ok(marked) } else { Err(errors) }
+    }
+
+    /// The requests that admit these nodes to the existing fleet, or that found one.
+    fn init_requests(&self, nodes: impl Iterator<Item = usize>, floor: u64) -> Vec<(usize, MarkRequest)> {
+        let statuses = self.driver.statuses();
+        let mut guarded = nodes.filter(|&node| statuses[node] != MemoryStatus::Unguarded);
+
+        let Some(config) = self.existing_fleet(&statuses) else {
+            // Create a fleet on the first node alone. Of several clients only one succeeds.
+            let Some(first) = guarded.next() else { return Vec::new() };
+            let mark = Mark::Init { incarnation: new_incarnation(self.driver), floor };
+            return vec![(first, MarkRequest::new(self.health.guard.wanted, mark))];
+        };
+
+        let mut requests = Vec::new();
+        for node in guarded {
+            if statuses[node].admitted() == Some(config) {
+                continue;
+            }
+
+            // A node leaves another fleet only for a request that names its incarnation.
+            let incarnation = statuses[node].incarnation().unwrap_or_else(|| new_incarnation(self.driver));
+            requests.push((node, MarkRequest::new(config, Mark::Init { incarnation, floor })));
+        }
+        requests
     }
 }
 

@@ -6,7 +6,7 @@ use super::{NodeMonitor, new_incarnation};
 use crate::engine::fleet::voting::health::LoggedState;
 use crate::id::{Instant, Mark, MarkRequest, MemoryStatus};
 use crate::protocol::Trust;
-use crate::protocol::safety::membership;
+use crate::protocol::safety::membership::{self, Judgement};
 use crate::protocol::safety::restart::{ConfigMismatch, NodeTiming, ObservedNode, RestartGuard, Step};
 use crate::telemetry::events;
 
@@ -22,49 +22,107 @@ impl NodeMonitor<'_> {
         let Some(judgement) = self.driver.judge(seen) else { return false };
         let roster = membership::roster_to_spread(&self.health.state().verdicts.list(seen), &judgement);
         let now = self.driver.env.now();
-        let mut founding = self.health.usage.take_founding_incarnation(self.health.guard.wanted.fleet);
-        let mut requests = Vec::new();
-        let (mut has_problem, mut replaced) = (false, Vec::new());
-        for (node, known) in self.driver.nodes().iter().enumerate() {
-            let status = seen[node].status;
-            let step = judgement.steps[node];
-            self.log_state(node, known.address(), status, judgement.exclusions[node]);
-            has_problem |= !matches!(step, Step::Rest | Step::Confirm);
-            if let Step::Foreign(ConfigMismatch::Replaced { theirs, .. }) = step {
-                replaced.push(theirs);
-            }
-            let timing = self.timing(node, quarantine_over[node], now);
-            let fresh = || founding.take().unwrap_or_else(|| new_incarnation(self.driver));
-            let request = self.health.guard.next_mark(node, status, &judgement, timing, fresh);
-            let floor = judgement.agreed.marks.map(|_| self.health.state().verdicts.token_floor(node));
-            let request = request.or_else(|| RestartGuard::raise_floor(status, floor?));
-            requests.extend(request.map(|request| (node, request)));
-        }
-        if replaced.len() >= self.health.guard.quorum.blocking() {
-            self.health.note_replaced(replaced.into_iter().max());
-        }
-        // Our addresses in the roster would tell other clients that the new fleet was founded in place.
-        let is_new_marker = |(_, request): &(usize, MarkRequest)| !matches!(request.mark, Mark::Raise { .. });
-        let may_spread = !self.health.state().verdicts.is_waiting(now) || requests.iter().any(is_new_marker);
-        if let Some(roster) = roster.filter(|_| may_spread) {
+
+        let mut requests = self.plan_marks(seen, &judgement, quarantine_over, now);
+        self.detect_replaced_set(&judgement.steps);
+
+        // While locks of an earlier fleet may be valid, the roster is written only for a new marker. Our addresses in it
+        // would make other clients assume that the new fleet was founded in place.
+        let awaits_old_fleet = self.health.state().verdicts.is_waiting(now);
+        let has_new_marker = requests.iter().any(|(_, request)| !matches!(request.mark, Mark::Raise { .. }));
+        let may_spread = !awaits_old_fleet || has_new_marker;
+        if may_spread && let Some(roster) = roster {
             self.spread(&roster, &judgement, &mut requests, timeout).await;
+
             // A request replaces the marker that is known when it is sent. Another client may have changed that.
-            let status = |node: usize| self.health.guard.effective(self.driver.nodes()[node].standing());
-            requests.retain(|&(node, _)| status(node) == seen[node].status);
+            requests.retain(|&(node, _)| self.current_status(node) == seen[node].status);
         }
+
         for error in self.driver.mark(requests, timeout).await {
             events::marker_not_changed(&error);
         }
-        has_problem
+
+        judgement.steps.iter().any(|step| !matches!(step, Step::Rest | Step::Confirm))
+    }
+
+    /// Logs the state of each node, and returns the changes of markers that are due.
+    fn plan_marks(
+        &self,
+        seen: &[ObservedNode],
+        judgement: &Judgement,
+        quarantine_over: &[bool],
+        now: Instant,
+    ) -> Vec<(usize, MarkRequest)> {
+        // The first new marker may get a special incarnation, which shows other clients that the nodes were unused.
+        let mut founding = self.health.usage.take_founding_incarnation(self.health.guard.wanted.fleet);
+        let mut requests = Vec::new();
+
+        for (node, store) in self.driver.nodes().iter().enumerate() {
+            let status = seen[node].status;
+            self.log_state(node, store.address(), status, judgement.exclusions[node]);
+
+            let timing = self.timing(node, quarantine_over[node], now);
+            let next_mark = self.health.guard.next_mark(node, status, judgement, timing, || {
+                founding.take().unwrap_or_else(|| new_incarnation(self.driver))
+            });
+            let raise = self.raise_above_old_fleet(node, status, judgement);
+
+            if let Some(request) = next_mark.or(raise) {
+                requests.push((node, request));
+            }
+        }
+        requests
+    }
+
+    /// The request that lifts a node's fencing counters above the tokens of this client's earlier fleet, if it needs one.
+    fn raise_above_old_fleet(
+        &self,
+        node: usize,
+        status: MemoryStatus,
+        judgement: &Judgement,
+    ) -> Option<MarkRequest> {
+        let may_write_markers = judgement.agreed.marks.is_some();
+        if !may_write_markers {
+            return None;
+        }
+
+        let floor = self.health.state().verdicts.token_floor(node);
+        RestartGuard::raise_floor(status, floor)
+    }
+
+    /// Records that this client's node set is replaced, once so many nodes have a later one that no quorum is left.
+    fn detect_replaced_set(&self, steps: &[Step]) {
+        let mut later_sets = Vec::new();
+        for &step in steps {
+            if let Step::Foreign(ConfigMismatch::Replaced { theirs, .. }) = step {
+                later_sets.push(theirs);
+            }
+        }
+
+        if later_sets.len() >= self.health.guard.quorum.blocking() {
+            self.health.note_replaced(later_sets.into_iter().max());
+        }
+    }
+
+    /// The latest known status of a node, in the form that an [`ObservedNode`] has.
+    fn current_status(&self, node: usize) -> MemoryStatus {
+        self.health.guard.effective(self.driver.nodes()[node].standing())
     }
 
     /// The state of a node's clock. A quarantine that is over is judged by the latest reading.
     fn timing(&self, node: usize, was_due: bool, now: Instant) -> NodeTiming {
-        let (reading, is_watched) = (self.driver.nodes()[node].clock(), self.health.is_watched(node));
+        let reading = self.driver.nodes()[node].clock();
+        let is_watched = self.health.is_watched(node);
+
+        // The quarantine may only seem to be over, because the clock was set forward.
         let mut state = self.health.state();
-        if let Some(reading) = reading.filter(|_| is_watched && was_due) {
+        if is_watched
+            && was_due
+            && let Some(reading) = reading
+        {
             state.clocks.observe(node, reading.least, reading.most, reading.taken);
         }
+
         NodeTiming {
             time: reading.map(|reading| reading.at(now)),
             was_due,
@@ -88,26 +146,15 @@ impl NodeMonitor<'_> {
     /// Logs each state of a node once.
     fn log_state(&self, node: usize, address: &str, status: MemoryStatus, exclusion: Option<ConfigMismatch>) {
         let mut state = self.health.state();
-        let Some(known) = state.nodes.get_mut(node) else { return };
-        if status == MemoryStatus::Unknown {
-            return;
-        }
-        let current = match (exclusion, status) {
-            (Some(mismatch), _) => LoggedState::Foreign(mismatch),
-            (_, MemoryStatus::Marked(marker)) if marker.floor.is_none() => {
-                LoggedState::Quarantined(marker.incarnation)
-            }
-            (_, MemoryStatus::Marked(marker)) if marker.provisional => {
-                LoggedState::AdmittedProvisionally(marker.incarnation)
-            }
-            (_, MemoryStatus::Marked(marker)) => LoggedState::Admitted(marker.incarnation),
-            _ => return,
-        };
-        let before = known.logged.replace(current);
+        let Some(record) = state.nodes.get_mut(node) else { return };
+        let Some(current) = state_to_log(status, exclusion) else { return };
+        let before = record.logged.replace(current);
         drop(state);
+
         if before == Some(current) {
             return;
         }
+
         match current {
             LoggedState::Foreign(mismatch) => {
                 events::node_foreign(address, self.health.error(node, &address.into(), mismatch).detail)
@@ -130,5 +177,22 @@ impl NodeMonitor<'_> {
                 events::node_admitted(address);
             }
         }
+    }
+}
+
+/// The state of a node for the log. `None` if it is unknown, or has neither a marker nor an exclusion.
+fn state_to_log(status: MemoryStatus, exclusion: Option<ConfigMismatch>) -> Option<LoggedState> {
+    if status == MemoryStatus::Unknown {
+        return None;
+    }
+    if let Some(mismatch) = exclusion {
+        return Some(LoggedState::Foreign(mismatch));
+    }
+
+    let MemoryStatus::Marked(marker) = status else { return None };
+    match marker.floor {
+        None => Some(LoggedState::Quarantined(marker.incarnation)),
+        Some(_) if marker.provisional => Some(LoggedState::AdmittedProvisionally(marker.incarnation)),
+        Some(_) => Some(LoggedState::Admitted(marker.incarnation)),
     }
 }

@@ -1,4 +1,4 @@
-//! Copies the roster to the members.
+//! Copies the roster, which lists the addresses of a fleet's members, to those members.
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -21,23 +21,39 @@ impl NodeMonitor<'_> {
         requests: &mut Vec<(usize, MarkRequest)>,
         timeout: Duration,
     ) {
-        let needs_roster = |&node: &usize| {
-            let is_member = matches!(judgement.seen[node].status, MemoryStatus::Marked(_));
-            let is_marked_now = requests.iter().any(|&(marked, _)| marked == node);
-            // Only a node that has just replied has a counter bound.
-            let has_replied = judgement.seen[node].counter_bound.is_some();
-            judgement.exclusions[node].is_none()
-                && (is_marked_now
-                    || (is_member && has_replied && self.health.state().verdicts.roster(node).lacks(known)))
-        };
-        let nodes: Vec<usize> = (0..judgement.seen.len()).filter(needs_roster).collect();
+        let nodes: Vec<usize> = (0..judgement.seen.len())
+            .filter(|&node| self.needs_roster(node, known, judgement, requests))
+            .collect();
+
         for (node, error) in self.write_rosters(nodes, timeout, |stored| known.added_to(stored)).await {
             events::marker_not_changed(&error);
-            // A node that refuses writes must report that for its marker.
+
+            // A node that refuses writes keeps its request, because it must report that refusal for its marker.
             if error.kind.is_transient() && error.kind != NodeErrorKind::ReadOnly {
                 requests.retain(|&(marked, _)| marked != node);
             }
         }
+    }
+
+    /// Whether a node gets the roster now: its marker is about to change, or it is a reachable member that lacks a part.
+    fn needs_roster(
+        &self,
+        node: usize,
+        known: &Roster,
+        judgement: &Judgement,
+        requests: &[(usize, MarkRequest)],
+    ) -> bool {
+        if judgement.exclusions[node].is_some() {
+            return false;
+        }
+        if requests.iter().any(|&(marked, _)| marked == node) {
+            return true;
+        }
+
+        let is_member = matches!(judgement.seen[node].status, MemoryStatus::Marked(_));
+        // Only a node that has just replied has a counter bound.
+        let has_replied = judgement.seen[node].counter_bound.is_some();
+        is_member && has_replied && self.health.state().verdicts.roster(node).lacks(known)
     }
 
     /// Changes the rosters of these nodes. Returns the failures.
@@ -48,14 +64,16 @@ impl NodeMonitor<'_> {
         change: impl Fn(Option<&Roster>) -> Roster + Sync,
     ) -> Vec<(usize, NodeError)> {
         let change = &|stored: Option<&Roster>| Ok::<_, Infallible>(change(stored));
-        let write = |node: usize| {
+        let writes = nodes.into_iter().map(|node| {
             let copy = self.health.state().verdicts.roster(node).clone();
             async move {
-                let RosterError::Node(error) =
-                    roster::update(self.driver, node, copy, timeout, change).await.err()?;
-                Some((node, error))
+                match roster::update(self.driver, node, copy, timeout, change).await {
+                    Ok(()) => None,
+                    Err(RosterError::Node(error)) => Some((node, error)),
+                }
             }
-        };
-        join_all(nodes.into_iter().map(write)).await.into_iter().flatten().collect()
+        });
+
+        join_all(writes).await.into_iter().flatten().collect()
     }
 }

@@ -8,53 +8,23 @@ use crate::node::{MemoryStatus, NodeErrorKind};
 
 impl fmt::Display for Readiness {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (nodes, size, granting) = (self.quorum.nodes(), self.quorum.size(), self.granting());
         if self.is_ready() {
-            let s = if size == 1 { "is" } else { "are" };
-            return match nodes {
-                1 => f.write_str("the only node can grant"),
-                _ => write!(f, "{granting} of {nodes} nodes can grant, and {size} {s} needed"),
-            };
+            return self.write_ready(f);
         }
         if let Some(error) = &self.start_error {
             return write!(f, "clients refuse to start: {error}");
         }
-        if !self.pending.is_empty() {
-            write!(f, "{size} of {nodes} nodes are needed, {} cannot grant: ", self.obstacles.len())?;
-        } else if nodes > 1 {
-            let is_silent = |one: &Obstacle| {
-                matches!(&one.kind, ObstacleKind::Failed(error) if matches!(
-                    error.kind,
-                    NodeErrorKind::Unreachable | NodeErrorKind::Timeout | NodeErrorKind::Disconnected
-                ))
-            };
-            let verb = match (self.obstacles.iter().all(is_silent), granting) {
-                (true, 1) => "answers",
-                (true, _) => "answer",
-                (false, _) => "can grant",
-            };
-            write!(f, "{size} of {nodes} nodes are needed, {granting} {verb}: ")?;
+
+        self.write_shortfall(f)?;
+        let groups = self.groups();
+        for (index, Group { text, nodes }) in groups.iter().enumerate() {
+            let separator = if index == 0 { "" } else { "; " };
+            let text = ObstacleText { are_many: nodes.len() > 1, ..*text };
+            write!(f, "{separator}{}{text}", List(nodes))?;
         }
-        let mut groups: Vec<(ObstacleText<'_>, Vec<&str>)> = Vec::new();
-        for (Obstacle { node, kind }, wait) in self.obstacles.iter().zip(self.waits()) {
-            let words = ObstacleText { kind, are_many: false, is_due: wait == Some(Duration::ZERO) };
-            let text = words.to_string();
-            match groups.iter_mut().find(|(known, _)| known.to_string() == text) {
-                Some((_, nodes)) => nodes.push(node),
-                None => groups.push((words, vec![node])),
-            }
-        }
-        for (index, (words, nodes)) in groups.iter().enumerate() {
-            f.write_str(if index == 0 { "" } else { "; " })?;
-            write!(f, "{}{}", List(nodes), ObstacleText { are_many: nodes.len() > 1, ..*words })?;
-        }
-        // A single group of quarantines may have stated the time already.
-        let is_stated = |wait: Duration| {
-            matches!(groups[..], [(ObstacleText { kind: &ObstacleKind::Quarantined { left, .. }, .. }, _)]
-                if WholeSeconds(wait).get() <= WholeSeconds(left).get())
-        };
+
         match self.ready_in() {
-            Some(wait) if wait.is_zero() || is_stated(wait) => {}
+            Some(wait) if wait.is_zero() || is_stated(wait, &groups) => {}
             Some(wait) => write!(f, "; locks can be acquired again in {}", WholeSeconds(wait))?,
             None => self.write_needed_action(f)?,
         }
@@ -62,23 +32,115 @@ impl fmt::Display for Readiness {
     }
 }
 
+/// The nodes whose obstacles have the same text.
+struct Group<'a> {
+    text: ObstacleText<'a>,
+    nodes: Vec<&'a str>,
+}
+
+/// Whether the only group is a quarantine whose text shows this wait already.
+fn is_stated(wait: Duration, groups: &[Group<'_>]) -> bool {
+    let [group] = groups else { return false };
+    let ObstacleKind::Quarantined { left, .. } = *group.text.kind else { return false };
+
+    WholeSeconds(wait).get() <= WholeSeconds(left).get()
+}
+
+impl Obstacle {
+    /// Whether the node does not reply at all.
+    fn is_silent(&self) -> bool {
+        use NodeErrorKind::{Disconnected, Timeout, Unreachable};
+        matches!(self.kind.failure(), Some(Unreachable | Timeout | Disconnected))
+    }
+
+    fn is_quarantine_over(&self) -> bool {
+        matches!(self.kind, ObstacleKind::Quarantined { left: Duration::ZERO, .. })
+    }
+
+    /// Whether the node's quarantine is running, or has yet to begin.
+    fn is_waiting(&self) -> bool {
+        match self.kind {
+            ObstacleKind::Quarantined { left, .. } => !left.is_zero(),
+            ObstacleKind::Unmarked { .. } => true,
+            ObstacleKind::Failed(_) => false,
+        }
+    }
+}
+
 impl Readiness {
+    /// Writes the whole text for nodes that can grant.
+    fn write_ready(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let nodes = self.quorum.nodes();
+        if nodes == 1 {
+            return f.write_str("the only node can grant");
+        }
+
+        let size = self.quorum.size();
+        let verb = if size == 1 { "is" } else { "are" };
+        write!(f, "{} of {nodes} nodes can grant, and {size} {verb} needed", self.granting())
+    }
+
+    /// Writes the numbers that precede the obstacles. A single node needs none.
+    fn write_shortfall(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let nodes = self.quorum.nodes();
+        let size = self.quorum.size();
+        if !self.pending.is_empty() {
+            // The number of nodes that can grant is unknown.
+            return write!(f, "{size} of {nodes} nodes are needed, {} cannot grant: ", self.obstacles.len());
+        }
+        if nodes <= 1 {
+            return Ok(());
+        }
+
+        let granting = self.granting();
+        let answer = if granting == 1 { "answers" } else { "answer" };
+        let verb = if self.obstacles.iter().all(Obstacle::is_silent) { answer } else { "can grant" };
+        write!(f, "{size} of {nodes} nodes are needed, {granting} {verb}: ")
+    }
+
+    /// Groups the obstacles by their text, in the order of their first nodes.
+    fn groups(&self) -> Vec<Group<'_>> {
+        let mut groups: Vec<Group<'_>> = Vec::new();
+        for (Obstacle { node, kind }, wait) in self.obstacles.iter().zip(self.waits()) {
+            let text = ObstacleText { kind, are_many: false, is_due: wait == Some(Duration::ZERO) };
+            let formatted = text.to_string();
+
+            match groups.iter_mut().find(|group| group.text.to_string() == formatted) {
+                Some(group) => group.nodes.push(node),
+                None => groups.push(Group { text, nodes: vec![node] }),
+            }
+        }
+        groups
+    }
+
     /// Names the action that is needed if enough nodes reply, but their quarantines do not end.
     fn write_needed_action(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Some(snapshot) = &self.snapshot else { return Ok(()) };
-        let failures: Vec<_> = self.obstacles.iter().filter_map(|one| one.kind.failure()).collect();
-        let has_begun = snapshot.nodes.iter().all(|node| !matches!(node.status, MemoryStatus::Unmarked(_)));
+
         // The error of a node with other settings has its own advice.
-        if self.quorum.blocked_by(failures.len()) || failures.contains(&NodeErrorKind::Foreign) || !has_begun
-        {
+        let failures: Vec<_> = self.obstacles.iter().filter_map(|obstacle| obstacle.kind.failure()).collect();
+        if self.quorum.blocked_by(failures.len()) || failures.contains(&NodeErrorKind::Foreign) {
             return Ok(());
         }
-        let replying = || snapshot.nodes.iter().filter(|node| node.status != MemoryStatus::Unknown);
-        if self.quorum.blocked_by(snapshot.nodes.len() - replying().count()) {
+
+        // The next client begins the quarantine of a node without a marker.
+        if snapshot.nodes.iter().any(|node| matches!(node.status, MemoryStatus::Unmarked(_))) {
+            return Ok(());
+        }
+
+        let mut down = 0;
+        let mut untrusted = Vec::new();
+        for node in &snapshot.nodes {
+            if node.status == MemoryStatus::Unknown {
+                down += 1;
+            } else if !node.is_clock_trusted {
+                untrusted.push(&*node.address);
+            }
+        }
+
+        if self.quorum.blocked_by(down) {
             return f.write_str("; start the nodes that are down");
         }
-        let untrusted = replying().filter(|node| !node.is_clock_trusted).map(|node| &*node.address);
-        let untrusted: Vec<&str> = untrusted.collect();
         if !untrusted.is_empty() {
             return write!(
                 f,
@@ -86,30 +148,26 @@ impl Readiness {
                 List(&untrusted)
             );
         }
+
         f.write_str("; waiting does not end this, because too few admitted nodes reply: start the nodes that are down")?;
         if !snapshot.is_changing() {
             return Ok(());
         }
         f.write_str(", or finish the change of the node set (`redlock nodes status`)")?;
+
         // Only now has every lock ended that the nodes have forgotten.
-        let is_over =
-            |one: &Obstacle| matches!(one.kind, ObstacleKind::Quarantined { left: Duration::ZERO, .. });
-        if self.granting() == 0 && self.obstacles.iter().all(is_over) {
+        if self.granting() == 0 && self.obstacles.iter().all(Obstacle::is_quarantine_over) {
             f.write_str("; if every node has lost its data, stop all clients and then run `redlock init`")?;
         }
         Ok(())
     }
 
-    /// Says whether the wait can be skipped, if no node is admitted.
+    /// Writes whether the wait can be skipped, if no node is admitted.
     fn write_usage(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let is_waiting = |one: &Obstacle| match one.kind {
-            ObstacleKind::Quarantined { left, .. } => !left.is_zero(),
-            ObstacleKind::Unmarked { .. } => true,
-            ObstacleKind::Failed(_) => false,
-        };
-        if self.granting() > 0 || !self.obstacles.iter().all(is_waiting) {
+        if self.granting() > 0 || !self.obstacles.iter().all(Obstacle::is_waiting) {
             return Ok(());
         }
+
         match self.usage() {
             Usage::New => f.write_str(
                 "; `redlock wait` returns when the quarantine is over. In development, `redlock init` \
@@ -142,7 +200,9 @@ struct ObstacleText<'a> {
 impl fmt::Display for ObstacleText<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { kind, are_many, is_due } = *self;
-        let (is, s) = if are_many { ("are", "") } else { ("is", "s") };
+        let is = if are_many { "are" } else { "is" };
+        let s = if are_many { "" } else { "s" };
+
         match kind {
             ObstacleKind::Failed(error)
                 if error.detail.ends_with("connection refused") && !error.is_of_member =>
@@ -152,16 +212,15 @@ impl fmt::Display for ObstacleText<'_> {
             // Messages of servers may end with a full stop.
             ObstacleKind::Failed(error) => write!(f, ": {}", error.said().trim_end_matches('.')),
             ObstacleKind::Quarantined { .. } if is_due => {
-                write!(
-                    f,
-                    " {is} out of quarantine as soon as a client admits {}",
-                    if are_many { "them" } else { "it" }
-                )
+                let it = if are_many { "them" } else { "it" };
+                write!(f, " {is} out of quarantine as soon as a client admits {it}")
             }
             ObstacleKind::Quarantined { left: Duration::ZERO, alone } => {
                 write!(f, " {is} out of quarantine as soon as more nodes answer")?;
-                let alone = alone.filter(|alone| !alone.is_zero());
-                alone.map_or(Ok(()), |alone| write!(f, ", or in {}", WholeSeconds(alone)))
+                match *alone {
+                    None | Some(Duration::ZERO) => Ok(()),
+                    Some(alone) => write!(f, ", or in {}", WholeSeconds(alone)),
+                }
             }
             ObstacleKind::Quarantined { left, .. } => {
                 write!(f, " {is} in quarantine for another {}", WholeSeconds(*left))

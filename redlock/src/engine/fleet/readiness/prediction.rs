@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Obstacle, ObstacleKind};
-use crate::compact::SortFew as _;
 use crate::id::{Marker, MemoryStatus, NodeSetConfig, Stage};
 use crate::node::NodeErrorKind;
 use crate::protocol::Quorum;
@@ -49,19 +48,30 @@ impl NodeSnapshot {
 
     /// The node as the monitor would see it. `failure` is the kind of its error, if it has one.
     fn observed(&self, failure: Option<NodeErrorKind>, wanted: &NodeSetConfig) -> ObservedNode {
-        let is_opposed = self.status.stored().is_some_and(|theirs| {
-            restart::mismatch_except_fleet(&theirs, wanted, NodeSets::Compared).is_some()
-        });
-        match failure {
-            None | Some(NodeErrorKind::Clock) if self.status != MemoryStatus::Unknown => {
-                ObservedNode { status: self.status, counter_bound: Some(0) }
-            }
-            // Its settings can keep this client from admitting any node.
-            Some(NodeErrorKind::Foreign) if is_opposed => {
-                ObservedNode { status: self.status, counter_bound: None }
-            }
-            _ => ObservedNode { status: MemoryStatus::Unknown, counter_bound: None },
+        // Only the presence of a counter bound matters for the prediction, not its value.
+        let replies = matches!(failure, None | Some(NodeErrorKind::Clock));
+        if replies && self.status != MemoryStatus::Unknown {
+            return ObservedNode { status: self.status, counter_bound: Some(0) };
         }
+
+        // Its settings can keep this client from admitting any node.
+        if failure == Some(NodeErrorKind::Foreign) && self.has_other_settings(wanted) {
+            return ObservedNode { status: self.status, counter_bound: None };
+        }
+
+        ObservedNode { status: MemoryStatus::Unknown, counter_bound: None }
+    }
+
+    /// Whether its marker conflicts with the client's configuration in anything but the fleet.
+    fn has_other_settings(&self, wanted: &NodeSetConfig) -> bool {
+        let Some(theirs) = self.status.stored() else { return false };
+        restart::mismatch_except_fleet(&theirs, wanted, NodeSets::Compared).is_some()
+    }
+
+    /// The kind of this node's error among the obstacles, if it has one.
+    fn failure(&self, obstacles: &[Obstacle]) -> Option<NodeErrorKind> {
+        let obstacle = obstacles.iter().find(|obstacle| obstacle.node == self.address)?;
+        obstacle.kind.failure()
     }
 }
 
@@ -69,15 +79,14 @@ impl FleetSnapshot {
     /// For each node, the longest time until it grants, if a client runs and nothing else changes. `None` if waiting
     /// is not enough, or if its quarantine has not begun.
     pub(super) fn waits(&self, quorum: Quorum, obstacles: &[Obstacle]) -> Vec<Option<Duration>> {
-        let failure = |node: &NodeSnapshot| {
-            obstacles.iter().find(|one| one.node == node.address).and_then(|one| one.kind.failure())
-        };
-        let mut seen: Vec<_> =
-            self.nodes.iter().map(|node| node.observed(failure(node), &self.wanted)).collect();
-        let grants_now =
-            |node: &NodeSnapshot| node.status != MemoryStatus::Unknown && node.obstacle().is_none();
-        let mut waits: Vec<_> =
-            self.nodes.iter().map(|node| grants_now(node).then_some(Duration::ZERO)).collect();
+        let mut seen = Vec::new();
+        let mut waits = Vec::new();
+        for node in &self.nodes {
+            seen.push(node.observed(node.failure(obstacles), &self.wanted));
+            let grants_now = node.status != MemoryStatus::Unknown && node.obstacle().is_none();
+            waits.push(grants_now.then_some(Duration::ZERO));
+        }
+
         for at in self.deadlines() {
             // One node at a time is the worst case: each admission can make the next one wait for silent nodes.
             while let Some((node, marker)) = self.next_admission(quorum, &seen, at) {
@@ -85,46 +94,71 @@ impl FleetSnapshot {
                 waits[node].get_or_insert(at);
             }
         }
-        let counted = self.nodes.iter().zip(waits);
-        counted
-            .map(|(node, wait)| wait.filter(|_| failure(node).is_none() && node.is_clock_trusted))
-            .collect()
+
+        // An admission does not help a node whose vote is missing for another reason.
+        for (node, wait) in self.nodes.iter().zip(&mut waits) {
+            if node.failure(obstacles).is_some() || !node.is_clock_trusted {
+                *wait = None;
+            }
+        }
+        waits
     }
 
     /// The times at which a node can be admitted, in order.
     fn deadlines(&self) -> Vec<Duration> {
-        let ends = self.nodes.iter().flat_map(|node| match node.obstacle() {
-            Some(ObstacleKind::Quarantined { left, alone }) => [Some(left), alone],
-            _ => [None; 2],
-        });
-        let mut deadlines: Vec<_> = ends.flatten().chain([Duration::ZERO]).collect();
-        deadlines.sort_few();
+        let mut deadlines = vec![Duration::ZERO];
+        for node in &self.nodes {
+            if let Some(ObstacleKind::Quarantined { left, alone }) = node.obstacle() {
+                deadlines.push(left);
+                deadlines.extend(alone);
+            }
+        }
+
+        deadlines.sort_unstable();
         deadlines
     }
 
     /// A node that the monitor would admit or confirm after the time `at`, with its new marker.
     fn next_admission(&self, quorum: Quorum, seen: &[ObservedNode], at: Duration) -> Option<(usize, Marker)> {
         let agreed = restart::agree(self.wanted, seen, NodeSets::Compared);
-        agreed.marks?;
+        let may_write_markers = agreed.marks.is_some();
+        if !may_write_markers {
+            return None;
+        }
+
         let steps = restart::steps(seen, agreed, NodeSets::Compared);
-        self.nodes.iter().enumerate().filter(|(_, node)| node.is_clock_trusted).find_map(|(index, node)| {
-            let MemoryStatus::Marked(marker) = seen[index].status else { return None };
-            let is_late = match (steps[index], node.obstacle()) {
-                (Step::Confirm, _) => false,
-                (Step::Wait | Step::Join(_), Some(ObstacleKind::Quarantined { left, alone }))
-                    if marker.floor.is_none() && left <= at =>
-                {
+        for (index, node) in self.nodes.iter().enumerate() {
+            let MemoryStatus::Marked(marker) = seen[index].status else { continue };
+            if !node.is_clock_trusted {
+                continue;
+            }
+
+            let may_admit_alone = match steps[index] {
+                Step::Confirm => false,
+                Step::Wait | Step::Join(_) => {
+                    let Some(ObstacleKind::Quarantined { left, alone }) = node.obstacle() else { continue };
+                    let is_admitted = marker.floor.is_some();
+                    if is_admitted || at < left {
+                        continue;
+                    }
                     alone.is_some_and(|alone| alone <= at)
                 }
-                _ => return None,
+                _ => continue,
             };
-            let provisional = restart::floor(index, seen, quorum, agreed).is_none();
-            if provisional && !(is_late && restart::provisional_floor(index, seen, agreed).is_some()) {
-                return None;
+
+            // A final floor needs the counters of enough other nodes. After a longer wait, a provisional one is enough.
+            let has_final_floor = restart::floor(index, seen, quorum, agreed).is_some();
+            if has_final_floor
+                || (may_admit_alone && restart::provisional_floor(index, seen, agreed).is_some())
+            {
+                let config = NodeSetConfig { fleet: agreed.ours.fleet, ..marker.charter };
+                let admitted =
+                    Marker { charter: config, floor: Some(0), provisional: !has_final_floor, ..marker };
+                return Some((index, admitted));
             }
-            let config = NodeSetConfig { fleet: agreed.ours.fleet, ..marker.charter };
-            Some((index, Marker { charter: config, floor: Some(0), provisional, ..marker }))
-        })
+        }
+
+        None
     }
 
     /// Whether a marker shows a change of the node set that is not finished.

@@ -15,23 +15,31 @@ use crate::telemetry::events;
 
 /// The minimum time that a node gets to list its locks.
 const MIN_TIMEOUT: Duration = Duration::from_secs(3);
+/// The pause before a node that is not ready is listed again.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 /// The number of names that are inspected on a node.
 const MAX_INSPECTED: usize = 1_000;
 /// The number of names in a warning.
 const MAX_LOGGED: usize = 10;
 
+/// Logs a warning if any lock is held. Skips the nodes that show no trace of a marker, and those that fail.
 pub(crate) async fn warn_of_held_locks(driver: &Driver) {
-    let is_used = |node: &&Arc<dyn Node>| node.standing() != MemoryStatus::Unmarked(None);
-    let used: Vec<_> = driver.nodes().iter().filter(is_used).cloned().collect();
+    let used: Vec<_> = driver
+        .nodes()
+        .iter()
+        .filter(|node| node.standing() != MemoryStatus::Unmarked(None))
+        .cloned()
+        .collect();
     let lists = held_locks(&*driver.env, &used, driver.node_timeout).await;
-    let held: BTreeSet<_> = lists.into_iter().flatten().flatten().collect();
-    if !held.is_empty() {
-        let names: Vec<_> = held.iter().take(MAX_LOGGED).map(ToString::to_string).collect();
-        let more = if held.len() > MAX_LOGGED { " and more" } else { "" };
-        let found = format!("init runs while locks are held: {}{more}", names.join(", "));
-        events::preflight_warning("", &found, "stop their holders: other clients may get these locks too");
+    let held: BTreeSet<_> = lists.into_iter().filter_map(Result::ok).flatten().collect();
+    if held.is_empty() {
+        return;
     }
+
+    let names: Vec<_> = held.iter().take(MAX_LOGGED).map(ToString::to_string).collect();
+    let more = if held.len() > MAX_LOGGED { " and more" } else { "" };
+    let found = format!("init runs while locks are held: {}{more}", names.join(", "));
+    events::preflight_warning("", &found, "stop their holders: other clients may get these locks too");
 }
 
 /// The locks that are held on each node.
@@ -45,34 +53,43 @@ pub(crate) async fn held_locks(
     join_all(nodes.iter().map(|node| held_on(env, node, timeout))).await
 }
 
+/// As [`find_held`], within a timeout.
 async fn held_on(env: &dyn Env, node: &Arc<dyn Node>, timeout: Duration) -> Result<Vec<LockName>, NodeError> {
-    let held = Box::pin(async {
-        let mut names = loop {
-            match Arc::clone(node).list().await {
-                // Another client has changed the marker, which the node now reads again.
-                Err(error) if error.kind == NodeErrorKind::NotReady => {
-                    env.sleep_until(env.now().saturating_add(RETRY_PAUSE)).await
-                }
-                names => break names?,
-            }
-        };
-        names.truncate(MAX_INSPECTED);
-        let replies = join_all(names.iter().map(|name| Arc::clone(node).inspect(name.clone()))).await;
-        let mut held = Vec::new();
-        for (name, reply) in names.into_iter().zip(replies) {
-            match reply {
-                Ok(found) => held.extend(found.held.then_some(name)),
-                Err(error) if error.kind == NodeErrorKind::WrongType => {}
-                Err(error) => return Err(error),
-            }
-        }
-        Ok(held)
-    });
-    match select(held, env.sleep_until(env.now().saturating_add(timeout))).await {
+    let held = Box::pin(find_held(env, node));
+    let timer = env.sleep_until(env.now().saturating_add(timeout));
+
+    match select(held, timer).await {
         Either::Left((held, _)) => held,
         Either::Right(_) => {
             let detail = format!("its locks were not listed within {timeout:?}");
             Err(NodeError::without_effect(&node.address().into(), NodeErrorKind::Timeout, detail))
         }
     }
+}
+
+/// The locks that are held on a node, among the first [`MAX_INSPECTED`] names that it lists.
+async fn find_held(env: &dyn Env, node: &Arc<dyn Node>) -> Result<Vec<LockName>, NodeError> {
+    let mut names = loop {
+        match Arc::clone(node).list().await {
+            // Another client has changed the marker, which the node now reads again.
+            Err(error) if error.kind == NodeErrorKind::NotReady => {
+                env.sleep_until(env.now().saturating_add(RETRY_PAUSE)).await;
+            }
+            names => break names?,
+        }
+    };
+    names.truncate(MAX_INSPECTED);
+
+    let replies = join_all(names.iter().map(|name| Arc::clone(node).inspect(name.clone()))).await;
+    let mut held = Vec::new();
+    for (name, reply) in names.into_iter().zip(replies) {
+        match reply {
+            Ok(found) if found.held => held.push(name),
+            Ok(_) => {}
+            // The key is no lock.
+            Err(error) if error.kind == NodeErrorKind::WrongType => {}
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(held)
 }

@@ -27,17 +27,21 @@ impl Probed {
 /// The state of the latest process at an address.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) enum CheckState {
+    /// The process has yet to be checked.
     #[default]
     Due,
     /// The node did not reply to the checks.
     Away(NodeError),
     /// Somebody must change a setting. The checks are repeated, but no caller waits for them.
     Unfit(NodeError),
+    /// The process may vote.
     Passed,
 }
 
+/// The results of the checks at one address.
 #[derive(Debug, Default)]
 struct Record {
+    /// The latest server that has passed. Another one may have replaced it since.
     passed: Option<Probed>,
     /// The server that the latest checks have refused.
     refused: Option<Probed>,
@@ -71,20 +75,32 @@ impl Checks {
     pub(crate) fn observe(&self, node: usize, reply: Processes<'_>) -> bool {
         let mut records = lock(&self.records);
         let record = &mut records[node];
-        let is_from =
-            |server: Option<&Probed>| is_checked(server.map(Probed::processes), reply, &self.protections);
-        let is_checked = is_from(record.passed.as_ref());
-        let is_new = match record.state {
-            CheckState::Passed => !is_checked,
-            CheckState::Unfit(_) => record.refused.take_if(|refused| !is_from(Some(refused))).is_some(),
-            CheckState::Due | CheckState::Away(_) => false,
-        };
-        if is_new {
-            record.state = CheckState::Due;
-            drop(records);
-            self.request(node);
+        let has_passed = self.is_from(record.passed.as_ref(), reply);
+
+        match record.state {
+            CheckState::Passed if !has_passed => {}
+            // A refusal does not apply to the server's successor.
+            CheckState::Unfit(_) if self.is_from_successor(record.refused.as_ref(), reply) => {
+                record.refused = None;
+            }
+            // The server is known, or its checks are pending already.
+            _ => return has_passed,
         }
-        is_checked
+
+        record.state = CheckState::Due;
+        drop(records);
+        self.request(node);
+        has_passed
+    }
+
+    /// Whether the checks of `server` cover the processes of a reply.
+    fn is_from(&self, server: Option<&Probed>, reply: Processes<'_>) -> bool {
+        is_checked(server.map(Probed::processes), reply, &self.protections)
+    }
+
+    /// Whether a server is known, and the reply comes from another one.
+    fn is_from_successor(&self, server: Option<&Probed>, reply: Processes<'_>) -> bool {
+        server.is_some() && !self.is_from(server, reply)
     }
 
     /// Lets the votes of a server count. Fails with the index of another node, if the same server has passed there.
@@ -94,15 +110,19 @@ impl Checks {
         server: Probed,
         is_duplicate: impl Fn(usize, &Identity) -> bool,
     ) -> Result<(), usize> {
+        // The search and the update share one lock, so that two addresses of a server cannot both pass.
         let mut records = lock(&self.records);
-        let duplicate = records.iter().enumerate().position(|(other, record)| {
-            other != node
-                && record.state == CheckState::Passed
-                && record.passed.as_ref().is_some_and(|passed| is_duplicate(other, &passed.identity))
-        });
-        if let Some(duplicate) = duplicate {
-            return Err(duplicate);
+        for (other, record) in records.iter().enumerate() {
+            if other == node || record.state != CheckState::Passed {
+                continue;
+            }
+            if let Some(passed) = &record.passed
+                && is_duplicate(other, &passed.identity)
+            {
+                return Err(other);
+            }
         }
+
         records[node] = Record { passed: Some(server), refused: None, state: CheckState::Passed };
         Ok(())
     }
@@ -143,6 +163,7 @@ impl Checks {
         self.wake[node].notify_one();
     }
 
+    /// Waits for a [`request`](Self::request). One that was made before this call counts too.
     pub(crate) async fn requested(&self, node: usize) {
         self.wake[node].notified().await;
     }

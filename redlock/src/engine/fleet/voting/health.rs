@@ -36,6 +36,7 @@ pub(crate) struct NodeHealth {
     pub(crate) state: Mutex<State>,
     /// A vote has shown a problem, or the monitor must end.
     pub(crate) wake: Notify,
+    /// Whether the monitor must end.
     pub(crate) closed: AtomicBool,
     /// The number of times that this client has given up all its leases.
     total_losses: AtomicU64,
@@ -44,6 +45,7 @@ pub(crate) struct NodeHealth {
     pub(crate) usage: UsageRecord,
 }
 
+/// The part of [`NodeHealth`] that its mutex protects.
 #[derive(Debug)]
 pub(crate) struct State {
     pub(crate) clocks: Clocks,
@@ -67,11 +69,16 @@ pub(crate) struct NodeRecord {
     pub(crate) moved: Option<Instant>,
 }
 
+/// The state of a node in the log. A new incarnation makes it a new state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LoggedState {
+    /// The node has a marker, but grants no new locks yet.
     Quarantined(Incarnation),
+    /// The node grants locks.
     Admitted(Incarnation),
+    /// The node grants locks, but the floor of its fencing counters comes from the time.
     AdmittedProvisionally(Incarnation),
+    /// This client does not count the node's votes.
     Foreign(ConfigMismatch),
 }
 
@@ -118,7 +125,11 @@ impl NodeHealth {
 
     /// The reason, if all leases were given up since [`total_losses`](Self::total_losses) had this value.
     pub(crate) fn loss_since(&self, losses: u64) -> Option<LostReason> {
-        (self.total_losses() != losses).then(|| self.state().total_loss)?
+        if self.total_losses() == losses {
+            return None;
+        }
+
+        self.state().total_loss
     }
 
     /// The number of this client's node set and of the one that has replaced it. `None` until so many nodes
@@ -127,7 +138,7 @@ impl NodeHealth {
         self.replaced.get().map(|&theirs| (self.guard.wanted.epoch, theirs))
     }
 
-    /// This is final, even if nodes forget the new set later.
+    /// Records the node set that has replaced this client's. That is final, even if nodes forget the new set later.
     pub(crate) fn note_replaced(&self, theirs: Option<u64>) {
         if let Some(theirs) = theirs {
             self.replaced.get_or_init(|| theirs);

@@ -1,4 +1,4 @@
-//! Asks the nodes how they are configured, and reports what could lose a lock.
+//! Reads the configuration of the nodes, and reports what could lose a lock.
 
 mod findings;
 mod report;
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 
-use crate::compact::{SortFew as _, join_all};
+use crate::compact::join_all;
 use crate::engine::dispatch::reply_within;
 use crate::engine::fleet::{CheckState, Driver};
 use crate::engine::settings::Settings;
@@ -45,16 +45,15 @@ pub(crate) struct Criteria {
 
 impl Criteria {
     pub(crate) fn new(quorum: Quorum, settings: &Settings) -> Self {
-        let (ttl, drift) = (settings.ttl, settings.drift_factor);
         Self {
             quorum,
-            ttl,
-            node_timeout: settings.node_timeout(ttl),
+            ttl: settings.ttl,
+            node_timeout: settings.node_timeout(settings.ttl),
             allow_eviction: settings.allow_eviction,
             restart_guard: settings.restart_guard,
             trust_aof: settings.trust_aof,
             max_ttl: settings.max_ttl,
-            drift,
+            drift: settings.drift_factor,
         }
     }
 
@@ -90,7 +89,7 @@ pub(crate) async fn probe(
     join_all(nodes.iter().map(|node| with_timeout(env, node, criteria, Arc::clone(node).probe()))).await
 }
 
-/// Asks nodes that were probed how they are configured.
+/// Examines nodes that were probed, and judges their configuration.
 pub(crate) async fn run_on_probed(
     env: &Arc<dyn Env>,
     nodes: &[Arc<dyn Node>],
@@ -111,11 +110,15 @@ pub(crate) async fn run_on_one(
 ) -> Report {
     let (mut examined, costs) =
         examine(env, &nodes[index..=index], vec![Ok(identity.clone())], criteria).await;
+
+    // The other nodes get no request. Their entries only carry their clocks.
     for (_, other) in nodes.iter().enumerate().filter(|&(other, _)| other != index) {
-        let clock = other.clock().filter(|_| other.abilities().settable_clock);
+        let reading = other.clock();
+        let clock = if other.abilities().settable_clock { reading } else { None };
         let reply = Ok((Identity::default(), Examination { clock, ..Examination::default() }));
         examined.push(ExaminedNode { address: other.address().into(), reply });
     }
+
     report(&examined, costs, criteria).about(nodes[index].address())
 }
 
@@ -175,28 +178,31 @@ fn is_same_check(one: &Finding, other: &Finding) -> bool {
 /// Runs the preflight checks for a running client, and adds the known state of the nodes.
 pub(crate) fn run_on_driver(driver: &Driver, criteria: Criteria) -> BoxFuture<'_, Report> {
     Box::pin(async move {
-        let (env, nodes) = (&driver.env, driver.nodes());
+        let env = &driver.env;
+        let nodes = driver.nodes();
         let mut probes = driver.probe_each(0..nodes.len(), criteria.timeout()).await;
-        probes.sort_few_by_key(|&(node, _)| node);
-        let probes = probes.into_iter().map(|(_, reply)| reply).collect();
-        let mut report = run_on_probed(env, nodes, probes, criteria).await;
+        probes.sort_by_key(|&(node, _)| node);
+        let identities = probes.into_iter().map(|(_, reply)| reply).collect();
+        let mut report = run_on_probed(env, nodes, identities, criteria).await;
+
         // The probes may have shown new servers. One that has an obstacle anyway is not waited for.
-        let obstacles = report.readiness().obstacles;
-        let is_healthy =
-            |&node: &usize| obstacles.iter().all(|obstacle| *obstacle.node != *nodes[node].address());
-        let healthy: Vec<_> = (0..nodes.len()).filter(is_healthy).collect();
+        let readiness = report.readiness();
+        let healthy: Vec<_> =
+            (0..nodes.len()).filter(|&node| !readiness.has_obstacle(nodes[node].address())).collect();
         let deadline = env.now().saturating_add(criteria.timeout());
         for &node in &healthy {
             driver.checks.request(node);
             driver.await_vetting(&[node], 1, deadline).await;
         }
+
         if let Some(health) = &driver.health {
             report = report.hindered_by(health.assess(&**env, nodes).await);
         }
-        let is_quarantined =
-            |node: usize| nodes[node].standing().marker().is_some_and(|marker| marker.floor.is_none());
-        for node in (0..nodes.len()).filter(|node| healthy.contains(node) || is_quarantined(*node)) {
-            if let CheckState::Unfit(error) = driver.checks.state(node) {
+
+        // A server that vetting has refused has no vote, also after its quarantine.
+        for (index, node) in nodes.iter().enumerate() {
+            let seems_usable = healthy.contains(&index) || is_quarantined(&**node);
+            if seems_usable && let CheckState::Unfit(error) = driver.checks.state(index) {
                 report.add_unfit(&error);
             }
         }
@@ -204,6 +210,11 @@ pub(crate) fn run_on_driver(driver: &Driver, criteria: Criteria) -> BoxFuture<'_
     })
 }
 
+fn is_quarantined(node: &dyn Node) -> bool {
+    node.standing().marker().is_some_and(|marker| marker.floor.is_none())
+}
+
+/// Examines all nodes side by side, and predicts the cost of each one's restart.
 fn examine<'a>(
     env: &'a Arc<dyn Env>,
     nodes: &'a [Arc<dyn Node>],
@@ -211,23 +222,30 @@ fn examine<'a>(
     criteria: Criteria,
 ) -> BoxFuture<'a, (Vec<ExaminedNode>, Vec<RestartCost>)> {
     Box::pin(async move {
-        let looks = nodes.iter().zip(identities).map(|(node, identity)| async move {
-            let reply = match identity {
-                Ok(identity) => {
-                    let examination = with_timeout(env, node, criteria, Arc::clone(node).examine()).await;
-                    examination.map(|examination| (identity, examination))
-                }
-                Err(error) => Err(error),
-            };
+        let examinations = nodes.iter().zip(identities).map(|(node, identity)| async move {
+            let reply = examine_one(env, node, identity, criteria).await;
             ExaminedNode { address: node.address().into(), reply }
         });
-        let examined = join_all(looks).await;
-        let cost = |(node, reply): (&Arc<dyn Node>, _)| {
-            restart::cost(reply, node.abilities().durability, node.standing(), criteria)
-        };
-        let costs = nodes.iter().zip(&examined).map(cost).collect();
+        let examined = join_all(examinations).await;
+
+        let mut costs = Vec::with_capacity(examined.len());
+        for (node, result) in nodes.iter().zip(&examined) {
+            costs.push(restart::cost(result, node.abilities().durability, node.standing(), criteria));
+        }
         (examined, costs)
     })
+}
+
+/// Reads a node's configuration, unless its probe has failed.
+async fn examine_one(
+    env: &Arc<dyn Env>,
+    node: &Arc<dyn Node>,
+    probe: Result<Identity, NodeError>,
+    criteria: Criteria,
+) -> Result<(Identity, Examination), NodeError> {
+    let identity = probe?;
+    let examination = with_timeout(env, node, criteria, Arc::clone(node).examine()).await?;
+    Ok((identity, examination))
 }
 
 fn report(examined: &[ExaminedNode], costs: Vec<RestartCost>, criteria: Criteria) -> Report {

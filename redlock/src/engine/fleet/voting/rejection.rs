@@ -11,8 +11,9 @@ use crate::protocol::safety::restart::ConfigMismatch;
 /// The reference for the clock of a node.
 const MEDIAN: &str = "the median of the nodes' clocks";
 
-/// The reasons of grants that count as soon as their server is vetted.
+/// The detail for a grant whose process has yet to pass the checks.
 const UNCHECKED: &str = "its vote counts once it has passed the preflight checks";
+/// The detail for a grant whose marker has yet to be probed.
 const UNJUDGED: &str = "its marker is new to this client, and is being checked";
 
 /// Whether this error stands for the grant of a server that was not vetted yet.
@@ -29,21 +30,14 @@ pub(crate) fn error(
     nodes: &[Arc<dyn Node>],
     health: Option<&NodeHealth>,
 ) -> NodeError {
-    let clock = |state: String, for_votes: &str| {
-        let result = if purpose == Purpose::Vote {
-            for_votes
-        } else {
-            "it may have expired locks that are still held"
-        };
-        (NodeErrorKind::Clock, format!("its clock {state}; {result}"))
-    };
     let (kind, detail) = match rejection {
         Rejection::Foreign(mismatch) => (kind_of(mismatch), mismatch.to_string()),
         Rejection::SameServer(first) => (NodeErrorKind::Foreign, same_server(nodes[first].address())),
         Rejection::ServerChanged => {
             (NodeErrorKind::NotReady, "it was restarted, flushed or replaced during the request".to_owned())
         }
-        Rejection::ClockMoved(by) => clock(
+        Rejection::ClockMoved(by) => clock_problem(
+            purpose,
             format!("has moved and is {}", Shift(by).relative_to("what it was")),
             "its vote does not count",
         ),
@@ -53,9 +47,11 @@ pub(crate) fn error(
                 Some(distance) => format!("is {}", Shift(distance).relative_to(MEDIAN)),
                 None => "cannot be compared with those of a quorum of nodes yet".to_owned(),
             };
-            clock(state, &format!("its vote counts once the clock was watched for {window:.1?}"))
+            let for_votes = format!("its vote counts once the clock was watched for {window:.1?}");
+            clock_problem(purpose, state, &for_votes)
         }
-        Rejection::ClockTooFar(by) => clock(
+        Rejection::ClockTooFar(by) => clock_problem(
+            purpose,
             format!("is {}, which is more than maxExpiration", Shift(by).relative_to(MEDIAN)),
             "its vote does not count with fencing tokens: synchronise the clocks",
         ),
@@ -84,10 +80,20 @@ pub(crate) fn error(
             "new, restarted or flushed, so it may have lost locks that are still held".to_owned(),
         ),
     };
+
+    // The node has run the request. So it may have stored something, unless the request has only inspected a lock.
     let effect = if purpose == Purpose::Query { Effect::None } else { Effect::Unknown };
     NodeError::new(&nodes[node].address().into(), kind, effect, detail)
 }
 
+/// The kind and the detail for an untrusted clock. `for_votes` is the consequence if the reply is a vote.
+fn clock_problem(purpose: Purpose, state: String, for_votes: &str) -> (NodeErrorKind, String) {
+    let consequence =
+        if purpose == Purpose::Vote { for_votes } else { "it may have expired locks that are still held" };
+    (NodeErrorKind::Clock, format!("its clock {state}; {consequence}"))
+}
+
+/// The kind of error for a mismatch. One that ends by itself only makes the node "not ready".
 pub(crate) fn kind_of(mismatch: ConfigMismatch) -> NodeErrorKind {
     if mismatch.is_transient() { NodeErrorKind::NotReady } else { NodeErrorKind::Foreign }
 }

@@ -40,7 +40,7 @@ impl Duplicates {
     }
 
     /// Records the server of a vote. Returns whether the node's previous vote came from another one.
-    fn is_new(&self, node: usize, server: Incarnation) -> bool {
+    fn record_server(&self, node: usize, server: Incarnation) -> bool {
         // This runs for every vote, and a read is cheaper than a write.
         let is_new = self.latest[node].load(Ordering::Relaxed) != server.get();
         if is_new {
@@ -65,49 +65,69 @@ impl Driver {
         };
         let evidence = Evidence { server: self.sender(node, reply), facts };
         let rejection = admit(&evidence).err();
+
         if let Some(health) = &self.health {
             health.notify_of_vote(node, reply, rejection);
         }
-        // A round may be over before the second address replies.
-        if let Some(server) = evidence.server
-            && self.duplicates.is_new(node, server)
-            && let Some(duplicate) = self.duplicate_of(node)
-        {
-            self.report_duplicate(server, node, duplicate);
+        if let Some(server) = evidence.server {
+            self.detect_duplicate(node, server);
         }
-        if rejection.is_some()
-            || matches!(reply, Ok(Reply::Refused(Refusal { reason: RefusalReason::Quarantined, .. })))
-        {
+
+        // The flow control must not count on the capacity of a node without a vote.
+        let is_quarantined =
+            matches!(reply, Ok(Reply::Refused(Refusal { reason: RefusalReason::Quarantined, .. })));
+        if rejection.is_some() || is_quarantined {
             self.dispatcher.note_abstention(node);
         }
-        match rejection {
-            Some(rejection) => *reply = Err(self.reject(node, &evidence, rejection)),
-            None if reply.is_ok() => self.outages.end(node),
-            None if self.dispatcher.must_restore(node) => self.restore_leases(),
-            None => {}
+
+        if let Some(rejection) = rejection {
+            *reply = Err(self.reject(node, &evidence, rejection));
+        } else if reply.is_ok() {
+            self.outages.end(node);
+        } else if self.dispatcher.must_restore(node) {
+            // This node has failed, so the leases need the keys that a slower node has skipped.
+            self.restore_leases();
         }
         self.meters.voted(node, reply);
     }
 
+    /// Logs a node's new server if another address leads to it too. A round may be over before both have replied.
+    #[inline]
+    fn detect_duplicate(&self, node: usize, server: Incarnation) {
+        let is_new = self.duplicates.record_server(node, server);
+        if is_new && let Some(duplicate) = self.duplicate_of(node) {
+            self.report_duplicate(server, node, duplicate);
+        }
+    }
+
+    /// Collects the known state of the process, the marker and the clock behind a grant.
     fn grant_facts(&self, node: usize, grant: &Grant, is_extension: bool) -> GrantFacts {
         let store = &*self.nodes[node];
-        let is_checked = self
-            .checks
-            .observe(node, Processes { ids: grant.process.as_slice(), memory: store.incarnation() });
+        let processes = Processes { ids: grant.process.as_slice(), memory: store.incarnation() };
+        let is_checked = self.checks.observe(node, processes);
+
         let (membership, clock, clock_too_far) = match &self.health {
             Some(health) => health.examine_grant(node, store, grant, self.env.now()),
+            // Without the restart guard, neither markers nor clocks are judged.
             None => (Membership::Unguarded, Trust::Trusted, None),
         };
+
         GrantFacts { membership, is_checked, is_extension, counter: grant.counter, clock, clock_too_far }
     }
 
     /// The server of a reply in a round. A reply that says nothing about the lock stands for no server.
     pub(crate) fn sender(&self, node: usize, reply: &Result<Reply, NodeError>) -> Option<Incarnation> {
-        match reply {
-            Ok(Reply::Granted(grant)) if grant.incarnation.is_some() => grant.incarnation,
-            _ if vote_of(reply) == Vote::Unknown => None,
-            _ => self.nodes[node].incarnation(),
+        // The grant's own statement comes first, because the node may have reconnected since.
+        if let Ok(Reply::Granted(grant)) = reply
+            && grant.incarnation.is_some()
+        {
+            return grant.incarnation;
         }
+        if vote_of(reply) == Vote::Unknown {
+            return None;
+        }
+
+        self.nodes[node].incarnation()
     }
 
     /// Another node that is connected to the same server now.
@@ -119,28 +139,35 @@ impl Driver {
     /// Returns the error for a reply that does not count, and reports its cause.
     #[cold]
     pub(crate) fn reject(&self, node: usize, evidence: &Evidence, rejection: Rejection) -> NodeError {
-        if let (Rejection::SameServer(first), Some(server)) = (rejection, evidence.server) {
+        if let Rejection::SameServer(first) = rejection
+            && let Some(server) = evidence.server
+        {
             self.report_duplicate(server, node, first);
         }
+
         let error = rejection::error(rejection, evidence.purpose(), node, &self.nodes, self.health.as_ref());
-        if !matches!(rejection, Rejection::Unchecked | Rejection::Unjudged) {
+        let awaits_vetting = matches!(rejection, Rejection::Unchecked | Rejection::Unjudged);
+        if !awaits_vetting {
             return error;
         }
+
+        // Start the vetting, and add what is known about its result.
         self.checks.request(node);
         match self.checks.state(node) {
-            CheckState::Away(cause) | CheckState::Unfit(cause) => NodeError {
-                kind: cause.kind,
-                detail: format!("{} (last result: {})", error.detail, cause.detail),
-                ..error
-            },
+            CheckState::Away(cause) | CheckState::Unfit(cause) => {
+                let detail = format!("{} (last result: {})", error.detail, cause.detail);
+                NodeError { kind: cause.kind, detail, ..error }
+            }
             // Report a duplicate server now, because the pending checks would find it too.
-            CheckState::Due => self
-                .duplicate_of(node)
-                .map_or(error, |duplicate| self.reject(node, evidence, Rejection::SameServer(duplicate))),
+            CheckState::Due => match self.duplicate_of(node) {
+                Some(duplicate) => self.reject(node, evidence, Rejection::SameServer(duplicate)),
+                None => error,
+            },
             CheckState::Passed => error,
         }
     }
 
+    /// Logs once for each server that `node` and `first` both lead to it.
     #[cold]
     fn report_duplicate(&self, server: Incarnation, node: usize, first: usize) {
         if self.is_new_duplicate(server) {
@@ -163,16 +190,22 @@ impl Driver {
                 if !validator.has_markers() {
                     return Ok(());
                 }
-                let is_enough = |replies: &[IndexedReply<()>]| validator.count(replies) >= self.quorum.size();
+
                 let probes: Vec<_> =
                     (0..self.nodes.len()).map(|node| (node, self.confirm_marker(node).boxed())).collect();
-                let mut replies = self.request_until(probes.into_iter(), timeout, is_enough).await;
-                let is_outdated = |(_, reply): &IndexedReply<()>| {
-                    reply.as_ref().is_err_and(|error| error.kind == NodeErrorKind::NotReady)
-                };
-                if is_enough(&replies) || !replies.iter().any(is_outdated) {
+                let mut replies = self
+                    .request_until(probes.into_iter(), timeout, |replies| validator.has_quorum(replies))
+                    .await;
+                if validator.has_quorum(&replies) {
                     return Ok(());
                 }
+
+                // Only a changed marker is worth another attempt. The query itself reports any other failure.
+                let mut errors = replies.iter().filter_map(|(_, reply)| reply.as_ref().err());
+                if !errors.any(|error| error.kind == NodeErrorKind::NotReady) {
+                    return Ok(());
+                }
+
                 let Some(pause) = pauses.next() else {
                     validator.validate(&mut replies);
                     return Err(replies.into_iter().filter_map(|(_, reply)| reply.err()).collect());
@@ -184,10 +217,13 @@ impl Driver {
 
     /// Probes a node, which reports no counter bound if its marker has changed. It then reads the new one in the background.
     async fn confirm_marker(&self, node: usize) -> Result<(), NodeError> {
-        self.probe(node).await?.ceiling.map(drop).ok_or_else(|| {
-            let detail = "its marker has changed; checking it again";
-            NodeError::without_effect(&self.addresses[node], NodeErrorKind::NotReady, detail)
-        })
+        let identity = self.probe(node).await?;
+        if identity.ceiling.is_some() {
+            return Ok(());
+        }
+
+        let detail = "its marker has changed; checking it again";
+        Err(NodeError::without_effect(&self.addresses[node], NodeErrorKind::NotReady, detail))
     }
 
     /// Begins a query. Call it before the requests are sent.
@@ -225,31 +261,51 @@ impl QueryValidator<'_> {
     /// For each node, why its reply is rejected. `None` if the reply counts, has failed or is missing.
     pub(crate) fn rejections<T>(&self, replies: &[IndexedReply<T>]) -> Vec<Option<RejectedReply>> {
         let driver = self.driver;
+        let evidence = self.evidence();
+
+        // Of two addresses of one server, only the earlier reply counts.
+        let mut counted = Servers::default();
+        let mut rejections = vec![None; evidence.len()];
+        for node in succeeded(replies) {
+            if let Err(rejection) = admit::admit(node, &evidence[node], &mut counted, &driver.protections) {
+                driver.dispatcher.note_abstention(node);
+                let error = driver.reject(node, &evidence[node], rejection);
+                rejections[node] = Some(RejectedReply { rejection, error });
+            }
+        }
+        rejections
+    }
+
+    /// Judges the known markers, and returns the evidence about each node's server.
+    fn evidence(&self) -> Vec<Evidence> {
+        let driver = self.driver;
         let seen = known_states(&driver.nodes);
         driver.judge(&seen);
         let verdicts = match self.health {
             Some(health) => health.examine_replies(&driver.nodes, &seen, self.sent_at, driver.env.now()),
             None => vec![(Membership::Unguarded, Trust::Trusted); seen.len()],
         };
+
         let mut evidence = Vec::with_capacity(seen.len());
         for (index, (membership, clock)) in verdicts.into_iter().enumerate() {
-            let (node, earlier_server) = (&driver.nodes[index], self.servers[index]);
+            let node = &driver.nodes[index];
+            let earlier_server = self.servers[index];
+
+            // The node may have run the query as soon as it was sent. So its quarantine is judged by that time.
             let time = node.clock().map(|clock| clock.at(self.sent_at));
             let may_have_forgotten = admit::may_have_forgotten(seen[index].status, time);
+
             let query = QueryFacts { membership, earlier_server, clock, may_have_forgotten };
             let facts =
                 if self.purpose == Purpose::Record { Facts::Record(query) } else { Facts::Query(query) };
             evidence.push(Evidence { server: node.incarnation().or(earlier_server), facts });
         }
-        let (mut counted, mut rejections) = (Servers::default(), vec![None; evidence.len()]);
-        for node in succeeded(replies) {
-            if let Err(rejection) = admit::admit(node, &evidence[node], &mut counted, &driver.protections) {
-                driver.dispatcher.note_abstention(node);
-                rejections[node] =
-                    Some(RejectedReply { rejection, error: driver.reject(node, &evidence[node], rejection) });
-            }
-        }
-        rejections
+        evidence
+    }
+
+    /// Whether the replies that count are a quorum.
+    pub(crate) fn has_quorum<T>(&self, replies: &[IndexedReply<T>]) -> bool {
+        self.count(replies) >= self.driver.quorum.size()
     }
 
     /// The number of these replies that count.
@@ -259,10 +315,15 @@ impl QueryValidator<'_> {
 
     /// Whether a node of a second fleet has yet to reply. Only it can show the holders of that fleet.
     pub(crate) fn awaits_second_fleet<T>(&self, replies: &[IndexedReply<T>]) -> bool {
-        let exclusions = self.health.map(|health| health.exclusions(&self.driver.nodes)).unwrap_or_default();
-        exclusions.iter().enumerate().any(|(node, mismatch)| {
-            mismatch.is_some_and(ConfigMismatch::hides_holders) && replies.iter().all(|reply| reply.0 != node)
-        })
+        let Some(health) = self.health else { return false };
+
+        for (node, mismatch) in health.exclusions(&self.driver.nodes).into_iter().enumerate() {
+            let has_replied = replies.iter().any(|(sender, _)| *sender == node);
+            if !has_replied && mismatch.is_some_and(ConfigMismatch::hides_holders) {
+                return true;
+            }
+        }
+        false
     }
 
     /// Replaces the replies that do not count with errors.
@@ -280,12 +341,14 @@ impl QueryValidator<'_> {
         admit::witnesses(self.driver.quorum, self.has_markers(), &self.driver.protections)
     }
 
+    /// Whether the restart guard covers every node.
     fn has_markers(&self) -> bool {
         self.health.is_some()
             && self.driver.nodes.iter().all(|node| node.standing() != MemoryStatus::Unguarded)
     }
 }
 
+/// The nodes whose replies are no errors.
 fn succeeded<T>(replies: &[IndexedReply<T>]) -> impl Iterator<Item = usize> {
     replies.iter().filter(|(_, reply)| reply.is_ok()).map(|&(node, _)| node)
 }

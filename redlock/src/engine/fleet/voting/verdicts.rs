@@ -22,7 +22,9 @@ impl Driver {
     /// Probes a node, and judges the server that replies.
     pub(crate) async fn probe(&self, node: usize) -> Result<Identity, NodeError> {
         let store = &self.nodes[node];
-        let (status, sent) = (store.standing(), self.env.now());
+        let status = store.standing();
+        let sent = self.env.now();
+
         let identity = Arc::clone(store).probe().await?;
         self.note_probe(node, &identity, status, sent);
         Ok(identity)
@@ -30,16 +32,22 @@ impl Driver {
 
     /// Judges the reply to a probe. It confirms the node's marker only if that is still the one of `status`.
     pub(crate) fn note_probe(&self, node: usize, identity: &Identity, status: MemoryStatus, sent: Instant) {
+        // The error of a clock reading is half of its round trip.
         let store = &self.nodes[node];
-        self.dispatcher.note_probe(node, store.clock().map(|reading| reading.error().saturating_mul(2)));
+        let round_trip = store.clock().map(|reading| reading.error().saturating_mul(2));
+        self.dispatcher.note_probe(node, round_trip);
+
+        // A new process gets its preflight checks.
         self.checks.observe(node, Processes { ids: &identity.processes, memory: store.incarnation() });
-        if self
-            .health
-            .as_ref()
-            .is_some_and(|health| health.note_probe(node, &**store, identity, status, sent))
-        {
-            self.judge_promptly();
+
+        if let Some(health) = &self.health {
+            let may_change_verdict = health.note_probe(node, &**store, identity, status, sent);
+            if may_change_verdict {
+                self.judge_promptly();
+            }
         }
+
+        // A marker that has changed during this probe needs another one.
         self.request_probe(node);
     }
 
@@ -50,34 +58,43 @@ impl Driver {
         }
     }
 
-    /// Judges all nodes. Returns `None` without the restart guard.
+    /// Judges all nodes. Ends all leases if another fleet may have granted them, or renews them if a new server votes.
+    /// Returns `None` without the restart guard.
     pub(crate) fn judge(&self, seen: &[ObservedNode]) -> Option<Judgement> {
-        let (health, now) = (self.health.as_ref()?, self.env.now());
+        let health = self.health.as_ref()?;
+        let now = self.env.now();
+
         let mut state = health.state();
         let (judgement, effects) = state.verdicts.judge(seen, now);
         if effects.ends_leases {
-            // No vote must count under the new verdicts before this.
+            // The mutex is still held, so that no vote counts under the new verdicts before this.
             health.void_acquisitions(&mut state, LostReason::OtherFleet);
         }
         drop(state);
+
         if effects.ends_leases {
             self.lose_leases(LostReason::OtherFleet);
         } else if effects.has_new_voter {
             self.restore_leases();
         }
+
         if effects.has_changed {
             health.wake.notify_one();
         }
         Some(judgement)
     }
 
+    /// Ends every lease of this client as lost.
     pub(crate) fn lose_leases(&self, reason: LostReason) {
-        self.renewal().inspect(|renewal| renewal.lose_all(reason));
+        if let Some(renewal) = self.renewal() {
+            renewal.lose_all(reason);
+        }
     }
 
     /// Renews all leases now, because a server lacks their keys. `init` could end its quarantine at any time.
     pub(crate) fn restore_leases(&self) {
-        if let Some(renewal) = self.renewal().filter(|_| self.protections.prompt_restore()) {
+        let Some(renewal) = self.renewal() else { return };
+        if self.protections.prompt_restore() {
             renewal.hasten(self.env.now());
         }
     }
@@ -102,30 +119,43 @@ impl Driver {
     /// Waits for the servers whose grants would have made a quorum if they had been vetted. Returns whether another
     /// round is worthwhile.
     pub(crate) async fn await_new_servers(&self, round: &[NodeReport], deadline: Instant) -> bool {
-        let is_new = |&node: &usize| match &round[node].vote {
-            NodeVote::Failed(error) => rejection::awaits_vetting(error),
-            _ => false,
-        };
-        let new: Vec<_> = (0..round.len()).filter(is_new).collect();
-        let may_grant =
-            round.iter().filter(|node| matches!(node.vote, NodeVote::Granted | NodeVote::Pending));
-        let needed = self.quorum.size().saturating_sub(may_grant.count());
-        if !(1..=new.len()).contains(&needed) {
+        let mut unvetted = Vec::new();
+        let mut may_grant = 0;
+        for (node, report) in round.iter().enumerate() {
+            match &report.vote {
+                NodeVote::Granted | NodeVote::Pending => may_grant += 1,
+                NodeVote::Failed(error) if rejection::awaits_vetting(error) => unvetted.push(node),
+                NodeVote::Failed(_) | NodeVote::Refused(_) => {}
+            }
+        }
+
+        // Vetting helps only if votes are missing, and these servers can supply all of them.
+        let needed = self.quorum.size().saturating_sub(may_grant);
+        if needed == 0 || needed > unvetted.len() {
             return false;
         }
+
         self.env.sleep_until(self.env.now().saturating_add(MIN_PAUSE)).await;
-        self.await_vetting(&new, needed, deadline).await
+        self.await_vetting(&unvetted, needed, deadline).await
     }
 
     /// Waits until `needed` of these nodes are vetted. Returns whether they are by the deadline.
     pub(crate) async fn await_vetting(&self, nodes: &[usize], needed: usize, deadline: Instant) -> bool {
         loop {
+            // Subscribe before checking, so that an attempt that ends in between is not missed.
             let attempted = self.checks.attempted.notified();
-            if nodes.iter().filter(|&&node| self.is_vetted(node)).count() >= needed {
+            let vetted = nodes.iter().filter(|&&node| self.is_vetted(node)).count();
+            if vetted >= needed {
                 return true;
             }
-            let may_pass = nodes.iter().filter(|&&node| !self.checks.is_unfit(node)).count() >= needed;
-            if !may_pass || before(&*self.env, Some(deadline), attempted).await.is_none() {
+
+            // An unfit server needs an operator, so no caller waits for it.
+            let candidates = nodes.iter().filter(|&&node| !self.checks.is_unfit(node)).count();
+            if candidates < needed {
+                return false;
+            }
+
+            if before(&*self.env, Some(deadline), attempted).await.is_none() {
                 return false;
             }
         }

@@ -17,13 +17,17 @@ use crate::telemetry::events;
 
 /// The interval between attempts, and the minimum timeout of their probes.
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
-/// The bounds of the pause between attempts on a node that replies. Each of its grants asks for another one.
-const PAUSES: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(250));
+/// The first pause between attempts. It doubles while the node replies, because each grant requests another attempt.
+const MIN_PAUSE: Duration = Duration::from_millis(1);
+/// The limit of that pause.
+const MAX_PAUSE: Duration = Duration::from_millis(250);
 
 /// Starts the tasks. Without `criteria` no process is examined. `strict` refuses warnings too.
 pub(crate) fn start(driver: &Arc<Driver>, criteria: Option<Criteria>, strict: bool) {
     for node in 0..driver.nodes().len() {
-        let (shared, mut closed) = (Arc::clone(driver), driver.checks.closed.subscribe());
+        let shared = Arc::clone(driver);
+        let mut closed = driver.checks.closed.subscribe();
+
         driver.spawn_service(async move {
             tokio::select! {
                 biased;
@@ -34,81 +38,125 @@ pub(crate) fn start(driver: &Arc<Driver>, criteria: Option<Criteria>, strict: bo
     }
 }
 
-/// Logs each problem once.
+/// Vets each new server of one node, and repeats that until it passes. Logs each problem once. Never returns.
 async fn keep_vetted(driver: &Driver, node: usize, criteria: Option<Criteria>, strict: bool) {
-    let (env, checks) = (&*driver.env, &driver.checks);
-    let (mut logged, mut pause) = (None, Duration::ZERO);
+    let env = &*driver.env;
+    let checks = &driver.checks;
+    let mut logged = None;
+    let mut pause = Duration::ZERO;
+
     loop {
         if driver.is_vetted(node) {
-            (logged, pause) = (None, Duration::ZERO);
+            logged = None;
+            pause = Duration::ZERO;
             checks.requested(node).await;
+
+            // The request may only need a verdict on a marker that was probed already.
             driver.judge_promptly();
             checks.attempted.notify_waiters();
             continue;
         }
+
         let result = vet(driver, node, criteria, strict).await;
-        pause = (pause * 2).clamp(PAUSES.0, PAUSES.1);
-        match &result {
-            CheckState::Away(_) => pause = PAUSES.0,
-            CheckState::Unfit(error) if logged.as_ref() != Some(error) => {
-                // A round may have reported a server with two addresses already.
-                let duplicate =
-                    driver.nodes()[node].incarnation().filter(|_| error.kind == NodeErrorKind::Foreign);
-                if duplicate.is_none_or(|server| driver.is_new_duplicate(server)) {
-                    events::node_foreign(&error.node, &error.detail);
-                }
-                logged = Some(error.clone());
-            }
-            _ => {}
+        pause = match result {
+            CheckState::Away(_) => MIN_PAUSE,
+            _ => (pause * 2).clamp(MIN_PAUSE, MAX_PAUSE),
+        };
+
+        if let CheckState::Unfit(error) = &result
+            && logged.as_ref() != Some(error)
+        {
+            log_unfit(driver, node, error);
+            logged = Some(error.clone());
         }
         if result != CheckState::Passed {
             checks.fail(node, result);
         }
         checks.attempted.notify_waiters();
+
         if !driver.is_vetted(node) {
+            // A request can shorten the interval, but not the pause.
             env.sleep_until(env.now().saturating_add(pause)).await;
             before(env, Some(env.now().saturating_add(RETRY_INTERVAL)), checks.requested(node)).await;
         }
     }
 }
 
+/// Logs why a server may not vote.
+fn log_unfit(driver: &Driver, node: usize, error: &NodeError) {
+    if let Some(server) = driver.nodes()[node].incarnation()
+        && error.kind == NodeErrorKind::Foreign
+    {
+        // A round may have reported a server with two addresses already.
+        let is_unreported = driver.is_new_duplicate(server);
+        if !is_unreported {
+            return;
+        }
+    }
+
+    events::node_foreign(&error.node, &error.detail);
+}
+
 /// Makes one attempt. The probe itself leads to the verdict on the marker.
 async fn vet(driver: &Driver, node: usize, criteria: Option<Criteria>, strict: bool) -> CheckState {
-    let server = match driver.probe_each([node], driver.node_timeout.max(RETRY_INTERVAL)).await.pop() {
-        Some((_, Ok(identity))) => Probed { identity, memory: driver.nodes()[node].incarnation() },
-        Some((_, Err(error))) => {
-            if error.kind.is_transient()
-                && error.is_of_member
-                && let Some((criteria, server)) = criteria.zip(driver.checks.passed(node))
-            {
-                // The other servers of this node serve their own names, so they must not wait for that member.
-                let report =
-                    preflight::run_on_one(&driver.env, driver.nodes(), node, &server.identity, criteria)
-                        .await;
-                return conclude(driver, node, server, Some(&report), strict);
-            }
-            let is_unfit = !error.kind.is_transient() || only_costs_a_vote(&error);
-            // A grant from this node is newer than the failed probe, so it must not end a wait.
-            let error = NodeError { kind: NodeErrorKind::NotReady, ..error };
-            return if is_unfit { CheckState::Unfit(error) } else { CheckState::Away(error) };
-        }
-        None => return CheckState::Due,
+    let timeout = driver.node_timeout.max(RETRY_INTERVAL);
+    let Some((_, reply)) = driver.probe_each([node], timeout).await.pop() else { return CheckState::Due };
+    let server = match reply {
+        Ok(identity) => Probed { identity, memory: driver.nodes()[node].incarnation() },
+        Err(error) => return vet_after_failed_probe(driver, node, error, criteria, strict).await,
     };
-    let (is_new, is_first) =
-        (!driver.checks.observe(node, server.processes()), !driver.checks.has_ever_passed(node));
-    let report = match criteria.filter(|_| is_new) {
-        Some(criteria) => {
+
+    // A process that has passed before is not examined again.
+    let is_new = !driver.checks.observe(node, server.processes());
+    let is_first = !driver.checks.has_ever_passed(node);
+    let report = match criteria {
+        Some(criteria) if is_new => {
             Some(preflight::run_on_one(&driver.env, driver.nodes(), node, &server.identity, criteria).await)
         }
-        None => None,
+        _ => None,
     };
+
     let result = conclude(driver, node, server, report.as_ref(), strict);
-    match result {
-        CheckState::Passed if is_first => report.iter().for_each(Report::log_warnings),
-        CheckState::Passed if is_new => driver.restore_leases(),
-        _ => {}
+    if result != CheckState::Passed {
+        return result;
     }
-    result
+
+    if is_first {
+        if let Some(report) = &report {
+            report.log_warnings();
+        }
+    } else if is_new {
+        // The new process may lack the keys that its predecessor had.
+        driver.restore_leases();
+    }
+    CheckState::Passed
+}
+
+/// Decides whether a node is away or unfit. A node of several servers can still pass if one member has failed.
+async fn vet_after_failed_probe(
+    driver: &Driver,
+    node: usize,
+    error: NodeError,
+    criteria: Option<Criteria>,
+    strict: bool,
+) -> CheckState {
+    let is_member_away = error.kind.is_transient() && error.is_of_member;
+    if is_member_away
+        && let Some(server) = driver.checks.passed(node)
+        && let Some(criteria) = criteria
+    {
+        // The other servers of this node serve their own names, so they must not wait for that member.
+        let report =
+            preflight::run_on_one(&driver.env, driver.nodes(), node, &server.identity, criteria).await;
+        return conclude(driver, node, server, Some(&report), strict);
+    }
+
+    let is_unfit = !error.kind.is_transient() || only_costs_a_vote(&error);
+
+    // A later grant of this node is rejected with the kind of this error. That grant is newer than the failed probe,
+    // so the kind must not end the caller's wait.
+    let error = NodeError { kind: NodeErrorKind::NotReady, ..error };
+    if is_unfit { CheckState::Unfit(error) } else { CheckState::Away(error) }
 }
 
 /// Lets the votes of a server count if it was examined without a refusal, and no other node leads to it.
@@ -119,34 +167,51 @@ pub(crate) fn conclude(
     report: Option<&Report>,
     strict: bool,
 ) -> CheckState {
-    let nodes = driver.nodes();
-    let error = |kind, why| NodeError::without_effect(&nodes[node].address().into(), kind, why);
-    if let Some(report) = report.map(|report| report.clone().about(nodes[node].address())) {
-        if let Some(examined) = report.processes(nodes[node].address()) {
-            server.identity.processes = examined.to_vec();
-        }
-        let refused = report.refused(strict);
-        if !refused.is_empty() {
-            driver.checks.refuse(node, server);
-            return CheckState::Unfit(error(NodeErrorKind::Unsupported, OneLine(&refused).to_string()));
-        }
-        for finding in report.findings() {
-            if let FindingKind::Unreachable { error: cause } = &finding.kind {
-                return CheckState::Away(error(NodeErrorKind::NotReady, cause.detail.clone()));
-            }
+    let Some(report) = report else { return pass_if_distinct(driver, node, server) };
+    let address = driver.nodes()[node].address();
+    let report = report.clone().about(address);
+
+    // The result applies to the examined processes, which may differ from the probed ones.
+    if let Some(examined) = report.processes(address) {
+        server.identity.processes = examined.to_vec();
+    }
+
+    let refused = report.refused(strict);
+    if !refused.is_empty() {
+        driver.checks.refuse(node, server);
+        let detail = OneLine(&refused).to_string();
+        let error = NodeError::without_effect(&address.into(), NodeErrorKind::Unsupported, detail);
+        return CheckState::Unfit(error);
+    }
+
+    // Without a reply, the lack of a refusal proves nothing.
+    for finding in report.findings() {
+        if let FindingKind::Unreachable { error: cause } = &finding.kind {
+            let error =
+                NodeError::without_effect(&address.into(), NodeErrorKind::NotReady, cause.detail.clone());
+            return CheckState::Away(error);
         }
     }
-    let is_connected: Vec<_> = nodes.iter().map(|node| node.standing() != MemoryStatus::Unknown).collect();
-    let own = server.identity.instance.clone().filter(|_| driver.protections.distinct_servers());
-    let is_duplicate = |other: usize, theirs: &Identity| {
-        is_connected[other]
-            && same_server(&[(own.as_deref(), None), (theirs.instance.as_deref(), None)]).is_some()
-    };
-    match driver.checks.pass(node, server, is_duplicate) {
-        Ok(()) => CheckState::Passed,
-        Err(duplicate) => CheckState::Unfit(error(
-            NodeErrorKind::Foreign,
-            rejection::same_server(nodes[duplicate].address()),
-        )),
-    }
+
+    pass_if_distinct(driver, node, server)
+}
+
+/// Lets a server pass, unless it has passed at another address that is still connected. It would vote twice then.
+fn pass_if_distinct(driver: &Driver, node: usize, server: Probed) -> CheckState {
+    let statuses = driver.statuses();
+    let own = if driver.protections.distinct_servers() { server.identity.instance.clone() } else { None };
+
+    let result = driver.checks.pass(node, server, |other, theirs| {
+        let is_connected = statuses[other] != MemoryStatus::Unknown;
+        is_connected && is_same_instance(own.as_deref(), theirs)
+    });
+    let Err(duplicate) = result else { return CheckState::Passed };
+
+    let address = driver.nodes()[node].address().into();
+    let detail = rejection::same_server(driver.nodes()[duplicate].address());
+    CheckState::Unfit(NodeError::without_effect(&address, NodeErrorKind::Foreign, detail))
+}
+
+fn is_same_instance(instance: Option<&str>, other: &Identity) -> bool {
+    same_server(&[(instance, None), (other.instance.as_deref(), None)]).is_some()
 }

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use super::NodeHealth;
 use crate::id::Instant;
 use crate::node::{ClockReading, Grant, Node, NodeError, NodeErrorKind, RefusalReason, Reply};
-use crate::protocol::Trust;
 use crate::protocol::safety::admit::{Membership, Rejection};
 use crate::protocol::safety::restart::{ConfigMismatch, ObservedNode};
-use crate::protocol::safety::verdict::marker_id;
+use crate::protocol::safety::verdict::{MarkerId, marker_id};
+use crate::protocol::{Clocks, Trust};
 
 impl NodeHealth {
     /// The verdict on a grant's marker, the trust in its clock, and that clock's distance if it is too far for a token.
@@ -19,21 +19,22 @@ impl NodeHealth {
         grant: &Grant,
         now: Instant,
     ) -> (Membership, Trust, Option<i64>) {
-        // Prefer the marker that came with the grant. The known marker may be older or newer.
-        let signed = grant.incarnation.zip(grant.charter).or_else(|| {
-            let (incarnation, config) = marker_id(node.standing())?;
-            Some((grant.incarnation.unwrap_or(incarnation), grant.charter.unwrap_or(config)))
-        });
+        let marker = marker_of_grant(grant, node);
         let reading = node.clock();
+
         let mut state = self.state();
-        let membership = state.verdicts.of(index, signed, now);
+        let membership = state.verdicts.of(index, marker, now);
         if !self.is_watched(index) {
             return (membership, Trust::Trusted, None);
         }
+
+        // The latest reading is recorded first, so that a jump of the clock already costs this vote.
         if let Some(reading) = reading {
             state.clocks.observe(index, reading.least, reading.most, reading.taken);
         }
-        let too_far = grant.counter.and_then(|_| self.guard.clock_too_far(&state.clocks, index, now));
+
+        let has_token = grant.counter.is_some();
+        let too_far = if has_token { self.guard.clock_too_far(&state.clocks, index, now) } else { None };
         (membership, state.clocks.trust(index, now), too_far)
     }
 
@@ -45,22 +46,32 @@ impl NodeHealth {
         sent_at: Instant,
         now: Instant,
     ) -> Vec<(Membership, Trust)> {
-        // Use a copy, because only a monitor clears a jump that was recorded.
+        let clocks = self.clocks_for_query(nodes);
+
+        let state = self.state();
+        let mut verdicts = Vec::with_capacity(seen.len());
+        for (index, node) in seen.iter().enumerate() {
+            let trust = if self.is_watched(index) { clocks.trust(index, now) } else { Trust::Trusted };
+            let membership = state.verdicts.of(index, marker_id(node.status), sent_at);
+            verdicts.push((membership, trust));
+        }
+        verdicts
+    }
+
+    /// The known clocks with their latest readings. This is a copy, because only a monitor clears a recorded jump.
+    fn clocks_for_query(&self, nodes: &[Arc<dyn Node>]) -> Clocks {
         let mut clocks = self.state().clocks.clone();
-        let readings = nodes.iter().enumerate().filter(|&(index, _)| self.is_watched(index));
-        let readings: Vec<_> = readings.filter_map(|(index, node)| Some((index, node.clock()?))).collect();
-        // One slow reply makes the median imprecise. That must not make the other clocks suspect.
+        let watched = nodes.iter().enumerate().filter(|&(index, _)| self.is_watched(index));
+        let readings: Vec<_> = watched.filter_map(|(index, node)| Some((index, node.clock()?))).collect();
+
+        // One slow reply makes the median imprecise. That must not make the other clocks suspect, so each reading is
+        // widened by the greatest error.
         let error = readings.iter().map(|(_, reading)| reading.error()).max().unwrap_or_default();
         let error = i64::try_from(error.as_micros()).unwrap_or(i64::MAX);
         for (index, ClockReading { least, most, taken, .. }) in readings {
             clocks.observe(index, least.saturating_sub(error), most.saturating_add(error), taken);
         }
-        let state = self.state();
-        let examine = |(index, seen): (usize, &ObservedNode)| {
-            let trust = if self.is_watched(index) { clocks.trust(index, now) } else { Trust::Trusted };
-            (state.verdicts.of(index, marker_id(seen.status), sent_at), trust)
-        };
-        seen.iter().enumerate().map(examine).collect()
+        clocks
     }
 
     /// Wakes the monitor if a vote shows a problem that it can handle.
@@ -70,18 +81,37 @@ impl NodeHealth {
         reply: &Result<Reply, NodeError>,
         rejection: Option<Rejection>,
     ) {
-        let is_problem = match (reply, rejection) {
-            (_, Some(Rejection::Foreign(ConfigMismatch::Returned))) => true,
-            (_, Some(Rejection::Foreign(mismatch))) => {
-                self.state().verdicts.exclusion(node) != Some(mismatch)
-            }
-            (_, Some(Rejection::ClockMoved(_) | Rejection::LowToken)) => true,
-            (Ok(Reply::Granted(_)), _) => false,
-            (Ok(Reply::Refused(refusal)), _) => refusal.reason == RefusalReason::Quarantined,
-            (Err(error), _) => error.kind == NodeErrorKind::NotReady,
+        let is_problem = match rejection {
+            // The server needs a new quarantine.
+            Some(Rejection::Foreign(ConfigMismatch::Returned)) => true,
+            // A mismatch that is on record already would wake the monitor with every vote.
+            Some(Rejection::Foreign(mismatch)) => self.state().verdicts.exclusion(node) != Some(mismatch),
+            Some(Rejection::ClockMoved(_) | Rejection::LowToken) => true,
+            _ => awaits_monitor(reply),
         };
+
         if is_problem {
             self.wake.notify_one();
         }
+    }
+}
+
+/// The marker under which a node has granted. The known marker may be older or newer than the grant, so it only
+/// supplies the parts that the grant lacks.
+fn marker_of_grant(grant: &Grant, node: &dyn Node) -> Option<MarkerId> {
+    if let Some(marker) = grant.incarnation.zip(grant.charter) {
+        return Some(marker);
+    }
+
+    let (incarnation, config) = marker_id(node.standing())?;
+    Some((grant.incarnation.unwrap_or(incarnation), grant.charter.unwrap_or(config)))
+}
+
+/// Whether the node of this reply may need a marker, or the end of its quarantine.
+fn awaits_monitor(reply: &Result<Reply, NodeError>) -> bool {
+    match reply {
+        Ok(Reply::Granted(_)) => false,
+        Ok(Reply::Refused(refusal)) => refusal.reason == RefusalReason::Quarantined,
+        Err(error) => error.kind == NodeErrorKind::NotReady,
     }
 }

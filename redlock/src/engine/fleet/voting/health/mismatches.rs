@@ -16,12 +16,15 @@ impl NodeHealth {
             NodeVote::Failed(error) => error.kind == NodeErrorKind::NotReady,
             NodeVote::Granted | NodeVote::Pending => false,
         };
-        let mismatch = is_waiting.then(|| self.state().verdicts.exclusion(node)).flatten();
-        mismatch.map_or(vote, |mismatch| NodeVote::Failed(self.error(node, address, mismatch)))
+        if !is_waiting {
+            return vote;
+        }
+
+        let Some(mismatch) = self.state().verdicts.exclusion(node) else { return vote };
+        NodeVote::Failed(self.error(node, address, mismatch))
     }
 
-    /// The nodes that this client cannot use in their current state, with the reasons. Asks and changes
-    /// nothing.
+    /// The errors of all excluded nodes, if they prevent the start of this client. Otherwise empty. Contacts no node.
     pub(crate) fn foreign(&self, nodes: &[Arc<dyn Node>]) -> Vec<NodeError> {
         let exclusions = self.exclusions(nodes);
         if self.is_tolerated(&exclusions) { Vec::new() } else { self.errors(nodes, &exclusions) }
@@ -30,15 +33,20 @@ impl NodeHealth {
     /// As [`foreign`](Self::foreign), and also addresses that are no members, although they prevent no start.
     pub(crate) fn excluded(&self, nodes: &[Arc<dyn Node>]) -> Vec<NodeError> {
         let mut exclusions = self.exclusions(nodes);
+
         if self.is_tolerated(&exclusions) {
+            // A node that has only missed a change of the node set is left out.
             for exclusion in &mut exclusions {
-                exclusion.take_if(|mismatch| matches!(mismatch, ConfigMismatch::Behind { .. }));
+                if matches!(exclusion, Some(ConfigMismatch::Behind { .. })) {
+                    *exclusion = None;
+                }
             }
         }
+
         self.errors(nodes, &exclusions)
     }
 
-    /// For each node, why this client must not count its replies. Asks and changes nothing.
+    /// For each node, why this client must not count its replies. Sends and changes nothing.
     pub(crate) fn exclusions(&self, nodes: &[Arc<dyn Node>]) -> Vec<Option<ConfigMismatch>> {
         let seen = known_states(nodes);
         self.state().verdicts.judgement(&seen).exclusions
@@ -50,30 +58,47 @@ impl NodeHealth {
         self.state().verdicts.judgement(&seen).mixed.is_some()
     }
 
-    /// Nodes that only lose their vote prevent no start while the others are a quorum.
+    /// Whether a client may start: each lasting mismatch only costs its node's vote, and the other nodes are a quorum.
     fn is_tolerated(&self, mismatches: &[Option<ConfigMismatch>]) -> bool {
-        let found = || mismatches.iter().flatten().filter(|mismatch| !mismatch.is_transient());
-        found().all(|mismatch| mismatch.is_tolerable()) && !self.guard.quorum.blocked_by(found().count())
+        let mut lost_votes = 0;
+        for mismatch in mismatches.iter().flatten() {
+            if mismatch.is_transient() {
+                continue;
+            }
+            if !mismatch.is_tolerable() {
+                return false;
+            }
+            lost_votes += 1;
+        }
+
+        !self.guard.quorum.blocked_by(lost_votes)
     }
 
+    /// An error for each node that has a mismatch.
     pub(super) fn errors(
         &self,
         nodes: &[Arc<dyn Node>],
         mismatches: &[Option<ConfigMismatch>],
     ) -> Vec<NodeError> {
-        let error = |node: usize| Some(self.error(node, &nodes[node].address().into(), mismatches[node]?));
-        (0..nodes.len()).filter_map(error).collect()
+        let mut errors = Vec::new();
+        for (index, node) in nodes.iter().enumerate() {
+            if let Some(mismatch) = mismatches[index] {
+                errors.push(self.error(index, &node.address().into(), mismatch));
+            }
+        }
+        errors
     }
 
     /// Formats a mismatch, with the addresses of the set that the client should have.
     pub(crate) fn error(&self, node: usize, address: &Arc<str>, mismatch: ConfigMismatch) -> NodeError {
-        let known = self.state().verdicts.expected_set(node, mismatch).map(|(number, members)| {
-            format!(" (addresses of node set {number}: {})", members.addresses().join(", "))
-        });
-        NodeError::without_effect(
-            address,
-            rejection::kind_of(mismatch),
-            format!("{mismatch}{}", known.unwrap_or_default()),
-        )
+        let expected_set = self.state().verdicts.expected_set(node, mismatch);
+        let detail = match expected_set {
+            Some((number, members)) => {
+                format!("{mismatch} (addresses of node set {number}: {})", members.addresses().join(", "))
+            }
+            None => mismatch.to_string(),
+        };
+
+        NodeError::without_effect(address, rejection::kind_of(mismatch), detail)
     }
 }

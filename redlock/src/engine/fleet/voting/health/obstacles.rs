@@ -21,12 +21,14 @@ impl NodeHealth {
         nodes: &'a [Arc<dyn Node>],
     ) -> BoxFuture<'a, (Vec<Obstacle>, Arc<FleetSnapshot>)> {
         Box::pin(async move {
-            // The monitor of a running client has seen the nodes before.
+            // Nodes without markers may still store locks from earlier use. A running client does not search for those,
+            // because its monitor has seen the nodes before.
             let is_first_inspection = self.usage.get() == Usage::Unknown;
             self.usage.observe_markers(nodes);
             if is_first_inspection && self.usage.get() == Usage::New {
                 self.usage.search_new_nodes(env, nodes).await;
             }
+
             let now = env.now();
             let snapshot = self.snapshot(nodes, now);
             (self.obstacles(nodes, now), snapshot)
@@ -36,8 +38,11 @@ impl NodeHealth {
     /// A snapshot of the markers and clocks. Contacts no node.
     pub(crate) fn snapshot(&self, nodes: &[Arc<dyn Node>], now: Instant) -> Arc<FleetSnapshot> {
         self.observe_clocks(nodes);
+
+        // The nodes are read first, because none may be called under the mutex.
         let known: Vec<_> =
             nodes.iter().map(|node| (node.address().into(), node.standing(), node.clock())).collect();
+
         let state = self.state();
         let nodes = known.into_iter().enumerate().map(|(index, (address, status, reading))| NodeSnapshot {
             address,
@@ -48,6 +53,7 @@ impl NodeHealth {
         Arc::new(FleetSnapshot { wanted: self.guard.wanted, usage: self.usage.get(), nodes: nodes.collect() })
     }
 
+    /// Records the latest reading of each watched clock.
     fn observe_clocks(&self, nodes: &[Arc<dyn Node>]) {
         for (index, node) in nodes.iter().enumerate().filter(|(index, _)| self.is_watched(*index)) {
             if let Some(reading) = node.clock() {
@@ -60,41 +66,56 @@ impl NodeHealth {
     pub(crate) fn obstacles(&self, nodes: &[Arc<dyn Node>], now: Instant) -> Vec<Obstacle> {
         self.observe_clocks(nodes);
         let foreign = self.errors(nodes, &self.exclusions(nodes));
+
         let mut counted = Servers::default();
-        let kind = |(index, node): (usize, &Arc<dyn Node>)| {
+        let mut obstacles = Vec::new();
+        for (index, node) in nodes.iter().enumerate() {
             let address: Arc<str> = node.address().into();
-            let (status, reading) = (node.standing(), node.clock());
-            if let Some(error) = foreign.iter().find(|error| error.node == address) {
-                return Some(Obstacle { node: address, kind: ObstacleKind::Failed(error.clone()) });
-            }
-            let kind = match ObstacleKind::of_marker(status, reading.map(|reading| reading.at(now))) {
-                Some(kind) => kind,
+            let status = node.standing();
+            let time = node.clock().map(|reading| reading.at(now));
+
+            let kind = if let Some(error) = foreign.iter().find(|error| error.node == address) {
+                ObstacleKind::Failed(error.clone())
+            } else if let Some(kind) = ObstacleKind::of_marker(status, time) {
+                kind
+            } else if status == MemoryStatus::Unknown {
                 // The connection may have ended after a successful probe.
-                None if status == MemoryStatus::Unknown => ObstacleKind::Failed(NodeError::without_effect(
-                    &address,
-                    NodeErrorKind::Disconnected,
-                    "not connected",
-                )),
-                // Check whether a grant of this node would count.
-                None => {
-                    let grant = Grant { counter: self.has_fencing.then_some(u64::MAX), ..Grant::default() };
-                    let (membership, clock, clock_too_far) = self.examine_grant(index, &**node, &grant, now);
-                    // The caller reports the preflight checks itself.
-                    let grant = GrantFacts {
-                        membership,
-                        is_checked: true,
-                        is_extension: false,
-                        counter: None,
-                        clock,
-                        clock_too_far,
-                    };
-                    let evidence = Evidence { server: node.incarnation(), facts: Facts::Grant(grant) };
-                    let found = admit(index, &evidence, &mut counted, &self.guard.on).err()?;
-                    ObstacleKind::Failed(rejection::error(found, Purpose::Vote, index, nodes, Some(self)))
-                }
+                let error = NodeError::without_effect(&address, NodeErrorKind::Disconnected, "not connected");
+                ObstacleKind::Failed(error)
+            } else {
+                let Err(error) = self.simulate_grant(nodes, index, &mut counted, now) else { continue };
+                ObstacleKind::Failed(error)
             };
-            Some(Obstacle { node: address, kind })
+            obstacles.push(Obstacle { node: address, kind });
+        }
+        obstacles
+    }
+
+    /// Validates a made-up grant of this node as a round would. `counted` collects the servers of that round.
+    fn simulate_grant(
+        &self,
+        nodes: &[Arc<dyn Node>],
+        index: usize,
+        counted: &mut Servers,
+        now: Instant,
+    ) -> Result<(), NodeError> {
+        // Any counter makes the clock's distance count, as it does for a fencing token.
+        let node = &*nodes[index];
+        let grant = Grant { counter: self.has_fencing.then_some(u64::MAX), ..Grant::default() };
+        let (membership, clock, clock_too_far) = self.examine_grant(index, node, &grant, now);
+
+        // The caller reports the preflight checks itself.
+        let facts = GrantFacts {
+            membership,
+            is_checked: true,
+            is_extension: false,
+            counter: None,
+            clock,
+            clock_too_far,
         };
-        nodes.iter().enumerate().filter_map(kind).collect()
+        let evidence = Evidence { server: node.incarnation(), facts: Facts::Grant(facts) };
+
+        admit(index, &evidence, counted, &self.guard.on)
+            .map_err(|reason| rejection::error(reason, Purpose::Vote, index, nodes, Some(self)))
     }
 }

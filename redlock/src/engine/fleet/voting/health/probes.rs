@@ -40,15 +40,16 @@ impl NodeHealth {
         before: MemoryStatus,
         sent: Instant,
     ) -> bool {
-        let (after, roster) = (node.standing(), RosterCopy::of(identity.roster.as_deref()));
+        let after = node.standing();
+        let roster = RosterCopy::of(identity.roster.as_deref());
         let time = node.clock().map(|clock| clock.at(sent));
+
         let verdicts = &mut self.state().verdicts;
         let has_changed =
             before != after || verdicts.needs_probe(index, after) || *verdicts.roster(index) != roster;
-        verdicts.record_probe(
-            index,
-            Probe { status: (before, after), roster, counter_bound: identity.ceiling, sent, time },
-        );
+
+        let probe = Probe { status: (before, after), roster, counter_bound: identity.ceiling, sent, time };
+        verdicts.record_probe(index, probe);
         has_changed
     }
 
@@ -59,32 +60,28 @@ impl NodeHealth {
     /// The changes of the node set that need an operator, according to the rosters.
     pub(crate) fn roster_findings(&self, nodes: &[Arc<dyn Node>]) -> Vec<FindingKind> {
         let seen = known_states(nodes);
-        let finding = |severity, what, advice: &str| FindingKind::Other {
-            severity,
-            what,
-            advice: Some(advice.to_owned()),
-        };
         let verdicts = &self.state().verdicts;
-        let (fleet, list) = (verdicts.judgement(&seen).agreed.ours.fleet, &verdicts.list(&seen));
-        let conflict = membership::overfull_set(fleet, list).map(|(number, servers)| {
-                let what = format!(
-                    "node set {number} has more servers than it has nodes ({}): two changes have opened it, and the \
-                     clients of their lists do not exclude each other",
-                    servers.join(", ")
-                );
-                finding(Severity::Error, what, "stop the clients of one list, and then finish the other change")
-            });
-        let plan = membership::pending_plan(fleet, list).map(|(number, list)| {
+        let fleet = verdicts.judgement(&seen).agreed.ours.fleet;
+        let list = verdicts.list(&seen);
+        let mut findings = Vec::new();
+
+        if let Some((number, servers)) = membership::overfull_set(fleet, &list) {
             let what = format!(
-                "a change plans node set {number} ({}), and blocks all others",
-                list.addresses().join(", ")
+                "node set {number} has more servers than it has nodes ({}): two changes have opened it, and the \
+                 clients of their lists do not exclude each other",
+                servers.join(", ")
             );
-            finding(
-                Severity::Note,
-                what,
-                "if it was interrupted, repeat it, or delete its plan with --abandon",
-            )
-        });
-        conflict.into_iter().chain(plan).collect()
+            let advice = "stop the clients of one list, and then finish the other change".to_owned();
+            findings.push(FindingKind::Other { severity: Severity::Error, what, advice: Some(advice) });
+        }
+
+        if let Some((number, members)) = membership::pending_plan(fleet, &list) {
+            let addresses = members.addresses().join(", ");
+            let what = format!("a change plans node set {number} ({addresses}), and blocks all others");
+            let advice = "if it was interrupted, repeat it, or delete its plan with --abandon".to_owned();
+            findings.push(FindingKind::Other { severity: Severity::Note, what, advice: Some(advice) });
+        }
+
+        findings
     }
 }

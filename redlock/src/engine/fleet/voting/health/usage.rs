@@ -24,18 +24,22 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) struct UsageRecord {
     /// This client, or the founder of the fleet, has seen the nodes without any marker.
     was_empty: AtomicBool,
+    /// This client has seen an admitted or restarted node, a grant, or a stored name.
     was_used: AtomicBool,
     /// The next inspection of the markers may write the founding marker.
     may_found: AtomicBool,
 }
 
 impl UsageRecord {
+    /// The conclusion from the evidence so far. Any use outweighs that the nodes were empty once.
     pub(crate) fn get(&self) -> Usage {
-        match (self.was_used.load(Ordering::Relaxed), self.was_empty.load(Ordering::Relaxed)) {
-            (true, _) => Usage::Used,
-            (false, true) => Usage::New,
-            (false, false) => Usage::Unknown,
+        let was_used = self.was_used.load(Ordering::Relaxed);
+        let was_empty = self.was_empty.load(Ordering::Relaxed);
+        if was_used {
+            return Usage::Used;
         }
+
+        if was_empty { Usage::New } else { Usage::Unknown }
     }
 
     pub(crate) fn note_use(&self) {
@@ -63,10 +67,12 @@ impl UsageRecord {
 
     /// Records what the markers show. Contacts no node.
     pub(crate) fn observe_markers(&self, nodes: &[Arc<dyn Node>]) {
-        let (mut is_unmarked, mut is_quarantined) = (false, false);
+        let mut is_unmarked = false;
+        let mut is_quarantined = false;
         for node in nodes {
             match node.standing() {
                 MemoryStatus::Marked(marker) if marker.floor.is_none() => is_quarantined = true,
+                // The node is admitted, or it had a marker before.
                 MemoryStatus::Marked(_) | MemoryStatus::Unmarked(Some(_)) => return self.note_use(),
                 MemoryStatus::Unmarked(None) => is_unmarked = true,
                 MemoryStatus::Unguarded | MemoryStatus::Unknown => {}
@@ -82,15 +88,20 @@ impl UsageRecord {
 
     /// Searches nodes that look new for locks and period records. For operators: most clients may not list.
     pub(super) async fn search_new_nodes(&self, env: &dyn Env, nodes: &[Arc<dyn Node>]) {
-        let guarded = nodes
-            .iter()
-            .filter(|node| matches!(node.standing(), MemoryStatus::Unmarked(_) | MemoryStatus::Marked(_)));
-        let lists = guarded.flat_map(|node| {
-            let periods = node.has_periods().then(|| Arc::clone(node).list_period_keys());
-            periods.into_iter().chain([Arc::clone(node).list_pages()])
-        });
-        let searches = join_all(lists.map(|list| self.search(list)));
-        before(env, Some(env.now().saturating_add(LIST_TIMEOUT)), searches).await;
+        let mut searches = Vec::new();
+        for node in nodes {
+            if !matches!(node.standing(), MemoryStatus::Unmarked(_) | MemoryStatus::Marked(_)) {
+                continue;
+            }
+
+            if node.has_periods() {
+                searches.push(self.search(Arc::clone(node).list_period_keys()));
+            }
+            searches.push(self.search(Arc::clone(node).list_pages()));
+        }
+
+        let deadline = env.now().saturating_add(LIST_TIMEOUT);
+        before(env, Some(deadline), join_all(searches)).await;
     }
 
     /// Reads a list up to its first name. A node that cannot list gives no evidence.
@@ -108,6 +119,7 @@ impl UsageRecord {
     }
 }
 
+/// Whether the writer of this marker had found all nodes empty.
 fn is_founding(marker: Marker) -> bool {
     marker.incarnation.get() == marker.charter.fleet
 }

@@ -4,34 +4,44 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{Criteria, ExaminedNode, Finding, FindingKind, Severity};
-use crate::compact::SortFew as _;
 use crate::node::{ClockReading, Examination, Identity, NodeError, NodeErrorKind, is_this_machine};
 
 /// A node is slow if its round trip takes more than one part in this many of the node timeout. It then has
 /// too little reserve for a bad moment.
 const SLOW_TIMEOUT_DIVISOR: u32 = 4;
 
+/// All findings: first those about the nodes together, then those of each node.
 pub(super) fn judge(examined: &[ExaminedNode], criteria: Criteria) -> Vec<Finding> {
     let mut findings: Vec<Finding> =
         fleet_findings(examined, criteria).map(|kind| Finding::new(None, kind)).collect();
-    let clocks = MedianClock::of(examined);
-    for ExaminedNode { address, reply } in examined {
-        let kinds = match reply {
-            Ok((_, examination)) => {
-                let found = examination.findings.iter().cloned();
-                let mut kinds: Vec<_> = found.map(|kind| apply_settings(kind, address, criteria)).collect();
-                if kinds.is_empty() {
-                    kinds.push(FindingKind::NotExamined);
-                }
-                kinds.extend(clocks.as_ref().and_then(|clocks| clocks.judge(examination, criteria)));
-                kinds.extend(judge_speed(examination, criteria));
-                kinds
-            }
-            Err(error) => vec![judge_failure(error)],
-        };
-        findings.extend(kinds.into_iter().map(|kind| Finding::new(Some(Arc::clone(address)), kind)));
+
+    let median = MedianClock::of(examined);
+    for node in examined {
+        for kind in node_findings(node, median.as_ref(), criteria) {
+            findings.push(Finding::new(Some(Arc::clone(&node.address)), kind));
+        }
     }
     findings
+}
+
+/// The findings about one node's settings, clock and speed, or about its failure.
+fn node_findings(node: &ExaminedNode, median: Option<&MedianClock>, criteria: Criteria) -> Vec<FindingKind> {
+    let examination = match &node.reply {
+        Ok((_, examination)) => examination,
+        Err(error) => return vec![judge_failure(error)],
+    };
+
+    let found = examination.findings.iter().cloned();
+    let mut kinds: Vec<_> = found.map(|kind| apply_settings(kind, &node.address, criteria)).collect();
+    if kinds.is_empty() {
+        kinds.push(FindingKind::NotExamined);
+    }
+
+    if let Some(median) = median {
+        kinds.extend(median.judge(examination, criteria));
+    }
+    kinds.extend(judge_speed(examination, criteria));
+    kinds
 }
 
 /// Adjusts the findings whose severity depends on the client's settings.
@@ -55,6 +65,7 @@ fn apply_settings(kind: FindingKind, node: &Arc<str>, criteria: Criteria) -> Fin
     }
 }
 
+/// A node is unreachable if its error can pass by itself, and otherwise unusable.
 fn judge_failure(error: &NodeError) -> FindingKind {
     let error = error.clone();
     match error.kind {
@@ -65,33 +76,21 @@ fn judge_failure(error: &NodeError) -> FindingKind {
     }
 }
 
+/// The findings that concern several nodes, or their number.
 fn fleet_findings(examined: &[ExaminedNode], criteria: Criteria) -> impl Iterator<Item = FindingKind> {
     let nodes = examined.len();
-    let replies =
-        || examined.iter().filter_map(|examined| Some((&examined.address, examined.reply.as_ref().ok()?)));
+    let replies: Vec<_> = examined.iter().filter_map(NodeFacts::of).collect();
     let mut kinds = Vec::new();
 
-    let usable = replies().count();
-    if usable < criteria.quorum.size() {
-        kinds.push(FindingKind::NoQuorum { usable, needed: criteria.quorum.size() });
+    if replies.len() < criteria.quorum.size() {
+        kinds.push(FindingKind::NoQuorum { usable: replies.len(), needed: criteria.quorum.size() });
     }
-    let instances =
-        replies().filter_map(|(address, (identity, _))| Some((address, identity.instance.as_ref()?)));
-    let instances: Vec<_> = instances.collect();
-    for (index, (second, instance)) in instances.iter().enumerate() {
-        let earlier = instances.iter().take(index).find(|(_, earlier)| earlier == instance);
-        kinds.extend(earlier.map(|(first, _)| FindingKind::SameServer {
-            first: Arc::clone(first),
-            second: Arc::clone(second),
-        }));
-    }
-    if nodes == 1 && replies().any(|(_, (_, examination))| examination.host.is_some()) {
+    kinds.extend(same_servers(&replies));
+    if nodes == 1 && replies.iter().any(|node| node.examination.host.is_some()) {
         kinds.push(FindingKind::SingleNode);
     }
-    let may_forget = |kind: &FindingKind| {
-        matches!(kind, FindingKind::IndependentMaster | FindingKind::ForgetsOnRestart { .. })
-    };
-    if !criteria.restart_guard && replies().any(|(_, (_, seen))| seen.findings.iter().any(may_forget)) {
+
+    if !criteria.restart_guard && replies.iter().any(NodeFacts::may_lose_data) {
         kinds.push(FindingKind::Other {
             severity: Severity::Note,
             what: "the restart guard is off: a node that loses its data can grant a held lock again"
@@ -99,46 +98,97 @@ fn fleet_findings(examined: &[ExaminedNode], criteria: Criteria) -> impl Iterato
             advice: Some("set restartGuard = true if two holders would do harm".to_owned()),
         });
     }
+
     if nodes.is_multiple_of(2) {
         kinds.push(FindingKind::EvenNodes { nodes });
     }
-    kinds.extend(same_hosts(replies()));
+    kinds.extend(same_hosts(&replies));
 
-    let differ = |values: Vec<(Arc<str>, String)>| {
-        let differ = values.iter().any(|(_, value)| values.first().is_some_and(|(_, first)| first != value));
-        differ.then_some(values)
-    };
-    let versions = replies().filter_map(|(address, (identity, _))| pair(address, identity.version.as_ref()));
-    kinds.extend(differ(versions.collect()).map(|versions| FindingKind::VersionsDiffer { versions }));
-    let policies = replies().filter_map(|(address, (_, seen))| pair(address, seen.eviction_policy.as_ref()));
-    kinds.extend(differ(policies.collect()).map(|policies| FindingKind::PoliciesDiffer { policies }));
+    if let Some(versions) = differing(&replies, |node| node.identity.version.clone()) {
+        kinds.push(FindingKind::VersionsDiffer { versions });
+    }
+    if let Some(policies) = differing(&replies, |node| node.examination.eviction_policy.clone()) {
+        kinds.push(FindingKind::PoliciesDiffer { policies });
+    }
     kinds.into_iter()
 }
 
-fn pair(address: &Arc<str>, value: Option<&String>) -> Option<(Arc<str>, String)> {
-    Some((Arc::clone(address), value?.clone()))
+/// A node whose examination has succeeded.
+struct NodeFacts<'a> {
+    address: &'a Arc<str>,
+    identity: &'a Identity,
+    examination: &'a Examination,
+}
+
+impl<'a> NodeFacts<'a> {
+    fn of(node: &'a ExaminedNode) -> Option<Self> {
+        let (identity, examination) = node.reply.as_ref().ok()?;
+        Some(Self { address: &node.address, identity, examination })
+    }
+
+    fn may_lose_data(&self) -> bool {
+        self.examination
+            .findings
+            .iter()
+            .any(|kind| matches!(kind, FindingKind::IndependentMaster | FindingKind::ForgetsOnRestart { .. }))
+    }
+}
+
+/// A finding for each node that leads to the same server as an earlier one.
+fn same_servers(replies: &[NodeFacts<'_>]) -> Vec<FindingKind> {
+    let mut kinds = Vec::new();
+    for (index, node) in replies.iter().enumerate() {
+        let instance = &node.identity.instance;
+        if instance.is_none() {
+            continue;
+        }
+
+        if let Some(earlier) = replies[..index].iter().find(|other| other.identity.instance == *instance) {
+            kinds.push(FindingKind::SameServer {
+                first: Arc::clone(earlier.address),
+                second: Arc::clone(node.address),
+            });
+        }
+    }
+    kinds
+}
+
+/// The address and value of each node that has one. `None` if all those values are equal.
+fn differing(
+    replies: &[NodeFacts<'_>],
+    value_of: fn(&NodeFacts<'_>) -> Option<String>,
+) -> Option<Vec<(Arc<str>, String)>> {
+    let values: Vec<_> =
+        replies.iter().filter_map(|node| Some((Arc::clone(node.address), value_of(node)?))).collect();
+
+    let (_, first) = values.first()?;
+    if values.iter().all(|(_, value)| value == first) {
+        return None;
+    }
+    Some(values)
 }
 
 /// The groups of nodes that share a host.
-fn same_hosts<'a>(
-    replies: impl Iterator<Item = (&'a Arc<str>, &'a (Identity, Examination))>,
-) -> Vec<FindingKind> {
+fn same_hosts(replies: &[NodeFacts<'_>]) -> Vec<FindingKind> {
     let mut hosts: Vec<(Option<&str>, Vec<Arc<str>>)> = Vec::new();
-    for (address, (_, examination)) in replies {
-        let Some(host) = examination.host.as_deref() else { continue };
-        // All names of this machine count as one host: `None`.
-        let host = Some(host).filter(|host| !is_this_machine(host));
+    for node in replies {
+        let Some(host) = node.examination.host.as_deref() else { continue };
+
+        // All names of this machine count as one host.
+        let host = if is_this_machine(host) { None } else { Some(host) };
         match hosts.iter_mut().find(|(known, _)| *known == host) {
-            Some((_, nodes)) => nodes.push(Arc::clone(address)),
-            None => hosts.push((host, vec![Arc::clone(address)])),
+            Some((_, nodes)) => nodes.push(Arc::clone(node.address)),
+            None => hosts.push((host, vec![Arc::clone(node.address)])),
         }
     }
+
     let shared = hosts.into_iter().filter(|(_, nodes)| nodes.len() > 1);
-    let kind = |(host, nodes): (Option<&str>, _)| match host {
-        Some(host) => FindingKind::SameHost { host: host.to_owned(), nodes },
-        None => FindingKind::SameHostLocal { nodes },
-    };
-    shared.map(kind).collect()
+    shared
+        .map(|(host, nodes)| match host {
+            Some(host) => FindingKind::SameHost { host: host.to_owned(), nodes },
+            None => FindingKind::SameHostLocal { nodes },
+        })
+        .collect()
 }
 
 /// The clocks of the nodes. Their median is taken as the correct time.
@@ -149,38 +199,43 @@ struct MedianClock {
 impl MedianClock {
     /// `None` if fewer than two nodes report their time, because there is nothing to compare.
     fn of(examined: &[ExaminedNode]) -> Option<Self> {
-        let clocks = examined.iter().filter_map(|examined| examined.reply.as_ref().ok()?.1.clock);
-        let mut clocks: Vec<ClockReading> = clocks.collect();
-        clocks.sort_few_by_key(ClockReading::middle);
-        let median = clocks.get(clocks.len() / 2).filter(|_| clocks.len() > 1).copied()?;
-        Some(Self { median })
+        let replies = examined.iter().filter_map(NodeFacts::of);
+        let mut clocks: Vec<ClockReading> = replies.filter_map(|node| node.examination.clock).collect();
+        if clocks.len() < 2 {
+            return None;
+        }
+
+        clocks.sort_by_key(ClockReading::middle);
+        Some(Self { median: clocks[clocks.len() / 2] })
     }
 
+    /// Reports a clock that is certainly further from the median than the drift allowance of the TTL.
     fn judge(&self, examination: &Examination, criteria: Criteria) -> Option<FindingKind> {
         let clock = examination.clock?;
         let difference = clock.middle().saturating_sub(self.median.middle());
         let off = Duration::from_micros(difference.unsigned_abs());
         let allowance = criteria.drift.allowance(criteria.ttl);
+
         // The possible error of the two readings is not held against the clock.
         let certain = off.saturating_sub(clock.error().saturating_add(self.median.error()));
-        Some(if certain > allowance {
-            FindingKind::ClockOff { off, ahead: difference > 0, allowance }
-        } else {
-            FindingKind::ClockAgrees { off }
-        })
+        if certain > allowance {
+            return Some(FindingKind::ClockOff { off, ahead: difference > 0, allowance });
+        }
+        Some(FindingKind::ClockAgrees { off })
     }
 }
 
+/// Compares the median round trip with the node timeout. `None` if no round trip was measured.
 fn judge_speed(examination: &Examination, criteria: Criteria) -> Option<FindingKind> {
     let mut round_trips = examination.round_trips.clone();
-    round_trips.sort_few();
+    round_trips.sort_unstable();
     let median = *round_trips.get(round_trips.len() / 2)?;
+
     let timeout = criteria.node_timeout;
-    Some(if median > timeout / SLOW_TIMEOUT_DIVISOR {
-        FindingKind::Slow { median, timeout }
-    } else {
-        FindingKind::Prompt { median }
-    })
+    if median > timeout / SLOW_TIMEOUT_DIVISOR {
+        return Some(FindingKind::Slow { median, timeout });
+    }
+    Some(FindingKind::Prompt { median })
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::mem::discriminant;
 use std::sync::Arc;
+use std::time::Duration;
 
 use super::{ExaminedNode, Finding, FindingKind, RestartCost, Severity};
 use crate::engine::fleet::readiness::{FleetSnapshot, Obstacle, Readiness};
@@ -10,6 +11,9 @@ use crate::id::Incarnation;
 use crate::node::{NodeError, NodeErrorKind};
 use crate::protocol::Quorum;
 use crate::telemetry::events;
+
+/// The width of the column that shows the severity.
+const COLUMN: usize = 9;
 
 /// The findings of preflight. `Display` formats it for a terminal: the worst findings first, the good ones
 /// last, and equal findings on several nodes in one paragraph. The text contains no password and no control
@@ -33,27 +37,28 @@ pub struct Report {
 
 impl Report {
     pub(super) fn new(quorum: Quorum, examined: &[ExaminedNode], findings: Vec<Finding>) -> Self {
-        let nodes = examined.iter().map(|examined| Arc::clone(&examined.address)).collect();
         let mut absent_members = Vec::new();
-        for ExaminedNode { address, reply } in examined {
-            let reasons = reply.iter().flat_map(|(_, examination)| &examination.absent_members);
-            absent_members.extend(
-                reasons.map(|why| NodeError::without_effect(address, NodeErrorKind::NotReady, why.clone())),
-            );
+        let mut processes = vec![Vec::new(); examined.len()];
+        for (index, ExaminedNode { address, reply }) in examined.iter().enumerate() {
+            let Ok((_, examination)) = reply else { continue };
+
+            processes[index].clone_from(&examination.processes);
+            for reason in &examination.absent_members {
+                let error = NodeError::without_effect(address, NodeErrorKind::NotReady, reason.clone());
+                absent_members.push(error);
+            }
         }
-        let processes = |node: &ExaminedNode| {
-            node.reply.as_ref().map(|(_, seen)| seen.processes.clone()).unwrap_or_default()
-        };
+
         Self {
             quorum,
-            nodes,
+            nodes: examined.iter().map(|node| Arc::clone(&node.address)).collect(),
             findings,
             obstacles: Vec::new(),
             snapshot: None,
             start_error: None,
             restart_costs: Vec::new(),
             absent_members,
-            processes: examined.iter().map(processes).collect(),
+            processes,
         }
     }
 
@@ -76,7 +81,8 @@ impl Report {
     /// The examined processes of this node. `None` if it has named none.
     pub(crate) fn processes(&self, address: &str) -> Option<&[Incarnation]> {
         let node = self.nodes.iter().position(|node| **node == *address)?;
-        Some(&self.processes[node][..]).filter(|ids| !ids.is_empty())
+        let processes = &self.processes[node];
+        if processes.is_empty() { None } else { Some(processes) }
     }
 
     /// Adds a finding from elsewhere, about one of these nodes or all of them together.
@@ -84,6 +90,7 @@ impl Report {
         self.findings.push(finding);
     }
 
+    /// Sets the obstacles that the nodes' markers and clocks show.
     pub(crate) fn hindered_by(self, (obstacles, snapshot): (Vec<Obstacle>, Arc<FleetSnapshot>)) -> Self {
         Self { obstacles, snapshot: Some(snapshot), ..self }
     }
@@ -106,13 +113,14 @@ impl Report {
     /// Whether a quorum of these nodes would grant a lock now. Considers the findings, the markers of the
     /// nodes and their clocks.
     pub fn readiness(&self) -> Readiness {
-        let found = self.findings.iter().filter_map(Obstacle::found);
-        // The first obstacle of a node is shown. A refused setting outlasts a quarantine.
+        // The first obstacle of a node is shown. A refused setting comes first, because it outlasts a quarantine.
         let unfit =
             self.obstacles.iter().filter(|one| one.kind.failure() == Some(NodeErrorKind::Unsupported));
-        let readiness =
-            Readiness::new(self.quorum, unfit.cloned().chain(found).chain(self.obstacles.iter().cloned()));
-        Readiness { start_error: self.start_error.clone(), ..readiness.with_snapshot(self.snapshot.clone()) }
+        let found = self.findings.iter().filter_map(Obstacle::found);
+        let obstacles = unfit.cloned().chain(found).chain(self.obstacles.iter().cloned());
+
+        let readiness = Readiness::new(self.quorum, obstacles).with_snapshot(self.snapshot.clone());
+        Readiness { start_error: self.start_error.clone(), ..readiness }
     }
 
     /// How many nodes were checked, and how many must grant.
@@ -138,27 +146,36 @@ impl Report {
     /// The findings that make a build fail, the worst first: errors, and in strict mode warnings too. Whether
     /// a node replies now is not a matter of its settings, so it is judged elsewhere.
     pub(crate) fn refused(&self, strict: bool) -> Vec<Finding> {
-        let worst = if strict { &Severity::WORST_FIRST[..2] } else { &Severity::WORST_FIRST[..1] };
-        let found = worst.iter().flat_map(|severity| self.of(*severity));
-        let found = found.filter(|found| is_configuration_problem(&found.kind));
-        found.filter(|found| strict || !self.is_outvoted(&found.kind)).cloned().collect()
+        let severities: &[Severity] =
+            if strict { &[Severity::Error, Severity::Warning] } else { &[Severity::Error] };
+
+        let mut refused = Vec::new();
+        for finding in severities.iter().flat_map(|&severity| self.of(severity)) {
+            let is_tolerated = !strict && self.is_outvoted(&finding.kind);
+            if is_configuration_problem(&finding.kind) && !is_tolerated {
+                refused.push(finding.clone());
+            }
+        }
+        refused
     }
 
     /// Whether the finding only costs the vote of one node, and enough other nodes are left.
     fn is_outvoted(&self, kind: &FindingKind) -> bool {
-        let is_silent = |kind: &FindingKind| matches!(kind, FindingKind::RefusesWrites { .. });
-        let silent = self.findings.iter().filter(|found| is_silent(&found.kind)).count();
-        is_silent(kind) && !self.quorum.blocked_by(silent)
+        if !refuses_writes(kind) {
+            return false;
+        }
+
+        let lost_votes = self.findings.iter().filter(|found| refuses_writes(&found.kind)).count();
+        !self.quorum.blocked_by(lost_votes)
     }
 
     /// Logs each warning once, with the nodes that it concerns. Also logs errors that did not make the build
     /// fail.
     pub(crate) fn log_warnings(&self) {
+        let problems = self.of(Severity::Error).chain(self.of(Severity::Warning));
         let warnings =
-            [Severity::Error, Severity::Warning].into_iter().flat_map(|severity| self.of(severity));
-        let warnings = warnings.filter(|found| {
-            is_configuration_problem(&found.kind) || matches!(found.kind, FindingKind::RefusesWrites { .. })
-        });
+            problems.filter(|found| is_configuration_problem(&found.kind) || refuses_writes(&found.kind));
+
         for Paragraph { text, kind, nodes } in paragraphs(warnings) {
             let advice = kind.advice().unwrap_or_default();
             events::preflight_warning(&join(&nodes), &text.to_string(), &advice.to_string());
@@ -167,28 +184,33 @@ impl Report {
 
     /// The good findings, grouped by the nodes that have them. The worst measured value stands for all.
     fn passed(&self) -> Vec<(String, Vec<String>)> {
-        let measured = |kind: &FindingKind| match kind {
-            FindingKind::ClockAgrees { off: time } | FindingKind::Prompt { median: time } => Some(*time),
-            _ => None,
-        };
-        let worst = |found: &Finding| {
-            let kinds = self.of(Severity::Good).map(|other| &other.kind);
-            let same = kinds.filter(|kind| discriminant(*kind) == discriminant(&found.kind));
-            let worst = measured(&found.kind).and(same.max_by_key(|kind| measured(kind)));
-            Finding::new(found.node.clone(), worst.unwrap_or(&found.kind).clone())
-        };
-        let good: Vec<_> = self.of(Severity::Good).filter(|found| found.node.is_some()).map(worst).collect();
+        let good = self.of(Severity::Good).filter(|found| found.node.is_some());
+        let good: Vec<_> = good.map(|found| self.with_worst_value(found)).collect();
+
         let mut groups: Vec<(String, Vec<String>)> = Vec::new();
         for Paragraph { text, mut nodes, .. } in paragraphs(good.iter()) {
             // The servers of one node can have equal findings.
             nodes.dedup();
             let nodes = join(&nodes);
+
             match groups.iter_mut().find(|(known, _)| *known == nodes) {
                 Some((_, texts)) => texts.push(text),
                 None => groups.push((nodes, vec![text])),
             }
         }
         groups
+    }
+
+    /// Gives a good finding the worst value that passed the same check, so that all nodes get one text.
+    fn with_worst_value(&self, finding: &Finding) -> Finding {
+        if measured_time(&finding.kind).is_none() {
+            return finding.clone();
+        }
+
+        let good = self.of(Severity::Good).map(|other| &other.kind);
+        let same_check = good.filter(|kind| discriminant(*kind) == discriminant(&finding.kind));
+        let worst = same_check.max_by_key(|kind| measured_time(kind)).unwrap_or(&finding.kind);
+        Finding::new(finding.node.clone(), worst.clone())
     }
 
     /// The nodes that a paragraph is about; `None` if it is about all of them together.
@@ -200,6 +222,18 @@ impl Report {
             some => Some(format!("each of {}", join(some))),
         }
     }
+}
+
+/// The value in a good finding, if its check measures one.
+fn measured_time(kind: &FindingKind) -> Option<Duration> {
+    match kind {
+        FindingKind::ClockAgrees { off: time } | FindingKind::Prompt { median: time } => Some(*time),
+        _ => None,
+    }
+}
+
+fn refuses_writes(kind: &FindingKind) -> bool {
+    matches!(kind, FindingKind::RefusesWrites { .. })
 }
 
 /// Whether a change of settings can solve it, rather than waiting.
@@ -238,6 +272,7 @@ struct Paragraph<'a> {
     nodes: Vec<&'a Arc<str>>,
 }
 
+/// Merges the findings of single nodes that have the same text.
 fn paragraphs<'a>(findings: impl Iterator<Item = &'a Finding>) -> Vec<Paragraph<'a>> {
     let mut paragraphs: Vec<Paragraph<'a>> = Vec::new();
     for finding in findings {
@@ -259,31 +294,55 @@ fn join(nodes: &[&Arc<str>]) -> String {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        const COLUMN: usize = 9;
-        let (nodes, size) = (self.nodes.len(), self.quorum.size());
-        let s = if nodes == 1 { "" } else { "s" };
-        write!(f, "Checked {nodes} node{s}, of which {size} must grant: ")?;
-        let counts = Severity::WORST_FIRST.map(|severity| (severity, paragraphs(self.of(severity)).len()));
-        let bad = counts.iter().filter(|(severity, count)| *severity > Severity::Note && *count > 0);
-        let bad: Vec<String> = bad.map(|&(severity, count)| counted(severity, count)).collect();
-        writeln!(f, "{}", if bad.is_empty() { "all good".to_owned() } else { bad.join(", ") })?;
+        self.write_summary(f)?;
 
-        for severity in Severity::WORST_FIRST.into_iter().filter(|severity| *severity > Severity::Good) {
-            for Paragraph { text, kind, nodes } in paragraphs(self.of(severity)) {
-                match self.subject(&nodes) {
-                    Some(subject) => writeln!(f, "\n{severity:COLUMN$}{subject}\n{:COLUMN$}{text}", "")?,
-                    None => writeln!(f, "\n{severity:COLUMN$}{text}")?,
-                }
-                if let Some(advice) = kind.advice() {
-                    let alternative = format!("\n{:COLUMN$}-> or ", "");
-                    writeln!(f, "{:COLUMN$}-> {}", "", advice.replace("; or ", &alternative))?;
-                }
-            }
+        for severity in Severity::WORST_FIRST.into_iter().filter(|&severity| severity > Severity::Good) {
+            self.write_findings(f, severity)?;
         }
+
         let mut lead = "\n";
         for (nodes, texts) in self.passed() {
             writeln!(f, "{lead}{:COLUMN$}{nodes}\n{:COLUMN$}{}", "passed", "", texts.join(", "))?;
             lead = "";
+        }
+        Ok(())
+    }
+}
+
+impl Report {
+    /// Writes the first line, which counts the paragraphs that are worse than a note.
+    fn write_summary(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let nodes = self.nodes.len();
+        let size = self.quorum.size();
+        let s = if nodes == 1 { "" } else { "s" };
+        write!(f, "Checked {nodes} node{s}, of which {size} must grant: ")?;
+
+        let mut problems = Vec::new();
+        for severity in Severity::WORST_FIRST {
+            let count = paragraphs(self.of(severity)).len();
+            if severity > Severity::Note && count > 0 {
+                problems.push(counted(severity, count));
+            }
+        }
+
+        if problems.is_empty() {
+            return writeln!(f, "all good");
+        }
+        writeln!(f, "{}", problems.join(", "))
+    }
+
+    /// Writes the paragraphs of one severity. Each alternative of an advice gets its own line.
+    fn write_findings(&self, f: &mut fmt::Formatter<'_>, severity: Severity) -> fmt::Result {
+        for Paragraph { text, kind, nodes } in paragraphs(self.of(severity)) {
+            match self.subject(&nodes) {
+                Some(subject) => writeln!(f, "\n{severity:COLUMN$}{subject}\n{:COLUMN$}{text}", "")?,
+                None => writeln!(f, "\n{severity:COLUMN$}{text}")?,
+            }
+
+            if let Some(advice) = kind.advice() {
+                let alternative = format!("\n{:COLUMN$}-> or ", "");
+                writeln!(f, "{:COLUMN$}-> {}", "", advice.replace("; or ", &alternative))?;
+            }
         }
         Ok(())
     }

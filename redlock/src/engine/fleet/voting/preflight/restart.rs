@@ -42,104 +42,149 @@ pub enum RestartEffect {
     Unknown,
 }
 
-/// The effect, the reason and the advice.
-type Prediction = (RestartEffect, String, Option<String>);
+/// A [`RestartCost`] without its node.
+struct Prediction {
+    effect: RestartEffect,
+    reason: String,
+    advice: Option<String>,
+}
 
+impl Prediction {
+    fn new(effect: RestartEffect, reason: &str) -> Self {
+        Self { effect, reason: reason.to_owned(), advice: None }
+    }
+
+    fn with_advice(self, advice: &str) -> Self {
+        Self { advice: Some(advice.to_owned()), ..self }
+    }
+}
+
+/// The cost of this node's restart, by its store, its settings and those of the client.
 pub(super) fn cost(
     node: &ExaminedNode,
     durability: Durability,
     status: MemoryStatus,
     criteria: Criteria,
 ) -> RestartCost {
-    let free = |reason: &str| (RestartEffect::Nothing, reason.to_owned(), None);
-    let (effect, reason, advice) = match &node.reply {
-        _ if durability == Durability::Durable => free("its store keeps locks over a restart"),
-        Err(_) => (RestartEffect::Unknown, "it could not be examined".to_owned(), None),
-        Ok((_, examination))
-            if examination.findings.iter().any(|kind| matches!(kind, FindingKind::InProcess)) =>
-        {
-            free("it ends with this process, as the holders of its locks do")
-        }
-        Ok((_, examination)) if status == MemoryStatus::Unguarded => without_guard(examination, criteria),
-        Ok((_, examination)) => with_guard(examination, criteria),
-    };
+    let Prediction { effect, reason, advice } = predict(node, durability, status, criteria);
     RestartCost { node: Arc::clone(&node.address), effect, reason, advice }
 }
 
-fn without_guard(examination: &Examination, criteria: Criteria) -> Prediction {
-    if let Some(aof) = &examination.aof
-        && (AofSetup { is_replay_unchecked: false, ..aof.clone() }) == AofSetup::default()
-    {
-        let reason = format!("it writes every change to disk before it replies{}", replay_condition(aof));
-        return (RestartEffect::Nothing, reason, None);
+fn predict(
+    node: &ExaminedNode,
+    durability: Durability,
+    status: MemoryStatus,
+    criteria: Criteria,
+) -> Prediction {
+    if durability == Durability::Durable {
+        return Prediction::new(RestartEffect::Nothing, "its store keeps locks over a restart");
     }
-    // A node of several servers has no guard: a Cluster, or memcached servers that divide the keys.
-    let (reason, advice) = match criteria.restart_guard || examination.host.is_none() {
-        true => ("the restart guard does not cover it", "use independent servers, each as a node of its own"),
-        false => ("the restart guard is off", "set `restartGuard = true` in every client"),
+
+    let Ok((_, examination)) = &node.reply else {
+        return Prediction::new(RestartEffect::Unknown, "it could not be examined");
     };
-    (RestartEffect::LostLocks, reason.to_owned(), Some(advice.to_owned()))
+    if examination.findings.iter().any(|kind| matches!(kind, FindingKind::InProcess)) {
+        let reason = "it ends with this process, as the holders of its locks do";
+        return Prediction::new(RestartEffect::Nothing, reason);
+    }
+
+    if status == MemoryStatus::Unguarded {
+        return without_guard(examination, criteria);
+    }
+    with_guard(examination, criteria)
 }
 
+/// A node without a marker grants at once after a restart. So it loses locks, unless its AOF keeps all of them.
+fn without_guard(examination: &Examination, criteria: Criteria) -> Prediction {
+    if let Some(aof) = &examination.aof
+        && has_no_known_defect(aof)
+    {
+        let reason = format!("it writes every change to disk before it replies{}", replay_condition(aof));
+        return Prediction::new(RestartEffect::Nothing, &reason);
+    }
+
+    // A node of several servers has no guard: a Cluster, or memcached servers that divide the keys.
+    if criteria.restart_guard || examination.host.is_none() {
+        return Prediction::new(RestartEffect::LostLocks, "the restart guard does not cover it")
+            .with_advice("use independent servers, each as a node of its own");
+    }
+
+    Prediction::new(RestartEffect::LostLocks, "the restart guard is off")
+        .with_advice("set `restartGuard = true` in every client")
+}
+
+/// Whether the AOF has passed every check, apart from one of the replay that could not be made.
+fn has_no_known_defect(aof: &AofSetup) -> bool {
+    let checked = AofSetup { is_replay_unchecked: false, ..aof.clone() };
+    checked == AofSetup::default()
+}
+
+/// A node with a marker gets a quarantine after a restart, unless `trustAof` is on and all its conditions hold.
 fn with_guard(examination: &Examination, criteria: Criteria) -> Prediction {
-    const ALTERNATIVES: &str =
-        "use Redis servers with `appendfsync always` and trustAof, or lower maxExpiration";
     let max_ttl = criteria.max_ttl.get();
     let lasts = max_ttl.saturating_add(criteria.drift.allowance(criteria.max_ttl));
     let quarantine = RestartEffect::Quarantine { lasts, at_most: lasts.saturating_add(max_ttl) };
+
     let Some(aof) = &examination.aof else {
-        return (
-            quarantine,
-            "its store cannot show that it has kept its locks".to_owned(),
-            Some(ALTERNATIVES.to_owned()),
-        );
+        return Prediction::new(quarantine, "its store cannot show that it has kept its locks")
+            .with_advice("use Redis servers with `appendfsync always` and trustAof, or lower maxExpiration");
     };
-    let forgets = examination.findings.iter().find_map(|kind| match kind {
-        FindingKind::ForgetsOnRestart { persistence } => Some(persistence.to_string()),
-        _ => None,
-    });
+
     if aof.access == SettingsAccess::Hidden {
-        let reason = "it does not show its settings (CONFIG GET), which trustAof needs".to_owned();
         let effect = if criteria.trust_aof { RestartEffect::Unusable } else { quarantine };
-        let advice = "use servers that allow CONFIG GET, or leave trustAof off and lower maxExpiration";
-        return (effect, reason, Some(advice.to_owned()));
+        return Prediction::new(effect, "it does not show its settings (CONFIG GET), which trustAof needs")
+            .with_advice("use servers that allow CONFIG GET, or leave trustAof off and lower maxExpiration");
     }
-    let (effect, reason) = match forgets.or_else(|| Some(aof.defect?.cause.to_owned())) {
-        _ if criteria.trust_aof && aof.access != SettingsAccess::Readable => (
-            RestartEffect::Unusable,
-            "this user may not read its settings (CONFIG GET), which trustAof needs".to_owned(),
-        ),
-        Some(cause) => (quarantine, cause),
-        None if !criteria.trust_aof => (quarantine, "trustAof is off".to_owned()),
-        None if aof.drops_locks => {
-            (quarantine, "its default user may not replay its append only file".to_owned())
+
+    let advice = trust_aof_advice(aof, criteria.trust_aof);
+    if criteria.trust_aof && aof.access != SettingsAccess::Readable {
+        let reason = "this user may not read its settings (CONFIG GET), which trustAof needs";
+        return Prediction::new(RestartEffect::Unusable, reason).with_advice(&advice);
+    }
+    if let Some(reason) = reason_to_distrust(examination, aof, criteria.trust_aof) {
+        return Prediction::new(quarantine, &reason).with_advice(&advice);
+    }
+
+    if examination.findings.iter().any(|kind| matches!(kind, FindingKind::Evicts { maxmemory: 1.., .. })) {
+        return Prediction::new(quarantine, "it can evict locks")
+            .with_advice("set `maxmemory-policy noeviction` in its configuration file");
+    }
+
+    let reason = format!(
+        "it reloads its locks from disk (trustAof). After about {max_ttl:?} without any client, a restart \
+         still costs a wait{}",
+        replay_condition(aof)
+    );
+    Prediction::new(RestartEffect::Nothing, &reason)
+}
+
+/// The first reason why a client would not rely on this server's AOF.
+fn reason_to_distrust(examination: &Examination, aof: &AofSetup, trust_aof: bool) -> Option<String> {
+    for kind in &examination.findings {
+        if let FindingKind::ForgetsOnRestart { persistence } = kind {
+            return Some(persistence.to_string());
         }
-        None if examination
-            .findings
-            .iter()
-            .any(|kind| matches!(kind, FindingKind::Evicts { maxmemory: 1.., .. })) =>
-        {
-            let advice = "set `maxmemory-policy noeviction` in its configuration file";
-            return (quarantine, "it can evict locks".to_owned(), Some(advice.to_owned()));
-        }
-        None => {
-            let reason = format!(
-                "it reloads its locks from disk (trustAof). After about {max_ttl:?} without any client, a restart \
-                 still costs a wait{}",
-                replay_condition(aof)
-            );
-            return (RestartEffect::Nothing, reason, None);
-        }
-    };
-    (effect, reason, Some(trust_aof_advice(aof, criteria.trust_aof)))
+    }
+
+    if let Some(defect) = aof.defect {
+        return Some(defect.cause.to_owned());
+    }
+    if !trust_aof {
+        return Some("trustAof is off".to_owned());
+    }
+    if aof.drops_locks {
+        return Some("its default user may not replay its append only file".to_owned());
+    }
+    None
 }
 
 /// The end of a reason, if the prediction rests on permissions that are not known.
 fn replay_condition(aof: &AofSetup) -> &'static str {
-    match aof.is_replay_unchecked {
-        true => ". Its default user must have `~* +@all`, which only a user with `+acl|getuser` can check",
-        false => "",
+    if !aof.is_replay_unchecked {
+        return "";
     }
+
+    ". Its default user must have `~* +@all`, which only a user with `+acl|getuser` can check"
 }
 
 /// Lists everything that `trustAof` still needs, the server's part first.
@@ -160,6 +205,7 @@ fn trust_aof_advice(aof: &AofSetup, is_on: bool) -> String {
     if let SettingsAccess::Denied { user } = &aof.access {
         steps.push(format!("allow `+config|get` to user {}", Readable(user)));
     }
+
     if !is_on {
         steps.push("set trustAof in every client (`--trust-aof`, REDLOCK_TRUST_AOF=true)".to_owned());
     }
