@@ -10,7 +10,6 @@ mod lists;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::compact::SortFew as _;
 use crate::engine::fleet::Driver;
 use crate::engine::fleet::monitor::new_incarnation;
 use crate::engine::period::{self, PeriodError};
@@ -42,39 +41,44 @@ impl Change {
         Call { change: self, failed: Vec::new() }
     }
 
-    /// Copies the period records, and returns the number of running periods.
+    /// Copies the period records to the nodes of the new set, and returns the number of running periods.
     pub(crate) async fn copy_periods(&self) -> Result<usize, PeriodError> {
         let Self { driver, plan, gone, .. } = self;
-        let stays = |node: &usize| plan.role(*node) != Role::Leaves && !gone.contains(node);
-        let required: Vec<_> = (0..driver.nodes().len()).filter(stays).collect();
-        let copied = period::copy_all(
-            driver,
-            |node| plan.role(node) != Role::Joins,
-            plan.before,
-            &required,
-            driver.admin_timeout(),
-        )
-        .await;
-        let (node, role) = plan.changed;
-        if copied.is_ok() || role != Role::Leaves || driver.nodes()[node].standing() != MemoryStatus::Unknown
-        {
+        let required: Vec<_> = (0..driver.nodes().len())
+            .filter(|node| plan.role(*node) != Role::Leaves && !gone.contains(node))
+            .collect();
+        let timeout = driver.admin_timeout();
+
+        let copied =
+            period::copy_all(driver, |node| plan.role(node) != Role::Joins, plan.before, &required, timeout)
+                .await;
+        if copied.is_ok() {
             return copied;
         }
-        // The removed node is dead. A majority of the others meets every old quorum, even if it is none itself.
-        let mut others = driver.nodes().to_vec();
-        others.remove(node);
+
+        let (node, role) = plan.changed;
+        let removes_dead_node =
+            role == Role::Leaves && driver.nodes()[node].standing() == MemoryStatus::Unknown;
+        if !removes_dead_node {
+            return copied;
+        }
+
+        // Try again without that node. A majority of the others meets every old quorum, even if it is none itself.
+        let others = self.driver_without(node);
+        let required: Vec<_> =
+            required.iter().map(|&other| if other > node { other - 1 } else { other }).collect();
+        period::copy_all(&others, |_| true, plan.before, &required, timeout).await
+    }
+
+    /// A driver for the other nodes, with the new set's quorum. The indexes above `removed` are one lower in it.
+    fn driver_without(&self, removed: usize) -> Arc<Driver> {
+        let driver = &self.driver;
+        let mut nodes = driver.nodes().to_vec();
+        nodes.remove(removed);
+
         let env = Arc::clone(&driver.env);
-        let others = Driver::new(
-            env,
-            others,
-            plan.new.quorum,
-            driver.drift,
-            driver.node_timeout,
-            driver.protections,
-            None,
-        );
-        let required: Vec<_> = required.iter().map(|&other| other - usize::from(other > node)).collect();
-        period::copy_all(&others, |_| true, plan.before, &required, driver.admin_timeout()).await
+        let quorum = self.plan.new.quorum;
+        Driver::new(env, nodes, quorum, driver.drift, driver.node_timeout, driver.protections, None)
     }
 }
 
@@ -86,6 +90,7 @@ pub(crate) struct Call<'a> {
 }
 
 impl<'a> Call<'a> {
+    /// Reads how far the change has come. Writes nothing.
     pub(crate) async fn progress(&mut self) -> Result<Progress, Refusal> {
         let view = self.inspect().await?;
         self.progress_of(&view)
@@ -98,14 +103,22 @@ impl<'a> Call<'a> {
         if matches!(self.progress_of(&view)?, Progress::Closing | Progress::Done) {
             return Ok(());
         }
+
+        // If the new set has no quorum without the added node, that node passes its quarantine first.
         view.validate_joining()?;
         if admission::needs_joining(&view) {
             self.open_joining(&view).await?;
+
+            // The nodes may have changed during that wait, so the change is validated again.
             view = self.inspect().await?;
             self.progress_of(&view)?;
         }
+
+        // The plan precedes the markers, so that no other change opens the same number with another list.
         self.store_plan(&view).await?;
         self.write_stage(&view, plan.open(), 0).await?;
+
+        // Single writes may have failed. Only the markers show whether enough nodes are open.
         let view = self.inspect().await?;
         match self.progress_of(&view)? {
             Progress::NotBegun | Progress::Opening => {
@@ -129,11 +142,16 @@ impl<'a> Call<'a> {
                 // Fail before anybody is shut out.
                 Progress::Open | Progress::Closing => view.validate_presence()?,
             }
+
+            // Closed nodes refuse clients of the old set. So all their locks have ended after this wait.
             self.write_stage(&view, Stage::Closed, 0).await?;
             let view = self.inspect().await?;
             quarantines.observe(&view, env.now());
             let closure = view.closure(env.now())?;
             env.sleep_until(closure.ends).await;
+
+            // The floor keeps later fencing tokens above those of the old set. There is none if too many closed nodes
+            // have lost their data meanwhile, or one has served the old set. The wait then begins again.
             let view = self.inspect().await?;
             if let Some(floor) = view.floor_after(&closure)? {
                 self.write_stage(&view, Stage::Settled, floor).await?;
@@ -147,20 +165,25 @@ impl<'a> Call<'a> {
     async fn inspect(&mut self) -> Result<View<'a>, Refusal> {
         let Change { driver, plan, .. } = self.change;
         for _ in 0..MAX_REPEATS {
-            if let (nodes, true) = self.inspect_once().await {
+            let (nodes, is_stable) = self.inspect_once().await;
+            if is_stable {
                 return View::new(plan, nodes);
             }
             driver.env.sleep_until(driver.env.now().saturating_add(PAUSE)).await;
         }
-        View::new(plan, self.inspect_once().await.0)
+
+        let (nodes, _) = self.inspect_once().await;
+        View::new(plan, nodes)
     }
 
-    /// Returns the nodes, and whether no marker has changed meanwhile.
+    /// Probes all nodes. Returns them in order, and whether no marker has changed meanwhile.
     async fn inspect_once(&mut self) -> (Vec<SeenNode<'a>>, bool) {
         let Change { driver, plan, gone, .. } = self.change;
-        let before: Vec<MemoryStatus> = driver.nodes().iter().map(|node| node.standing()).collect();
-        let (mut nodes, mut is_fresh) = (Vec::new(), true);
+        let before = driver.statuses();
+        let mut nodes = Vec::new();
+        let mut is_stable = true;
         self.failed.clear();
+
         for (index, reply) in driver.probe_each(0..before.len(), driver.admin_timeout()).await {
             let mut node = SeenNode {
                 index,
@@ -172,15 +195,20 @@ impl<'a> Call<'a> {
                 copy: RosterCopy::Unread,
                 instance: None,
             };
+
             match reply {
                 Ok(identity) => {
+                    // The counter bound is valid only if the marker has not changed meanwhile. A node whose marker
+                    // differs from the known one reports no bound.
                     let status = driver.nodes()[index].standing();
-                    // The counter bound is valid only if the marker has not changed meanwhile.
-                    if status == before[index] && (identity.ceiling.is_some() || status.marker().is_none()) {
-                        (node.status, node.counter_bound) = (status, identity.ceiling);
+                    let is_confirmed = identity.ceiling.is_some() || status.marker().is_none();
+                    if status == before[index] && is_confirmed {
+                        node.status = status;
+                        node.counter_bound = identity.ceiling;
                     } else {
-                        is_fresh = false;
+                        is_stable = false;
                     }
+
                     node.copy = RosterCopy::of(identity.roster.as_deref());
                     node.instance = identity.instance;
                 }
@@ -188,8 +216,9 @@ impl<'a> Call<'a> {
             }
             nodes.push(node);
         }
-        nodes.sort_few_by_key(|node| node.index);
-        (nodes, is_fresh)
+
+        nodes.sort_by_key(|node| node.index);
+        (nodes, is_stable)
     }
 
     /// Writes the new list and this stage to every node that can be reached, one after the other, so that clients
@@ -197,27 +226,31 @@ impl<'a> Call<'a> {
     async fn write_stage(&self, view: &View<'_>, stage: Stage, floor: u64) -> Result<(), Refusal> {
         let proposal = Proposal::new(view)?;
         for node in &view.nodes {
-            if proposal.takes_list(node)
-                && self.store_list(node, |stored| proposal.opened(node.role, stored)).await?
-            {
+            if !proposal.takes_list(node) {
+                continue;
+            }
+
+            // The list precedes the marker, so that clients of the new set can check their addresses against it.
+            let has_list = self.store_list(node, |stored| proposal.opened(node.role, stored)).await?;
+            if has_list {
                 self.write_marker(view, node, stage, floor).await;
             }
         }
         Ok(())
     }
 
+    /// Moves a node's marker to this stage, if it needs a change.
     async fn write_marker(&self, view: &View<'_>, node: &SeenNode<'_>, stage: Stage, floor: u64) {
         if let Some(request) = view.next_mark(node, stage, floor, || new_incarnation(&self.change.driver)) {
             self.mark(node.index, request).await;
         }
     }
 
+    /// Changes a marker. A failure is only logged: the next inspection shows which markers were written.
     async fn mark(&self, node: usize, request: MarkRequest) {
-        self.change
-            .driver
-            .mark([(node, request)], self.change.driver.admin_timeout())
-            .await
-            .iter()
-            .for_each(events::marker_not_changed);
+        let driver = &self.change.driver;
+        for error in driver.mark([(node, request)], driver.admin_timeout()).await {
+            events::marker_not_changed(&error);
+        }
     }
 }

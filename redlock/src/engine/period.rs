@@ -36,9 +36,13 @@ pub(crate) struct LockedRegister {
 /// The reason why a period was not started or reset.
 #[derive(Debug)]
 pub(crate) enum PeriodFailure {
+    /// This earlier period is still running.
     NotDue(Box<Period>),
+    /// Too few nodes have read or stored the record.
     NoQuorum(NoQuorum),
+    /// The lock that protects the record was lost.
     Lost(LockName, LostReason),
+    /// A shutdown has released that lock.
     ShutDown,
 }
 
@@ -68,41 +72,47 @@ pub(crate) async fn start<G: Default + Send + 'static>(
     deliver: impl FnOnce(&mut G) -> Result<(), PeriodFailure>,
 ) -> Result<(G, Vec<Start>), PeriodFailure> {
     let mut rollback = Rollback { guards, written: Vec::new() };
-    match write_starts(&periods, &mut rollback.written).await.and_then(|()| deliver(&mut rollback.guards)) {
-        Ok(()) => {
-            let starts = rollback.written.drain(..).map(|pending| pending.0.clone()).collect();
-            Ok((std::mem::take(&mut rollback.guards), starts))
-        }
-        Err(failure) => {
-            // The caller may exit as soon as it has the error.
-            let _ = rollback.spawn().await;
-            Err(failure)
-        }
+    let written = write_starts(&periods, &mut rollback.written).await;
+    let result = written.and_then(|()| deliver(&mut rollback.guards));
+
+    if let Err(failure) = result {
+        // Wait for the rollback, because the caller may exit as soon as it has the error.
+        let _ = rollback.spawn().await;
+        return Err(failure);
     }
+
+    // An empty rollback does nothing when it is dropped.
+    let starts = rollback.written.drain(..).map(|pending| pending.0.clone()).collect();
+    let guards = std::mem::take(&mut rollback.guards);
+    Ok((guards, starts))
 }
 
+/// Writes a start for each period, if all of them are due. Adds each record that was sent to `written`.
 async fn write_starts(
     periods: &[(LockedRegister, Duration)],
     written: &mut Vec<PendingStart>,
 ) -> Result<(), PeriodFailure> {
     let mut starts = Vec::new();
     for (LockedRegister { register, hold, holder }, length) in periods {
+        // The reading is only reliable if no other client could have held the lock meanwhile.
         let reading = register.read().await?;
         ensure_held(hold, &register.driver.protections)?;
+
         if let Some(period) = Period::of(&register.name, &reading) {
-            // Failures are left to the next attempt.
+            // The running period is copied to the nodes that lack it. Failures are left to the next attempt.
             register.repair(&reading).await;
             return Err(PeriodFailure::NotDue(Box::new(period)));
         }
+
         let record = reading.start(hold.token, *length, holder.clone());
         starts.push((register, reading.lacking(&record), record));
     }
+
     for (register, responsive, record) in starts {
-        written.push(PendingStart::new(Start {
-            register: register.clone(),
-            record: record.clone(),
-            responsive: responsive.clone(),
-        }));
+        // The start is noted first, because a failed or cancelled write may still reach some nodes.
+        let start =
+            Start { register: register.clone(), record: record.clone(), responsive: responsive.clone() };
+        written.push(PendingStart::new(start));
         register.write(&record, &responsive).await?;
     }
     Ok(())
@@ -114,9 +124,14 @@ pub(crate) async fn reset(groups: Vec<LockedRegister>) -> Result<Option<Period>,
     for LockedRegister { register, hold, holder } in groups {
         let reading = register.read().await?;
         ensure_held(&hold, &register.driver.protections)?;
+
+        // A newer record ends the period. A deletion would need every node, and a late write could undo it.
         let record = reading.reset(hold.token, holder);
         register.write(&record, &reading.lacking(&record)).await?;
-        ended = ended.or_else(|| Period::of(&register.name, &reading));
+
+        if ended.is_none() {
+            ended = Period::of(&register.name, &reading);
+        }
     }
     Ok(ended)
 }
@@ -124,9 +139,12 @@ pub(crate) async fn reset(groups: Vec<LockedRegister>) -> Result<Option<Period>,
 /// Ends the periods of one lock's own starts, one in each group. Tries all, and returns the first failure.
 pub(crate) fn give_back(starts: &[Start]) -> BoxFuture<'_, Result<(), PeriodError>> {
     Box::pin(async move {
-        let result: Result<(), NoQuorum> =
-            join_all(starts.iter().map(Start::cancel)).await.into_iter().collect();
-        result.map_err(|NoQuorum { name, nodes, .. }| PeriodError::Unconfirmed { name, nodes })
+        for result in join_all(starts.iter().map(Start::cancel)).await {
+            if let Err(NoQuorum { name, nodes, .. }) = result {
+                return Err(PeriodError::Unconfirmed { name, nodes });
+            }
+        }
+        Ok(())
     })
 }
 
@@ -169,20 +187,25 @@ struct Rollback<G: Default + Send + 'static> {
 }
 
 impl<G: Default + Send + 'static> Rollback<G> {
-    /// The receiver completes when the rollback has ended.
+    /// Cancels the written records in the background, and then drops the guards. The receiver completes after that.
     fn spawn(&mut self) -> oneshot::Receiver<()> {
         let (done, ended) = oneshot::channel();
-        let (written, guards) = (std::mem::take(&mut self.written), std::mem::take(&mut self.guards));
-        let driver = written.first().map(|start| Arc::clone(&start.0.register.driver));
-        if let Some(driver) =
-            driver.filter(|driver| !driver.was_left_by_fork() && driver.protections.period_rollback())
-        {
-            driver.env.spawn(Box::pin(async move {
-                // If this fails, the period may be used up, as after a crash.
-                join_all(written.iter().map(|start| start.0.cancel())).await;
-                drop((written, guards, done));
-            }));
+        let written = std::mem::take(&mut self.written);
+        let guards = std::mem::take(&mut self.guards);
+
+        let Some(PendingStart(first)) = written.first() else { return ended };
+        let driver = Arc::clone(&first.register.driver);
+        if driver.was_left_by_fork() || !driver.protections.period_rollback() {
+            return ended;
         }
+
+        driver.env.spawn(Box::pin(async move {
+            // If this fails, the period may be used up, as after a crash.
+            join_all(written.iter().map(|start| start.0.cancel())).await;
+            drop(written);
+            drop(guards);
+            drop(done);
+        }));
         ended
     }
 }

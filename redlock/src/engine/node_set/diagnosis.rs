@@ -3,7 +3,7 @@
 use super::Call;
 use crate::id::{MemoryStatus, Roster, Stage};
 use crate::protocol::Progress;
-use crate::protocol::safety::membership::change::{Refusal, Role, View};
+use crate::protocol::safety::membership::change::{Refusal, Role, SeenNode, View};
 use crate::protocol::safety::membership::plan::Proposal;
 
 impl Call<'_> {
@@ -11,12 +11,18 @@ impl Call<'_> {
     pub(super) fn progress_of(&self, view: &View<'_>) -> Result<Progress, Refusal> {
         view.validate_servers()?;
         let proposal = Proposal::new(view)?;
-        let (progress, lists) = (progress(view), proposal.validate());
+        let progress = progress(view);
+        let lists = proposal.validate();
+
+        // A mistyped address is reported first, because it can be the cause of the other refusals.
         let can_be_mistyped = !self.change.has_old_list && self.change.driver.protections.node_set_plan();
         if can_be_mistyped && is_mistyped(view, &proposal.known, progress.clone().ok(), &lists) {
             return Err(Refusal::Mistyped);
         }
-        progress.and_then(|progress| lists.map(|()| progress))
+
+        let progress = progress?;
+        lists?;
+        Ok(progress)
     }
 }
 
@@ -24,16 +30,21 @@ impl Call<'_> {
 pub(super) fn progress(view: &View<'_>) -> Result<Progress, Refusal> {
     let progress = view.progress();
     let Err(Refusal::TooFew { needed, found }) = progress else { return progress };
-    // Nodes that do not reply may be settled as well.
-    if found + view.old_nodes().filter(|node| node.status == MemoryStatus::Unknown).count() >= needed {
+
+    // Nodes that do not reply may be settled as well. If they would be enough, they are the likely cause.
+    let silent = view.old_nodes().filter(|node| node.status == MemoryStatus::Unknown).count();
+    if found + silent >= needed {
         return progress;
     }
-    let from = view.plan.number().saturating_sub(1);
-    if view.old_configs().any(|config| config.epoch == from && config.stage != Stage::Settled) {
+
+    // The change that has led to the old set must be settled before this one begins.
+    let old_set = view.plan.number().saturating_sub(1);
+    if view.old_configs().any(|config| config.epoch == old_set && config.stage != Stage::Settled) {
         return Err(Refusal::Unfinished);
     }
+
     match view.old_configs().map(|config| config.epoch).max() {
-        Some(latest) if latest != from => Err(Refusal::OtherSet(latest)),
+        Some(latest) if latest != old_set => Err(Refusal::OtherSet(latest)),
         _ => progress,
     }
 }
@@ -45,19 +56,42 @@ fn is_mistyped(
     progress: Option<Progress>,
     lists: &Result<(), Refusal>,
 ) -> bool {
-    let (node, number) = (&view.nodes[view.plan.changed.0], view.plan.number());
+    let (changed, _) = view.plan.changed;
+    let node = &view.nodes[changed];
+
+    // The markers show a finished change, but the rosters show that it had other lists.
     let ends_other_change = progress == Some(Progress::Done) && matches!(lists, Err(Refusal::OtherList(_)));
     if node.role == Role::Joins {
         return ends_other_change;
     }
-    // A replacement takes two changes. A shorter roster may have begun after this removal.
-    let covers_replacement = known.latest().and_then(|latest| known.set(latest.checked_sub(2)?)).is_some();
+
+    // A removed node must have been a member.
     let was_listed = known.latest().is_some() && !known.excludes(node.address);
-    // Without the old list, only a marker can show that the node is being removed, or was.
-    let has_no_trace = known.set(number.saturating_sub(1)).is_none()
-        && view.config(node).is_none()
-        && (view.new_nodes().filter_map(|node| node.status.marker()))
-            .all(|marker| marker.charter.epoch == number && marker.charter.stage == Stage::Settled);
-    (!was_listed && (covers_replacement || ends_other_change))
-        || (progress.is_some() && lists.is_ok() && has_no_trace)
+    if !was_listed && (covers_replacement(known) || ends_other_change) {
+        return true;
+    }
+
+    let seems_valid = progress.is_some() && lists.is_ok();
+    seems_valid && !has_trace_of_removal(view, known, node)
+}
+
+/// Whether the roster reaches back two changes, as a replacement takes. A shorter one may have begun after a removal.
+fn covers_replacement(known: &Roster) -> bool {
+    match known.latest() {
+        Some(latest) if latest >= 2 => known.set(latest - 2).is_some(),
+        _ => false,
+    }
+}
+
+/// Whether the roster or a marker can show that the node is being removed, or was.
+fn has_trace_of_removal(view: &View<'_>, known: &Roster, node: &SeenNode<'_>) -> bool {
+    let number = view.plan.number();
+    let has_old_list = known.set(number.saturating_sub(1)).is_some();
+    if has_old_list || view.config(node).is_some() {
+        return true;
+    }
+
+    // A remaining node that has not settled in the new set shows that the change is unfinished.
+    let mut markers = view.new_nodes().filter_map(|node| node.status.marker());
+    markers.any(|marker| marker.charter.epoch != number || marker.charter.stage != Stage::Settled)
 }

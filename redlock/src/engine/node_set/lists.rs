@@ -14,12 +14,16 @@ impl Call<'_> {
         let view = self.inspect().await?;
         let proposal = Proposal::new(&view)?;
         let planned = proposal.to_abandon()?;
-        for (found, node) in planned.iter().enumerate() {
-            if let Some(error) = self.update(node, |stored| proposal.abandoned(stored)).await? {
+
+        // A plan that is left on any node would still block other changes.
+        for (deleted, node) in planned.iter().enumerate() {
+            let failure = self.update(node, |stored| proposal.abandoned(stored)).await?;
+            if let Some(error) = failure {
                 self.failed = vec![error];
-                return Err(Refusal::TooFew { needed: planned.len(), found });
+                return Err(Refusal::TooFew { needed: planned.len(), found: deleted });
             }
         }
+
         Ok(!planned.is_empty())
     }
 
@@ -27,7 +31,10 @@ impl Call<'_> {
     pub(super) async fn store_plan(&mut self, view: &View<'_>) -> Result<(), Refusal> {
         let proposal = Proposal::new(view)?;
         let Some(keepers) = proposal.keepers() else { return Ok(()) };
+
+        // Nothing is written if too few nodes could store the plan.
         proposal.validate_keepers(keepers.len())?;
+
         let mut stored = 0;
         for node in keepers {
             match self.update(node, |stored| proposal.planned(stored)).await? {
@@ -44,7 +51,10 @@ impl Call<'_> {
         node: &SeenNode<'_>,
         change: impl Fn(Option<&Roster>) -> Result<Roster, Refusal>,
     ) -> Result<bool, Refusal> {
-        Ok(self.update(node, change).await?.inspect(events::marker_not_changed).is_none())
+        let Some(error) = self.update(node, change).await? else { return Ok(true) };
+
+        events::marker_not_changed(&error);
+        Ok(false)
     }
 
     /// Changes the roster of a node. Returns the node's failure, which the other nodes may make up for.

@@ -14,6 +14,7 @@ use super::{PeriodError, Register};
 use crate::compact::join_all;
 use crate::engine::fleet::Driver;
 use crate::id::LockName;
+use crate::node::NodeError;
 use crate::protocol::Quorum;
 
 /// Returns the number of running periods. The `required` nodes have their records afterwards, and so has
@@ -27,64 +28,138 @@ pub(crate) async fn copy_all(
     required: &[usize],
     timeout: Duration,
 ) -> Result<usize, PeriodError> {
-    let copy = async |scope| {
-        // Waits for every list, because an empty node is the first to finish.
-        let lists = join_all((0..driver.nodes().len()).map(|node| names_on(driver, node, scope))).await;
-        let (mut names, mut responsive, mut old_lists, mut errors) =
-            (BTreeSet::new(), Vec::new(), 0, Vec::new());
-        let mut skipped = Vec::new();
-        for (node, list) in lists {
-            // A node that refuses to list can still store records.
-            match list.as_ref().err().filter(|error| error.kind.is_transient()) {
-                Some(error) if required.contains(&node) => skipped.push(error.clone()),
-                Some(_) => {}
-                None => responsive.push(node),
-            }
-            match list {
-                Ok(found) => {
-                    names.extend(found);
-                    // An added node has no records yet, so its list proves nothing.
-                    old_lists += usize::from(is_old(node));
-                }
-                Err(error) => errors.push(error),
-            }
-        }
-        let has_records = !names.is_empty();
-        let running = copy_each(driver, scope, names, &responsive, required, timeout).await;
-        match running {
-            _ if !before.blocked_by(old_lists) => Err(PeriodError::Unavailable { nodes: errors }),
-            Ok(_) if has_records && !skipped.is_empty() => Err(PeriodError::Unavailable { nodes: skipped }),
-            running => running,
-        }
-    };
+    let copier = Copier { driver, before, required, timeout };
+
     // Each node may have another prefix. The same name then has different keys.
-    let own = copy(Scope::OwnPrefix).await;
+    let own = copier.copy_scope(Scope::OwnPrefix, &is_old).await;
     if !driver.protections.copy_all_periods() {
         return own;
     }
-    own.and(copy(Scope::AllPrefixes).await)
+
+    // The records of other prefixes are copied even after a failure. The count of this pass includes our own.
+    let all = copier.copy_scope(Scope::AllPrefixes, &is_old).await;
+    own.and(all)
 }
 
-/// Tries every record, so that a damaged or forbidden one stops no other. Returns the first error.
-async fn copy_each(
-    driver: &Arc<Driver>,
-    scope: Scope,
-    names: BTreeSet<LockName>,
-    responsive: &[usize],
-    required: &[usize],
+/// The parameters of [`copy_all`].
+struct Copier<'a> {
+    driver: &'a Arc<Driver>,
+    before: Quorum,
+    required: &'a [usize],
     timeout: Duration,
-) -> Result<usize, PeriodError> {
-    let copy = async |name| {
-        let register = Register { scope, ..Register::new(driver, name, timeout) };
-        let (reading, failed) = register.read_awaiting(responsive).await?;
-        let mut nodes = register.repair(&reading).await;
-        nodes.extend(failed.into_iter().filter(|(node, _)| required.contains(node)).map(|(_, error)| error));
-        if nodes.is_empty() {
-            Ok(usize::from(reading.current().is_some()))
-        } else {
-            Err(PeriodError::Unavailable { nodes })
+}
+
+/// The merged lists of all nodes.
+#[derive(Default)]
+struct Listing {
+    names: BTreeSet<LockName>,
+    /// The nodes that have replied, with a list or a refusal.
+    responsive: Vec<usize>,
+    /// The number of lists from nodes of the old set.
+    old_lists: usize,
+    /// The errors of all nodes without a list.
+    errors: Vec<NodeError>,
+    /// The errors of the required nodes that are not responsive.
+    skipped: Vec<NodeError>,
+}
+
+impl Copier<'_> {
+    /// Copies every listed record of a scope. Fails afterwards if a record or a required node may have been missed.
+    async fn copy_scope(&self, scope: Scope, is_old: &impl Fn(usize) -> bool) -> Result<usize, PeriodError> {
+        let listing = self.list(scope, is_old).await;
+        let has_records = !listing.names.is_empty();
+        let copied = self.copy_each(scope, listing.names, &listing.responsive).await;
+
+        // The lists show every record only if they include a node of each old quorum.
+        let is_complete = self.before.blocked_by(listing.old_lists);
+        if !is_complete {
+            return Err(PeriodError::Unavailable { nodes: listing.errors });
         }
-    };
-    let copies = futures::stream::iter(names).map(copy).buffer_unordered(MAX_CONCURRENT_READS);
-    copies.fold(Ok(0), async |sum, running| Ok(sum? + running?)).await
+
+        let running = copied?;
+        if has_records && !listing.skipped.is_empty() {
+            return Err(PeriodError::Unavailable { nodes: listing.skipped });
+        }
+        Ok(running)
+    }
+
+    /// Lists the records of all nodes. Waits for every list, because an empty node is the first to finish.
+    async fn list(&self, scope: Scope, is_old: &impl Fn(usize) -> bool) -> Listing {
+        let driver = self.driver;
+        let lists = join_all((0..driver.nodes().len()).map(|node| names_on(driver, node, scope))).await;
+
+        let mut listing = Listing::default();
+        for (node, list) in lists {
+            match list {
+                Ok(names) => {
+                    listing.responsive.push(node);
+                    listing.names.extend(names);
+                    // An added node has no records yet, so its list proves nothing.
+                    if is_old(node) {
+                        listing.old_lists += 1;
+                    }
+                }
+                Err(error) if error.kind.is_transient() => {
+                    if self.required.contains(&node) {
+                        listing.skipped.push(error.clone());
+                    }
+                    listing.errors.push(error);
+                }
+                // A node that refuses to list can still store records.
+                Err(error) => {
+                    listing.responsive.push(node);
+                    listing.errors.push(error);
+                }
+            }
+        }
+        listing
+    }
+
+    /// Tries every record, so that a damaged or forbidden one stops no other. Returns the number of running periods,
+    /// or the first error.
+    async fn copy_each(
+        &self,
+        scope: Scope,
+        names: BTreeSet<LockName>,
+        responsive: &[usize],
+    ) -> Result<usize, PeriodError> {
+        let mut copies = futures::stream::iter(names)
+            .map(|name| self.copy_record(scope, name, responsive))
+            .buffer_unordered(MAX_CONCURRENT_READS);
+
+        let mut running = 0;
+        let mut first_error = None;
+        while let Some(result) = copies.next().await {
+            match result {
+                Ok(is_running) => running += usize::from(is_running),
+                Err(error) => first_error = first_error.or(Some(error)),
+            }
+        }
+
+        first_error.map_or(Ok(running), Err)
+    }
+
+    /// Copies the latest record of a name to the nodes that lack it. Returns whether its period is running.
+    async fn copy_record(
+        &self,
+        scope: Scope,
+        name: LockName,
+        responsive: &[usize],
+    ) -> Result<bool, PeriodError> {
+        let register = Register { scope, ..Register::new(self.driver, name, self.timeout) };
+        let (reading, failed_reads) = register.read_awaiting(responsive).await?;
+        let mut errors = register.repair(&reading).await;
+
+        // A node that could not be read has got no copy.
+        for (node, error) in failed_reads {
+            if self.required.contains(&node) {
+                errors.push(error);
+            }
+        }
+
+        if !errors.is_empty() {
+            return Err(PeriodError::Unavailable { nodes: errors });
+        }
+        Ok(reading.current().is_some())
+    }
 }

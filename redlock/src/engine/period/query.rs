@@ -78,13 +78,15 @@ impl From<NoQuorum> for PeriodError {
 impl Period {
     /// The period that is running, by this reading.
     pub(super) fn of(name: &LockName, reading: &Reading) -> Option<Self> {
-        let between = |from: u64, to: u64| Duration::from_micros(to.saturating_sub(from));
-        reading.current().map(|record| Self {
+        let record = reading.current()?;
+        let description = Description::from_stored(record.holder.as_bytes());
+
+        Some(Self {
             name: name.clone(),
-            started_by: Description::from_stored(record.holder.as_bytes()).as_ref().map(Holder::from),
-            length: between(record.started, record.due),
-            elapsed: between(record.started, reading.now),
-            remaining: between(reading.now, record.due),
+            started_by: description.as_ref().map(Holder::from),
+            length: Duration::from_micros(record.due.saturating_sub(record.started)),
+            elapsed: Duration::from_micros(reading.now.saturating_sub(record.started)),
+            remaining: Duration::from_micros(record.due.saturating_sub(reading.now)),
         })
     }
 }
@@ -117,30 +119,43 @@ pub(crate) async fn look_at_each(
 
 /// All running periods, sorted by name.
 pub(crate) async fn list(driver: &Arc<Driver>, timeout: Duration) -> Result<Vec<Period>, PeriodError> {
+    // Replies about records do not show that a node's marker has changed.
     driver.confirm_markers(timeout).await.map_err(|nodes| PeriodError::Unavailable { nodes })?;
-    let ask = |node| names_on(driver, node, Scope::OwnPrefix);
+
     let validator = driver.query_validator(Purpose::Record);
     let started = driver.time_round();
-    let mut lists: FuturesUnordered<_> = (0..driver.nodes().len()).map(ask).collect();
-    let (mut names, mut replies, mut deadline) = (BTreeSet::new(), Vec::new(), None);
-    while let Some(Some((node, reply))) = before(&*driver.env, deadline, lists.next()).await {
-        replies.push((node, reply.map(|found| names.extend(found))));
+    let mut lists: FuturesUnordered<_> =
+        (0..driver.nodes().len()).map(|node| names_on(driver, node, Scope::OwnPrefix)).collect();
+
+    let mut names = BTreeSet::new();
+    let mut replies = Vec::new();
+    let mut deadline = None;
+    while let Some((node, reply)) = before(&*driver.env, deadline, lists.next()).await.flatten() {
+        match reply {
+            Ok(found) => {
+                names.extend(found);
+                replies.push((node, Ok(())));
+            }
+            Err(error) => replies.push((node, Err(error))),
+        }
+
         // These nodes together have every record, unless they have lost it. The others get one more timeout.
         if validator.count(&replies) >= validator.witnesses() {
             deadline.get_or_insert(driver.env.now().saturating_add(timeout));
         }
     }
     drop(lists);
-    validator.validate(&mut replies);
-    driver.log_list("list periods", started, deadline.is_some(), &replies);
 
-    let replies = replies.into_iter();
-    if deadline.is_none() {
-        return Err(PeriodError::Unavailable {
-            nodes: replies.filter_map(|(_, reply)| reply.err()).collect(),
-        });
+    let is_complete = deadline.is_some();
+    validator.validate(&mut replies);
+    driver.log_list("list periods", started, is_complete, &replies);
+    if !is_complete {
+        let nodes = replies.into_iter().filter_map(|(_, reply)| reply.err()).collect();
+        return Err(PeriodError::Unavailable { nodes });
     }
-    let responsive: Vec<_> = replies.filter_map(|(node, reply)| reply.is_ok().then_some(node)).collect();
+
+    let responsive: Vec<_> =
+        replies.into_iter().filter(|(_, reply)| reply.is_ok()).map(|(node, _)| node).collect();
     look_at_each(driver, names, &responsive, timeout).await
 }
 

@@ -10,7 +10,7 @@ use crate::engine::fleet::report::{NodeReport, NodeVote};
 use crate::engine::fleet::round_log::{NO_REPLY_YET, NOT_ASKED, RoundSummary, describe_reply};
 use crate::engine::fleet::{Driver, IndexedReply};
 use crate::id::{Instant, LockName, PeriodRecord};
-use crate::node::{NodeError, NodeErrorKind, PeriodRequest, PeriodWrite};
+use crate::node::{NodeError, NodeErrorKind, NodeFuture, PeriodRequest, PeriodWrite};
 use crate::protocol::RequestKind;
 use crate::protocol::safety::admit::Purpose;
 use crate::protocol::safety::period::{Reading, awaited_nodes, cancellation, is_outranked, is_quorum};
@@ -19,6 +19,7 @@ use crate::telemetry::rounded;
 /// The pauses before a round without a quorum is repeated.
 const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(100)];
 
+/// The record that each node has after a request, in order of arrival.
 type Replies = Vec<IndexedReply<Option<PeriodRecord>>>;
 
 /// The records that a name can refer to.
@@ -74,8 +75,11 @@ impl Register {
         }
     }
 
+    /// Reads the record. Needs a quorum, but also waits for the other nodes, in case only they have kept it.
     pub(super) async fn read(&self) -> Result<Reading, NoQuorum> {
-        Ok(self.read_awaiting(&awaited_nodes(self.driver.quorum, &self.driver.protections)).await?.0)
+        let awaited = awaited_nodes(self.driver.quorum, &self.driver.protections);
+        let (reading, _) = self.read_awaiting(&awaited).await?;
+        Ok(reading)
     }
 
     /// Waits for a quorum, and for the `awaited` nodes. Also returns the nodes that have failed.
@@ -84,11 +88,13 @@ impl Register {
         awaited: &[usize],
     ) -> Result<(Reading, Vec<(usize, NodeError)>), NoQuorum> {
         let replies = self.run_until_quorum(None, awaited).await;
-        let records = replies.iter().filter_map(|(node, reply)| Some((*node, reply.clone().ok()?)));
-        let reading =
-            Reading::new(records.collect(), self.driver.quorum, self.now(), self.driver.protections);
+
+        let records = replies.iter().filter_map(|(node, reply)| Some((*node, reply.clone().ok()?))).collect();
+        let reading = Reading::new(records, self.driver.quorum, self.now(), self.driver.protections);
         let Some(reading) = reading else { return Err(self.no_quorum(replies)) };
-        Ok((reading, replies.into_iter().filter_map(|(node, reply)| Some((node, reply.err()?))).collect()))
+
+        let failures = replies.into_iter().filter_map(|(node, reply)| Some((node, reply.err()?))).collect();
+        Ok((reading, failures))
     }
 
     /// Sends a record to all nodes. Waits for a quorum, and for the `responsive` ones.
@@ -104,11 +110,10 @@ impl Register {
     /// Sends the cancellation of a start to all nodes. Waits as [`write`](Self::write) does.
     pub(super) async fn cancel(&self, start: &PeriodRecord, responsive: &[usize]) -> Result<(), NoQuorum> {
         let replies = self.run_until_quorum(Some(&cancellation(start)), responsive).await;
-        self.confirm(
-            replies,
-            |stored| is_outranked(start, stored),
-            "the node has not stored the period record",
-        )
+
+        // Any later record ends the start, also that of another holder.
+        let detail = "the node has not stored the period record";
+        self.confirm(replies, |stored| is_outranked(start, stored), detail)
     }
 
     /// Requires a quorum of nodes that store an expected record. The others fail with `detail`.
@@ -119,11 +124,15 @@ impl Register {
         detail: &'static str,
     ) -> Result<(), NoQuorum> {
         for (node, reply) in &mut replies {
-            if reply.as_ref().is_ok_and(|stored| !stored.as_ref().is_some_and(&is_expected)) {
-                let address = self.driver.nodes()[*node].address().into();
-                *reply = Err(NodeError::without_effect(&address, NodeErrorKind::NotReady, detail));
+            let Ok(stored) = reply else { continue };
+            if stored.as_ref().is_some_and(&is_expected) {
+                continue;
             }
+
+            let address = self.driver.nodes()[*node].address().into();
+            *reply = Err(NodeError::without_effect(&address, NodeErrorKind::NotReady, detail));
         }
+
         if self.has_quorum(&replies) { Ok(()) } else { Err(self.no_quorum(replies)) }
     }
 
@@ -134,19 +143,24 @@ impl Register {
         replies.into_iter().filter_map(|(_, reply)| reply.err()).collect()
     }
 
+    /// Runs a round on all nodes, and repeats it a few times while it has no quorum. Returns the last round's replies.
     async fn run_until_quorum(&self, record: Option<&PeriodRecord>, awaited: &[usize]) -> Replies {
-        let (env, all) = (&self.driver.env, Vec::from_iter(0..self.driver.nodes().len()));
+        let env = &self.driver.env;
+        let all = Vec::from_iter(0..self.driver.nodes().len());
+
         for pause in RETRY_PAUSES {
             let replies = self.run_round(&all, record, awaited).await;
+            // A forked child has neither connections nor a timer.
             if self.has_quorum(&replies) || self.driver.was_left_by_fork() {
                 return replies;
             }
             env.sleep_until(env.now().saturating_add(pause)).await;
         }
+
         self.run_round(&all, record, awaited).await
     }
 
-    /// Asks `nodes`, until a quorum and the `awaited` ones have replied. Replies that do not count become errors.
+    /// As [`run_round_now`](Self::run_round_now). A caller without a lock first waits for capacity.
     async fn run_round(&self, nodes: &[usize], record: Option<&PeriodRecord>, awaited: &[usize]) -> Replies {
         let replies = self.run_round_now(nodes, record, awaited);
         if self.kind == RequestKind::Query {
@@ -156,6 +170,8 @@ impl Register {
         }
     }
 
+    /// Writes `record` to `nodes`, or reads them if there is none. Returns early once a quorum and the `awaited` nodes
+    /// have replied. Replies that do not count become errors.
     fn run_round_now<'a>(
         &'a self,
         nodes: &'a [usize],
@@ -163,25 +179,17 @@ impl Register {
         awaited: &'a [usize],
     ) -> BoxFuture<'a, Replies> {
         Box::pin(async move {
-            let validator = self.driver.query_validator(Purpose::Record);
-            let is_enough = |replies: &[IndexedReply<Option<PeriodRecord>>]| {
-                awaited.iter().all(|node| replies.iter().any(|(from, _)| from == node))
-                    && validator.count(replies) >= self.driver.quorum.size()
-            };
+            let driver = &self.driver;
+            let validator = driver.query_validator(Purpose::Record);
             let write = record.map(|record| PeriodWrite { record: record.clone(), now: self.now() });
             let request = PeriodRequest { name: self.name.clone(), write };
-            let call = |&node: &usize| {
-                let store = Arc::clone(&self.driver.nodes()[node]);
-                match self.scope {
-                    Scope::OwnPrefix => (node, store.period(request.clone())),
-                    Scope::AllPrefixes => (node, store.period_by_key(request.clone())),
-                }
-            };
-            let started = self.driver.time_round();
-            let calls: Vec<_> = nodes.iter().map(call).collect();
-            let mut replies = self
-                .driver
-                .dispatch_until(&self.name, self.kind, calls.into_iter(), self.timeout, is_enough)
+
+            let started = driver.time_round();
+            let calls: Vec<_> = nodes.iter().map(|&node| (node, self.call(node, request.clone()))).collect();
+            let mut replies = driver
+                .dispatch_until(&self.name, self.kind, calls.into_iter(), self.timeout, |replies| {
+                    have_all_ended(awaited, replies) && validator.has_quorum(replies)
+                })
                 .await;
             validator.validate(&mut replies);
 
@@ -190,6 +198,15 @@ impl Register {
             }
             replies
         })
+    }
+
+    /// The request to one node, with or without that node's prefix.
+    fn call(&self, node: usize, request: PeriodRequest) -> NodeFuture<Option<PeriodRecord>> {
+        let store = Arc::clone(&self.driver.nodes()[node]);
+        match self.scope {
+            Scope::OwnPrefix => store.period(request),
+            Scope::AllPrefixes => store.period_by_key(request),
+        }
     }
 
     fn log_round(
@@ -201,7 +218,7 @@ impl Register {
     ) {
         let operation = if written.is_some() { "write period" } else { "read period" };
 
-        // A repair may ask less than a quorum.
+        // A repair may go to less than a quorum.
         let has_enough = self.has_quorum(replies) || replies.iter().all(|(_, reply)| reply.is_ok());
         let verdict = if has_enough { "replied" } else { "unavailable" };
 
@@ -230,6 +247,7 @@ impl Register {
         is_quorum(succeeded.count(), self.driver.quorum, &self.driver.protections)
     }
 
+    /// The error for a failed read or write. Its report shows each successful reply as a grant.
     fn no_quorum(&self, replies: Replies) -> NoQuorum {
         let mut votes = vec![NodeVote::Pending; self.driver.nodes().len()];
         for (node, reply) in replies {
@@ -238,4 +256,9 @@ impl Register {
         let attempts = RETRY_PAUSES.len() as u32 + 1;
         NoQuorum { name: self.name.clone(), attempts, nodes: self.driver.report(votes) }
     }
+}
+
+/// Whether each of these nodes has replied or failed.
+fn have_all_ended<T>(nodes: &[usize], replies: &[IndexedReply<T>]) -> bool {
+    nodes.iter().all(|node| replies.iter().any(|(sender, _)| sender == node))
 }
