@@ -26,6 +26,7 @@ pub(crate) use slots::SlotView;
 /// The callers of a small query that need not wait for a shared run.
 const MAX_DIRECT_RUNS: usize = 16;
 
+/// Runs the queries of one client. Concurrent callers of an equal query can share its requests.
 #[derive(Debug)]
 pub(crate) struct Queries {
     driver: Arc<Driver>,
@@ -43,6 +44,7 @@ pub(crate) struct Queries {
 pub(crate) type Survey = Arc<[SlotView]>;
 
 impl Queries {
+    /// The number for each kind of query is that of the callers that run it themselves. Further ones share a run.
     pub(crate) fn new(driver: &Arc<Driver>, timeout: Duration) -> Self {
         Self {
             driver: Arc::clone(driver),
@@ -61,15 +63,19 @@ impl Queries {
         }
     }
 
+    /// Reads who holds a lock.
     // RENAME: inspect
     pub(crate) fn look(&self, name: LockName) -> BoxFuture<'_, LockView> {
         Box::pin(async move {
-            let (key, timeout) = (name.clone(), self.timeout);
-            let look = move |driver: Arc<Driver>| {
-                let name = name.clone();
-                async move { look::look(&driver, name, timeout).await }
-            };
-            self.inspections.run((key, timeout), look).await
+            let timeout = self.timeout;
+            let key = (name.clone(), timeout);
+
+            self.inspections
+                .run(key, move |driver| {
+                    let name = name.clone();
+                    async move { look::look(&driver, name, timeout).await }
+                })
+                .await
         })
     }
 
@@ -88,6 +94,7 @@ impl Queries {
         })
     }
 
+    /// Lists the held locks.
     pub(crate) fn list(&self) -> BoxFuture<'_, Result<Vec<LockView>, ListError>> {
         Box::pin(async move {
             let timeout = self.timeout;
@@ -95,6 +102,7 @@ impl Queries {
         })
     }
 
+    /// Reads the running period of a name. A record does not show a changed marker, so the markers are confirmed first.
     pub(crate) fn period(&self, name: LockName) -> BoxFuture<'_, Result<Option<Period>, PeriodError>> {
         Box::pin(async move {
             let timeout = self.timeout;
@@ -105,6 +113,7 @@ impl Queries {
         })
     }
 
+    /// Lists the running periods.
     pub(crate) fn periods(&self) -> BoxFuture<'_, Result<Vec<Period>, PeriodError>> {
         Box::pin(async move {
             let timeout = self.timeout;
@@ -112,6 +121,7 @@ impl Queries {
         })
     }
 
+    /// Runs the preflight checks on all nodes.
     pub(crate) fn preflight(&self, criteria: Criteria) -> BoxFuture<'_, Report> {
         Box::pin(async move {
             self.preflights

@@ -1,9 +1,12 @@
-//! Tells the holder of a lock to stop, wherever it runs, by the rules of `protocol::safety::revoke`.
+//! Stops the holder of a lock, wherever it runs, by the rules of `protocol::safety::revoke`.
+//!
+//! A *tombstone* replaces the owner's key on the nodes. It fails that owner's renewals, and keeps others out until the
+//! key would have expired.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::compact::{SortFew as _, join_all};
+use crate::compact::join_all;
 use crate::engine::core::Core;
 use crate::engine::fleet::round_log::{NOT_ASKED, RoundSummary, describe_reply};
 use crate::engine::fleet::{Driver, IndexedReply};
@@ -11,63 +14,79 @@ use crate::engine::hold::holder::HolderInfo;
 use crate::engine::query::look::{Holding, LockView, inspect_with_retries, look_at_all};
 use crate::engine::settings::DEFAULT_FENCING_RETENTION;
 use crate::id::{Instant, LockName, Ttl};
-use crate::node::{Description, Effect, LockMode, NodeError, Reply, RevokeRequest};
+use crate::node::{Description, Effect, LockMode, NodeError, OwnerId, Reply, RevokeRequest};
 use crate::protocol::safety::query::Snapshot;
 use crate::protocol::safety::revoke::{self, Revocation, RevocationState, Targets};
 
 /// The number of inspections without progress that end a revocation.
 const MAX_STALLS: usize = 8;
-/// The range of the pause between two inspections.
+/// The shortest pause between two inspections.
 const MIN_PAUSE: Duration = Duration::from_millis(50);
+/// The longest pause between two inspections.
 const MAX_PAUSE: Duration = Duration::from_secs(1);
 /// A wait is refused if it is longer than this, and longer than three TTLs.
 const LONG_WAIT: Duration = Duration::from_secs(60);
 
 /// The cause of a [`RevokeError`](crate::RevokeError).
 pub(crate) enum Failure {
+    /// The node with this address cannot revoke.
     Unsupported(Arc<str>),
+    /// The lock's value is no owner token of this library.
     Foreign,
+    /// Too few nodes are usable. Nothing was written.
     TooFewNodes { needed: usize, nodes: Vec<NodeError> },
+    /// Tombstones may have been written, but the end of the holder could not be confirmed.
     Unconfirmed(Vec<NodeError>),
+    /// The tombstones block the lock for this time, which is too long to wait.
     TooLong(Duration),
 }
 
 /// Returns the holder of the lock, once its validity has ended. `None`: nobody held it, and nothing was written.
 pub(crate) async fn revoke(core: &Core, name: LockName) -> Result<Option<Holding>, Failure> {
-    let (driver, env) = (&core.driver, &*core.driver.env);
+    let driver = &core.driver;
+    let env = &*driver.env;
     if let Some(node) = driver.nodes().iter().find(|node| !node.can_revoke()) {
         return Err(Failure::Unsupported(node.address().into()));
     }
+
     let timeout = core.settings.node_timeout(core.settings.ttl);
-    let targets = |view: &LockView| {
-        revoke::targets(&view.snapshot(), view.holder().is_some_and(|holder| holder.readers == 0))
-    };
     let mut view = inspect_with_retries(driver, name, timeout).await;
     // An inspection ends when one holder is certain. Ruling out further readers may need the other replies.
-    if targets(&view) == Targets::TooFewNodes && view.nodes.iter().any(|node| !node.is_awaited) {
+    if select_targets(&view) == Targets::TooFewNodes && view.nodes.iter().any(|node| !node.is_awaited) {
         view = look_at_all(driver, view.name, timeout).await;
     }
-    let (holding, mode, owners) = match targets(&view) {
+
+    let (holding, mode, owners) = match select_targets(&view) {
         Targets::Nobody => return Ok(None),
         Targets::TooFewNodes => {
             return Err(Failure::TooFewNodes { needed: view.witnesses, nodes: view.doubts() });
         }
         Targets::Writer(owner) => {
-            (view.holder().unwrap_or_else(|| Holding::of(&view, owner)), LockMode::Exclusive, vec![owner])
+            let writer = view.holder().unwrap_or_else(|| Holding::of(&view, owner));
+            (writer, LockMode::Exclusive, vec![owner])
         }
         Targets::Readers(owners) => {
             let first = view.holder().unwrap_or_else(|| view.describe_reader(owners[0]));
             (Holding { readers: owners.len(), ..first }, LockMode::Shared, owners)
         }
     };
-    let mut open = Vec::new();
+
+    let mut targets = Vec::new();
     for owner in owners {
-        let revocation = Revocation::new(owner.token().ok_or(Failure::Foreign)?, view.nodes.len(), env.now());
-        open.push(Target { revocation, effect: Effect::None, stalls: 0 });
+        targets.push(Target::new(driver, owner)?);
     }
+
+    // The tombstones describe this process, so that others can see who has revoked the lock.
     let description = HolderInfo::new(core.by.clone(), None).now(env).description();
-    Revoker { core, mode, timeout, description, started: env.now() }.run(open, view).await?;
+    let revoker = Revoker { core, mode, timeout, description, started: env.now() };
+    revoker.run(targets, view).await?;
     Ok(Some(holding))
+}
+
+/// The owners that must be revoked, according to this inspection.
+fn select_targets(view: &LockView) -> Targets {
+    let has_writer = view.holder().is_some_and(|holder| holder.readers == 0);
+    revoke::targets(&view.snapshot(), has_writer)
 }
 
 /// The parameters that all owners of one lock share.
@@ -84,6 +103,7 @@ struct Target {
     revocation: Revocation,
     /// Whether a tombstone may have been written.
     effect: Effect,
+    /// The number of steps at which waiting alone would not have ended the owner in time.
     stalls: usize,
 }
 
@@ -92,27 +112,35 @@ impl Revoker<'_> {
     async fn run(&self, mut open: Vec<Target>, mut view: LockView) -> Result<(), Failure> {
         let env = &self.core.driver.env;
         let mut has_written = false;
+
         loop {
-            let (snapshot, max_ttl) = (view.snapshot(), self.core.settings.max_ttl.get());
-            let mut states = Vec::new();
-            open.retain_mut(|target| {
-                let state = target.revocation.observe(&snapshot, env.now(), max_ttl);
-                states.extend((state != RevocationState::Ended).then_some(state));
-                state != RevocationState::Ended
-            });
+            let snapshot = view.snapshot();
+            let states = self.remove_ended(&mut open, &snapshot);
             if open.is_empty() {
                 return Ok(());
             }
-            let active = open.iter_mut().zip(states).filter(|(_, state)| *state == RevocationState::Open);
-            let steps: Vec<_> = active.map(|(target, _)| self.step(target, &view, &snapshot)).collect();
-            let pauses = join_all(steps).await.into_iter().collect::<Result<Vec<_>, _>>();
-            has_written |= open.iter().any(|target| target.effect == Effect::Unknown);
-            let pauses = pauses.map_err(|failure| match failure {
-                Failure::Unconfirmed(nodes) if !has_written => {
-                    Failure::TooFewNodes { needed: view.witnesses, nodes }
+
+            // An owner that seems to have ended needs no step, only another inspection that confirms it.
+            let mut steps = Vec::new();
+            for (target, state) in open.iter_mut().zip(states) {
+                if state == RevocationState::Open {
+                    steps.push(self.step(target, &view, &snapshot));
                 }
-                failure => failure,
-            })?;
+            }
+            let result: Result<Vec<_>, _> = join_all(steps).await.into_iter().collect();
+
+            if open.iter().any(|target| target.effect == Effect::Unknown) {
+                has_written = true;
+            }
+            let pauses = match result {
+                Ok(pauses) => pauses,
+                // Without a tombstone, the outcome is certain: no holder was affected.
+                Err(Failure::Unconfirmed(nodes)) if !has_written => {
+                    return Err(Failure::TooFewNodes { needed: view.witnesses, nodes });
+                }
+                Err(failure) => return Err(failure),
+            };
+
             if let Some(pause) = pauses.into_iter().min() {
                 env.sleep_until(env.now().saturating_add(pause)).await;
             }
@@ -120,23 +148,51 @@ impl Revoker<'_> {
         }
     }
 
+    /// Records an inspection, and removes the owners whose end it confirms. Returns the state of each remaining one.
+    fn remove_ended(&self, targets: &mut Vec<Target>, snapshot: &Snapshot) -> Vec<RevocationState> {
+        let max_ttl = self.core.settings.max_ttl.get();
+        let mut states = Vec::new();
+
+        for mut target in std::mem::take(targets) {
+            let state = target.revocation.observe(snapshot, self.core.driver.env.now(), max_ttl);
+            if state != RevocationState::Ended {
+                targets.push(target);
+                states.push(state);
+            }
+        }
+        states
+    }
+
     /// Acts on an inspection that does not show the end of this owner. Returns the pause before the next one.
     async fn step(&self, target: &mut Target, view: &LockView, seen: &Snapshot) -> Result<Duration, Failure> {
         let env = &self.core.driver.env;
         let max_wait = LONG_WAIT.max(self.core.settings.ttl.get().saturating_mul(3));
         let blocked_for = target.blocked_for(seen);
-        if let Some(remaining) = blocked_for.filter(|left| *left > max_wait) {
+        if let Some(remaining) = blocked_for
+            && remaining > max_wait
+        {
             return Err(Failure::TooLong(remaining));
         }
+
+        // After the deadline, waiting counts as a stall too. So every revocation ends.
         let deadline = self.started.saturating_add(max_wait.saturating_mul(2));
         let is_waiting = target.is_waiting(seen, env.now()) && env.now() < deadline;
+
+        // Each step writes, because a restarted node forgets its tombstone.
         let failures = self.write_tombstones(target, &view.name, seen).await;
-        target.stalls += usize::from(!is_waiting);
-        if target.stalls == MAX_STALLS {
-            return Err(Failure::Unconfirmed(if failures.is_empty() { view.doubts() } else { failures }));
+
+        if !is_waiting {
+            target.stalls += 1;
         }
-        let left = blocked_for.unwrap_or(target.revocation.expires.saturating_since(env.now()));
-        Ok(if is_waiting { (left / 3).clamp(MIN_PAUSE, MAX_PAUSE) } else { MIN_PAUSE })
+        if target.stalls == MAX_STALLS {
+            let causes = if failures.is_empty() { view.doubts() } else { failures };
+            return Err(Failure::Unconfirmed(causes));
+        }
+
+        let until_expiry = target.revocation.expires.saturating_since(env.now());
+        let left = blocked_for.unwrap_or(until_expiry);
+        let pause = if is_waiting { (left / 3).clamp(MIN_PAUSE, MAX_PAUSE) } else { MIN_PAUSE };
+        Ok(pause)
     }
 
     /// Writes the tombstone where it is missing, and returns the failures.
@@ -146,9 +202,11 @@ impl Revoker<'_> {
         name: &LockName,
         seen: &Snapshot,
     ) -> Vec<NodeError> {
-        let (driver, settings) = (&self.core.driver, &self.core.settings);
+        let driver = &self.core.driver;
+        let settings = &self.core.settings;
         let now = driver.env.now();
         let (nodes, left) = target.revocation.missing_tombstones(seen, now);
+
         let ttl = Ttl::new(left.max(Ttl::MIN)).unwrap_or(settings.max_ttl);
         let mut request =
             RevokeRequest::new(name.clone(), target.revocation.token, ttl, now.saturating_add(self.timeout));
@@ -171,7 +229,7 @@ impl Revoker<'_> {
 }
 
 fn log_round(driver: &Driver, name: &LockName, started: Instant, replies: &[IndexedReply<Reply>]) {
-    // No node was asked, because none lacks the tombstone.
+    // No request was sent, because no node lacks the tombstone.
     if replies.is_empty() {
         return;
     }
@@ -190,18 +248,33 @@ fn log_round(driver: &Driver, name: &LockName, started: Instant, replies: &[Inde
 }
 
 impl Target {
+    /// Fails for an owner without a token, because the tombstone is derived from that.
+    fn new(driver: &Driver, owner: OwnerId) -> Result<Self, Failure> {
+        let token = owner.token().ok_or(Failure::Foreign)?;
+        let revocation = Revocation::new(token, driver.nodes().len(), driver.env.now());
+
+        Ok(Self { revocation, effect: Effect::None, stalls: 0 })
+    }
+
     /// The time for which the tombstones prevent a quorum.
     fn blocked_for(&self, seen: &Snapshot) -> Option<Duration> {
         let mut left: Vec<_> =
             seen.nodes.iter().filter_map(|node| self.revocation.tombstone(node)?.remaining).collect();
-        left.sort_few();
+
+        // A quorum is possible again as soon as fewer than `blocking` tombstones are left.
+        left.sort_unstable();
         left.into_iter().nth_back(seen.quorum.blocking() - 1)
     }
 
     /// Whether only time must pass: the owner has no quorum, and tombstones have yet to expire.
     fn is_waiting(&self, seen: &Snapshot, now: Instant) -> bool {
+        let keys = seen.count(|node| self.revocation.key(node).is_some());
+        if keys >= seen.quorum.size() {
+            return false;
+        }
+
+        // A tombstone that was written may be on a node that does not reply now.
         let may_be_unseen = self.effect == Effect::Unknown && now < self.revocation.expires;
-        seen.count(|node| self.revocation.key(node).is_some()) < seen.quorum.size()
-            && (may_be_unseen || seen.nodes.iter().any(|node| self.revocation.tombstone(node).is_some()))
+        may_be_unseen || seen.nodes.iter().any(|node| self.revocation.tombstone(node).is_some())
     }
 }

@@ -1,4 +1,4 @@
-//! Shows who holds a lock: what each node says, and what follows from that.
+//! Shows who holds a lock: the reply of each node, and what follows from them.
 
 mod fleet;
 mod holding;
@@ -13,14 +13,11 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 
-use crate::compact::SortFew as _;
 use crate::engine::dispatch::{Rank, is_skipped};
 use crate::engine::fleet::report::{NodeReport, NodeVote};
 use crate::engine::fleet::{Driver, IndexedReply, QueryValidator, RejectedReply};
 use crate::id::LockName;
-use crate::node::{
-    Inspection, MemoryStatus, Node, NodeError, NodeErrorKind, OwnerId, ReaderEntry, Refusal, RefusalReason,
-};
+use crate::node::{Inspection, MemoryStatus, NodeError, NodeErrorKind, OwnerId, Refusal, RefusalReason};
 use crate::protocol::Quorum;
 use crate::protocol::safety::admit::Purpose;
 use crate::protocol::safety::query::{Content, Key, NodeReply, Snapshot};
@@ -33,7 +30,8 @@ pub(crate) use list::list;
 /// The pauses before a query with an unknown result is repeated. It may have met a round in flight, or a node
 /// that is reconnecting.
 const RETRY_PAUSES: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(100)];
-/// A node that no quorum needs may skip requests for as long as the load lasts.
+/// How often an inspection is repeated for nodes that have skipped it. A node that no quorum needs may skip requests
+/// for as long as the load lasts.
 const MAX_SKIPS: usize = 2;
 
 /// The state of a lock on all nodes, from [`Locks::look`](crate::Locks::look). It is a snapshot for people and
@@ -104,18 +102,8 @@ impl LockView {
     /// The nodes that cannot rule out a holder, with the reasons. They have not replied, have lost their data, or
     /// do not count for this client. Or they have the key of an owner that may hold the lock in another node set.
     pub fn doubts(&self) -> Vec<NodeError> {
-        let seen = self.snapshot();
-        let may_hold_in_another_set =
-            |owner| seen.could_hold(Some(owner)) && seen.possible_votes(Some(owner)) < self.quorum.size();
-        let error = |node: &NodeView| match (&node.answer, &node.rejected) {
-            (Err(error), _) | (_, Some(RejectedReply { error, .. })) => Some(error.clone()),
-            (Ok(reply), None) => {
-                let readers = reply.readers.iter().map(|reader| reader.owner);
-                let mut owners = readers.chain(reply.owner.filter(|_| reply.readers.is_empty()));
-                owners.any(may_hold_in_another_set).then(|| of_another_set(node))
-            }
-        };
-        self.nodes.iter().filter_map(error).collect()
+        let snapshot = self.snapshot();
+        self.nodes.iter().filter_map(|node| node.doubt(&snapshot)).collect()
     }
 
     /// The replies in the form that the safety rules take.
@@ -135,8 +123,10 @@ impl LockView {
     /// For a shared lock it is the first of the [readers](LockView::readers), with their number and their latest
     /// expiry.
     pub fn holder(&self) -> Option<Holding> {
-        let writer = self.writers().find(|&owner| self.is_held_by(owner));
-        writer.map(|owner| Holding::of(self, owner)).or_else(|| Holding::of_readers(&self.readers()))
+        match self.writers().find(|&owner| self.is_held_by(owner)) {
+            Some(writer) => Some(Holding::of(self, writer)),
+            None => Holding::of_readers(&self.readers()),
+        }
     }
 
     /// Whether this owner has the lock on a quorum of nodes.
@@ -152,8 +142,12 @@ impl LockView {
     /// counted at its highest slot.
     pub fn waiters(&self) -> Option<usize> {
         let mut counts: Vec<usize> = self.replies().map(|reply| reply.waiters).collect();
-        counts.sort_few();
-        (self.has_queue && counts.len() >= self.quorum.size()).then(|| counts[(counts.len() - 1) / 2])
+        if !self.has_queue || counts.len() < self.quorum.size() {
+            return None;
+        }
+
+        counts.sort_unstable();
+        Some(counts[(counts.len() - 1) / 2])
     }
 
     /// Whether the lock is available now: on a quorum of nodes nobody has it, and these nodes may grant.
@@ -164,7 +158,11 @@ impl LockView {
 
     /// Whether a quorum would grant the lock to this client.
     pub(crate) fn has_free_quorum(&self) -> bool {
-        self.nodes.iter().filter(|node| node.is_free()).count() >= self.quorum.size()
+        self.count_free() >= self.quorum.size()
+    }
+
+    fn count_free(&self) -> usize {
+        self.nodes.iter().filter(|node| node.is_free()).count()
     }
 
     /// Whether it is certain that nobody holds the lock: no owner can have a quorum, whatever the nodes
@@ -192,9 +190,13 @@ impl LockView {
         if self.has_undecided_reader(more) {
             return false;
         }
-        let could_be_free =
-            || self.nodes.iter().filter(|node| node.is_free()).count() + more >= self.quorum.size();
-        self.holder().is_some() || self.has_free_quorum() || (self.is_held_by_nobody() && !could_be_free())
+        if self.holder().is_some() || self.has_free_quorum() {
+            return true;
+        }
+
+        // Even without a holder, further replies matter while they can complete a free quorum.
+        let could_be_free = self.count_free() + more >= self.quorum.size();
+        self.is_held_by_nobody() && !could_be_free
     }
 
     /// The exclusive owner of each node that has one.
@@ -211,24 +213,56 @@ impl LockView {
 impl NodeView {
     /// The reply, if its keys count.
     fn reply(&self) -> Option<&Inspection> {
-        self.answer
-            .as_ref()
-            .ok()
-            .filter(|_| self.rejected.as_ref().is_none_or(|rejected| rejected.rejection.keeps_keys()))
+        if let Some(rejected) = &self.rejected
+            && !rejected.rejection.keeps_keys()
+        {
+            return None;
+        }
+
+        self.answer.as_ref().ok()
+    }
+
+    /// The reason why this node cannot rule out a holder, if there is one.
+    fn doubt(&self, snapshot: &Snapshot) -> Option<NodeError> {
+        let reply = match &self.answer {
+            Ok(reply) => reply,
+            Err(error) => return Some(error.clone()),
+        };
+        if let Some(rejected) = &self.rejected {
+            return Some(rejected.error.clone());
+        }
+
+        let has_possible_holder = if reply.readers.is_empty() {
+            reply.owner.is_some_and(|writer| may_hold_in_another_set(snapshot, writer))
+        } else {
+            reply.readers.iter().any(|reader| may_hold_in_another_set(snapshot, reader.owner))
+        };
+        if has_possible_holder { Some(of_another_set(self)) } else { None }
     }
 
     /// The vote of a node that did not reply in time during a round, as this later inspection shows it.
     pub(crate) fn vote_after(&self, round: &NodeReport) -> NodeVote {
-        match (&self.answer, &self.rejected) {
-            _ if !round.is_silent() => round.vote.clone(),
-            _ if !self.is_awaited => NodeVote::Pending,
-            (Err(error), _) => NodeVote::Failed(error.clone()),
-            (_, Some(rejected)) if !rejected.rejection.keeps_keys() => {
-                NodeVote::Failed(rejected.error.clone())
-            }
-            _ if self.may_grant() => NodeVote::Pending,
-            _ => NodeVote::Refused(Refusal::new(RefusalReason::Quarantined, None)),
+        if !round.is_silent() {
+            return round.vote.clone();
         }
+        if !self.is_awaited {
+            return NodeVote::Pending;
+        }
+
+        if let Err(error) = &self.answer {
+            return NodeVote::Failed(error.clone());
+        }
+        if let Some(rejected) = &self.rejected
+            && !rejected.rejection.keeps_keys()
+        {
+            return NodeVote::Failed(rejected.error.clone());
+        }
+        if !self.may_grant() {
+            return NodeVote::Refused(Refusal::new(RefusalReason::Quarantined, None));
+        }
+
+        // The node is healthy, so its vote was only late.
+        NodeVote::Pending
     }
 
     /// Whether its marker lets the node grant new locks.
@@ -242,14 +276,26 @@ impl NodeView {
     }
 }
 
+/// The owners that a reply shows, in the form that the safety rules take.
 fn content(reply: &Inspection) -> Content {
-    let key = |reader: &ReaderEntry| Key { owner: reader.owner, remaining: Some(reader.remaining) };
+    if !reply.readers.is_empty() {
+        let keys =
+            reply.readers.iter().map(|reader| Key { owner: reader.owner, remaining: Some(reader.remaining) });
+        return Content::Readers(keys.collect());
+    }
+    if !reply.held {
+        return Content::Vacant;
+    }
+
     match reply.owner {
-        _ if !reply.readers.is_empty() => Content::Readers(reply.readers.iter().map(key).collect()),
-        _ if !reply.held => Content::Vacant,
         Some(owner) => Content::Writer(Key { owner, remaining: reply.remaining }),
         None => Content::Anonymous,
     }
+}
+
+/// Whether an owner cannot have a quorum of these nodes, but may have one in a set with one node more or less.
+fn may_hold_in_another_set(snapshot: &Snapshot, owner: OwnerId) -> bool {
+    snapshot.could_hold(Some(owner)) && snapshot.possible_votes(Some(owner)) < snapshot.quorum.size()
 }
 
 fn of_another_set(node: &NodeView) -> NodeError {
@@ -261,7 +307,7 @@ fn of_another_set(node: &NodeView) -> NodeError {
 /// Inspects a name on every node, and waits for all of them.
 // RENAME: inspect_all_nodes
 pub(crate) async fn look_at_all(driver: &Driver, name: LockName, timeout: Duration) -> LockView {
-    let look = async {
+    let inspection = async {
         let validator = driver.query_validator(Purpose::Query);
         let started = driver.time_round();
         let replies = driver.inspect(&name, timeout, |_| false).await;
@@ -270,7 +316,7 @@ pub(crate) async fn look_at_all(driver: &Driver, name: LockName, timeout: Durati
         log::log_view(driver, started, &view);
         view
     };
-    driver.with_capacity(Rank::Query, Box::pin(look)).await
+    driver.with_capacity(Rank::Query, Box::pin(inspection)).await
 }
 
 /// Inspects a name on every node, and returns as soon as the holder is certain.
@@ -294,28 +340,45 @@ pub(crate) fn inspect_with_rank(
             if skipped == 0 || view.is_settled(skipped) {
                 return view;
             }
+
+            // This caller has waited for capacity once, so its next attempt goes first.
             rank = Rank::Begun;
         }
         driver.with_capacity(rank, inspect_now(driver, name, timeout)).await
     })
 }
 
+/// Runs one round, without waiting for capacity. Returns as soon as the result is certain.
 fn inspect_now(driver: &Driver, name: LockName, timeout: Duration) -> BoxFuture<'_, LockView> {
     Box::pin(async move {
         let validator = driver.query_validator(Purpose::Query);
-        let is_enough = |replies: &[IndexedReply<Inspection>]| {
-            let more = driver.nodes().len() - replies.len();
-            replies.len() >= driver.quorum.size()
-                && !validator.awaits_second_fleet(replies)
-                && view(driver, name.clone(), replies.to_vec(), &validator).is_settled(more)
-        };
         let started = driver.time_round();
-        let replies = driver.inspect(&name, timeout, is_enough).await;
+        let replies =
+            driver.inspect(&name, timeout, |replies| is_decided(driver, &name, replies, &validator)).await;
 
         let view = view(driver, name, replies, &validator);
         log::log_view(driver, started, &view);
         view
     })
+}
+
+/// Whether the missing replies cannot change the result of an inspection.
+fn is_decided(
+    driver: &Driver,
+    name: &LockName,
+    replies: &[IndexedReply<Inspection>],
+    validator: &QueryValidator<'_>,
+) -> bool {
+    if replies.len() < driver.quorum.size() {
+        return false;
+    }
+    if validator.awaits_second_fleet(replies) {
+        // Only a node of that fleet can show its holders.
+        return false;
+    }
+
+    let missing = driver.nodes().len() - replies.len();
+    view(driver, name.clone(), replies.to_vec(), validator).is_settled(missing)
 }
 
 /// As [`look`], and repeats it a few times while the result is unknown.
@@ -336,6 +399,7 @@ pub(crate) fn inspect_with_retries(
     })
 }
 
+/// Validates the replies, and puts them in the order of the nodes. A missing reply becomes an error, never "vacant".
 fn view(
     driver: &Driver,
     name: LockName,
@@ -344,20 +408,24 @@ fn view(
 ) -> LockView {
     let mut rejections = validator.rejections(&replies);
     let at = driver.env.wall_micros() / 1_000;
-    let node = |(index, node): (usize, &Arc<dyn Node>)| {
+
+    let mut nodes = Vec::with_capacity(driver.nodes().len());
+    for (index, node) in driver.nodes().iter().enumerate() {
         let address: Arc<str> = node.address().into();
-        let replied = replies.iter().position(|&(of, _)| of == index);
-        let reply = replied.map(|at| replies.swap_remove(at).1).unwrap_or_else(|| {
-            Err(NodeError::without_effect(
-                &address,
-                NodeErrorKind::Timeout,
-                "not awaited: the other replies decide the result",
-            ))
-        });
-        let (rejected, is_awaited) = (rejections[index].take(), replied.is_some());
-        NodeView { address, standing: node.standing(), answer: reply, rejected, is_awaited }
-    };
-    let nodes = driver.nodes().iter().enumerate().map(node).collect();
+        let position = replies.iter().position(|&(sender, _)| sender == index);
+        let answer = match position {
+            Some(position) => replies.swap_remove(position).1,
+            None => {
+                let detail = "not awaited: the other replies decide the result";
+                Err(NodeError::without_effect(&address, NodeErrorKind::Timeout, detail))
+            }
+        };
+
+        let rejected = rejections[index].take();
+        let is_awaited = position.is_some();
+        nodes.push(NodeView { address, standing: node.standing(), answer, rejected, is_awaited });
+    }
+
     LockView {
         name,
         quorum: driver.quorum,

@@ -26,11 +26,47 @@ pub(super) struct Shared<K, V> {
     keys: Mutex<HashMap<K, Runs<V>>>,
 }
 
+/// The current runs for one key.
 #[derive(Debug)]
 struct Runs<V> {
+    /// The number of runs on the callers' tasks.
     direct: usize,
     /// The callers of the next shared run. `None` without a background task.
     next: Option<Vec<oneshot::Sender<Arc<V>>>>,
+}
+
+/// How a caller gets its result.
+enum Participation<V> {
+    /// The caller runs the query itself.
+    Direct,
+    /// The caller waits for the next shared run. The first such caller must start the background task.
+    Shared { result: oneshot::Receiver<Arc<V>>, needs_task: bool },
+}
+
+impl<V> Runs<V> {
+    /// Counts a caller's own run while the limit allows it, and otherwise adds the caller to the next shared run.
+    fn add_caller(&mut self, max_direct: usize) -> Participation<V> {
+        if self.direct < max_direct {
+            self.direct += 1;
+            return Participation::Direct;
+        }
+
+        let needs_task = self.next.is_none();
+        let (caller, result) = oneshot::channel();
+        self.next.get_or_insert_default().push(caller);
+        Participation::Shared { result, needs_task }
+    }
+
+    /// Takes the callers of the next shared run. If there are none, records that the background task ends.
+    fn take_callers(&mut self) -> Option<Vec<oneshot::Sender<Arc<V>>>> {
+        let callers = self.next.take()?;
+        if callers.is_empty() {
+            return None;
+        }
+
+        self.next = Some(Vec::new());
+        Some(callers)
+    }
 }
 
 type Query<V> = Arc<dyn Fn(Arc<Driver>) -> BoxFuture<'static, V> + Send + Sync>;
@@ -58,45 +94,38 @@ impl<K: Eq + Hash + Clone + Send + Sync + 'static, V: Clone + Send + Sync + 'sta
         F: Future<Output = V> + Send + 'static,
     {
         let query: Query<V> = Arc::new(move |driver| query(driver).boxed());
-        let mut _direct = None;
-        if !self.driver.was_left_by_fork() {
-            match self.join(&key, &query) {
-                None => _direct = Some(Direct { shared: self, key }),
-                Some(result) => {
-                    if let Ok(result) = result.await {
-                        return Arc::unwrap_or_clone(result);
-                    }
-                }
-            }
+        if self.driver.was_left_by_fork() {
+            // The mutex and the background tasks belong to the parent.
+            return query(Arc::clone(&self.driver)).await;
         }
+
+        let Some(shared_result) = self.join(&key, &query) else {
+            let _direct = Direct { shared: self, key };
+            return query(Arc::clone(&self.driver)).await;
+        };
+        if let Ok(result) = shared_result.await {
+            return Arc::unwrap_or_clone(result);
+        }
+
+        // The background task has ended without a result.
         query(Arc::clone(&self.driver)).await
     }
 
     /// Adds a caller. Returns `None` if it runs the query itself.
     fn join(self: &Arc<Self>, key: &K, query: &Query<V>) -> Option<oneshot::Receiver<Arc<V>>> {
-        let (result, has_task) = self.change(key, |runs| {
-            if runs.direct < self.max_direct {
-                runs.direct += 1;
-                return None;
-            }
-            let ((caller, result), has_task) = (oneshot::channel(), runs.next.is_some());
-            runs.next.get_or_insert_default().push(caller);
-            Some((result, has_task))
-        })?;
-        if !has_task {
+        let participation = self.change(key, |runs| runs.add_caller(self.max_direct));
+        let Participation::Shared { result, needs_task } = participation else { return None };
+
+        if needs_task {
             self.driver.env.spawn(Box::pin(Arc::clone(self).serve(key.clone(), Arc::clone(query))));
         }
         Some(result)
     }
 
+    /// The background task of a key. It runs the query once for each batch of callers, until none is left.
     async fn serve(self: Arc<Self>, key: K, query: Query<V>) {
         let env = &*self.driver.env;
-        let take_callers = |runs: &mut Runs<V>| {
-            let callers = runs.next.take().filter(|callers| !callers.is_empty())?;
-            runs.next = Some(Vec::new());
-            Some(callers)
-        };
-        while let Some(mut callers) = self.change(&key, take_callers) {
+        while let Some(mut callers) = self.change(&key, Runs::take_callers) {
             let began = env.now();
             let all_gone = async {
                 for caller in &mut callers {
@@ -108,8 +137,12 @@ impl<K: Eq + Hash + Clone + Send + Sync + 'static, V: Clone + Send + Sync + 'sta
                 () = all_gone => continue,
                 result = query(Arc::clone(&self.driver)) => Arc::new(result),
             };
-            // The send fails if the caller has gone.
-            callers.into_iter().for_each(|caller| drop(caller.send(Arc::clone(&result))));
+
+            for caller in callers {
+                // The send fails if the caller has gone.
+                let _ = caller.send(Arc::clone(&result));
+            }
+
             let pause = (self.pause)(&key, &result, env.now().saturating_since(began));
             if !pause.is_zero() {
                 env.sleep_until(env.now().saturating_add(pause)).await;
@@ -119,6 +152,7 @@ impl<K: Eq + Hash + Clone + Send + Sync + 'static, V: Clone + Send + Sync + 'sta
 }
 
 impl<K: Eq + Hash + Clone, V> Shared<K, V> {
+    /// Changes the runs of a key under the mutex. Removes a key that has none left.
     fn change<T>(&self, key: &K, change: impl FnOnce(&mut Runs<V>) -> T) -> T {
         let mut keys = lock(&self.keys);
         let runs = keys.entry(key.clone()).or_insert(Runs { direct: 0, next: None });

@@ -26,6 +26,7 @@ impl SlotView {
     }
 }
 
+/// Inspects the slots side by side. Their acquisition has begun, so they go first in an overload.
 pub(super) async fn inspect_all(
     driver: Arc<Driver>,
     names: Vec<LockName>,
@@ -35,8 +36,13 @@ pub(super) async fn inspect_all(
     join_all(inspections).await.into_iter().map(|view| SlotView { view, holder: OnceLock::new() }).collect()
 }
 
-/// The pause after a shared inspection that took this long.
+/// The pause after a shared inspection that took this long. After a costly one, it leaves the I/O thread time for
+/// other work.
 pub(super) fn pause_after(view: &LockView, took: Duration, timeout: Duration) -> Duration {
     let is_costly = view.replies().any(|reply| reply.readers.len() > MAX_CHEAP_READERS);
-    if is_costly { took.saturating_mul(8).min(timeout / 2) } else { Duration::ZERO }
+    if !is_costly {
+        return Duration::ZERO;
+    }
+
+    took.saturating_mul(8).min(timeout / 2)
 }

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::LockView;
-use crate::engine::fleet::readiness::Readiness;
+use crate::engine::fleet::readiness::{ObstacleKind, Readiness};
 use crate::engine::period::{Period, PeriodError};
 use crate::env::Env;
-use crate::node::{ClockReading, Identity, MemoryStatus, Node, NodeError};
+use crate::node::{Identity, MemoryStatus, Node, NodeError};
 use crate::protocol::Quorum;
 
 /// The state of all nodes, and what they say about some locks. From
@@ -75,24 +75,32 @@ impl NodeState {
         self.standing.marker().is_some_and(|marker| !marker.charter.serves(node_set))
     }
 
+    /// Combines the result of a probe with the node's known marker and clock.
     pub(crate) fn of(node: &dyn Node, identity: Result<Identity, NodeError>, env: &dyn Env) -> Self {
-        let (standing, clock) = (node.standing(), node.clock());
+        let standing = node.standing();
+        let reading = node.clock();
         let now = env.now();
-        let left = |until: u64| {
-            let now = clock.map_or(until, |clock| clock.at(now));
-            Duration::from_micros(until.saturating_sub(now))
-        };
-        let quarantined_for = match standing {
-            MemoryStatus::Marked(marker) if marker.floor.is_none() => Some(left(marker.until)),
+        let time = reading.map(|reading| reading.at(now));
+
+        let quarantined_for = match ObstacleKind::of_marker(standing, time) {
+            Some(ObstacleKind::Quarantined { left, .. }) => Some(left),
             _ => None,
         };
-        let of_day = clock.filter(|_| node.abilities().settable_clock && identity.is_ok());
-        let ahead = |clock: ClockReading| {
-            let [theirs, ours] =
-                [clock.at(now), env.wall_micros()].map(|at| i64::try_from(at).unwrap_or(i64::MAX));
-            theirs.saturating_sub(ours)
+
+        // Only a clock that can be set shows the time of day.
+        let is_comparable = node.abilities().settable_clock && identity.is_ok();
+        let clock_ahead = match time {
+            Some(time) if is_comparable => Some(lead_over_wall_clock(time, env)),
+            _ => None,
         };
-        let (address, clock_ahead) = (node.address().into(), of_day.map(ahead));
-        Self { address, identity, standing, quarantined_for, clock_ahead }
+
+        Self { address: node.address().into(), identity, standing, quarantined_for, clock_ahead }
     }
+}
+
+/// How many microseconds a node's time is ahead of this machine's wall clock. Negative if it is behind.
+fn lead_over_wall_clock(time: u64, env: &dyn Env) -> i64 {
+    let theirs = i64::try_from(time).unwrap_or(i64::MAX);
+    let ours = i64::try_from(env.wall_micros()).unwrap_or(i64::MAX);
+    theirs.saturating_sub(ours)
 }

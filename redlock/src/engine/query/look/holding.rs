@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use crate::compact::SortFew as _;
 use crate::engine::hold::holder::Holder;
 use crate::engine::hold::lease::Hold;
 use crate::id::FencingToken;
@@ -43,19 +42,25 @@ impl Holding {
         Self::of_replies(view, owner, view.replies().filter(|reply| reply.owner == Some(owner)).collect())
     }
 
+    /// Describes an owner by the values that a quorum of its `replies` reaches, or all of them if they are fewer.
     pub(super) fn of_replies(view: &LockView, owner: OwnerId, replies: Vec<&Inspection>) -> Self {
         let votes = replies.len();
+
         // Take the n-th largest value with n = quorum: that many nodes have at least this value.
-        let last = view.quorum.size().min(votes).saturating_sub(1);
-        let left = nth_largest(replies.iter().map(|reply| reply.remaining.unwrap_or(Duration::MAX)), last);
-        let remaining = left.filter(|left| *left < Duration::MAX);
-        let counter = nth_largest(replies.iter().filter_map(|reply| reply.counter), last);
-        // Some nodes may still have the text from before the last renewal, so take the most frequent one.
-        let said: Vec<&Description> = replies.iter().filter_map(|reply| reply.description.as_ref()).collect();
-        let most = said.iter().max_by_key(|one| said.iter().filter(|other| other == one).count());
-        let holder = most.map(|&most| Holder::from(most));
+        let rank = view.quorum.size().min(votes).saturating_sub(1);
+        let counter = nth_largest(replies.iter().filter_map(|reply| reply.counter), rank);
+
+        // `Duration::MAX` stands for a key without an expiry.
+        let lifetimes = replies.iter().map(|reply| reply.remaining.unwrap_or(Duration::MAX));
+        let remaining = match nth_largest(lifetimes, rank) {
+            Some(Duration::MAX) => None,
+            remaining => remaining,
+        };
+
+        let holder = most_frequent_description(&replies).map(Holder::from);
         let since = holder.as_ref().and_then(|holder| holder.since);
         let held_for = since.map(|since| Duration::from_millis(view.at.saturating_sub(since)));
+
         Self {
             holder,
             held_for,
@@ -68,10 +73,14 @@ impl Holding {
         }
     }
 
-    /// A hold of this process, completed by what the nodes say about it.
+    /// A hold of this process, as the nodes have `shown` it. Without that, it is described by its local state.
     pub(crate) fn of_this_process(hold: &Hold, shown: Option<Self>) -> Self {
         let now = hold.lease.now();
-        let unseen = || Self {
+        if let Some(shown) = shown {
+            return Self { is_own: true, ..shown };
+        }
+
+        Self {
             holder: None,
             held_for: Some(now.saturating_since(hold.acquired_at)),
             remaining: Some(hold.valid_until().saturating_since(now)),
@@ -80,13 +89,19 @@ impl Holding {
             is_revoked: false,
             readers: 0,
             is_own: true,
-        };
-        Self { is_own: true, ..shown.unwrap_or_else(unseen) }
+        }
     }
 }
 
+/// The value at index `n` in descending order.
 fn nth_largest<T: Ord + Copy>(all: impl Iterator<Item = T>, n: usize) -> Option<T> {
     let mut all: Vec<T> = all.collect();
-    all.sort_few_by_key(|&value| std::cmp::Reverse(value));
+    all.sort_by_key(|&value| std::cmp::Reverse(value));
     all.get(n).copied()
+}
+
+/// The description on most nodes. The others may still have the text from before the last renewal.
+fn most_frequent_description<'a>(replies: &[&'a Inspection]) -> Option<&'a Description> {
+    let all: Vec<&Description> = replies.iter().filter_map(|reply| reply.description.as_ref()).collect();
+    all.iter().copied().max_by_key(|&one| all.iter().filter(|&&other| other == one).count())
 }

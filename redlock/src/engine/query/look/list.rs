@@ -8,8 +8,8 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 
 use super::{LockView, Occupancy, RETRY_PAUSES, inspect_with_retries};
-use crate::engine::fleet::Driver;
 use crate::engine::fleet::report::in_one_line;
+use crate::engine::fleet::{Driver, IndexedReply, QueryValidator};
 use crate::id::{LockName, debug_as_message};
 use crate::node::{NodeError, NodeErrorKind};
 use crate::protocol::safety::admit::Purpose;
@@ -37,15 +37,17 @@ impl fmt::Display for ListError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { listed, needed, nodes, found } = self;
         f.write_str("the list may be incomplete: ")?;
+
         let unknown: Vec<_> = unknown(found).collect();
-        match unknown.as_slice() {
-            _ if listed < needed => {
-                let s = if *needed == 1 { "" } else { "s" };
-                write!(f, "it needs the locks of {needed} node{s}, and has those of {listed}")?;
-            }
-            [one] => write!(f, "{} may be held", one.name)?,
-            several => write!(f, "{} more locks may be held", several.len())?,
+        if listed < needed {
+            let s = if *needed == 1 { "" } else { "s" };
+            write!(f, "it needs the locks of {needed} node{s}, and has those of {listed}")?;
+        } else if let [one] = unknown.as_slice() {
+            write!(f, "{} may be held", one.name)?;
+        } else {
+            write!(f, "{} more locks may be held", unknown.len())?;
         }
+
         if nodes.is_empty() { Ok(()) } else { write!(f, " ({})", in_one_line(nodes)) }
     }
 }
@@ -54,51 +56,74 @@ fn unknown(views: &[LockView]) -> impl Iterator<Item = &LockView> {
     views.iter().filter(|view| view.occupancy() == Occupancy::Unknown)
 }
 
-/// All locks that somebody holds.
+/// All locks that somebody holds. Fails with those that were found if the list may be incomplete.
 pub(crate) async fn list(driver: &Driver, timeout: Duration) -> Result<Vec<LockView>, ListError> {
     let validator = driver.query_validator(Purpose::Query);
     let needed = validator.witnesses();
-    let (mut names, mut replies) = (BTreeSet::new(), Vec::new());
-    let ask = |node| async move { (node, names_and_clock_of(driver, node).await) };
     let started = driver.time_round();
-    let mut lists: FuturesUnordered<_> = (0..driver.nodes().len()).map(ask).collect();
-    while (validator.count(&replies) < needed || validator.awaits_second_fleet(&replies))
-        && let Some((node, reply)) = lists.next().await
-    {
-        replies.push((node, reply.map(|found| names.extend(found))));
-    }
-    drop(lists);
+    let (names, mut replies) = collect_names(driver, &validator, needed).await;
+
     validator.validate(&mut replies);
     let listed = replies.iter().filter(|(_, reply)| reply.is_ok()).count();
     driver.log_list("list", started, listed >= needed, &replies);
 
-    let mut nodes: Vec<NodeError> = replies.into_iter().filter_map(|(_, reply)| reply.err()).collect();
-    let looks = futures::stream::iter(names).map(|name| inspect_with_retries(driver, name, timeout));
-    let looks = looks
-        .buffered(MAX_CONCURRENT_INSPECTIONS)
-        .filter(|view| std::future::ready(!view.is_held_by_nobody()));
-    let found: Vec<LockView> = looks.collect().await;
-    if listed >= needed {
-        let Some(errors) = unknown(&found).next().map(LockView::doubts) else { return Ok(found) };
-        nodes = errors;
+    // A key on some nodes need not be a held lock. A name is dropped only if it certainly has no holder.
+    let inspections = futures::stream::iter(names).map(|name| inspect_with_retries(driver, name, timeout));
+    let views = inspections.buffered(MAX_CONCURRENT_INSPECTIONS);
+    let found: Vec<LockView> =
+        views.filter(|view| std::future::ready(!view.is_held_by_nobody())).collect().await;
+
+    if listed < needed {
+        let nodes = replies.into_iter().filter_map(|(_, reply)| reply.err()).collect();
+        return Err(ListError { listed, needed, nodes, found });
     }
-    Err(ListError { listed, needed, nodes, found })
+
+    let Some(undecided) = unknown(&found).next() else { return Ok(found) };
+    Err(ListError { listed, needed, nodes: undecided.doubts(), found })
 }
 
-/// A list does not show the node's time. So this reads the clock afterwards: if it was set forward, keys are missing.
+/// Merges the lists of the nodes, until `needed` of them count and no node of a second fleet is missing. Returns the
+/// names, and the outcome on each node that has ended by then.
+async fn collect_names(
+    driver: &Driver,
+    validator: &QueryValidator<'_>,
+    needed: usize,
+) -> (BTreeSet<LockName>, Vec<IndexedReply<()>>) {
+    let mut names = BTreeSet::new();
+    let mut replies = Vec::new();
+    let mut lists: FuturesUnordered<_> = (0..driver.nodes().len())
+        .map(|node| async move { (node, names_and_clock_of(driver, node).await) })
+        .collect();
+
+    while validator.count(&replies) < needed || validator.awaits_second_fleet(&replies) {
+        match lists.next().await {
+            Some((node, Ok(found))) => {
+                names.extend(found);
+                replies.push((node, Ok(())));
+            }
+            Some((node, Err(error))) => replies.push((node, Err(error))),
+            None => break,
+        }
+    }
+
+    (names, replies)
+}
+
+/// Lists a node's names, and then refreshes the reading of its clock for the validation.
 async fn names_and_clock_of(driver: &Driver, node: usize) -> Result<BTreeSet<LockName>, NodeError> {
     let names = names_of(driver, node).await?;
-    if driver.health.is_some() && driver.nodes()[node].abilities().settable_clock {
-        driver
-            .probe_each([node], driver.admin_timeout())
-            .await
-            .into_iter()
-            .try_for_each(|(_, reply)| reply.map(drop))?;
+
+    // A list does not show the node's time. If its clock was set forward, keys are missing.
+    let is_clock_watched = driver.health.is_some() && driver.nodes()[node].abilities().settable_clock;
+    if is_clock_watched {
+        for (_, reply) in driver.probe_each([node], driver.admin_timeout()).await {
+            reply?;
+        }
     }
     Ok(names)
 }
 
-/// The names of one node. A node whose marker has just changed is asked again.
+/// The names of one node. A node whose marker has just changed is listed again.
 async fn names_of(driver: &Driver, node: usize) -> Result<BTreeSet<LockName>, NodeError> {
     for pause in RETRY_PAUSES {
         match driver.list(node).await {

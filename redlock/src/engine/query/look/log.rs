@@ -4,8 +4,10 @@ use super::{LockView, NodeView, Occupancy};
 use crate::engine::fleet::Driver;
 use crate::engine::fleet::round_log::{NO_REPLY_YET, RoundSummary};
 use crate::id::Instant;
+use crate::node::Inspection;
 use crate::telemetry::rounded;
 
+/// Logs the result and the reply of each node. `started` is `None` if rounds are not logged.
 pub(super) fn log_view(driver: &Driver, started: Option<Instant>, view: &LockView) {
     let Some(started) = started else { return };
     let verdict = match view.occupancy() {
@@ -27,16 +29,22 @@ fn describe(node: &NodeView) -> String {
         Err(error) => return error.said(),
     };
 
-    let content = match (reply.readers.len(), reply.remaining) {
-        _ if !reply.held => "vacant".to_owned(),
+    let content = describe_content(reply);
+    match &node.rejected {
+        Some(rejected) => format!("{content} ({})", rejected.error.said()),
+        None => content,
+    }
+}
+
+fn describe_content(reply: &Inspection) -> String {
+    if !reply.held {
+        return "vacant".to_owned();
+    }
+
+    match (reply.readers.len(), reply.remaining) {
         (0, Some(remaining)) => format!("held ({:?} left)", rounded(remaining)),
         (0, None) => "held".to_owned(),
         (1, _) => "held by 1 reader".to_owned(),
         (readers, _) => format!("held by {readers} readers"),
-    };
-
-    match &node.rejected {
-        Some(rejected) => format!("{content} ({})", rejected.error.said()),
-        None => content,
     }
 }

@@ -4,7 +4,6 @@ use std::cmp::Reverse;
 use std::collections::HashSet;
 
 use super::{Holding, LockView};
-use crate::compact::SortFew as _;
 use crate::node::{Inspection, OwnerId, ReaderEntry};
 
 impl LockView {
@@ -14,17 +13,15 @@ impl LockView {
         let confirmed =
             self.named_readers().filter(|&reader| self.votes_of_reader(reader) >= self.quorum.size());
         let mut readers: Vec<Holding> = confirmed.map(|reader| self.describe_reader(reader)).collect();
-        readers.sort_few_by_key(|reader| (reader.is_revoked, Reverse(reader.held_for)));
+        readers.sort_by_key(|reader| (reader.is_revoked, Reverse(reader.held_for)));
         readers
     }
 
+    /// Describes one reader as if its entries were the keys of an exclusive lock.
     pub(crate) fn describe_reader(&self, reader: OwnerId) -> Holding {
         let entries = self.replies().flat_map(|reply| &reply.readers).filter(|entry| entry.owner == reader);
-        // Later readers have moved the counter, so it does not show this reader's token.
-        let as_lock = |entry: &ReaderEntry| {
-            Inspection::new(true, Some(entry.remaining)).of_owner(reader, entry.description.clone())
-        };
-        let replies: Vec<_> = entries.map(as_lock).collect();
+        let replies: Vec<_> = entries.map(as_exclusive).collect();
+
         Holding { readers: 1, ..Holding::of_replies(self, reader, replies.iter().collect()) }
     }
 
@@ -34,6 +31,7 @@ impl LockView {
         self.named_readers().any(|reader| undecided.contains(&self.votes_of_reader(reader)))
     }
 
+    /// Each reader that any node names, once, in the order of the nodes.
     fn named_readers(&self) -> impl Iterator<Item = OwnerId> {
         let mut seen = HashSet::new();
         let named = self.replies().flat_map(|reply| &reply.readers).map(|entry| entry.owner);
@@ -46,7 +44,8 @@ impl LockView {
 }
 
 impl Holding {
-    /// Summarises readers: the first one, with their number and their latest expiry.
+    /// Summarises readers: the first one, with their number and their latest expiry. Revoked readers are sorted last, so
+    /// they are counted only if there are no others.
     pub(crate) fn of_readers(readers: &[Self]) -> Option<Self> {
         let first = readers.first()?;
         Some(Self {
@@ -55,4 +54,10 @@ impl Holding {
             ..first.clone()
         })
     }
+}
+
+/// A reader's entry as the reply about an exclusive lock. It gets no counter: later readers have moved that, so it
+/// does not show this reader's token.
+fn as_exclusive(entry: &ReaderEntry) -> Inspection {
+    Inspection::new(true, Some(entry.remaining)).of_owner(entry.owner, entry.description.clone())
 }
