@@ -1,4 +1,4 @@
-//! Asks the nodes how they are configured, and reports what could lose a lock.
+//! Reads the configuration of the nodes, and reports what could lose a lock.
 
 mod findings;
 mod report;
@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 
-use crate::compact::{SortFew as _, join_all};
+use crate::compact::join_all;
 use crate::engine::dispatch::reply_within;
 use crate::engine::fleet::{CheckState, Driver};
 use crate::engine::settings::Settings;
@@ -28,7 +28,7 @@ pub use restart::{RestartCost, RestartEffect};
 /// The minimum time that a node gets to describe its configuration. Backends detect nodes that hang before this.
 const MIN_TIMEOUT: Duration = Duration::from_secs(3);
 /// An examination has several round trips, so it gets this many node timeouts.
-const NODE_TIMEOUTS: u32 = 4;
+const TIMEOUT_FACTOR: u32 = 4;
 
 /// The settings that the nodes are judged against.
 #[derive(Debug, Clone, Copy)]
@@ -45,22 +45,21 @@ pub(crate) struct Criteria {
 
 impl Criteria {
     pub(crate) fn new(quorum: Quorum, settings: &Settings) -> Self {
-        let (ttl, drift) = (settings.ttl, settings.drift_factor);
         Self {
             quorum,
-            ttl,
-            node_timeout: settings.node_timeout(ttl),
+            ttl: settings.ttl,
+            node_timeout: settings.node_timeout(settings.ttl),
             allow_eviction: settings.allow_eviction,
             restart_guard: settings.restart_guard,
             trust_aof: settings.trust_aof,
             max_ttl: settings.max_ttl,
-            drift,
+            drift: settings.drift_factor,
         }
     }
 
     /// The time that a node gets for a probe or an examination.
     pub(crate) fn timeout(&self) -> Duration {
-        self.node_timeout.saturating_mul(NODE_TIMEOUTS).max(MIN_TIMEOUT)
+        self.node_timeout.saturating_mul(TIMEOUT_FACTOR).max(MIN_TIMEOUT)
     }
 }
 
@@ -87,18 +86,18 @@ pub(crate) async fn probe(
     nodes: &[Arc<dyn Node>],
     criteria: Criteria,
 ) -> Vec<Result<Identity, NodeError>> {
-    join_all(nodes.iter().map(|node| in_time(env, node, criteria, Arc::clone(node).probe()))).await
+    join_all(nodes.iter().map(|node| with_timeout(env, node, criteria, Arc::clone(node).probe()))).await
 }
 
-/// Asks nodes that were probed how they are configured.
+/// Examines nodes that were probed, and judges their configuration.
 pub(crate) async fn run_on_probed(
     env: &Arc<dyn Env>,
     nodes: &[Arc<dyn Node>],
     identities: Vec<Result<Identity, NodeError>>,
     criteria: Criteria,
 ) -> Report {
-    let (looked, costs) = examine(env, nodes, identities, criteria).await;
-    report(&looked, costs, criteria)
+    let (examined, costs) = examine(env, nodes, identities, criteria).await;
+    report(&examined, costs, criteria)
 }
 
 /// As [`run_on_probed`], for one node. Its clock is compared with the known clocks of the others.
@@ -109,13 +108,18 @@ pub(crate) async fn run_on_one(
     identity: &Identity,
     criteria: Criteria,
 ) -> Report {
-    let (mut looked, costs) = examine(env, &nodes[index..=index], vec![Ok(identity.clone())], criteria).await;
+    let (mut examined, costs) =
+        examine(env, &nodes[index..=index], vec![Ok(identity.clone())], criteria).await;
+
+    // The other nodes get no request. Their entries only carry their clocks.
     for (_, other) in nodes.iter().enumerate().filter(|&(other, _)| other != index) {
-        let clock = other.clock().filter(|_| other.abilities().settable_clock);
+        let reading = other.clock();
+        let clock = if other.abilities().settable_clock { reading } else { None };
         let reply = Ok((Identity::default(), Examination { clock, ..Examination::default() }));
-        looked.push(ExaminedNode { address: other.address().into(), reply });
+        examined.push(ExaminedNode { address: other.address().into(), reply });
     }
-    report(&looked, costs, criteria).about(nodes[index].address())
+
+    report(&examined, costs, criteria).about(nodes[index].address())
 }
 
 /// As [`run_on_probed`], for connections that only read. They skip the checks of `trust_aof`, so a node that
@@ -127,15 +131,15 @@ pub(crate) async fn run_for_client(
     criteria: Criteria,
     depth: Depth,
 ) -> Report {
-    let (mut looked, costs) = examine(env, nodes, identities, criteria).await;
+    let (mut examined, costs) = examine(env, nodes, identities, criteria).await;
     let contradicted = match depth {
         Depth::Diagnosis => {
-            join_all(looked.iter_mut().map(|node| diagnose(node, criteria.ttl))).await.concat()
+            join_all(examined.iter_mut().map(|node| diagnose(node, criteria.ttl))).await.concat()
         }
         Depth::Readiness => Vec::new(),
     };
 
-    for (node, cost) in looked.iter_mut().zip(&costs) {
+    for (node, cost) in examined.iter_mut().zip(&costs) {
         if let Ok((_, examination)) = &mut node.reply {
             examination.findings.append(&mut examination.expiring);
         }
@@ -146,9 +150,9 @@ pub(crate) async fn run_for_client(
     }
 
     // Findings about the whole fleet build on the passed checks, so those are removed last.
-    let mut findings = findings::judge(&looked, criteria);
+    let mut findings = findings::judge(&examined, criteria);
     findings.retain(|finding| !contradicted.iter().any(|passed| is_same_check(passed, finding)));
-    Report::new(criteria.quorum, &looked, findings).with_restart_costs(costs)
+    Report::new(criteria.quorum, &examined, findings).with_restart_costs(costs)
 }
 
 /// Adds the findings about a node's failover. Returns the passed checks that they contradict.
@@ -174,28 +178,31 @@ fn is_same_check(one: &Finding, other: &Finding) -> bool {
 /// Runs the preflight checks for a running client, and adds the known state of the nodes.
 pub(crate) fn run_on_driver(driver: &Driver, criteria: Criteria) -> BoxFuture<'_, Report> {
     Box::pin(async move {
-        let (env, nodes) = (&driver.env, driver.nodes());
-        let mut probes = driver.survey(0..nodes.len(), criteria.timeout()).await;
-        probes.sort_few_by_key(|&(node, _)| node);
-        let probes = probes.into_iter().map(|(_, reply)| reply).collect();
-        let mut report = run_on_probed(env, nodes, probes, criteria).await;
+        let env = &driver.env;
+        let nodes = driver.nodes();
+        let mut probes = driver.probe_each(0..nodes.len(), criteria.timeout()).await;
+        probes.sort_by_key(|&(node, _)| node);
+        let identities = probes.into_iter().map(|(_, reply)| reply).collect();
+        let mut report = run_on_probed(env, nodes, identities, criteria).await;
+
         // The probes may have shown new servers. One that has an obstacle anyway is not waited for.
-        let obstacles = report.readiness().obstacles;
-        let is_healthy =
-            |&node: &usize| obstacles.iter().all(|obstacle| *obstacle.node != *nodes[node].address());
-        let healthy: Vec<_> = (0..nodes.len()).filter(is_healthy).collect();
+        let readiness = report.readiness();
+        let healthy: Vec<_> =
+            (0..nodes.len()).filter(|&node| !readiness.has_obstacle(nodes[node].address())).collect();
         let deadline = env.now().saturating_add(criteria.timeout());
         for &node in &healthy {
             driver.checks.request(node);
             driver.await_vetting(&[node], 1, deadline).await;
         }
+
         if let Some(health) = &driver.health {
             report = report.hindered_by(health.assess(&**env, nodes).await);
         }
-        let is_quarantined =
-            |node: usize| nodes[node].standing().marker().is_some_and(|marker| marker.floor.is_none());
-        for node in (0..nodes.len()).filter(|node| healthy.contains(node) || is_quarantined(*node)) {
-            if let CheckState::Unfit(error) = driver.checks.state(node) {
+
+        // A server that vetting has refused has no vote, also after its quarantine.
+        for (index, node) in nodes.iter().enumerate() {
+            let seems_usable = healthy.contains(&index) || is_quarantined(&**node);
+            if seems_usable && let CheckState::Unfit(error) = driver.checks.state(index) {
                 report.add_unfit(&error);
             }
         }
@@ -203,6 +210,11 @@ pub(crate) fn run_on_driver(driver: &Driver, criteria: Criteria) -> BoxFuture<'_
     })
 }
 
+fn is_quarantined(node: &dyn Node) -> bool {
+    node.standing().marker().is_some_and(|marker| marker.floor.is_none())
+}
+
+/// Examines all nodes side by side, and predicts the cost of each one's restart.
 fn examine<'a>(
     env: &'a Arc<dyn Env>,
     nodes: &'a [Arc<dyn Node>],
@@ -210,30 +222,37 @@ fn examine<'a>(
     criteria: Criteria,
 ) -> BoxFuture<'a, (Vec<ExaminedNode>, Vec<RestartCost>)> {
     Box::pin(async move {
-        let looks = nodes.iter().zip(identities).map(|(node, identity)| async move {
-            let reply = match identity {
-                Ok(identity) => {
-                    let examination = in_time(env, node, criteria, Arc::clone(node).examine()).await;
-                    examination.map(|examination| (identity, examination))
-                }
-                Err(error) => Err(error),
-            };
+        let examinations = nodes.iter().zip(identities).map(|(node, identity)| async move {
+            let reply = examine_one(env, node, identity, criteria).await;
             ExaminedNode { address: node.address().into(), reply }
         });
-        let looked = join_all(looks).await;
-        let cost = |(node, reply): (&Arc<dyn Node>, _)| {
-            restart::cost(reply, node.abilities().durability, node.standing(), criteria)
-        };
-        let costs = nodes.iter().zip(&looked).map(cost).collect();
-        (looked, costs)
+        let examined = join_all(examinations).await;
+
+        let mut costs = Vec::with_capacity(examined.len());
+        for (node, result) in nodes.iter().zip(&examined) {
+            costs.push(restart::cost(result, node.abilities().durability, node.standing(), criteria));
+        }
+        (examined, costs)
     })
 }
 
-fn report(looked: &[ExaminedNode], costs: Vec<RestartCost>, criteria: Criteria) -> Report {
-    Report::new(criteria.quorum, looked, findings::judge(looked, criteria)).with_restart_costs(costs)
+/// Reads a node's configuration, unless its probe has failed.
+async fn examine_one(
+    env: &Arc<dyn Env>,
+    node: &Arc<dyn Node>,
+    probe: Result<Identity, NodeError>,
+    criteria: Criteria,
+) -> Result<(Identity, Examination), NodeError> {
+    let identity = probe?;
+    let examination = with_timeout(env, node, criteria, Arc::clone(node).examine()).await?;
+    Ok((identity, examination))
 }
 
-async fn in_time<T>(
+fn report(examined: &[ExaminedNode], costs: Vec<RestartCost>, criteria: Criteria) -> Report {
+    Report::new(criteria.quorum, examined, findings::judge(examined, criteria)).with_restart_costs(costs)
+}
+
+async fn with_timeout<T>(
     env: &Arc<dyn Env>,
     node: &Arc<dyn Node>,
     criteria: Criteria,
