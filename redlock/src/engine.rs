@@ -19,7 +19,7 @@
 //! | [`dispatch`] | Flow control: when a request is sent |
 //! | [`settings`], [`deadline`] | Defaults, and a helper for timeouts |
 //!
-//! There are two exceptions. `hold` uses `Core`, because a guard keeps its client running. `fleet` uses `Renewal`,
+//! There are two exceptions. `hold` uses `ClientState`, because a guard keeps its client running. `fleet` uses `Renewal`,
 //! because a wrong clock or another fleet must end all leases at once.
 //!
 //! # Ownership
@@ -31,7 +31,7 @@
 //!                |            |
 //! LockGuard -> LeaseGuard -> Lease --> LeaseMachine
 //! ```
-//! Renewal and monitoring end when the last user drops the `Core`. A `Lease` needs only the `Driver`, and each request
+//! Renewal and monitoring end when the last user drops the `ClientState`. A `Lease` needs only the `Driver`, and each request
 //! in flight keeps its `Lease` alive. So a release continues after its guard and its `Locks` are gone. An `Acquisition`
 //! lives in the caller's future, and dropping it releases every node that got a request.
 //!
@@ -63,7 +63,7 @@
 //! | type | made from | answers |
 //! |---|---|---|
 //! | `Reply` or `NodeError` | the bytes of the server | What did the node reply? |
-//! | `Evidence` | the reply, and the known state of its server | Does the reply count? If not, `admit` returns a `Rejection` |
+//! | `Evidence` | the reply, and the known state of its server | Does the reply count? If not, `validate_reply` returns a `Rejection` |
 //! | `Vote`, in a `VoteEvent` | the validated reply | Is there a quorum? |
 //! | `NodeVote`, in a `NodeReport` | the validated reply, or its absence | What does the caller's error show? |
 //! | `AcquireVote` | a `NodeVote` of a failed round | Who is in the way, and how long is the wait? |

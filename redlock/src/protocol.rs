@@ -19,7 +19,7 @@ pub(crate) use safety::quorum::{Fencing, ReleaseOutcome, Vote, VoteTally};
 pub(crate) use waiting::backoff::Backoff;
 pub(crate) use waiting::failure::{AcquireVote, RoundFailure, classify_failure};
 pub(crate) use waiting::flow::{
-    Budget, CROWD, Departures, Envelope, Flow, Link, RequestEnd, RequestKind, Sent,
+    Budget, Departures, Envelope, Flow, Link, MIN_WAITERS_TO_SHED, RequestEnd, RequestKind, Sent,
 };
 pub(crate) use waiting::readers::ReaderWindow;
 pub(crate) use waiting::waiter::{FailedRound, NodeTurn, SlotState, Step, Turn, WaitPolicy, Waiter};

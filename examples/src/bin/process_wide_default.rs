@@ -7,7 +7,7 @@
 //! | `lock.Make("name")` | `redlock::lock("name")` |
 //! | `locker.Acquire(ctx)`, `TryAcquire` | `lock.acquire().await`, `try_acquire` |
 //! | `defer locker.Release(ctx)` | dropping the guard, or `guard.release().await` |
-//! | `lock.Close()` | `redlock::close_default(patience).await` |
+//! | `lock.Close()` | `redlock::close_default(timeout).await` |
 //!
 //! ```sh
 //! cargo run -p redlock-examples --bin process_wide_default

@@ -246,7 +246,7 @@ pub enum AcquireError {
         node: Arc<str>,
     },
     /// A semaphore has at least one permit, and at most [`Semaphore::MAX_PERMITS`](crate::Semaphore::MAX_PERMITS).
-    #[error("a semaphore cannot have {permits} permits; it must be 1 to {}", slot::MOST)]
+    #[error("a semaphore cannot have {permits} permits; it must be 1 to {}", slot::MAX_PERMITS)]
     InvalidPermits {
         /// The requested value.
         permits: u32,

@@ -35,12 +35,12 @@ use crate::api::error::{AcquireError, RunError};
 use crate::api::guard::{Held, LockGuard};
 use crate::compact::precompiled;
 use crate::engine::acquire::Position;
-use crate::engine::core::Core;
+use crate::engine::core::ClientState;
 use crate::engine::hold::error::ExtendError;
 use crate::engine::hold::line::LockKind;
 use crate::engine::settings::DEFAULT_TTL;
 use crate::id::{Instant, InvalidName, LockName, slot};
-use crate::protocol::safety::lease::MOST_HANDOFF;
+use crate::protocol::safety::lease::MAX_HANDOFFS;
 use crate::telemetry::Purpose;
 use request::Siblings;
 pub use several::Several;
@@ -69,7 +69,7 @@ pub(crate) use several::into_collection;
 #[doc(alias = "mutex")]
 pub struct Lock {
     /// `None` if no process-wide default was set when the lock was created.
-    core: Option<Arc<Core>>,
+    core: Option<Arc<ClientState>>,
     /// An invalid name is reported when the lock is acquired.
     name: Result<LockName, InvalidName>,
     ttl: Duration,
@@ -95,7 +95,7 @@ pub struct Lock {
 }
 
 impl Lock {
-    pub(crate) fn new(core: Arc<Core>, name: Result<LockName, InvalidName>) -> Self {
+    pub(crate) fn new(core: Arc<ClientState>, name: Result<LockName, InvalidName>) -> Self {
         // The names of semaphores' permits are reserved.
         let name = match name {
             Ok(name) if slot::is_reserved(&name) => Err(InvalidName::Reserved),
@@ -206,7 +206,7 @@ impl Lock {
     /// nodes: at most 256. Overrides [`LocksBuilder::handoff`](crate::LocksBuilder::handoff). With 0 the lock
     /// is always acquired and released on the nodes.
     pub fn handoff(self, limit: u32) -> Self {
-        self.with(|lock| lock.handoff = Some(limit.min(MOST_HANDOFF)))
+        self.with(|lock| lock.handoff = Some(limit.min(MAX_HANDOFFS)))
     }
 
     /// How much longer others are kept out after this holder's validity has ended without a release, because

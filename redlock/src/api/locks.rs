@@ -12,7 +12,7 @@ use crate::api::election::feeds::Feeds;
 use crate::api::lock::Lock;
 use crate::api::revoke::RevokeError;
 use crate::api::semaphore::Semaphore;
-use crate::engine::core::Core;
+use crate::engine::core::ClientState;
 use crate::engine::fleet::Driver;
 use crate::engine::fleet::readiness::{Obstacle, Readiness};
 use crate::engine::fleet::voting::preflight::{Criteria, Report};
@@ -41,7 +41,7 @@ use crate::telemetry::events;
 /// parent's lock.
 #[derive(Clone)]
 pub struct Locks {
-    pub(crate) core: Arc<Core>,
+    pub(crate) core: Arc<ClientState>,
     /// The queries that the observers of elections share.
     pub(super) feeds: Arc<Feeds>,
 }
@@ -197,7 +197,7 @@ impl Locks {
 
     /// [`look`](Self::look) for a validated name.
     pub(super) async fn inspect(&self, name: LockName) -> LockView {
-        self.core.queries.look(name).await
+        self.core.queries.inspect(name).await
     }
 
     /// All locks that somebody holds now, sorted by name. Lists the names on every node, inspects each of them, and
@@ -284,7 +284,7 @@ impl Locks {
     /// This applies to all clones and cannot be undone. Cancel safe: after a dropped future acquiring stays
     /// off, and open guards are still renewed.
     pub async fn shutdown(&self, timeout: Duration) -> ShutdownReport {
-        if self.core.driver.was_left_by_fork() {
+        if self.core.driver.is_forked() {
             // Everything that is open belongs to the parent.
             return ShutdownReport { open_guards: 0, unsettled: 0 };
         }
@@ -337,7 +337,7 @@ impl Locks {
     }
 
     pub(crate) fn start(driver: Arc<Driver>, settings: Settings) -> Self {
-        Self { core: Core::start(driver, settings), feeds: Arc::default() }
+        Self { core: ClientState::start(driver, settings), feeds: Arc::default() }
     }
 }
 

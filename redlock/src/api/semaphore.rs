@@ -41,9 +41,9 @@ pub struct Semaphore {
 
 impl Semaphore {
     /// The maximum number of permits.
-    pub const MAX_PERMITS: u32 = slot::MOST;
+    pub const MAX_PERMITS: u32 = slot::MAX_PERMITS;
     /// The longest name, in bytes.
-    pub const MAX_NAME_BYTES: usize = slot::LONGEST;
+    pub const MAX_NAME_BYTES: usize = slot::MAX_NAME_BYTES;
 
     pub(crate) fn new(lock: Lock, permits: u32) -> Self {
         Self { lock: lock.with_permits(permits) }

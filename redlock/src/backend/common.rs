@@ -38,7 +38,6 @@ pub(crate) mod rules;
 #[cfg(any(feature = "redis", feature = "memcached"))]
 pub(crate) mod silence;
 pub(crate) mod small_file;
-// RENAME: typos
 pub(crate) mod spelling;
 pub(crate) mod task;
 #[cfg(feature = "_tls")]

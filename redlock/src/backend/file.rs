@@ -415,7 +415,7 @@ impl Node for FileNode {
                 let step = node.change(directory, key, |rules, record| rules.release(record, &request))?;
                 if matches!(step, Step::Done(true)) {
                     // Waiters of this process are notified at once.
-                    node.watchers.tell(&request.name, ());
+                    node.watchers.notify(&request.name, ());
                 }
                 Ok(step)
             };

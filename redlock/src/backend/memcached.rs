@@ -340,7 +340,7 @@ impl Node for MemcachedNode {
             }
 
             let merged = examinations.into_iter().reduce(merge_examinations).unwrap_or_default();
-            merged.without(absent)
+            merged.with_failed_members(absent)
         })
     }
 

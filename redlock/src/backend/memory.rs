@@ -106,8 +106,8 @@ impl MemoryNode {
         let mut table = lock(&self.table);
         *table = Table::new(table.server.after_restart(self.env.now()));
         drop(table);
-        self.watchers.tell_all(());
-        self.followers.tell_all(());
+        self.watchers.notify_all(());
+        self.followers.notify_all(());
     }
 
     /// Forgets every lock, like a server after FLUSHALL. The process goes on.
@@ -116,8 +116,8 @@ impl MemoryNode {
         let mut table = lock(&self.table);
         *table = Table::new(table.server.after_flush());
         drop(table);
-        self.watchers.tell_all(());
-        self.followers.tell_all(());
+        self.watchers.notify_all(());
+        self.followers.notify_all(());
     }
 
     /// Moves the node's clock by this many microseconds. Locks expire by it.
@@ -238,7 +238,7 @@ impl MemoryNode {
                 ((was_held, rules.now), new)
             });
         if was_held {
-            self.watchers.tell(&request.name, ());
+            self.watchers.notify(&request.name, ());
         }
 
         if let Some(ticket) = request.leaving {
@@ -252,7 +252,7 @@ impl MemoryNode {
 
     fn leave_now(&self, place: &QueuePlace) {
         self.change(&place.queue, |table, rules, _| (table.queues.leave(place, rules.now), None));
-        self.followers.tell(place, ());
+        self.followers.notify(place, ());
     }
 
     /// Watches a name until it may be granted in this mode.

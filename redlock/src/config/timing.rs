@@ -8,7 +8,7 @@ use super::store::Backend;
 use crate::DriftFactor;
 use crate::engine::settings::Settings;
 use crate::id::Ttl;
-use crate::protocol::safety::lease::MOST_HANDOFF;
+use crate::protocol::safety::lease::MAX_HANDOFFS;
 
 /// The keys that every table has.
 pub(super) const KEYS: [&str; 16] = [
@@ -99,9 +99,9 @@ fn read_waiting_and_holding(table: &Table<'_>, settings: &mut Settings) -> Resul
     }
 
     if let Some(entry) = table.get("handoff") {
-        let handoff = u32::try_from(entry.integer()?).ok().filter(|handoff| *handoff <= MOST_HANDOFF);
+        let handoff = u32::try_from(entry.integer()?).ok().filter(|handoff| *handoff <= MAX_HANDOFFS);
         settings.handoff =
-            handoff.ok_or_else(|| entry.invalid(format!("expected 0 to {MOST_HANDOFF}, 0 for none")))?;
+            handoff.ok_or_else(|| entry.invalid(format!("expected 0 to {MAX_HANDOFFS}, 0 for none")))?;
     }
     settings.wait_queue = table.boolean("waitQueue")?.unwrap_or(settings.wait_queue);
 

@@ -22,14 +22,14 @@ use std::time::Duration;
 use futures::future::{BoxFuture, poll_immediate};
 
 use crate::compact::precompiled;
-use crate::engine::core::Core;
+use crate::engine::core::ClientState;
 use crate::engine::deadline::before;
 use crate::engine::fleet::report::readiness_of;
 use crate::engine::hold::lease::{Hold, RoundError};
 use crate::engine::hold::lease_guard::LeaseGuard;
 use crate::engine::hold::line::{Contention, LockKind, Place, QueueKind};
 use crate::engine::hold::wait_queue::Enqueued;
-use crate::engine::query::Survey;
+use crate::engine::query::SlotViews;
 use crate::env::{Env, RandomError};
 use crate::id::{Instant, OwnerToken};
 use crate::node::{OwnerId, QueuePlace};
@@ -80,8 +80,7 @@ enum Outage {
 
 /// All attempts of one acquisition.
 pub(crate) struct Acquisition<'a> {
-    // RENAME: client
-    pub(crate) core: &'a Arc<Core>,
+    pub(crate) client: &'a Arc<ClientState>,
     pub(crate) request: Request,
     pub(crate) span: AcquisitionSpan<'a>,
     /// The latest failed round in which the nodes had time to reply. `None` if no round has failed.
@@ -116,7 +115,7 @@ pub(crate) struct Acquisition<'a> {
     /// Set if the slots of the next round are spare ones.
     spare_until: Option<Instant>,
     /// The inspection that has made the caller give up. The error needs no other one.
-    final_inspection: Option<Survey>,
+    final_inspection: Option<SlotViews>,
     /// The start of the streak of holds that this call continues.
     streak_began: Option<Instant>,
     outage: Outage,
@@ -125,7 +124,7 @@ pub(crate) struct Acquisition<'a> {
 }
 
 impl<'a> Acquisition<'a> {
-    pub(crate) fn new(client: &'a Arc<Core>, request: Request) -> Self {
+    pub(crate) fn new(client: &'a Arc<ClientState>, request: Request) -> Self {
         let driver = &client.driver;
         let span = AcquisitionSpan::begin(
             &driver.meters,
@@ -146,7 +145,7 @@ impl<'a> Acquisition<'a> {
         };
 
         Self {
-            core: client,
+            client,
             span,
             failure: None,
             last_owner: None,
@@ -239,11 +238,11 @@ impl<'a> Acquisition<'a> {
 
     /// Carries out one step. The wait limit or a shutdown ends each wait.
     async fn carry_out(&mut self, step: Step) -> Result<StepResult, NotAcquired> {
-        if self.core.is_closed() {
+        if self.client.is_closed() {
             return Err(NotAcquired::ShutDown);
         }
 
-        let client = self.core;
+        let client = self.client;
         let deadline = self.request.deadline;
 
         // Waits are boxed, so that they do not enlarge the future of every free lock.
@@ -253,14 +252,14 @@ impl<'a> Acquisition<'a> {
             Step::Round => return self.run_round().await,
             Step::Attempt => return self.begin_attempt().await,
             Step::TakeSpare { refresh_at } => return self.take_spare(refresh_at).await,
-            Step::Survey => Box::pin(self.find_slot()),
+            Step::InspectSlots => Box::pin(self.find_slot()),
             Step::Backoff { until } => Box::pin(self.back_off(until)),
             Step::CheckHolder => Box::pin(self.check_holder()),
             Step::CheckQueue { grace } => Box::pin(self.check_queue(grace)),
             Step::Reconnect => Box::pin(self.reconnect()),
             Step::Sleep { until } => Box::pin(self.sleep(until)),
             Step::AwaitTurn { refresh_at } => Box::pin(self.await_turn(refresh_at)),
-            Step::AwaitRoom { poll_at } => Box::pin(self.await_queue_capacity(poll_at)),
+            Step::AwaitCapacity { poll_at } => Box::pin(self.await_queue_capacity(poll_at)),
             Step::Watch { poll_at } => Box::pin(self.watch(poll_at)),
         };
 
@@ -270,7 +269,7 @@ impl<'a> Acquisition<'a> {
     /// Carries out [`Step::Attempt`]: waits for the earlier callers of this process, and chooses a slot.
     /// A lease that is handed over meanwhile ends the acquisition without a round.
     async fn begin_attempt(&mut self) -> Result<StepResult, NotAcquired> {
-        let client = self.core;
+        let client = self.client;
 
         // Each kind of caller has its own local queue.
         if self.request.key.kind == LockKind::Shared && self.request.max_retries.is_none() {
@@ -295,7 +294,7 @@ impl<'a> Acquisition<'a> {
             return Err(NotAcquired::NodeSetChanged { ours, theirs });
         }
 
-        let is_held_here = |slot: usize| client.lines.holder(&self.request.names()[slot]).is_some();
+        let is_held_here = |slot: usize| client.local_queues.holder(&self.request.names()[slot]).is_some();
         let step = self.waiter.begin_attempt(is_held_here, self.env().jitter());
         if self.request.permits.len() > 1 && self.attempts() == 1 {
             self.return_to_own_slot();
@@ -311,7 +310,7 @@ impl<'a> Acquisition<'a> {
         }
 
         let key = &self.request.key;
-        let (place, _) = self.core.lines.join(&key.name, QueueKind::Retries(key.kind));
+        let (place, _) = self.client.local_queues.join(&key.name, QueueKind::Retries(key.kind));
         self.retrier = Some(place);
     }
 
@@ -351,13 +350,13 @@ impl<'a> Acquisition<'a> {
     /// Lets the waiter decide the next step. A reader may have to return to its local queue instead.
     fn step_after(&mut self, round: &FailedRound<'_, OwnerId>, failure: &RoundError) -> Step {
         // Without a wait queue, each caller passes its evidence of contention on to the next one.
-        if self.failure.is_none() && !self.core.has_wait_queue {
+        if self.failure.is_none() && !self.client.has_wait_queue {
             self.recall_rivals(round.ended);
         }
 
         let step = self.waiter.on_failure(round, self.env().jitter());
         if step == Step::GiveUp {
-            if !self.core.has_wait_queue {
+            if !self.client.has_wait_queue {
                 self.remember_crowd();
             }
             return Step::GiveUp;
@@ -396,10 +395,10 @@ impl<'a> Acquisition<'a> {
     }
 
     /// Reads the state of each slot from the nodes.
-    fn inspect_slots(&self) -> impl Future<Output = Survey> + use<'a> {
-        let client = self.core;
+    fn inspect_slots(&self) -> impl Future<Output = SlotViews> + use<'a> {
+        let client = self.client;
         let request = &self.request;
-        client.queries.survey(
+        client.queries.inspect_slots(
             request.key.clone(),
             request.names().to_vec(),
             request.options.terms.node_timeout,
@@ -407,7 +406,7 @@ impl<'a> Acquisition<'a> {
     }
 
     /// Inspects every slot, to explain an error. Returns no view if that takes too long.
-    pub(crate) fn diagnose(&self) -> impl Future<Output = Survey> + use<'a> {
+    pub(crate) fn diagnose(&self) -> impl Future<Output = SlotViews> + use<'a> {
         let env = self.env();
         let deadline = self.diagnosis_deadline();
         let inspection = self.inspect_slots();
@@ -453,13 +452,13 @@ impl<'a> Acquisition<'a> {
     }
 
     fn env(&self) -> &'a dyn Env {
-        &*self.core.driver.env
+        &*self.client.driver.env
     }
 }
 
 /// Runs a wait until it completes, the deadline passes, or acquiring is stopped.
 async fn interruptible<T>(
-    client: &Core,
+    client: &ClientState,
     deadline: Option<Instant>,
     wait: impl Future<Output = T>,
 ) -> Result<T, NotAcquired> {

@@ -24,17 +24,14 @@ use crate::protocol::yielding::Streak;
 
 /// The state that all clones and guards of a `Locks` share. Dropping it ends the background work.
 #[derive(Debug)]
-// RENAME: ClientState
-pub(crate) struct Core {
+pub(crate) struct ClientState {
     pub(crate) driver: Arc<Driver>,
     pub(crate) settings: Settings,
     /// Host and process id, as every holder stores them on the nodes.
-    // RENAME: host_and_pid
-    pub(crate) by: Option<Arc<str>>,
+    pub(crate) host_and_pid: Option<Arc<str>>,
     pub(crate) renewal: Arc<Renewal>,
     /// Releases in the background keep only these queues alive. This state must be dropped with its last user.
-    // RENAME: local_queues
-    pub(crate) lines: Arc<LocalQueues>,
+    pub(crate) local_queues: Arc<LocalQueues>,
     /// The time until which a lock counts as changing hands quickly. Without a wait queue, its waiters then poll at once.
     pub(super) hot_until: RecentNames<Instant>,
     /// The time until which a lock counts as polled by many. Its waiters then poll slowly.
@@ -58,14 +55,14 @@ pub(crate) struct Core {
     pub(crate) shutdown: watch::Sender<bool>,
 }
 
-impl Core {
+impl ClientState {
     /// Starts the background work: renewal, and the monitoring of the nodes.
     pub(crate) fn start(driver: Arc<Driver>, settings: Settings) -> Arc<Self> {
         let renewal = Renewal::start(&driver);
         driver.renewal.get_or_init(|| Arc::downgrade(&renewal));
 
         // The monitor writes markers, which a read-only client must not do.
-        if !settings.only_looks {
+        if !settings.is_read_only {
             NodeMonitor::start(&driver);
         }
 
@@ -79,9 +76,9 @@ impl Core {
             queries: Queries::new(&driver, settings.node_timeout(settings.ttl)),
             driver,
             settings,
-            by,
+            host_and_pid: by,
             renewal,
-            lines: Arc::default(),
+            local_queues: Arc::default(),
             hot_until: RecentNames::new(),
             crowded_until: RecentNames::new(),
             permit_uses: RecentNames::new(),
@@ -103,7 +100,7 @@ impl Core {
             self.close();
 
             self.open_leases.shut_down(&self.renewal);
-            self.lines.shut_down();
+            self.local_queues.shut_down();
 
             // A guard begins its release before it leaves the renewal schedule, so this order misses no lease.
             let env = &*self.driver.env;
@@ -135,10 +132,10 @@ impl Core {
     }
 }
 
-impl Drop for Core {
+impl Drop for ClientState {
     fn drop(&mut self) {
         // After a fork the background work runs only in the parent.
-        if self.driver.was_left_by_fork() {
+        if self.driver.is_forked() {
             return;
         }
 

@@ -164,10 +164,9 @@ impl Dispatcher {
         self.state().flow.must_restore(failed, self.env.now())
     }
 
-    /// As [`Flow::room_for_renewals`].
-    // RENAME: capacity_for_renewals
-    pub(crate) fn room_for_renewals(&self, now: Instant) -> usize {
-        self.state().flow.room_for_renewals(now)
+    /// As [`Flow::capacity_for_renewals`].
+    pub(crate) fn capacity_for_renewals(&self, now: Instant) -> usize {
+        self.state().flow.capacity_for_renewals(now)
     }
 
     /// Runs the jobs that have left a node's outbox. A job that was dropped from it gets an error.

@@ -21,7 +21,7 @@ use crate::protocol::safety::period::validate_lock;
 
 pub(crate) use copy::copy_all;
 pub use query::{Period, PeriodError};
-pub(crate) use query::{inspect, list, look_at_each};
+pub(crate) use query::{inspect, inspect_each, list};
 pub(crate) use register::{NoQuorum, Register};
 
 /// A held lock in one group of nodes, with access to its record.
@@ -195,7 +195,7 @@ impl<G: Default + Send + 'static> Rollback<G> {
 
         let Some(PendingStart(first)) = written.first() else { return ended };
         let driver = Arc::clone(&first.register.driver);
-        if driver.was_left_by_fork() || !driver.protections.period_rollback() {
+        if driver.is_forked() || !driver.protections.period_rollback() {
             return ended;
         }
 

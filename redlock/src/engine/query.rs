@@ -3,7 +3,6 @@
 //! This layer may use `period`, `hold`, `fleet` and `dispatch`. `fleet` validates the replies, and
 //! `protocol::safety::query` decides whether they rule out a holder.
 
-// RENAME: inspect
 pub(crate) mod look;
 mod sharing;
 mod slots;
@@ -15,7 +14,7 @@ use futures::future::BoxFuture;
 
 use crate::engine::fleet::Driver;
 use crate::engine::fleet::voting::preflight::{self, Criteria, Report};
-use crate::engine::hold::line::LineKey;
+use crate::engine::hold::line::LockKey;
 use crate::engine::period::{self, Period, PeriodError};
 use crate::id::LockName;
 use crate::node::NodeError;
@@ -32,7 +31,7 @@ pub(crate) struct Queries {
     driver: Arc<Driver>,
     timeout: Duration,
     inspections: Arc<Shared<(LockName, Duration), LockView>>,
-    slot_inspections: Arc<Shared<(LineKey, Duration), Survey>>,
+    slot_inspections: Arc<Shared<(LockKey, Duration), SlotViews>>,
     lists: Arc<Shared<(), Result<Vec<LockView>, ListError>>>,
     periods: Arc<Shared<(), Result<Vec<Period>, PeriodError>>>,
     markers: Arc<Shared<(), Result<(), Vec<NodeError>>>>,
@@ -40,8 +39,7 @@ pub(crate) struct Queries {
 }
 
 /// A view of each slot of a lock.
-// RENAME: SlotViews
-pub(crate) type Survey = Arc<[SlotView]>;
+pub(crate) type SlotViews = Arc<[SlotView]>;
 
 impl Queries {
     /// The number for each kind of query is that of the callers that run it themselves. Further ones share a run.
@@ -52,7 +50,7 @@ impl Queries {
             inspections: Shared::with_pause(driver, MAX_DIRECT_RUNS, |&(_, timeout), view, took| {
                 slots::pause_after(view, took, timeout)
             }),
-            slot_inspections: Shared::with_pause(driver, 0, |&(_, timeout), views: &Survey, took| {
+            slot_inspections: Shared::with_pause(driver, 0, |&(_, timeout), views: &SlotViews, took| {
                 views.first().map_or(Duration::ZERO, |slot| slots::pause_after(&slot.view, took, timeout))
             }),
             lists: Shared::new(driver, 1),
@@ -64,8 +62,7 @@ impl Queries {
     }
 
     /// Reads who holds a lock.
-    // RENAME: inspect
-    pub(crate) fn look(&self, name: LockName) -> BoxFuture<'_, LockView> {
+    pub(crate) fn inspect(&self, name: LockName) -> BoxFuture<'_, LockView> {
         Box::pin(async move {
             let timeout = self.timeout;
             let key = (name.clone(), timeout);
@@ -73,20 +70,19 @@ impl Queries {
             self.inspections
                 .run(key, move |driver| {
                     let name = name.clone();
-                    async move { look::look(&driver, name, timeout).await }
+                    async move { look::inspect(&driver, name, timeout).await }
                 })
                 .await
         })
     }
 
     /// Inspects `names`, which are the slots of `key`.
-    // RENAME: inspect_slots
-    pub(crate) fn survey(
+    pub(crate) fn inspect_slots(
         &self,
-        key: LineKey,
+        key: LockKey,
         names: Vec<LockName>,
         timeout: Duration,
-    ) -> BoxFuture<'_, Survey> {
+    ) -> BoxFuture<'_, SlotViews> {
         Box::pin(async move {
             self.slot_inspections
                 .run((key, timeout), move |driver| slots::inspect_all(driver, names.clone(), timeout))

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::compact::join_all;
-use crate::engine::core::Core;
-use crate::engine::fleet::round_log::{NOT_ASKED, RoundSummary, describe_reply};
+use crate::engine::core::ClientState;
+use crate::engine::fleet::round_log::{NOT_SENT, RoundSummary, describe_reply};
 use crate::engine::fleet::{Driver, IndexedReply};
 use crate::engine::hold::holder::HolderInfo;
-use crate::engine::query::look::{Holding, LockView, inspect_with_retries, look_at_all};
+use crate::engine::query::look::{Holding, LockView, inspect_all_nodes, inspect_with_retries};
 use crate::engine::settings::DEFAULT_FENCING_RETENTION;
 use crate::id::{Instant, LockName, Ttl};
 use crate::node::{Description, Effect, LockMode, NodeError, OwnerId, Reply, RevokeRequest};
@@ -42,7 +42,7 @@ pub(crate) enum Failure {
 }
 
 /// Returns the holder of the lock, once its validity has ended. `None`: nobody held it, and nothing was written.
-pub(crate) async fn revoke(core: &Core, name: LockName) -> Result<Option<Holding>, Failure> {
+pub(crate) async fn revoke(core: &ClientState, name: LockName) -> Result<Option<Holding>, Failure> {
     let driver = &core.driver;
     let env = &*driver.env;
     if let Some(node) = driver.nodes().iter().find(|node| !node.can_revoke()) {
@@ -53,7 +53,7 @@ pub(crate) async fn revoke(core: &Core, name: LockName) -> Result<Option<Holding
     let mut view = inspect_with_retries(driver, name, timeout).await;
     // An inspection ends when one holder is certain. Ruling out further readers may need the other replies.
     if select_targets(&view) == Targets::TooFewNodes && view.nodes.iter().any(|node| !node.is_awaited) {
-        view = look_at_all(driver, view.name, timeout).await;
+        view = inspect_all_nodes(driver, view.name, timeout).await;
     }
 
     let (holding, mode, owners) = match select_targets(&view) {
@@ -77,7 +77,7 @@ pub(crate) async fn revoke(core: &Core, name: LockName) -> Result<Option<Holding
     }
 
     // The tombstones describe this process, so that others can see who has revoked the lock.
-    let description = HolderInfo::new(core.by.clone(), None).now(env).description();
+    let description = HolderInfo::new(core.host_and_pid.clone(), None).now(env).description();
     let revoker = Revoker { core, mode, timeout, description, started: env.now() };
     revoker.run(targets, view).await?;
     Ok(Some(holding))
@@ -91,7 +91,7 @@ fn select_targets(view: &LockView) -> Targets {
 
 /// The parameters that all owners of one lock share.
 struct Revoker<'a> {
-    core: &'a Core,
+    core: &'a ClientState,
     mode: LockMode,
     timeout: Duration,
     description: Option<Description>,
@@ -144,7 +144,7 @@ impl Revoker<'_> {
             if let Some(pause) = pauses.into_iter().min() {
                 env.sleep_until(env.now().saturating_add(pause)).await;
             }
-            view = look_at_all(&self.core.driver, view.name, self.timeout).await;
+            view = inspect_all_nodes(&self.core.driver, view.name, self.timeout).await;
         }
     }
 
@@ -243,7 +243,7 @@ fn log_round(driver: &Driver, name: &LockName, started: Instant, replies: &[Inde
             Reply::Granted(_) => "revoked".to_owned(),
             Reply::Refused(refusal) => refusal.reason.to_string(),
         });
-        outcome.unwrap_or_else(|| NOT_ASKED.to_owned())
+        outcome.unwrap_or_else(|| NOT_SENT.to_owned())
     });
 }
 

@@ -65,8 +65,7 @@ pub(crate) struct Settings {
     /// How long the last drop waits for releases.
     pub(crate) linger: Duration,
     /// Whether the nodes are only examined, and nothing is created on them.
-    // RENAME: is_read_only
-    pub(crate) only_looks: bool,
+    pub(crate) is_read_only: bool,
 }
 
 impl Settings {
@@ -100,7 +99,7 @@ impl Settings {
             holder_pid: None,
             node_set: 0,
             linger: Duration::ZERO,
-            only_looks: false,
+            is_read_only: false,
         }
     }
 

@@ -10,8 +10,7 @@ impl Process {
     }
 
     /// Whether the current process is a different one, and so a forked child.
-    // RENAME: is_forked
-    pub(crate) fn was_left(self) -> bool {
+    pub(crate) fn is_forked(self) -> bool {
         Self::current() != self
     }
 }

@@ -146,13 +146,13 @@ impl Env for RealEnv {
 
     fn spawn(&self, task: BoxFuture<'static, ()>) {
         // Nothing would run the task in a forked child.
-        if !self.process.was_left() {
+        if !self.process.is_forked() {
             drop(self.tasks.send(task));
         }
     }
 
     fn spawn_blocking(&self, work: Box<dyn FnOnce() + Send>) {
-        if !self.process.was_left() {
+        if !self.process.is_forked() {
             drop(runtime::spawn_blocking(&self.io, work));
         }
     }

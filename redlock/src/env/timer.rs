@@ -76,7 +76,7 @@ impl Timer {
 impl Drop for Timer {
     fn drop(&mut self) {
         // A forked child shares the alarm with its parent.
-        if self.state.process.was_left() {
+        if self.state.process.is_forked() {
             return;
         }
 
@@ -147,7 +147,7 @@ impl Future for Sleep {
             return Poll::Pending;
         }
 
-        if this.state.process.was_left() {
+        if this.state.process.is_forked() {
             // A forked child has no timer thread. It also shares the alarm with its parent, so it must not
             // change it.
             std::thread::sleep(this.at.saturating_since(now));

@@ -126,7 +126,7 @@ pub enum InvalidName {
     /// The name of a semaphore is longer than [`Semaphore::MAX_NAME_BYTES`](crate::Semaphore::MAX_NAME_BYTES).
     #[error(
         "the semaphore's name has {len} bytes; at most {} are allowed (shorten or hash it)",
-        slot::LONGEST
+        slot::MAX_NAME_BYTES
     )]
     LongSemaphore {
         /// Its length in bytes.

@@ -5,16 +5,14 @@ use super::{InvalidName, LockName};
 /// The prefix of every permit's name. The slot in decimal digits follows, a colon, and the semaphore's name.
 pub(crate) const PREFIX: &str = "#redlock:slot:";
 /// The maximum number of permits. A waiter watches one name for each.
-// RENAME: MAX_PERMITS
-pub(crate) const MOST: u32 = 64;
+pub(crate) const MAX_PERMITS: u32 = 64;
 /// The longest name of a semaphore, in bytes: the prefix, two digits and a colon come before it.
-// RENAME: MAX_NAME_BYTES
-pub(crate) const LONGEST: usize = LockName::MAX_BYTES - PREFIX.len() - 3;
+pub(crate) const MAX_NAME_BYTES: usize = LockName::MAX_BYTES - PREFIX.len() - 3;
 
 /// The name of a permit with this slot.
 pub(crate) fn name(semaphore: &LockName, slot: u32) -> Result<LockName, InvalidName> {
     let len = semaphore.as_bytes().len();
-    if len > LONGEST {
+    if len > MAX_NAME_BYTES {
         return Err(InvalidName::LongSemaphore { len });
     }
     LockName::new([format!("{PREFIX}{slot}:").as_bytes(), semaphore.as_bytes()].concat())
@@ -65,9 +63,9 @@ mod tests {
 
     #[test]
     fn the_longest_name_of_a_semaphore_fits_with_every_slot() {
-        let longest = LockName::new([b'x'; LONGEST]).unwrap();
-        assert_eq!(name(&longest, MOST - 1).unwrap().as_bytes().len(), LockName::MAX_BYTES);
-        let len = LONGEST + 1;
+        let longest = LockName::new([b'x'; MAX_NAME_BYTES]).unwrap();
+        assert_eq!(name(&longest, MAX_PERMITS - 1).unwrap().as_bytes().len(), LockName::MAX_BYTES);
+        let len = MAX_NAME_BYTES + 1;
         assert_eq!(
             name(&LockName::new(vec![b'x'; len]).unwrap(), 0),
             Err(InvalidName::LongSemaphore { len })

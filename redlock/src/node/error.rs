@@ -6,7 +6,7 @@ use crate::id::{Readable, debug_as_message, shortened};
 
 /// A request to a node failed.
 #[derive(Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{node}: {}", self.said())]
+#[error("{node}: {}", self.message())]
 #[non_exhaustive]
 pub struct NodeError {
     /// The node's address, without credentials.
@@ -78,8 +78,7 @@ impl NodeErrorKind {
 
 impl NodeError {
     /// The detail, shortened and escaped, because messages of servers can be long and contain anything.
-    // RENAME: message
-    pub(crate) fn said(&self) -> String {
+    pub(crate) fn message(&self) -> String {
         const MAX_DETAIL_BYTES: usize = 1_000;
         let short = shortened(&self.detail, MAX_DETAIL_BYTES);
         let more = if short.len() < self.detail.len() { "\u{2026}" } else { "" };

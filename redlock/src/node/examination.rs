@@ -106,8 +106,7 @@ impl Examination {
 
     /// Records the failed members of a node of several servers. Fails if none was examined, or if an error is lasting.
     #[cfg_attr(not(any(feature = "redis", feature = "memcached")), allow(dead_code))]
-    // RENAME: with_failed_members
-    pub(crate) fn without(self, failed: Vec<NodeError>) -> Result<Self, NodeError> {
+    pub(crate) fn with_failed_members(self, failed: Vec<NodeError>) -> Result<Self, NodeError> {
         let is_none_examined = self.processes.is_empty();
         for error in &failed {
             if is_none_examined || !error.kind.is_transient() {

@@ -12,7 +12,7 @@ mod counting;
 use std::time::Duration;
 
 #[cfg(any(feature = "memory", feature = "file"))]
-pub(crate) use counting::LARGEST_LEAD;
+pub(crate) use counting::MAX_LEAD_MICROS;
 #[cfg(any(
     feature = "memory",
     feature = "file",

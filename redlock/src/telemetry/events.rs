@@ -119,8 +119,7 @@ pub(crate) fn node_clock_moved(node: &str, by: impl Display) {
     warn!(target: NODE, node, by = &*by.to_string(), "clock of node has moved");
 }
 
-// RENAME: node_probe_failed
-pub(crate) fn node_said_nothing(error: &NodeError) {
+pub(crate) fn node_probe_failed(error: &NodeError) {
     debug!(target: NODE, node = &*error.node, reason = error.detail, "node probe failed");
 }
 

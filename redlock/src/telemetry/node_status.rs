@@ -81,7 +81,7 @@ impl NodeStatus {
     pub(crate) fn refuses(&mut self, error: &NodeError) {
         if !self.has_warned {
             self.has_warned = true;
-            events::node_refuses(&self.node, &error.said());
+            events::node_refuses(&self.node, &error.message());
         }
     }
 

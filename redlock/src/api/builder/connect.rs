@@ -20,7 +20,7 @@ use crate::engine::settings::Settings;
 use crate::env::{Env, RealEnv, Supervisor};
 use crate::id::Ttl;
 use crate::node::{Identity, Node, NodeError};
-use crate::protocol::safety::lease::MOST_HANDOFF;
+use crate::protocol::safety::lease::MAX_HANDOFFS;
 use crate::protocol::{DriftFactor, Quorum};
 use crate::telemetry::{describe_metrics, events};
 
@@ -61,7 +61,7 @@ impl LocksBuilder {
             }
 
             // The markers show whether this client has an outdated list of nodes, or other settings than its fleet.
-            monitor.look().await;
+            monitor.inspect().await;
             if let Some((ours, theirs)) = monitor.health.replaced() {
                 return Err(BuildError::NodeSetChanged { ours, theirs });
             }
@@ -77,7 +77,7 @@ impl LocksBuilder {
 
     /// Starts the background checks of the nodes, and then the client.
     pub(super) fn start(&self, driver: Arc<Driver>, settings: Settings) -> Locks {
-        let runs_preflight = self.protections.preflight() && !settings.only_looks;
+        let runs_preflight = self.protections.preflight() && !settings.is_read_only;
         let criteria = runs_preflight.then(|| Criteria::new(driver.quorum, &settings));
         vetting::start(&driver, criteria, self.strict);
 
@@ -161,7 +161,7 @@ impl LocksBuilder {
             let driver = self.driver(Arc::clone(&env), nodes.clone(), quorum, &settings, health);
             if let Some(monitor) = NodeMonitor::of(&driver)
                 && let Some(statuses) = statuses
-                && !settings.only_looks
+                && !settings.is_read_only
             {
                 monitor.adopt_probes(&replies, &statuses, sent);
             }
@@ -211,7 +211,7 @@ impl LocksBuilder {
             return Err(BuildError::Preflight { findings });
         }
 
-        if !settings.only_looks {
+        if !settings.is_read_only {
             self.add_plain_text_warnings(&mut report);
             report.log_warnings();
         }
@@ -242,8 +242,8 @@ impl LocksBuilder {
         }
 
         settings.drift_factor = DriftFactor::new(self.drift_factor)?;
-        if settings.handoff > MOST_HANDOFF {
-            return Err(BuildError::HandoffTooLarge { handoff: settings.handoff, most: MOST_HANDOFF });
+        if settings.handoff > MAX_HANDOFFS {
+            return Err(BuildError::HandoffTooLarge { handoff: settings.handoff, most: MAX_HANDOFFS });
         }
         at_least_a_millisecond("acquireInterval", Some(settings.acquire_interval))?;
         at_least_a_millisecond("nodeTimeout", settings.node_timeout)?;
@@ -309,7 +309,7 @@ fn probed_servers(nodes: &[Arc<dyn Node>], replies: &[Result<Identity, NodeError
         .zip(replies)
         .map(|(node, reply)| {
             let identity = reply.as_ref().ok()?.clone();
-            Some(Probed { identity, memory: node.incarnation() })
+            Some(Probed { identity, incarnation: node.incarnation() })
         })
         .collect()
 }

@@ -40,7 +40,7 @@ impl LocksBuilder {
             }
 
             monitor.init().await.map_err(init_error)?;
-            monitor.look().await;
+            monitor.inspect().await;
         }
 
         Ok(self.start(driver, settings))

@@ -46,7 +46,7 @@ impl LocksBuilder {
     }
 
     fn read_only_settings(&self) -> Result<Settings, BuildError> {
-        Ok(Settings { only_looks: true, ..self.validated_settings()? })
+        Ok(Settings { is_read_only: true, ..self.validated_settings()? })
     }
 
     /// Runs the checks of [`build`](LocksBuilder::build) on nodes that are started, and writes nothing.
@@ -58,7 +58,7 @@ impl LocksBuilder {
         let started = nodes.iter().cloned().map(Source::Ready).collect();
         let mut client =
             Self { nodes: started, env: Some(Arc::clone(env)), ..self.clone() }.start_without_quorum();
-        client.settings.only_looks = true;
+        client.settings.is_read_only = true;
 
         let (driver, settings) = client.connect(WaitFor::Quorum).await?;
 
@@ -205,7 +205,8 @@ impl LocksBuilder {
 
 /// Inspects each name on all nodes.
 async fn read_locks(driver: &Arc<Driver>, names: &[LockName], timeout: Duration) -> Vec<LockView> {
-    let queries = futures::stream::iter(names.to_vec()).map(|name| look::look_at_all(driver, name, timeout));
+    let queries =
+        futures::stream::iter(names.to_vec()).map(|name| look::inspect_all_nodes(driver, name, timeout));
     let locks: Vec<_> = queries.buffered(MAX_CONCURRENT_QUERIES).collect().await;
 
     // Nodes with traces of a lock are not new, so the report must not advise `init` for them.
@@ -237,5 +238,5 @@ async fn read_periods(
         return Err(PeriodError::Unavailable { nodes });
     }
 
-    period::look_at_each(driver, jobs, &reached, timeout).await
+    period::inspect_each(driver, jobs, &reached, timeout).await
 }

@@ -39,7 +39,7 @@ impl LocksBuilder {
 /// Must precede the first marker, which stores `maxExpiration`. This is no finding, because `strict` must accept the TTL.
 pub(super) fn warn_of_long_quarantine(settings: &Settings, nodes: &[Arc<dyn Node>]) {
     let will_write_marker = settings.restart_guard
-        && !settings.only_looks
+        && !settings.is_read_only
         && nodes.iter().any(|node| matches!(node.standing(), MemoryStatus::Unmarked(_)));
     if !will_write_marker || settings.ttl <= DEFAULT_MAX_TTL {
         return;

@@ -289,18 +289,18 @@ impl NodeConfig {
                     crate::telemetry::events::sharded_unguarded(&config.address());
                 }
                 let config = (**config).clone().restart_guard(settings.restart_guard);
-                MemcachedNode::start(config.for_reader(settings.only_looks), env, protections)?
+                MemcachedNode::start(config.for_reader(settings.is_read_only), env, protections)?
             }
             #[cfg(feature = "etcd")]
             Self::Etcd(config) => EtcdNode::start((**config).clone(), env, protections)?,
             #[cfg(feature = "zookeeper")]
             Self::ZooKeeper(config) => {
                 let config = (**config).clone().longest_ttl(settings.max_ttl.get());
-                ZooKeeperNode::start(config.for_reader(settings.only_looks), env, protections)?
+                ZooKeeperNode::start(config.for_reader(settings.is_read_only), env, protections)?
             }
             #[cfg(all(feature = "file", unix))]
             Self::File(config) => {
-                let mut config = (**config).clone().must_exist(settings.only_looks);
+                let mut config = (**config).clone().must_exist(settings.is_read_only);
                 config.node_timeout = node_timeout;
                 crate::backend::file::FileNode::start(config, env, protections)?
             }
@@ -330,7 +330,7 @@ fn with_client_settings(config: RedisConfig, settings: &Settings) -> RedisConfig
     }
 
     // With `trust_aof` a client that only reads would renew the markers of trusted nodes.
-    let trusts_aof = settings.trust_aof && !settings.only_looks;
+    let trusts_aof = settings.trust_aof && !settings.is_read_only;
     let mut config = config.restart_guard(settings.restart_guard).trust_aof(trusts_aof);
     config.expects_config_get = settings.restart_guard && settings.trust_aof;
     config

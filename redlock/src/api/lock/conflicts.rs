@@ -4,14 +4,14 @@ use std::time::Duration;
 
 use super::Lock;
 use crate::api::guard::Held;
-use crate::engine::core::Core;
+use crate::engine::core::ClientState;
 use crate::engine::hold::renewal::renewal_pause;
 use crate::id::Ttl;
 use crate::protocol::DriftFactor;
 use crate::telemetry::{Conflict, LongMargin, Purpose};
 
 impl Lock {
-    pub(super) fn warn_of_conflicts(&self, core: &Core, ttl: Ttl) {
+    pub(super) fn warn_of_conflicts(&self, core: &ClientState, ttl: Ttl) {
         let conflicts = &core.driver.conflicts;
 
         let (valid, surplus) = core.settings.split_ttl(ttl);

@@ -7,14 +7,14 @@ use futures::future::BoxFuture;
 use super::Lock;
 use crate::api::error::AcquireError;
 use crate::api::guard::LockGuard;
-use crate::engine::core::Core;
+use crate::engine::core::ClientState;
 use crate::engine::hold::line::LockKind;
-use crate::engine::query::look::look;
+use crate::engine::query::look::inspect;
 use crate::id::{LockName, OwnerToken};
 
 impl Lock {
     /// The `Locks` of each group that this lock is held in.
-    pub(super) fn cores(&self) -> impl Iterator<Item = &Arc<Core>> {
+    pub(super) fn cores(&self) -> impl Iterator<Item = &Arc<ClientState>> {
         std::iter::once(self).chain(self.second.as_deref()).filter_map(|lock| lock.core.as_ref())
     }
 
@@ -58,7 +58,7 @@ impl Lock {
         Box::pin(async move {
             let (_, name, ttl) = self.validate()?;
             for core in self.cores() {
-                let view = look(&core.driver, name.clone(), core.settings.node_timeout(ttl)).await;
+                let view = inspect(&core.driver, name.clone(), core.settings.node_timeout(ttl)).await;
                 if owners.iter().any(|owner| view.is_held_by(owner.into())) {
                     return Err(AcquireError::DuplicateName { name });
                 }
@@ -68,7 +68,7 @@ impl Lock {
     }
 }
 
-fn sorted_addresses(core: &Core) -> Vec<&str> {
+fn sorted_addresses(core: &ClientState) -> Vec<&str> {
     let mut addresses: Vec<&str> = core.driver.nodes().iter().map(|node| node.address()).collect();
     addresses.sort();
     addresses

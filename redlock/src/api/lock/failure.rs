@@ -100,7 +100,7 @@ pub(super) fn is_outage(acquisition: &Acquisition<'_>) -> bool {
 async fn explain_overload(acquisition: &mut Acquisition<'_>) -> AcquireError {
     let waited = acquisition.waited();
     let attempts = acquisition.attempts();
-    let driver = &acquisition.core.driver;
+    let driver = &acquisition.client.driver;
     let started = acquisition.request.started;
 
     // The nodes may have stalled just after the start of the call.
@@ -135,7 +135,8 @@ async fn explain_limit(acquisition: &mut Acquisition<'_>) -> AcquireError {
 
     // A lease of this process explains the failure only if it was held throughout the wait.
     let started = acquisition.request.started;
-    let own = acquisition.core.lines.holder(&name).filter(|lease| lease.hold().acquired_at <= started);
+    let own =
+        acquisition.client.local_queues.holder(&name).filter(|lease| lease.hold().acquired_at <= started);
 
     let views = acquisition.diagnose().await;
     let view = views.get(acquisition.slot());
@@ -144,7 +145,7 @@ async fn explain_limit(acquisition: &mut Acquisition<'_>) -> AcquireError {
     let is_unproven = is_outage || (nodes.is_empty() && own.is_none());
     let is_alone = !acquisition.has_met_others && own.is_none();
     if (is_unproven || is_alone) && view.and_then(|slot| other_holder(acquisition, slot)).is_none() {
-        let nodes = complete_votes(&acquisition.core.driver, &nodes, view, started.saturating_add(waited));
+        let nodes = complete_votes(&acquisition.client.driver, &nodes, view, started.saturating_add(waited));
         if is_alone || readiness_of(&nodes).is_some() {
             return AcquireError::Unavailable { name, waited, attempts, nodes };
         }
@@ -179,7 +180,7 @@ fn other_holder(acquisition: &Acquisition<'_>, slot: &SlotView) -> Option<Holdin
 
 /// Inspects the lock on nodes that look new, so that the error does not advise `init` if it was used there.
 async fn with_earlier_use(acquisition: &mut Acquisition<'_>, nodes: Vec<NodeReport>) -> Vec<NodeReport> {
-    let driver = &acquisition.core.driver;
+    let driver = &acquisition.client.driver;
     let Some(health) = &driver.health else { return nodes };
     let has_quarantine = nodes.iter().any(|node| node.vote.is_quarantined());
     if !has_quarantine || health.usage.get() != Usage::New {

@@ -10,7 +10,7 @@ use super::request::Siblings;
 use crate::api::error::AcquireError;
 use crate::api::guard::LockGuard;
 use crate::api::holding::Seconds;
-use crate::engine::core::Core;
+use crate::engine::core::ClientState;
 use crate::engine::hold::holder::HolderInfo;
 use crate::engine::hold::lease::Hold;
 use crate::engine::hold::line::LockKind;
@@ -45,7 +45,7 @@ impl Lock {
     }
 
     /// Fails unless the period is in range, the lock is exclusive, and every node can keep the record.
-    pub(super) fn validate_period(&self, core: &Core, period: Duration) -> Result<(), AcquireError> {
+    pub(super) fn validate_period(&self, core: &ClientState, period: Duration) -> Result<(), AcquireError> {
         Ttl::new(period).map_err(|_| AcquireError::InvalidPeriod { period })?;
         if self.kind != LockKind::Exclusive {
             return Err(AcquireError::PeriodNotExclusive);
@@ -110,7 +110,8 @@ impl Lock {
     /// The register on the nodes of this `Locks`, with the hold that allows writing it.
     fn register(&self, name: &LockName, hold: &Hold) -> Option<LockedRegister> {
         let core = self.core.as_ref()?;
-        let info = HolderInfo::new(core.by.clone(), self.description.clone()).now(&*core.driver.env);
+        let info =
+            HolderInfo::new(core.host_and_pid.clone(), self.description.clone()).now(&*core.driver.env);
 
         Some(LockedRegister {
             register: Register::new(&core.driver, name.clone(), core.settings.node_timeout(hold.ttl)),

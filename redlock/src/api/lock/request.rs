@@ -9,10 +9,10 @@ use crate::api::error::AcquireError;
 use crate::api::guard::LockGuard;
 use crate::engine::acquire::pipeline::WaitSignal;
 use crate::engine::acquire::{Acquired, Acquisition, NotAcquired, Position, Request};
-use crate::engine::core::Core;
+use crate::engine::core::ClientState;
 use crate::engine::hold::holder::HolderInfo;
 use crate::engine::hold::lease::HoldOptions;
-use crate::engine::hold::line::{LineKey, LockKind};
+use crate::engine::hold::line::{LockKey, LockKind};
 use crate::engine::settings::DEFAULT_FENCING_RETENTION;
 use crate::id::{Instant, LockName, Ttl, slot};
 use crate::protocol::safety::lease::Terms;
@@ -103,7 +103,7 @@ impl Lock {
         };
 
         let request = Request {
-            key: LineKey { name, kind: self.kind },
+            key: LockKey { name, kind: self.kind },
             permits,
             options: self.hold_options(core, ttl),
             started,
@@ -117,7 +117,7 @@ impl Lock {
     }
 
     /// The number of hand-overs in a row that this lock allows. `None` if it allows none.
-    fn handoff_limit(&self, core: &Core) -> Option<u32> {
+    fn handoff_limit(&self, core: &ClientState) -> Option<u32> {
         // A period record has a token as its version, and the next token must come from the nodes.
         if self.once_per.is_some() {
             return None;
@@ -129,7 +129,7 @@ impl Lock {
         }
     }
 
-    fn hold_options(&self, core: &Core, ttl: Ttl) -> HoldOptions {
+    fn hold_options(&self, core: &ClientState, ttl: Ttl) -> HoldOptions {
         let settings = &core.settings;
 
         // The nodes keep the lock for the whole TTL. The part that the holder must not rely on becomes a delay.
@@ -148,7 +148,7 @@ impl Lock {
         HoldOptions {
             terms,
             retention: settings.fencing.unwrap_or(DEFAULT_FENCING_RETENTION),
-            info: HolderInfo::new(core.by.clone(), self.description.clone()),
+            info: HolderInfo::new(core.host_and_pid.clone(), self.description.clone()),
         }
     }
 
@@ -157,9 +157,9 @@ impl Lock {
     }
 
     /// Fails if the lock cannot be acquired with its options. Contacts no node.
-    pub(super) fn validate(&self) -> Result<(&Arc<Core>, LockName, Ttl), AcquireError> {
+    pub(super) fn validate(&self) -> Result<(&Arc<ClientState>, LockName, Ttl), AcquireError> {
         let core = self.core.as_ref().ok_or(AcquireError::NoDefault)?;
-        if core.driver.was_left_by_fork() {
+        if core.driver.is_forked() {
             return Err(AcquireError::Forked);
         }
 
@@ -186,7 +186,7 @@ impl Lock {
             return Err(AcquireError::SharingUnsupported { node: node.address().into() });
         }
         if let LockKind::Semaphore { permits } = self.kind
-            && !(1..=slot::MOST).contains(&permits)
+            && !(1..=slot::MAX_PERMITS).contains(&permits)
         {
             return Err(AcquireError::InvalidPermits { permits });
         }
@@ -196,7 +196,7 @@ impl Lock {
 }
 
 /// Fails unless every node keeps others out for this time, also after its restart or the holder's exit.
-fn validate_min_hold_time(core: &Core, time: Duration) -> Result<(), AcquireError> {
+fn validate_min_hold_time(core: &ClientState, time: Duration) -> Result<(), AcquireError> {
     let max = core.settings.max_ttl.get();
     if time > max {
         return Err(AcquireError::LeastTimeAboveMax { time, max });

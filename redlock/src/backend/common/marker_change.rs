@@ -137,11 +137,11 @@ mod tests {
     use super::super::marker_text::{self, parse};
     use super::*;
 
-    const LONGEST: Duration = Duration::from_secs(30);
+    const MAX_TTL: Duration = Duration::from_secs(30);
     const UNTIL: u64 = 1_700_000_030_302_000;
 
     fn config() -> NodeSetConfig {
-        NodeSetConfig::new(0xfeed, 0, 3, 2, LONGEST)
+        NodeSetConfig::new(0xfeed, 0, 3, 2, MAX_TTL)
     }
 
     fn quarantined() -> Text {
@@ -164,7 +164,7 @@ mod tests {
     fn provisional_admission_waits_beyond_the_quarantine() {
         let (certain, from) = after(&quarantined(), Mark::Admit { floor: 7 }).unwrap();
         assert_eq!((certain.marker.floor, certain.marker.provisional, from), (Some(7), false, Some(UNTIL)));
-        let alone = Mark::AdmitProvisionally { floor: 7, after: LONGEST };
+        let alone = Mark::AdmitProvisionally { floor: 7, after: MAX_TTL };
         let (provisional, from) = after(&quarantined(), alone).unwrap();
         assert_eq!((provisional.marker.floor, provisional.marker.provisional), (Some(7), true));
         assert_eq!(from, Some(UNTIL + 30_000_000));
@@ -173,7 +173,7 @@ mod tests {
 
     #[test]
     fn provisional_floor_is_raised_and_confirmed_but_never_lowered() {
-        let alone = Mark::AdmitProvisionally { floor: 7, after: LONGEST };
+        let alone = Mark::AdmitProvisionally { floor: 7, after: MAX_TTL };
         let (provisional, _) = after(&quarantined(), alone).unwrap();
         let (raised, _) = after(&provisional, Mark::Raise { floor: 9 }).unwrap();
         assert_eq!((raised.marker.floor, raised.marker.provisional), (Some(9), true));

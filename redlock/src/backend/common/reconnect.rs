@@ -181,8 +181,7 @@ pub(crate) struct Control {
 }
 
 impl Control {
-    // RENAME: send
-    pub(crate) fn ask(&self, request: ControlRequest) {
+    pub(crate) fn send(&self, request: ControlRequest) {
         match request {
             ControlRequest::SetUp => self.set_up.notify_one(),
             ControlRequest::Close => self.close.notify_one(),
@@ -274,15 +273,14 @@ fn early_pause(early_attempts: u32, attempt: Duration, random: u64) -> Duration 
 }
 
 /// The longest pause after this number of consecutive failures.
-// RENAME: max_pause
-pub(crate) fn longest_pause(failures: u32) -> Duration {
+pub(crate) fn max_pause(failures: u32) -> Duration {
     FIRST_PAUSE.saturating_mul(1 << failures.min(16)).min(MAX_PAUSE)
 }
 
 /// A pause after this many failures in a row. It is drawn from zero up, so that not all clients come back
 /// together.
 pub(crate) fn pause(failures: u32, random: u64) -> Duration {
-    below(longest_pause(failures), random)
+    below(max_pause(failures), random)
 }
 
 /// A random duration from zero up to, but excluding, `limit`.

@@ -66,8 +66,7 @@ impl<K: Clone + Ord, T: Copy> Watchers<K, T> {
     }
 
     /// Notifies the watchers of `key` of a change.
-    // RENAME: notify
-    pub(crate) fn tell<Q: ?Sized + Ord>(&self, key: &Q, change: T)
+    pub(crate) fn notify<Q: ?Sized + Ord>(&self, key: &Q, change: T)
     where
         K: Borrow<Q>,
     {
@@ -77,8 +76,7 @@ impl<K: Clone + Ord, T: Copy> Watchers<K, T> {
     }
 
     /// Notifies all watchers.
-    // RENAME: notify_all
-    pub(crate) fn tell_all(&self, change: T) {
+    pub(crate) fn notify_all(&self, change: T) {
         for watched in lock(&self.table).values() {
             watched.changes.publish(change);
         }
@@ -143,11 +141,11 @@ mod tests {
     fn only_watchers_of_the_key_are_notified() {
         let watchers = Arc::new(Watchers::default());
         let (mut one, mut same, mut other) = (watchers.watch(1), watchers.watch(1), watchers.watch(2));
-        watchers.tell(&1, 'a');
-        watchers.tell(&1, 'b');
+        watchers.notify(&1, 'a');
+        watchers.notify(&1, 'b');
         assert_eq!((told(&mut one), told(&mut same), told(&mut other)), (Some('b'), Some('b'), None));
         assert_eq!(told(&mut one), None);
-        watchers.tell_all('c');
+        watchers.notify_all('c');
         one.skip_earlier();
         assert_eq!((told(&mut one), told(&mut same), told(&mut other)), (None, Some('c'), Some('c')));
     }
@@ -156,7 +154,7 @@ mod tests {
     fn new_watcher_sees_no_earlier_change() {
         let watchers = Arc::new(Watchers::default());
         let _first = watchers.watch(1);
-        watchers.tell(&1, 'a');
+        watchers.notify(&1, 'a');
         assert_eq!(told(&mut watchers.watch(1)), None);
     }
 
@@ -165,7 +163,7 @@ mod tests {
         let watchers = Arc::new(Watchers::default());
         let (one, mut same, other) = (watchers.watch(1), watchers.watch(1), watchers.watch(2));
         drop(one);
-        watchers.tell(&1, 'a');
+        watchers.notify(&1, 'a');
         assert_eq!(told(&mut same), Some('a'));
         drop((same, other));
         assert!(lock(&watchers.table).is_empty());

@@ -11,7 +11,7 @@ use super::channel::{self, Peer};
 use super::failure::{Failure, Result};
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::endpoint::Endpoint;
-use crate::backend::common::reconnect::longest_pause;
+use crate::backend::common::reconnect::max_pause;
 use crate::env::Env;
 use crate::id::Instant;
 use crate::node::NodeErrorKind;
@@ -183,7 +183,7 @@ impl Member {
         self.state.send_modify(|state| {
             // Requests that failed together count once.
             if now >= state.backoff_until {
-                let pause = longest_pause(state.failures);
+                let pause = max_pause(state.failures);
                 state.failures = state.failures.saturating_add(1);
                 // The pause is between half and all of its length, so that clients do not come back together.
                 let pause = pause / 2 + pause.mul_f64(random as f64 / 2_000.0);

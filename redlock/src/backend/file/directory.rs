@@ -36,7 +36,7 @@ use crate::backend::common::failure::{Failure, lack_of_descriptors};
 use crate::env::Env;
 use crate::id::{FencingToken, Instant};
 use crate::node::NodeErrorKind;
-use crate::node::fence::LARGEST_LEAD;
+use crate::node::fence::MAX_LEAD_MICROS;
 
 /// The mark is set this far ahead, in the counters' microseconds. So it is written and synced no more often
 /// than that, and counters skip no more than that after a power failure.
@@ -289,7 +289,7 @@ fn complete_folder(root: &Folder, folders: &Folders) -> Result<Option<Folder>> {
 fn write_first_floor(folder: &Folder, mark: Option<u64>, clocks: Clocks) -> Result<()> {
     // A directory without a mark is new or was cleared. Its counters followed the clock, and led it by no more
     // than a hint can.
-    let reached = mark.unwrap_or(clocks.wall.saturating_add(LARGEST_LEAD).min(FencingToken::MAX));
+    let reached = mark.unwrap_or(clocks.wall.saturating_add(MAX_LEAD_MICROS).min(FencingToken::MAX));
 
     // The first sweep needs this file, perhaps when no inode is left.
     folder.lock_file("floor.lock")?;

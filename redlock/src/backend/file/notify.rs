@@ -85,12 +85,12 @@ impl Watches {
             let number = events.next()?.wd();
             let name = lock(&self.watched).get(&number).map(|(name, _)| name.clone());
             match name {
-                Some(name) => self.watchers.tell(&name, ()),
+                Some(name) => self.watchers.notify(&name, ()),
                 // The queue of events has overflowed, so all waiters are notified.
                 None if number < 0 => {
                     let names: Vec<_> = lock(&self.watched).values().map(|(name, _)| name.clone()).collect();
                     for name in &names {
-                        self.watchers.tell(name, ());
+                        self.watchers.notify(name, ());
                     }
                 }
                 None => {}

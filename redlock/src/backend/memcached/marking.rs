@@ -40,7 +40,7 @@ impl Shard {
             }
             // The session's marker is outdated, and with it the floor.
             _ => {
-                session.connection.control.ask(ControlRequest::SetUp);
+                session.connection.control.send(ControlRequest::SetUp);
                 None
             }
         };
@@ -114,7 +114,7 @@ impl Shard {
         }
 
         // Another client may have been first, so the result is the marker that is stored now.
-        let set_up = || session.connection.control.ask(ControlRequest::SetUp);
+        let set_up = || session.connection.control.send(ControlRequest::SetUp);
         self.state.refresh(&session, set_up, |now| now.marker != session.marker).await;
         Ok(self.session()?.marker.status())
     }

@@ -191,7 +191,7 @@ impl Shard {
             reply => return reply,
         }
 
-        let set_up = || session.connection.control.ask(ControlRequest::SetUp);
+        let set_up = || session.connection.control.send(ControlRequest::SetUp);
         self.state.refresh(&session, set_up, |_| true).await;
         self.inspect_once(name).await
     }

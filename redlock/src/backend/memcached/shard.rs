@@ -159,14 +159,14 @@ impl Shard {
 
     /// Replies after a mismatched one cannot be trusted, so the connection is closed.
     pub(super) fn unexpected(&self, session: &Session) -> NodeError {
-        session.connection.control.ask(ControlRequest::Close);
+        session.connection.control.send(ControlRequest::Close);
         let detail = "the replies do not match the requests; is this memcached?";
         NodeError::with_unknown_effect(&self.node, NodeErrorKind::Protocol, detail)
     }
 
     /// Has the marker read again because it is not the expected one, and returns the error for the request.
     pub(super) fn unmarked(&self, session: &Session, effect: Effect) -> NodeError {
-        session.connection.control.ask(ControlRequest::SetUp);
+        session.connection.control.send(ControlRequest::SetUp);
         let detail =
             "the server was restarted, flushed or initialised meanwhile; checking it again".to_owned();
         NodeError::new(&self.node, NodeErrorKind::NotReady, effect, detail)

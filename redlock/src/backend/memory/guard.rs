@@ -8,7 +8,7 @@ use super::{MemoryNode, Table, micros};
 use crate::backend::common::rules::Decision;
 use crate::env::lock;
 use crate::id::{Instant, NodeSetConfig};
-use crate::node::fence::LARGEST_LEAD;
+use crate::node::fence::MAX_LEAD_MICROS;
 use crate::node::{
     Grant, Incarnation, Mark, MarkRequest, Marker, MemoryStatus, Refusal, RefusalReason, Reply,
 };
@@ -148,7 +148,7 @@ impl MemoryNode {
         let highest_stored = table.records.values().map(|record| record.counter).max().unwrap_or(0);
 
         // Forgotten counters were not further ahead of the node's time than this.
-        let highest_forgotten = micros(self.node_time(&table)).saturating_add(LARGEST_LEAD);
+        let highest_forgotten = micros(self.node_time(&table)).saturating_add(MAX_LEAD_MICROS);
         highest_stored.max(highest_forgotten).max(table.server.floor())
     }
 

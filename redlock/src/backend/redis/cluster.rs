@@ -394,7 +394,7 @@ impl Node for RedisClusterNode {
             }
 
             all.findings.extend(findings::merge(&of_masters));
-            all.without(absent)
+            all.with_failed_members(absent)
         })
     }
 

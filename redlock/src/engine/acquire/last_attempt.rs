@@ -11,7 +11,7 @@ use futures::FutureExt;
 use futures::future::{Either, select};
 
 use super::Acquisition;
-use crate::engine::query::{SlotView, Survey};
+use crate::engine::query::{SlotView, SlotViews};
 use crate::protocol::{Step, Turn, spare};
 
 /// The result of observing the wait queue.
@@ -21,7 +21,7 @@ enum Finding {
     /// The waiter ahead has gone, and this slot had no holder.
     OwnTurn(usize),
     /// This inspection shows no slot that the caller may take.
-    InUse(Survey),
+    InUse(SlotViews),
 }
 
 impl Acquisition<'_> {

@@ -12,7 +12,7 @@ use crate::engine::deadline::{before, reached};
 use crate::engine::fleet::report::NodeVote;
 use crate::engine::hold::lease::{Lease, RoundError};
 use crate::engine::hold::lease_guard::LeaseGuard;
-use crate::engine::hold::line::{HeadView, LineKey, LockKind, Place, QueueKind};
+use crate::engine::hold::line::{HeadView, LockKey, LockKind, Place, QueueKind};
 use crate::id::Instant;
 use crate::node::OwnerId;
 use crate::protocol::yielding::NextHold;
@@ -28,8 +28,8 @@ impl Acquisition<'_> {
         let head = match self.head.take() {
             Some(head) => head,
             None => {
-                let LineKey { name, kind } = &self.request.key;
-                let (place, is_head) = self.core.lines.join(name, QueueKind::Waiters(*kind));
+                let LockKey { name, kind } = &self.request.key;
+                let (place, is_head) = self.client.local_queues.join(name, QueueKind::Waiters(*kind));
                 if !is_head {
                     self.has_met_others = true;
                     place.turn().await;
@@ -70,12 +70,12 @@ impl Acquisition<'_> {
     /// because no round holds up their hand-overs meanwhile.
     fn may_skip_pause(&self, head: &Place<'_>) -> bool {
         let wanted = self.slots_held_here() + head.waiting();
-        self.core.has_wait_queue && wanted < self.request.permits.len() && !self.prefers_handovers()
+        self.client.has_wait_queue && wanted < self.request.permits.len() && !self.prefers_handovers()
     }
 
     /// Whether a loop of such calls must leave gaps for other processes. A single attempt never waits.
     pub(super) fn counts_streaks(&self) -> bool {
-        !self.core.has_wait_queue
+        !self.client.has_wait_queue
             && self.request.key.kind != LockKind::Shared
             && self.request.max_retries != Some(0)
     }
@@ -87,8 +87,9 @@ impl Acquisition<'_> {
             return None;
         }
 
-        let streak = self.core.streaks.get(&self.request.key.name)?;
-        match streak.next_hold(self.core.settings.acquire_interval, self.request.deadline, self.env().now()) {
+        let streak = self.client.streaks.get(&self.request.key.name)?;
+        match streak.next_hold(self.client.settings.acquire_interval, self.request.deadline, self.env().now())
+        {
             NextHold::BeginsStreak => None,
             // With several permits in one process, the gap of each would hold up the callers of all.
             NextHold::WaitsUntil(until) if self.slots_held_here() == 0 => Some(until),
@@ -107,7 +108,7 @@ impl Acquisition<'_> {
     ) -> BoxFuture<'a, ()> {
         Box::pin(async move {
             let env = self.env();
-            let local_queues = &self.core.lines;
+            let local_queues = &self.client.local_queues;
             let node_timeout = self.request.options.terms.node_timeout;
 
             let held_since =
@@ -160,10 +161,11 @@ impl Acquisition<'_> {
 
     /// Waits until this reader may start a round.
     pub(super) async fn wait_for_readers(&mut self) {
-        let client = self.core;
+        let client = self.client;
         let env = self.env();
         let place = self.reader.get_or_insert_with(|| {
-            let (place, _) = client.lines.join(&self.request.key.name, QueueKind::Waiters(LockKind::Shared));
+            let (place, _) =
+                client.local_queues.join(&self.request.key.name, QueueKind::Waiters(LockKind::Shared));
             place
         });
 
@@ -198,7 +200,7 @@ impl Acquisition<'_> {
             if is_full {
                 let now = env.now();
                 let round_time = now.saturating_since(failure.started);
-                window.on_full(self.core.settings.acquire_interval, round_time, now, env.jitter());
+                window.on_full(self.client.settings.acquire_interval, round_time, now, env.jitter());
             } else {
                 window.on_failure();
             }
@@ -221,7 +223,7 @@ impl Acquisition<'_> {
 
             let stalled_at = self.env().now().saturating_add(self.request.options.terms.node_timeout);
             let turn = before(self.env(), Some(stalled_at), place.turn());
-            let has_stalled = interruptible(self.core, self.request.deadline, turn).await?.is_none();
+            let has_stalled = interruptible(self.client, self.request.deadline, turn).await?.is_none();
             if has_stalled {
                 // The futures of the callers ahead may never be polled again.
                 place.pass_active();

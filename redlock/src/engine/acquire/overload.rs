@@ -9,7 +9,7 @@ use crate::engine::dispatch::{Rank, Reservation, is_skipped};
 use crate::engine::fleet::report::{NodeReport, NodeVote, had_no_time};
 use crate::engine::hold::lease::RoundError;
 use crate::id::Instant;
-use crate::protocol::{Budget, CROWD, RoundFailure};
+use crate::protocol::{Budget, MIN_WAITERS_TO_SHED, RoundFailure};
 
 /// The time that a caller with a limit of retries waits for capacity, for each attempt that it has left. Two node timeouts
 /// apply if they are longer.
@@ -21,7 +21,7 @@ impl<'a> Acquisition<'a> {
         let Some(budget) = self.request.budget() else { return false };
         let Some(place) = self.head.as_ref().or(self.reader.as_ref()) else { return false };
 
-        place.waiting() > CROWD && self.core.driver.dispatcher.is_too_late(budget)
+        place.waiting() > MIN_WAITERS_TO_SHED && self.client.driver.dispatcher.is_too_late(budget)
     }
 
     /// Leaves all queues, and lets the rest of the wait limit pass.
@@ -35,7 +35,7 @@ impl<'a> Acquisition<'a> {
             }
 
             let never = std::future::pending::<std::convert::Infallible>();
-            let Err(reason) = interruptible(self.core, self.request.deadline, never).await;
+            let Err(reason) = interruptible(self.client, self.request.deadline, never).await;
             reason
         })
     }
@@ -43,7 +43,7 @@ impl<'a> Acquisition<'a> {
     /// Waits until a quorum of nodes has capacity, and reserves it for one round.
     pub(super) fn pass_gate(&mut self) -> BoxFuture<'_, Result<Reservation<'a>, NotAcquired>> {
         Box::pin(async move {
-            let client = self.core;
+            let client = self.client;
             let since = self.env().now();
             let (rank, budget) = self.rank_at_gate();
             let give_up_at = self.give_up_at(since);
@@ -118,7 +118,7 @@ impl<'a> Acquisition<'a> {
         // No request was skipped, but an overload may have left the nodes too little time to reply.
         let is_overloaded = failure.cut_short
             && self.is_overload_the_cause()
-            && self.core.driver.dispatcher.was_crowded_since(self.request.started);
+            && self.client.driver.dispatcher.was_crowded_since(self.request.started);
         if is_overloaded {
             return Err(NotAcquired::Overloaded);
         }

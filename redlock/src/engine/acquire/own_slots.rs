@@ -12,20 +12,21 @@ impl Acquisition<'_> {
     /// kept its slot would starve them.
     pub(super) fn begin_to_keep_slots(&self) {
         let name = &self.request.key.name;
-        if self.request.permits.len() > 1 && !self.core.own_slots.contains(name) {
-            self.core.own_slots.record(name, OwnSlots::default());
+        if self.request.permits.len() > 1 && !self.client.own_slots.contains(name) {
+            self.client.own_slots.record(name, OwnSlots::default());
         }
     }
 
     /// Replaces the random slot of the first attempt with one that this client has had, and has released.
     pub(super) fn return_to_own_slot(&mut self) {
-        if !self.waiter.carries_ticket() || !self.core.own_slots.contains(&self.request.key.name) {
+        if !self.waiter.carries_ticket() || !self.client.own_slots.contains(&self.request.key.name) {
             return;
         }
 
         let permits = &self.request.permits;
-        let released: Vec<_> =
-            (0..permits.len()).filter(|&slot| self.core.lines.holder(&permits[slot]).is_none()).collect();
+        let released: Vec<_> = (0..permits.len())
+            .filter(|&slot| self.client.local_queues.holder(&permits[slot]).is_none())
+            .collect();
         let Some(own) = self.take_own_slot(&released) else { return };
         self.own_slot = Some(own.slot);
 
@@ -73,11 +74,11 @@ impl Acquisition<'_> {
     pub(super) fn record_own_slot(&self, granted: &LockName) {
         let Some(slot) = self.request.permits.iter().position(|name| name == granted) else { return };
         let own = OwnSlot { slot, spare_until: self.spare_until };
-        self.core.own_slots.update(&self.request.key.name, |slots| slots.record(own));
+        self.client.own_slots.update(&self.request.key.name, |slots| slots.record(own));
     }
 
     /// Removes a usable slot from the remembered ones, so that concurrent callers get different slots.
     fn take_own_slot(&self, usable: &[usize]) -> Option<OwnSlot> {
-        self.core.own_slots.update(&self.request.key.name, |slots| slots.take(usable))?
+        self.client.own_slots.update(&self.request.key.name, |slots| slots.take(usable))?
     }
 }

@@ -24,7 +24,7 @@ impl Acquisition<'_> {
         let Some(failure) = &self.failure else { return Step::GiveUp };
         let ttl = self.request.options.terms.ttl.get();
         let has_connected =
-            self.core.driver.await_connections(&failure.nodes, ttl, self.request.deadline).await;
+            self.client.driver.await_connections(&failure.nodes, ttl, self.request.deadline).await;
         if has_connected { Step::Round } else { Step::GiveUp }
     }
 
@@ -41,7 +41,7 @@ impl Acquisition<'_> {
         // Rounds are useless while too few nodes are connected, and their return wakes the caller.
         let lacks_nodes =
             self.failure.as_ref().is_some_and(|failure| failure.cause == RoundFailure::Unreachable);
-        let disconnected = lacks_nodes.then(|| self.core.driver.disconnected());
+        let disconnected = lacks_nodes.then(|| self.client.driver.disconnected());
         if let Some(nodes) = &disconnected
             && nodes.block_quorum()
         {
@@ -58,7 +58,7 @@ impl Acquisition<'_> {
             biased;
             _ = before(self.env(), Some(until), released_here(self.head.as_ref())) => {}
             Some(()) = reconnected => {}
-            true = self.core.driver.await_new_servers(replies, until) => {}
+            true = self.client.driver.await_new_servers(replies, until) => {}
         }
 
         Step::Attempt
@@ -69,7 +69,7 @@ impl Acquisition<'_> {
         if self.watching.is_empty() {
             let mode = self.request.options.mode();
             let names = self.request.names();
-            self.watching = names.iter().map(|name| Watching::new(&self.core.driver, name, mode)).collect();
+            self.watching = names.iter().map(|name| Watching::new(&self.client.driver, name, mode)).collect();
         }
 
         let random = self.env().jitter();
@@ -88,7 +88,7 @@ impl Acquisition<'_> {
     /// Polls with an inspection while the same holder has the lock. A round could occupy a node that the holder lacks.
     pub(super) async fn check_holder(&mut self) -> Step {
         // The next attempt reports a change of the node set.
-        if self.core.driver.health.as_ref().is_some_and(|health| health.replaced().is_some()) {
+        if self.client.driver.health.as_ref().is_some_and(|health| health.replaced().is_some()) {
             return Step::Attempt;
         }
 

@@ -8,7 +8,7 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 
 use super::{Acquisition, NotAcquired, StepResult};
-use crate::engine::core::Core;
+use crate::engine::core::ClientState;
 use crate::engine::deadline::before;
 use crate::engine::hold::lease::{Claim, HoldOptions, Lease, RoundError, RoundOutcome};
 use crate::engine::hold::lease_guard::LeaseGuard;
@@ -29,14 +29,14 @@ pub(super) enum Batch {
 }
 
 impl<'a> Acquisition<'a> {
-    /// Carries out [`Step::Survey`]: inspects all slots, and chooses the one for the next round.
+    /// Carries out [`Step::InspectSlots`]: inspects all slots, and chooses the one for the next round.
     pub(super) async fn find_slot(&mut self) -> Step {
         let inspection = self.inspect_slots().await;
         let states = self.record_inspection(&inspection);
 
         // One free slot is for this caller.
         self.spare_slots = spare::slots(&states, 1 + self.reserved_slots(&inspection));
-        let step = self.waiter.on_survey(&states, self.env().now(), self.env().jitter());
+        let step = self.waiter.on_inspection(&states, self.env().now(), self.env().jitter());
 
         // A Cluster stores no queue for a semaphore. All its waiters would request the same slot.
         if waiters_in(&inspection).is_some_and(|waiters| waiters > 0) {
@@ -65,7 +65,7 @@ impl<'a> Acquisition<'a> {
             return false;
         }
 
-        let Some(last_use) = self.core.permit_uses.get(&self.request.key.name) else { return false };
+        let Some(last_use) = self.client.permit_uses.get(&self.request.key.name) else { return false };
         last_use.is_brief(self.request.permits.len())
     }
 
@@ -99,7 +99,7 @@ impl<'a> Acquisition<'a> {
 
     /// The number of slots that this process holds.
     pub(super) fn slots_held_here(&self) -> usize {
-        self.request.names().iter().filter(|name| self.core.lines.holder(name).is_some()).count()
+        self.request.names().iter().filter(|name| self.client.local_queues.holder(name).is_some()).count()
     }
 
     /// The number of free slots that are left to the other waiters on the nodes.
@@ -108,7 +108,8 @@ impl<'a> Acquisition<'a> {
         let Some(waiters) = waiters_in(inspection) else { return inspection.len() };
 
         let at_least = self.request.options.terms.at_least.unwrap_or_default();
-        let tenure = self.core.permit_uses.get(&self.request.key.name).map(|used| used.tenure.max(at_least));
+        let tenure =
+            self.client.permit_uses.get(&self.request.key.name).map(|used| used.tenure.max(at_least));
         spare::reserved(waiters.saturating_sub(1), tenure, self.waiter.last_round())
     }
 
@@ -139,7 +140,7 @@ impl<'a> Acquisition<'a> {
         }
 
         slots.retain(|&slot| {
-            slot != self.slot() && self.core.lines.holder(&self.request.permits[slot]).is_none()
+            slot != self.slot() && self.client.local_queues.holder(&self.request.permits[slot]).is_none()
         });
         self.choose_slots(slots, followers)
     }
@@ -152,7 +153,7 @@ impl<'a> Acquisition<'a> {
     ) -> BoxFuture<'_, Result<StepResult, NotAcquired>> {
         Box::pin(async move {
             let reservation =
-                if self.core.driver.dispatcher.is_open() { None } else { Some(self.pass_gate().await?) };
+                if self.client.driver.dispatcher.is_open() { None } else { Some(self.pass_gate().await?) };
 
             let spare_slots = std::mem::take(&mut self.spare_slots);
             let mut slots = self.choose_slots(spare_slots, 1 + self.followers());
@@ -162,7 +163,7 @@ impl<'a> Acquisition<'a> {
             self.begin_spare_time();
             let claim = self.claim(own_slot, reservation)?;
             let failure = if slots.is_empty() {
-                match Lease::acquire(self.core, claim, &self.request.options).await {
+                match Lease::acquire(self.client, claim, &self.request.options).await {
                     RoundOutcome::Granted(lease) => return Ok(self.on_grant(lease).await),
                     RoundOutcome::Failed(failure) => failure,
                     RoundOutcome::ShutDown => return Err(NotAcquired::ShutDown),
@@ -205,9 +206,9 @@ impl<'a> Acquisition<'a> {
         let env = self.env();
         let started = env.now();
         let mut rounds = FuturesUnordered::new();
-        rounds.push(round_for(Caller::Head, self.core, own, &self.request.options));
+        rounds.push(round_for(Caller::Head, self.client, own, &self.request.options));
         for claim in others {
-            rounds.push(round_for(Caller::Follower, self.core, claim, &self.request.options));
+            rounds.push(round_for(Caller::Follower, self.client, claim, &self.request.options));
         }
 
         let mut batch = None;
@@ -218,7 +219,7 @@ impl<'a> Acquisition<'a> {
             match outcome {
                 RoundOutcome::Granted(lease) => {
                     self.record_own_slot(&lease.lease.name);
-                    let guard = LeaseGuard::new(Arc::clone(self.core), lease, &self.request.key, None);
+                    let guard = LeaseGuard::new(Arc::clone(self.client), lease, &self.request.key, None);
                     Box::new(guard).set_aside();
                     batch = Some(Batch::Offered);
 
@@ -255,7 +256,7 @@ enum Caller {
 /// Makes a round. Only the head has waited for capacity, so the others are left out if there is none.
 async fn round_for(
     caller: Caller,
-    client: &Core,
+    client: &ClientState,
     claim: Claim<'_>,
     options: &HoldOptions,
 ) -> Option<(Caller, RoundOutcome)> {

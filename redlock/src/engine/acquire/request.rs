@@ -1,7 +1,7 @@
 //! The validated input of an acquisition.
 
 use crate::engine::hold::lease::HoldOptions;
-use crate::engine::hold::line::{LineKey, LockKind};
+use crate::engine::hold::line::{LockKey, LockKind};
 use crate::id::{Instant, LockName};
 use crate::protocol::Budget;
 use crate::telemetry::Purpose;
@@ -17,7 +17,7 @@ pub(crate) struct Position {
 
 /// The lock that a caller wants, and the limits of its wait.
 pub(crate) struct Request {
-    pub(crate) key: LineKey,
+    pub(crate) key: LockKey,
     /// The name of each permit on the nodes. Empty for a plain lock.
     pub(crate) permits: Vec<LockName>,
     pub(crate) options: HoldOptions,

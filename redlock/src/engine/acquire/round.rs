@@ -25,7 +25,7 @@ const CROWDED_TIME: Duration = Duration::from_secs(10);
 impl<'a> Acquisition<'a> {
     /// Carries out [`Step::Round`]: waits for earlier tries and for capacity, and then starts a round.
     pub(super) async fn run_round(&mut self) -> Result<StepResult, NotAcquired> {
-        let client = self.core;
+        let client = self.client;
 
         // A caller with a limit of retries may take the refusal of a concurrent round as its own.
         let joined = self.join_tries();
@@ -79,7 +79,7 @@ impl<'a> Acquisition<'a> {
         } else {
             QueueKind::Tries(self.request.options.mode())
         };
-        Some(self.core.lines.join(&self.request.names()[self.slot()], kind))
+        Some(self.client.local_queues.join(&self.request.names()[self.slot()], kind))
     }
 
     /// Prepares a round with a new owner token, and without a ticket.
@@ -88,7 +88,7 @@ impl<'a> Acquisition<'a> {
         slot: usize,
         reservation: Option<Reservation<'a>>,
     ) -> Result<Claim<'a>, NotAcquired> {
-        let client = self.core;
+        let client = self.client;
 
         // With a repeated token, the late release of an earlier round could remove the keys of this one.
         let owner = match self.last_owner {
@@ -116,7 +116,8 @@ impl<'a> Acquisition<'a> {
         self.record_grant(&lease);
 
         let enqueued = self.take_place_for_holder(&lease);
-        let mut guard = Box::new(LeaseGuard::new(Arc::clone(self.core), lease, &self.request.key, enqueued));
+        let mut guard =
+            Box::new(LeaseGuard::new(Arc::clone(self.client), lease, &self.request.key, enqueued));
         if self.counts_streaks() {
             guard.streak_began = Some(self.streak_began.unwrap_or_else(|| self.env().now()));
         }
@@ -134,7 +135,7 @@ impl<'a> Acquisition<'a> {
 
     /// Records a grant for the next callers of this process.
     fn record_grant(&mut self, open: &OpenLease) {
-        if !self.core.has_wait_queue {
+        if !self.client.has_wait_queue {
             self.remember_rivals();
         }
 
@@ -145,7 +146,7 @@ impl<'a> Acquisition<'a> {
 
         let key = &self.request.key;
         if key.kind == LockKind::Shared {
-            let slot = self.core.lines.reader_granted(&key.name, self.reader.take());
+            let slot = self.client.local_queues.reader_granted(&key.name, self.reader.take());
             open.lease.keep_slot(slot);
         }
     }
@@ -174,7 +175,7 @@ impl<'a> Acquisition<'a> {
     fn remember_rivals(&self) {
         let name = &self.request.key.name;
         if self.waiter.has_met_rivals() {
-            self.core.hot_until.record(name, self.env().now().saturating_add(HOT_TIME));
+            self.client.hot_until.record(name, self.env().now().saturating_add(HOT_TIME));
         }
         self.remember_crowd();
     }
@@ -183,17 +184,17 @@ impl<'a> Acquisition<'a> {
     pub(super) fn remember_crowd(&self) {
         if self.waiter.has_met_crowd() {
             let until = self.env().now().saturating_add(CROWDED_TIME);
-            self.core.crowded_until.record(&self.request.key.name, until);
+            self.client.crowded_until.record(&self.request.key.name, until);
         }
     }
 
     /// Gives the waiter the evidence that recent callers have left, unless it has expired.
     pub(super) fn recall_rivals(&mut self, now: Instant) {
         let name = &self.request.key.name;
-        if self.core.hot_until.get(name).is_some_and(|until| now < until) {
+        if self.client.hot_until.get(name).is_some_and(|until| now < until) {
             self.waiter.expect_rivals();
         }
-        if self.core.crowded_until.get(name).is_some_and(|until| now < until) {
+        if self.client.crowded_until.get(name).is_some_and(|until| now < until) {
             self.waiter.expect_crowd();
         }
     }

@@ -76,7 +76,7 @@ impl Acquisition<'_> {
         let options = &self.request.options;
         let ticket = Ticket::with_priority(priority, arrival, self.env().jitter()).with_mode(options.mode());
         let place = QueuePlace::new(self.request.queue_name().clone(), ticket);
-        Enqueued::new(&self.core.driver, place, options.terms.node_timeout)
+        Enqueued::new(&self.client.driver, place, options.terms.node_timeout)
     }
 
     /// Whether the caller watches for its turn. One with retries makes an attempt at `refresh_at` anyway.
@@ -114,7 +114,7 @@ impl Acquisition<'_> {
                 let slot = self.choose_slots(slots.clone(), 1).pop().unwrap_or_default();
                 self.spare_slots = slots;
                 self.begin_spare_time();
-                self.waiter.skip_survey();
+                self.waiter.skip_inspection();
                 self.on_turn(Turn::Ready, slot)
             }
         }
@@ -152,7 +152,7 @@ impl Acquisition<'_> {
     pub(super) fn next_turn(&self, should_watch: bool) -> impl Future<Output = (Turn, usize)> + Send {
         let retrier = self.retrier.as_ref();
         let blockers = self.failure.as_ref().map(|failure| Blockers {
-            driver: &self.core.driver,
+            driver: &self.client.driver,
             request: &self.request,
             failure,
             requested_slot: self.slot(),
@@ -197,10 +197,10 @@ impl Acquisition<'_> {
         }
     }
 
-    /// Carries out [`Step::AwaitRoom`]: waits until a full wait queue can take the caller, or until `poll_at`.
+    /// Carries out [`Step::AwaitCapacity`]: waits until a full wait queue can take the caller, or until `poll_at`.
     pub(super) async fn await_queue_capacity(&mut self, poll_at: Instant) -> Step {
         let env = self.env();
-        let driver = &self.core.driver;
+        let driver = &self.client.driver;
         let Some(enqueued) = &self.enqueued else { return self.sleep(poll_at).await };
 
         let place = &enqueued.entries().place;

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 
 use super::{Dispatcher, State};
 use crate::id::Instant;
-use crate::protocol::{Budget, CROWD};
+use crate::protocol::{Budget, MIN_WAITERS_TO_SHED};
 
 /// Capacity is kept this long for a woken caller. Its future may never be polled again.
 const RESERVATION_TIME: Duration = Duration::from_millis(20);
@@ -79,7 +79,8 @@ impl Gate {
 impl State {
     /// Whether a caller is turned away: many others wait, and it has too little time left to use the capacity.
     fn must_shed(&self, budget: Option<Budget>, now: Instant) -> bool {
-        self.gate.waiting.len() >= CROWD && budget.is_some_and(|budget| self.flow.is_too_late(budget, now))
+        self.gate.waiting.len() >= MIN_WAITERS_TO_SHED
+            && budget.is_some_and(|budget| self.flow.is_too_late(budget, now))
     }
 }
 
@@ -110,7 +111,7 @@ impl Dispatcher {
         let state = self.state();
 
         // Each woken caller has reserved the capacity for one call.
-        state.gate.waiting.is_empty() && state.flow.room_for_calls(now) > state.gate.woken.len()
+        state.gate.waiting.is_empty() && state.flow.capacity_for_calls(now) > state.gate.woken.len()
     }
 
     /// Waits for capacity. Returns `None` if too little of the budget is left by then, and many others wait.
@@ -140,7 +141,7 @@ impl Dispatcher {
 
                 // After a long delay, later callers may have taken the capacity. This one returns to its place then.
                 let is_reserved = state.gate.woken.contains_key(&arrival);
-                if is_reserved || state.flow.room_for_calls(now) > 0 {
+                if is_reserved || state.flow.capacity_for_calls(now) > 0 {
                     return Some(reservation);
                 }
             }
@@ -193,7 +194,7 @@ impl Dispatcher {
             state.gate.crowded_at = Some(now);
         }
 
-        let capacity = state.flow.room_for_calls(now);
+        let capacity = state.flow.capacity_for_calls(now);
         while state.gate.woken.len() < capacity {
             let Some(((rank, arrival), (budget, sender))) = state.gate.take_next() else { break };
             if state.must_shed(budget, now) {

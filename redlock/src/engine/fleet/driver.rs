@@ -105,9 +105,8 @@ impl Driver {
     }
 
     /// Whether this process was forked off the one that has built it: threads and connections are the parent's.
-    // RENAME: is_forked
-    pub(crate) fn was_left_by_fork(&self) -> bool {
-        self.process.was_left()
+    pub(crate) fn is_forked(&self) -> bool {
+        self.process.is_forked()
     }
 
     /// Runs a task in the background that lasts as long as its owner.
@@ -238,7 +237,7 @@ impl Driver {
 
 impl Drop for Driver {
     fn drop(&mut self) {
-        if self.was_left_by_fork() {
+        if self.is_forked() {
             // Their destructors would touch the threads and connections of the parent.
             std::mem::forget((self.nodes.clone(), Arc::clone(&self.env)));
         }

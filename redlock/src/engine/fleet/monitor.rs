@@ -63,7 +63,7 @@ impl<'a> NodeMonitor<'a> {
     async fn run(&self) {
         let env = &self.driver.env;
         loop {
-            let has_problem = self.look().await;
+            let has_problem = self.inspect().await;
 
             let pause = self.next_pause(has_problem);
             let timer = env.sleep_until(env.now().saturating_add(pause));
@@ -138,8 +138,7 @@ impl<'a> NodeMonitor<'a> {
 
     /// Inspects all nodes once, and does what is necessary. Returns whether there is a problem that needs
     /// another inspection soon.
-    // RENAME: inspect
-    pub(crate) fn look(&self) -> BoxFuture<'_, bool> {
+    pub(crate) fn inspect(&self) -> BoxFuture<'_, bool> {
         Box::pin(async move {
             self.health.usage.observe_markers(self.driver.nodes());
             let before = self.driver.statuses();
@@ -158,7 +157,7 @@ impl<'a> NodeMonitor<'a> {
             for (node, reply) in self.driver.probe_each(due, timeout).await {
                 match reply {
                     Ok(identity) => counter_bounds[node] = identity.ceiling,
-                    Err(error) => events::node_said_nothing(&error),
+                    Err(error) => events::node_probe_failed(&error),
                 }
             }
 

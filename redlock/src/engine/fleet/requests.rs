@@ -52,7 +52,7 @@ impl Driver {
 
         for (node, reply) in &replies {
             // A thread of the parent may have held the dispatcher's mutex at the fork.
-            if reply.is_err() && !self.was_left_by_fork() {
+            if reply.is_err() && !self.is_forked() {
                 self.dispatcher.note_failed_probe(*node, sent);
             }
         }
@@ -89,7 +89,7 @@ impl Driver {
         mut request: NodeFuture<NamePage>,
     ) -> BoxFuture<'_, Result<BTreeSet<LockName>, NodeError>> {
         Box::pin(async move {
-            if self.was_left_by_fork() {
+            if self.is_forked() {
                 return Err(self.fork_error(node));
             }
 
@@ -155,7 +155,7 @@ impl Driver {
         timeout: Duration,
         is_enough: impl Fn(&[IndexedReply<T>]) -> bool,
     ) -> Vec<IndexedReply<T>> {
-        if self.was_left_by_fork() {
+        if self.is_forked() {
             return calls.map(|(node, _)| (node, Err(self.fork_error(node)))).collect();
         }
 
@@ -174,7 +174,7 @@ impl Driver {
         timeout: Duration,
         is_enough: impl Fn(&[IndexedReply<T>]) -> bool,
     ) -> Vec<IndexedReply<T>> {
-        if self.was_left_by_fork() {
+        if self.is_forked() {
             return calls.map(|(node, _)| (node, Err(self.fork_error(node)))).collect();
         }
 
@@ -188,7 +188,7 @@ impl Driver {
 
     /// Runs a query when a quorum of nodes has capacity for it.
     pub(crate) async fn with_capacity<T>(&self, rank: Rank, query: BoxFuture<'_, T>) -> T {
-        if self.was_left_by_fork() {
+        if self.is_forked() {
             // The dispatcher belongs to the parent. The query's requests fail without it.
             return query.await;
         }

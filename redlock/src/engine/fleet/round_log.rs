@@ -5,8 +5,7 @@ use crate::id::{Instant, LockName};
 use crate::telemetry::rounds;
 
 /// The outcome on a node that got no request.
-// RENAME: NOT_SENT
-pub(crate) const NOT_ASKED: &str = "not asked";
+pub(crate) const NOT_SENT: &str = "not asked";
 /// The outcome on a node whose reply the round has not waited for.
 pub(crate) const NO_REPLY_YET: &str = "no reply yet";
 
@@ -66,6 +65,6 @@ pub(crate) fn describe_reply<T>(
 
     match reply {
         Ok(reply) => Some(describe(reply)),
-        Err(error) => Some(error.said()),
+        Err(error) => Some(error.message()),
     }
 }

@@ -7,7 +7,7 @@
 //! | the server process has safe settings | [`preflight`] examines it, [`checked_processes`] records that | `process` |
 //! | its marker shows a member of this fleet | [`verdicts`] probes it, [`health`] records that | `verdict` |
 //! | its clock is trusted | [`health`] | `clocks` |
-//! | no other address has counted the same server | [`replies`] | `admit` |
+//! | no other address has counted the same server | [`replies`] | `validate_reply` |
 //!
 //! [`replies`] applies all four to each grant, and [`rejection`] formats the error. [`vetting`] checks the first two in
 //! the background whenever a reply shows a new server. A node in quarantine refuses new locks by itself.

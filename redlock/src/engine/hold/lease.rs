@@ -100,9 +100,8 @@ impl Lease {
         self.driver.env.now()
     }
 
-    // RENAME: is_forked
-    pub(crate) fn was_left_by_fork(&self) -> bool {
-        self.driver.was_left_by_fork()
+    pub(crate) fn is_forked(&self) -> bool {
+        self.driver.is_forked()
     }
 
     /// The ticket that the acquire carried.
@@ -209,7 +208,7 @@ impl Lease {
     /// Counts an event, and returns whether it is within the limit of the log.
     pub(crate) fn may_log(&self, event: LockEvent) -> bool {
         // A thread of the parent may have held the mutex at the fork.
-        self.was_left_by_fork() || self.driver.lock_log.allows(event, &self.name, self.now())
+        self.is_forked() || self.driver.lock_log.allows(event, &self.name, self.now())
     }
 
     /// Keeps the slot of a reader until the lease ends, even if its guard is never dropped.
@@ -228,7 +227,7 @@ impl Lease {
     /// The state of a hold, or of the current one. Exact, because it reads the clock.
     fn state_of(&self, hold: Option<usize>) -> LockState {
         // A thread of the parent may have held the mutex at the fork.
-        if self.was_left_by_fork() {
+        if self.is_forked() {
             return LockState::Lost(LostReason::Forked);
         }
 
@@ -250,7 +249,7 @@ impl Lease {
     pub(crate) async fn lost(self: &Arc<Self>, hold: Option<usize>) -> Option<LostReason> {
         self.until(|| {
             // The tick ends an expired lease, even if the scheduler is late.
-            if !self.was_left_by_fork() {
+            if !self.is_forked() {
                 self.step(Event::Tick);
             }
 

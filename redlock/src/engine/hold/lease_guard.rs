@@ -5,10 +5,10 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::engine::core::Core;
+use crate::engine::core::ClientState;
 use crate::engine::hold::error::ReleaseError;
 use crate::engine::hold::lease::{Hold, Lease};
-use crate::engine::hold::line::{LineKey, LockKind};
+use crate::engine::hold::line::{LockKey, LockKind};
 use crate::engine::hold::open_leases::OpenLease;
 use crate::engine::hold::renewal::RenewalTicket;
 use crate::engine::hold::wait_queue::Enqueued;
@@ -20,10 +20,10 @@ use crate::protocol::{LostReason, yielding};
 
 /// Dropping it releases the lease in the background.
 pub(crate) struct LeaseGuard {
-    client: Arc<Core>,
+    client: Arc<ClientState>,
     open: OpenLease,
     /// The queue that the lease was acquired for. It can be handed over only there.
-    pub(crate) key: LineKey,
+    pub(crate) key: LockKey,
     /// `None` once the release has begun.
     renewal: Option<RenewalTicket>,
     /// The holder's place in the wait queue.
@@ -48,7 +48,12 @@ enum NextTurn {
 
 impl LeaseGuard {
     /// Takes over a lease that the nodes have granted. Starts its renewal, and notifies the local queue.
-    pub(crate) fn new(client: Arc<Core>, open: OpenLease, key: &LineKey, enqueued: Option<Enqueued>) -> Self {
+    pub(crate) fn new(
+        client: Arc<ClientState>,
+        open: OpenLease,
+        key: &LockKey,
+        enqueued: Option<Enqueued>,
+    ) -> Self {
         let lease = &open.lease;
         let renewal = client.renewal.add(lease);
         open.set_renewal(renewal);
@@ -60,7 +65,7 @@ impl LeaseGuard {
 
         // A writer must wait for readers on the nodes, where its ticket holds back new ones.
         if key.kind != LockKind::Shared {
-            client.lines.held(lease);
+            client.local_queues.held(lease);
         }
 
         Self {
@@ -82,19 +87,19 @@ impl LeaseGuard {
     /// released, if nobody waits or if it must not be handed over.
     pub(crate) fn hand_over(mut self: Box<Self>, hold: &Hold) -> Result<(), Box<Self>> {
         let client = Arc::clone(&self.client);
-        if client.driver.was_left_by_fork() || client.is_closed() {
+        if client.driver.is_forked() || client.is_closed() {
             return Err(self);
         }
 
         if matches!(self.key.kind, LockKind::Semaphore { .. }) {
             self.record_permit_use(hold);
         }
-        if !client.lines.is_waited_for(&self.key) {
+        if !client.local_queues.is_waited_for(&self.key) {
             return Err(self);
         }
 
         match hold.offer() {
-            Outcome::Done => client.lines.offer(self),
+            Outcome::Done => client.local_queues.offer(self),
             // The lease has used up its hand-overs, or the time for them.
             Outcome::Yield => {
                 self.next_turn = self.turn_after_yield();
@@ -117,7 +122,7 @@ impl LeaseGuard {
     /// Decides whether the next local waiter pauses for other processes. A wait queue serves them in order, so a
     /// pause is then due only from time to time.
     fn turn_after_yield(&self) -> NextTurn {
-        let last_pause = self.client.lines.last_pause(&self.key);
+        let last_pause = self.client.local_queues.last_pause(&self.key);
         let is_due = yielding::is_due(last_pause, self.round_trip(), self.client.driver.env.now());
 
         if is_due || !self.client.has_wait_queue { NextTurn::AfterPause } else { NextTurn::BehindRelease }
@@ -126,14 +131,14 @@ impl LeaseGuard {
     /// Offers a new lease to the waiters in this process. It is released if none of them needs it.
     pub(crate) fn set_aside(self: Box<Self>) {
         self.lease().step(Event::SetAside);
-        let local_queues = Arc::clone(&self.client.lines);
+        let local_queues = Arc::clone(&self.client.local_queues);
         drop(local_queues.offer(self));
     }
 
     /// Ends the hold, so that the drop leaves the keys on the nodes.
     pub(crate) fn let_expire(&self) {
         let lease = self.lease();
-        if lease.was_left_by_fork() {
+        if lease.is_forked() {
             return;
         }
         lease.step(Event::LetExpire);
@@ -167,7 +172,7 @@ impl LeaseGuard {
     /// succeeds.
     pub(crate) async fn release(&mut self) -> Result<(), ReleaseError> {
         let lease = &self.open.lease;
-        if lease.was_left_by_fork() {
+        if lease.is_forked() {
             return Err(ReleaseError::NotHeld { name: lease.name.clone(), reason: Some(LostReason::Forked) });
         }
 
@@ -180,7 +185,7 @@ impl LeaseGuard {
         // The next local waiter need not wait for the confirmation.
         if self.next_turn == NextTurn::BehindRelease {
             self.next_turn = NextTurn::Begun;
-            self.client.lines.released(&self.key, lease, None, &*self.client.driver.env);
+            self.client.local_queues.released(&self.key, lease, None, &*self.client.driver.env);
         }
 
         release.await
@@ -189,7 +194,7 @@ impl LeaseGuard {
 
 /// Leaves the wait queue and the renewal schedule. Call it after the release has begun: the next waiter must send
 /// behind the release, and a shutdown must find either the renewal or the release.
-fn leave(client: &Core, enqueued: &mut Option<Enqueued>, renewal: &mut Option<RenewalTicket>) {
+fn leave(client: &ClientState, enqueued: &mut Option<Enqueued>, renewal: &mut Option<RenewalTicket>) {
     *enqueued = None;
     if let Some(ticket) = renewal.take() {
         client.renewal.remove(ticket);
@@ -200,7 +205,7 @@ impl Drop for LeaseGuard {
     fn drop(&mut self) {
         let lease = &self.open.lease;
         // After a fork the lease belongs to the parent.
-        if lease.was_left_by_fork() {
+        if lease.is_forked() {
             return;
         }
 
@@ -220,7 +225,7 @@ impl Drop for LeaseGuard {
                 Some(env.now().saturating_add(yielding::pause(self.round_trip(), env.jitter())))
             }
         };
-        self.client.lines.released(&self.key, lease, yield_until, env);
+        self.client.local_queues.released(&self.key, lease, yield_until, env);
     }
 }
 

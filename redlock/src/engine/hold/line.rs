@@ -34,8 +34,7 @@ pub(crate) use tries::Try;
 
 /// Identifies a lock. A lease is handed over only to a waiter with the same key.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
-// RENAME: LockKey
-pub(crate) struct LineKey {
+pub(crate) struct LockKey {
     pub(crate) name: LockName,
     pub(crate) kind: LockKind,
 }

@@ -72,7 +72,7 @@ impl OpenLease {
 impl Drop for OpenLease {
     fn drop(&mut self) {
         // A thread of the parent may have held the mutex at the fork.
-        if self.lease.was_left_by_fork() {
+        if self.lease.is_forked() {
             return;
         }
 

@@ -239,7 +239,7 @@ impl Renewal {
 
         loop {
             let now = driver.env.now();
-            let capacity = driver.dispatcher.room_for_renewals(now);
+            let capacity = driver.dispatcher.capacity_for_renewals(now);
             let DueWork { begin, more, next, frozen, closed } = self.take_due(now, rounds.len(), capacity);
             if closed {
                 return;

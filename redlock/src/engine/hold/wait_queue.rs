@@ -83,7 +83,7 @@ impl Drop for Enqueued {
     fn drop(&mut self) {
         let entries = &self.0;
         // After a fork the entries belong to the parent.
-        if entries.driver.was_left_by_fork() {
+        if entries.driver.is_forked() {
             return;
         }
         entries.leave_all();

@@ -102,8 +102,7 @@ pub(crate) async fn inspect(
 }
 
 /// The running periods of these names. Waits only for a quorum and for the `responsive` nodes.
-// RENAME: inspect_each
-pub(crate) async fn look_at_each(
+pub(crate) async fn inspect_each(
     driver: &Arc<Driver>,
     names: BTreeSet<LockName>,
     responsive: &[usize],
@@ -156,7 +155,7 @@ pub(crate) async fn list(driver: &Arc<Driver>, timeout: Duration) -> Result<Vec<
 
     let responsive: Vec<_> =
         replies.into_iter().filter(|(_, reply)| reply.is_ok()).map(|(node, _)| node).collect();
-    look_at_each(driver, names, &responsive, timeout).await
+    inspect_each(driver, names, &responsive, timeout).await
 }
 
 /// The names of the records on one node.

@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 
 use crate::engine::dispatch::Rank;
 use crate::engine::fleet::report::{NodeReport, NodeVote};
-use crate::engine::fleet::round_log::{NO_REPLY_YET, NOT_ASKED, RoundSummary, describe_reply};
+use crate::engine::fleet::round_log::{NO_REPLY_YET, NOT_SENT, RoundSummary, describe_reply};
 use crate::engine::fleet::{Driver, IndexedReply};
 use crate::id::{Instant, LockName, PeriodRecord};
 use crate::node::{NodeError, NodeErrorKind, NodeFuture, PeriodRequest, PeriodWrite};
@@ -151,7 +151,7 @@ impl Register {
         for pause in RETRY_PAUSES {
             let replies = self.run_round(&all, record, awaited).await;
             // A forked child has neither connections nor a timer.
-            if self.has_quorum(&replies) || self.driver.was_left_by_fork() {
+            if self.has_quorum(&replies) || self.driver.is_forked() {
                 return replies;
             }
             env.sleep_until(env.now().saturating_add(pause)).await;
@@ -224,7 +224,7 @@ impl Register {
 
         let round = RoundSummary { lock: Some(&self.name), operation, verdict, started };
         self.driver.log_round(round, &|node| {
-            let absence = if recipients.contains(&node) { NO_REPLY_YET } else { NOT_ASKED };
+            let absence = if recipients.contains(&node) { NO_REPLY_YET } else { NOT_SENT };
             describe_reply(replies, node, |stored| self.describe_record(stored.as_ref(), written))
                 .unwrap_or_else(|| absence.to_owned())
         });

@@ -305,8 +305,7 @@ fn of_another_set(node: &NodeView) -> NodeError {
 }
 
 /// Inspects a name on every node, and waits for all of them.
-// RENAME: inspect_all_nodes
-pub(crate) async fn look_at_all(driver: &Driver, name: LockName, timeout: Duration) -> LockView {
+pub(crate) async fn inspect_all_nodes(driver: &Driver, name: LockName, timeout: Duration) -> LockView {
     let inspection = async {
         let validator = driver.query_validator(Purpose::Query);
         let started = driver.time_round();
@@ -320,12 +319,11 @@ pub(crate) async fn look_at_all(driver: &Driver, name: LockName, timeout: Durati
 }
 
 /// Inspects a name on every node, and returns as soon as the holder is certain.
-// RENAME: inspect
-pub(crate) async fn look(driver: &Driver, name: LockName, timeout: Duration) -> LockView {
+pub(crate) async fn inspect(driver: &Driver, name: LockName, timeout: Duration) -> LockView {
     inspect_with_rank(Rank::Query, driver, name, timeout).await
 }
 
-/// As [`look`]. An inspection that needed a node which has skipped it is repeated.
+/// As [`inspect`]. An inspection that needed a node which has skipped it is repeated.
 pub(crate) fn inspect_with_rank(
     mut rank: Rank,
     driver: &Driver,
@@ -381,7 +379,7 @@ fn is_decided(
     view(driver, name.clone(), replies.to_vec(), validator).is_settled(missing)
 }
 
-/// As [`look`], and repeats it a few times while the result is unknown.
+/// As [`inspect`], and repeats it a few times while the result is unknown.
 pub(crate) fn inspect_with_retries(
     driver: &Driver,
     name: LockName,
@@ -389,13 +387,13 @@ pub(crate) fn inspect_with_retries(
 ) -> BoxFuture<'_, LockView> {
     Box::pin(async move {
         for pause in RETRY_PAUSES {
-            let view = look(driver, name.clone(), timeout).await;
-            if view.occupancy() != Occupancy::Unknown || driver.was_left_by_fork() {
+            let view = inspect(driver, name.clone(), timeout).await;
+            if view.occupancy() != Occupancy::Unknown || driver.is_forked() {
                 return view;
             }
             driver.env.sleep_until(driver.env.now().saturating_add(pause)).await;
         }
-        look(driver, name, timeout).await
+        inspect(driver, name, timeout).await
     })
 }
 

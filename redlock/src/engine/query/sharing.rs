@@ -94,7 +94,7 @@ impl<K: Eq + Hash + Clone + Send + Sync + 'static, V: Clone + Send + Sync + 'sta
         F: Future<Output = V> + Send + 'static,
     {
         let query: Query<V> = Arc::new(move |driver| query(driver).boxed());
-        if self.driver.was_left_by_fork() {
+        if self.driver.is_forked() {
             // The mutex and the background tasks belong to the parent.
             return query(Arc::clone(&self.driver)).await;
         }

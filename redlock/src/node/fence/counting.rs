@@ -11,14 +11,13 @@ use crate::protections::Protections;
 
 /// How far a hint may differ from the node's own time, in microseconds. This prevents a client with a wrong
 /// clock from pushing the counter far ahead, or letting it fall behind.
-// RENAME: MAX_LEAD_MICROS
-pub(crate) const LARGEST_LEAD: u64 = 1_000_000;
+pub(crate) const MAX_LEAD_MICROS: u64 = 1_000_000;
 
 /// The next value of the counter for `fence`. `now` is the node's time in microseconds. `None` if the counter
 /// has reached its maximum.
 pub(crate) fn next_counter(counter: u64, fence: &Fence, now: u64, protections: &Protections) -> Option<u64> {
     let hint = if protections.fence_clamp() {
-        fence.hint.clamp(now.saturating_sub(LARGEST_LEAD), now.saturating_add(LARGEST_LEAD))
+        fence.hint.clamp(now.saturating_sub(MAX_LEAD_MICROS), now.saturating_add(MAX_LEAD_MICROS))
     } else {
         fence.hint
     };
@@ -37,7 +36,7 @@ pub(crate) fn keep_for(counter: u64, now: u64, ttl: Duration, retention: Duratio
 
 /// The time from `now` until even the smallest accepted hint exceeds the counter.
 fn lead(counter: u64, now: u64) -> Duration {
-    Duration::from_micros(counter.saturating_add(LARGEST_LEAD).saturating_sub(now))
+    Duration::from_micros(counter.saturating_add(MAX_LEAD_MICROS).saturating_sub(now))
 }
 
 #[cfg(all(test, feature = "memory"))]
@@ -61,10 +60,10 @@ mod tests {
     #[test]
     fn wrong_hint_moves_a_counter_one_second_at_most() {
         let hour = 3_600_000_000;
-        assert_eq!(next(0, NOW + hour, 1), Some(NOW + LARGEST_LEAD));
-        assert_eq!(next(0, NOW - hour, 1), Some(NOW - LARGEST_LEAD));
-        assert_eq!(next(0, 0, 1), Some(NOW - LARGEST_LEAD));
-        assert_eq!(next(0, u64::MAX, 1), Some(NOW + LARGEST_LEAD));
+        assert_eq!(next(0, NOW + hour, 1), Some(NOW + MAX_LEAD_MICROS));
+        assert_eq!(next(0, NOW - hour, 1), Some(NOW - MAX_LEAD_MICROS));
+        assert_eq!(next(0, 0, 1), Some(NOW - MAX_LEAD_MICROS));
+        assert_eq!(next(0, u64::MAX, 1), Some(NOW + MAX_LEAD_MICROS));
     }
 
     #[test]
@@ -78,13 +77,13 @@ mod tests {
     #[test]
     fn counter_ahead_of_node_time_is_kept_longer() {
         let (ttl, retention) = (Duration::from_secs(10), Duration::from_secs(600));
-        assert_eq!(keep_for(NOW - LARGEST_LEAD, NOW, ttl, retention), ttl + retention);
+        assert_eq!(keep_for(NOW - MAX_LEAD_MICROS, NOW, ttl, retention), ttl + retention);
         assert_eq!(keep_for(NOW + 2_000_000, NOW, ttl, retention), Duration::from_secs(613));
     }
 
     #[test]
     fn a_counter_that_has_expired_is_followed_by_a_greater_one() {
-        for ahead in [0, LARGEST_LEAD, 3_600_000_000] {
+        for ahead in [0, MAX_LEAD_MICROS, 3_600_000_000] {
             let counter = NOW + ahead;
             let kept = keep_for(counter, NOW, Duration::from_millis(10), Duration::ZERO);
             let expired = NOW + u64::try_from(kept.as_micros()).unwrap();

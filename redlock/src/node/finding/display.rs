@@ -31,7 +31,7 @@ impl fmt::Display for FindingKind {
             Self::Unreadable { what, reason } => {
                 write!(f, "{} could not be read: {}", what.join(", "), Readable(reason))
             }
-            Self::Unreachable { error } | Self::Unusable { error } => f.write_str(&error.said()),
+            Self::Unreachable { error } | Self::Unusable { error } => f.write_str(&error.message()),
             Self::HasReplicas { count: 1 } => {
                 f.write_str("has a replica, which does not know the last locks when it is promoted")
             }

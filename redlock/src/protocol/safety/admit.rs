@@ -55,8 +55,7 @@ pub(crate) struct Evidence {
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Facts {
     /// A reply that gives no validity: a refusal, a release, or a raise after a grant that has counted.
-    // RENAME: NoValidity
-    Receipt,
+    NoValidity,
     /// A granted acquire or extension.
     Grant(GrantFacts),
     /// The state of a lock, or a list of locks.
@@ -93,7 +92,7 @@ pub(crate) struct QueryFacts {
 impl Evidence {
     pub(crate) fn purpose(&self) -> Purpose {
         match self.facts {
-            Facts::Receipt | Facts::Grant(_) => Purpose::Vote,
+            Facts::NoValidity | Facts::Grant(_) => Purpose::Vote,
             Facts::Query(_) => Purpose::Query,
             Facts::Record(_) => Purpose::Record,
         }
@@ -165,15 +164,14 @@ impl Servers {
 }
 
 /// Decides whether the reply of `node` counts, and adds its server to those that were `counted`.
-// RENAME: validate_reply
-pub(crate) fn admit(
+pub(crate) fn validate_reply(
     node: usize,
     reply: &Evidence,
     counted: &mut Servers,
     protections: &Protections,
 ) -> Result<(), Rejection> {
     match &reply.facts {
-        Facts::Receipt => {}
+        Facts::NoValidity => {}
         Facts::Grant(grant) => validate_grant(grant, protections)?,
         Facts::Query(query) | Facts::Record(query) => validate_sender(query, reply.server, protections)?,
     }

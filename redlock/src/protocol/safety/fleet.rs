@@ -118,7 +118,8 @@ impl Home {
         }
 
         // This needs the old markers, so it comes before they are replaced.
-        let are_leases_lost = is_other_fleet && self.may_have_granted(&new) && guard.on.lease_fleet();
+        let are_leases_lost =
+            is_other_fleet && self.may_have_granted(&new) && guard.protections.lease_fleet();
 
         self.fleet = Some(new.fleet);
         if has_quorum || is_established {
@@ -184,11 +185,11 @@ impl Home {
     ///
     /// The old fleet has no quorum from now on. So its locks end within a quarantine, and its tokens stop rising.
     fn outlast_old_fleet(&mut self, guard: &RestartGuard, now: Instant) {
-        if guard.on.fleet_wait() {
+        if guard.protections.fleet_wait() {
             self.waits_until = now.saturating_add(guard.quarantine);
         }
 
-        if guard.on.fleet_floor() {
+        if guard.protections.fleet_floor() {
             for old in self.probed_markers.iter().flatten() {
                 self.token_floor = self.token_floor.max(old.token_bound_at(now));
             }

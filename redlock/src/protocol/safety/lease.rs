@@ -27,8 +27,7 @@ pub(crate) use rounds::{Acquire, Extension, Length};
 ///
 /// Each acquisition advances the fencing counter by this many microseconds.
 /// With a larger number, a name that is constantly acquired would push its counter ever further ahead of the time.
-// RENAME: MAX_HANDOFFS
-pub(crate) const MOST_HANDOFF: u32 = 256;
+pub(crate) const MAX_HANDOFFS: u32 = 256;
 
 /// A loss by expiry is reported this much before the validity ends, because a timer never fires early.
 const LOSS_LEAD_TIME: Duration = Duration::from_millis(1);

@@ -296,16 +296,16 @@ impl Findings<'_> {
         }
 
         if let Some(Stray::Member { fleet }) = stray {
-            return exclude(ConfigMismatch::Astray { fleet });
+            return exclude(ConfigMismatch::JoinedOtherFleet { fleet });
         }
         if stray == Some(Stray::Divided) {
-            return (self.step_in_division(node), Some(ConfigMismatch::Divided));
+            return (self.step_in_division(node), Some(ConfigMismatch::DividedFleet));
         }
 
         if let Some(marker) = entry.seen.status.marker()
             && entry.has_returned(self.protections)
         {
-            return (self.step_after_return(marker), Some(ConfigMismatch::Returned));
+            return (self.step_after_return(marker), Some(ConfigMismatch::ReturnedServer));
         }
 
         if self.roster.excludes(entry, self.protections) {
@@ -313,7 +313,7 @@ impl Findings<'_> {
             if let Step::Foreign(mismatch) = self.preliminary_steps[node] {
                 return exclude(mismatch);
             }
-            return exclude(ConfigMismatch::Stranger { ours: self.agreed.ours.epoch });
+            return exclude(ConfigMismatch::NotInRoster { ours: self.agreed.ours.epoch });
         }
 
         match self.member_steps[node] {

@@ -9,8 +9,7 @@ pub(crate) struct Processes<'a> {
     /// Several for a Cluster. Empty if the node names none.
     pub(crate) ids: &'a [Incarnation],
     /// The node's incarnation. It stands for a process that has no id.
-    // RENAME: incarnation
-    pub(crate) memory: Option<Incarnation>,
+    pub(crate) incarnation: Option<Incarnation>,
 }
 
 /// Whether a reply comes from the processes that have `passed` the checks.
@@ -26,7 +25,7 @@ pub(crate) fn is_checked(
 
     // Without process ids, only a new incarnation reveals a restart.
     if passed.ids.is_empty() || reply.ids.is_empty() {
-        return passed.memory == reply.memory;
+        return passed.incarnation == reply.incarnation;
     }
 
     reply.ids.iter().all(|id| passed.ids.contains(id))
@@ -35,7 +34,7 @@ pub(crate) fn is_checked(
 #[test]
 fn checks_cover_only_their_processes() {
     let ids = [1, 2, 3].map(Incarnation::new);
-    let of = |ids, memory| Processes { ids, memory: Some(Incarnation::new(memory)) };
+    let of = |ids, memory| Processes { ids, incarnation: Some(Incarnation::new(memory)) };
     let covers = |passed, reply| is_checked(passed, reply, &Protections::default());
     assert!(!covers(None, of(&[], 7)));
     assert!(covers(Some(of(&ids[..2], 7)), of(&ids[1..2], 8)), "a flush changes no setting");

@@ -72,28 +72,21 @@ pub(crate) enum ConfigMismatch {
     /// The marker has another number of nodes or another quorum, so two quorums might share no node.
     Size { theirs: u32, their_quorum: u32, ours: u32, our_quorum: u32 },
     /// The marker has the client's settings, but names another fleet.
-    // RENAME: OtherFleet
-    Fleet { theirs: u64, ours: u64 },
+    OtherFleet { theirs: u64, ours: u64 },
     /// The marker names a later node set that is not open to this client. The client's list is outdated.
-    // RENAME: LaterNodeSet
-    Replaced { theirs: u64, ours: u64 },
+    LaterNodeSet { theirs: u64, ours: u64 },
     /// The marker names an earlier node set. The node has missed a change, or the change has not begun.
-    // RENAME: EarlierNodeSet
-    Behind { theirs: u64, ours: u64 },
+    EarlierNodeSet { theirs: u64, ours: u64 },
     /// The node is admitted in another fleet, which a client with the earlier node set `theirs` has founded.
     SecondFleet { fleet: u64, theirs: u64 },
     /// The address is that of a member, but its server is now in this other fleet. The other nodes still serve.
-    // RENAME: JoinedOtherFleet
-    Astray { fleet: u64 },
+    JoinedOtherFleet { fleet: u64 },
     /// The client's own list has founded several fleets, and this node is not in the one that goes on.
-    // RENAME: DividedFleet
-    Divided,
+    DividedFleet,
     /// The roster excludes the server from the client's node set, which has the number `ours`.
-    // RENAME: NotInRoster
-    Stranger { ours: u64 },
+    NotInRoster { ours: u64 },
     /// The server is back at its address after another one has served there. It lacks the locks of that time.
-    // RENAME: ReturnedServer
-    Returned,
+    ReturnedServer,
 }
 
 impl ConfigMismatch {
@@ -101,23 +94,23 @@ impl ConfigMismatch {
     pub(crate) fn is_tolerable(self) -> bool {
         matches!(
             self,
-            Self::Behind { .. }
+            Self::EarlierNodeSet { .. }
                 | Self::SecondFleet { .. }
-                | Self::Astray { .. }
-                | Self::Divided
-                | Self::Stranger { .. }
-                | Self::Returned
+                | Self::JoinedOtherFleet { .. }
+                | Self::DividedFleet
+                | Self::NotInRoster { .. }
+                | Self::ReturnedServer
         )
     }
 
     /// Whether clients end it themselves, by a quarantine.
     pub(crate) fn is_transient(self) -> bool {
-        matches!(self, Self::Divided | Self::Returned)
+        matches!(self, Self::DividedFleet | Self::ReturnedServer)
     }
 
     /// Whether the node may have holders in another fleet, of which no other node knows.
     pub(crate) fn hides_holders(self) -> bool {
-        matches!(self, Self::SecondFleet { .. } | Self::Astray { .. } | Self::Divided)
+        matches!(self, Self::SecondFleet { .. } | Self::JoinedOtherFleet { .. } | Self::DividedFleet)
     }
 }
 
@@ -178,8 +171,8 @@ fn config_for_new_markers<'a>(
         match mismatch(theirs, &ours, sets) {
             None => serving_us.push(*theirs),
             // An outdated client could otherwise rebuild its old set from nodes that have lost their data.
-            Some(ConfigMismatch::Replaced { .. }) => return None,
-            Some(ConfigMismatch::Behind { .. }) => has_earlier_set = true,
+            Some(ConfigMismatch::LaterNodeSet { .. }) => return None,
+            Some(ConfigMismatch::EarlierNodeSet { .. }) => has_earlier_set = true,
             Some(_) => {}
         }
     }
@@ -259,9 +252,11 @@ fn step_with_marker(marker: Marker, agreed: Agreed, sets: NodeSets) -> Step {
         None => Step::Rest,
 
         // A node in quarantine has granted no new lock, so it may still change its fleet.
-        Some(ConfigMismatch::Fleet { .. }) if !is_admitted => agreed.marks.map_or(Step::Wait, Step::Join),
+        Some(ConfigMismatch::OtherFleet { .. }) if !is_admitted => {
+            agreed.marks.map_or(Step::Wait, Step::Join)
+        }
         // A client with a replaced list has founded this fleet. No change of our node set moves the node.
-        Some(ConfigMismatch::Behind { theirs, .. }) if is_admitted && fleet != agreed.ours.fleet => {
+        Some(ConfigMismatch::EarlierNodeSet { theirs, .. }) if is_admitted && fleet != agreed.ours.fleet => {
             Step::Foreign(ConfigMismatch::SecondFleet { fleet, theirs })
         }
         Some(mismatch) => Step::Foreign(mismatch),
@@ -274,7 +269,7 @@ fn mismatch(theirs: &NodeSetConfig, ours: &NodeSetConfig, sets: NodeSets) -> Opt
         return Some(mismatch);
     }
     if theirs.fleet != ours.fleet {
-        return Some(ConfigMismatch::Fleet { theirs: theirs.fleet, ours: ours.fleet });
+        return Some(ConfigMismatch::OtherFleet { theirs: theirs.fleet, ours: ours.fleet });
     }
 
     None
@@ -302,10 +297,10 @@ pub(crate) fn mismatch_except_fleet(
 
     if sets == NodeSets::Compared {
         if theirs.epoch > ours.epoch {
-            return Some(ConfigMismatch::Replaced { theirs: theirs.epoch, ours: ours.epoch });
+            return Some(ConfigMismatch::LaterNodeSet { theirs: theirs.epoch, ours: ours.epoch });
         }
         if theirs.epoch < ours.epoch {
-            return Some(ConfigMismatch::Behind { theirs: theirs.epoch, ours: ours.epoch });
+            return Some(ConfigMismatch::EarlierNodeSet { theirs: theirs.epoch, ours: ours.epoch });
         }
     }
 

@@ -9,7 +9,7 @@ mod round;
 
 use std::time::Duration;
 
-use super::admit::{Evidence, Rejection, Servers, admit};
+use super::admit::{Evidence, Rejection, Servers, validate_reply};
 use crate::id::{Incarnation, Instant};
 use crate::protections::Protections;
 use crate::protocol::{Fencing, LostReason, NodeMask, Quorum, Vote, VoteTally};
@@ -203,10 +203,10 @@ impl LockSession {
         let Some(round) = self.rounds.iter_mut().find(|open| open.id == round) else {
             // A round that has ended counts no servers. The other checks still apply.
             let without_server = Evidence { server: None, ..*reply };
-            return admit(node, &without_server, &mut Servers::default(), &self.protections);
+            return validate_reply(node, &without_server, &mut Servers::default(), &self.protections);
         };
 
-        admit(node, reply, &mut round.servers, &self.protections)
+        validate_reply(node, reply, &mut round.servers, &self.protections)
     }
 
     /// Counts a node's first vote in an open round.

@@ -106,7 +106,7 @@ impl Verdicts {
 
     /// The verdict on a reply under this marker. It needs no request.
     pub(crate) fn of(&self, node: usize, marker_id: Option<MarkerId>, now: Instant) -> Membership {
-        let protections = &self.guard.on;
+        let protections = &self.guard.protections;
         let verdict = self.nodes[node].verdict;
         let subject = self.subject(marker_id);
 
@@ -255,10 +255,10 @@ impl Verdicts {
 
         let has_our_list = self.roster(node).is_only(self.guard.wanted.epoch, &self.members());
         if has_our_list {
-            return Verdict::Excluded(Some(subject), ConfigMismatch::Divided);
+            return Verdict::Excluded(Some(subject), ConfigMismatch::DividedFleet);
         }
 
-        Verdict::Excluded(Some(subject), ConfigMismatch::Fleet { theirs: subject.fleet, ours: home })
+        Verdict::Excluded(Some(subject), ConfigMismatch::OtherFleet { theirs: subject.fleet, ours: home })
     }
 
     /// Collects the evidence about the fleet of this judgement, by which [`Home::follow`] decides.
@@ -288,7 +288,12 @@ impl Verdicts {
 
     /// The decisions of `membership`. Changes no verdict.
     pub(crate) fn judgement(&self, seen: &[ObservedNode]) -> Judgement {
-        membership::judge(self.guard.wanted, self.home.established(), &self.list(seen), &self.guard.on)
+        membership::judge(
+            self.guard.wanted,
+            self.home.established(),
+            &self.list(seen),
+            &self.guard.protections,
+        )
     }
 
     /// Combines the present state of each node with the record of its address, as input for `membership`.
@@ -320,7 +325,7 @@ impl Verdicts {
 
     /// Whether a node is in another fleet of the same list.
     pub(crate) fn is_divided(&self) -> bool {
-        (0..self.nodes.len()).any(|node| self.exclusion(node) == Some(ConfigMismatch::Divided))
+        (0..self.nodes.len()).any(|node| self.exclusion(node) == Some(ConfigMismatch::DividedFleet))
     }
 
     /// The number and the members of the set that a client needs in order to resolve this node's mismatch.
@@ -328,9 +333,11 @@ impl Verdicts {
         let fleet_of_node = self.roster(node).roster().map(|roster| roster.fleet);
 
         match mismatch {
-            ConfigMismatch::Replaced { theirs, .. } => self.find_set(theirs, [fleet_of_node, self.judged_by]),
+            ConfigMismatch::LaterNodeSet { theirs, .. } => {
+                self.find_set(theirs, [fleet_of_node, self.judged_by])
+            }
             // A list without any member has no fleet. Only the node's own roster knows the set then.
-            ConfigMismatch::Behind { ours, .. } | ConfigMismatch::Stranger { ours } => {
+            ConfigMismatch::EarlierNodeSet { ours, .. } | ConfigMismatch::NotInRoster { ours } => {
                 self.find_set(ours, [self.judged_by, fleet_of_node])
             }
             _ => None,

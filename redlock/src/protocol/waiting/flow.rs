@@ -30,8 +30,7 @@ const LAG_RESET_TIME: Duration = Duration::from_secs(60);
 /// The shortest time between two early renewals of all locks.
 const RESTORE_PAUSE: Duration = Duration::from_secs(10);
 /// The number of waiting callers from which one without time for a round is shed.
-// RENAME: MIN_WAITERS_TO_SHED
-pub(crate) const CROWD: usize = 8;
+pub(crate) const MIN_WAITERS_TO_SHED: usize = 8;
 
 /// The end of a request that was sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -275,8 +274,7 @@ impl<T> Flow<T> {
     }
 
     /// The number of acquires and queries that may start now.
-    // RENAME: capacity_for_calls
-    pub(crate) fn room_for_calls(&self, now: Instant) -> usize {
+    pub(crate) fn capacity_for_calls(&self, now: Instant) -> usize {
         // A node that fails at once or abstains may have a free window, but cannot complete a quorum.
         let of_voters = self.of_quorum(
             |node| node.link != Link::Failing && !node.abstains(now),
@@ -296,8 +294,7 @@ impl<T> Flow<T> {
     }
 
     /// The number of renewals that may start now. In an outage all do, so that every holder learns of it.
-    // RENAME: capacity_for_renewals
-    pub(crate) fn room_for_renewals(&self, now: Instant) -> usize {
+    pub(crate) fn capacity_for_renewals(&self, now: Instant) -> usize {
         let of_voters =
             self.of_quorum(|node| node.is_replying() && !node.abstains(now), Outbox::capacity_for_renewals);
         if let Some(capacity) = of_voters {

@@ -48,9 +48,8 @@ pub(crate) enum Step {
     Attempt,
     /// Request [`Waiter::slot`] from the nodes. On failure call [`Waiter::on_failure`].
     Round,
-    /// Inspect all slots, then call [`Waiter::on_survey`].
-    // RENAME: InspectSlots
-    Survey,
+    /// Inspect all slots, then call [`Waiter::on_inspection`].
+    InspectSlots,
     /// Sleep, then call [`Waiter::on_late_replies`].
     Backoff { until: Instant },
     /// Wait for nodes that are connecting, then make another round. Give up if none connects.
@@ -65,8 +64,7 @@ pub(crate) enum Step {
     TakeSpare { refresh_at: Instant },
     /// Watch a full wait queue, and call [`Waiter::after_notification`] when it has capacity. Begin an attempt at
     /// `poll_at`.
-    // RENAME: AwaitCapacity
-    AwaitRoom { poll_at: Instant },
+    AwaitCapacity { poll_at: Instant },
     /// Watch all slots, and call [`Waiter::on_notified`] when one may be free. Call [`Waiter::on_poll`] at `poll_at` if
     /// too few nodes can notify.
     Watch { poll_at: Instant },
@@ -232,7 +230,7 @@ impl<O: Copy + Eq> Waiter<O> {
         if self.attempts == 1 {
             self.slots.choose_any(|slot| !is_held_here(slot), random);
         }
-        if is_slot_stale { Step::Survey } else { Step::Round }
+        if is_slot_stale { Step::InspectSlots } else { Step::Round }
     }
 
     /// Decides the step after a failed round.
@@ -338,18 +336,17 @@ impl<O: Copy + Eq> Waiter<O> {
             return self.on_holder(now, random);
         }
 
-        if self.policy.slots > 1 { Step::Survey } else { Step::Round }
+        if self.policy.slots > 1 { Step::InspectSlots } else { Step::Round }
     }
 
     /// Moves on from a slot that has a holder: to the other slots, or to the end of the attempt.
     fn on_holder(&mut self, now: Instant, random: u64) -> Step {
         self.slots.mark_taken();
-        if self.slots.has_untried() { Step::Survey } else { self.end_attempt(now, random) }
+        if self.slots.has_untried() { Step::InspectSlots } else { self.end_attempt(now, random) }
     }
 
     /// Chooses the slot for the next round from an inspection of all slots, or ends the attempt.
-    // RENAME: on_inspection
-    pub(crate) fn on_survey(&mut self, states: &[SlotState], now: Instant, random: u64) -> Step {
+    pub(crate) fn on_inspection(&mut self, states: &[SlotState], now: Instant, random: u64) -> Step {
         let has_free_slot = self.slots.choose_in(states, SlotState::Free, random);
         if has_free_slot {
             return Step::Round;
@@ -527,7 +524,9 @@ impl<O: Copy + Eq> Waiter<O> {
             Turn::Ready => self.on_ready(slot, now, random),
             Turn::Overflow => {
                 self.overflows = self.overflows.saturating_add(1);
-                Step::AwaitRoom { poll_at: now.saturating_add(pause_after_overflow(self.overflows, random)) }
+                Step::AwaitCapacity {
+                    poll_at: now.saturating_add(pause_after_overflow(self.overflows, random)),
+                }
             }
             Turn::Unwatchable => {
                 self.queueing = Queueing::Off;
@@ -537,8 +536,7 @@ impl<O: Copy + Eq> Waiter<O> {
     }
 
     /// Saves the inspection after the coming turn, because the caller has just seen a free slot.
-    // RENAME: skip_inspection
-    pub(crate) fn skip_survey(&mut self) {
+    pub(crate) fn skip_inspection(&mut self) {
         self.failure = None;
     }
 
@@ -558,7 +556,7 @@ impl<O: Copy + Eq> Waiter<O> {
         // An earlier waiter that leaves frees no particular slot, so an inspection must follow.
         let was_queued = self.failure == Some(RoundFailure::Queued);
         self.failure = None;
-        if was_queued && self.policy.slots > 1 { Step::Survey } else { Step::Round }
+        if was_queued && self.policy.slots > 1 { Step::InspectSlots } else { Step::Round }
     }
 
     /// Takes the turn of a caller that waits in the queue.

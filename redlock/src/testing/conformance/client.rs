@@ -67,12 +67,12 @@ impl Client {
         mut condition: impl AsyncFnMut() -> TestResult<Result<(), String>>,
     ) -> TestResult {
         // Allow for the node's rounding of TTLs.
-        let patience = EVENT_TIMEOUT.saturating_add(4 * self.node.abilities().ttl_granularity);
-        let end = self.env.now().saturating_add(patience);
+        let timeout = EVENT_TIMEOUT.saturating_add(4 * self.node.abilities().ttl_granularity);
+        let end = self.env.now().saturating_add(timeout);
         let mut pause = Duration::from_millis(2);
         loop {
             let Err(found) = condition().await? else { return Ok(()) };
-            demand!(self.env.now() < end, expected; "{found}, still so after {patience:?}");
+            demand!(self.env.now() < end, expected; "{found}, still so after {timeout:?}");
             self.sleep(pause).await;
             pause = (2 * pause).min(Duration::from_millis(50));
         }

@@ -10,7 +10,7 @@ use super::map::{Range, SlotMap, View, read};
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::{Failure, permanent_kind};
-use crate::backend::common::reconnect::{ConnectionState, longest_pause};
+use crate::backend::common::reconnect::{ConnectionState, max_pause};
 use crate::backend::common::task::sleep;
 use crate::backend::redis::RedisNode;
 use crate::backend::redis::config::RedisConfig;
@@ -84,7 +84,7 @@ async fn follow_slots(state: &ClusterState) {
         failures = if is_healthy { 0 } else { failures.saturating_add(1) };
 
         // The pause is at least half of its limit, so that members are not queried all the time.
-        let max_pause = longest_pause(failures.saturating_add(1));
+        let max_pause = max_pause(failures.saturating_add(1));
         let random = u32::try_from(state.env.jitter() % 1_000).unwrap_or(0);
         sleep(&*state.env, max_pause / 2 + max_pause / 2 * random / 1_000).await;
 

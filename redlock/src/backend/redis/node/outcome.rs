@@ -99,7 +99,7 @@ impl RedisNode {
 
     /// A server that sends a malformed reply loses its connection.
     fn protocol_error(&self, session: &Session, script: Script, why: &ProtocolError) -> NodeError {
-        session.connection.control.ask(ControlRequest::Close);
+        session.connection.control.send(ControlRequest::Close);
         let detail =
             format!("the reply to {} is malformed: {}; is this Redis or Valkey?", script.name(), why.0);
         NodeError::with_unknown_effect(&self.address, NodeErrorKind::Protocol, detail)

@@ -82,7 +82,7 @@ impl RedisNode {
     ) -> NodeFuture<T> {
         Box::pin(async move {
             // In a forked child the connection is the parent's. The library itself sends nothing there.
-            if self.process.was_left() {
+            if self.process.is_forked() {
                 return Err(self.not_connected(
                     "the connection belongs to the parent process; build Locks after the fork",
                 ));

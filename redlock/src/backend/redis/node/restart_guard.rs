@@ -92,7 +92,7 @@ impl RedisNode {
             if server.is_same(&session.server) && mode == session.aof {
                 self.state.record_identified();
             } else {
-                session.connection.control.ask(ControlRequest::SetUp);
+                session.connection.control.send(ControlRequest::SetUp);
             }
 
             Ok(Identity { ceiling: counter_bound, ..server.identity() })
@@ -126,7 +126,7 @@ impl RedisNode {
         self.call_script(&session, Script::Mark, call, Returned::marked).await?;
 
         // The scripts contain the marker, so they need a new session. The marker that it reads is the result.
-        let set_up = || session.connection.control.ask(ControlRequest::SetUp);
+        let set_up = || session.connection.control.send(ControlRequest::SetUp);
         self.state.connectivity.refresh(&session, set_up, |now| now.marker != session.marker).await;
         Ok(self.session()?.marker.status())
     }

@@ -214,7 +214,7 @@ impl WakeupConnection {
         }
 
         // Wake the waiters, so that they find the connection closed and stop relying on notifications.
-        self.watchers.tell_all(());
+        self.watchers.notify_all(());
     }
 
     /// The connection for votes, and the configuration of its server. Wake-ups must come from the same server.
@@ -252,7 +252,7 @@ impl WakeupConnection {
         let why = Failure::new(NodeErrorKind::Unreachable, "the node was dropped");
         let again_at = Instant::from_nanos(u64::MAX);
         self.state.send_replace(WakeupState::Down { why, again_at, failures: 0, refused: None });
-        self.watchers.tell_all(());
+        self.watchers.notify_all(());
     }
 
     /// Records a failure, and delays the next attempt to connect.
@@ -324,9 +324,9 @@ impl WakeupConnection {
                 biased;
                 invalidation = invalidations.recv() => match invalidation {
                     Ok(invalidation) => {
-                        invalidation.keys.iter().for_each(|key| self.watchers.tell(key.as_bytes(), ()));
+                        invalidation.keys.iter().for_each(|key| self.watchers.notify(key.as_bytes(), ()));
                     }
-                    Err(RecvError::Lagged(_)) => self.watchers.tell_all(()),
+                    Err(RecvError::Lagged(_)) => self.watchers.notify_all(()),
                     Err(RecvError::Closed) => return Some(closed_early("the notification client has stopped")),
                 },
                 () = guard.broken() => {

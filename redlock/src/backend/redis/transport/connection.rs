@@ -296,7 +296,7 @@ impl Connection {
             ScriptReply::Refused(text) if has_reason(text, "NOSCRIPT") => self.on_missing_script(),
             // The server has become a replica.
             ScriptReply::Refused(text) if has_reason(text, "READONLY") => {
-                self.control.ask(ControlRequest::SetUp)
+                self.control.send(ControlRequest::SetUp)
             }
             // A proxy had hidden that this is a Cluster.
             ScriptReply::Refused(text) if has_reason(text, "CROSSSLOT") => {
@@ -304,9 +304,9 @@ impl Connection {
                 self.allow_batches(false);
             }
             ScriptReply::Returned(returned) if returned.is_unmarked() => {
-                self.control.ask(ControlRequest::SetUp)
+                self.control.send(ControlRequest::SetUp)
             }
-            ScriptReply::ProtocolError(_) => self.control.ask(ControlRequest::Close),
+            ScriptReply::ProtocolError(_) => self.control.send(ControlRequest::Close),
             ScriptReply::Returned(_) | ScriptReply::Refused(_) => {}
         }
     }
@@ -315,7 +315,7 @@ impl Connection {
     pub(crate) fn on_missing_script(&self) {
         self.set_echo_script(None);
         self.lacks_script.store(true, Ordering::Release);
-        self.control.ask(ControlRequest::SetUp);
+        self.control.send(ControlRequest::SetUp);
     }
 
     /// Returns whether the server has replied NOSCRIPT since the last call of this function.

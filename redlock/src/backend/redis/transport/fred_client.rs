@@ -182,7 +182,7 @@ impl Client {
             let number = self.sent.fetch_add(1, Ordering::AcqRel) + 1;
             let unanswered = number.saturating_sub(self.replied());
             if unanswered > MAX_PENDING as u64 {
-                self.control.ask(ControlRequest::Close);
+                self.control.send(ControlRequest::Close);
                 let detail = "too many commands in a row were not answered";
                 return Outcome::NotSent(Failure::new(NodeErrorKind::Overloaded, detail));
             }
@@ -204,7 +204,7 @@ impl Client {
         let error = reply::error(&frame);
         if CallId::of(&frame) != id && error.is_none() {
             self.close(Failure::reply_mismatch());
-            self.control.ask(ControlRequest::Close);
+            self.control.send(ControlRequest::Close);
         }
 
         // No reply counts after a close, because a mismatch may have caused that.
@@ -215,7 +215,7 @@ impl Client {
         self.replied.fetch_max(number, Ordering::AcqRel);
         if error.is_some_and(|text| failure::has_reason(&text, "NOAUTH")) {
             // The next connection logs in again.
-            self.control.ask(ControlRequest::Close);
+            self.control.send(ControlRequest::Close);
         }
         Outcome::Replied(frame)
     }

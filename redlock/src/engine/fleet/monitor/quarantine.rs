@@ -94,7 +94,7 @@ impl NodeMonitor<'_> {
     fn detect_replaced_set(&self, steps: &[Step]) {
         let mut later_sets = Vec::new();
         for &step in steps {
-            if let Step::Foreign(ConfigMismatch::Replaced { theirs, .. }) = step {
+            if let Step::Foreign(ConfigMismatch::LaterNodeSet { theirs, .. }) = step {
                 later_sets.push(theirs);
             }
         }

@@ -210,7 +210,7 @@ impl fmt::Display for ObstacleText<'_> {
                 write!(f, " refuse{s} connections")
             }
             // Messages of servers may end with a full stop.
-            ObstacleKind::Failed(error) => write!(f, ": {}", error.said().trim_end_matches('.')),
+            ObstacleKind::Failed(error) => write!(f, ": {}", error.message().trim_end_matches('.')),
             ObstacleKind::Quarantined { .. } if is_due => {
                 let it = if are_many { "them" } else { "it" };
                 write!(f, " {is} out of quarantine as soon as a client admits {it}")

@@ -14,13 +14,12 @@ use crate::protocol::safety::process::{Processes, is_checked};
 #[derive(Debug, Clone)]
 pub(crate) struct Probed {
     pub(crate) identity: Identity,
-    // RENAME: incarnation
-    pub(crate) memory: Option<Incarnation>,
+    pub(crate) incarnation: Option<Incarnation>,
 }
 
 impl Probed {
     pub(crate) fn processes(&self) -> Processes<'_> {
-        Processes { ids: &self.identity.processes, memory: self.memory }
+        Processes { ids: &self.identity.processes, incarnation: self.incarnation }
     }
 }
 
@@ -173,7 +172,8 @@ impl Checks {
 fn refusal_ends_with_its_server() {
     use crate::node::NodeErrorKind;
 
-    let server = |memory| Probed { identity: Identity::default(), memory: Some(Incarnation::new(memory)) };
+    let server =
+        |memory| Probed { identity: Identity::default(), incarnation: Some(Incarnation::new(memory)) };
     let error = NodeError::without_effect(&"a".into(), NodeErrorKind::Unsupported, "evicts keys");
     let checks = Checks::new(1, Protections::default());
     checks.refuse(0, server(1));

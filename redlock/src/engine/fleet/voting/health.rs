@@ -95,7 +95,7 @@ impl NodeHealth {
         let guard = RestartGuard::new(fleet, node_set, quorum, max_ttl, drift, protections);
         let state = State {
             clocks: Clocks::new(quorum, guard.quarantine, ttl, drift),
-            verdicts: Verdicts::new(guard, nodes.iter().map(|node| node.address()), !settings.only_looks),
+            verdicts: Verdicts::new(guard, nodes.iter().map(|node| node.address()), !settings.is_read_only),
             total_loss: None,
             nodes: vec![NodeRecord::default(); quorum.nodes()],
             short_quarantines: ShortQuarantines::default(),

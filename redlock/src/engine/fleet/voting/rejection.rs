@@ -124,17 +124,17 @@ impl fmt::Display for ConfigMismatch {
                  `redlock nodes remove`",
                 if theirs == 1 { "node" } else { "nodes" }
             ),
-            Self::Fleet { theirs, ours } => write!(
+            Self::OtherFleet { theirs, ours } => write!(
                 f,
                 "it belongs to another set of nodes than the others (fleet {theirs:016x} instead of {ours:016x}); \
                  check the list of nodes, and if it is right, stop all clients and run `redlock init`"
             ),
-            Self::Replaced { theirs, ours } => write!(
+            Self::LaterNodeSet { theirs, ours } => write!(
                 f,
                 "it belongs to node set {theirs}, and this client is configured with node set {ours}, which has been replaced; \
                  restart it with the list of nodes of set {theirs} and nodeSet = {theirs} (--node-set)"
             ),
-            Self::Behind { theirs, ours } => write!(
+            Self::EarlierNodeSet { theirs, ours } => write!(
                 f,
                 "it still belongs to node set {theirs}, and this client has node set {ours}; `redlock nodes` moves the nodes to \
                  the new set: run it, or run it again if this node was unreachable then. If the change has removed this node, \
@@ -145,25 +145,25 @@ impl fmt::Display for ConfigMismatch {
                 "it serves a second fleet ({fleet:016x}, node set {theirs}), where a forgotten client with an earlier \
                  list may hold the same locks; stop that client, and then flush this server"
             ),
-            Self::Astray { fleet } => write!(
+            Self::JoinedOtherFleet { fleet } => write!(
                 f,
                 "it has joined another fleet ({fleet:016x}), so it does not vote; wait if all servers are being replaced. \
                  Otherwise, if the other nodes are healthy and this address is right, \
                  stop the clients that use it with another list, and empty this one server"
             ),
-            Self::Divided => write!(
+            Self::DividedFleet => write!(
                 f,
                 "the nodes of this list are in different fleets, because a majority lost its data while the others were \
                  cut off; it votes after a quarantine, which a client begins once it sees that this node's fleet has no \
                  quorum. Make all nodes reachable, and start an empty server for any that is lost"
             ),
-            Self::Stranger { ours } => write!(
+            Self::NotInRoster { ours } => write!(
                 f,
                 "it is not a member of node set {ours}, so it does not vote. Was that set created with a wrong list of \
                  nodes? Then stop all clients and run `redlock init` with the right one. Was the list edited later? Use the list of \
                  that set, and `redlock nodes replace OLD NEW` to change an address"
             ),
-            Self::Returned => write!(
+            Self::ReturnedServer => write!(
                 f,
                 "its address leads to an earlier server again, which knows no lock that was granted since; it votes \
                  after a quarantine"

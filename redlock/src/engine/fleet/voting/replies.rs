@@ -51,7 +51,7 @@ impl Duplicates {
 }
 
 impl Driver {
-    /// Replaces a vote that does not count with an error. `admit` decides that for its round.
+    /// Replaces a vote that does not count with an error. `validate_reply` decides that for its round.
     pub(crate) fn validate_vote(
         &self,
         node: usize,
@@ -61,7 +61,7 @@ impl Driver {
     ) {
         let facts = match reply {
             Ok(Reply::Granted(grant)) => Facts::Grant(self.grant_facts(node, grant, is_extension)),
-            Ok(Reply::Refused(_)) | Err(_) => Facts::Receipt,
+            Ok(Reply::Refused(_)) | Err(_) => Facts::NoValidity,
         };
         let evidence = Evidence { server: self.sender(node, reply), facts };
         let rejection = admit(&evidence).err();
@@ -103,7 +103,7 @@ impl Driver {
     /// Collects the known state of the process, the marker and the clock behind a grant.
     fn grant_facts(&self, node: usize, grant: &Grant, is_extension: bool) -> GrantFacts {
         let store = &*self.nodes[node];
-        let processes = Processes { ids: grant.process.as_slice(), memory: store.incarnation() };
+        let processes = Processes { ids: grant.process.as_slice(), incarnation: store.incarnation() };
         let is_checked = self.checks.observe(node, processes);
 
         let (membership, clock, clock_too_far) = match &self.health {
@@ -267,7 +267,9 @@ impl QueryValidator<'_> {
         let mut counted = Servers::default();
         let mut rejections = vec![None; evidence.len()];
         for node in succeeded(replies) {
-            if let Err(rejection) = admit::admit(node, &evidence[node], &mut counted, &driver.protections) {
+            if let Err(rejection) =
+                admit::validate_reply(node, &evidence[node], &mut counted, &driver.protections)
+            {
                 driver.dispatcher.note_abstention(node);
                 let error = driver.reject(node, &evidence[node], rejection);
                 rejections[node] = Some(RejectedReply { rejection, error });

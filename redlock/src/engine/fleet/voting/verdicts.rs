@@ -38,7 +38,7 @@ impl Driver {
         self.dispatcher.note_probe(node, round_trip);
 
         // A new process gets its preflight checks.
-        self.checks.observe(node, Processes { ids: &identity.processes, memory: store.incarnation() });
+        self.checks.observe(node, Processes { ids: &identity.processes, incarnation: store.incarnation() });
 
         if let Some(health) = &self.health {
             let may_change_verdict = health.note_probe(node, &**store, identity, status, sent);

@@ -102,7 +102,7 @@ async fn vet(driver: &Driver, node: usize, criteria: Option<Criteria>, strict: b
     let timeout = driver.node_timeout.max(RETRY_INTERVAL);
     let Some((_, reply)) = driver.probe_each([node], timeout).await.pop() else { return CheckState::Due };
     let server = match reply {
-        Ok(identity) => Probed { identity, memory: driver.nodes()[node].incarnation() },
+        Ok(identity) => Probed { identity, incarnation: driver.nodes()[node].incarnation() },
         Err(error) => return vet_after_failed_probe(driver, node, error, criteria, strict).await,
     };
 

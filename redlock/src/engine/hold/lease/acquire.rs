@@ -9,7 +9,7 @@ use tokio::sync::Notify;
 use super::requests::VoteRequest;
 use super::subscription::{Replies, Subscriber, Subscription, Topic};
 use super::{Inner, Lease};
-use crate::engine::core::Core;
+use crate::engine::core::ClientState;
 use crate::engine::dispatch::Reservation;
 use crate::engine::fleet::report::{NodeReport, NodeVote, readiness_of};
 use crate::engine::hold::holder::HolderInfo;
@@ -143,7 +143,11 @@ impl Lease {
     /// Runs one round.
     ///
     /// Cancel safe: a dropped future releases every node that got a request, in the background.
-    pub(crate) async fn acquire(client: &Core, claim: Claim<'_>, options: &HoldOptions) -> RoundOutcome {
+    pub(crate) async fn acquire(
+        client: &ClientState,
+        claim: Claim<'_>,
+        options: &HoldOptions,
+    ) -> RoundOutcome {
         let driver = &client.driver;
         let terms = options.terms;
         let Claim { name, owner, hint, queue, budget, reservation } = claim;

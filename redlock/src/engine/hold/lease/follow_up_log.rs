@@ -4,7 +4,7 @@
 //! collected unless [`rounds::may_log`].
 
 use super::Lease;
-use crate::engine::fleet::round_log::{NO_REPLY_YET, NOT_ASKED, RoundSummary};
+use crate::engine::fleet::round_log::{NO_REPLY_YET, NOT_SENT, RoundSummary};
 use crate::id::Instant;
 use crate::node::{NodeError, RefusalReason, Reply};
 use crate::protocol::safety::lease::Change;
@@ -199,13 +199,13 @@ impl Operation {
 impl NodeOutcome {
     fn describe(&self) -> String {
         match self {
-            Self::NotSent => NOT_ASKED.to_owned(),
+            Self::NotSent => NOT_SENT.to_owned(),
             Self::Pending => NO_REPLY_YET.to_owned(),
             Self::Raised => "raised".to_owned(),
             Self::Refused(reason) => reason.to_string(),
             Self::Released => "released".to_owned(),
             Self::NotHeld => "did not have the lock".to_owned(),
-            Self::Failed(error) => error.said(),
+            Self::Failed(error) => error.message(),
         }
     }
 }

@@ -128,7 +128,7 @@ impl Lease {
 
         // A reply that must not count becomes an error.
         self.driver.validate_vote(node, &mut reply, is_extension, |evidence| {
-            self.inner().machine.admit(Some(round), node, evidence)
+            self.inner().machine.validate_reply(Some(round), node, evidence)
         });
 
         // One tombstone ends the lease, whatever the other nodes reply.
@@ -152,8 +152,8 @@ impl Lease {
     /// Validates a reply to a raise, and passes the node's counter to the machine.
     fn on_raise(self: &Arc<Self>, node: usize, round: RoundId, mut reply: Result<Reply, NodeError>) {
         // The address may lead to another server than at the time of its grant.
-        let evidence = Evidence { server: self.driver.sender(node, &reply), facts: Facts::Receipt };
-        let result = self.inner().machine.admit(Some(round), node, &evidence);
+        let evidence = Evidence { server: self.driver.sender(node, &reply), facts: Facts::NoValidity };
+        let result = self.inner().machine.validate_reply(Some(round), node, &evidence);
         if let Err(rejection) = result {
             reply = Err(self.driver.reject(node, &evidence, rejection));
         }
@@ -194,10 +194,10 @@ impl Lease {
 
     /// Fails if the reply to a release must not count for its outcome. A server with two addresses counts only once.
     fn validate_release(&self, node: usize, was_held: bool) -> Result<(), NodeError> {
-        let evidence = Evidence { server: self.driver.nodes()[node].incarnation(), facts: Facts::Receipt };
+        let evidence = Evidence { server: self.driver.nodes()[node].incarnation(), facts: Facts::NoValidity };
 
         if was_held {
-            let result = self.inner().machine.admit(None, node, &evidence);
+            let result = self.inner().machine.validate_reply(None, node, &evidence);
             return result.map_err(|rejection| self.driver.reject(node, &evidence, rejection));
         }
 

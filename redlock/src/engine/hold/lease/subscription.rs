@@ -216,7 +216,7 @@ impl Drop for Subscription<'_> {
         let Some(topic) = self.topic else { return };
 
         // In a forked child, a thread of the parent may have held the mutex.
-        if self.lease.was_left_by_fork() {
+        if self.lease.is_forked() {
             return;
         }
 

@@ -53,7 +53,7 @@ impl Lease {
         match vote {
             NodeVote::Granted => "granted".to_owned(),
             NodeVote::Refused(refusal) => self.describe_refusal(&refusal),
-            NodeVote::Failed(error) => error.said(),
+            NodeVote::Failed(error) => error.message(),
             NodeVote::Pending => NO_REPLY_YET.to_owned(),
         }
     }

@@ -4,7 +4,7 @@
 use std::collections::hash_map::Entry;
 use std::sync::{Arc, Weak};
 
-use super::{LineKey, LocalQueue, LocalQueues, Place, QueueKind, Rule, State};
+use super::{LocalQueue, LocalQueues, LockKey, Place, QueueKind, Rule, State};
 use crate::engine::hold::lease::Lease;
 use crate::engine::hold::lease_guard::LeaseGuard;
 use crate::engine::hold::wait_queue::QueueEntries;
@@ -92,7 +92,7 @@ impl State {
     }
 
     /// The index of the queue in which callers wait for exactly this key.
-    fn queue_of(&self, key: &LineKey) -> Option<usize> {
+    fn queue_of(&self, key: &LockKey) -> Option<usize> {
         let mut queues = self.by_name.get(&key.name)?.iter();
         queues.find(|(kind, _)| *kind == QueueKind::Waiters(key.kind)).map(|&(_, queue)| queue)
     }
@@ -100,13 +100,13 @@ impl State {
 
 impl LocalQueues {
     /// Whether somebody in this process waits for this key, and no lease was offered to it.
-    pub(crate) fn is_waited_for(&self, key: &LineKey) -> bool {
+    pub(crate) fn is_waited_for(&self, key: &LockKey) -> bool {
         let mut state = self.state();
         state.queue_of(key).is_some_and(|queue| state.queues[queue].unserved_handoff().is_some())
     }
 
     /// The end of the latest pause in which this queue has let other processes go first.
-    pub(crate) fn last_pause(&self, key: &LineKey) -> Option<Instant> {
+    pub(crate) fn last_pause(&self, key: &LockKey) -> Option<Instant> {
         let mut state = self.state();
         let queue = state.queue_of(key)?;
         state.queues[queue].handoff()?.yield_until
@@ -165,7 +165,7 @@ impl LocalQueues {
     /// the queue of `key` lets all others start a round first.
     pub(crate) fn released(
         &self,
-        key: &LineKey,
+        key: &LockKey,
         lease: &Arc<Lease>,
         yield_until: Option<Instant>,
         env: &dyn Env,

@@ -26,12 +26,12 @@ fn describe(node: &NodeView) -> String {
     }
     let reply = match &node.answer {
         Ok(reply) => reply,
-        Err(error) => return error.said(),
+        Err(error) => return error.message(),
     };
 
     let content = describe_content(reply);
     match &node.rejected {
-        Some(rejected) => format!("{content} ({})", rejected.error.said()),
+        Some(rejected) => format!("{content} ({})", rejected.error.message()),
         None => content,
     }
 }

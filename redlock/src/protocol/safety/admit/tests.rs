@@ -32,7 +32,7 @@ fn from(server: u64, purpose: Purpose) -> Evidence {
 
 fn results<const N: usize>(replies: [(usize, Evidence); N]) -> [Result<(), Rejection>; N] {
     let mut counted = Servers::default();
-    replies.map(|(node, reply)| admit(node, &reply, &mut counted, &Protections::default()))
+    replies.map(|(node, reply)| validate_reply(node, &reply, &mut counted, &Protections::default()))
 }
 
 fn alone(reply: Evidence) -> Result<(), Rejection> {
@@ -78,7 +78,7 @@ fn reply_across_a_change_of_server_is_void() {
 fn only_members_vote_or_rule_out_holders() {
     let counts =
         |membership| PURPOSES.map(|purpose| alone(judged(purpose, membership, Trust::Trusted)).is_ok());
-    assert_eq!(counts(Membership::Excluded(ConfigMismatch::Returned)), [false; 3]);
+    assert_eq!(counts(Membership::Excluded(ConfigMismatch::ReturnedServer)), [false; 3]);
     assert_eq!(counts(Membership::MixedList(1)), [false; 3]);
     assert_eq!(counts(Membership::Unjudged), [false, false, true]);
     assert_eq!(counts(Membership::Member { wait: Duration::MAX, token_floor: 0 }), [false, false, true]);

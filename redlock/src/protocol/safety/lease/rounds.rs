@@ -148,8 +148,7 @@ impl LeaseMachine {
     }
 
     /// Decides whether a reply counts for a round, or for the release if `round` is `None`.
-    // RENAME: validate_reply
-    pub(crate) fn admit(
+    pub(crate) fn validate_reply(
         &mut self,
         round: Option<RoundId>,
         node: usize,

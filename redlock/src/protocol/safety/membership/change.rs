@@ -223,7 +223,7 @@ impl<'a> View<'a> {
 
     /// Fails if one server has two addresses.
     pub(crate) fn validate_servers(&self) -> Result<(), Refusal> {
-        if !self.plan.new.on.node_set_plan() {
+        if !self.plan.new.protections.node_set_plan() {
             return Ok(());
         }
 

@@ -46,7 +46,7 @@ impl<'a> Proposal<'a> {
 
     /// Compares both lists with everything that the old nodes store.
     pub(crate) fn validate(&self) -> Result<(), Refusal> {
-        if !self.view.plan.new.on.node_set_plan() {
+        if !self.view.plan.new.protections.node_set_plan() {
             return Ok(());
         }
 
@@ -142,7 +142,7 @@ impl<'a> Proposal<'a> {
 
     /// The nodes that must store the plan. `None` if the new set is open already.
     pub(crate) fn keepers(&self) -> Option<Vec<&'a SeenNode<'a>>> {
-        if self.is_open() || !self.view.plan.new.on.node_set_plan() {
+        if self.is_open() || !self.view.plan.new.protections.node_set_plan() {
             return None;
         }
 
@@ -179,7 +179,7 @@ impl<'a> Proposal<'a> {
 
     /// Adds both lists to a node's roster. Fails if the new number has a different list already.
     fn with_new_list(&self, stored: Option<&Roster>) -> Result<Roster, Refusal> {
-        if self.view.plan.new.on.node_set_plan()
+        if self.view.plan.new.protections.node_set_plan()
             && let Some(opened) = self.before.added_to(stored).set(self.number)
             && !opened.covers(&self.new)
         {

@@ -103,7 +103,7 @@ impl OurFleet<'_> {
             return None;
         }
 
-        Some(Stray::Mixed(ConfigMismatch::Fleet { theirs: theirs.fleet, ours: self.config.fleet }))
+        Some(Stray::Mixed(ConfigMismatch::OtherFleet { theirs: theirs.fleet, ours: self.config.fleet }))
     }
 
     /// Classifies a node of another fleet whose `mismatch` could mean that the client's configuration is wrong.
@@ -114,12 +114,12 @@ impl OurFleet<'_> {
         mismatch: ConfigMismatch,
         members: Option<&Members>,
     ) -> Option<Stray> {
-        if self.is_divided && matches!(mismatch, ConfigMismatch::Fleet { .. }) {
+        if self.is_divided && matches!(mismatch, ConfigMismatch::OtherFleet { .. }) {
             return Some(Stray::Divided);
         }
 
         // A later set shows that this client may have missed a change of the node set.
-        if matches!(mismatch, ConfigMismatch::Replaced { .. }) {
+        if matches!(mismatch, ConfigMismatch::LaterNodeSet { .. }) {
             if entry.was_member {
                 return None;
             }

@@ -9,7 +9,7 @@ use crate::protocol::Quorum;
 
 const FLEET: u64 = 7;
 const EMPTY: MemoryStatus = MemoryStatus::Unmarked(None);
-const STRANGER: Step = Step::Foreign(ConfigMismatch::Stranger { ours: 0 });
+const STRANGER: Step = Step::Foreign(ConfigMismatch::NotInRoster { ours: 0 });
 
 fn config() -> NodeSetConfig {
     NodeSetConfig::new(FLEET, 0, 3, 2, Duration::from_secs(30))
@@ -122,7 +122,10 @@ fn returned_server_is_quarantined() {
     let stored = copy("set 0 3 a b c");
     let (judgement, _) = judged_after(&history, "abc", [1, 2, 3].map(admitted), &stored);
     assert_eq!(judgement.steps[0], Step::Quarantine(config()));
-    assert_eq!((judgement.exclusions[0], judgement.seen[0]), (Some(ConfigMismatch::Returned), UNREACHABLE));
+    assert_eq!(
+        (judgement.exclusions[0], judgement.seen[0]),
+        (Some(ConfigMismatch::ReturnedServer), UNREACHABLE)
+    );
     let (judgement, _) = judged_after(&history, "abc", [9, 2, 3].map(admitted), &stored);
     assert_eq!(judgement.steps[0], Step::Rest);
 }

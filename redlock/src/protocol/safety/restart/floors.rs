@@ -7,10 +7,10 @@
 use super::{Agreed, NodeSets, ObservedNode, mismatch};
 use crate::id::{MemoryStatus, NodeSetConfig, Stage};
 use crate::protocol::Quorum;
-use crate::protocol::safety::lease::MOST_HANDOFF;
+use crate::protocol::safety::lease::MAX_HANDOFFS;
 
 /// The most by which a counter that follows a hint can exceed it: one token for each holder of a lease.
-pub(crate) const MAX_TOKEN_SPAN: u64 = MOST_HANDOFF as u64 + 1;
+pub(crate) const MAX_TOKEN_SPAN: u64 = MAX_HANDOFFS as u64 + 1;
 
 /// A node's knowledge of earlier tokens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -22,8 +22,7 @@ pub(crate) struct RestartGuard {
     pub(crate) wanted: NodeSetConfig,
     /// The longest TTL plus its drift allowance. Every lock has ended after this time.
     pub(crate) quarantine: Duration,
-    // RENAME: protections
-    pub(crate) on: Protections,
+    pub(crate) protections: Protections,
 }
 
 /// The clock of a node, by which its quarantine ends.
@@ -58,7 +57,7 @@ impl RestartGuard {
         let wanted = NodeSetConfig::new(fleet, number, nodes, size, stored_max_ttl);
 
         let quarantine = stored_max_ttl.saturating_add(drift.allowance(max_ttl));
-        Self { quorum, wanted, quarantine, on: protections }
+        Self { quorum, wanted, quarantine, protections }
     }
 
     /// The state of a node that was probed between two readings of its status.
@@ -79,7 +78,7 @@ impl RestartGuard {
 
     /// The status that the rules use. Without the safeguard `provisional_floor`, every floor counts as final.
     pub(crate) fn effective(&self, status: MemoryStatus) -> MemoryStatus {
-        if self.on.provisional_floor() {
+        if self.protections.provisional_floor() {
             return status;
         }
 
@@ -110,7 +109,7 @@ impl RestartGuard {
         match judgement.steps[node] {
             Step::Rest | Step::Foreign(_) => None,
             Step::Quarantine(config) => {
-                let lasts = if self.on.quarantine() { self.quarantine } else { Duration::ZERO };
+                let lasts = if self.protections.quarantine() { self.quarantine } else { Duration::ZERO };
                 Some(MarkRequest::new(config, Mark::Quarantine { incarnation: fresh(), lasts }))
             }
             Step::Join(config) => Some(MarkRequest::new(config, Mark::Join)),
@@ -172,7 +171,7 @@ impl RestartGuard {
             return None;
         }
 
-        let final_floor = if self.on.fence_floor() {
+        let final_floor = if self.protections.fence_floor() {
             floor(node, &judgement.seen, self.quorum, judgement.agreed)
         } else {
             judgement.seen.get(node)?.counter_bound
@@ -196,13 +195,13 @@ impl RestartGuard {
             return None;
         }
 
-        let after = if self.on.late_admission() { self.wanted.max_ttl } else { Duration::ZERO };
+        let after = if self.protections.late_admission() { self.wanted.max_ttl } else { Duration::ZERO };
         if timing.time? < marker.until.saturating_add(micros(after)) {
             return None;
         }
 
         let is_set_changing = judgement.agreed.marks != Some(judgement.agreed.ours);
-        if is_set_changing && !self.on.late_admission_in_change() {
+        if is_set_changing && !self.protections.late_admission_in_change() {
             return None;
         }
 
@@ -251,7 +250,7 @@ impl RestartGuard {
 
     /// Distrusts all clocks, because our own was wrong. Returns whether every lock of this client is lost.
     pub(crate) fn after_own_clock_move(&self, clocks: &mut Clocks, now: Instant) -> bool {
-        if !self.on.own_clock() {
+        if !self.protections.own_clock() {
             // Without the safeguard, the move counts as long past.
             clocks.forget_all(Instant::from_nanos(0));
             return false;
@@ -263,13 +262,13 @@ impl RestartGuard {
 
     /// Whether a clock must be trusted before the replies of its node count.
     pub(crate) fn watches(&self, is_settable: bool) -> bool {
-        is_settable && self.on.clock_guard()
+        is_settable && self.protections.clock_guard()
     }
 
     /// The distance of a node's clock from the others, if that is too far for fencing tokens.
     pub(crate) fn clock_too_far(&self, clocks: &Clocks, node: usize, now: Instant) -> Option<i64> {
         let distance = clocks.distance_if_above(node, now, self.wanted.max_ttl)?;
-        if !self.on.near_clocks() {
+        if !self.protections.near_clocks() {
             return None;
         }
 

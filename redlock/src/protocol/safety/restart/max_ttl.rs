@@ -99,7 +99,7 @@ impl ShortQuarantines {
         // There is no risk if every quorum includes a safe node, or if all nodes that keep markers are safe.
         let guarded = seen.iter().filter(|node| node.status != MemoryStatus::Unguarded).count();
         let is_safe = guard.quorum.blocked_by(confirmed_safe) || confirmed_safe == guarded;
-        if is_safe || !guard.on.max_ttl_lowered() {
+        if is_safe || !guard.protections.max_ttl_lowered() {
             self.end = None;
             return Risk::None;
         }

@@ -50,7 +50,7 @@ fn foreign_node_joins_only_in_quarantine() {
     assert_eq!(step(marked(5, Some(1)), ours), Step::Rest);
     assert_eq!(step(marked(5, None), ours), Step::Wait);
     assert_eq!(step(marked(6, None), ours), Step::Join(ours));
-    assert!(matches!(step(marked(6, Some(1)), ours), Step::Foreign(ConfigMismatch::Fleet { .. })));
+    assert!(matches!(step(marked(6, Some(1)), ours), Step::Foreign(ConfigMismatch::OtherFleet { .. })));
     let shorter = NodeSetConfig { max_ttl: Duration::from_secs(10), ..ours };
     for status in [marked(5, None), marked(5, Some(1)), MemoryStatus::Unmarked(Some(ours))] {
         assert!(matches!(step(status, shorter), Step::Foreign(ConfigMismatch::MaxTtl { .. })), "{status:?}");

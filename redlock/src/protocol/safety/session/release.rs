@@ -5,7 +5,7 @@
 use super::LockSession;
 use super::account::NodeAccount;
 use crate::id::Instant;
-use crate::protocol::safety::admit::{Evidence, Rejection, Servers, admit};
+use crate::protocol::safety::admit::{Evidence, Rejection, Servers, validate_reply};
 use crate::protocol::{ReleaseOutcome, Vote, VoteTally};
 
 /// The progress of a release. It only moves forward.
@@ -84,7 +84,7 @@ impl LockSession {
     /// Decides whether the reply to a release counts for the outcome. Each server counts once.
     pub(crate) fn validate_release(&mut self, node: usize, reply: &Evidence) -> Result<(), Rejection> {
         let Some(releases) = &mut self.releases else { return Ok(()) };
-        admit(node, reply, &mut releases.servers, &self.protections)
+        validate_reply(node, reply, &mut releases.servers, &self.protections)
     }
 
     /// Records a reply in the node's account, and counts it for the outcome if a caller waits for that.

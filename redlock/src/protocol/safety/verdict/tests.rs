@@ -86,7 +86,7 @@ fn verdict_covers_only_the_probed_marker() {
     client.see(2, MemoryStatus::Marked(admitted(2, 1, 0)));
     assert_eq!(client.verdict(2), Membership::Unjudged, "its roster is unread");
     client.connect(2, admitted(2, 1, 0), "outside 0");
-    assert_eq!(client.verdict(2), Membership::Excluded(ConfigMismatch::Stranger { ours: 0 }));
+    assert_eq!(client.verdict(2), Membership::Excluded(ConfigMismatch::NotInRoster { ours: 0 }));
 }
 
 #[test]

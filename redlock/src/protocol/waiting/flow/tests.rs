@@ -95,7 +95,7 @@ fn fast_reply_leaves_the_peak() {
             fixture.pass(3 * MS);
             fixture.end(0, vec![sent], RequestEnd::Replied);
         }
-        fixture.flow.room_for_calls(fixture.now)
+        fixture.flow.capacity_for_calls(fixture.now)
     };
     assert!(size_after(2 * TIMEOUT) > 64);
     assert!(size_after(22 * TIMEOUT) <= 32, "the peak has not expired");
@@ -117,7 +117,7 @@ fn releases_widen_the_window_half_as_much() {
         let all = fixture.fill(0, kind);
         fixture.pass(80 * MS);
         fixture.end(0, all, RequestEnd::Replied);
-        fixture.flow.room_for_calls(fixture.now)
+        fixture.flow.capacity_for_calls(fixture.now)
     });
     assert_eq!(sizes, [508, 258]);
 }
@@ -182,7 +182,7 @@ fn call_passes_all_releases_but_that_of_its_name() {
     let _full = fixture.fill(0, RequestKind::FollowUp);
     fixture.push("a", RequestKind::Release(owner(1)), "release a");
     fixture.push("b", RequestKind::Release(owner(2)), "release b");
-    assert!(fixture.sent().is_empty() && fixture.flow.room_for_calls(fixture.now) > 0);
+    assert!(fixture.sent().is_empty() && fixture.flow.capacity_for_calls(fixture.now) > 0);
     fixture.push("b", RequestKind::Acquire(owner(3)), "acquire b");
     assert_eq!(fixture.sent(), ["release b", "acquire b"]);
 }
@@ -220,12 +220,12 @@ fn only_voters_add_capacity() {
     let mut fixture = Fixture::new(3);
     let _slow = fixture.fill(2, RequestKind::Query);
     fixture.flow.on_abstention(0, fixture.now);
-    assert_eq!(fixture.flow.room_for_calls(fixture.now), 0);
+    assert_eq!(fixture.flow.capacity_for_calls(fixture.now), 0);
     fixture.pass(ABSTENTION_TIME);
-    assert_eq!(fixture.flow.room_for_calls(fixture.now), 32);
+    assert_eq!(fixture.flow.capacity_for_calls(fixture.now), 32);
     let all = fixture.fill(0, RequestKind::Query);
     fixture.end(0, all, RequestEnd::Failed);
-    assert_eq!(fixture.flow.room_for_calls(fixture.now), 0);
+    assert_eq!(fixture.flow.capacity_for_calls(fixture.now), 0);
 }
 
 #[test]

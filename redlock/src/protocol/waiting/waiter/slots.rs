@@ -14,7 +14,7 @@ pub(crate) enum SlotState {
 }
 
 // Each slot needs a bit in `Slots::taken`.
-const _: () = assert!(crate::id::slot::MOST <= u64::BITS);
+const _: () = assert!(crate::id::slot::MAX_PERMITS <= u64::BITS);
 
 #[derive(Debug)]
 pub(super) struct Slots {

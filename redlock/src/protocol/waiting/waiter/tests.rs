@@ -68,8 +68,8 @@ fn a_try_asks_for_every_slot_without_a_known_holder() {
     let mut waiter = begin(3, 4, Some(0));
     let states = [SlotState::Held, SlotState::Unknown, SlotState::Free, SlotState::Held];
     for (step, slot) in [(Step::Round, 2), (Step::Round, 1), (Step::GiveUp, 1)] {
-        assert_eq!(fail(&mut waiter, "aa.", 0), Step::Survey);
-        assert_eq!(waiter.on_survey(&states, at(2), RANDOM), step);
+        assert_eq!(fail(&mut waiter, "aa.", 0), Step::InspectSlots);
+        assert_eq!(waiter.on_inspection(&states, at(2), RANDOM), step);
         assert_eq!(waiter.slot(), slot);
     }
 }
@@ -136,7 +136,9 @@ fn a_waiter_behind_a_full_queue_backs_off_with_its_ticket() {
     let mut waiter = begin(3, 1, None);
     for max in [2_000, 4_000, 4_000] {
         fail(&mut waiter, "<<.", 0);
-        let Step::AwaitRoom { poll_at } = waiter.on_turn(Turn::Overflow, 0, at(0), RANDOM) else { panic!() };
+        let Step::AwaitCapacity { poll_at } = waiter.on_turn(Turn::Overflow, 0, at(0), RANDOM) else {
+            panic!()
+        };
         assert!((at(max / 2)..=at(max)).contains(&poll_at) && waiter.carries_ticket());
     }
 }

@@ -117,7 +117,7 @@ impl KeyWatch {
         let timer = state.env.sleep_until(state.env.now().saturating_add(timeout));
 
         let Either::Left((outcome, _)) = select(call, timer).await else {
-            self.client.control.ask(ControlRequest::Close);
+            self.client.control.send(ControlRequest::Close);
             return Err(timed_out(timeout));
         };
 

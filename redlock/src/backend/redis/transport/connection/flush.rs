@@ -124,7 +124,7 @@ async fn flush_when_complete(connection: Weak<Connection>, process: Process) {
 
         let Some(connection) = connection.upgrade() else { return };
         // In a forked child the socket is the parent's.
-        if process.was_left() {
+        if process.is_forked() {
             return;
         }
 

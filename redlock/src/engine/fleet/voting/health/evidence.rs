@@ -83,7 +83,7 @@ impl NodeHealth {
     ) {
         let is_problem = match rejection {
             // The server needs a new quarantine.
-            Some(Rejection::Foreign(ConfigMismatch::Returned)) => true,
+            Some(Rejection::Foreign(ConfigMismatch::ReturnedServer)) => true,
             // A mismatch that is on record already would wake the monitor with every vote.
             Some(Rejection::Foreign(mismatch)) => self.state().verdicts.exclusion(node) != Some(mismatch),
             Some(Rejection::ClockMoved(_) | Rejection::LowToken) => true,

@@ -37,7 +37,7 @@ impl NodeHealth {
         if self.is_tolerated(&exclusions) {
             // A node that has only missed a change of the node set is left out.
             for exclusion in &mut exclusions {
-                if matches!(exclusion, Some(ConfigMismatch::Behind { .. })) {
+                if matches!(exclusion, Some(ConfigMismatch::EarlierNodeSet { .. })) {
                     *exclusion = None;
                 }
             }

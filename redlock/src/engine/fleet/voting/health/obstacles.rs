@@ -11,7 +11,7 @@ use crate::env::Env;
 use crate::id::{Instant, MemoryStatus};
 use crate::node::{Grant, Node, NodeError, NodeErrorKind};
 use crate::protocol::Trust;
-use crate::protocol::safety::admit::{Evidence, Facts, GrantFacts, Purpose, Servers, admit};
+use crate::protocol::safety::admit::{Evidence, Facts, GrantFacts, Purpose, Servers, validate_reply};
 
 impl NodeHealth {
     /// The nodes that would not grant now, and the state from which their return is predicted. Changes nothing.
@@ -115,7 +115,7 @@ impl NodeHealth {
         };
         let evidence = Evidence { server: node.incarnation(), facts: Facts::Grant(facts) };
 
-        admit(index, &evidence, counted, &self.guard.on)
+        validate_reply(index, &evidence, counted, &self.guard.protections)
             .map_err(|reason| rejection::error(reason, Purpose::Vote, index, nodes, Some(self)))
     }
 }

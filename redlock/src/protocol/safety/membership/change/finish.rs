@@ -46,7 +46,7 @@ impl Quarantines {
 impl View<'_> {
     /// Fails if an unreachable node would serve clients of the old set again when it comes back.
     pub(crate) fn validate_presence(&self) -> Result<(), Refusal> {
-        if !self.plan.new.on.node_set_closed() {
+        if !self.plan.new.protections.node_set_closed() {
             return Ok(());
         }
 
@@ -80,14 +80,14 @@ impl View<'_> {
 
         // No lock of the old set can be renewed from now on, so each ends within the length of a quarantine.
         let guard = &self.plan.new;
-        let ends = if guard.on.node_set_wait() { now.saturating_add(guard.quarantine) } else { now };
+        let ends = if guard.protections.node_set_wait() { now.saturating_add(guard.quarantine) } else { now };
         Ok(Closure { closed, was_serving: self.serves_old_set(), ends })
     }
 
     /// The floor with which the new set is settled, by a view from after the end of `closure`. `None` if the wait must be
     /// repeated: too many nodes have lost their data meanwhile, or one has served the old set.
     pub(crate) fn floor_after(&self, closure: &Closure) -> Result<Option<u64>, Refusal> {
-        let protections = &self.plan.new.on;
+        let protections = &self.plan.new.protections;
         if protections.node_set_closed() && (closure.was_serving || self.serves_old_set()) {
             return Ok(None);
         }
