@@ -62,7 +62,7 @@ pub fn run(effort: &Effort) -> Result<Section> {
     let mut loads: Vec<_> = effort.tasks.iter().map(free).collect();
     // A block must be long enough for several of the pauses that let other processes ask.
     let in_turn = Order::InTurn { tasks: TASKS_IN_TURN, lasts_millis: 2 * lasts_millis, hold: LONG_HOLD };
-    loads.push(("hand-over".to_owned(), 1, in_turn));
+    loads.push(("next task".to_owned(), 1, in_turn));
     loads.push(("one lock".to_owned(), usize::from(processes), contended));
     loads.push(("cold start".to_owned(), 1, Order::Cold { lasts_millis }));
     let only = effort.only.as_deref().unwrap_or_default();
@@ -109,7 +109,7 @@ pub fn run(effort: &Effort) -> Result<Section> {
             "{NODES} Redis have `appendfsync always`, and redlock has `trustAof`. Proxies add the round trips. Tasks take free locks. \
              \"One lock\" is wanted by {processes} processes, and held for {HOLD:?}. Rates are medians of {blocks} blocks of {lasts:?}. \
              Times are in column order. A cold start builds a client for each lock, on etcd with a lease. \
-             It includes the TCP connect, which the proxies do not delay. In \"hand-over\", {TASKS_IN_TURN} tasks of one \
+             It includes the TCP connect, which the proxies do not delay. In \"next task\", {TASKS_IN_TURN} tasks of one \
              process hold one lock for {LONG_HOLD:?} each. Only the time from a release to the next holder counts there."
         ))
         .text(about_etcd)

@@ -59,7 +59,7 @@ macro_rules! benchmarks {
 benchmarks! {
     latency "| fred, current-thread ",
     throughput,
-    production "| 2+2+80 ms, one lock " "| 40 ms, cold start " "| 40 ms, hand-over ",
+    production "| 2+2+80 ms, one lock " "| 40 ms, cold start " "| 40 ms, next task ",
     one_key "| `handoff` ",
     overload "**Bursts** of 130" "| one weak, `acquire_each` ",
     contention,
