@@ -3,8 +3,12 @@
 //! The code here has no I/O, lock or clock. `docs/protocol.md` has the proofs, and `docs/guarantees.md` lists
 //! their assumptions. Read the modules in the order of this table.
 //!
-//! A *switch* turns one rule off in builds with the feature `testing`. The table of safeguards in `docs/testing.md`
-//! shows the scenario on real servers that then fails. `./run-tests --all TEST` runs a test. Debug builds also assert the
+//! A *switch* turns one rule off in builds with the feature `testing`. A scenario of its row then fails on real
+//! servers, and `cargo chaos mutants` shows which. The simulation fails too, except for these switches, whose faults it
+//! cannot cause: `settle_everywhere`, `sentinel_majority`, `preflight`, `moved_name`, `max_ttl_lowered`,
+//! `reader_clock_shift`, `prompt_restore`, `reply_id` and `planned_failover`.
+//!
+//! `./run-tests --all TEST` runs a test. Debug builds also assert the
 //! invariants of leases, rounds and verdicts at each step, so every simulated run checks them.
 //!
 //! # Rules
@@ -19,18 +23,18 @@
 //! | A late quorum grants nothing | `Round::is_late` | `validity_check` | `scenarios::late_replies` |
 //! | An extension never revives a lock | `LockSession::conclude` | `extend_in_time` | `scenarios::late_extension` |
 //! | A lock is lost when no quorum can have it | `Round::conclusion` | `lost_on_majority` | `scenarios::deleted_and_taken` |
-//! | An extension creates a key only in an incarnation that has not granted it, or whose grants have run out | `NodeAccount::may_restore` | `restore`, `restore_new_only` | `scenarios::deleted_and_held_in_between` |
-//! | A release repeats until no request can take effect | `NodeAccount::is_settled` | `release_unknown`, `adopt_stragglers` | `settled_session_leaves_nothing` |
+//! | An extension creates a key only in an incarnation that has not granted it, or whose grants have run out | `NodeAccount::may_restore` | `restore`, `restore_new_only` | `scenarios::rolling_restart`, `scenarios::deleted_and_held_in_between` |
+//! | A release repeats until no request can take effect | `NodeAccount::is_settled` | `release_unknown`, `adopt_stragglers` | `scenarios::lost_reply`, `scenarios::dropped_acquire`, `settled_session_leaves_nothing` |
 //! | **lease** | | | |
 //! | A holder learns of a loss before the validity ends | `LeaseMachine::lost_at` | `lost_ahead` | `scenarios::told_late` |
 //! | A shutdown releases only leases that no caller has | `LeaseMachine::apply` | | `within::lifecycle` |
-//! | After a revocation, or with a takeover delay, lost keys stay until the drop | `LeaseMachine::lose` | `takeover_delay`, `revoke_keeps_out` | `scenarios::revoked_while_working` |
+//! | After a revocation, or with a takeover delay, lost keys stay until the drop | `LeaseMachine::lose` | `takeover_delay`, `revoke_keeps_out` | `scenarios::leader_killed`, `scenarios::revoked_while_working` |
 //! | The keys stay for the minimum hold time | `LeaseMachine::end_hold` | `at_least` | `scenarios::job_runs_twice` |
 //! | Keys that are left to expire are never released | `LeaseMachine::let_expire` | | `no_event_releases_keys_left_to_expire` |
-//! | A hand-over ends the old hold, and draws a new token | `LeaseMachine::offer`, `LeaseMachine::end_of` | `handoff_hold`, `handoff_token`, `handoff_bound` | `scenarios::handed_over` |
+//! | A hand-over ends the old hold, and draws a new token | `LeaseMachine::offer`, `LeaseMachine::end_of` | `handoff_hold`, `handoff_token`, `handoff_bound` | `scenarios::handed_over`, `scenarios::handed_over_for_ever` |
 //! | The next hold begins with half of its TTL | `LeaseMachine::begin` | `handoff_validity` | `scenarios::handed_over_late` |
 //! | A reader's lease is never handed over | `Terms::handovers` | | `within::sharing` |
-//! | Extensions carry the last token of the span | `LeaseMachine::token_to_store` | `fence_extend`, `fence_top` | `scenarios::forgotten_span` |
+//! | Extensions carry the last token of the span | `LeaseMachine::token_to_store` | `fence_extend`, `fence_top` | `scenarios::forgotten_counters`, `scenarios::forgotten_span` |
 //! | **validation, query** | | | |
 //! | A server counts once | `validation::validate_reply` | `distinct_servers` | `scenarios::address_moves_to_member` |
 //! | A vote counts only in the client's node set, or the open next one | `restart::mismatch_except_fleet` | `node_set_epoch` | `scenarios::replaced_node` |
@@ -40,7 +44,7 @@
 //! | A new incarnation gets a quarantine | `RestartGuard::next_mark` | `quarantine` | `scenarios::amnesia` |
 //! | Only a marker with wrong settings gives way to a new one | `Support::of`, `Support::overrules` | | `wrong_markers_give_way_as_the_table_says` |
 //! | Its counters then start above every token | `restart::floor`, `restart::must_wait` | `fence_floor` | `scenarios::forgotten_tokens` |
-//! | A floor from the time comes later, and is provisional | `RestartGuard::provisional_admission` | `late_admission`, `late_admission_in_change`, `provisional_floor` | `scenarios::absent_tokens` |
+//! | A floor from the time comes later, and is provisional | `RestartGuard::provisional_admission` | `late_admission`, `late_admission_in_change`, `provisional_floor` | `scenarios::absent_tokens`, `scenarios::restart_during_change`, `scenarios::absent_tokens_back` |
 //! | A quarantine that is too short is noticed in time | `ShortQuarantines::observe` | `max_ttl_lowered` | `scenarios::short_quarantine` |
 //! | A holder relies on a learnt `maxExpiration` for 30 s at most | `MaxTtlSource::reliable_part` | | `learnt_max_ttl_is_relied_on_up_to_the_default` |
 //! | **aof** | | | |
@@ -59,18 +63,18 @@
 //! | Each number of a node set has one list | `Proposal::validate` | `node_set_plan` | `scenarios::two_plans` |
 //! | A change begins only after the previous one | `View::validate_previous_change` | | `change_begins_only_after_the_previous_one` |
 //! | Every node that stays refuses old clients, or is gone | `View::validate_presence` | `node_set_closed` | `scenarios::added_nodes` |
-//! | The new set settles after the old locks, above their tokens | `View::closure`, `View::floor_after` | `node_set_wait`, `node_set_floor` | `scenarios::removed_holders` |
+//! | The new set settles after the old locks, above their tokens | `View::closure`, `View::floor_after` | `node_set_wait`, `node_set_floor` | `scenarios::removed_holders`, `scenarios::removed_tokens` |
 //! | **verdict, process, fleet** | | | |
 //! | A grant counts only under a marker that was probed and judged | `Verdicts::of`, `Verdicts::record_probe`, `validation::validate_membership` | `judged_votes` | `scenarios::late_stranger` |
 //! | It counts only from a process that has passed the preflight checks | `process::is_checked` | `process_check` | `scenarios::eviction_returns` |
 //! | A mixed list stops its client, and a stray member only loses its vote | `OurFleet::classify`, `Findings::decide` | `mixed_list`, `stray_member` | `scenarios::mixed_list`, `scenarios::stray_member` |
-//! | Another fleet counts after the old locks, above their tokens | `Home::is_founded_in_place`, `Home::outlast_old_fleet` | `fleet_wait`, `fleet_floor` | `scenarios::blue_green` |
+//! | Another fleet counts after the old locks, above their tokens | `Home::is_founded_in_place`, `Home::outlast_old_fleet` | `fleet_wait`, `fleet_floor` | `scenarios::blue_green`, `scenarios::blue_green_tokens` |
 //! | A lease ends if the new fleet may have granted its lock | `Home::may_have_granted` | `lease_fleet` | `scenarios::init_beside_holder` |
 //! | A holder renews as soon as a new server votes | `Verdicts::record_verdict` | `prompt_restore` | `scenarios::init_before_renewal` |
 //! | **period** | | | |
-//! | Each read meets each earlier write | `period::is_quorum`, `period::awaited_nodes` | `period_quorum`, `period_read_all` | `scenarios::record_on_minority` |
-//! | The greatest version counts, and is copied | `Reading::latest`, `Reading::repair` | `period_latest`, `period_repair` | `scenarios::reset_undone` |
-//! | A job starts only under its lock, whose token is the version | `period::validate_lock`, `Reading::next_version` | `period_recheck`, `period_token` | `scenarios::paused_starter` |
+//! | Each read meets each earlier write | `period::is_quorum`, `period::awaited_nodes` | `period_quorum`, `period_read_all` | `scenarios::record_on_minority`, `scenarios::record_on_slowest` |
+//! | The greatest version counts, and is copied | `Reading::latest`, `Reading::repair` | `period_latest`, `period_repair` | `scenarios::reset_undone`, `scenarios::period_forgotten` |
+//! | A job starts only under its lock, whose token is the version | `period::validate_lock`, `Reading::next_version` | `period_recheck`, `period_token` | `scenarios::paused_starter`, `scenarios::record_on_minority` |
 //! | A holder gives back only its own period | `period::cancellation`, `period::is_outranked` | | `cancellation_ends_only_its_own_start` |
 //! | **revoke** | | | |
 //! | A revocation writes only if it can stop every possible holder | `revoke::targets` | | `every_possible_holder_is_a_target` |
@@ -81,52 +85,52 @@
 //! cause two holders too. The tables cover the library on Redis. They leave out the command, the reading of the
 //! configuration, and the dependencies.
 //!
-//! | file | check | switch |
-//! |---|---|---|
-//! | `id/time.rs`, `id/owner_token.rs`, `id/owner.rs`, `id/name.rs`, `id/slot.rs`, `id/fencing_token.rs`, `id/period.rs`, `protocol/node_mask.rs` | Arithmetic saturates. Different owners, names and slots never compare as equal | |
-//! | `id/marker.rs`, `id/mark.rs`, `id/roster.rs`, `engine/fleet/roster.rs`, `engine/fleet/monitor/roster.rs` | A roster only grows, merges within one fleet, and changes by compare-and-set | |
-//! | `protections.rs`, `engine/settings.rs`, `api/builder/max_ttl.rs` | Every switch is on, and the rules get the configured values | |
-//! | `api/lock/request.rs` | No TTL, delay or hold time exceeds `maxExpiration`. Every quarantine depends on that | |
-//! | `api/guard.rs`, `api/lock/both.rs`, `api/lock/several.rs`, `api/groups.rs`, `api/groups/rendezvous.rs`, `engine/acquire/sequence.rs` | A guard reads its own hold. A lock in two groups is valid only in both, with one token | |
-//! | `engine/hold/lease.rs`, `engine/hold/lease` | A round reads the clock before it sends, a step under the mutex. Replies become events | |
-//! | `engine/fleet/monitor.rs`, `engine/fleet/monitor/clocks.rs`, `engine/fleet/voting/verdicts.rs`, `engine/fleet/voting/health.rs`, `engine/hold/renewal.rs`, `engine/hold/lease_guard.rs` | A wrong own clock, a short quarantine or another fleet ends every lease, also a new one | |
-//! | `engine/acquire/round.rs` | Each round has a new owner token | `fresh_owner` |
-//! | `engine/acquire/local.rs`, `engine/hold/line.rs`, `engine/hold/line/handoff.rs` | An offered lease reaches one waiter for the same lock | |
-//! | `engine/fleet/driver.rs`, `engine/dispatch.rs`, `engine/dispatch/submit.rs`, `engine/fleet/requests.rs` | A reply keeps its node's index, a timeout has an unknown effect, and a skipped request has none | |
-//! | `engine/fleet/voting/replies.rs`, `engine/fleet/voting/health/evidence.rs`, `engine/fleet/voting/health/probes.rs` | Every vote passes `validate_reply`, with the facts of its own server | |
-//! | `engine/fleet/monitor/quarantine.rs`, `engine/fleet/monitor/init.rs` | The roster precedes the marker, and the quarantine precedes the floor. Only `init` and `trustAof` skip it | |
-//! | `engine/node_set.rs`, `engine/node_set/admission.rs`, `engine/node_set/lists.rs`, `api/builder/node_set.rs` | The order is plan, list, marker, wait | |
-//! | `engine/query/look.rs`, `engine/query/look/list.rs`, `engine/revoke.rs` | Replies become a `Snapshot` | |
-//! | `engine/period.rs`, `engine/period`, `api/lock/period.rs` | A failed start is taken back. A change of the node set copies all records | `period_rollback`, `copy_all_periods` |
-//! | `api/builder/connect.rs`, `engine/fleet/voting/health/mismatches.rs`, `engine/fleet/voting/vetting.rs`, `engine/fleet/voting/checked_processes.rs`, `engine/fleet/voting/preflight.rs`, `engine/fleet/voting/preflight/findings.rs`, `engine/fleet/voting/preflight/report.rs`, `node/finding.rs` | No node votes before the preflight checks | `preflight` |
-//! | `api/election.rs`, `api/election/run.rs`, `api/election/term.rs`, `api/election/leadership.rs` | A leader's work lies within its lease | `campaign_recheck`, `await_work`, `stop_in_time` |
-//! | `env/clock.rs`, `env/timer.rs`, `env/real.rs`, `env.rs`, `env/process.rs` | The clock and the timers count suspend time. Owner tokens are random. A forked child holds nothing | |
+//! | file | check | switch | test |
+//! |---|---|---|---|
+//! | `id/time.rs`, `id/owner_token.rs`, `id/owner.rs`, `id/name.rs`, `id/slot.rs`, `id/fencing_token.rs`, `id/period.rs`, `protocol/node_mask.rs` | Arithmetic saturates. Different owners, names and slots never compare as equal | | |
+//! | `id/marker.rs`, `id/mark.rs`, `id/roster.rs`, `engine/fleet/roster.rs`, `engine/fleet/monitor/roster.rs` | A roster only grows, merges within one fleet, and changes by compare-and-set | | |
+//! | `protections.rs`, `engine/settings.rs`, `api/builder/max_ttl.rs` | Every switch is on, and the rules get the configured values | | |
+//! | `api/lock/request.rs` | No TTL, delay or hold time exceeds `maxExpiration`. Every quarantine depends on that | | |
+//! | `api/guard.rs`, `api/lock/both.rs`, `api/lock/several.rs`, `api/groups.rs`, `api/groups/rendezvous.rs`, `engine/acquire/sequence.rs` | A guard reads its own hold. A lock in two groups is valid only in both, with one token | | |
+//! | `engine/hold/lease.rs`, `engine/hold/lease` | A round reads the clock before it sends, a step under the mutex. Replies become events | | |
+//! | `engine/fleet/monitor.rs`, `engine/fleet/monitor/clocks.rs`, `engine/fleet/voting/verdicts.rs`, `engine/fleet/voting/health.rs`, `engine/hold/renewal.rs`, `engine/hold/lease_guard.rs` | A wrong own clock, a short quarantine or another fleet ends every lease, also a new one | | |
+//! | `engine/acquire/round.rs` | Each round has a new owner token | `fresh_owner` | `scenarios::earlier_round` |
+//! | `engine/acquire/local.rs`, `engine/hold/line.rs`, `engine/hold/line/handoff.rs` | An offered lease reaches one waiter for the same lock | | |
+//! | `engine/fleet/driver.rs`, `engine/dispatch.rs`, `engine/dispatch/submit.rs`, `engine/fleet/requests.rs` | A reply keeps its node's index, a timeout has an unknown effect, and a skipped request has none | | |
+//! | `engine/fleet/voting/replies.rs`, `engine/fleet/voting/health/evidence.rs`, `engine/fleet/voting/health/probes.rs` | Every vote passes `validate_reply`, with the facts of its own server | | |
+//! | `engine/fleet/monitor/quarantine.rs`, `engine/fleet/monitor/init.rs` | The roster precedes the marker, and the quarantine precedes the floor. Only `init` and `trustAof` skip it | | |
+//! | `engine/node_set.rs`, `engine/node_set/admission.rs`, `engine/node_set/lists.rs`, `api/builder/node_set.rs` | The order is plan, list, marker, wait | | |
+//! | `engine/query/look.rs`, `engine/query/look/list.rs`, `engine/revoke.rs` | Replies become a `Snapshot` | | |
+//! | `engine/period.rs`, `engine/period`, `api/lock/period.rs` | A failed start is taken back. A change of the node set copies all records | `period_rollback`, `copy_all_periods` | `scenarios::record_on_minority`, `scenarios::period_of_other_prefix` |
+//! | `api/builder/connect.rs`, `engine/fleet/voting/health/mismatches.rs`, `engine/fleet/voting/vetting.rs`, `engine/fleet/voting/checked_processes.rs`, `engine/fleet/voting/preflight.rs`, `engine/fleet/voting/preflight/findings.rs`, `engine/fleet/voting/preflight/report.rs`, `node/finding.rs` | No node votes before the preflight checks | `preflight` | `scenarios::evicting_nodes` |
+//! | `api/election.rs`, `api/election/run.rs`, `api/election/term.rs`, `api/election/leadership.rs` | A leader's work lies within its lease | `campaign_recheck`, `await_work`, `stop_in_time` | `scenarios::phantom_win`, `scenarios::leader_steps_down`, `scenarios::leader_cut_off` |
+//! | `env/clock.rs`, `env/timer.rs`, `env/real.rs`, `env.rs`, `env/process.rs` | The clock and the timers count suspend time. Owner tokens are random. A forked child holds nothing | | |
 //!
 //! The store must keep the contract in `node.rs`, which `testing::conformance` checks. For Redis these files do that.
 //! Each other store has its contract and limits on its page in `backend`.
 //!
-//! | file | check | switch |
-//! |---|---|---|
-//! | `node.rs`, `node/request.rs`, `node/reply.rs`, `node/clock.rs`, `backend/redis.rs` | The contract. A deadline is never late in the node's time | |
-//! | `backend/redis/link.rs`, `backend/redis/handshake.rs`, `backend/redis/identity.rs`, `backend/redis/loading.rs` | A session reads the ids, then the marker, and loads its scripts only into that process. It reads the process id again before it is used | |
-//! | `backend/redis/scripts.rs` | Each script contains its process and marker. `acquire.snapshot` shows one as it runs | |
-//! | `backend/redis/keys.rs`, `backend/common/main_key.rs`, `backend/redis/request.rs`, `backend/redis/operation.rs`, `backend/redis/packed.rs` | A name has one key, and a TTL is never rounded down | |
-//! | `backend/common/marker_text.rs`, `backend/common/marker_change.rs`, `backend/redis/roster.rs`, `backend/redis/roster.lua` | Markers and rosters change by compare-and-set, and no quarantine ends early | |
-//! | `backend/redis/examine.rs`, `backend/redis/examine/judge.rs` | The preflight checks find eviction | |
-//! | `backend/redis/scripts` | Only the owner changes a key, in time, and never shortens it | `stale_deadline`, `release_owner_check`, `extend_owner_check`, `never_shorten`, `revoke_seen` |
-//! | `backend/redis/scripts` | A counter rises once for each owner, and stays near the clock | `fence_once`, `fence_clamp` |
-//! | `backend/redis/scripts` | Readers exclude writers, each until its own end | `reader_exclusion`, `reader_expiry`, `reader_release`, `reader_clock_shift` |
-//! | `backend/redis/scripts`, `backend/redis/connection` | A batch does what its single scripts would do. The tests `redis_node::batches` compare them | |
-//! | `backend/redis/marker.rs` | A marker is valid only with both ids of the server, which detects a restart | |
-//! | `backend/redis/aof.rs`, `backend/redis/sign.lua` | Only with `trustAof`: only a durable process gets a signature, and only in its AOF | |
-//! | `backend/redis/marking.rs`, `backend/redis/carry_over.rs` | A node grants only with the marker that the client has judged | `marker_check`, `quarantine_from_marker` |
-//! | `backend/redis/call_id.rs`, `backend/redis/connection/matching.rs`, `backend/redis/echo.lua` | A reply counts only for the call whose id it returns, or that its echo follows. The tests `hostile::order` lose, repeat and swap replies | `reply_id` |
-//! | `backend/redis/connection.rs`, `backend/redis/connection`, `backend/redis/reply.rs`, `backend/redis/decode.rs`, `backend/redis/callback.rs` | Each operation of a batch gets its own reply. A grant names the marker and the process of its session | |
-//! | `backend/redis/reload.rs` | A request is repeated only in the same process and incarnation, and only if it creates no lock | |
-//! | `backend/redis/scripts/period.lua`, `backend/redis/period.rs` | Only a greater version replaces a record | `period_order` |
-//! | `backend/common/dial/moves.rs` | A client leaves a server whose name has moved | `moved_name` |
-//! | `backend/redis/sentinel.rs`, `backend/redis/cluster.rs`, `backend/redis/cluster/map.rs` | Only with Sentinel or Cluster: requests reach the right master | `sentinel_majority`, `settle_everywhere` |
-//! | `backend/redis/sentinel` | Only with Sentinel: each grant is decided by a listing that follows it on the same connection. The tests `topology::switchover` and `topology::replicas` show it | |
+//! | file | check | switch | test |
+//! |---|---|---|---|
+//! | `node.rs`, `node/request.rs`, `node/reply.rs`, `node/clock.rs`, `backend/redis.rs` | The contract. A deadline is never late in the node's time | | |
+//! | `backend/redis/link.rs`, `backend/redis/handshake.rs`, `backend/redis/identity.rs`, `backend/redis/loading.rs` | A session reads the ids, then the marker, and loads its scripts only into that process. It reads the process id again before it is used | | |
+//! | `backend/redis/scripts.rs` | Each script contains its process and marker. `acquire.snapshot` shows one as it runs | | |
+//! | `backend/redis/keys.rs`, `backend/common/main_key.rs`, `backend/redis/request.rs`, `backend/redis/operation.rs`, `backend/redis/packed.rs` | A name has one key, and a TTL is never rounded down | | |
+//! | `backend/common/marker_text.rs`, `backend/common/marker_change.rs`, `backend/redis/roster.rs`, `backend/redis/roster.lua` | Markers and rosters change by compare-and-set, and no quarantine ends early | | |
+//! | `backend/redis/examine.rs`, `backend/redis/examine/judge.rs` | The preflight checks find eviction | | |
+//! | `backend/redis/scripts` | Only the owner changes a key, in time, and never shortens it | `stale_deadline`, `release_owner_check`, `extend_owner_check`, `never_shorten`, `revoke_seen` | `scenarios::delayed_request`, `scenarios::late_release`, `scenarios::deleted_and_taken`, `scenarios::shortened`, `scenarios::revoked_too_late` |
+//! | `backend/redis/scripts` | A counter rises once for each owner, and stays near the clock | `fence_once`, `fence_clamp` | `scenarios::twice`, `scenarios::wrong_hint` |
+//! | `backend/redis/scripts` | Readers exclude writers, each until its own end | `reader_exclusion`, `reader_expiry`, `reader_release`, `reader_clock_shift` | `scenarios::reader_after_writer`, `scenarios::short_reader`, `scenarios::reader_leaves`, `scenarios::readers_of_other_clock` |
+//! | `backend/redis/scripts`, `backend/redis/connection` | A batch does what its single scripts would do. The tests `redis_node::batches` compare them | | |
+//! | `backend/redis/marker.rs` | A marker is valid only with both ids of the server, which detects a restart | | |
+//! | `backend/redis/aof.rs`, `backend/redis/sign.lua` | Only with `trustAof`: only a durable process gets a signature, and only in its AOF | | |
+//! | `backend/redis/marking.rs`, `backend/redis/carry_over.rs` | A node grants only with the marker that the client has judged | `marker_check`, `quarantine_from_marker` | `scenarios::flush` |
+//! | `backend/redis/call_id.rs`, `backend/redis/connection/matching.rs`, `backend/redis/echo.lua` | A reply counts only for the call whose id it returns, or that its echo follows. The tests `hostile::order` lose, repeat and swap replies | `reply_id` | `scenarios::repeated_reply` |
+//! | `backend/redis/connection.rs`, `backend/redis/connection`, `backend/redis/reply.rs`, `backend/redis/decode.rs`, `backend/redis/callback.rs` | Each operation of a batch gets its own reply. A grant names the marker and the process of its session | | |
+//! | `backend/redis/reload.rs` | A request is repeated only in the same process and incarnation, and only if it creates no lock | | |
+//! | `backend/redis/scripts/period.lua`, `backend/redis/period.rs` | Only a greater version replaces a record | `period_order` | `scenarios::late_record` |
+//! | `backend/common/dial/moves.rs` | A client leaves a server whose name has moved | `moved_name` | `scenarios::name_moves` |
+//! | `backend/redis/sentinel.rs`, `backend/redis/cluster.rs`, `backend/redis/cluster/map.rs` | Only with Sentinel or Cluster: requests reach the right master | `sentinel_majority`, `settle_everywhere` | `scenarios::stale_sentinel`, `scenarios::moved_slot` |
+//! | `backend/redis/sentinel` | Only with Sentinel: each grant is decided by a listing that follows it on the same connection. The tests `topology::switchover` and `topology::replicas` show it | | |
 
 pub(crate) mod admit;
 pub(crate) mod aof;
