@@ -6,7 +6,7 @@
 //! diagram, and the file for each common change.
 //!
 //! # Layers
-//! A module uses only the rows below it. The test `repository::arrows` enforces that.
+//! A module uses only the rows below it. The test `repository::layers` enforces that.
 //!
 //! | module | job |
 //! |---|---|
@@ -46,7 +46,7 @@
 //! you call a node.
 //!
 //! # A request and its reply
-//! 1. `acquire.rs` waits in the local queue (`hold/line.rs`), and then for capacity (`dispatch/gate.rs`).
+//! 1. `acquire.rs` waits in the local queue (`hold/local_queue.rs`), and then for capacity (`dispatch/gate.rs`).
 //! 2. `hold/lease/acquire.rs` reads the clock, creates the `Lease`, and makes one request for each node.
 //! 3. `hold/lease/requests.rs` attaches a callback. `dispatch` passes the request to its node, or keeps it in that node's
 //!    outbox. The caller sleeps.

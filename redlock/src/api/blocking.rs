@@ -24,7 +24,7 @@ use crate::api::preflight::Report;
 use crate::api::revoke::RevokeError;
 use crate::engine::hold::error::{ExtendError, ReleaseError};
 use crate::engine::period::{Period, PeriodError};
-use crate::engine::query::look::{Holding, ListError, LockView};
+use crate::engine::query::inspect::{Holding, ListError, LockView};
 use crate::id::{Instant, InvalidName};
 use crate::protocol::LostReason;
 

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 #[cfg(doc)]
 use crate::api::locks::Locks;
-use crate::backend::common::spelling;
+use crate::backend::common::typos;
 use crate::engine::settings::{DEFAULT_FENCING_RETENTION, DEFAULT_TTL, Settings};
 use crate::env::Env;
 use crate::node::Node;
@@ -145,7 +145,7 @@ impl LocksBuilder {
     /// Every node has one vote, whatever its kind. White space around a server's URL is ignored, and so is a blank
     /// last item. So `list.split(',')` accepts a last comma or line break.
     pub fn nodes(mut self, urls: impl IntoIterator<Item = impl Into<String>>) -> Self {
-        let urls = spelling::without_last_comma(urls.into_iter().map(Into::<String>::into));
+        let urls = typos::without_last_comma(urls.into_iter().map(Into::<String>::into));
         self.nodes.extend(urls.into_iter().map(Source::Url));
         self
     }

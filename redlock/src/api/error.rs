@@ -13,7 +13,7 @@ use std::time::Duration;
 use crate::engine::fleet::readiness::{ObstacleKind, Readiness};
 use crate::engine::fleet::report::{NodeReport, NodeVote, Nodes, readiness_of};
 use crate::engine::period::Period;
-use crate::engine::query::look::Holding;
+use crate::engine::query::inspect::Holding;
 use crate::env::RandomError;
 use crate::id::{InvalidName, InvalidTtl, LockName, debug_as_message, slot};
 use crate::node::RefusalReason;

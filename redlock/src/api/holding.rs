@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::api::election::describe_candidate;
 use crate::engine::hold::holder::Holder;
-use crate::engine::query::look::Holding;
+use crate::engine::query::inspect::Holding;
 use crate::id::Readable;
 use crate::node::ReaderEntry;
 

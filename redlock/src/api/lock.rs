@@ -37,7 +37,7 @@ use crate::compact::precompiled;
 use crate::engine::acquire::Position;
 use crate::engine::core::ClientState;
 use crate::engine::hold::error::ExtendError;
-use crate::engine::hold::line::LockKind;
+use crate::engine::hold::local_queue::LockKind;
 use crate::engine::settings::DEFAULT_TTL;
 use crate::id::{Instant, InvalidName, LockName, slot};
 use crate::protocol::safety::lease::MAX_HANDOFFS;

@@ -17,7 +17,7 @@ use crate::engine::fleet::Driver;
 use crate::engine::fleet::readiness::{Obstacle, Readiness};
 use crate::engine::fleet::voting::preflight::{Criteria, Report};
 use crate::engine::period::{Period, PeriodError};
-use crate::engine::query::look::{Holding, ListError, LockView};
+use crate::engine::query::inspect::{Holding, ListError, LockView};
 use crate::engine::revoke::revoke;
 use crate::engine::settings::Settings;
 use crate::env::Env;

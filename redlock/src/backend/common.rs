@@ -38,11 +38,11 @@ pub(crate) mod rules;
 #[cfg(any(feature = "redis", feature = "memcached"))]
 pub(crate) mod silence;
 pub(crate) mod small_file;
-pub(crate) mod spelling;
 pub(crate) mod task;
 #[cfg(feature = "_tls")]
 pub(crate) mod tls;
 pub(crate) mod tls_files;
+pub(crate) mod typos;
 pub(crate) mod url;
 pub(crate) mod watchers;
 

@@ -11,7 +11,7 @@ use super::duration;
 use super::value::{Integer, Item, Lines, Value};
 use super::{ConfigError, ConfigErrorKind};
 use crate::backend::common::login::Password;
-use crate::backend::common::spelling;
+use crate::backend::common::typos;
 
 /// The source of a configuration.
 pub(super) struct Document<'a> {
@@ -48,7 +48,7 @@ impl Document<'_> {
 
 /// The likely cause of a syntax error in this line. `message` is that of the parser.
 fn describe_syntax_error(line: &str, message: &str) -> String {
-    if let Some(cause) = spelling::look_alike(&without_strings_and_comment(line)) {
+    if let Some(cause) = typos::look_alike(&without_strings_and_comment(line)) {
         return cause;
     }
 
@@ -260,7 +260,7 @@ impl<'a> Entry<'a> {
     /// Names a character that looks right but may have caused an error of this kind. Skips secrets.
     fn look_alike(&self, kind: ConfigErrorKind) -> Option<String> {
         if matches!(kind, ConfigErrorKind::UnknownKey | ConfigErrorKind::UnknownBackend) {
-            return spelling::look_alike(self.key);
+            return typos::look_alike(self.key);
         }
         if self.key.to_lowercase().ends_with("password") {
             return None;
@@ -278,7 +278,7 @@ impl<'a> Entry<'a> {
 
 fn look_alike_in(value: &Value) -> Option<String> {
     match value {
-        Value::Text(text) if !may_contain_secret(text) => spelling::look_alike(text),
+        Value::Text(text) if !may_contain_secret(text) => typos::look_alike(text),
         _ => None,
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::backend::common::spelling;
+use crate::backend::common::typos;
 use crate::id::debug_as_message;
 
 /// The accepted format, for error messages.
@@ -43,25 +43,25 @@ debug_as_message!(InvalidDuration);
 /// # Errors
 /// [`InvalidDuration`] for any other text, including signs, numbers without a unit, and the ambiguous unit `M`.
 pub fn parse_duration(text: &str) -> Result<Duration, InvalidDuration> {
-    parse(text).ok_or_else(|| InvalidDuration { cause: mistake(spelling::trim(text)) })
+    parse(text).ok_or_else(|| InvalidDuration { cause: mistake(typos::trim(text)) })
 }
 
 fn mistake(text: &str) -> Option<String> {
     if text.split(|c: char| !c.is_alphabetic()).any(|word| word == AMBIGUOUS_UNIT) {
         return Some("M can mean minutes or months, so write m or d".to_owned());
     }
-    spelling::quotation_marks(text).or_else(|| spelling::look_alike(text))
+    typos::quotation_marks(text).or_else(|| typos::look_alike(text))
 }
 
 fn parse(text: &str) -> Option<Duration> {
     const SECOND: u128 = 1_000_000_000;
 
     let mut nanos: u128 = 0;
-    let mut rest = spelling::trim(text);
+    let mut rest = typos::trim(text);
     loop {
         let (whole, after) = split_digits(rest);
         let (decimals, after) = after.strip_prefix('.').map_or(("", after), split_digits);
-        let (unit, after) = split_unit(spelling::trim(after))?;
+        let (unit, after) = split_unit(typos::trim(after))?;
         nanos = nanos.checked_add(to_nanos(whole, decimals, unit)?)?;
 
         if after.is_empty() {
@@ -84,7 +84,7 @@ fn split_unit(text: &str) -> Option<(u128, &str)> {
 
     let (_, unit) =
         UNITS.iter().find(|(names, _)| names.iter().any(|name| name.eq_ignore_ascii_case(word)))?;
-    Some((*unit, spelling::trim(rest)))
+    Some((*unit, typos::trim(rest)))
 }
 
 fn split_digits(text: &str) -> (&str, &str) {

@@ -15,7 +15,7 @@ use crate::api::builder::NodeConfig;
 #[cfg(feature = "redis")]
 use crate::api::builder::backend_of;
 use crate::backend::common::login::Password;
-use crate::backend::common::spelling;
+use crate::backend::common::typos;
 #[cfg(feature = "redis")]
 use crate::backend::redis::RedisConfig;
 use crate::telemetry::events;
@@ -200,7 +200,7 @@ fn nodes(_: &str, _: &str, _: Option<&Password>) -> Result<Vec<NodeConfig>, Conf
 }
 
 fn trimmed(value: &OsStr) -> String {
-    spelling::trim(&value.to_string_lossy()).to_owned()
+    typos::trim(&value.to_string_lossy()).to_owned()
 }
 
 fn error(variable: &str, problem: impl Into<String>) -> ConfigError {

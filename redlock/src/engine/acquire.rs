@@ -27,7 +27,7 @@ use crate::engine::deadline::before;
 use crate::engine::fleet::report::readiness_of;
 use crate::engine::hold::lease::{Hold, RoundError};
 use crate::engine::hold::lease_guard::LeaseGuard;
-use crate::engine::hold::line::{Contention, LockKind, Place, QueueKind};
+use crate::engine::hold::local_queue::{Contention, LockKind, Place, QueueKind};
 use crate::engine::hold::wait_queue::Enqueued;
 use crate::engine::query::SlotViews;
 use crate::env::{Env, RandomError};

@@ -11,7 +11,7 @@ use crate::engine::deadline::before;
 use crate::engine::fleet::Driver;
 use crate::engine::fleet::monitor::NodeMonitor;
 use crate::engine::hold::holder::HolderInfo;
-use crate::engine::hold::line::LocalQueues;
+use crate::engine::hold::local_queue::LocalQueues;
 use crate::engine::hold::open_leases::OpenLeases;
 use crate::engine::hold::recent_names::RecentNames;
 use crate::engine::hold::renewal::Renewal;

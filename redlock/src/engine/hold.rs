@@ -8,7 +8,7 @@ pub(crate) mod error;
 pub(crate) mod holder;
 pub(crate) mod lease;
 pub(crate) mod lease_guard;
-pub(crate) mod line;
+pub(crate) mod local_queue;
 pub(crate) mod open_leases;
 pub(crate) mod recent_names;
 pub(crate) mod renewal;

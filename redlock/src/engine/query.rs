@@ -3,7 +3,7 @@
 //! This layer may use `period`, `hold`, `fleet` and `dispatch`. `fleet` validates the replies, and
 //! `protocol::safety::query` decides whether they rule out a holder.
 
-pub(crate) mod look;
+pub(crate) mod inspect;
 mod sharing;
 mod slots;
 
@@ -14,11 +14,11 @@ use futures::future::BoxFuture;
 
 use crate::engine::fleet::Driver;
 use crate::engine::fleet::voting::preflight::{self, Criteria, Report};
-use crate::engine::hold::line::LockKey;
+use crate::engine::hold::local_queue::LockKey;
 use crate::engine::period::{self, Period, PeriodError};
 use crate::id::LockName;
 use crate::node::NodeError;
-use look::{ListError, LockView};
+use inspect::{ListError, LockView};
 use sharing::Shared;
 pub(crate) use slots::SlotView;
 
@@ -70,7 +70,7 @@ impl Queries {
             self.inspections
                 .run(key, move |driver| {
                     let name = name.clone();
-                    async move { look::inspect(&driver, name, timeout).await }
+                    async move { inspect::inspect(&driver, name, timeout).await }
                 })
                 .await
         })
@@ -94,7 +94,7 @@ impl Queries {
     pub(crate) fn list(&self) -> BoxFuture<'_, Result<Vec<LockView>, ListError>> {
         Box::pin(async move {
             let timeout = self.timeout;
-            self.lists.run((), move |driver| async move { look::list(&driver, timeout).await }).await
+            self.lists.run((), move |driver| async move { inspect::list(&driver, timeout).await }).await
         })
     }
 

@@ -11,7 +11,7 @@ use crate::engine::core::ClientState;
 use crate::engine::fleet::round_log::{NOT_SENT, RoundSummary, describe_reply};
 use crate::engine::fleet::{Driver, IndexedReply};
 use crate::engine::hold::holder::HolderInfo;
-use crate::engine::query::look::{Holding, LockView, inspect_all_nodes, inspect_with_retries};
+use crate::engine::query::inspect::{Holding, LockView, inspect_all_nodes, inspect_with_retries};
 use crate::engine::settings::DEFAULT_FENCING_RETENTION;
 use crate::id::{Instant, LockName, Ttl};
 use crate::node::{Description, Effect, LockMode, NodeError, OwnerId, Reply, RevokeRequest};

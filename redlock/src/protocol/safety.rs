@@ -91,16 +91,16 @@
 //! | `id/marker.rs`, `id/mark.rs`, `id/roster.rs`, `engine/fleet/roster.rs`, `engine/fleet/monitor/roster.rs` | A roster only grows, merges within one fleet, and changes by compare-and-set | | |
 //! | `protections.rs`, `engine/settings.rs`, `api/builder/max_ttl.rs` | Every switch is on, and the rules get the configured values | | |
 //! | `api/lock/request.rs` | No TTL, delay or hold time exceeds `maxExpiration`. Every quarantine depends on that | | |
-//! | `api/guard.rs`, `api/lock/both.rs`, `api/lock/several.rs`, `api/groups.rs`, `api/groups/rendezvous.rs`, `engine/acquire/sequence.rs` | A guard reads its own hold. A lock in two groups is valid only in both, with one token | | |
+//! | `api/guard.rs`, `api/lock/two_groups.rs`, `api/lock/several.rs`, `api/groups.rs`, `api/groups/rendezvous.rs`, `engine/acquire/sequence.rs` | A guard reads its own hold. A lock in two groups is valid only in both, with one token | | |
 //! | `engine/hold/lease.rs`, `engine/hold/lease` | A round reads the clock before it sends, a step under the mutex. Replies become events | | |
 //! | `engine/fleet/monitor.rs`, `engine/fleet/monitor/clocks.rs`, `engine/fleet/voting/verdicts.rs`, `engine/fleet/voting/health.rs`, `engine/hold/renewal.rs`, `engine/hold/lease_guard.rs` | A wrong own clock, a short quarantine or another fleet ends every lease, also a new one | | |
 //! | `engine/acquire/round.rs` | Each round has a new owner token | `fresh_owner` | `scenarios::earlier_round` |
-//! | `engine/acquire/local.rs`, `engine/hold/line.rs`, `engine/hold/line/handoff.rs` | An offered lease reaches one waiter for the same lock | | |
+//! | `engine/acquire/local.rs`, `engine/hold/local_queue.rs`, `engine/hold/local_queue/handoff.rs` | An offered lease reaches one waiter for the same lock | | |
 //! | `engine/fleet/driver.rs`, `engine/dispatch.rs`, `engine/dispatch/submit.rs`, `engine/fleet/requests.rs` | A reply keeps its node's index, a timeout has an unknown effect, and a skipped request has none | | |
 //! | `engine/fleet/voting/replies.rs`, `engine/fleet/voting/health/evidence.rs`, `engine/fleet/voting/health/probes.rs` | Every vote passes `validate_reply`, with the facts of its own server | | |
 //! | `engine/fleet/monitor/quarantine.rs`, `engine/fleet/monitor/init.rs` | The roster precedes the marker, and the quarantine precedes the floor. Only `init` and `trustAof` skip it | | |
 //! | `engine/node_set.rs`, `engine/node_set/admission.rs`, `engine/node_set/lists.rs`, `api/builder/node_set.rs` | The order is plan, list, marker, wait | | |
-//! | `engine/query/look.rs`, `engine/query/look/list.rs`, `engine/revoke.rs` | Replies become a `Snapshot` | | |
+//! | `engine/query/inspect.rs`, `engine/query/inspect/list.rs`, `engine/revoke.rs` | Replies become a `Snapshot` | | |
 //! | `engine/period.rs`, `engine/period`, `api/lock/period.rs` | A failed start is taken back. A change of the node set copies all records | `period_rollback`, `copy_all_periods` | `scenarios::record_on_minority`, `scenarios::period_of_other_prefix` |
 //! | `api/builder/connect.rs`, `engine/fleet/voting/health/mismatches.rs`, `engine/fleet/voting/vetting.rs`, `engine/fleet/voting/checked_processes.rs`, `engine/fleet/voting/preflight.rs`, `engine/fleet/voting/preflight/findings.rs`, `engine/fleet/voting/preflight/report.rs`, `node/finding.rs` | No node votes before the preflight checks | `preflight` | `scenarios::evicting_nodes` |
 //! | `api/election.rs`, `api/election/run.rs`, `api/election/term.rs`, `api/election/leadership.rs` | A leader's work lies within its lease | `campaign_recheck`, `await_work`, `stop_in_time` | `scenarios::phantom_win`, `scenarios::leader_steps_down`, `scenarios::leader_cut_off` |
@@ -112,27 +112,26 @@
 //! | file | check | switch | test |
 //! |---|---|---|---|
 //! | `node.rs`, `node/request.rs`, `node/reply.rs`, `node/clock.rs`, `backend/redis.rs` | The contract. A deadline is never late in the node's time | | |
-//! | `backend/redis/link.rs`, `backend/redis/handshake.rs`, `backend/redis/identity.rs`, `backend/redis/loading.rs` | A session reads the ids, then the marker, and loads its scripts only into that process. It reads the process id again before it is used | | |
-//! | `backend/redis/scripts.rs` | Each script contains its process and marker. `acquire.snapshot` shows one as it runs | | |
-//! | `backend/redis/keys.rs`, `backend/common/main_key.rs`, `backend/redis/request.rs`, `backend/redis/operation.rs`, `backend/redis/packed.rs` | A name has one key, and a TTL is never rounded down | | |
-//! | `backend/common/marker_text.rs`, `backend/common/marker_change.rs`, `backend/redis/roster.rs`, `backend/redis/roster.lua` | Markers and rosters change by compare-and-set, and no quarantine ends early | | |
-//! | `backend/redis/examine.rs`, `backend/redis/examine/judge.rs` | The preflight checks find eviction | | |
-//! | `backend/redis/scripts` | Only the owner changes a key, in time, and never shortens it | `stale_deadline`, `release_owner_check`, `extend_owner_check`, `never_shorten`, `revoke_seen` | `scenarios::delayed_request`, `scenarios::late_release`, `scenarios::deleted_and_taken`, `scenarios::shortened`, `scenarios::revoked_too_late` |
-//! | `backend/redis/scripts` | A counter rises once for each owner, and stays near the clock | `fence_once`, `fence_clamp` | `scenarios::twice`, `scenarios::wrong_hint` |
-//! | `backend/redis/scripts` | Readers exclude writers, each until its own end | `reader_exclusion`, `reader_expiry`, `reader_release`, `reader_clock_shift` | `scenarios::reader_after_writer`, `scenarios::short_reader`, `scenarios::reader_leaves`, `scenarios::readers_of_other_clock` |
-//! | `backend/redis/scripts`, `backend/redis/connection` | A batch does what its single scripts would do. The tests `redis_node::batches` compare them | | |
-//! | `backend/redis/marker.rs` | A marker is valid only with both ids of the server, which detects a restart | | |
-//! | `backend/redis/aof.rs`, `backend/redis/sign.lua` | Only with `trustAof`: only a durable process gets a signature, and only in its AOF | | |
-//! | `backend/redis/marking.rs`, `backend/redis/carry_over.rs` | A node grants only with the marker that the client has judged | `marker_check`, `quarantine_from_marker` | `scenarios::flush` |
-//! | `backend/redis/call_id.rs`, `backend/redis/connection/matching.rs`, `backend/redis/echo.lua` | A reply counts only for the call whose id it returns, or that its echo follows. The tests `hostile::order` lose, repeat and swap replies | `reply_id` | `scenarios::repeated_reply` |
-//! | `backend/redis/connection.rs`, `backend/redis/connection`, `backend/redis/reply.rs`, `backend/redis/decode.rs`, `backend/redis/callback.rs` | Each operation of a batch gets its own reply. A grant names the marker and the process of its session | | |
-//! | `backend/redis/reload.rs` | A request is repeated only in the same process and incarnation, and only if it creates no lock | | |
-//! | `backend/redis/scripts/period.lua`, `backend/redis/period.rs` | Only a greater version replaces a record | `period_order` | `scenarios::late_record` |
+//! | `backend/redis/node/reconnect.rs`, `backend/redis/session/state.rs`, `backend/redis/session/server_reads.rs`, `backend/redis/session/handshake.rs`, `backend/redis/codec/server_info.rs`, `backend/redis/session/script_loading.rs` | A session reads the ids, then the marker, and loads its scripts only into that process. It reads the process id again before it is used | | |
+//! | `backend/redis/codec/scripts.rs` | Each script contains its process and marker. `acquire.snapshot` shows one as it runs | | |
+//! | `backend/redis/codec/keys.rs`, `backend/common/main_key.rs`, `backend/redis/node/request.rs`, `backend/redis/codec/operation.rs`, `backend/redis/codec/script_call.rs`, `backend/redis/codec/packed.rs` | A name has one key, and a TTL is never rounded down | | |
+//! | `backend/common/marker_text.rs`, `backend/common/marker_change.rs`, `backend/redis/session/roster.rs`, `backend/redis/codec/scripts/roster.lua` | Markers and rosters change by compare-and-set, and no quarantine ends early | | |
+//! | `backend/redis/session/preflight.rs`, `backend/redis/session/preflight/judge.rs` | The preflight checks find eviction | | |
+//! | `backend/redis/codec/scripts` | Only the owner changes a key, in time, and never shortens it | `stale_deadline`, `release_owner_check`, `extend_owner_check`, `never_shorten`, `revoke_seen` | `scenarios::delayed_request`, `scenarios::late_release`, `scenarios::deleted_and_taken`, `scenarios::shortened`, `scenarios::revoked_too_late` |
+//! | `backend/redis/codec/scripts` | A counter rises once for each owner, and stays near the clock | `fence_once`, `fence_clamp` | `scenarios::twice`, `scenarios::wrong_hint` |
+//! | `backend/redis/codec/scripts` | Readers exclude writers, each until its own end | `reader_exclusion`, `reader_expiry`, `reader_release`, `reader_clock_shift` | `scenarios::reader_after_writer`, `scenarios::short_reader`, `scenarios::reader_leaves`, `scenarios::readers_of_other_clock` |
+//! | `backend/redis/codec/scripts`, `backend/redis/transport/connection` | A batch does what its single scripts would do. The tests `redis_node::batches` compare them | | |
+//! | `backend/redis/session/marker.rs` | A marker is valid only with both ids of the server, which detects a restart | | |
+//! | `backend/redis/session/aof.rs`, `backend/redis/codec/scripts/sign.lua` | Only with `trustAof`: only a durable process gets a signature, and only in its AOF | | |
+//! | `backend/redis/node/restart_guard.rs`, `backend/redis/session/carry_over.rs` | A node grants only with the marker that the client has judged | `marker_check`, `quarantine_from_marker` | `scenarios::flush` |
+//! | `backend/redis/codec/call_id.rs`, `backend/redis/transport/connection/matching.rs`, `backend/redis/codec/scripts/echo.lua` | A reply counts only for the call whose id it returns, or that its echo follows. The tests `hostile::order` lose, repeat and swap replies | `reply_id` | `scenarios::repeated_reply` |
+//! | `backend/redis/transport/connection.rs`, `backend/redis/transport/connection`, `backend/redis/codec/reply.rs`, `backend/redis/node/outcome.rs`, `backend/redis/node/callback.rs` | Each operation of a batch gets its own reply. A grant names the marker and the process of its session | | |
+//! | `backend/redis/node/noscript_retry.rs` | A request is repeated only in the same process and incarnation, and only if it creates no lock | | |
+//! | `backend/redis/codec/scripts/period.lua`, `backend/redis/node/period.rs` | Only a greater version replaces a record | `period_order` | `scenarios::late_record` |
 //! | `backend/common/dial/moves.rs` | A client leaves a server whose name has moved | `moved_name` | `scenarios::name_moves` |
 //! | `backend/redis/sentinel.rs`, `backend/redis/cluster.rs`, `backend/redis/cluster/map.rs` | Only with Sentinel or Cluster: requests reach the right master | `sentinel_majority`, `settle_everywhere` | `scenarios::stale_sentinel`, `scenarios::moved_slot` |
 //! | `backend/redis/sentinel` | Only with Sentinel: each grant is decided by a listing that follows it on the same connection. The tests `topology::switchover` and `topology::replicas` show it | | |
 
-pub(crate) mod admit;
 pub(crate) mod aof;
 pub(crate) mod clocks;
 pub(crate) mod failover;
@@ -146,4 +145,5 @@ pub(crate) mod quorum;
 pub(crate) mod restart;
 pub(crate) mod revoke;
 pub(crate) mod session;
+pub(crate) mod validation;
 pub(crate) mod verdict;

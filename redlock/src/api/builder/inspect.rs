@@ -12,7 +12,7 @@ use crate::engine::fleet::voting::health::NodeHealth;
 use crate::engine::fleet::voting::preflight::{self, Criteria, Depth, Report};
 use crate::engine::fleet::{Driver, start};
 use crate::engine::period::{self, Period, PeriodError};
-use crate::engine::query::look::{self, FleetView, LockView, NodeState};
+use crate::engine::query::inspect::{self, FleetView, LockView, NodeState};
 use crate::engine::settings::Settings;
 use crate::env::{Env, random_number};
 use crate::id::LockName;
@@ -206,7 +206,7 @@ impl LocksBuilder {
 /// Inspects each name on all nodes.
 async fn read_locks(driver: &Arc<Driver>, names: &[LockName], timeout: Duration) -> Vec<LockView> {
     let queries =
-        futures::stream::iter(names.to_vec()).map(|name| look::inspect_all_nodes(driver, name, timeout));
+        futures::stream::iter(names.to_vec()).map(|name| inspect::inspect_all_nodes(driver, name, timeout));
     let locks: Vec<_> = queries.buffered(MAX_CONCURRENT_QUERIES).collect().await;
 
     // Nodes with traces of a lock are not new, so the report must not advise `init` for them.

@@ -4,7 +4,7 @@
 
 use super::{LocksBuilder, NodeConfig};
 use crate::api::preflight::{Finding, FindingKind, Report, Severity};
-use crate::backend::common::spelling;
+use crate::backend::common::typos;
 
 impl LocksBuilder {
     pub(super) fn add_look_alike_warnings(&self, report: &mut Report) {
@@ -34,7 +34,7 @@ fn problems(config: &NodeConfig) -> Vec<String> {
 }
 
 fn problem(setting: &str, text: &str) -> Option<String> {
-    if let Some(character) = spelling::look_alike(text) {
+    if let Some(character) = typos::look_alike(text) {
         return Some(format!("in the {setting} {text:?}, {character}"));
     }
     if text != text.trim() {

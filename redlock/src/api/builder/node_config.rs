@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::error::BuildError;
 use crate::backend::common::access::Access;
 use crate::backend::common::login::{Login, Password};
-use crate::backend::common::spelling;
+use crate::backend::common::typos;
 use crate::backend::common::url::{ServerUrl, decode};
 use crate::engine::settings::Settings;
 use crate::env::Env;
@@ -69,7 +69,7 @@ const SCHEMES: &[(&str, &str)] = &[
 /// The cargo feature of the backend that a URL needs; `None` for an unknown scheme. A URL without a scheme
 /// means Redis.
 pub(crate) fn backend_of(url: &str) -> Option<&'static str> {
-    match spelling::trim(url).split_once("://") {
+    match typos::trim(url).split_once("://") {
         None => Some("redis"),
         Some((scheme, _)) => {
             SCHEMES.iter().find(|(known, _)| scheme.eq_ignore_ascii_case(known)).map(|&(_, feature)| feature)

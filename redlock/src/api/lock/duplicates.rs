@@ -8,8 +8,8 @@ use super::Lock;
 use crate::api::error::AcquireError;
 use crate::api::guard::LockGuard;
 use crate::engine::core::ClientState;
-use crate::engine::hold::line::LockKind;
-use crate::engine::query::look::inspect;
+use crate::engine::hold::local_queue::LockKind;
+use crate::engine::query::inspect::inspect;
 use crate::id::{LockName, OwnerToken};
 
 impl Lock {

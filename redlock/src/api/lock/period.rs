@@ -13,7 +13,7 @@ use crate::api::holding::Seconds;
 use crate::engine::core::ClientState;
 use crate::engine::hold::holder::HolderInfo;
 use crate::engine::hold::lease::Hold;
-use crate::engine::hold::line::LockKind;
+use crate::engine::hold::local_queue::LockKind;
 use crate::engine::period::{self, LockedRegister, NoQuorum, Period, PeriodFailure, Register};
 use crate::id::{Instant, LockName, Ttl};
 use crate::protections::Protections;

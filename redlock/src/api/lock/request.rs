@@ -12,7 +12,7 @@ use crate::engine::acquire::{Acquired, Acquisition, NotAcquired, Position, Reque
 use crate::engine::core::ClientState;
 use crate::engine::hold::holder::HolderInfo;
 use crate::engine::hold::lease::HoldOptions;
-use crate::engine::hold::line::{LockKey, LockKind};
+use crate::engine::hold::local_queue::{LockKey, LockKind};
 use crate::engine::settings::DEFAULT_FENCING_RETENTION;
 use crate::id::{Instant, LockName, Ttl, slot};
 use crate::protocol::safety::lease::Terms;

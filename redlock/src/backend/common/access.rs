@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use super::failure::Failure;
 use super::login::Login;
-use super::spelling::is_ensemble;
 use super::tls_files::TlsFiles;
+use super::typos::is_ensemble;
 use crate::protections::Protections;
 
 /// The default timeout of one step of connecting. It allows for one lost SYN, which TCP repeats after a second.

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::fmt;
 use std::net::{IpAddr, Ipv6Addr};
 
-use super::spelling;
+use super::typos;
 
 /// A host and a port.
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
@@ -33,9 +33,9 @@ impl Endpoint {
     ///
     /// The error says what is wrong. It repeats no part of the text, which may hold a password.
     pub(crate) fn parse(text: &str, default_port: u16) -> Result<Self, &'static str> {
-        let text = spelling::trim(text);
+        let text = typos::trim(text);
         if text.contains([',', ';', ' ', '\n']) {
-            return Err(spelling::SEVERAL);
+            return Err(typos::SEVERAL);
         }
 
         let (host, port) = match text.strip_prefix('[') {

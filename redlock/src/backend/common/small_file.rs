@@ -23,7 +23,7 @@ pub(crate) fn read(path: &Path) -> io::Result<Vec<u8>> {
 /// Removes white space around a path, if the file exists only without it.
 pub(crate) fn trimmed(path: &Path) -> &Path {
     let Some(text) = path.to_str() else { return path };
-    let short = Path::new(super::spelling::trim(text));
+    let short = Path::new(super::typos::trim(text));
     if short == path || path.exists() || !short.exists() {
         return path;
     }

@@ -19,7 +19,7 @@ use tokio_rustls::client::TlsStream;
 use super::crypto::provider;
 use super::failure::{Failure, lack_of_descriptors};
 use super::tls_files::{TlsFiles, TlsProblem, TlsProfile};
-use super::{handshake, small_file, spelling};
+use super::{handshake, small_file, typos};
 use crate::env::lock;
 use crate::node::NodeErrorKind;
 use expiry::{Expiry, Validity};
@@ -223,7 +223,7 @@ impl PemFile {
         }
 
         // Joined files have byte order marks in the middle, and text from YAML is indented.
-        let lines = text.split(['\r', '\n']).map(spelling::trim).filter(|line| !line.is_empty());
+        let lines = text.split(['\r', '\n']).map(typos::trim).filter(|line| !line.is_empty());
         file.text = lines.flat_map(|line| [line, "\n"]).collect();
         Ok(file)
     }

@@ -28,7 +28,7 @@ pub(crate) enum UrlError {
 
 impl<'a> ServerUrl<'a> {
     pub(crate) fn parse(text: &'a str) -> Result<Self, UrlError> {
-        let text = super::spelling::trim(text);
+        let text = super::typos::trim(text);
         if text.contains(char::is_control) {
             return Err(UrlError::ControlCharacter);
         }

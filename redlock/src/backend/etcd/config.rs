@@ -8,8 +8,8 @@ use super::url;
 use crate::backend::common::access::{Access, DEFAULT_CONNECT_TIMEOUT};
 use crate::backend::common::endpoint::{self, Endpoint, ListError};
 use crate::backend::common::login::Password;
-use crate::backend::common::spelling;
 pub use crate::backend::common::tls_files::TlsFiles;
+use crate::backend::common::typos;
 use crate::id::debug_as_message;
 
 /// How to reach one etcd ensemble.
@@ -44,7 +44,7 @@ impl EtcdConfig {
     /// # Errors
     /// [`EtcdConfigError`] if there is none, one is given twice, or one is no address.
     pub fn new(endpoints: impl IntoIterator<Item = impl AsRef<str>>) -> Result<Self, EtcdConfigError> {
-        let endpoints = spelling::without_last_comma(endpoints);
+        let endpoints = typos::without_last_comma(endpoints);
         let endpoints = Endpoint::parse_list(endpoints, Self::DEFAULT_PORT).map_err(|error| match error {
             ListError::Empty => EtcdConfigError::NoEndpoints,
             ListError::Invalid { number, .. } => EtcdConfigError::Endpoint { number },

@@ -10,9 +10,9 @@ use crate::backend::common::access::Access;
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::endpoint::{self, Endpoint, ListError};
 use crate::backend::common::login::Login;
-use crate::backend::common::spelling;
 pub use crate::backend::common::tls_files::TlsFiles;
 use crate::backend::common::tls_files::TlsProfile;
+use crate::backend::common::typos;
 use crate::env::Env;
 use crate::id::debug_as_message;
 
@@ -39,7 +39,7 @@ impl MemcachedConfig {
 
     /// One server, by its host name or IP address (IPv6 without brackets), on the default port.
     pub fn new(host: impl Into<String>) -> Self {
-        Self::of(vec![Endpoint { host: spelling::trim(&host.into()).to_owned(), port: Self::DEFAULT_PORT }])
+        Self::of(vec![Endpoint { host: typos::trim(&host.into()).to_owned(), port: Self::DEFAULT_PORT }])
     }
 
     pub(super) fn of(servers: Vec<Endpoint>) -> Self {
@@ -58,7 +58,7 @@ impl MemcachedConfig {
     /// # Errors
     /// [`MemcachedConfigError`]; never with a part of the URL, which may hold a password.
     pub fn from_url(url: &str) -> Result<Self, MemcachedConfigError> {
-        url::parse(url).map_err(|error| match spelling::mistake_in_url(url) {
+        url::parse(url).map_err(|error| match typos::mistake_in_url(url) {
             Some(reason) => MemcachedConfigError::Url { reason },
             None => error,
         })

@@ -14,9 +14,9 @@ use crate::backend::common::access::{Access, DEFAULT_CONNECT_TIMEOUT};
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::endpoint::{Endpoint, join};
 use crate::backend::common::login::{Login, Password, PasswordFile};
-use crate::backend::common::spelling;
 pub use crate::backend::common::tls_files::TlsFiles;
 use crate::backend::common::tls_files::TlsProfile;
+use crate::backend::common::typos;
 use crate::backend::redis::config::topology::Topology;
 use crate::env::Env;
 pub use error::RedisConfigError;
@@ -62,7 +62,7 @@ impl RedisConfig {
     /// A Redis on `host` (a name or an IP address, IPv6 without brackets), with defaults for everything else.
     pub fn new(host: impl Into<String>) -> Self {
         Self {
-            host: spelling::trim(&host.into()).to_owned(),
+            host: typos::trim(&host.into()).to_owned(),
             port: Self::DEFAULT_PORT,
             socket: None,
             db: None,
@@ -154,7 +154,7 @@ impl RedisConfig {
     /// [`RedisConfigError`] says what is wrong with it; no error repeats any part of the URL that may be a secret.
     pub fn from_url(url: &str) -> Result<Self, RedisConfigError> {
         Self::refuse_foreign_format(url)?;
-        url::parse(url).map_err(|error| match spelling::mistake_in_url(url) {
+        url::parse(url).map_err(|error| match typos::mistake_in_url(url) {
             Some(reason) => RedisConfigError::Malformed { reason },
             None => error,
         })

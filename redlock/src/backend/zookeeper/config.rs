@@ -8,8 +8,8 @@ use super::url;
 use crate::backend::common::access::Access;
 use crate::backend::common::endpoint::{self, Endpoint, ListError};
 use crate::backend::common::login::Login;
-use crate::backend::common::spelling;
 use crate::backend::common::tls_files::TlsProblem;
+use crate::backend::common::typos;
 use crate::id::debug_as_message;
 
 /// The lower limit of each configured duration.
@@ -145,7 +145,7 @@ impl ZooKeeperConfig {
     /// [`ZooKeeperConfigError::MissingHost`] and [`ZooKeeperConfigError::Member`].
     pub fn new<I: IntoIterator<Item: AsRef<str>>>(members: I) -> Result<Self, ZooKeeperConfigError> {
         let wrong = |position, reason| ZooKeeperConfigError::Member { position, reason };
-        let members = spelling::without_last_comma(members);
+        let members = typos::without_last_comma(members);
         let members = Endpoint::parse_list(members, Self::DEFAULT_PORT).map_err(|error| match error {
             ListError::Empty => ZooKeeperConfigError::MissingHost,
             ListError::Invalid { number, reason } => wrong(number, reason),

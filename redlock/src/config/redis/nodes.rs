@@ -3,7 +3,7 @@
 use crate::Quorum;
 use crate::api::builder::{NodeConfig, backend_of};
 use crate::backend::common::login::Password;
-use crate::backend::common::spelling;
+use crate::backend::common::typos;
 use crate::backend::redis::RedisConfig;
 use crate::config::document::Table;
 use crate::config::{ConfigError, ConfigErrorKind};
@@ -56,7 +56,7 @@ pub(in crate::config) fn parse<'a>(
     let mut nodes: Vec<NodeConfig> = Vec::new();
     for (index, &text) in texts.iter().enumerate() {
         let node = parse_node(text, common, password).map_err(|problem| {
-            let problem = spelling::torn_ensemble(&texts[..index], text).unwrap_or(problem);
+            let problem = typos::torn_ensemble(&texts[..index], text).unwrap_or(problem);
             InvalidNodes::at(index, &problem)
         })?;
         node.refuse_omitted_database(text, &nodes).map_err(|problem| InvalidNodes::at(index, &problem))?;
@@ -94,7 +94,7 @@ impl InvalidNodes {
 /// other backends.
 fn parse_node(text: &str, common: &RedisConfig, password: Option<&Password>) -> Result<NodeConfig, String> {
     RedisConfig::refuse_foreign_format(text).map_err(|error| error.to_string())?;
-    read_node(text, common, password).map_err(|problem| spelling::mistake_in_url(text).unwrap_or(problem))
+    read_node(text, common, password).map_err(|problem| typos::mistake_in_url(text).unwrap_or(problem))
 }
 
 fn read_node(text: &str, common: &RedisConfig, password: Option<&Password>) -> Result<NodeConfig, String> {

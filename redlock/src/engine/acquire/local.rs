@@ -12,7 +12,7 @@ use crate::engine::deadline::{before, reached};
 use crate::engine::fleet::report::NodeVote;
 use crate::engine::hold::lease::{Lease, RoundError};
 use crate::engine::hold::lease_guard::LeaseGuard;
-use crate::engine::hold::line::{HeadView, LockKey, LockKind, Place, QueueKind};
+use crate::engine::hold::local_queue::{HeadView, LockKey, LockKind, Place, QueueKind};
 use crate::id::Instant;
 use crate::node::OwnerId;
 use crate::protocol::yielding::NextHold;

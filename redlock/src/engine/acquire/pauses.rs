@@ -6,7 +6,7 @@ use super::Acquisition;
 use super::watching::Watching;
 use crate::engine::deadline::before;
 use crate::engine::hold::lease::RoundError;
-use crate::engine::hold::line::Place;
+use crate::engine::hold::local_queue::Place;
 use crate::id::Instant;
 use crate::node::OwnerId;
 use crate::protocol::{AcquireVote, RoundFailure, Step};

@@ -12,7 +12,7 @@ use crate::engine::core::ClientState;
 use crate::engine::deadline::before;
 use crate::engine::hold::lease::{Claim, HoldOptions, Lease, RoundError, RoundOutcome};
 use crate::engine::hold::lease_guard::LeaseGuard;
-use crate::engine::hold::line::{Contention, Place};
+use crate::engine::hold::local_queue::{Contention, Place};
 use crate::engine::query::SlotView;
 use crate::id::Instant;
 use crate::protocol::{RoundFailure, SlotState, Step, spare};

@@ -8,7 +8,7 @@ use super::{Acquired, Acquisition, NotAcquired, StepResult};
 use crate::engine::dispatch::Reservation;
 use crate::engine::hold::lease::{Claim, Lease, RoundError, RoundOutcome};
 use crate::engine::hold::lease_guard::LeaseGuard;
-use crate::engine::hold::line::{Contention, LockKind, Place, QueueKind, Try};
+use crate::engine::hold::local_queue::{Contention, LockKind, Place, QueueKind, Try};
 use crate::engine::hold::open_leases::OpenLease;
 use crate::engine::hold::wait_queue::Enqueued;
 use crate::env::fresh_owner;

@@ -15,7 +15,7 @@ use crate::engine::deadline::before;
 use crate::engine::fleet::Driver;
 use crate::engine::fleet::report::NodeVote;
 use crate::engine::hold::lease::RoundError;
-use crate::engine::hold::line::{LockKind, Place};
+use crate::engine::hold::local_queue::{LockKind, Place};
 use crate::engine::hold::wait_queue::{Enqueued, QueueEntries};
 use crate::id::Instant;
 use crate::node::{Blocker, OwnerId, QueuePlace, Refusal, RefusalReason, Ticket};

@@ -21,7 +21,7 @@ use tokio::sync::Notify;
 use crate::engine::fleet::Driver;
 use crate::engine::fleet::report::NodeReport;
 use crate::engine::hold::holder::HolderInfo;
-use crate::engine::hold::line::ReaderSlot;
+use crate::engine::hold::local_queue::ReaderSlot;
 use crate::engine::hold::wait_queue::QueueEntries;
 use crate::env::{Env, lock};
 use crate::id::{Instant, LockName, OwnerToken};

@@ -8,7 +8,7 @@ use std::time::Duration;
 use crate::engine::core::ClientState;
 use crate::engine::hold::error::ReleaseError;
 use crate::engine::hold::lease::{Hold, Lease};
-use crate::engine::hold::line::{LockKey, LockKind};
+use crate::engine::hold::local_queue::{LockKey, LockKind};
 use crate::engine::hold::open_leases::OpenLease;
 use crate::engine::hold::renewal::RenewalTicket;
 use crate::engine::hold::wait_queue::Enqueued;

@@ -15,8 +15,8 @@ use crate::engine::fleet::report::{NodeReport, NodeVote, Nodes, in_one_line};
 use crate::engine::hold::holder::Holder;
 use crate::id::{InvalidName, LockName, debug_as_message};
 use crate::node::{Description, NodeError};
-use crate::protocol::safety::admit::Purpose;
 use crate::protocol::safety::period::Reading;
+use crate::protocol::safety::validation::Purpose;
 
 /// The number of records that are read side by side.
 pub(super) const MAX_CONCURRENT_READS: usize = 64;

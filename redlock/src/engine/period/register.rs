@@ -12,8 +12,8 @@ use crate::engine::fleet::{Driver, IndexedReply};
 use crate::id::{Instant, LockName, PeriodRecord};
 use crate::node::{NodeError, NodeErrorKind, NodeFuture, PeriodRequest, PeriodWrite};
 use crate::protocol::RequestKind;
-use crate::protocol::safety::admit::Purpose;
 use crate::protocol::safety::period::{Reading, awaited_nodes, cancellation, is_outranked, is_quorum};
+use crate::protocol::safety::validation::Purpose;
 use crate::telemetry::rounded;
 
 /// The pauses before a round without a quorum is repeated.

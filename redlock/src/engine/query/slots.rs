@@ -3,7 +3,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use super::look::{Holding, LockView, inspect_with_rank};
+use super::inspect::{Holding, LockView, inspect_with_rank};
 use crate::compact::join_all;
 use crate::engine::dispatch::Rank;
 use crate::engine::fleet::Driver;

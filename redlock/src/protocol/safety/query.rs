@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::admit::Rejection;
+use super::validation::Rejection;
 use crate::id::{MemoryStatus, OwnerId};
 use crate::protocol::Quorum;
 
@@ -79,7 +79,7 @@ impl NodeReply {
 #[derive(Debug, Clone)]
 pub(crate) struct Snapshot {
     pub(crate) quorum: Quorum,
-    /// The number of nodes that must lack an owner to rule it out, from [`witnesses`](super::admit::witnesses).
+    /// The number of nodes that must lack an owner to rule it out, from [`witnesses`](super::validation::witnesses).
     pub(crate) witnesses: usize,
     pub(crate) nodes: Vec<NodeReply>,
 }

@@ -9,8 +9,8 @@ mod tests;
 
 use std::time::Duration;
 
-use super::admit::Rejection;
 use super::query::{Content, Key, NodeReply, Snapshot};
+use super::validation::Rejection;
 use crate::id::{Incarnation, Instant, OwnerId, OwnerToken};
 
 /// The number of snapshots that must show the end. The nodes are not read at one instant, so one can miss a late renewal.

@@ -9,7 +9,7 @@ mod round;
 
 use std::time::Duration;
 
-use super::admit::{Evidence, Rejection, Servers, validate_reply};
+use super::validation::{Evidence, Rejection, Servers, validate_reply};
 use crate::id::{Incarnation, Instant};
 use crate::protections::Protections;
 use crate::protocol::{Fencing, LostReason, NodeMask, Quorum, Vote, VoteTally};

@@ -6,10 +6,10 @@
 #[cfg(test)]
 mod tests;
 
-use super::admit::Membership;
 use super::fleet::{Candidate, Home, Leases, ProbedMarker};
 use super::membership::{self, Entry, Judgement, RosterCopy, ServerHistory};
 use super::restart::{ConfigMismatch, NodeSets, ObservedNode, RestartGuard, mismatch_except_fleet};
+use super::validation::Membership;
 use crate::id::{Incarnation, Instant, Members, MemoryStatus, NodeSetConfig, Roster};
 
 /// The incarnation and the configuration in the marker under which a node has replied.

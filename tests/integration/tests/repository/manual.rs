@@ -1,6 +1,6 @@
 //! The manual is right about links, files, cargo features, configuration keys and their defaults.
 //!
-//! Others test its command lines (`redlock-cli/src/documented.rs`), exit codes (`redlock-cli/src/man/codes.rs`) and rights of the
+//! Others test its command lines (`redlock-cli/src/documented.rs`), exit codes (`redlock-cli/src/commands/man/codes.rs`) and rights of the
 //! Redis user (`tests/integration/tests/stores/redis_node/permissions.rs`).
 
 use std::collections::HashSet;

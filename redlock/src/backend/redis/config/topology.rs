@@ -2,7 +2,7 @@
 
 use super::RedisConfigError;
 use crate::backend::common::endpoint::{Endpoint, ListError};
-use crate::backend::common::spelling;
+use crate::backend::common::typos;
 
 /// How the server is found.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,7 +33,7 @@ impl Topology {
         master_name: String,
         sentinels: Vec<impl AsRef<str>>,
     ) -> Result<Self, RedisConfigError> {
-        let master_name = spelling::trim(&master_name).to_owned();
+        let master_name = typos::trim(&master_name).to_owned();
         // Sentinel allows no other names. The name is part of the node's address, which is printed.
         let is_valid = (1..=128).contains(&master_name.len())
             && master_name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_".contains(&byte));
@@ -55,7 +55,7 @@ fn addresses(
     of: &'static str,
     port: u16,
 ) -> Result<Vec<Endpoint>, RedisConfigError> {
-    Endpoint::parse_list(spelling::without_last_comma(texts), port).map_err(|error| match error {
+    Endpoint::parse_list(typos::without_last_comma(texts), port).map_err(|error| match error {
         ListError::Empty => RedisConfigError::NoAddresses { of },
         ListError::Invalid { number, .. } => RedisConfigError::Address { number, of },
         ListError::Duplicate { endpoint, .. } => {

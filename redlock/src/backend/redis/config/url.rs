@@ -10,7 +10,7 @@ use super::{RedisConfig, RedisConfigError, TlsFiles};
 use crate::backend::common::access::Access;
 use crate::backend::common::endpoint::{Endpoint, MISSING_HOST};
 use crate::backend::common::login::{Login, Password};
-use crate::backend::common::spelling;
+use crate::backend::common::typos;
 use crate::backend::common::url::{self, ServerUrl};
 
 /// No error repeats the input: whatever is misplaced in it may be a password.
@@ -94,7 +94,7 @@ impl RedisConfig {
         };
         Self::refuse_foreign_format(text)?;
         Err(RedisConfigError::Malformed {
-            reason: spelling::mistake_in_url(text).unwrap_or_else(|| reason.to_owned()),
+            reason: typos::mistake_in_url(text).unwrap_or_else(|| reason.to_owned()),
         })
     }
 

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use crate::engine::fleet::voting::health::{NodeHealth, Shift};
 use crate::node::{Effect, Node, NodeError, NodeErrorKind};
-use crate::protocol::safety::admit::{Purpose, Rejection};
 use crate::protocol::safety::restart::ConfigMismatch;
+use crate::protocol::safety::validation::{Purpose, Rejection};
 
 /// The reference for the clock of a node.
 const MEDIAN: &str = "the median of the nodes' clocks";

@@ -1,4 +1,4 @@
-//! Collects the evidence about replies, and applies the decision of `protocol::safety::admit`.
+//! Collects the evidence about replies, and applies the decision of `protocol::safety::validation`.
 
 use std::collections::HashSet;
 use std::sync::Mutex;
@@ -14,11 +14,11 @@ use crate::engine::fleet::{CheckState, Driver, IndexedReply, vote_of};
 use crate::env::lock;
 use crate::id::{Incarnation, Instant, MemoryStatus};
 use crate::node::{Grant, NodeError, NodeErrorKind, Refusal, RefusalReason, Reply};
-use crate::protocol::safety::admit::{
-    self, Evidence, Facts, GrantFacts, Membership, Purpose, QueryFacts, Rejection, Servers,
-};
 use crate::protocol::safety::process::Processes;
 use crate::protocol::safety::restart::ConfigMismatch;
+use crate::protocol::safety::validation::{
+    self, Evidence, Facts, GrantFacts, Membership, Purpose, QueryFacts, Rejection, Servers,
+};
 use crate::protocol::{Trust, Vote};
 use crate::telemetry::events;
 
@@ -268,7 +268,7 @@ impl QueryValidator<'_> {
         let mut rejections = vec![None; evidence.len()];
         for node in succeeded(replies) {
             if let Err(rejection) =
-                admit::validate_reply(node, &evidence[node], &mut counted, &driver.protections)
+                validation::validate_reply(node, &evidence[node], &mut counted, &driver.protections)
             {
                 driver.dispatcher.note_abstention(node);
                 let error = driver.reject(node, &evidence[node], rejection);
@@ -295,7 +295,7 @@ impl QueryValidator<'_> {
 
             // The node may have run the query as soon as it was sent. So its quarantine is judged by that time.
             let time = node.clock().map(|clock| clock.at(self.sent_at));
-            let may_have_forgotten = admit::may_have_forgotten(seen[index].status, time);
+            let may_have_forgotten = validation::may_have_forgotten(seen[index].status, time);
 
             let query = QueryFacts { membership, earlier_server, clock, may_have_forgotten };
             let facts =
@@ -340,7 +340,7 @@ impl QueryValidator<'_> {
 
     /// The number of replies that rule out a holder, whichever node set it has.
     pub(crate) fn witnesses(&self) -> usize {
-        admit::witnesses(self.driver.quorum, self.has_markers(), &self.driver.protections)
+        validation::witnesses(self.driver.quorum, self.has_markers(), &self.driver.protections)
     }
 
     /// Whether the restart guard covers every node.

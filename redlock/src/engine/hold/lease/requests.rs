@@ -17,9 +17,9 @@ use crate::node::{
     Effect, NodeError, NodeRequest, Raise, RaiseRequest, ReleaseRequest, Released, Reply, ReplyNotice,
     ReplyTo,
 };
-use crate::protocol::safety::admit::{Evidence, Facts, Rejection};
 use crate::protocol::safety::lease::Event;
 use crate::protocol::safety::session::{KeyEffect, NextRequest, ReleaseReply, RoundId, VoteEvent};
+use crate::protocol::safety::validation::{Evidence, Facts, Rejection};
 use crate::protocol::{Envelope, LostReason, RequestKind, Sent};
 
 /// The context of an acquire or an extension.

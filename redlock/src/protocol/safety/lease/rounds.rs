@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::{LeaseMachine, Outcome, Removal, Renewal, State, Terms};
 use crate::id::{FencingToken, Incarnation, Instant, Ttl};
 use crate::protections::Protections;
-use crate::protocol::safety::admit::{Evidence, Rejection};
 use crate::protocol::safety::session::{Conclusion, LockSession, RoundId, RoundRequest};
+use crate::protocol::safety::validation::{Evidence, Rejection};
 use crate::protocol::{DriftFactor, NodeMask, Quorum};
 
 /// A lease that is delivered within this time after its grant needs no extension for `hold_at_least`.

@@ -5,7 +5,7 @@
 use super::LockSession;
 use super::account::NodeAccount;
 use crate::id::Instant;
-use crate::protocol::safety::admit::{Evidence, Rejection, Servers, validate_reply};
+use crate::protocol::safety::validation::{Evidence, Rejection, Servers, validate_reply};
 use crate::protocol::{ReleaseOutcome, Vote, VoteTally};
 
 /// The progress of a release. It only moves forward.

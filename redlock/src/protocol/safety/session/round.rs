@@ -3,7 +3,7 @@
 use super::{Conclusion, NextRequest, RoundId};
 use crate::id::Instant;
 use crate::protections::Protections;
-use crate::protocol::safety::admit::Servers;
+use crate::protocol::safety::validation::Servers;
 use crate::protocol::{Fencing, LostReason, NodeMask, VoteTally};
 
 /// A round of votes that is under way.

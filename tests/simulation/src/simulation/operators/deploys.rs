@@ -49,7 +49,7 @@ impl World {
         }
     }
 
-    /// Follows `redlock-cli/src/init.rs`: no node is changed while one of them shows a lock.
+    /// Follows `redlock-cli/src/commands/init.rs`: no node is changed while one of them shows a lock.
     async fn init(&self) {
         let builder = || self.operator_builder(&self.latest_list(), Group::Main, &self.ways(false));
         let stored =
@@ -73,7 +73,7 @@ impl World {
         }
     }
 
-    /// Follows `redlock-cli/src/wait.rs`: a client runs until all its nodes are admitted.
+    /// Follows `redlock-cli/src/commands/wait.rs`: a client runs until all its nodes are admitted.
     async fn wait(&self, list: &List) {
         self.ledger.tell(&Event::Fault(format_args!("an operator waits for {list}")));
         let builder = self.operator_builder(list, Group::Main, &self.ways(false)).start_without_quorum();

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use super::NodeHealth;
 use crate::id::Instant;
 use crate::node::{ClockReading, Grant, Node, NodeError, NodeErrorKind, RefusalReason, Reply};
-use crate::protocol::safety::admit::{Membership, Rejection};
 use crate::protocol::safety::restart::{ConfigMismatch, ObservedNode};
+use crate::protocol::safety::validation::{Membership, Rejection};
 use crate::protocol::safety::verdict::{MarkerId, marker_id};
 use crate::protocol::{Clocks, Trust};
 

@@ -11,7 +11,7 @@ use crate::env::Env;
 use crate::id::{Instant, MemoryStatus};
 use crate::node::{Grant, Node, NodeError, NodeErrorKind};
 use crate::protocol::Trust;
-use crate::protocol::safety::admit::{Evidence, Facts, GrantFacts, Purpose, Servers, validate_reply};
+use crate::protocol::safety::validation::{Evidence, Facts, GrantFacts, Purpose, Servers, validate_reply};
 
 impl NodeHealth {
     /// The nodes that would not grant now, and the state from which their return is predicted. Changes nothing.

@@ -12,7 +12,7 @@ use crate::engine::fleet::report::in_one_line;
 use crate::engine::fleet::{Driver, IndexedReply, QueryValidator};
 use crate::id::{LockName, debug_as_message};
 use crate::node::{NodeError, NodeErrorKind};
-use crate::protocol::safety::admit::Purpose;
+use crate::protocol::safety::validation::Purpose;
 
 /// How many names are inspected side by side.
 const MAX_CONCURRENT_INSPECTIONS: usize = 64;

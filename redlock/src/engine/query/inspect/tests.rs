@@ -1,7 +1,7 @@
 use super::*;
 use crate::id::{FencingToken, OwnerToken};
 use crate::node::Description;
-use crate::protocol::safety::admit::Rejection;
+use crate::protocol::safety::validation::Rejection;
 
 fn view(replies: Vec<Result<Inspection, NodeError>>) -> LockView {
     let quorum = Quorum::majority(replies.len()).unwrap();

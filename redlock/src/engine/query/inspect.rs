@@ -19,8 +19,8 @@ use crate::engine::fleet::{Driver, IndexedReply, QueryValidator, RejectedReply};
 use crate::id::LockName;
 use crate::node::{Inspection, MemoryStatus, NodeError, NodeErrorKind, OwnerId, Refusal, RefusalReason};
 use crate::protocol::Quorum;
-use crate::protocol::safety::admit::Purpose;
 use crate::protocol::safety::query::{Content, Key, NodeReply, Snapshot};
+use crate::protocol::safety::validation::Purpose;
 
 pub use fleet::{FleetView, NodeState};
 pub use holding::Holding;
