@@ -70,29 +70,6 @@ fn run_until_error(tasks: Vec<BoxFuture<'_, Result<(), ()>>>) -> BoxFuture<'_, (
     Box::pin(async move { drop(futures::future::try_join_all(tasks).await) })
 }
 
-/// A stable insertion sort, for lists as short as that of the nodes. The standard sorts take 6 KB for each use.
-pub(crate) trait SortFew<T> {
-    fn sort_few_by_key<K: Ord>(&mut self, key: impl Fn(&T) -> K);
-
-    fn sort_few(&mut self)
-    where
-        T: Ord + Copy,
-    {
-        self.sort_few_by_key(|&item| item);
-    }
-}
-
-impl<T> SortFew<T> for [T] {
-    fn sort_few_by_key<K: Ord>(&mut self, key: impl Fn(&T) -> K) {
-        for mut at in 1..self.len() {
-            while at > 0 && key(&self[at - 1]) > key(&self[at]) {
-                self.swap(at - 1, at);
-                at -= 1;
-            }
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::future::{pending, ready};
@@ -119,16 +96,5 @@ mod tests {
     fn first_error_ends_the_wait() {
         let futures = [boxed(ready(Ok(1))), boxed(pending()), boxed(ready(Err(3)))];
         assert_eq!(try_join_all(futures).now_or_never(), Some(Err(3)));
-    }
-
-    #[test]
-    fn sort_equals_the_standard_stable_one() {
-        for digits in 0..4_u32.pow(5) {
-            let mut ours = [0, 1, 2, 3, 4].map(|place| ((digits >> (2 * place)) & 3, place));
-            let mut standard = ours;
-            ours.sort_few_by_key(|item| item.0);
-            standard.sort_by_key(|item| item.0);
-            assert_eq!(ours, standard);
-        }
     }
 }

@@ -24,7 +24,7 @@
 //!
 //! # Ownership
 //! ```text
-//! Locks ------> Core --+--> LocalQueues, Queries   local waiters, shared queries
+//! Locks -> ClientState +--> LocalQueues, Queries   local waiters, shared queries
 //!                ^     +--> Renewal                the schedule of all leases
 //!                |     +--> Driver --+--> Node (each store), Dispatcher
 //!                |            ^      +--> NodeHealth, Checks

@@ -27,4 +27,4 @@ pub use readable::Readable;
 pub(crate) use readable::shortened;
 pub(crate) use roster::{Members, Roster};
 pub use time::{Instant, InvalidTtl, Ttl};
-pub(crate) use time::{millis_up, nanos};
+pub(crate) use time::{micros, millis_up, nanos};

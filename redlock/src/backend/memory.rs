@@ -169,7 +169,7 @@ impl MemoryNode {
         let mut table = lock(&self.table);
         // The time is read behind the mutex: whoever waits for it must not act on an older time.
         let now = self.node_time(&table);
-        let rules = Rules { now, wall: micros(now), floor: 0, protections: self.protections };
+        let rules = Rules { now, wall: now.as_micros(), floor: 0, protections: self.protections };
 
         let record = table.record(name, now);
         let (reply, new) = decide(&mut table, &rules, &record);
@@ -306,11 +306,6 @@ impl MemoryNode {
             ..table.record(name, now).inspection(now)
         }
     }
-}
-
-/// A time in microseconds, the unit of markers and fencing counters.
-fn micros(now: Instant) -> u64 {
-    now.as_nanos() / 1_000
 }
 
 impl Table {
@@ -476,7 +471,7 @@ impl Node for MemoryNode {
     fn clock(&self) -> Option<ClockReading> {
         let now = self.env.now();
         let node = lock(&self.table).server.time(now);
-        Some(ClockReading::new(micros(node), now, now))
+        Some(ClockReading::new(node.as_micros(), now, now))
     }
 
     fn standing(&self) -> MemoryStatus {

@@ -66,7 +66,7 @@ impl ClientState {
             NodeMonitor::start(&driver);
         }
 
-        let by = settings.describe_holder.then(|| HolderInfo::of_process(settings.holder_pid()));
+        let host_and_pid = settings.describe_holder.then(|| HolderInfo::of_process(settings.holder_pid()));
         if let Some(rounds) = settings.max_rounds {
             driver.dispatcher.limit_calls(rounds);
         }
@@ -76,7 +76,7 @@ impl ClientState {
             queries: Queries::new(&driver, settings.node_timeout(settings.ttl)),
             driver,
             settings,
-            host_and_pid: by,
+            host_and_pid,
             renewal,
             local_queues: Arc::default(),
             hot_until: RecentNames::new(),

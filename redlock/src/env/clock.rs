@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use crate::id::Instant;
+use crate::id::{Instant, micros};
 
 #[cfg(unix)]
 pub(super) fn now() -> Instant {
@@ -49,7 +49,7 @@ fn from_ticks(ticks: i64, per_second: i64) -> Instant {
 /// Microseconds since 1970 on the wall clock. 0 for earlier times.
 pub(super) fn wall_micros() -> u64 {
     let time = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or(Duration::ZERO);
-    u64::try_from(time.as_micros()).unwrap_or(u64::MAX)
+    micros(time)
 }
 
 #[cfg(test)]

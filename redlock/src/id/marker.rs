@@ -3,6 +3,8 @@
 use std::fmt;
 use std::time::Duration;
 
+use super::micros;
+
 /// Identifies a period in which a node has forgotten nothing. It changes whenever the node loses its data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct Incarnation(u64);
@@ -115,7 +117,7 @@ impl Marker {
     /// after [`until`](Marker::until), in the node's own time. At least one admitted node must reply. The
     /// result is never `None`.
     pub fn latest_admission(&self) -> Option<u64> {
-        let max_ttl = u64::try_from(self.charter.max_ttl.as_micros()).unwrap_or(u64::MAX);
+        let max_ttl = micros(self.charter.max_ttl);
         Some(self.until.saturating_add(max_ttl))
     }
 

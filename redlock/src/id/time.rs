@@ -72,6 +72,11 @@ impl Instant {
         self.0
     }
 
+    /// Whole microseconds since the origin of the clock.
+    pub(crate) const fn as_micros(self) -> u64 {
+        self.0 / 1_000
+    }
+
     /// This point plus `duration`, limited to the largest value.
     #[must_use]
     pub fn saturating_add(self, duration: Duration) -> Self {
@@ -121,6 +126,11 @@ pub(crate) fn millis_up(duration: Duration) -> u64 {
         .as_secs()
         .saturating_mul(1_000)
         .saturating_add(duration.subsec_nanos().div_ceil(1_000_000).into())
+}
+
+/// Whole microseconds, limited to the largest value.
+pub(crate) fn micros(duration: Duration) -> u64 {
+    u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
 
 /// Whole nanoseconds, limited to the largest value.

@@ -28,7 +28,7 @@ pub struct ClockReading {
 impl ClockReading {
     /// A reading of `node_micros`, taken between `sent` and `received`.
     pub fn new(node_micros: u64, sent: Instant, received: Instant) -> Self {
-        let offset = |at: Instant| signed(node_micros).saturating_sub(signed(at.as_nanos() / 1_000));
+        let offset = |at: Instant| signed(node_micros).saturating_sub(signed(at.as_micros()));
         Self { least: offset(received), most: offset(sent), taken: received }
     }
 
@@ -94,7 +94,7 @@ impl NodeClock {
             // The node read its clock before we received the reply, so deadlines may be early by up to the
             // round trip. A request that is refused too early costs an attempt. One that runs too late could
             // cost a lock.
-            offset: signed(node_micros).saturating_sub(signed(received.as_nanos() / 1_000)),
+            offset: signed(node_micros).saturating_sub(signed(received.as_micros())),
             round_trip: received.saturating_since(sent),
             taken: received,
         };
@@ -138,7 +138,7 @@ impl NodeClock {
 }
 
 fn shift(at: Instant, offset: i64) -> u64 {
-    u64::try_from(signed(at.as_nanos() / 1_000).saturating_add(offset)).unwrap_or(0)
+    u64::try_from(signed(at.as_micros()).saturating_add(offset)).unwrap_or(0)
 }
 
 fn signed(value: u64) -> i64 {

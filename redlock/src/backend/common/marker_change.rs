@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::marker_text::{self, Text};
+use crate::id::micros;
 use crate::node::{Incarnation, Mark, MarkRequest, NodeSetConfig};
 
 /// The content of a new marker.
@@ -75,7 +76,7 @@ fn admit_provisionally<'a>(
         return None;
     }
 
-    let after = u64::try_from(after.as_micros()).unwrap_or(u64::MAX);
+    let after = micros(after);
     Some(NewMarker {
         times: Ok((text.born, marker_text::PROVISIONAL)),
         floor: Some(floor),

@@ -21,7 +21,7 @@ use super::member::Member;
 use crate::backend::common::failure::permanent_kind;
 use crate::backend::common::task::sleep;
 use crate::env::Env;
-use crate::id::Instant;
+use crate::id::{Instant, micros};
 use crate::node::{Effect, NodeErrorKind};
 use crate::telemetry;
 
@@ -349,8 +349,4 @@ async fn report_health(link: telemetry::Link, mut health: watch::Receiver<Health
             }
         }
     }
-}
-
-fn micros(duration: Duration) -> u64 {
-    u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }

@@ -22,7 +22,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use crate::id::Instant;
+use crate::id::{Instant, micros};
 use crate::node::ClockReading;
 
 const MICROS_PER_SECOND: i64 = 1_000_000;
@@ -114,7 +114,7 @@ impl ServerClock {
 
     /// The end of an item that is to live for `lasts` at least, in the server's seconds.
     pub(super) fn end(&self, now: Instant, lasts: Duration) -> u64 {
-        let lasts = u64::try_from(lasts.as_micros()).unwrap_or(u64::MAX);
+        let lasts = micros(lasts);
         self.at(now).saturating_add(lasts).div_ceil(1_000_000).saturating_add(MARGIN_SECONDS)
     }
 
@@ -145,7 +145,7 @@ pub(super) fn prolonged(left: Option<u64>, wanted: u64, least: u64, most: u64) -
 }
 
 fn instant_micros(at: Instant) -> i64 {
-    i64::try_from(at.as_nanos() / 1_000).unwrap_or(i64::MAX)
+    i64::try_from(at.as_micros()).unwrap_or(i64::MAX)
 }
 
 fn seconds_to_micros(seconds: u64) -> i64 {

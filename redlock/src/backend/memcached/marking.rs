@@ -10,6 +10,7 @@ use super::{canary, counter, keys};
 use crate::backend::common::marker_change::{NewMarker, changed};
 use crate::backend::common::marker_text;
 use crate::backend::common::reconnect::ControlRequest;
+use crate::id::micros;
 use crate::node::{Effect, Identity, MarkRequest, MemoryStatus, NodeError};
 
 impl Shard {
@@ -160,7 +161,7 @@ impl Shard {
         let clock = self.clock();
         let now = self.env.now();
         let born = clock.at(now);
-        let lasts = u64::try_from(lasts.as_micros()).unwrap_or(u64::MAX);
+        let lasts = micros(lasts);
         if lasts == 0 {
             return (born, born);
         }

@@ -4,10 +4,10 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use super::{MemoryNode, Table, micros};
+use super::{MemoryNode, Table};
 use crate::backend::common::rules::Decision;
 use crate::env::lock;
-use crate::id::{Instant, NodeSetConfig};
+use crate::id::{Instant, NodeSetConfig, micros};
 use crate::node::fence::MAX_LEAD_MICROS;
 use crate::node::{
     Grant, Incarnation, Mark, MarkRequest, Marker, MemoryStatus, Refusal, RefusalReason, Reply,
@@ -108,7 +108,7 @@ impl MemoryNode {
                 may_evict: false,
                 dropped_commands: Some(dropped_commands),
                 signature: signed_at.map(|signed_at| AofSignature { process: &self.address, signed_at }),
-                now: micros(old.time(now)),
+                now: old.time(now).as_micros(),
             };
             if judge_aof(&evidence, &self.protections) == AofVerdict::Trusted {
                 restarted.marker = Some(marker);
@@ -139,7 +139,7 @@ impl MemoryNode {
             return None;
         }
 
-        Some(Refusal::new(RefusalReason::Quarantined, marker.grants_nothing_for(micros(now))))
+        Some(Refusal::new(RefusalReason::Quarantined, marker.grants_nothing_for(now.as_micros())))
     }
 
     /// No fencing counter is above this.
@@ -148,7 +148,7 @@ impl MemoryNode {
         let highest_stored = table.records.values().map(|record| record.counter).max().unwrap_or(0);
 
         // Forgotten counters were not further ahead of the node's time than this.
-        let highest_forgotten = micros(self.node_time(&table)).saturating_add(MAX_LEAD_MICROS);
+        let highest_forgotten = self.node_time(&table).as_micros().saturating_add(MAX_LEAD_MICROS);
         highest_stored.max(highest_forgotten).max(table.server.floor())
     }
 
@@ -170,7 +170,7 @@ impl MemoryNode {
             Mark::Quarantine { incarnation, lasts } => {
                 // The uptime must not count, because a flush can lose locks at any time.
                 let from = if self.protections.quarantine_from_marker() { now } else { server.started };
-                Some(Marker::new(incarnation, config, micros(from.saturating_add(lasts)), None))
+                Some(Marker::new(incarnation, config, from.saturating_add(lasts).as_micros(), None))
             }
             Mark::Join => {
                 let marker = server.marker?;
@@ -205,7 +205,7 @@ impl MemoryNode {
                 // A marked node has kept its data, so its incarnation stays and its floor must not fall.
                 let incarnation = server.incarnation().unwrap_or(incarnation);
                 let floor = floor.max(server.floor());
-                Some(Marker::new(incarnation, config, micros(now), Some(floor)))
+                Some(Marker::new(incarnation, config, now.as_micros(), Some(floor)))
             }
             Mark::Raise { floor } => {
                 // A node in quarantine gets no floor, because that would admit it.
@@ -224,6 +224,6 @@ fn is_quarantined(marker: &Marker) -> bool {
 
 /// Whether the node is in a quarantine whose time has been over for at least `delay`.
 fn may_end_quarantine(marker: &Marker, delay: Duration, now: Instant) -> bool {
-    let delay = u64::try_from(delay.as_micros()).unwrap_or(u64::MAX);
-    is_quarantined(marker) && micros(now) >= marker.until.saturating_add(delay)
+    let delay = micros(delay);
+    is_quarantined(marker) && now.as_micros() >= marker.until.saturating_add(delay)
 }

@@ -17,7 +17,7 @@ use crate::engine::fleet::report::NodeVote;
 use crate::engine::hold::lease::RoundError;
 use crate::engine::hold::local_queue::{LockKind, Place};
 use crate::engine::hold::wait_queue::{Enqueued, QueueEntries};
-use crate::id::Instant;
+use crate::id::{Instant, micros};
 use crate::node::{Blocker, OwnerId, QueuePlace, Refusal, RefusalReason, Ticket};
 use crate::protocol::{NodeTurn, RoundFailure, Step, Turn};
 
@@ -68,7 +68,7 @@ impl Acquisition<'_> {
     /// gave up counts, or a process with wait limits would starve.
     fn arrival(&self, hint: u64, served_at: Instant) -> u64 {
         let waited = self.env().now().saturating_since(self.request.started.max(served_at));
-        hint.saturating_sub(u64::try_from(waited.as_micros()).unwrap_or(u64::MAX))
+        hint.saturating_sub(micros(waited))
     }
 
     /// Creates a place in the wait queue. The nodes learn of it from the next round.

@@ -11,8 +11,8 @@
 use std::time::Duration;
 
 use super::membership::is_same_member;
-use super::restart::{MAX_TOKEN_SPAN, RestartGuard, micros};
-use crate::id::{Instant, Marker, Members};
+use super::restart::{MAX_TOKEN_SPAN, RestartGuard};
+use crate::id::{Instant, Marker, Members, micros};
 
 /// The reply to a probe that has confirmed a node's marker, and has read its roster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -5,8 +5,7 @@
 
 use std::time::Duration;
 
-use super::restart::micros;
-use crate::id::{FencingToken, PeriodRecord};
+use crate::id::{FencingToken, PeriodRecord, micros};
 use crate::protections::Protections;
 use crate::protocol::{LostReason, Quorum};
 

@@ -19,7 +19,7 @@ use crate::id::{Marker, MemoryStatus, NodeSetConfig, Stage};
 use crate::protections::Protections;
 
 pub(crate) use floors::{MAX_TOKEN_SPAN, floor, provisional_floor};
-pub(crate) use guard::{NodeTiming, RestartGuard, micros};
+pub(crate) use guard::{NodeTiming, RestartGuard};
 pub(crate) use max_ttl::{DEFAULT_MAX_TTL, MaxTtlSource, Risk, ShortQuarantines};
 use settings::Support;
 

@@ -15,6 +15,7 @@ use crate::backend::redis::codec::scripts::{Hashes, Script};
 use crate::backend::redis::codec::server_info::Server;
 use crate::backend::redis::codec::{keys, reply};
 use crate::backend::redis::transport::connection::Connection;
+use crate::id::micros;
 use crate::node::NodeErrorKind;
 
 /// The server's marker. Its stored text is empty where there is none.
@@ -98,7 +99,7 @@ impl MarkerUpdate {
         match self.times {
             Ok((born, until)) => texts.extend([born.to_string(), until.to_string(), "0".to_owned()]),
             Err(length) => {
-                let micros = u64::try_from(length.as_micros()).unwrap_or(u64::MAX);
+                let micros = micros(length);
                 texts.extend([String::new(), String::new(), micros.to_string()]);
             }
         }

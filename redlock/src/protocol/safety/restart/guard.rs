@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::{ObservedNode, Step, floor, provisional_floor};
 use crate::id::{
-    Incarnation, Instant, Mark, MarkRequest, Marker, MemoryStatus, NodeSetConfig, Ttl, millis_up,
+    Incarnation, Instant, Mark, MarkRequest, Marker, MemoryStatus, NodeSetConfig, Ttl, micros, millis_up,
 };
 use crate::protections::Protections;
 use crate::protocol::safety::membership::Judgement;
@@ -236,7 +236,7 @@ impl RestartGuard {
         }
 
         // The clock was set back. Its counters may have reached the time that it would show without the move.
-        let unmoved_time = (now.as_nanos() / 1_000).saturating_add_signed(moved.before);
+        let unmoved_time = now.as_micros().saturating_add_signed(moved.before);
         *min_floor = unmoved_time.saturating_add(MAX_COUNTER_LEAD).max(*min_floor);
 
         // A node in quarantine gets this floor with its admission.
@@ -274,8 +274,4 @@ impl RestartGuard {
 
         Some(distance)
     }
-}
-
-pub(crate) fn micros(duration: Duration) -> u64 {
-    u64::try_from(duration.as_micros()).unwrap_or(u64::MAX)
 }
