@@ -76,7 +76,9 @@ impl Queries {
         })
     }
 
-    /// Inspects `names`, which are the slots of `key`.
+    /// Inspects `names` for an acquisition. Many waiters may ask at once, so every run is shared.
+    ///
+    /// `names` must be the slots of `key`, because callers with the same key and timeout can get the same result.
     pub(crate) fn inspect_slots(
         &self,
         key: LockKey,

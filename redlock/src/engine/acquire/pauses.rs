@@ -30,10 +30,12 @@ impl Acquisition<'_> {
 
     /// Sleeps until the next attempt. A release in this process, or nodes that become usable, end the sleep early.
     pub(super) async fn sleep(&mut self, mut until: Instant) -> Step {
+        // The waiter has chosen a sleep over notifications from the nodes. So it needs no watches.
         self.watching.clear();
 
         // Many callers that poll one name would use up the CPU that its holder needs.
         if let Some(retrier) = &self.retrier {
+            // The queue counts this caller too.
             let delay = self.waiter.slow_down_among(retrier.waiting() - 1);
             until = until.saturating_add(delay);
         }

@@ -59,12 +59,14 @@ fn report_fault(obstacles: &[Obstacle], node: &dyn Node, status: &mut NodeStatus
         return;
     };
     let ObstacleKind::Failed(error) = &obstacle.kind else {
+        // A node without a marker counts as quarantined too.
         status.set(Some(NodeFault::Quarantined));
         return;
     };
 
     let is_refusal = match error.kind {
         NodeErrorKind::ReadOnly | NodeErrorKind::Denied | NodeErrorKind::Tls => true,
+        // `Unknown` means that the client has no usable connection. The server may be at its client limit, for example.
         NodeErrorKind::NotReady => node.standing() == MemoryStatus::Unknown,
         // The connection and the monitor log the other faults when they happen.
         _ => false,

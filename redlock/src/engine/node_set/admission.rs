@@ -39,6 +39,7 @@ impl Call<'_> {
     }
 
     /// Opens the added node before the others, and ends its quarantine.
+    /// The new set would have no quorum without that node.
     pub(super) async fn open_joining(&mut self, view: &View<'_>) -> Result<(), Refusal> {
         self.store_plan(view).await?;
 
@@ -47,6 +48,7 @@ impl Call<'_> {
         let node = &view.nodes[added];
         let has_list = self.store_list(node, |stored| Ok(proposal.before_opening(stored))).await?;
         if has_list {
+            // The 0 is the floor of the node's fencing counters. The admission below sets the real floor.
             self.write_marker(view, node, view.plan.open(), 0).await;
         }
 

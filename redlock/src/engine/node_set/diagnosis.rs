@@ -84,8 +84,10 @@ fn covers_replacement(known: &Roster) -> bool {
 }
 
 /// Whether the roster or a marker can show that the node is being removed, or was.
+/// A mistyped address looks like a finished removal if there is no such trace.
 fn has_trace_of_removal(view: &View<'_>, known: &Roster, node: &SeenNode<'_>) -> bool {
     let number = view.plan.number();
+    // Any stored old list is enough, because `Proposal::validate` has compared it with the operator's list.
     let has_old_list = known.set(number.saturating_sub(1)).is_some();
     if has_old_list || view.config(node).is_some() {
         return true;

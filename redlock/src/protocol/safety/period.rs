@@ -122,6 +122,7 @@ impl Reading {
 
     /// The version of a new start. It is even, because each odd version cancels the one before it.
     fn next_version(&self, token: Option<FencingToken>) -> u64 {
+        // A lock with `once_per` has a token even if the settings turn fencing off.
         // Tokens order the holders, even those whose record no reply has shown.
         let by_token = match token {
             Some(token) if self.protections.period_token() => token.get(),

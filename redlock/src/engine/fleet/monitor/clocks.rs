@@ -108,8 +108,10 @@ impl NodeMonitor<'_> {
         }
     }
 
-    /// The changes of markers that are needed because clocks have moved. Also raises the minimum for the fencing
-    /// counters of a node whose clock was set back.
+    /// Returns the changes of markers for nodes whose clocks have moved. Some nodes get none: see `after_clock_move`.
+    ///
+    /// A node whose clock was set forward gets a quarantine, because its keys may have expired early.
+    /// A node whose clock was set back could repeat fencing tokens. So this call also raises its `min_floor`.
     fn marks_for(
         &self,
         moved: impl Iterator<Item = (usize, Moved)>,

@@ -161,9 +161,11 @@ async fn diagnose(node: &mut ExaminedNode, ttl: Ttl) -> Vec<Finding> {
     let Some(diagnosis) = examination.diagnosis.take() else { return Vec::new() };
     let problems = diagnosis.run(ttl).await;
 
+    // Only a node behind Sentinel has a diagnosis. Its master is not independent, because a replica can replace it.
     let mut contradicted = vec![FindingKind::IndependentMaster];
     if !problems.is_empty() {
-        // The check of the permissions has not covered the commands that protect a failover.
+        // The check of the permissions omits the commands that protect a failover. A problem may come from a denied
+        // command or from another cause. So the report must not say that all commands are allowed.
         contradicted.push(FindingKind::Permitted);
     }
 

@@ -30,8 +30,10 @@ impl Driver {
         Ok(identity)
     }
 
-    /// Judges the reply to a probe. It confirms the node's marker only if that is still the one of `status`.
+    /// Judges the reply to a probe. The caller must read `status` and `sent` before it sends the probe.
+    /// The reply confirms the node's marker only if that has not changed since.
     pub(crate) fn note_probe(&self, node: usize, identity: &Identity, status: MemoryStatus, sent: Instant) {
+        // Flow control takes the first size of the node's window from the round trip.
         // The error of a clock reading is half of its round trip.
         let store = &self.nodes[node];
         let round_trip = store.clock().map(|reading| reading.error().saturating_mul(2));

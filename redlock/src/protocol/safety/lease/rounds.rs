@@ -148,6 +148,7 @@ impl LeaseMachine {
     }
 
     /// Decides whether a reply counts for a round, or for the release if `round` is `None`.
+    /// The session records the sender, so that a server with two addresses counts only once.
     pub(crate) fn validate_reply(
         &mut self,
         round: Option<RoundId>,
@@ -178,7 +179,8 @@ impl LeaseMachine {
         Outcome::Concluded(conclusion)
     }
 
-    /// Begins the first hold. `top` is the last token of the span that a quorum has granted.
+    /// Records the grant. The first hold begins with it, unless the round was late.
+    /// `top` is the last token of the span that a quorum has granted.
     fn on_granted(&mut self, top: Option<u64>, now: Instant) {
         self.take_span(top.and_then(FencingToken::new));
         self.state = State::Undelivered;
@@ -186,8 +188,8 @@ impl LeaseMachine {
         self.held_since = now;
         self.restart_renew_limit(now);
 
-        // If the caller was polled late, the lease must be extended before a hold begins. A round within its node
-        // timeout never counts as late.
+        // A new holder should get at least half of its TTL. A caller that was polled late has less left.
+        // So its lease must be extended before a hold begins. A round within its node timeout never counts as late.
         let max_round_time = (self.terms.ttl.get() / 2).max(self.terms.node_timeout);
         if self.took() > max_round_time && self.session.protections.validity_check() {
             self.await_holder(now);

@@ -158,7 +158,8 @@ fn with_guard(examination: &Examination, criteria: Criteria) -> Prediction {
     Prediction::new(RestartEffect::Nothing, &reason)
 }
 
-/// The first reason why a client would not rely on this server's AOF.
+/// Returns the first reason why a client would not rely on this server's AOF. The caller checks eviction itself.
+/// The order only selects the text: each reason predicts the same quarantine.
 fn reason_to_distrust(examination: &Examination, aof: &AofSetup, trust_aof: bool) -> Option<String> {
     for kind in &examination.findings {
         if let FindingKind::ForgetsOnRestart { persistence } = kind {
