@@ -190,7 +190,7 @@ impl Election {
     /// TTL by default. The work has this time to end.
     ///
     /// Use at most half of the [TTL](Election::ttl): work that needs 10 s to stop needs a TTL of 20 s. With a longer
-    /// margin, the first campaign logs the warning "settings conflict". Above about 60 % of the TTL, the margin
+    /// margin, the first campaign logs the warning "settings conflict". From about two thirds of the TTL, the margin
     /// would stop a healthy leader before its renewal, so half of the TTL is used instead.
     pub fn stop_margin(mut self, margin: Duration) -> Self {
         self.stop_margin = Some(margin);

@@ -185,6 +185,7 @@ impl Lock {
     /// With at least one retry, it has a place in the [wait queue](crate::LocksBuilder::wait_queue) of the nodes.
     /// Taking its turn there costs no attempt. The last attempt passes earlier waiters if they leave the lock unused,
     /// for example because they have died. Finding that out takes up to three more round trips and 20 ms.
+    /// A call that reaches its wait limit first passes nobody, so a dead waiter can keep it out for up to 2 s.
     ///
     /// In a crowd, a call sleeps through some of its attempts, but never the last. They count all the same. A crowd is
     /// more than 128 tasks of this process, or clients that keep splitting the votes of nodes without a wait queue.

@@ -31,7 +31,7 @@ pub(crate) struct LongMargin {
     pub(crate) max_margin: Duration,
     /// The shortest TTL that suits the margin.
     pub(crate) min_ttl: Duration,
-    /// Whether the validity can fall below the margin although all renewals succeed in time.
+    /// Whether the validity falls below the margin even if all renewals succeed at once.
     pub(crate) precedes_renewal: bool,
 }
 

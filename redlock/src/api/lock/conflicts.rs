@@ -79,6 +79,6 @@ fn long_margin(margin: Duration, ttl: Ttl, drift: DriftFactor) -> Option<LongMar
         ttl,
         max_margin,
         min_ttl: margin.saturating_mul(margins_per_ttl),
-        precedes_renewal: margin >= left_at_reply,
+        precedes_renewal: margin >= left_at_renewal,
     })
 }

@@ -11,7 +11,7 @@ fn stop_margin_is_shortened_only_if_it_would_stop_a_healthy_leader() {
     for (drift, wanted, used) in [
         (0.01, TTL / 2, TTL / 2),
         (0.01, TTL * 6 / 10, TTL * 6 / 10),
-        (0.01, TTL * 64 / 100, TTL / 2),
+        (0.01, TTL * 64 / 100, TTL * 64 / 100),
         (0.01, TTL * 2 / 3, TTL / 2),
         (0.01, TTL, TTL / 2),
         (0.01, HOUR, TTL / 2),
