@@ -10,7 +10,7 @@ use redlock::Instant;
 /// The reason for a request to stop. It determines the time limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Cause {
-    /// A signal to redlock or its job. Only `--stop-timeout` limits the wait for the service.
+    /// A signal to redlock or its job. Only `--stop-timeout` or a hang-up limits the wait for the service.
     Signal,
     /// `--max-time`, or a failed check.
     Failure,

@@ -149,8 +149,8 @@ fn signed(value: u64) -> i64 {
 mod tests {
     use super::*;
 
-    fn at(signed: u64) -> Instant {
-        Instant::from_nanos(signed * 1_000)
+    fn at(micros: u64) -> Instant {
+        Instant::from_nanos(micros * 1_000)
     }
 
     #[test]

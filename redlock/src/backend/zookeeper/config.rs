@@ -12,7 +12,7 @@ use crate::backend::common::tls_files::TlsProblem;
 use crate::backend::common::typos;
 use crate::id::debug_as_message;
 
-/// The lower limit of each configured duration.
+/// The lower limit of the connect timeout, the touch delay and the session timeout.
 const MIN_DURATION: Duration = Duration::from_millis(10);
 /// The upper limit of the connect timeout and of the touch delay.
 const MAX_DURATION: Duration = Duration::from_secs(366 * 86_400);

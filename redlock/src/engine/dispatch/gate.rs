@@ -21,7 +21,7 @@ pub(crate) enum Rank {
     /// The call has cost requests already, which its failure would waste.
     #[default]
     Begun,
-    /// An acquisition that has sent nothing yet.
+    /// An acquisition of its call's first lock, unless it has both failed a round and met other callers.
     New,
     /// A waiter tries again after a refusal.
     Refused,

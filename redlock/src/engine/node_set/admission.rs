@@ -48,8 +48,9 @@ impl Call<'_> {
         let node = &view.nodes[added];
         let has_list = self.store_list(node, |stored| Ok(proposal.before_opening(stored))).await?;
         if has_list {
-            // The 0 is the floor of the node's fencing counters. The admission below sets the real floor.
-            self.write_marker(view, node, view.plan.open(), 0).await;
+            // The admission below sets the real floor of the node's fencing counters.
+            let floor = 0;
+            self.write_marker(view, node, view.plan.open(), floor).await;
         }
 
         self.admit(Quarantines::default(), |view, _| view.floor_of_joining(), |view| Ok(!needs_joining(view)))

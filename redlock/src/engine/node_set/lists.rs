@@ -17,7 +17,7 @@ impl Call<'_> {
 
         // A plan that is left on any node would still block other changes.
         for (deleted, node) in planned.iter().enumerate() {
-            let failure = self.update(node, |stored| proposal.abandoned(stored)).await?;
+            let failure = self.update(node, |stored| proposal.without_plan(stored)).await?;
             if let Some(error) = failure {
                 self.failed = vec![error];
                 return Err(Refusal::TooFew { needed: planned.len(), found: deleted });
@@ -37,7 +37,7 @@ impl Call<'_> {
 
         let mut stored = 0;
         for node in keepers {
-            match self.update(node, |stored| proposal.planned(stored)).await? {
+            match self.update(node, |stored| proposal.with_plan(stored)).await? {
                 None => stored += 1,
                 Some(error) => self.failed.push(error),
             }

@@ -120,10 +120,7 @@ fn range(entry: &Resp3Frame, queried: &Endpoint) -> Result<Range<Endpoint>, Fail
 }
 
 /// The host names of masters that are listed by IP address. Their certificates may be for these names.
-#[cfg_attr(
-    not(feature = "_tls"),
-    allow(dead_code, until_refresh_is_due = "only certificates need the names")
-)]
+#[cfg_attr(not(feature = "_tls"), allow(dead_code, reason = "only certificates need the names"))]
 pub(super) fn names(frame: &Resp3Frame, queried: &Endpoint) -> Vec<(IpAddr, String)> {
     let Resp3Frame::Array { data, .. } = frame else { return Vec::new() };
     data.iter().filter_map(|entry| master_name(entry, queried)).collect()

@@ -132,7 +132,7 @@ pub(crate) async fn run_for_client(
     depth: Depth,
 ) -> Report {
     let (mut examined, costs) = examine(env, nodes, identities, criteria).await;
-    let contradicted = match depth {
+    let unproven = match depth {
         Depth::Diagnosis => {
             join_all(examined.iter_mut().map(|node| diagnose(node, criteria.ttl))).await.concat()
         }
@@ -151,26 +151,26 @@ pub(crate) async fn run_for_client(
 
     // Findings about the whole fleet build on the passed checks, so those are removed last.
     let mut findings = findings::judge(&examined, criteria);
-    findings.retain(|finding| !contradicted.iter().any(|passed| is_same_check(passed, finding)));
+    findings.retain(|finding| !unproven.iter().any(|passed| is_same_check(passed, finding)));
     Report::new(criteria.quorum, &examined, findings).with_restart_costs(costs)
 }
 
-/// Adds the findings about a node's failover. Returns the passed checks that they contradict.
+/// Adds the findings about a node's failover. Returns the passed checks that they put in doubt.
 async fn diagnose(node: &mut ExaminedNode, ttl: Ttl) -> Vec<Finding> {
     let Ok((_, examination)) = &mut node.reply else { return Vec::new() };
     let Some(diagnosis) = examination.diagnosis.take() else { return Vec::new() };
     let problems = diagnosis.run(ttl).await;
 
     // Only a node behind Sentinel has a diagnosis. Its master is not independent, because a replica can replace it.
-    let mut contradicted = vec![FindingKind::IndependentMaster];
+    let mut unproven = vec![FindingKind::IndependentMaster];
     if !problems.is_empty() {
         // The check of the permissions omits the commands that protect a failover. A problem may come from a denied
         // command or from another cause. So the report must not say that all commands are allowed.
-        contradicted.push(FindingKind::Permitted);
+        unproven.push(FindingKind::Permitted);
     }
 
     examination.findings.extend(problems);
-    contradicted.into_iter().map(|kind| Finding::new(Some(Arc::clone(&node.address)), kind)).collect()
+    unproven.into_iter().map(|kind| Finding::new(Some(Arc::clone(&node.address)), kind)).collect()
 }
 
 fn is_same_check(one: &Finding, other: &Finding) -> bool {

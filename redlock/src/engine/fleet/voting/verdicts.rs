@@ -30,9 +30,15 @@ impl Driver {
         Ok(identity)
     }
 
-    /// Judges the reply to a probe. The caller must read `status` and `sent` before it sends the probe.
+    /// Judges the reply to a probe. The caller must read `status_before` and `sent` before it sends the probe.
     /// The reply confirms the node's marker only if that has not changed since.
-    pub(crate) fn note_probe(&self, node: usize, identity: &Identity, status: MemoryStatus, sent: Instant) {
+    pub(crate) fn note_probe(
+        &self,
+        node: usize,
+        identity: &Identity,
+        status_before: MemoryStatus,
+        sent: Instant,
+    ) {
         // Flow control takes the first size of the node's window from the round trip.
         // The error of a clock reading is half of its round trip.
         let store = &self.nodes[node];
@@ -43,7 +49,7 @@ impl Driver {
         self.checks.observe(node, Processes { ids: &identity.processes, incarnation: store.incarnation() });
 
         if let Some(health) = &self.health {
-            let may_change_verdict = health.note_probe(node, &**store, identity, status, sent);
+            let may_change_verdict = health.note_probe(node, &**store, identity, status_before, sent);
             if may_change_verdict {
                 self.judge_promptly();
             }

@@ -164,7 +164,7 @@ impl<'a> Proposal<'a> {
     }
 
     /// Returns a node's roster with this plan added. Fails if the new number has a different plan or list.
-    pub(crate) fn planned(&self, stored: Option<&Roster>) -> Result<Roster, Refusal> {
+    pub(crate) fn with_plan(&self, stored: Option<&Roster>) -> Result<Roster, Refusal> {
         let mut roster = self.before.added_to(stored);
         self.validate_plan_in(&roster)?;
 
@@ -233,7 +233,7 @@ impl<'a> Proposal<'a> {
     /// Returns a node's roster with the plan for the new number removed. The plan may be that of another operator.
     ///
     /// Fails if the roster has a list for that number. A change may have opened it since the check in `to_abandon`.
-    pub(crate) fn abandoned(&self, stored: Option<&Roster>) -> Result<Roster, Refusal> {
+    pub(crate) fn without_plan(&self, stored: Option<&Roster>) -> Result<Roster, Refusal> {
         let mut roster = Roster::empty(self.fleet).added_to(stored);
         if roster.set(self.number).is_some() {
             return Err(Refusal::AlreadyOpen);

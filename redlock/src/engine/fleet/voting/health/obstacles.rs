@@ -39,7 +39,7 @@ impl NodeHealth {
     pub(crate) fn snapshot(&self, nodes: &[Arc<dyn Node>], now: Instant) -> Arc<FleetSnapshot> {
         self.observe_clocks(nodes);
 
-        // The nodes are read first, because none may be called under the mutex.
+        // The nodes are read first, outside of the mutex.
         let known: Vec<_> =
             nodes.iter().map(|node| (node.address().into(), node.standing(), node.clock())).collect();
 
