@@ -103,6 +103,7 @@ pub(crate) fn judge_aof(evidence: &AofEvidence<'_>, protections: &Protections) -
         return AofVerdict::Evicts;
     }
 
+    // Only tests switch this safeguard off.
     if !protections.aof_replay() {
         return AofVerdict::Trusted;
     }

@@ -62,6 +62,9 @@ impl Budget {
     /// the uncertainty of the measurement.
     fn safe_change(&self, time: Duration, uncertainty: i64) -> i64 {
         let budget = self.honest_change(time.min(self.window));
+
+        // The uncertainty can hide a part of the change, so it is deducted. The lower limit keeps a slow reading from
+        // using up the whole budget.
         budget.saturating_sub(uncertainty).max(budget / 2)
     }
 }
@@ -332,7 +335,7 @@ impl Clocks {
 }
 
 impl Watch {
-    /// Adds a reading, and records a move if the reading contradicts an earlier one.
+    /// Adds a reading, unless a later one is known. Records a move if the reading contradicts an earlier one.
     fn observe(&mut self, new: Slot, budget: &Budget) {
         let is_outdated = self.latest.is_some_and(|latest| new.to < latest.to);
         if is_outdated {
@@ -383,6 +386,7 @@ impl Watch {
 
     /// The earlier readings that a new one is compared with.
     fn earlier(&self) -> impl Iterator<Item = &Slot> {
+        // A slot merges several readings. `previous` keeps its exact time, so it allows for less drift.
         self.slots.iter().chain(&self.previous)
     }
 
@@ -402,7 +406,8 @@ impl Watch {
         self.earlier().any(|old| new.is_unsafely_ahead_of(old, budget))
     }
 
-    /// Whether the clock was read before everything that is held now was granted.
+    /// Whether the clock was read before everything that is held now was granted, and again within the window.
+    /// The comparison of those readings would have shown a jump that shortens such a lock.
     fn is_mature(&self, now: Instant, window: Duration) -> bool {
         let covers_window =
             self.slots.front().is_some_and(|first| now.saturating_since(first.from) >= window);

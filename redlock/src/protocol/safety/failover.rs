@@ -177,6 +177,8 @@ impl<A: Clone + PartialEq> ReplicaSet<A> {
         let announced = take(&mut self.announced);
 
         self.listed_at = listing.requested_at;
+
+        // A listed replica follows this master, so it is no suspect any more.
         for listed in listing.replicas {
             self.suspects.retain(|suspect| suspect.address != listed.address);
             self.followers.push(Follower::new(listed, &earlier_followers));
@@ -211,6 +213,7 @@ impl<A: Clone + PartialEq> ReplicaSet<A> {
     pub(crate) fn await_acks(&mut self, position: Position) -> bool {
         let mut is_outstanding = false;
         for follower in &mut self.followers {
+            // No renewal waits for a replica that still copies the master's data. `decide` reports a gap for it.
             if follower.listed.acknowledged.is_some_and(|offset| offset < position.offset) {
                 follower.outstanding.get_or_insert(position);
                 is_outstanding = true;
@@ -260,6 +263,8 @@ impl<A: Clone + PartialEq> Follower<A> {
     fn new(listed: ListedReplica<A>, earlier_followers: &[Self]) -> Self {
         let earlier = earlier_followers.iter().find(|earlier| earlier.listed.address == listed.address);
         let outstanding = earlier.and_then(|earlier| earlier.outstanding);
+
+        // `None` is less than any `Some`, so a replica without an offset is behind.
         let is_behind = outstanding.is_some_and(|position| listed.acknowledged < Some(position.offset));
 
         Self { listed, outstanding: if is_behind { outstanding } else { None } }
@@ -271,6 +276,7 @@ impl<A: Clone + PartialEq> Follower<A> {
 
     /// Decides on a grant as far as this replica is concerned.
     fn decide(&self, grant: &PendingGrant, listed_at: Instant) -> Decision<A> {
+        // Only a renewal waits for acknowledgements.
         let Some(position) = grant.position else {
             return Decision::Count(Vec::new());
         };

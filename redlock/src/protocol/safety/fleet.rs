@@ -1,5 +1,8 @@
 //! Keeps a running client with its fleet, and decides the terms on which it follows another one.
 //!
+//! A fleet is the nodes that vote together. Each node stores the fleet's id in its marker, and the members' addresses
+//! in its roster. An incarnation is the id of a node's data, and changes when the node may have lost locks.
+//!
 //! Only votes of the client's *home* fleet count. The home changes when a quorum of the addresses shows another fleet:
 //!
 //! | the new fleet | held leases | new locks |
@@ -31,6 +34,7 @@ impl ProbedMarker {
     fn is_younger_than(&self, then: Instant, quarantine: Duration) -> bool {
         let Some(node_time) = self.time else { return false };
 
+        // A marker stores only the end of its quarantine. An admitted marker is assumed to come from `init`.
         let is_admitted = self.marker.floor.is_some();
         let quarantine_length = if is_admitted { 0 } else { micros(quarantine) };
         let written_at = self.marker.until.saturating_sub(quarantine_length);
@@ -122,6 +126,8 @@ impl Home {
             is_other_fleet && self.may_have_granted(&new) && guard.protections.lease_fleet();
 
         self.fleet = Some(new.fleet);
+
+        // The first record establishes the home, so it needs a quorum. Until then the client follows any candidate.
         if has_quorum || is_established {
             self.record_members(new);
         }

@@ -8,6 +8,7 @@
 //! An undelivered lease is also offered by `SetAside`, if it was acquired for another waiter.
 //! An undelivered, held or offered lease can become `Lost`. A lost or released one never becomes valid again.
 //! The holders of one process may have a lease in turn. Each has a *hold* with a fencing token of its own.
+//! The acquisition reserves these tokens at once. They are its *span*.
 
 mod event;
 mod handover;
@@ -192,7 +193,6 @@ impl LeaseMachine {
         debug_assert!(!self.terms.is_shared || self.former.is_empty(), "a reader's lease is handed over");
     }
 
-    /// Passes an event to its rule.
     fn apply(&mut self, event: Event, now: Instant) -> Outcome {
         match event {
             Event::Vote(vote) => self.session.on_reply(vote),
@@ -306,6 +306,8 @@ impl LeaseMachine {
         self.expire(now);
 
         let must_keep_keys = self.is_delivered() && self.is_kept(now);
+
+        // A lost lease keeps its state, so that `end_of` still reports the loss.
         if !matches!(self.state, State::Lost { .. }) {
             self.state = State::Released;
         }
@@ -341,6 +343,7 @@ impl LeaseMachine {
         matches!(self.state, State::Held | State::Lost { is_delivered: true, .. })
     }
 
+    /// The time that nodes keep the key beyond the TTL. Only tests switch this safeguard off.
     fn takeover_delay(&self) -> Duration {
         if self.session.protections.takeover_delay() { self.terms.takeover_delay } else { Duration::ZERO }
     }

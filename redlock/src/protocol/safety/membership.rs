@@ -1,5 +1,8 @@
 //! Decides which servers are members of a client's node set.
 //!
+//! A fleet is the nodes that vote together. A node set is a numbered version of their list, and `epoch` is its number.
+//! A node's marker names both in its `charter`. A node is admitted once a client has ended its quarantine.
+//!
 //! The proofs assume that each address is one distinct server with continuous data. These rules check that:
 //! * A server without a valid marker becomes a member only at an address in the [`Roster`]. Otherwise one edited
 //!   address gives two lists whose quorums do not intersect. An admitted server votes under any address.
@@ -160,6 +163,8 @@ pub(crate) fn judge(
     // The members alone agree again, so that no other server decides the content of new markers.
     let mut agreed = restart::agree(wanted, &seen, sets);
     let awaits_roster = roster.is_missing && may_have_unread_roster(agreed.ours.fleet, list);
+
+    // The client writes no marker while its list may be wrong. An unread roster may exclude one of its addresses.
     if mixed.is_some() || awaits_roster {
         agreed.marks = None;
     }
@@ -458,6 +463,8 @@ pub(crate) fn pending_plan<'a>(fleet: u64, list: &[Entry<'a>]) -> Option<&'a (u6
 
     for roster in list.iter().filter_map(|entry| entry.copy.roster()) {
         let Some((number, _)) = &roster.plan else { continue };
+
+        // A node that has missed the opening still stores the plan, so the union of all rosters decides.
         if roster.fleet == fleet && Some(*number) > latest_open {
             return roster.plan.as_ref();
         }
@@ -485,7 +492,7 @@ pub(super) fn is_same_member(one: &Marker, other: &Marker) -> bool {
     one.incarnation == other.incarnation && one.charter.fleet == other.charter.fleet
 }
 
-/// Whether an earlier node is the same server.
+/// Whether an earlier node is the same server. An incarnation is the random id of one server's data.
 fn is_duplicate(node: usize, seen: &[ObservedNode]) -> bool {
     let own = seen[node].status.incarnation();
     own.is_some() && seen[..node].iter().any(|earlier| earlier.status.incarnation() == own)

@@ -130,6 +130,7 @@ impl Reading {
         };
 
         // The stored version decides only if the nodes have lost their counters.
+        // Halving it gives the same number for a start and its cancellation, so the result outranks both.
         let by_latest_record = self.latest().map_or(0, |latest| latest.version / 2 + 1);
 
         by_token.max(by_latest_record).saturating_mul(2)
@@ -145,6 +146,7 @@ impl Reading {
 ///
 /// It follows from the holder's own record alone, never from a read. So it needs no lock, and may arrive at any time.
 pub(crate) fn cancellation(start: &PeriodRecord) -> PeriodRecord {
+    // A start has an even version, so this is the next one. With `due` 0, the period is over at any time.
     PeriodRecord { version: start.version | 1, due: 0, ..start.clone() }
 }
 

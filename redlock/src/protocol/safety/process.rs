@@ -28,6 +28,7 @@ pub(crate) fn is_checked(
         return passed.incarnation == reply.incarnation;
     }
 
+    // One master of a Cluster can reply alone, so a subset is enough. A flush changes the incarnation, but no setting.
     reply.ids.iter().all(|id| passed.ids.contains(id))
 }
 

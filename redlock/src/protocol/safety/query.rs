@@ -7,6 +7,7 @@ use crate::id::{MemoryStatus, OwnerId};
 use crate::protocol::Quorum;
 
 /// The key of a writer, the entry of a reader, or the tombstone of either.
+/// A tombstone replaces the owner token of a revoked lock.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Key {
     pub(crate) owner: OwnerId,
@@ -56,7 +57,9 @@ impl NodeReply {
     /// Whether the node may have granted to a holder whose quorum need not meet the other nodes at all.
     fn may_serve_other_list(&self) -> bool {
         match self.rejection {
+            // The node serves another fleet. Only a key on it is a sign of a holder there.
             Some(Rejection::Foreign(mismatch)) if mismatch.hides_holders() => self.is_held,
+            // A mismatch that is not tolerable shows that this client's own configuration may be wrong.
             Some(Rejection::Foreign(mismatch)) => !mismatch.is_tolerable(),
             Some(Rejection::MixedList(_)) => true,
             _ => false,

@@ -4,6 +4,9 @@
 //! until everything that it may have forgotten has ended. Then its fencing counters get a floor (a minimum)
 //! from nodes that have forgotten nothing. If too few of those reply, the floor is derived from the time,
 //! one longest TTL later. Such a floor is provisional.
+//!
+//! A node's marker vanishes with its data. The marker's `charter` names the fleet, which is the nodes that vote
+//! together. Its `epoch` is the number of the node set. A node is *admitted* once its marker has a floor.
 
 mod floors;
 mod guard;
@@ -140,6 +143,8 @@ pub(crate) fn agree(wanted: NodeSetConfig, seen: &[ObservedNode], sets: NodeSets
     };
 
     let ours = NodeSetConfig { fleet, ..wanted };
+
+    // Other settings prevail in the markers, so this client's own may be wrong.
     if Support::of(&ours, seen, sets) == Support::Opposed {
         return Agreed { ours, marks: None };
     }

@@ -69,6 +69,7 @@ fn possible_readers(snapshot: &Snapshot) -> Vec<OwnerId> {
 
 /// Selects all these readers, or none if a holder could survive the revocation.
 fn target_readers(snapshot: &Snapshot, readers: Vec<OwnerId>) -> Targets {
+    // A reader that no reply names would get no tombstone.
     let may_miss_reader = snapshot.could_hold(None);
     let can_stop_all = readers.iter().all(|&reader| can_stop(snapshot, reader, accepts_reader));
     let is_any_in_our_set = readers.iter().any(|&reader| may_hold_in_our_set(snapshot, reader));
@@ -206,6 +207,8 @@ impl Revocation {
     fn has_ended(&self, snapshot: &Snapshot) -> bool {
         let nodes = snapshot.nodes.iter().zip(&self.had_key);
         let confirming = nodes.filter(|&(node, &had_key)| self.confirms_end(node, had_key)).count();
+
+        // `witnesses` nodes share a node with every quorum that the owner could have.
         if confirming < snapshot.witnesses {
             return false;
         }

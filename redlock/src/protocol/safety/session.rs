@@ -220,6 +220,7 @@ impl LockSession {
     }
 
     /// Records a node's counter after a raise.
+    /// A raise lifts the fencing counter of a node that has granted to the lock's token.
     pub(crate) fn on_raise(&mut self, round: RoundId, node: usize, counter: Option<u64>) {
         if let Some(round) = self.round(round) {
             round.record_reply(node, counter);
@@ -262,6 +263,7 @@ impl LockSession {
 
     /// Takes the result of a round; `None` while it is open. The validity moves only here, and only if `may_hold`.
     pub(crate) fn conclude(&mut self, id: RoundId, may_hold: bool, now: Instant) -> Option<Conclusion> {
+        // A round that was cancelled or concluded before gives no validity.
         let Some(round) = self.rounds.iter().find(|round| round.id == id) else {
             return Some(Conclusion::Failed);
         };
@@ -289,6 +291,8 @@ impl LockSession {
             now < valid_until || !self.protections.validity_check(),
             "a late quorum grants the lock"
         );
+
+        // A round can ask for less than is left. Nodes never shorten a key's time, so the longer validity stays.
         self.valid_until = self.valid_until.max(valid_until);
         Some(Conclusion::Held { valid_until: self.valid_until, token })
     }
@@ -296,6 +300,8 @@ impl LockSession {
     /// Drops a round that no caller waits for. Its requests stay in the accounts.
     pub(crate) fn forget(&mut self, id: RoundId) {
         self.rounds.retain(|round| round.id != id);
+
+        // A held lock usually has no open round, and should keep no memory for one.
         self.rounds.shrink_to_fit();
         if !self.protections.adopt_stragglers() {
             self.nodes.iter_mut().for_each(NodeAccount::forget_awaited);

@@ -211,6 +211,7 @@ fn validate_membership(grant: &GrantFacts, protections: &Protections) -> Result<
     match grant.membership {
         Membership::Excluded(mismatch) => Err(Rejection::Foreign(mismatch)),
         Membership::MixedList(stray) => Err(Rejection::MixedList(stray)),
+        // Both rejections make the engine examine the server. They differ in their message.
         Membership::Unjudged if !grant.is_checked => Err(Rejection::Unchecked),
         Membership::Unjudged if protections.judged_votes() => Err(Rejection::Unjudged),
         Membership::Unjudged | Membership::Unguarded => Ok(()),
@@ -241,6 +242,7 @@ fn validate_after_earlier_fleet(
 
 /// Rejects a clock that may have expired another holder's key early, or may break the order of fencing tokens.
 fn validate_clock(grant: &GrantFacts) -> Result<(), Rejection> {
+    // The order only selects the reported reason.
     if let Trust::Moved(moved) = grant.clock {
         return Err(Rejection::ClockMoved(moved.by));
     }
@@ -269,6 +271,7 @@ fn validate_sender(
         return Err(Rejection::MixedList(stray));
     }
 
+    // The server is read before the request and after the reply. If it has changed, either one may have replied.
     if let Some(before) = query.earlier_server
         && let Some(after) = server
         && before != after
@@ -322,6 +325,8 @@ pub(crate) fn may_have_forgotten(status: MemoryStatus, clock: Option<u64>) -> bo
 /// then needs only half of an even number of our nodes. No marker rules that out: a node can miss a change.
 pub(crate) fn witnesses(quorum: Quorum, has_markers: bool, protections: &Protections) -> usize {
     let majority = quorum.nodes() / 2 + 1;
+
+    // A change of the node set needs markers, and a quorum that is a simple majority.
     let can_change = has_markers && quorum.size() == majority && protections.query_sets();
     if can_change { majority } else { quorum.blocking() }
 }

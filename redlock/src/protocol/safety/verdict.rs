@@ -86,6 +86,7 @@ pub(crate) struct Verdicts {
     /// A client that only reads cannot quarantine a server that returns. It would exclude it for ever.
     keeps_history: bool,
     nodes: Vec<Record>,
+    /// The fleet whose votes count. A fleet is the nodes that vote together.
     home: Home,
     /// The fleet whose roster has decided the latest judgement.
     judged_by: Option<u64>,
@@ -149,10 +150,13 @@ impl Verdicts {
     /// Records a probe. Its roster belongs to the known marker only if that has not changed meanwhile.
     pub(crate) fn record_probe(&mut self, node: usize, probe: Probe) {
         let (before, after) = probe.status;
+
+        // The connection is lost, so the reply cannot be attributed to a marker.
         if after == MemoryStatus::Unknown {
             return;
         }
 
+        // A probe that began without a connection has no earlier marker to compare with.
         let is_steady = before == MemoryStatus::Unknown || self.has_same_subject(before, after);
         if is_steady
             && let Some(marker) = after.marker()
@@ -253,6 +257,7 @@ impl Verdicts {
             return Verdict::Unjudged;
         }
 
+        // The same list in another fleet shows that it has founded both. Clients end that by a quarantine.
         let has_our_list = self.roster(node).is_only(self.guard.wanted.epoch, &self.members());
         if has_our_list {
             return Verdict::Excluded(Some(subject), ConfigMismatch::DividedFleet);
@@ -279,6 +284,7 @@ impl Verdicts {
         }
 
         // Nodes that keep no markers count towards the quorum of every fleet.
+        // They name no fleet, so at least one marker is still needed.
         let unguarded = seen.iter().filter(|node| node.status == MemoryStatus::Unguarded).count();
         let needed = self.guard.quorum.size().saturating_sub(unguarded).max(1);
 
@@ -309,7 +315,7 @@ impl Verdicts {
         entries.collect()
     }
 
-    /// Forgets the home, because this client has run `init` itself.
+    /// Forgets the home, because this client has run `init` itself. Its caller states that nobody holds a lock.
     pub(crate) fn forget_home(&mut self) {
         self.home = Home::default();
     }

@@ -103,6 +103,8 @@ impl<A: Clone> Suspect<A> {
         if self.sentinels == Some(SentinelEvidence::Failover) {
             return Decision::Refuse(Objection::Reported(self.address.clone()));
         }
+
+        // Sentinels promote no replica that was silent for so long before it left.
         if self.earlier_silence >= MAX_SILENCE {
             return Decision::Count(Vec::new());
         }
@@ -142,6 +144,8 @@ impl<A: Clone> Suspect<A> {
         }
 
         self.inquiry = inquiry;
+
+        // A server that does not run cannot grant locks as a second master.
         inquiry == Inquiry::Stopped
     }
 

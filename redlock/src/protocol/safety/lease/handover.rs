@@ -1,4 +1,7 @@
 //! Hands a lease to the next holder in this process, without the nodes (docs/protocol.md, "Handing over").
+//!
+//! A *hold* is one holder's use of the lease. The *span* is the range of fencing tokens that the acquisition has
+//! reserved, one for each hold. `top` is its last token.
 
 use std::time::Duration;
 
@@ -93,6 +96,7 @@ impl LeaseMachine {
 
     /// Whether the keys on the nodes give a holder with these terms all that it asks for, apart from the TTL.
     fn can_serve(&self, wanted: Terms) -> bool {
+        // The first hold needs no hand-over if the lease was acquired on these very terms.
         if self.former.is_empty() && wanted == self.terms {
             return true;
         }
@@ -106,10 +110,12 @@ impl LeaseMachine {
             return false;
         }
 
+        // The waiter must allow hand-overs itself. The expiry of the keys includes the present takeover delay.
         wanted.handovers().is_some() && wanted.takeover_delay == self.terms.takeover_delay
     }
 
     /// Begins the next hold on its own terms, with at least half of its TTL left.
+    /// With too little validity, the lease stays offered and needs an extension first.
     pub(super) fn begin(&mut self, terms: Terms, now: Instant) -> Outcome {
         if self.state != State::Offered || !self.can_serve(terms) {
             return Outcome::Refused;

@@ -109,6 +109,7 @@ impl LeaseMachine {
         let deadline = self.session.valid_until();
         let (ttl, times) = self.round_times(wanted_ttl, deadline, drift, now);
 
+        // This comes first, because a node whose grant has run out may get the key again in this round.
         self.session.lapse_grants(now);
         let (round, restore) = self.session.extend(&times, incarnations);
 
@@ -135,6 +136,8 @@ impl LeaseMachine {
         now: Instant,
     ) -> (Ttl, RoundRequest) {
         let on_nodes = self.on_nodes(ttl, now);
+
+        // A node with a slow clock keeps the key longer. Failed releases are repeated for that time too.
         let keeps_for = on_nodes.get().saturating_add(drift.allowance(on_nodes));
         let valid_until = drift.valid_until(now, ttl, self.session.protections.drift_allowance());
         (on_nodes, RoundRequest { deadline, keeps_for, valid_until })

@@ -2,6 +2,8 @@
 //!
 //! Majorities of two sets that differ by one node intersect, so their clients may work side by side. The next change
 //! may begin only when no client of the old set can hold a lock.
+//!
+//! A node's marker stores its configuration as `charter`. There, `epoch` is the number of the node set.
 
 mod finish;
 #[cfg(test)]
@@ -153,6 +155,7 @@ impl<'a> View<'a> {
             return Err(Refusal::Unguarded(node.index));
         }
 
+        // An added node may have the marker of an earlier use, so only the old nodes decide.
         let old_nodes = nodes.iter().filter(|node| node.role != Role::Joins);
         let configs: Vec<_> = old_nodes.filter_map(|node| Some(node.status.marker()?.charter)).collect();
         if let Some(theirs) = configs.iter().find(|config| config.max_ttl != plan.new.wanted.max_ttl) {
@@ -323,12 +326,14 @@ impl<'a> View<'a> {
             return None;
         }
 
+        // This request stores the new stage too. The node keeps its incarnation, so it needs no quarantine.
         Some(MarkRequest::new(ours, Mark::Raise { floor }))
     }
 }
 
 /// Whether a node must enter the new set `ours` with a new incarnation, because it may lack valid locks.
 fn needs_quarantine(node: &SeenNode<'_>, ours: &NodeSetConfig) -> bool {
+    // A removed node never votes in the new set.
     if node.role == Role::Leaves {
         return false;
     }
@@ -342,6 +347,8 @@ fn needs_quarantine(node: &SeenNode<'_>, ours: &NodeSetConfig) -> bool {
         // A node in quarantine may be left over from clients that founded the fleet at the same time.
         return node.role == Role::Joins || !node.status.may_grant();
     }
+
+    // The node has entered the new set already. A repeated call must not begin its quarantine again.
     if theirs.epoch >= ours.epoch {
         return false;
     }

@@ -67,6 +67,8 @@ impl<'a> Proposal<'a> {
     /// Fails if another change has opened the new number with a different list.
     fn validate_new_list(&self) -> Result<(), Refusal> {
         let stored = self.known.set(self.number);
+
+        // A roster can know a server under several addresses, so it need only include those of the list.
         let has_other_members = stored.is_some_and(|members| !members.covers(&self.new));
         if has_other_members || self.has_other_size(self.number, &self.new) {
             return Err(Refusal::OtherChange(stored.cloned()));
@@ -78,6 +80,8 @@ impl<'a> Proposal<'a> {
     /// Fails if the operator's old list is not the one that the nodes know.
     fn validate_old_list(&self) -> Result<(), Refusal> {
         let stored = self.known.set(self.old_number);
+
+        // A server that was added or removed records the set to which it does not belong.
         let has_outsider =
             self.view.old_nodes().any(|node| node.copy.is_outside(self.fleet, self.old_number));
         let has_other_members = stored.is_some_and(|members| !self.matches_old_list(members));
@@ -155,6 +159,8 @@ impl<'a> Proposal<'a> {
     /// Fails unless a plan on this many nodes excludes every other one.
     pub(crate) fn validate_keepers(&self, found: usize) -> Result<(), Refusal> {
         let before = self.view.plan.before;
+
+        // A node is gone if it is unreachable, and the operator has given it up or is removing it.
         let gone = self.view.old_nodes().filter(|node| node.is_gone() || node.is_dead_leaver()).count();
         if is_decided(before, found, gone) {
             Ok(())
@@ -191,7 +197,8 @@ impl<'a> Proposal<'a> {
         Ok(roster.added_to(stored))
     }
 
-    /// Whether the node gets the new list, and a marker after it. A member of another fleet is left alone.
+    /// Whether the node gets the new list, and a marker after it. An old node in another fleet is left alone.
+    /// `View::validate_joining` checks the fleet of an added node.
     pub(crate) fn takes_list(&self, node: &SeenNode<'_>) -> bool {
         let is_foreign = node.status.admitted().is_some_and(|config| config.fleet != self.fleet);
         node.status != MemoryStatus::Unknown && (node.role == Role::Joins || !is_foreign)

@@ -1,4 +1,6 @@
 //! Recognises a server that has two addresses, or that returns to one.
+//!
+//! An incarnation is the random id of a server's data. Each quarantine gives the server a new one.
 
 use std::collections::VecDeque;
 
@@ -17,6 +19,7 @@ pub(crate) struct ServerHistory {
 
 impl ServerHistory {
     /// Records the incarnation that serves now. A former one stays former.
+    /// It lacks the locks that were granted here meanwhile, so `has_returned` must keep reporting it.
     pub(crate) fn observe(&mut self, incarnation: Incarnation) {
         if self.current == Some(incarnation) || self.former.contains(&incarnation) {
             return;

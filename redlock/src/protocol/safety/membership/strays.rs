@@ -49,7 +49,7 @@ pub(super) fn find(
         strays[node] = our_fleet.classify(entry, &known[node], steps[node]);
     }
 
-    // Without a quorum beside the stray members, the advice to empty them may be wrong.
+    // The operator is advised to empty a stray member. That may be wrong unless the other nodes are a quorum.
     let remaining = strays.iter().filter(|stray| stray.is_none()).count();
     if remaining < wanted.quorum as usize {
         for stray in &mut strays {
@@ -234,5 +234,6 @@ fn has_rival_list(entry: &Entry<'_>, theirs: &NodeSetConfig, ours: &Members) -> 
     }
     let Some(their_members) = roster.set(theirs.epoch) else { return false };
 
+    // A server can have several addresses in a roster. So the shared ones are compared with the number of servers.
     their_members.has(entry.address) && their_members.shared_addresses(ours) < their_members.nodes
 }

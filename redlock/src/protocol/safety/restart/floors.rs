@@ -10,6 +10,7 @@ use crate::protocol::Quorum;
 use crate::protocol::safety::lease::MAX_HANDOFFS;
 
 /// The most by which a counter that follows a hint can exceed it: one token for each holder of a lease.
+/// A hint is the nodes' median time, which a client proposes as the next token.
 pub(crate) const MAX_TOKEN_SPAN: u64 = MAX_HANDOFFS as u64 + 1;
 
 /// A node's knowledge of earlier tokens.

@@ -1,4 +1,7 @@
 //! Decides which marker a node gets: when a quarantine begins, when it ends, and with which floor.
+//!
+//! A floor is the minimum for a node's fencing counters. A node is *admitted* once its marker has one.
+//! All `protections` are on, except in tests that switch one off.
 
 use std::time::Duration;
 
@@ -191,6 +194,7 @@ impl RestartGuard {
         judgement: &Judgement,
         timing: NodeTiming,
     ) -> Option<Mark> {
+        // The node is admitted already, and waits only for its final floor.
         if marker.provisional {
             return None;
         }
@@ -200,6 +204,8 @@ impl RestartGuard {
             return None;
         }
 
+        // New markers differ from the client's configuration only during a change. The node is admitted then too.
+        // Otherwise it could wait for ever for the counters of a dead node that is being removed.
         let is_set_changing = judgement.agreed.marks != Some(judgement.agreed.ours);
         if is_set_changing && !self.protections.late_admission_in_change() {
             return None;
@@ -236,6 +242,7 @@ impl RestartGuard {
         }
 
         // The clock was set back. Its counters may have reached the time that it would show without the move.
+        // `moved.before` is the node's time minus ours, before the move.
         let unmoved_time = now.as_micros().saturating_add_signed(moved.before);
         *min_floor = unmoved_time.saturating_add(MAX_COUNTER_LEAD).max(*min_floor);
 
@@ -267,6 +274,8 @@ impl RestartGuard {
 
     /// The distance of a node's clock from the others, if that is too far for fencing tokens.
     pub(crate) fn clock_too_far(&self, clocks: &Clocks, node: usize, now: Instant) -> Option<i64> {
+        // A floor from the time keeps tokens in order only while the clocks differ by less than twice `max_ttl`.
+        // So each clock may be `max_ttl` from the median.
         let distance = clocks.distance_if_above(node, now, self.wanted.max_ttl)?;
         if !self.protections.near_clocks() {
             return None;

@@ -92,6 +92,7 @@ impl ShortQuarantines {
                     confirmed_safe += 1;
                 }
             } else if self.safe[index] != Some(marker.incarnation) {
+                // This incarnation was never seen with a sufficient value, so the node may have lost our keys.
                 short_ends.push(now.saturating_add(remaining_quarantine(marker, time)));
             }
         }

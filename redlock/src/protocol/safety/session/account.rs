@@ -138,12 +138,14 @@ impl NodeAccount {
 
         match self.granted {
             Granted::Never => has_all_replies,
+            // The validity no longer rests on this grant, so the node is like one that never had the key.
             Granted::Lapsed(granted_in) => has_all_replies || has_lost_data(granted_in, incarnation),
+            // A loss of all data begins a quarantine, which keeps others out. The loss of one key does not.
             Granted::In(granted_in) => has_lost_data(granted_in, incarnation),
         }
     }
 
-    /// Whether a release is to be sent now.
+    /// Whether a release is to be sent now. None is needed once every key has expired.
     pub(super) fn is_due(&self, now: Instant) -> bool {
         self.needs_release() && now < self.gone_at
     }

@@ -83,6 +83,7 @@ impl LockSession {
 
     /// Decides whether the reply to a release counts for the outcome. Each server counts once.
     pub(crate) fn validate_release(&mut self, node: usize, reply: &Evidence) -> Result<(), Rejection> {
+        // No caller waits for an outcome, so nothing is counted.
         let Some(releases) = &mut self.releases else { return Ok(()) };
         validate_reply(node, reply, &mut releases.servers, &self.protections)
     }
@@ -93,6 +94,8 @@ impl LockSession {
         let vote = match reply {
             ReleaseReply::Done { was_held, settled } => {
                 node.record_release_reply(was_held, settled);
+
+                // In a release, `Granted` means that the node had the lock until now.
                 if was_held { Vote::Granted } else { Vote::NotGranted }
             }
             ReleaseReply::Uncounted { was_held, settled } => {
@@ -105,6 +108,7 @@ impl LockSession {
             }
         };
 
+        // Only tests switch this safeguard off.
         if !self.protections.release_unknown() {
             node.forget_unknown();
         }

@@ -49,6 +49,7 @@ impl Round {
     }
 
     /// Adds one raise to `due` for each node that has granted, but stores less than the token.
+    /// A raise lifts the node's fencing counter. A quorum must store the token, so that the next one is greater.
     pub(super) fn raise(&mut self, now: Instant, protections: &Protections, due: &mut Vec<NextRequest>) {
         // Raises help only a round that lacks nothing but a stored token.
         if !self.votes.has_quorum() || self.is_late(now, protections) || !self.awaits_token(protections) {
@@ -71,6 +72,7 @@ impl Round {
     pub(super) fn conclusion(&self, now: Instant, protections: &Protections) -> Option<Conclusion> {
         let is_extension = matches!(self.kind, Kind::Extend { .. });
         if is_extension && self.votes.is_lost() && protections.lost_on_majority() {
+            // The lock counts as superseded only if a quorum of the nodes names another owner.
             let reason = if self.votes.is_taken() { LostReason::Superseded } else { LostReason::Missing };
             return Some(Conclusion::Lost(reason));
         }

@@ -1,4 +1,7 @@
 //! Decides when the old set has ended, and with which floors the nodes of the new one grant.
+//!
+//! A floor is the minimum for a node's fencing counters. A node gets it when it is admitted after its quarantine.
+//! An incarnation is the id of a node's data, and changes when the node may have lost locks.
 
 use std::collections::BTreeMap;
 
@@ -44,7 +47,10 @@ impl Quarantines {
 }
 
 impl View<'_> {
-    /// Fails if an unreachable node would serve clients of the old set again when it comes back.
+    /// Fails if an unreachable node of both sets would serve clients of the old set again when it comes back.
+    /// Together with nodes that lose their data, it could give those clients a quorum.
+    ///
+    /// The node to be removed may be unreachable. So may a node that the operator has declared permanently gone.
     pub(crate) fn validate_presence(&self) -> Result<(), Refusal> {
         if !self.plan.new.protections.node_set_closed() {
             return Ok(());
@@ -75,6 +81,8 @@ impl View<'_> {
     /// Begins the wait for the locks of the old set. Fails unless its clients are shut out.
     pub(crate) fn closure(&self, now: Instant) -> Result<Closure, Refusal> {
         let closed = self.closed();
+
+        // Every quorum of the old set must include a closed node.
         require(self.plan.before.blocking(), closed.len())?;
         self.validate_presence()?;
 
@@ -109,12 +117,13 @@ impl View<'_> {
         Ok(Some(floor))
     }
 
-    /// The highest counter bound of all nodes. No fencing counter exceeds it.
+    /// The highest counter bound of the nodes that have reported one. None of their fencing counters exceeds it.
     pub(crate) fn counter_bound(&self) -> u64 {
         self.nodes.iter().filter_map(|node| node.counter_bound).max().unwrap_or(0)
     }
 
-    /// The floor of the added node. It was in no old quorum, so one of those knows every token.
+    /// The floor of the added node. `None` until a quorum of admitted old nodes has reported its counters.
+    /// The added node has not voted yet, so that quorum shares a node with each one that has stored a token.
     pub(crate) fn floor_of_joining(&self) -> Option<u64> {
         let reporting =
             self.old_nodes().filter(|node| node.counter_bound.is_some() && node.status.may_grant());
