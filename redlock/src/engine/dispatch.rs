@@ -26,6 +26,7 @@ pub(crate) use gate::{Rank, Reservation};
 pub(crate) use submit::{reply_within, submit};
 
 /// The longest pause of the background task.
+/// Some capacity returns without a wake-up, for example when a reservation expires.
 const TICK: Duration = Duration::from_millis(20);
 
 /// The detail of the error that [`is_skipped`] recognises.
@@ -114,6 +115,7 @@ impl Dispatcher {
         job: Job,
     ) {
         let mut state = self.state();
+        // A release can meet its own acquire in the queue. Both are then dropped, and their jobs get errors.
         let cancelled = state.flow.push(node, name, envelope, job);
         self.start_task(state);
         self.run_jobs(node, cancelled, now);
@@ -130,6 +132,7 @@ impl Dispatcher {
 
         let now = self.env.now();
         let mut state = self.state();
+        // A node that has stopped replying loses its queued releases. Their callers would otherwise wait for a TTL.
         let dropped = state.flow.on_end(node, sent, end, now);
         if error.is_some() && state.errors[node].as_ref() != error {
             state.errors[node] = error.cloned();
@@ -154,17 +157,18 @@ impl Dispatcher {
         self.state().flow.on_failed_probe(node, sent);
     }
 
-    /// As [`Flow::on_abstention`].
+    /// Records a reply whose vote does not count. For a short time, new calls do not rely on that node's capacity.
     pub(crate) fn note_abstention(&self, node: usize) {
         self.state().flow.on_abstention(node, self.env.now());
     }
 
-    /// As [`Flow::must_restore`].
+    /// Whether all locks need a renewal now, because this node has failed and another one has skipped requests.
+    /// The caller must act on `true`, because the next calls return `false`.
     pub(crate) fn must_restore(&self, failed: usize) -> bool {
         self.state().flow.must_restore(failed, self.env.now())
     }
 
-    /// As [`Flow::capacity_for_renewals`].
+    /// The number of renewals that may start now. An outage lifts the limit, so that every holder learns of it.
     pub(crate) fn capacity_for_renewals(&self, now: Instant) -> usize {
         self.state().flow.capacity_for_renewals(now)
     }
@@ -186,6 +190,7 @@ impl Dispatcher {
             return NodeError::without_effect(address, NodeErrorKind::Timeout, detail);
         }
 
+        // This is true only once for each lasting lag, so that skipped requests do not flood the log.
         let is_lagging = state.flow.on_skip(node, now);
         drop(state);
 

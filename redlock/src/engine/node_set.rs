@@ -2,6 +2,9 @@
 //!
 //! An operator runs it with a `Driver` for the nodes of both sets, and without a `Locks`. It writes markers and rosters
 //! through `fleet`, and copies records through `period`. It touches no lease.
+//!
+//! Each node's marker goes through three stages. An open node serves clients of both sets. A closed one refuses the old
+//! set. A settled one shows that all locks of the old set have ended.
 
 mod admission;
 mod diagnosis;
@@ -44,6 +47,7 @@ impl Change {
     /// Copies the period records to the nodes of the new set, and returns the number of running periods.
     pub(crate) async fn copy_periods(&self) -> Result<usize, PeriodError> {
         let Self { driver, plan, gone, .. } = self;
+        // The old set's nodes are read. Every node of the new set must store the records, unless it is gone for good.
         let required: Vec<_> = (0..driver.nodes().len())
             .filter(|node| plan.role(*node) != Role::Leaves && !gone.contains(node))
             .collect();
@@ -97,6 +101,7 @@ impl<'a> Call<'a> {
     }
 
     /// Opens the nodes to clients of the new set.
+    /// Does nothing if the change is past that stage, so that an operator can repeat the command.
     pub(crate) async fn open(&mut self) -> Result<(), Refusal> {
         let plan = &self.change.plan;
         let mut view = self.inspect().await?;
@@ -131,6 +136,7 @@ impl<'a> Call<'a> {
     /// Shuts out the clients of the old set, waits for their locks, and settles the new set.
     pub(crate) async fn finish(&mut self) -> Result<(), Refusal> {
         let env = &*self.change.driver.env;
+        // A quarantine is timed from the first view that shows it. Observing early lets it run during the wait below.
         let mut quarantines = Quarantines::default();
         loop {
             let view = self.inspect().await?;
@@ -223,6 +229,9 @@ impl<'a> Call<'a> {
 
     /// Writes the new list and this stage to every node that can be reached, one after the other, so that clients
     /// always find a quorum of the other nodes.
+    ///
+    /// `floor` raises the nodes' fencing counters. Only the settled stage needs that, so the others pass 0.
+    /// A node's failure is only logged. So `Ok` does not show that any marker was written.
     async fn write_stage(&self, view: &View<'_>, stage: Stage, floor: u64) -> Result<(), Refusal> {
         let proposal = Proposal::new(view)?;
         for node in &view.nodes {

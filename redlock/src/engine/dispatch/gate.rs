@@ -59,6 +59,7 @@ impl Gate {
             return self.waiting.pop_first();
         }
 
+        // `u64::MAX` skips every caller of the rank that was served last. The first rank follows the last one.
         let mut later_ranks = self.waiting.range((self.last_turn, u64::MAX)..);
         match later_ranks.next() {
             Some((&key, _)) => self.waiting.remove_entry(&key),
@@ -216,7 +217,7 @@ impl Dispatcher {
         }
     }
 
-    /// As [`Flow::is_too_late`](crate::protocol::Flow::is_too_late).
+    /// Whether a call has too little time left for its rounds, judged by the duration of a typical round.
     pub(crate) fn is_too_late(&self, budget: Budget) -> bool {
         self.state().flow.is_too_late(budget, self.env.now())
     }

@@ -42,6 +42,7 @@ impl Dispatcher {
             return Some(self.silence_error(node, stalled));
         }
 
+        // In an outage, the nodes that are known to be down already explain the missing quorum.
         if state.flow.has_replied_since(node, since) || state.flow.has_outage() {
             return None;
         }
@@ -58,7 +59,8 @@ impl Dispatcher {
         NodeError::without_effect(&self.addresses[node], NodeErrorKind::Timeout, detail)
     }
 
-    /// As [`Flow::dead_at`](crate::protocol::Flow::dead_at).
+    /// The time from which all these nodes count as dead. Until then they may only be reconnecting.
+    /// Returns `None` if one of them replies, or if no quorum does.
     pub(crate) fn dead_at(&self, nodes: &[usize]) -> Option<Instant> {
         self.state().flow.dead_at(nodes)
     }

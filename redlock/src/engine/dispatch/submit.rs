@@ -136,6 +136,7 @@ impl Dispatcher {
 ///
 /// A reply that has arrived beats the timer. If the caller was blocked or the process stood still, the timeout begins
 /// again: the reply may still be in the socket, or the next step of the request may not have been sent.
+/// That happens at most `MAX_RESTARTS` times.
 pub(crate) async fn reply_within<T>(
     env: &dyn Env,
     address: &Arc<str>,

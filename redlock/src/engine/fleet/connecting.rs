@@ -16,7 +16,7 @@ use crate::protocol::Quorum;
 /// A node that is not usable after this time counts as down.
 const MAX_WAIT: Duration = Duration::from_secs(2);
 /// The same for a node whose last connection was refused. Its server may have returned since, which an early
-/// attempt shows within this time. A lock with a short TTL waits for an eighth of that at most.
+/// attempt shows within this time. A lock waits for at most an eighth of its TTL.
 const MAX_WAIT_IF_REFUSED: Duration = Duration::from_millis(750);
 /// The first pause between two probes of a node. Each further one is twice as long.
 const MIN_PAUSE: Duration = Duration::from_millis(2);
@@ -116,6 +116,7 @@ impl Driver {
             let started = self.env.now();
             self.hasten_connections();
 
+            // Nodes that have voted are probed too, because the loop below counts a whole quorum.
             let mut waits = FuturesUnordered::new();
             for (node, report) in round.iter().enumerate() {
                 if self.may_vote(node, &report.vote, ttl) {
@@ -148,6 +149,7 @@ impl Driver {
     /// Whether a node that gave this reply may be able to vote soon.
     fn may_vote(&self, node: usize, vote: &NodeVote, ttl: Duration) -> bool {
         let error = match vote {
+            // A refusal shows a working connection. But a node in quarantine grants no new lock.
             NodeVote::Refused(refusal) => return refusal.reason != RefusalReason::Quarantined,
             NodeVote::Granted | NodeVote::Pending => return !self.outages.contains(node),
             NodeVote::Failed(error) => error,
@@ -219,6 +221,7 @@ impl Driver {
     }
 
     /// Whether the probe has confirmed the known marker of a node. A node with another one reports no counter bound.
+    /// That bound is `ceiling`. An unguarded node keeps no marker, so it needs no confirmation.
     pub(crate) fn is_current(&self, node: usize, probed: &Identity) -> bool {
         match self.nodes[node].standing() {
             MemoryStatus::Unguarded => true,

@@ -2,6 +2,9 @@
 //!
 //! Pure code in `protocol::safety::{membership, restart, clocks}` decides what to do. This module does it, in one
 //! background task. The task inspects the nodes regularly, and at once when a vote shows a problem.
+//!
+//! A node's marker is a key that vanishes with its data. A new marker begins a quarantine, in which the node grants no
+//! new locks. A roster lists the members' addresses. No fencing counter of a node exceeds its counter bound.
 
 mod clocks;
 mod init;
@@ -127,6 +130,7 @@ impl<'a> NodeMonitor<'a> {
         }
 
         for node in replied {
+            // `take_due_probes` then does not count this node as overdue.
             state.nodes[node].probed_at = Some(sent);
         }
     }
@@ -169,6 +173,7 @@ impl<'a> NodeMonitor<'a> {
             let seen = self.observe(&before, &counter_bounds);
             let has_marker_problem = self.inspect_markers(&seen, &quarantine_over, timeout).await;
 
+            // A new marker needs a probe before its node's votes count. The call does nothing for other nodes.
             for node in 0..seen.len() {
                 self.driver.request_probe(node);
             }
@@ -177,6 +182,11 @@ impl<'a> NodeMonitor<'a> {
     }
 
     /// Whether a decision is pending that needs fresh replies from all nodes.
+    ///
+    /// A client with a smaller `maxExpiration` may have begun too short a quarantine. Other nodes can rule out harm.
+    /// Nodes of one list may be divided between fleets. They are united once one fleet is seen to have no quorum.
+    /// A clock that has moved must be compared with the others.
+    /// A node that leaves its quarantine needs the fencing counters of the others.
     fn must_probe_all(&self, quarantine_over: &[bool]) -> bool {
         let has_short_quarantine = self.health.state().short_quarantines.end.is_some();
         let is_divided = self.health.state().verdicts.is_divided();
@@ -193,6 +203,7 @@ impl<'a> NodeMonitor<'a> {
         let nodes = self.driver.nodes();
         let known: Vec<usize> =
             (0..nodes.len()).filter(|&node| self.driver.checks.has_ever_passed(node)).collect();
+        // Every reply has the node's time. So only an idle client needs probes to notice that a clock was set.
         let fresh_since = now.saturating_sub(self.health.guard.quarantine / 10);
 
         let mut state = self.health.state();

@@ -191,6 +191,7 @@ impl Readiness {
         }
 
         // Without markers to compare, only the node's own statement is known.
+        // The end of a quarantine needs the fencing counters of other nodes. A failed one may cause the longer wait.
         let has_failures = self.obstacles.iter().any(|other| other.kind.failure().is_some());
         if has_failures { alone } else { Some(left) }
     }
@@ -283,6 +284,7 @@ impl ObstacleKind {
     /// The obstacle that follows from the marker of a node. `clock` is the node's own time in microseconds.
     pub(crate) fn of_marker(status: MemoryStatus, clock: Option<u64>) -> Option<Self> {
         match status {
+            // A quarantine lasts until a client sets the floor of the fencing counters, even after `until`.
             MemoryStatus::Marked(marker) if marker.floor.is_none() => {
                 // Without the node's time, the quarantine counts as just over.
                 let now = clock.unwrap_or(marker.until);

@@ -1,4 +1,4 @@
-//! Changes a node's roster by compare-and-set.
+//! Changes a node's roster by compare-and-set. The roster lists the addresses of each recent node set.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,6 +40,7 @@ pub(crate) async fn update<E>(
         let new = roster.to_string().into_bytes();
         let expected = match copy {
             RosterCopy::NotKept => return Ok(()),
+            // This guesses that the node has no roster. A wrong guess is a conflict, whose reply has the stored one.
             RosterCopy::Unread => Vec::new(),
             RosterCopy::Stored(text, _) => text,
         };

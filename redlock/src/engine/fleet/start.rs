@@ -37,7 +37,8 @@ pub(crate) async fn probe_all(nodes: &[Arc<dyn Node>]) -> Probes {
 }
 
 /// Probes every node. Returns when all have replied or failed once, or soon after a quorum of
-/// admitted nodes has replied. If no quorum is needed, returns after two seconds.
+/// admitted nodes has replied. Those are the nodes that are out of quarantine.
+/// A quorum with too few of them begins a longer wait. If no quorum is needed, two seconds are the limit instead.
 /// In each case it also waits for [suspect](membership::is_suspect) addresses.
 ///
 /// Also returns the status of each node at its reply, because a server may be replaced while the start waits for others.
@@ -71,6 +72,7 @@ pub(crate) fn probe_quorum<'a>(
             };
             let Some((index, reply)) = next else { break };
 
+            // Replies after an admitted quorum must not extend the deadline.
             if reply.is_ok() && !wait.has_admitted_quorum() {
                 wait.replied.push(nodes[index].standing());
                 if let Some(deadline) = wait.new_deadline(probes.len(), env.now()) {
@@ -115,6 +117,7 @@ impl StartWait {
         if self.has_admitted_quorum() {
             return Some(now.saturating_add(grace));
         }
+        // Only the reply that completes the quorum sets this deadline. A start that needs no quorum has one already.
         if self.needs_no_quorum || self.replied.len() != self.quorum.size() {
             return None;
         }
@@ -164,6 +167,7 @@ pub(crate) fn same_server(
     nodes: &[Arc<dyn Node>],
     probes: &[Result<Identity, NodeError>],
 ) -> Option<[String; 2]> {
+    // The `None` leaves out the ids in the markers, so only the servers' own ids are compared.
     let ids: Vec<_> = probes
         .iter()
         .map(|probe| (probe.as_ref().ok().and_then(|id| id.instance.as_deref()), None))

@@ -15,6 +15,7 @@ impl Call<'_> {
         let lists = proposal.validate();
 
         // A mistyped address is reported first, because it can be the cause of the other refusals.
+        // Without the old list, the command looks like the repetition of an earlier change. A typo looks the same.
         let can_be_mistyped = !self.change.has_old_list && self.change.driver.protections.node_set_plan();
         if can_be_mistyped && is_mistyped(view, &proposal.known, progress.clone().ok(), &lists) {
             return Err(Refusal::Mistyped);

@@ -1,4 +1,6 @@
 //! Stores the plan and the lists of a change in the rosters of the nodes.
+//!
+//! A plan reserves the new set's number for one list of addresses. Two changes could otherwise open the same number.
 
 use super::Call;
 use crate::engine::fleet::roster::{self, RosterError};

@@ -46,6 +46,7 @@ impl NodeMonitor<'_> {
         self.driver.meters.own_clock_moved();
 
         let are_lost = self.health.guard.after_own_clock_move(&mut self.health.state().clocks, now);
+        // This is false only in tests that switch the safeguard off.
         if are_lost {
             // Acquisitions are voided first, so that none becomes a lease after the leases have ended.
             self.health.void_acquisitions(&mut self.health.state(), LostReason::ClockMoved);
@@ -94,6 +95,7 @@ impl NodeMonitor<'_> {
         timeout: Duration,
         now: Instant,
     ) {
+        // A clock that was set forward needs no quarantine any more, because the locks that it shortened have ended.
         let set_back = moved.iter().copied().filter(|(_, moved)| moved.by < 0);
         let requests = self.marks_for(set_back, seen, now);
         for error in self.driver.mark(requests, timeout).await {

@@ -1,5 +1,7 @@
 //! Admits all nodes at once, because the operator states that nobody holds a lock. Several clients may do so
 //! at the same time.
+//!
+//! An admitted node may grant locks. A fleet is a group of nodes whose markers share a random id.
 
 use std::time::Duration;
 
@@ -12,6 +14,7 @@ use crate::node::{Mark, MarkRequest, NodeError, NodeErrorKind};
 use crate::protocol::safety::restart::most_frequent;
 
 /// An undisturbed `init` takes three passes. Each marker that another client changes may cost some more.
+/// The three passes create the fleet on one node, copy it to the others, and confirm the result.
 const MAX_PASSES: u32 = 50;
 /// The pause after a conflict grows by this much with each pass.
 const PAUSE: Duration = Duration::from_millis(4);
@@ -36,7 +39,8 @@ impl NodeMonitor<'_> {
         Some(NodeSetConfig { fleet: most_frequent(&fitting)?, ..wanted })
     }
 
-    /// Admits every node in one fleet with this client's settings. Changes nothing unless every node replies.
+    /// Admits every node in one fleet with this client's settings. A pass writes nothing unless every node replies.
+    /// A failure does not undo the markers that were written before it.
     pub(crate) fn init(&self) -> BoxFuture<'_, Result<(), Vec<NodeError>>> {
         Box::pin(async move {
             let env = &self.driver.env;
@@ -47,6 +51,7 @@ impl NodeMonitor<'_> {
                 match self.init_pass().await {
                     // A pass without a write shows that all nodes are admitted.
                     Ok(marked) if marked.is_empty() => {
+                        // The home is the fleet that this client has used so far. Nobody holds a lock there any more.
                         self.health.state().verdicts.forget_home();
                         let has_changed_markers = pass > 1;
                         return self.start_roster(has_changed_markers).await;
@@ -81,6 +86,7 @@ impl NodeMonitor<'_> {
         let known = Roster::merged(fleet, &copies);
 
         let has_later_set = known.latest() > Some(number);
+        // `plan` is a node set that is not open yet. `outside` would keep its server from voting in this set.
         let has_trace_of_change =
             copies.iter().any(|copy| copy.plan.is_some() || copy.outside == Some(number));
         let is_list_known = known.set(number).is_some_and(|members| members.covers(&list));

@@ -42,6 +42,7 @@ impl NodeMonitor<'_> {
             events::marker_not_changed(&error);
         }
 
+        // `Confirm` is not urgent, because that node grants already. Only its counter floor is still provisional.
         judgement.steps.iter().any(|step| !matches!(step, Step::Rest | Step::Confirm))
     }
 
@@ -109,7 +110,8 @@ impl NodeMonitor<'_> {
         self.health.guard.effective(self.driver.nodes()[node].standing())
     }
 
-    /// The state of a node's clock. A quarantine that is over is judged by the latest reading.
+    /// The state of a node's clock. `was_due` says that its quarantine was over before the probes.
+    /// Such a clock is judged by its latest reading.
     fn timing(&self, node: usize, was_due: bool, now: Instant) -> NodeTiming {
         let reading = self.driver.nodes()[node].clock();
         let is_watched = self.health.is_watched(node);
@@ -190,6 +192,7 @@ fn state_to_log(status: MemoryStatus, exclusion: Option<ConfigMismatch>) -> Opti
     }
 
     let MemoryStatus::Marked(marker) = status else { return None };
+    // A marker gets the floor of its fencing counters when its quarantine is ended.
     match marker.floor {
         None => Some(LoggedState::Quarantined(marker.incarnation)),
         Some(_) if marker.provisional => Some(LoggedState::AdmittedProvisionally(marker.incarnation)),

@@ -13,7 +13,9 @@ use crate::telemetry::events;
 
 impl NodeMonitor<'_> {
     /// Writes the roster before each marker, and to every member that lacks some of it. Drops the requests for
-    /// nodes that did not reply: a marker without a roster would exempt an edited list.
+    /// nodes that did not reply.
+    ///
+    /// A client that finds no roster does not check its list of nodes. So a marker alone would let a wrong list pass.
     pub(super) async fn spread(
         &self,
         known: &Roster,

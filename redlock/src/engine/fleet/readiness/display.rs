@@ -204,6 +204,7 @@ impl fmt::Display for ObstacleText<'_> {
         let s = if are_many { "" } else { "s" };
 
         match kind {
+            // The short text would hide which member of the node has failed, such as a master of a Cluster.
             ObstacleKind::Failed(error)
                 if error.detail.ends_with("connection refused") && !error.is_of_member =>
             {

@@ -1,4 +1,6 @@
 //! Predicts when nodes leave their quarantine, by applying the monitor's rules to their markers.
+//!
+//! A client admits a node by setting its floor, which is the minimum for its fencing counters.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -134,6 +136,7 @@ impl FleetSnapshot {
             }
 
             let may_admit_alone = match steps[index] {
+                // This node has a provisional floor already. Only a final one changes its marker.
                 Step::Confirm => false,
                 Step::Wait | Step::Join(_) => {
                     let Some(ObstacleKind::Quarantined { left, alone }) = node.obstacle() else { continue };
@@ -141,6 +144,7 @@ impl FleetSnapshot {
                     if is_admitted || at < left {
                         continue;
                     }
+                    // `alone` is the time after which the node stops waiting for the counters of silent nodes.
                     alone.is_some_and(|alone| alone <= at)
                 }
                 _ => continue,
@@ -152,6 +156,7 @@ impl FleetSnapshot {
                 || (may_admit_alone && restart::provisional_floor(index, seen, agreed).is_some())
             {
                 let config = NodeSetConfig { fleet: agreed.ours.fleet, ..marker.charter };
+                // Only the presence of a floor matters for the prediction, so 0 stands for any value.
                 let admitted =
                     Marker { charter: config, floor: Some(0), provisional: !has_final_floor, ..marker };
                 return Some((index, admitted));

@@ -1,4 +1,6 @@
 //! Finds the locks that `init` would put at risk.
+//!
+//! `init` ends all quarantines. A node that has forgotten a held lock can then grant it again.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -42,7 +44,7 @@ pub(crate) async fn warn_of_held_locks(driver: &Driver) {
     events::preflight_warning("", &found, "stop their holders: other clients may get these locks too");
 }
 
-/// The locks that are held on each node.
+/// The locks that are held on each node. A list may be incomplete, because only `MAX_INSPECTED` names are inspected.
 pub(crate) async fn held_locks(
     env: &dyn Env,
     nodes: &[Arc<dyn Node>],
@@ -68,6 +70,7 @@ async fn held_on(env: &dyn Env, node: &Arc<dyn Node>, timeout: Duration) -> Resu
 }
 
 /// The locks that are held on a node, among the first [`MAX_INSPECTED`] names that it lists.
+/// The caller must set a timeout, because the retries have no limit.
 async fn find_held(env: &dyn Env, node: &Arc<dyn Node>) -> Result<Vec<LockName>, NodeError> {
     let mut names = loop {
         match Arc::clone(node).list().await {

@@ -77,6 +77,7 @@ impl Checks {
         let has_passed = self.is_from(record.passed.as_ref(), reply);
 
         match record.state {
+            // Another process has replaced the one that passed.
             CheckState::Passed if !has_passed => {}
             // A refusal does not apply to the server's successor.
             CheckState::Unfit(_) if self.is_from_successor(record.refused.as_ref(), reply) => {
@@ -112,6 +113,7 @@ impl Checks {
         // The search and the update share one lock, so that two addresses of a server cannot both pass.
         let mut records = lock(&self.records);
         for (other, record) in records.iter().enumerate() {
+            // In any other state, `passed` may name a server that has left that address.
             if other == node || record.state != CheckState::Passed {
                 continue;
             }

@@ -149,7 +149,7 @@ impl NodeHealth {
         lock(&self.state)
     }
 
-    /// Whether the clock of this node is watched.
+    /// Whether this node's clock is checked for jumps. Only a clock that can be set needs that.
     pub(crate) fn is_watched(&self, node: usize) -> bool {
         self.guard.watches(self.watched.get(node) == Some(&true))
     }

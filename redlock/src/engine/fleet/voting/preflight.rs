@@ -141,6 +141,7 @@ pub(crate) async fn run_for_client(
 
     for (node, cost) in examined.iter_mut().zip(&costs) {
         if let Ok((_, examination)) = &mut node.reply {
+            // These warn of certificates that expire soon. Only operators get them, so that they stop no strict client.
             examination.findings.append(&mut examination.expiring);
         }
         if cost.effect == RestartEffect::Unusable {
@@ -212,6 +213,7 @@ pub(crate) fn run_on_driver(driver: &Driver, criteria: Criteria) -> BoxFuture<'_
     })
 }
 
+/// A marker gets the floor of its fencing counters only when a client ends its quarantine.
 fn is_quarantined(node: &dyn Node) -> bool {
     node.standing().marker().is_some_and(|marker| marker.floor.is_none())
 }

@@ -18,6 +18,7 @@ const UNJUDGED: &str = "its marker is new to this client, and is being checked";
 
 /// Whether this error stands for the grant of a server that was not vetted yet.
 pub(crate) fn awaits_vetting(error: &NodeError) -> bool {
+    // `Driver::reject` may append the result of the latest checks, so only the start is compared.
     [UNCHECKED, UNJUDGED].iter().any(|reason| error.detail.starts_with(reason))
 }
 

@@ -51,7 +51,8 @@ impl Duplicates {
 }
 
 impl Driver {
-    /// Replaces a vote that does not count with an error. `validate_reply` decides that for its round.
+    /// Replaces a vote that does not count with an error. `admit` decides that for the vote's round.
+    /// The vote also updates the monitor, the flow control and the metrics.
     pub(crate) fn validate_vote(
         &self,
         node: usize,
@@ -61,6 +62,7 @@ impl Driver {
     ) {
         let facts = match reply {
             Ok(Reply::Granted(grant)) => Facts::Grant(self.grant_facts(node, grant, is_extension)),
+            // Only a grant can make a lock valid. So other replies need no facts about the process, marker or clock.
             Ok(Reply::Refused(_)) | Err(_) => Facts::NoValidity,
         };
         let evidence = Evidence { server: self.sender(node, reply), facts };
@@ -182,6 +184,7 @@ impl Driver {
 
     /// Confirms the known markers, for a query whose replies do not show a changed one. Returns as soon as a quorum
     /// serves this client. Fails if that depends on markers that keep changing.
+    /// `Ok` does not prove a quorum, because other failures are left to the query.
     pub(crate) fn confirm_markers(&self, timeout: Duration) -> BoxFuture<'_, Result<(), Vec<NodeError>>> {
         Box::pin(async move {
             let mut pauses = REREAD_PAUSES.into_iter();
@@ -291,6 +294,7 @@ impl QueryValidator<'_> {
         let mut evidence = Vec::with_capacity(seen.len());
         for (index, (membership, clock)) in verdicts.into_iter().enumerate() {
             let node = &driver.nodes[index];
+            // A comparison with the present server reveals a restart or a replacement during the query.
             let earlier_server = self.servers[index];
 
             // The node may have run the query as soon as it was sent. So its quarantine is judged by that time.

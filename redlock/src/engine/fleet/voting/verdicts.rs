@@ -61,6 +61,7 @@ impl Driver {
 
     /// Judges the known markers, without waiting for the monitor's next inspection.
     pub(crate) fn judge_promptly(&self) {
+        // Only tests switch a protection off.
         if self.protections.judged_votes() {
             self.judge(&known_states(&self.nodes));
         }

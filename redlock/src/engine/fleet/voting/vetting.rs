@@ -151,6 +151,7 @@ async fn vet_after_failed_probe(
         return conclude(driver, node, server, Some(&report), strict);
     }
 
+    // `only_costs_a_vote` means a replica, or a refused login or TLS handshake. No caller waits for an unfit node.
     let is_unfit = !error.kind.is_transient() || only_costs_a_vote(&error);
 
     // A later grant of this node is rejected with the kind of this error. That grant is newer than the failed probe,
@@ -160,6 +161,7 @@ async fn vet_after_failed_probe(
 }
 
 /// Lets the votes of a server count if it was examined without a refusal, and no other node leads to it.
+/// `report` is `None` if the process needs no examination: the checks are off, or it has passed them before.
 pub(crate) fn conclude(
     driver: &Driver,
     node: usize,
@@ -199,6 +201,7 @@ pub(crate) fn conclude(
 /// Lets a server pass, unless it has passed at another address that is still connected. It would vote twice then.
 fn pass_if_distinct(driver: &Driver, node: usize, server: Probed) -> CheckState {
     let statuses = driver.statuses();
+    // Only tests switch this protection off. A server without an id matches no other.
     let own = if driver.protections.distinct_servers() { server.identity.instance.clone() } else { None };
 
     let result = driver.checks.pass(node, server, |other, theirs| {

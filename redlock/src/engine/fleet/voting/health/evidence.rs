@@ -33,6 +33,7 @@ impl NodeHealth {
             state.clocks.observe(index, reading.least, reading.most, reading.taken);
         }
 
+        // Fencing counters follow the time. So a clock that is far from the others endangers the order of tokens.
         let has_token = grant.counter.is_some();
         let too_far = if has_token { self.guard.clock_too_far(&state.clocks, index, now) } else { None };
         (membership, state.clocks.trust(index, now), too_far)
@@ -86,6 +87,7 @@ impl NodeHealth {
             Some(Rejection::Foreign(ConfigMismatch::ReturnedServer)) => true,
             // A mismatch that is on record already would wake the monitor with every vote.
             Some(Rejection::Foreign(mismatch)) => self.state().verdicts.exclusion(node) != Some(mismatch),
+            // The monitor finds out which clock is wrong, or raises the node's fencing counters.
             Some(Rejection::ClockMoved(_) | Rejection::LowToken) => true,
             _ => awaits_monitor(reply),
         };

@@ -14,7 +14,7 @@ use crate::protocol::Trust;
 use crate::protocol::safety::validation::{Evidence, Facts, GrantFacts, Purpose, Servers, validate_reply};
 
 impl NodeHealth {
-    /// The nodes that would not grant now, and the state from which their return is predicted. Changes nothing.
+    /// The nodes that would not grant now, and the state from which their return is predicted. Writes to no node.
     pub(crate) fn assess<'a>(
         &'a self,
         env: &'a dyn Env,

@@ -24,6 +24,7 @@ impl NodeHealth {
     ) {
         for (index, (node, reply)) in nodes.iter().zip(replies).enumerate() {
             if let Ok(identity) = reply {
+                // No status was known before the first probe. With `Unknown`, the probe can confirm any marker.
                 self.note_probe(index, &**node, identity, MemoryStatus::Unknown, now);
             }
         }

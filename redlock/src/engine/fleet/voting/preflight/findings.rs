@@ -33,6 +33,7 @@ fn node_findings(node: &ExaminedNode, median: Option<&MedianClock>, criteria: Cr
 
     let found = examination.findings.iter().cloned();
     let mut kinds: Vec<_> = found.map(|kind| apply_settings(kind, &node.address, criteria)).collect();
+    // Passed checks are findings too. So an empty list means that nothing is known.
     if kinds.is_empty() {
         kinds.push(FindingKind::NotExamined);
     }
@@ -86,6 +87,7 @@ fn fleet_findings(examined: &[ExaminedNode], criteria: Criteria) -> impl Iterato
         kinds.push(FindingKind::NoQuorum { usable: replies.len(), needed: criteria.quorum.size() });
     }
     kinds.extend(same_servers(&replies));
+    // A node without a host runs in this process or on several machines.
     if nodes == 1 && replies.iter().any(|node| node.examination.host.is_some()) {
         kinds.push(FindingKind::SingleNode);
     }
@@ -99,6 +101,7 @@ fn fleet_findings(examined: &[ExaminedNode], criteria: Criteria) -> impl Iterato
         });
     }
 
+    // With a majority as the quorum, an even number of nodes survives no more failures than one node fewer.
     if nodes.is_multiple_of(2) {
         kinds.push(FindingKind::EvenNodes { nodes });
     }
@@ -126,6 +129,7 @@ impl<'a> NodeFacts<'a> {
         Some(Self { address: &node.address, identity, examination })
     }
 
+    /// Every independent Redis master counts, because it can be flushed even if it has persistence.
     fn may_lose_data(&self) -> bool {
         self.examination
             .findings

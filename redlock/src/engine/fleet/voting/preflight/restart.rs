@@ -1,4 +1,6 @@
 //! Predicts the cost of a node's restart, and names the change that avoids it. Pure code without I/O.
+//!
+//! The AOF is the append only file of Redis. A marker is the key by which the restart guard notices lost data.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -115,12 +117,15 @@ fn without_guard(examination: &Examination, criteria: Criteria) -> Prediction {
 
 /// Whether the AOF has passed every check, apart from one of the replay that could not be made.
 fn has_no_known_defect(aof: &AofSetup) -> bool {
+    // The default value describes an AOF without any problem.
     let checked = AofSetup { is_replay_unchecked: false, ..aof.clone() };
     checked == AofSetup::default()
 }
 
 /// A node with a marker gets a quarantine after a restart, unless `trustAof` is on and all its conditions hold.
 fn with_guard(examination: &Examination, criteria: Criteria) -> Prediction {
+    // A quarantine outlasts every lock that the node may have forgotten. The node then needs the fencing counters of
+    // other nodes. It waits one more `max_ttl` for those that do not reply.
     let max_ttl = criteria.max_ttl.get();
     let lasts = max_ttl.saturating_add(criteria.drift.allowance(criteria.max_ttl));
     let quarantine = RestartEffect::Quarantine { lasts, at_most: lasts.saturating_add(max_ttl) };
