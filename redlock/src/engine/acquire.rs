@@ -2,6 +2,9 @@
 //!
 //! This code runs in the caller's task, and may use `core` and all layers below it. It requests votes only through a
 //! `Lease`, so it decides when to try, and never whether a lock is held.
+//!
+//! A round is one request to all nodes, and an attempt may need several. A slot is one of a semaphore's locks.
+//! A local queue orders the callers of this process. The wait queue on the nodes orders processes by their tickets.
 
 mod last_attempt;
 mod local;
@@ -208,6 +211,7 @@ impl<'a> Acquisition<'a> {
         signal: &'s WaitSignal,
     ) -> BoxFuture<'s, Result<StepResult, NotAcquired>> {
         Box::pin(async move {
+            // A caller that leaves its queue sends no round. It only waits for its limit.
             let has_failed = self.failure.is_some();
             if has_failed || (step == Step::Round && self.should_leave_queue()) {
                 signal.raise();
@@ -296,6 +300,7 @@ impl<'a> Acquisition<'a> {
 
         let is_held_here = |slot: usize| client.local_queues.holder(&self.request.names()[slot]).is_some();
         let step = self.waiter.begin_attempt(is_held_here, self.env().jitter());
+        // Clients that return to their earlier slots seldom collide.
         if self.request.permits.len() > 1 && self.attempts() == 1 {
             self.return_to_own_slot();
         }
@@ -334,6 +339,7 @@ impl<'a> Acquisition<'a> {
         if failure.cause == RoundFailure::Queued {
             self.begin_to_keep_slots();
         }
+        // After a failure, the head must stop guessing free slots for the waiters behind it.
         if self.contention() == Contention::Absent {
             self.set_contention(Contention::Possible);
         }
@@ -426,6 +432,7 @@ impl<'a> Acquisition<'a> {
         let now = self.env().now();
         let timeout = self.request.options.terms.node_timeout;
 
+        // Inspections are shared, and ours starts only when the running one has ended.
         let mut latest_start = now.saturating_add(timeout);
         if let Some(deadline) = self.request.deadline {
             latest_start = deadline.clamp(now, latest_start);

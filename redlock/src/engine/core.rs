@@ -95,7 +95,7 @@ impl ClientState {
     /// guards are dropped and all releases are settled, for `timeout` at most.
     pub(crate) fn drain(&self, timeout: Duration) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            // A candidate that finds the locks closed must see that a shutdown is the reason.
+            // An election candidate that finds the locks closed must see that a shutdown is the reason.
             self.shutdown.send_replace(true);
             self.close();
 

@@ -1,6 +1,8 @@
 //! Starts, gives back and resets periods, by the rules of `protocol::safety::period`.
 //!
 //! This layer may use `hold`, `fleet` and `dispatch`. It writes only period records. Its caller acquires their lock.
+//!
+//! A period is the time after a job's start in which `once_per` refuses another start.
 
 mod copy;
 mod query;
@@ -105,6 +107,7 @@ async fn write_starts(
         }
 
         let record = reading.start(hold.token, *length, holder.clone());
+        // No node has the new record yet, so `lacking` returns all that have replied.
         starts.push((register, reading.lacking(&record), record));
     }
 
@@ -137,6 +140,7 @@ pub(crate) async fn reset(groups: Vec<LockedRegister>) -> Result<Option<Period>,
 }
 
 /// Ends the periods of one lock's own starts, one in each group. Tries all, and returns the first failure.
+/// The lock need not be held any more, because a cancellation ranks below the record of any later holder.
 pub(crate) fn give_back(starts: &[Start]) -> BoxFuture<'_, Result<(), PeriodError>> {
     Box::pin(async move {
         for result in join_all(starts.iter().map(Start::cancel)).await {
@@ -193,8 +197,10 @@ impl<G: Default + Send + 'static> Rollback<G> {
         let written = std::mem::take(&mut self.written);
         let guards = std::mem::take(&mut self.guards);
 
+        // The drop of `done` completes the receiver, also at an early return.
         let Some(PendingStart(first)) = written.first() else { return ended };
         let driver = Arc::clone(&first.register.driver);
+        // After a fork the starts belong to the parent. Only tests turn the rollback off.
         if driver.is_forked() || !driver.protections.period_rollback() {
             return ended;
         }

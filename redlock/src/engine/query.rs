@@ -51,6 +51,7 @@ impl Queries {
                 slots::pause_after(view, took, timeout)
             }),
             slot_inspections: Shared::with_pause(driver, 0, |&(_, timeout), views: &SlotViews, took| {
+                // Only readers cause a pause, and a lock with readers has one slot.
                 views.first().map_or(Duration::ZERO, |slot| slots::pause_after(&slot.view, took, timeout))
             }),
             lists: Shared::new(driver, 1),
@@ -120,6 +121,7 @@ impl Queries {
     }
 
     /// Runs the preflight checks on all nodes.
+    /// All callers must pass the same `criteria`, because they can get the result of each other's run.
     pub(crate) fn preflight(&self, criteria: Criteria) -> BoxFuture<'_, Report> {
         Box::pin(async move {
             self.preflights

@@ -56,6 +56,7 @@ pub(crate) async fn revoke(core: &ClientState, name: LockName) -> Result<Option<
         view = inspect_all_nodes(driver, view.name, timeout).await;
     }
 
+    // A target may have a quorum that the replies do not prove. `holder` does not return such an owner.
     let (holding, mode, owners) = match select_targets(&view) {
         Targets::Nobody => return Ok(None),
         Targets::TooFewNodes => {
@@ -66,6 +67,7 @@ pub(crate) async fn revoke(core: &ClientState, name: LockName) -> Result<Option<
             (writer, LockMode::Exclusive, vec![owner])
         }
         Targets::Readers(owners) => {
+            // `Targets::Readers` is never empty.
             let first = view.holder().unwrap_or_else(|| view.describe_reader(owners[0]));
             (Holding { readers: owners.len(), ..first }, LockMode::Shared, owners)
         }
@@ -129,6 +131,7 @@ impl Revoker<'_> {
             }
             let result: Result<Vec<_>, _> = join_all(steps).await.into_iter().collect();
 
+            // The flag outlasts the targets, which are removed when they end.
             if open.iter().any(|target| target.effect == Effect::Unknown) {
                 has_written = true;
             }
@@ -191,6 +194,7 @@ impl Revoker<'_> {
 
         let until_expiry = target.revocation.expires.saturating_since(env.now());
         let left = blocked_for.unwrap_or(until_expiry);
+        // The inspections go on during the wait, so that a forgotten tombstone is written again.
         let pause = if is_waiting { (left / 3).clamp(MIN_PAUSE, MAX_PAUSE) } else { MIN_PAUSE };
         Ok(pause)
     }
@@ -207,6 +211,7 @@ impl Revoker<'_> {
         let now = driver.env.now();
         let (nodes, left) = target.revocation.missing_tombstones(seen, now);
 
+        // The tombstone lasts for the longest time that any node would have kept the lock.
         let ttl = Ttl::new(left.max(Ttl::MIN)).unwrap_or(settings.max_ttl);
         let mut request =
             RevokeRequest::new(name.clone(), target.revocation.token, ttl, now.saturating_add(self.timeout));
@@ -220,6 +225,7 @@ impl Revoker<'_> {
         let mut failures = Vec::new();
         for (_, reply) in replies {
             if matches!(reply, Ok(Reply::Granted(_)) | Err(NodeError { effect: Effect::Unknown, .. })) {
+                // `Unknown` also stands for a confirmed write here.
                 target.effect = Effect::Unknown;
             }
             failures.extend(reply.err());
@@ -256,7 +262,7 @@ impl Target {
         Ok(Self { revocation, effect: Effect::None, stalls: 0 })
     }
 
-    /// The time for which the tombstones prevent a quorum.
+    /// The time for which the tombstones prevent a quorum. `None` if the replies show too few of them for that.
     fn blocked_for(&self, seen: &Snapshot) -> Option<Duration> {
         let mut left: Vec<_> =
             seen.nodes.iter().filter_map(|node| self.revocation.tombstone(node)?.remaining).collect();

@@ -16,7 +16,7 @@ use crate::protocol::{Step, Turn, spare};
 
 /// The result of observing the wait queue.
 enum Finding {
-    /// This slot is spare or unused.
+    /// No earlier waiter needs this slot, or none has used it within the grace time.
     MayPass(usize),
     /// The waiter ahead has gone, and this slot had no holder.
     OwnTurn(usize),
@@ -97,9 +97,11 @@ fn has_stayed_unused(earlier: &SlotView, later: &SlotView) -> bool {
     }
 
     // A hold between the inspections has moved the fencing counters.
+    // Without fencing, such a hold goes unnoticed. The caller may then pass live waiters.
     let mut nodes = earlier.view.nodes.iter().zip(&later.view.nodes);
     nodes.all(|(before, after)| match (&before.answer, &after.answer) {
         (Ok(before), Ok(after)) => before.counter == after.counter,
+        // An inspection does not wait for every node, so a missing reply is no sign of a hold.
         _ => true,
     })
 }

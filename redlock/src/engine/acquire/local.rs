@@ -74,6 +74,7 @@ impl Acquisition<'_> {
     }
 
     /// Whether a loop of such calls must leave gaps for other processes. A single attempt never waits.
+    /// A wait queue gives others their turn anyway.
     pub(super) fn counts_streaks(&self) -> bool {
         !self.client.has_wait_queue
             && self.request.key.kind != LockKind::Shared
@@ -111,6 +112,7 @@ impl Acquisition<'_> {
             let local_queues = &self.client.local_queues;
             let node_timeout = self.request.options.terms.node_timeout;
 
+            // All slots have been held without a break only since the start of the latest hold.
             let held_since =
                 leases.iter().map(|lease| lease.inspect(|machine, _| machine.held_since())).max();
             let report_at = match held_since {
@@ -140,6 +142,7 @@ impl Acquisition<'_> {
     /// Logs once that one hold of this process has kept the acquisition waiting for a TTL, since the waiting task
     /// may be the holder. Returns when to check again.
     fn report_own_hold(&mut self, held_since: Instant) -> Option<Instant> {
+        // A hold that began after the call has not blocked it all the time.
         if self.is_own_hold_reported || held_since > self.request.started {
             return None;
         }
@@ -250,6 +253,7 @@ pub(super) fn is_full(failure: &RoundError) -> bool {
     }
 
     failure.nodes.iter().any(|node| match &node.vote {
+        // `SHARED` stands for the readers of a name. They exclude another reader only at their limit.
         NodeVote::Refused(refusal) => refusal.owner == Some(OwnerId::SHARED),
         _ => false,
     })

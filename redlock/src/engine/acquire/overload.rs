@@ -1,4 +1,6 @@
 //! Waits until the nodes have capacity for a round, and decides when an acquisition has failed for lack of it.
+//!
+//! The gate is the dispatcher's queue of calls that wait for capacity.
 
 use std::time::Duration;
 
@@ -25,6 +27,7 @@ impl<'a> Acquisition<'a> {
     }
 
     /// Leaves all queues, and lets the rest of the wait limit pass.
+    /// The call must have a wait limit. Otherwise only the closing of the client would end this wait.
     pub(super) fn leave_and_time_out(&mut self) -> BoxFuture<'_, NotAcquired> {
         Box::pin(async move {
             self.leave_queues();
@@ -69,6 +72,7 @@ impl<'a> Acquisition<'a> {
 
     /// The caller's rank among those that wait for capacity, and the time budget by which it may be refused early.
     fn rank_at_gate(&self) -> (Rank, Option<Budget>) {
+        // Refused waiters take turns with new calls, so that neither kind starves the other.
         if self.has_met_others && self.failure.is_some() {
             return (Rank::Refused, self.request.budget());
         }
@@ -86,6 +90,7 @@ impl<'a> Acquisition<'a> {
         let since = *self.throttled_since.get_or_insert(since);
         let Some(max_retries) = self.request.max_retries else { return self.request.deadline };
 
+        // The first attempt is no retry. The current attempt counts among those that are left.
         let retries_made = self.attempts().saturating_sub(1);
         let attempts_left = max_retries.saturating_sub(retries_made).saturating_add(1);
         let per_attempt = QUEUE_TIMEOUT.max(self.request.options.terms.node_timeout.saturating_mul(2));
@@ -100,6 +105,7 @@ impl<'a> Acquisition<'a> {
     /// Decides whether a round must be repeated, because nodes that it needed got no request. That is no attempt.
     /// Fails if overload has used up the caller's time.
     pub(super) fn must_repeat(&mut self, failure: &RoundError) -> Result<bool, NotAcquired> {
+        // Overload can explain a failure only if the silent nodes could have completed a quorum.
         if failure.cause != RoundFailure::Unreachable || !had_no_time(&failure.nodes) {
             return Ok(false);
         }

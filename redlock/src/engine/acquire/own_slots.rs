@@ -1,4 +1,6 @@
 //! Returns a caller to the [slots that its client has had](crate::protocol::own_slots).
+//!
+//! A slot is spare if no earlier waiter needs it soon. A caller may request it without its ticket for the wait queue.
 
 use super::Acquisition;
 use crate::id::LockName;
@@ -30,7 +32,8 @@ impl Acquisition<'_> {
         let Some(own) = self.take_own_slot(&released) else { return };
         self.own_slot = Some(own.slot);
 
-        // Followers need the ticket. A client without hand-overs wants the strictest order.
+        // Only a round with the ticket also requests permits for the followers, the local waiters behind this one.
+        // A client without hand-overs wants the strictest order.
         let is_spare = own.spare_until.is_some_and(|until| self.env().now() < until);
         if is_spare && self.followers() == 0 && self.request.options.terms.handoff.is_some() {
             self.spare_until = own.spare_until;
@@ -66,6 +69,7 @@ impl Acquisition<'_> {
     }
 
     /// Notes that the next round requests only slots that an inspection has shown as spare.
+    /// The client may take them again without a ticket for `SPARE_TIME`, so that the wait queue can drain.
     pub(super) fn begin_spare_time(&mut self) {
         self.spare_until = Some(self.env().now().saturating_add(SPARE_TIME));
     }

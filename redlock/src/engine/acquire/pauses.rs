@@ -95,6 +95,7 @@ impl Acquisition<'_> {
         }
 
         let inspection = self.inspect_slots().await;
+        // The latest round has requested one slot, so its votes name the holder of that slot only.
         let is_full = inspection.iter().all(|slot| slot.holder().is_some());
         let is_same_holder = self.latest_votes().iter().any(|vote| match *vote {
             AcquireVote::Held { owner: Some(owner), .. } => inspection[self.slot()].view.is_held_by(owner),

@@ -1,4 +1,7 @@
 //! Finds the free slots of a semaphore, and requests [spare] ones and those of local waiters.
+//!
+//! A free slot is spare if the wait queue of the nodes will not reach it before the caller is done.
+//! The head is the first waiter of this process, and its followers are the local waiters behind it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,7 +41,8 @@ impl<'a> Acquisition<'a> {
         self.spare_slots = spare::slots(&states, 1 + self.reserved_slots(&inspection));
         let step = self.waiter.on_inspection(&states, self.env().now(), self.env().jitter());
 
-        // A Cluster stores no queue for a semaphore. All its waiters would request the same slot.
+        // A queued waiter takes the lowest free slot, because callers that pass the queue leave that one alone.
+        // A Cluster stores no queue for a semaphore, and shows no waiters. They would all request the same slot.
         if waiters_in(&inspection).is_some_and(|waiters| waiters > 0) {
             self.waiter.choose_reserved_slot(&states);
         }
@@ -61,6 +65,7 @@ impl<'a> Acquisition<'a> {
     /// Whether holds are so brief that a hand-over serves the next local waiter sooner than a round for another permit.
     pub(super) fn prefers_handovers(&self) -> bool {
         let terms = &self.request.options.terms;
+        // A holder that ends within its minimum hold time hands nothing over.
         if terms.handoff.is_none() || terms.at_least.is_some() {
             return false;
         }
@@ -107,9 +112,11 @@ impl<'a> Acquisition<'a> {
         // An unknown number of waiters may need all slots.
         let Some(waiters) = waiters_in(inspection) else { return inspection.len() };
 
+        // The tenure is the expected time on a slot. Only the waiters whose turn comes in that time need a slot.
         let at_least = self.request.options.terms.at_least.unwrap_or_default();
         let tenure =
             self.client.permit_uses.get(&self.request.key.name).map(|used| used.tenure.max(at_least));
+        // One of the entries is taken to be this caller's own.
         spare::reserved(waiters.saturating_sub(1), tenure, self.waiter.last_round())
     }
 

@@ -1,4 +1,6 @@
 //! Makes one round of an acquisition, and takes its result.
+//!
+//! A try is a round of a caller with a limit of retries. A ticket is a position in the wait queue of the nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -33,6 +35,7 @@ impl<'a> Acquisition<'a> {
             && !is_active
             && let Some(failure) = self.wait_for_tries(place).await?
         {
+            // The keys that the shared round has left must not be mistaken for a holder.
             self.last_owner = Some(failure.owner());
             return Ok(StepResult::Next(self.on_failure(failure)));
         }
@@ -74,6 +77,7 @@ impl<'a> Acquisition<'a> {
             return None;
         }
 
+        // The refusal of a ticket does not apply to a round without it. So the two kinds of rounds share no queue.
         let kind = if self.waiter.carries_ticket() {
             QueueKind::QueuedTries(self.request.key.kind)
         } else {
@@ -91,6 +95,7 @@ impl<'a> Acquisition<'a> {
         let client = self.client;
 
         // With a repeated token, the late release of an earlier round could remove the keys of this one.
+        // Only tests turn `fresh_owner` off.
         let owner = match self.last_owner {
             Some(owner) if !client.driver.protections.fresh_owner() => owner,
             _ => fresh_owner(self.env()).map_err(NotAcquired::Random)?,
@@ -140,11 +145,13 @@ impl<'a> Acquisition<'a> {
         }
 
         self.record_own_slot(&open.lease.name);
+        // The first guess was free. So the next head may guess slots for its followers, without an inspection.
         if self.request.permits.len() > 1 && self.failure.is_none() {
             self.set_contention(Contention::Absent);
         }
 
         let key = &self.request.key;
+        // A name has a limit of readers. The local queue counts this one until its lease ends.
         if key.kind == LockKind::Shared {
             let slot = self.client.local_queues.reader_granted(&key.name, self.reader.take());
             open.lease.keep_slot(slot);
@@ -171,7 +178,7 @@ impl<'a> Acquisition<'a> {
         self.enqueued.take()
     }
 
-    /// Leaves this waiter's evidence of others to the next caller.
+    /// Records whether the lock changes hands quickly or has many pollers. The next caller then polls at once.
     fn remember_rivals(&self) {
         let name = &self.request.key.name;
         if self.waiter.has_met_rivals() {

@@ -1,4 +1,6 @@
 //! Waits for a turn in the wait queue. On each node, a waiter watches what that node's refusal has named.
+//!
+//! A ticket is a position in that queue. The callers with retries of one process share a ticket, through `retrier`.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -47,6 +49,7 @@ impl Acquisition<'_> {
                 // After a grant, the process goes to the end of the queue. But one reader does not use another's turn.
                 let is_reader = self.request.key.kind == LockKind::Shared;
                 let served_at = if is_reader { Instant::default() } else { retrier.ticket_used_at() };
+                // The 0 means that the shared ticket has no priority.
                 retrier.share_ticket(self.draw_ticket(0, self.arrival(hint, served_at)));
             }
             return retrier.shared_entries();
@@ -233,6 +236,7 @@ impl Blockers<'_> {
     /// Returns the first turn that is decided, with its slot.
     async fn any_turn(&self) -> (Turn, usize) {
         // Only the first waiter of a semaphore watches all slots.
+        // A later one watches the waiter ahead, which is the same for each slot.
         let slots = match self.failure.cause {
             RoundFailure::Queued => self.requested_slot..self.requested_slot + 1,
             _ => 0..self.request.names().len(),
@@ -264,6 +268,7 @@ impl Blockers<'_> {
         let is_behind = matches!(vote, NodeVote::Refused(Refusal { ahead: Some(_), .. }));
 
         let (watch, expires_in) = match vote {
+            // A grant says nothing about the other slots, so those need a watch.
             NodeVote::Granted if slot == self.requested_slot => return NodeTurn::Clear,
             NodeVote::Refused(Refusal { ahead: Some(ticket), remaining, .. }) => {
                 let ahead = QueuePlace::new(self.request.queue_name().clone(), ticket);
@@ -283,6 +288,7 @@ impl Blockers<'_> {
                     LockKind::Semaphore { .. } => (node.watch(name), None),
                 }
             }
+            // A refusal that names no waiter ahead comes from a full queue.
             NodeVote::Refused(Refusal { reason: RefusalReason::Queued, .. }) => return NodeTurn::Full,
             _ => return NodeTurn::Silent,
         };
@@ -290,6 +296,7 @@ impl Blockers<'_> {
         // A dead waiter never leaves, so the expiry of its entry counts as a notification.
         let expiry = expires_in.map(|left| self.driver.env.now().saturating_add(left));
         let notified = async {
+            // The first future sets the watch, and the second one waits for its notification.
             let armed = watch.await?;
             armed.await
         };

@@ -31,7 +31,7 @@ enum Target {
 
 /// The state of the watch on one node.
 enum WatchState {
-    /// No watch: none was requested, or cannot notify.
+    /// No watch was requested, or the node cannot notify.
     Silent,
     /// The watch is being set.
     Arming(NodeFuture<Watch>),
@@ -91,7 +91,7 @@ impl Watching {
         .await
     }
 
-    /// Watches every node that is not watched: also those that were free.
+    /// Sets a watch on each node without one. A node that was free needs a new one, because a watch fires only once.
     fn arm(&mut self) {
         self.nodes.resize_with(self.driver.nodes().len(), || WatchState::Silent);
         for (state, node) in self.nodes.iter_mut().zip(self.driver.nodes()) {

@@ -73,6 +73,7 @@ impl HolderInfo {
         // The format separates fields by spaces, so the host name must not contain any.
         let host: String = host_name().chars().map(|c| if c.is_whitespace() { '-' } else { c }).collect();
         let host = match shortened(&host, MAX_HOST_BYTES) {
+            // An empty host would leave a leading space, which marks a description that has only a text.
             "" => "localhost",
             host => host,
         };
@@ -81,6 +82,7 @@ impl HolderInfo {
 
     /// The description of a hold that begins now.
     pub(crate) fn now(&self, env: &dyn Env) -> Self {
+        // The start is stored only together with the host.
         let since = if self.host_and_pid.is_some() { env.wall_micros() / 1_000 } else { 0 };
         Self { since, ..self.clone() }
     }

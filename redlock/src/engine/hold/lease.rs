@@ -173,6 +173,7 @@ impl Lease {
             self.send(request, now);
         }
 
+        // A release is settled when no node has the key, and no late request can create it again.
         match release {
             Some(ReleaseEvent::Settled) => {
                 meters.settled();
@@ -212,6 +213,7 @@ impl Lease {
     }
 
     /// Keeps the slot of a reader until the lease ends, even if its guard is never dropped.
+    /// The slot counts the reader in its local queue. An ended lease drops it at once, because no later step would.
     pub(crate) fn keep_slot(&self, slot: ReaderSlot) {
         let mut inner = self.inner();
         if !matches!(inner.machine.state(), State::Lost { .. } | State::Released) {
@@ -245,7 +247,8 @@ impl Lease {
         self.state_of(None)
     }
 
-    /// Completes when a hold has ended, or the whole lease. Returns `None` after a release.
+    /// Completes when the hold with this number has ended, or without a number the whole lease.
+    /// Returns `None` unless it was lost.
     pub(crate) async fn lost(self: &Arc<Self>, hold: Option<usize>) -> Option<LostReason> {
         self.until(|| {
             // The tick ends an expired lease, even if the scheduler is late.

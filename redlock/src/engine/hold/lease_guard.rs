@@ -59,11 +59,13 @@ impl LeaseGuard {
         open.set_renewal(renewal);
 
         // If all leases are given up after this check, `lose_all` finds the lease in the schedule.
+        // This check covers such a loss between the grant and the entry in the schedule.
         if let Some(reason) = lease.voided() {
             lease.step(Event::Lose(reason));
         }
 
         // A writer must wait for readers on the nodes, where its ticket holds back new ones.
+        // So a reader is not recorded as a local holder, behind which the writer would send nothing.
         if key.kind != LockKind::Shared {
             client.local_queues.held(lease);
         }
@@ -154,6 +156,7 @@ impl LeaseGuard {
     }
 
     /// Records this release, so that the next caller can continue the streak or leave a gap.
+    /// A streak is a series of close holds by this process. Without a wait queue, others get the lock only in a gap.
     fn record_streak(&self) {
         let Some(began) = self.streak_began else { return };
 

@@ -1,4 +1,4 @@
-//! A single scheduler renews every lock of a `Locks`, instead of one trequest each guard.
+//! A single scheduler renews every lock of a `Locks`, so a guard needs no task of its own.
 //!
 //! The scheduler runs on the library's own I/O thread, so locks are renewed even if the caller's runtime is starved.
 //!
@@ -177,6 +177,7 @@ impl Renewal {
     }
 
     /// Stops renewing. Every lease is still watched until it runs out.
+    /// A shutdown calls this for open guards. A release would let others in while their holders may still act.
     pub(crate) fn freeze(&self) {
         self.schedule().frozen = true;
     }
@@ -190,7 +191,7 @@ impl Renewal {
         }
     }
 
-    /// Renews every lease now.
+    /// Makes every renewal due now, so that a node that lacks the keys gets them back.
     pub(crate) fn hasten(&self, now: Instant) {
         self.schedule().plan.hasten(now);
         self.wake.notify_one();
@@ -336,6 +337,7 @@ impl Schedule {
     fn after_success(&self, left: TimeLeft) -> Instant {
         let pause = renewal_pause(left.end.saturating_since(left.now), left.ttl);
         let due = left.now.saturating_add(jittered(pause, left.random));
+        // The time is rounded down, so that close renewals share one wake-up.
         self.grid.before(due, left.ttl)
     }
 
@@ -382,6 +384,7 @@ pub(crate) fn renewal_pause(left: Duration, ttl: Duration) -> Duration {
 }
 
 /// The time between a failed renewal and the next one.
+/// About eight such pauses fit into the two thirds of the TTL that are left at the first failure.
 pub(super) fn retry_pause(ttl: Duration) -> Duration {
     (ttl / 12).max(MIN_RETRY_PAUSE)
 }
@@ -392,7 +395,7 @@ fn jittered(pause: Duration, random: u64) -> Duration {
     pause.saturating_sub(Duration::from_nanos(random % sixth.max(1)))
 }
 
-/// Renews a lock once, or ends it if it has expired.
+/// Renews a lock once, unless its renewals have stopped. Ends it if it has expired.
 async fn renew(lease: &Arc<Lease>, frozen: bool) -> RenewalResult {
     lease.step(Event::Tick);
 

@@ -32,6 +32,7 @@ pub(crate) async fn copy_all(
 
     // Each node may have another prefix. The same name then has different keys.
     let own = copier.copy_scope(Scope::OwnPrefix, &is_old).await;
+    // Only tests turn this safeguard off.
     if !driver.protections.copy_all_periods() {
         return own;
     }
@@ -77,6 +78,7 @@ impl Copier<'_> {
         }
 
         let running = copied?;
+        // An unreachable node has missed nothing if there are no records.
         if has_records && !listing.skipped.is_empty() {
             return Err(PeriodError::Unavailable { nodes: listing.skipped });
         }

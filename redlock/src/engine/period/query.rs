@@ -91,7 +91,7 @@ impl Period {
     }
 }
 
-/// The running period of a name. Confirm the markers first.
+/// The running period of a name. Confirm the markers first, because a record does not reveal a node's data loss.
 pub(crate) async fn inspect(
     driver: &Arc<Driver>,
     name: LockName,
@@ -145,6 +145,7 @@ pub(crate) async fn list(driver: &Arc<Driver>, timeout: Duration) -> Result<Vec<
     }
     drop(lists);
 
+    // The deadline is set only when enough lists count.
     let is_complete = deadline.is_some();
     validator.validate(&mut replies);
     driver.log_list("list periods", started, is_complete, &replies);
@@ -153,6 +154,7 @@ pub(crate) async fn list(driver: &Arc<Driver>, timeout: Duration) -> Result<Vec<
         return Err(PeriodError::Unavailable { nodes });
     }
 
+    // A silent node must not cost a timeout for each name.
     let responsive: Vec<_> =
         replies.into_iter().filter(|(_, reply)| reply.is_ok()).map(|(node, _)| node).collect();
     inspect_each(driver, names, &responsive, timeout).await

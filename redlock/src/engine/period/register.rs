@@ -98,6 +98,7 @@ impl Register {
     }
 
     /// Sends a record to all nodes. Waits for a quorum, and for the `responsive` ones.
+    /// Those have replied to the read before. So a silent node does not cost a second timeout.
     pub(super) async fn write(&self, record: &PeriodRecord, responsive: &[usize]) -> Result<(), NoQuorum> {
         let replies = self.run_until_quorum(Some(record), responsive).await;
         self.confirm(
@@ -136,7 +137,7 @@ impl Register {
         if self.has_quorum(&replies) { Ok(()) } else { Err(self.no_quorum(replies)) }
     }
 
-    /// Copies the latest record to the nodes that lack it. Returns the errors of those that have failed.
+    /// Copies the latest record to the nodes that have replied without it. Returns the errors of the failed copies.
     pub(super) async fn repair(&self, reading: &Reading) -> Vec<NodeError> {
         let Some((record, nodes)) = reading.repair() else { return Vec::new() };
         let replies = self.run_round(&nodes, Some(record), &nodes).await;

@@ -94,6 +94,7 @@ impl LockView {
     }
 
     /// Whether a node that keeps markers has a holder or a fencing counter of this name.
+    /// An error about a quarantine uses this to tell new nodes from nodes that have served locks.
     pub(crate) fn shows_use(&self) -> bool {
         let guarded = self.nodes.iter().filter(|node| node.standing != MemoryStatus::Unguarded);
         guarded.flat_map(|node| &node.answer).any(|found| found.held || found.counter.is_some())
@@ -187,6 +188,7 @@ impl LockView {
 
     /// Whether `more` further replies could change neither the holder nor whether the lock is free.
     fn is_settled(&self, more: usize) -> bool {
+        // One certain reader is not enough, because the result includes the number of readers.
         if self.has_undecided_reader(more) {
             return false;
         }
@@ -212,6 +214,7 @@ impl LockView {
 
 impl NodeView {
     /// The reply, if its keys count.
+    /// A node that has lost data, or has a doubtful clock, still shows real keys. It only cannot rule out others.
     fn reply(&self) -> Option<&Inspection> {
         if let Some(rejected) = &self.rejected
             && !rejected.rejection.keeps_keys()
@@ -323,7 +326,7 @@ pub(crate) async fn inspect(driver: &Driver, name: LockName, timeout: Duration) 
     inspect_with_rank(Rank::Query, driver, name, timeout).await
 }
 
-/// As [`inspect`]. An inspection that needed a node which has skipped it is repeated.
+/// As [`inspect`]. Repeats it up to `MAX_SKIPS` times if flow control has dropped a request that the result needs.
 pub(crate) fn inspect_with_rank(
     mut rank: Rank,
     driver: &Driver,
@@ -371,7 +374,7 @@ fn is_decided(
         return false;
     }
     if validator.awaits_second_fleet(replies) {
-        // Only a node of that fleet can show its holders.
+        // A configured node belongs to another fleet, and has not replied. Only it can show that fleet's holders.
         return false;
     }
 
@@ -388,6 +391,7 @@ pub(crate) fn inspect_with_retries(
     Box::pin(async move {
         for pause in RETRY_PAUSES {
             let view = inspect(driver, name.clone(), timeout).await;
+            // A forked child has neither connections nor a timer.
             if view.occupancy() != Occupancy::Unknown || driver.is_forked() {
                 return view;
             }

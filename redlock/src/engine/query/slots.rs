@@ -44,5 +44,6 @@ pub(super) fn pause_after(view: &LockView, took: Duration, timeout: Duration) ->
         return Duration::ZERO;
     }
 
+    // Shared runs then take a ninth of the time. The pause has a limit, because the next callers wait for its end.
     took.saturating_mul(8).min(timeout / 2)
 }

@@ -1,4 +1,6 @@
 //! One round of acquire. It goes to every node, and succeeds when a quorum has granted and stores the fencing token.
+//!
+//! A raise is a second request, to a node whose fencing counter is behind that token.
 
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -152,6 +154,7 @@ impl Lease {
         let terms = options.terms;
         let Claim { name, owner, hint, queue, budget, reservation } = claim;
         let give_up_at = budget.map(|budget| budget.deadline);
+        // This counts how often the client has given up all its leases. Another such loss voids this round's grant.
         let total_losses = driver.total_losses();
         let info = options.info.now(&*driver.env);
 

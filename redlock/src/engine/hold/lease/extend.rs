@@ -40,6 +40,7 @@ impl Lease {
     }
 
     /// Runs a round. Repeats it once for servers that were being vetted, and whenever the caller was polled too late.
+    /// Vetting is the check of a new server before its votes count.
     async fn run_rounds(self: &Arc<Self>, length: Length, kind: RequestKind) -> Result<Instant, ExtendError> {
         let mut may_await_vetting = true;
         loop {
@@ -56,6 +57,7 @@ impl Lease {
 
             // A caller that reads its replies too late shows no fault of the renewals.
             let grants = nodes.iter().filter(|node| node.vote == NodeVote::Granted).count();
+            // A round with a quorum of grants fails if its result is read after the old validity.
             let is_late = grants >= self.driver.quorum.size() || self.now() >= deadline;
             if !is_late || self.state().held().is_err() {
                 self.record_failure(nodes);
@@ -123,6 +125,7 @@ impl Lease {
         started: Instant,
     ) {
         let Extension { round, ttl, deadline, restore, raise_to, shortfall } = extension;
+        // Nodes keep the fencing counter for the TTL plus the retention. A shorter extension must not cut that time.
         let retention = self.retention.saturating_add(shortfall);
 
         let mut request = ExtendRequest::new(self.name.clone(), self.owner, ttl, deadline);
@@ -134,6 +137,7 @@ impl Lease {
         envelope.expires_at = envelope.expires_at.min(deadline);
 
         for (node, mut request) in std::iter::repeat_n(request, self.driver.nodes().len()).enumerate() {
+            // A restoring request also gives the lock to a node that lacks it.
             // Only a restoring request can create a key, which the release must account for.
             request.restore = restore.contains(node);
             let creates_until = request.restore.then_some(deadline);

@@ -51,9 +51,11 @@ impl Lease {
     }
 
     /// Begins the next hold of an offered lease. Extends the lease first if too little of its validity is left.
+    /// Returns `None` if the lease cannot serve this caller, for example because it is lost.
     pub(crate) async fn begin(self: &Arc<Self>, options: &HoldOptions) -> Option<Hold> {
         let has_new_text = self.describe_first_holder(options);
         if has_new_text {
+            // An extension carries the text. Half a TTL usually moves no expiry, so the nodes wake no waiter.
             // After a failure, the next renewal stores the description.
             let _ = self.extend(Length::HalfTtl, RequestKind::FollowUp).await;
         }
@@ -85,6 +87,7 @@ impl Lease {
     /// Replaces the text of the waiter that has acquired this lease for another one. Returns whether it has changed.
     fn describe_first_holder(&self, options: &HoldOptions) -> bool {
         let mut inner = self.inner();
+        // A hand-over should need no request. So a later holder's text waits for the next extension.
         if inner.machine.hold() > 0 || inner.info.text == options.info.text {
             return false;
         }
@@ -139,6 +142,7 @@ impl Hold {
     }
 
     /// Raises the token to at least `token`, and returns once a quorum stores it.
+    /// Call it before the hold is cloned, because each clone keeps its own copy of the token.
     pub(crate) async fn raise_token(&mut self, token: FencingToken) -> Result<(), ExtendError> {
         self.token = self.token.max(Some(token));
         self.step_and_extend(Event::RaiseToken(token)).await
@@ -157,6 +161,7 @@ impl Hold {
         self.state().held()?;
 
         self.set_text(text);
+        // An extension carries the text. Half a TTL usually moves no expiry, so the nodes wake no waiter.
         self.extend(Length::HalfTtl).await?;
         Ok(())
     }

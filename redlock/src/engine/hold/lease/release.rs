@@ -115,6 +115,7 @@ impl Lease {
     }
 
     /// Repeats failed releases after growing pauses, until every node is settled.
+    /// A node is settled when the key is gone, and no late request can create it again.
     pub(super) async fn retry_release(self: Arc<Self>) {
         let env = &*self.driver.env;
         let mut backoff = Backoff::new(RETRY_INTERVAL);
@@ -152,6 +153,7 @@ impl Lease {
     }
 
     /// The time from which only a dead minority is unsettled. Its keys keep nobody from a quorum.
+    /// Returns `None` if an unsettled node replies, or if no quorum does.
     fn dead_at(&self) -> Option<Instant> {
         let nodes = self.inspect(|machine, now| machine.session().unsettled_nodes(now));
         self.driver.dispatcher.dead_at(&nodes)

@@ -45,6 +45,7 @@ impl Lease {
         let dispatcher = &self.driver.dispatcher;
         let timeout =
             if envelope.kind == RequestKind::Renewal { self.renewal_timeout() } else { self.node_timeout };
+        // Behind Sentinel, an extension waits until the replicas have it. An explicit extension is a `FollowUp`.
         let may_extend = matches!(envelope.kind, RequestKind::Renewal | RequestKind::FollowUp);
         let awaits_replicas = may_extend && self.driver.nodes()[node].abilities().awaits_replicas;
 
@@ -131,7 +132,7 @@ impl Lease {
             self.inner().machine.validate_reply(Some(round), node, evidence)
         });
 
-        // One tombstone ends the lease, whatever the other nodes reply.
+        // A revocation replaces the key with a tombstone. One of them ends the lease, whatever the other nodes reply.
         if is_extension && is_revocation(&reply, &self.owner) {
             self.step(Event::Lose(LostReason::Revoked));
         }
@@ -152,6 +153,7 @@ impl Lease {
     /// Validates a reply to a raise, and passes the node's counter to the machine.
     fn on_raise(self: &Arc<Self>, node: usize, round: RoundId, mut reply: Result<Reply, NodeError>) {
         // The address may lead to another server than at the time of its grant.
+        // A raise adds no validity, which still counts from the acquire.
         let evidence = Evidence { server: self.driver.sender(node, &reply), facts: Facts::NoValidity };
         let result = self.inner().machine.validate_reply(Some(round), node, &evidence);
         if let Err(rejection) = result {

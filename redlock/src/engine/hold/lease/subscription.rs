@@ -131,7 +131,7 @@ impl Inner {
     }
 }
 
-/// The waiting side of a [`Subscriber`]. Dropping it before the result cancels the round.
+/// The waiting side of a [`Subscriber`]. An early drop cancels an acquire or an extension, but no release.
 pub(super) struct Subscription<'a> {
     lease: &'a Arc<Lease>,
     /// `None` once the result is taken.

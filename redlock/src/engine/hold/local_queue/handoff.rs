@@ -131,7 +131,7 @@ impl LocalQueues {
         drop(forgotten);
     }
 
-    /// Offers a lease to the head. Returns it if nobody waits any more.
+    /// Offers a lease to the head. Returns it if nobody waits, or if each waiter has an offer already.
     pub(crate) fn offer(&self, guard: Box<LeaseGuard>) -> Result<(), Box<LeaseGuard>> {
         let state = self.state();
         let Some(queue) = state.queue_of(&guard.key) else { return Err(guard) };
@@ -256,7 +256,7 @@ impl Place<'_> {
         });
     }
 
-    /// The latest release by a holder from this queue.
+    /// The latest release by a holder from this queue. The head's ticket ranks no earlier, so others get their turn.
     pub(crate) fn released_at(&self) -> Instant {
         self.with_queue(|queue| queue.handoff().map(|handoff| handoff.released_at)).unwrap_or_default()
     }

@@ -8,7 +8,7 @@ use crate::id::{Instant, LockName};
 use crate::protocol::ReaderWindow;
 
 impl LocalQueue {
-    /// Changes the window of the readers. The first of them is notified if its pause has changed.
+    /// Changes the window, which decides how many readers may send. The first is notified if its pause has changed.
     fn change_window(&mut self, change: impl FnOnce(&mut ReaderWindow)) {
         let Rule::Readers(window) = &mut self.rule else { return };
         let pause = window.paused_until();
@@ -23,6 +23,7 @@ impl LocalQueues {
     /// Counts a reader that the nodes have granted, and takes it out of the queue.
     pub(crate) fn reader_granted(self: &Arc<Self>, name: &LockName, place: Option<Place<'_>>) -> ReaderSlot {
         let mut state = self.state();
+        // The slot counts as a user of the queue, so the number of holders outlasts the last waiter.
         let queue = state.open(name, QueueKind::Waiters(LockKind::Shared));
 
         // The reader leaves in the same change, so that it takes no place in the new window.
@@ -48,6 +49,7 @@ impl Place<'_> {
     pub(crate) fn reader_failed(&self, record: impl FnOnce(&mut ReaderWindow)) -> bool {
         self.change(|queue| {
             queue.change_window(record);
+            // The width is 0 while this process alone fills the name. Even the first reader then waits here.
             queue.order.is_first(self.id) && queue.rule.width() > 0
         })
     }

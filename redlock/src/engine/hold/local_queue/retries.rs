@@ -70,6 +70,7 @@ impl Place<'_> {
     }
 
     /// The time of the latest [`take_ticket`](Self::take_ticket) in this queue.
+    /// A writer's next ticket ranks no earlier, so that a process goes to the end of the wait queue after its turn.
     pub(crate) fn ticket_used_at(&self) -> Instant {
         self.with_queue(|queue| match &queue.rule {
             Rule::Retries(shared) => shared.used_at,

@@ -25,6 +25,7 @@ impl Tries {
     pub(super) fn new(mode: LockMode) -> Self {
         let width = match mode {
             LockMode::Exclusive => MAX_ACTIVE_WRITERS,
+            // Readers do not compete for votes, so only the nodes' limit of readers applies.
             LockMode::Shared => ReaderEntry::MAX_PER_NAME,
         };
         Self { width, max_width: width, refusal: None }
@@ -81,6 +82,7 @@ impl Try<'_> {
     /// Shares the refusal with the callers that arrived before the round. Later ones send one at a time.
     pub(crate) fn refused(self, failure: &RoundError) {
         let Self { place, sent_before } = self;
+        // The queue counts this caller too. A lone caller saves the copy of its failure.
         let has_others = place.waiting() > 1;
         let mut refusal = has_others.then(|| (Arc::new(failure.clone()), sent_before));
 

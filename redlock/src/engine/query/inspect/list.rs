@@ -78,12 +78,15 @@ pub(crate) async fn list(driver: &Driver, timeout: Duration) -> Result<Vec<LockV
         return Err(ListError { listed, needed, nodes, found });
     }
 
+    // The error gives the causes for the first unknown lock only.
     let Some(undecided) = unknown(&found).next() else { return Ok(found) };
     Err(ListError { listed, needed, nodes: undecided.doubts(), found })
 }
 
 /// Merges the lists of the nodes, until `needed` of them count and no node of a second fleet is missing. Returns the
 /// names, and the outcome on each node that has ended by then.
+///
+/// A fleet is the nodes that vote together. Only a node of a second fleet can show the holders of that fleet.
 async fn collect_names(
     driver: &Driver,
     validator: &QueryValidator<'_>,
