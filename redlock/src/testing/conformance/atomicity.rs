@@ -88,6 +88,7 @@ async fn race_with_changes_of_owner(bench: &Bench, operation: Operation) -> Test
     let third = bench.stage.open_client().await?;
     // The TTLs differ enough that a stray extension shows.
     let next_ttl = bench.ttl(bench.long().get() / 3);
+    let max_remaining = max_remaining(bench, next_ttl).await?;
     let mut step = Duration::ZERO;
 
     for round in rounds(bench) {
@@ -115,11 +116,28 @@ async fn race_with_changes_of_owner(bench: &Bench, operation: Operation) -> Test
                 .await?
                 .granted("a name that was released during a request of its owner")?;
         }
-        check_next_owner(bench, &third, &next, next_ttl, started).await?;
+        check_next_owner(bench, &third, &next, next_ttl, max_remaining, started).await?;
 
         step = duration / (2 * MOMENTS);
     }
     Ok(())
+}
+
+/// The longest time that the next owner may have left of `ttl`, unless the previous one has extended its lock.
+async fn max_remaining(bench: &Bench, ttl: Ttl) -> TestResult<Duration> {
+    let client = bench.one();
+    let owner = bench.claim()?;
+    let next = bench.rival(&owner)?;
+
+    client.acquire(&owner, bench.long()).await?.granted("a name that nobody has")?;
+    client.release(&owner).await?;
+    client.acquire(&next, ttl).await?.granted("a name that was released")?;
+    let without_race = client.inspect(&next.name).await?.value.remaining.unwrap_or_default();
+    client.release(&next).await?;
+
+    // A store may round a TTL up, have a minimum, or keep the later expiry of the previous owner.
+    let granted = ttl.get().max(without_race).max(Duration::from_secs(5));
+    Ok(granted.saturating_add(bench.stage.abilities.ttl_granularity).saturating_mul(2))
 }
 
 /// Returns the duration of the request. Any reply is right, because the release may come first.
@@ -166,6 +184,7 @@ async fn check_next_owner(
     client: &Client,
     next: &Claim,
     ttl: Ttl,
+    max_remaining: Duration,
     started: Instant,
 ) -> TestResult {
     let inspection = client.inspect(&next.name).await?.value;
@@ -175,8 +194,6 @@ async fn check_next_owner(
     demand!(released.was_held || may_have_expired, "the next owner keeps the name, whatever the previous one has sent";
         "it has lost the name, which is {}", if inspection.held { "held by another owner" } else { "free" });
 
-    // A store may round a TTL up, or have a minimum.
-    let max_remaining = 2 * (ttl.get().max(Duration::from_secs(5)) + bench.stage.abilities.ttl_granularity);
     let remaining = inspection.remaining.unwrap_or_default();
     demand!(remaining <= max_remaining, "the next owner keeps its own TTL";
         "{remaining:?} are left of {:?}", ttl.get());
