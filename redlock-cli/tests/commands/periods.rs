@@ -44,6 +44,19 @@ fn a_directory_keeps_and_lists_a_period() {
 }
 
 #[test]
+fn shorter_period_applies_after_a_reset() {
+    let directory = tempfile::tempdir().unwrap();
+    let call = caller(&format!("file://{}", directory.path().display()));
+    let job = |period| ["run", "--once-per", period, "-v", "-w", "30", "nightly", "true"];
+
+    call(&job("20h")).exits(0);
+    call(&job("1h")).exits(1).reports("due in 19 h");
+
+    call(&["reset", "-w", "30", "nightly"]).exits(0);
+    call(&job("1h")).exits(0);
+}
+
+#[test]
 fn memcached_keeps_a_period() {
     let server = MemcachedServer::start().unwrap();
     caller(&server.url())(&["init", "--yes"]).exits(0);

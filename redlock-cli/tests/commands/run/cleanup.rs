@@ -58,6 +58,26 @@ fn failed_check_runs_the_trap() {
     }
 }
 
+/// Stops a leader whose script begins with `prelude`, and which these words start.
+fn assert_cleans_up(launcher: &[&str], prelude: &str) {
+    let sandbox = Sandbox::new();
+    let script = format!("{prelude}; {TRAP}; {STEP}");
+    let leader = start(sandbox.redlock("elect", CHECK).args(launcher).args(["bash", "-c", &script]));
+
+    sandbox.write("broken", "");
+    assert_eq!(leader.finish().exits(75).stdout, "cleaned\n");
+}
+
+#[test]
+fn advised_tee_keeps_the_output_of_the_trap() {
+    assert_cleans_up(&[], "exec > >(trap '' TERM; exec tee log)");
+}
+
+#[test]
+fn advised_change_of_user_runs_the_trap_as_root() {
+    assert_cleans_up(&["setpriv", "--reuid", "daemon", "--regid", "daemon", "--init-groups"], "cd /");
+}
+
 #[test]
 fn updated_shell_runs_the_trap() {
     let sandbox = Sandbox::new();
