@@ -44,6 +44,7 @@ impl Acquisition<'_> {
     }
 
     /// Chooses up to `count` of these slots: first those that this client has had, and then random ones.
+    /// Clients that return to their own slots seldom request the same one.
     pub(super) fn choose_slots(&self, mut slots: Vec<usize>, count: usize) -> Vec<usize> {
         let mut chosen = Vec::new();
         while chosen.len() < count {

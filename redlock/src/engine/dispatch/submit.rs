@@ -92,6 +92,7 @@ impl Dispatcher {
     }
 
     /// Sends a request that has got its capacity. Frees that capacity before the callback runs.
+    /// The callback may wake a caller, whose next request can then use that capacity.
     fn send_now<T: Send + 'static>(
         self: Arc<Self>,
         node: usize,
@@ -132,7 +133,8 @@ impl Dispatcher {
     }
 }
 
-/// Waits for the reply to one request. The timeout begins with the first poll, which sends the request.
+/// Waits for the reply to one request. The timeout begins with the first poll of this future.
+/// That poll sends the request, unless the caller has sent it already.
 ///
 /// A reply that has arrived beats the timer. If the caller was blocked or the process stood still, the timeout begins
 /// again: the reply may still be in the socket, or the next step of the request may not have been sent.

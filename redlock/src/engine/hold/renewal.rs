@@ -216,6 +216,7 @@ impl Renewal {
         let mut begin = Vec::new();
         while begin.len() < BATCH_SIZE.min(capacity) {
             let only_urgent = running + begin.len() >= MAX_EARLY_RENEWALS;
+            // The closure returns whether the renewal must stay in the backlog.
             let Some((ticket, lease)) = schedule.plan.take_due(now, |is_urgent| only_urgent && !is_urgent)
             else {
                 break;

@@ -308,6 +308,7 @@ fn of_another_set(node: &NodeView) -> NodeError {
 }
 
 /// Inspects a name on every node, and waits for all of them.
+/// A report shows each node. A revocation must find each node that lacks its tombstone.
 pub(crate) async fn inspect_all_nodes(driver: &Driver, name: LockName, timeout: Duration) -> LockView {
     let inspection = async {
         let validator = driver.query_validator(Purpose::Query);

@@ -68,6 +68,9 @@ fn possible_readers(snapshot: &Snapshot) -> Vec<OwnerId> {
 }
 
 /// Selects all these readers, or none if a holder could survive the revocation.
+///
+/// One reader at least must have a possible quorum of our nodes. The caller otherwise needs the list of another set.
+/// `can_stop` rules out only a quorum of our own set. `Revocation::has_ended` confirms the end for other sets too.
 fn target_readers(snapshot: &Snapshot, readers: Vec<OwnerId>) -> Targets {
     // A reader that no reply names would get no tombstone.
     let may_miss_reader = snapshot.could_hold(None);

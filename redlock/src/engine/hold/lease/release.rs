@@ -104,6 +104,7 @@ impl Lease {
         drop(inner);
 
         let mut nodes = self.driver.report(votes);
+        // The flag changes only the wording of a report. A grant reads "released", for example.
         for node in &mut nodes {
             node.is_release = true;
         }

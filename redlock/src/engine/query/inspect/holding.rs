@@ -73,7 +73,10 @@ impl Holding {
         }
     }
 
-    /// A hold of this process, as the nodes have `shown` it. Without that, it is described by its local state.
+    /// Describes a hold of this process that has kept an acquisition waiting until its limit.
+    /// The `Busy` error then says that the caller may have waited for itself.
+    ///
+    /// `shown` is the holder that an inspection has found. The local state describes the hold if there is none.
     pub(crate) fn of_this_process(hold: &Hold, shown: Option<Self>) -> Self {
         let now = hold.lease.now();
         if let Some(shown) = shown {

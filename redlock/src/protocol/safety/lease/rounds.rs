@@ -208,8 +208,10 @@ impl LeaseMachine {
     }
 
     /// Lets the renewal limit and the minimum hold time count from now.
+    /// The caller may have waited for other locks since the grant. That wait must not use up these times.
     ///
-    /// That needs an extension if renewal had stopped, or if the nodes count the minimum hold time from long ago.
+    /// The lease needs an extension if renewal had stopped. The nodes count a minimum hold time from the request.
+    /// So a lease with such a time also needs an extension, unless its grant is fresh.
     pub(super) fn restart_times(&mut self, now: Instant) -> Outcome {
         // A round that outlasts its timeout was waiting for its caller.
         let was_polled_late = self.took() > self.terms.node_timeout;

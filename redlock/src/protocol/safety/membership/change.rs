@@ -284,6 +284,8 @@ impl<'a> View<'a> {
     }
 
     /// Fails if the node to be added cannot be reached, or serves another fleet.
+    /// The change replaces the node's marker, so the other fleet would lose a vote.
+    /// A node in quarantine passes, because it grants no new locks.
     pub(crate) fn validate_joining(&self) -> Result<(), Refusal> {
         let Some(node) = self.nodes.iter().find(|node| node.role == Role::Joins) else { return Ok(()) };
 

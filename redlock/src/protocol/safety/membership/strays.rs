@@ -8,6 +8,9 @@
 //! | is in its own fleet's roster, beside members that ours lacks | mixed: two lists claim it |
 //! | is in our fleet's roster | a stray member |
 //! | is not, or there is no roster | mixed |
+//!
+//! A marker of a later node set is an exception. Its node is never a stray member.
+//! The list is then mixed, unless the address led to a member while this client ran.
 
 use super::{Entry, comparable_members, fleet_of, is_duplicate, members_of, merged};
 use crate::id::{Members, NodeSetConfig, Roster};
@@ -107,6 +110,7 @@ impl OurFleet<'_> {
     }
 
     /// Classifies a node of another fleet whose `mismatch` could mean that the client's configuration is wrong.
+    /// `None` leaves the node to the rules of `restart`. They take only its own vote, while `Mixed` takes all votes.
     fn classify_conflict(
         &self,
         entry: &Entry<'_>,
@@ -131,6 +135,7 @@ impl OurFleet<'_> {
         if !entry.was_member && !is_ours_by_roster {
             return Some(Stray::Mixed(mismatch));
         }
+        // Only tests switch this safeguard off.
         if !self.protections.stray_member() {
             return None;
         }
