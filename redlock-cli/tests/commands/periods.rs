@@ -46,7 +46,8 @@ fn a_directory_keeps_and_lists_a_period() {
 #[test]
 fn shorter_period_applies_after_a_reset() {
     let directory = tempfile::tempdir().unwrap();
-    let call = caller(&format!("file://{}", directory.path().display()));
+    let url = format!("file://{}", directory.path().display());
+    let call = caller(&url);
     let job = |period| ["run", "--once-per", period, "-v", "-w", "30", "nightly", "true"];
 
     call(&job("20h")).exits(0);
