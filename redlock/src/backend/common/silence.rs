@@ -71,6 +71,12 @@ impl Ttls {
         Err(no_reply(silence))
     }
 
+    /// Whether only a long TTL kept the silent connection open at the latest check.
+    #[cfg(feature = "redis")]
+    pub(crate) fn is_silence_excused(&self) -> bool {
+        self.excused_millis.load(Ordering::Relaxed) > 0
+    }
+
     /// Completes when only a long TTL keeps a silent connection open. A failover may have replaced its server.
     #[cfg(feature = "redis")]
     pub(crate) async fn until_silence_is_excused(&self) {

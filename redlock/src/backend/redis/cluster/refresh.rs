@@ -102,27 +102,17 @@ async fn until_refresh_is_due(state: &ClusterState) {
         if masters.is_empty() {
             return pending().await;
         }
-        select_all(masters.iter().map(|master| until_failing(state, master).boxed())).await;
+        select_all(masters.iter().map(|master| until_failing(master).boxed())).await;
     };
     select(std::pin::pin!(state.refresh_due.notified()), std::pin::pin!(any_failing)).await;
 }
 
 /// Completes when a master is down or silent.
-async fn until_failing(state: &ClusterState, master: &Arc<RedisNode>) {
+async fn until_failing(master: &RedisNode) {
     tokio::select! {
         biased;
-        _ = master.state.connectivity.wait_for(ConnectionState::is_down) => return,
+        _ = master.state.connectivity.wait_for(ConnectionState::is_down) => {}
         () = master.state.ttls.until_silence_is_excused() => {}
-    }
-
-    // The silent master still counts as connected, and must not be the first that is queried.
-    for other in state.masters() {
-        if Arc::ptr_eq(&other, master) || other.state.connectivity.now().is_down() {
-            continue;
-        }
-
-        lock(&state.informant).get_or_insert(other.server());
-        return;
     }
 }
 
@@ -148,6 +138,7 @@ async fn refresh(state: &ClusterState) -> bool {
         let stays = map.masters().iter().any(|current| Arc::ptr_eq(current, master));
         if !stays {
             retire(state, master);
+            close_if_silent(master);
         }
     }
 
@@ -183,6 +174,17 @@ fn retire(state: &ClusterState, master: &RedisNode) {
     *retired_lag_micros = clock_lag.max(*retired_lag_micros);
 }
 
+/// Fails the requests that wait for a silent former master, so that their callers turn to its successor.
+fn close_if_silent(master: &RedisNode) {
+    if !master.state.ttls.is_silence_excused() {
+        return;
+    }
+
+    let Ok(session) = master.session() else { return };
+    let detail = "it does not reply, and the Cluster has replaced it";
+    session.connection.close(Failure::new(NodeErrorKind::Unreachable, detail));
+}
+
 /// How much later, in microseconds, deadlines may pass by the node's clock than by ours.
 fn clock_lag(clock: &NodeClock, now: Instant) -> u64 {
     let Some(settled_after) = clock.settled_after(now) else { return 0 };
@@ -197,7 +199,9 @@ async fn query_members(state: &ClusterState) -> Result<Vec<Range<Endpoint>>, Fai
     let mut members: Vec<Endpoint> = Vec::new();
     members.extend(lock(&state.informant).take());
     for master in state.masters() {
-        if master.state.connectivity.now().session().is_some() {
+        // A silent master may still count as connected, and would delay the query by a whole timeout.
+        let is_connected = master.state.connectivity.now().session().is_some();
+        if is_connected && !master.state.ttls.is_silence_excused() {
             members.push(master.server());
         }
     }
