@@ -18,7 +18,7 @@ use tokio::net::TcpStream;
 
 use super::access::Access;
 use super::endpoint::Endpoint;
-use super::failure::{Failure, io_message};
+use super::failure::{Cause, Failure, io_message, lack_of_descriptors};
 use super::task::{Timed, within};
 #[cfg(feature = "_tls")]
 use super::tls::Tls;
@@ -100,7 +100,7 @@ impl Dialer {
         self.timeouts.fetch_add(1, Ordering::Relaxed);
         let times = if factor == 1 { String::new() } else { format!("{factor} x ") };
         let detail = format!("no reply within {timeout:?} ({times}connectTimeout) during {step}");
-        Failure::new(NodeErrorKind::Unreachable, detail)
+        no_contact(detail)
     }
 
     /// The addresses of a server; at least one.
@@ -121,7 +121,7 @@ impl Dialer {
                     Err(error) => io_message(&error),
                 };
                 let detail = format!("the host {host} does not resolve ({reason})");
-                Err(Failure::new(NodeErrorKind::Unreachable, detail))
+                Err(no_contact(detail))
             };
             self.long_step(LOOKUP_FACTOR, &format!("the DNS lookup of {host}"), lookup).await
         })
@@ -187,7 +187,7 @@ impl Dialer {
     ) -> Result<(TcpStream, SocketAddr), Failure> {
         let mut untried = addresses.into_iter();
         let mut attempts = FuturesUnordered::new();
-        let mut reasons = Vec::new();
+        let mut errors = Vec::new();
 
         loop {
             if let Some(address) = untried.next() {
@@ -197,14 +197,13 @@ impl Dialer {
             let Some(finished) = within(&*self.env, delay, attempts.next()).await else { continue };
             match finished {
                 Some(Ok(connected)) => return Ok(connected),
-                Some(Err(error)) => reasons.push(io_message(&error)),
+                Some(Err(error)) => errors.push(error),
                 // All addresses have failed.
                 None => break,
             }
         }
 
-        reasons.dedup();
-        Err(Failure::new(NodeErrorKind::Unreachable, reasons.join(", ")))
+        Err(connect_failure(&errors))
     }
 
     #[cfg(unix)]
@@ -230,8 +229,7 @@ pub(crate) async fn gets_reaction(opened: Result<Stream, Failure>, request: &[u8
             let _ = greet(stream, request).await;
             true
         }
-        // A failed DNS lookup or a lack of file descriptors says nothing about the server.
-        Err(failure) => failure.is_connection_refused(),
+        Err(failure) => failure.cause != Cause::NoContact,
     }
 }
 
@@ -255,4 +253,40 @@ async fn connect(address: SocketAddr) -> io::Result<(TcpStream, SocketAddr)> {
     let stream = TcpStream::connect(address).await?;
     stream.set_nodelay(true)?;
     Ok((stream, address))
+}
+
+/// The failure of a connect, from the error of each address.
+fn connect_failure(errors: &[io::Error]) -> Failure {
+    let mut reasons: Vec<_> = errors.iter().map(io_message).collect();
+    reasons.dedup();
+    let detail = reasons.join(", ");
+
+    if errors.iter().any(|error| lack_of_descriptors(&error.to_string()).is_some()) {
+        return no_contact(detail);
+    }
+    Failure::new(NodeErrorKind::Unreachable, detail)
+}
+
+fn no_contact(detail: String) -> Failure {
+    Failure { cause: Cause::NoContact, ..Failure::new(NodeErrorKind::Unreachable, detail) }
+}
+
+#[cfg(all(unix, feature = "redis"))]
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn refusal_and_reset_are_reactions_but_a_local_shortage_is_not() {
+        const EMFILE: i32 = 24;
+
+        for (error, is_reaction) in [
+            (io::ErrorKind::ConnectionRefused.into(), true),
+            (io::ErrorKind::ConnectionReset.into(), true),
+            (io::Error::from_raw_os_error(EMFILE), false),
+        ] {
+            let opened = Err(connect_failure(&[error]));
+            assert_eq!(futures::executor::block_on(gets_reaction(opened, b"")), is_reaction);
+        }
+    }
 }

@@ -12,7 +12,9 @@ pub(crate) enum Cause {
     /// The server's first replies have no ids in the right places. One misplaced reply looks the same, so a second
     /// connection must confirm it.
     Unmatched,
-    /// Any cause that needs no confirmation.
+    /// An attempt to connect has timed out, or has failed before it left this machine.
+    NoContact,
+    /// Any other cause.
     Other,
 }
 
