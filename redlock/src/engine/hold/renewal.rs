@@ -409,11 +409,33 @@ async fn renew(lease: &Arc<Lease>, frozen: bool) -> RenewalResult {
     let timeout_at = lease.env().now().saturating_add(lease.node_timeout);
     match lease.extend(Length::FullTtl, RequestKind::Renewal).await {
         Ok(_) => RenewalResult::Renewed,
-        Err(ExtendError::Failed { .. }) => RenewalResult::Failed(timeout_at),
+        Err(ExtendError::Failed { .. }) => match last_chance(lease, lost_at) {
+            Some(at) => RenewalResult::At(at),
+            None => RenewalResult::Failed(timeout_at),
+        },
         Err(_) => {
             // The validity may have ended during the round.
             lease.step(Event::Tick);
             RenewalResult::Ended
         }
     }
+}
+
+/// The time of an earlier retry, if the usual pause would outlast the lease while its nodes may reconnect.
+fn last_chance(lease: &Lease, lost_at: Instant) -> Option<Instant> {
+    let (now, ttl) = lease.inspect(|machine, now| (now, machine.ttl().get()));
+    let left = lost_at.saturating_since(now);
+    let pause = retry_pause(ttl);
+
+    // Each retry halves the remaining time, so the lower limit allows three of them.
+    if left > pause || left <= pause / 8 {
+        return None;
+    }
+
+    // Nodes that are connected may be overloaded, and must get no extra rounds.
+    if !lease.driver.disconnected().block_quorum() {
+        return None;
+    }
+
+    Some(now.saturating_add(left / 2))
 }

@@ -13,6 +13,7 @@ mod overload;
 mod periods;
 mod priority;
 mod races;
+mod reconnect;
 mod revoking;
 mod semaphore;
 mod several;
