@@ -110,7 +110,8 @@ mod tests {
 
     #[test]
     fn every_option_accepts_capitals_and_white_space() {
-        let (mut commands, mut checked) = (vec![Cli::command()], 0);
+        let mut commands = vec![Cli::command()];
+        let mut checked = 0;
         while let Some(command) = commands.pop() {
             commands.extend(command.get_subcommands().filter(|inner| !inner.is_hide_set()).cloned());
             for arg in

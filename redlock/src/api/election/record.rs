@@ -117,7 +117,8 @@ mod tests {
             epoch in 1_u64..1 << 53,
             revision: u64,
         ) {
-            let (epoch, description) = (FencingToken::new(epoch).unwrap(), CandidateText::new(&description));
+            let epoch = FencingToken::new(epoch).unwrap();
+            let description = CandidateText::new(&description);
             let record = Record { candidate: Candidate::named("h:1:2:3"), epoch, revision, description, value };
             prop_assert_eq!(Record::parse(&record.to_string()), Some(record));
         }

@@ -16,7 +16,7 @@ use super::access::Access;
 use super::failure::Failure;
 use super::task::within;
 use crate::env::{Env, lock};
-use crate::id::{Instant, Ttl};
+use crate::id::{Instant, Ttl, millis_up};
 use crate::node::NodeErrorKind;
 
 /// A connection with waiting requests is closed after this time without a reply, or after a longer node timeout.
@@ -185,9 +185,8 @@ impl<'a, N: Future<Output = bool>> Silence<'a, N> {
 
     /// Publishes that the connection stays open beyond its usual limit.
     fn excuse(&self) {
-        let millis = u64::try_from(self.length.as_millis()).unwrap_or(u64::MAX);
         self.ttls.replies_before.store(self.replies, Ordering::Relaxed);
-        self.ttls.excused_millis.store(millis, Ordering::Relaxed);
+        self.ttls.excused_millis.store(millis_up(self.length), Ordering::Relaxed);
         self.ttls.excused.notify_one();
     }
 
@@ -233,7 +232,8 @@ mod tests {
     /// A new connection gets its reply after `anew` milliseconds, or fails at once.
     fn closed_after(ttls: &Ttls, sim: &VirtualEnv, seconds: &[u64], anew: Option<u64>) -> f64 {
         seconds.iter().for_each(|&ttl| ttls.note(Ttl::new(Duration::from_secs(ttl)).unwrap()));
-        let (env, access) = (sim.env(), Access { node_timeout: Some(CHECK_INTERVAL), ..Access::default() });
+        let env = sim.env();
+        let access = Access { node_timeout: Some(CHECK_INTERVAL), ..Access::default() };
         let start = env.now();
         let ping_anew = || sleep(&*env, Duration::from_millis(anew.unwrap_or(0))).map(|()| anew.is_some());
         sim.block_on(until_silent(&*env, &access, ttls, || true, || 0, (std::future::pending, ping_anew)));

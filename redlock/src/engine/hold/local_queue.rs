@@ -323,7 +323,8 @@ mod tests {
 
     #[test]
     fn one_thread_at_a_time_is_the_head() {
-        let (local_queues, at_head) = (LocalQueues::default(), AtomicUsize::new(0));
+        let local_queues = LocalQueues::default();
+        let at_head = AtomicUsize::new(0);
         let take_turns = || {
             for round in 0..2_000 {
                 let place = join(&local_queues, LockKind::Exclusive);

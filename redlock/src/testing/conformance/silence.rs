@@ -198,7 +198,8 @@ async fn what_waits_is_bounded(bench: Bench) -> TestResult {
             break;
         }
     }
-    let (many, waits) = (waiting.len() == FLOOD_SIZE, waiting.len());
+    let waits = waiting.len();
+    let many = waits == FLOOD_SIZE;
     drop(waiting);
     drop(stopped);
     bench.be_ready().await?;

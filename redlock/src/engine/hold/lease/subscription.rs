@@ -168,7 +168,9 @@ impl<'a> Subscription<'a> {
                 Some((conclusion, subscriber))
             });
 
-            if let (Some(started), Some((conclusion, subscriber))) = (started, &result) {
+            if let Some(started) = started
+                && let Some((conclusion, subscriber)) = &result
+            {
                 lease.log_votes(topic, started, Some(*conclusion), &subscriber.replies);
             }
             result
@@ -225,7 +227,9 @@ impl Drop for Subscription<'_> {
             self.lease.step(Event::Cancel(round));
         }
 
-        if let (Some(started), Some(subscriber)) = (self.started, &subscriber) {
+        if let Some(started) = self.started
+            && let Some(subscriber) = &subscriber
+        {
             self.lease.log_votes(topic, started, None, &subscriber.replies);
         }
     }
