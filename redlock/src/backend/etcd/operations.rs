@@ -411,7 +411,8 @@ impl LockRequest {
 
         // A leader that was replaced without knowing it may report a wrong time. Only the length of the new
         // lease depends on it. The time comes in whole seconds, rounded down.
-        let left = shared.remaining(lock.lease, self.until).await.unwrap_or_default();
+        // Without a reply the time is unknown, and a new lease could shorten the lock. So the request fails.
+        let left = shared.time_to_live(lock.lease, self.until).await?.unwrap_or_default();
         let now = shared.env.now();
         let ends = now.saturating_add(left).saturating_add(Duration::from_secs(1));
         let lease = Lease { id: lock.lease, ends };

@@ -81,3 +81,28 @@ fn permission_change_fails_no_request() {
         assert!(release(&node, "a", number).unwrap().was_held);
     }
 }
+
+#[test]
+fn failed_read_of_the_remaining_time_shortens_no_lock() {
+    let ensemble = EtcdEnsemble::start(1).unwrap();
+    let holder = start(config(&ensemble));
+    assert!(is_granted(&acquire(&holder, "a", 1, 600_000)));
+
+    // This client has not made the lease, so it must ask for its remaining time.
+    let relay = Relay::to(ensemble.member(0).address());
+    let other = asking_at(&[&relay.address]);
+    let error = "etcdserver: too many requests";
+    relay.answers(Some(Answer { to: "LeaseTimeToLive", error, carried_out: false }));
+
+    let replies = [extend(&other, "a", 1, 60_000), acquire(&other, "a", 1, 60_000)];
+    let remaining = look(&holder, "a").remaining.unwrap();
+    assert!(remaining > millis(300_000), "shortened to {remaining:?}");
+    for reply in replies {
+        assert_eq!(reply.unwrap_err().effect, Effect::None);
+    }
+
+    // The failure leaves no wrong end behind for the next extension.
+    relay.answers(None);
+    assert!(is_granted(&extend(&other, "a", 1, 60_000)));
+    assert!(look(&holder, "a").remaining.unwrap() > millis(300_000));
+}
