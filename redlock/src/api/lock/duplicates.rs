@@ -70,7 +70,7 @@ impl Lock {
 
 fn sorted_addresses(core: &ClientState) -> Vec<&str> {
     let mut addresses: Vec<&str> = core.driver.nodes().iter().map(|node| node.address()).collect();
-    addresses.sort();
+    addresses.sort_unstable();
     addresses
 }
 

@@ -8,6 +8,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures::FutureExt;
+use futures::future::BoxFuture;
 use futures::future::{Either, select};
 
 use super::Acquisition;
@@ -26,18 +27,20 @@ enum Finding {
 
 impl Acquisition<'_> {
     /// Carries out [`Step::CheckQueue`].
-    pub(super) async fn check_queue(&mut self, grace: Duration) -> Step {
-        match self.observe_queue(grace).await {
-            Finding::MayPass(slot) => {
-                self.waiter.pass_queue(slot);
-                Step::Round
+    pub(super) fn check_queue(&mut self, grace: Duration) -> BoxFuture<'_, Step> {
+        Box::pin(async move {
+            match self.observe_queue(grace).await {
+                Finding::MayPass(slot) => {
+                    self.waiter.pass_queue(slot);
+                    Step::Round
+                }
+                Finding::OwnTurn(slot) => self.waiter.on_last_turn(slot),
+                Finding::InUse(inspection) => {
+                    self.final_inspection = Some(inspection);
+                    Step::GiveUp
+                }
             }
-            Finding::OwnTurn(slot) => self.waiter.on_last_turn(slot),
-            Finding::InUse(inspection) => {
-                self.final_inspection = Some(inspection);
-                Step::GiveUp
-            }
-        }
+        })
     }
 
     /// Inspects the slots up to twice, `grace` apart, to find out whether the waiters ahead use the lock.

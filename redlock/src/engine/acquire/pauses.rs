@@ -13,99 +13,112 @@ use crate::protocol::{AcquireVote, RoundFailure, Step};
 
 impl Acquisition<'_> {
     /// Pauses after a split vote. The replies that arrive meanwhile may show a holder.
-    pub(super) async fn back_off(&mut self, until: Instant) -> Step {
-        self.env().sleep_until(until).await;
-        let votes = self.latest_votes();
-        self.waiter.on_late_replies(&votes, self.env().now(), self.env().jitter())
+    pub(super) fn back_off(&mut self, until: Instant) -> BoxFuture<'_, Step> {
+        Box::pin(async move {
+            self.env().sleep_until(until).await;
+            let votes = self.latest_votes();
+            self.waiter.on_late_replies(&votes, self.env().now(), self.env().jitter())
+        })
     }
 
     /// Gives the last attempt another round, if a node that it lacked connects in time.
-    pub(super) async fn reconnect(&mut self) -> Step {
-        let Some(failure) = &self.failure else { return Step::GiveUp };
-        let ttl = self.request.options.terms.ttl.get();
-        let has_connected =
-            self.client.driver.await_connections(&failure.nodes, ttl, self.request.deadline).await;
-        if has_connected { Step::Round } else { Step::GiveUp }
+    pub(super) fn reconnect(&mut self) -> BoxFuture<'_, Step> {
+        Box::pin(async move {
+            let Some(failure) = &self.failure else { return Step::GiveUp };
+            let ttl = self.request.options.terms.ttl.get();
+            let has_connected =
+                self.client.driver.await_connections(&failure.nodes, ttl, self.request.deadline).await;
+            if has_connected { Step::Round } else { Step::GiveUp }
+        })
     }
 
     /// Sleeps until the next attempt. A release in this process, or nodes that become usable, end the sleep early.
-    pub(super) async fn sleep(&mut self, mut until: Instant) -> Step {
-        // The waiter has chosen a sleep over notifications from the nodes. So it needs no watches.
-        self.watching.clear();
+    pub(super) fn sleep(&mut self, mut until: Instant) -> BoxFuture<'_, Step> {
+        Box::pin(async move {
+            // The waiter has chosen a sleep over notifications from the nodes. So it needs no watches.
+            self.watching.clear();
 
-        // Many callers that poll one name would use up the CPU that its holder needs.
-        if let Some(retrier) = &self.retrier {
-            // The queue counts this caller too.
-            let delay = self.waiter.slow_down_among(retrier.waiting() - 1);
-            until = until.saturating_add(delay);
-        }
+            // Many callers that poll one name would use up the CPU that its holder needs.
+            if let Some(retrier) = &self.retrier {
+                // The queue counts this caller too.
+                let delay = self.waiter.slow_down_among(retrier.waiting() - 1);
+                until = until.saturating_add(delay);
+            }
 
-        // Rounds are useless while too few nodes are connected, and their return wakes the caller.
-        let lacks_nodes =
-            self.failure.as_ref().is_some_and(|failure| failure.cause == RoundFailure::Unreachable);
-        let disconnected = lacks_nodes.then(|| self.client.driver.disconnected());
-        if let Some(nodes) = &disconnected
-            && nodes.block_quorum()
-        {
-            let ttl = self.request.options.terms.ttl.get();
-            until = self.waiter.sleep_without_quorum(until, ttl, self.request.deadline, self.env().now());
-        }
+            // Rounds are useless while too few nodes are connected, and their return wakes the caller.
+            let lacks_nodes =
+                self.failure.as_ref().is_some_and(|failure| failure.cause == RoundFailure::Unreachable);
+            let disconnected = lacks_nodes.then(|| self.client.driver.disconnected());
+            if let Some(nodes) = &disconnected
+                && nodes.block_quorum()
+            {
+                let ttl = self.request.options.terms.ttl.get();
+                until = self.waiter.sleep_without_quorum(until, ttl, self.request.deadline, self.env().now());
+            }
 
-        let reconnected = OptionFuture::from(disconnected.map(|nodes| nodes.until_reconnected()));
-        let replies = match &self.failure {
-            Some(failure) => failure.nodes.as_slice(),
-            None => &[],
-        };
-        tokio::select! {
-            biased;
-            _ = before(self.env(), Some(until), released_here(self.head.as_ref())) => {}
-            Some(()) = reconnected => {}
-            true = self.client.driver.await_new_servers(replies, until) => {}
-        }
+            let reconnected = OptionFuture::from(disconnected.map(|nodes| nodes.until_reconnected()));
+            let replies = match &self.failure {
+                Some(failure) => failure.nodes.as_slice(),
+                None => &[],
+            };
+            tokio::select! {
+                biased;
+                _ = before(self.env(), Some(until), released_here(self.head.as_ref())) => {}
+                Some(()) = reconnected => {}
+                true = self.client.driver.await_new_servers(replies, until) => {}
+            }
 
-        Step::Attempt
+            Step::Attempt
+        })
     }
 
     /// Waits until the nodes report a free slot, this process releases one, or it is time to poll.
-    pub(super) async fn watch(&mut self, poll_at: Instant) -> Step {
-        if self.watching.is_empty() {
-            let mode = self.request.options.mode();
-            let names = self.request.names();
-            self.watching = names.iter().map(|name| Watching::new(&self.client.driver, name, mode)).collect();
-        }
+    pub(super) fn watch(&mut self, poll_at: Instant) -> BoxFuture<'_, Step> {
+        Box::pin(async move {
+            if self.watching.is_empty() {
+                let mode = self.request.options.mode();
+                let names = self.request.names();
+                self.watching =
+                    names.iter().map(|name| Watching::new(&self.client.driver, name, mode)).collect();
+            }
 
-        let random = self.env().jitter();
-        let free_slot = tokio::select! {
-            biased;
-            () = released_here(self.head.as_ref()) => return Step::Attempt,
-            slot = until_one_is_free(&mut self.watching, random, poll_at) => slot,
-        };
+            let random = self.env().jitter();
+            let free_slot = tokio::select! {
+                biased;
+                () = released_here(self.head.as_ref()) => return Step::Attempt,
+                slot = until_one_is_free(&mut self.watching, random, poll_at) => slot,
+            };
 
-        match free_slot {
-            Some(slot) => self.waiter.on_notified(slot, self.env().now(), self.env().jitter()),
-            None => self.waiter.on_poll(&self.latest_votes(), self.env().now()),
-        }
+            match free_slot {
+                Some(slot) => self.waiter.on_notified(slot, self.env().now(), self.env().jitter()),
+                None => self.waiter.on_poll(&self.latest_votes(), self.env().now()),
+            }
+        })
     }
 
     /// Polls with an inspection while the same holder has the lock. A round could occupy a node that the holder lacks.
-    pub(super) async fn check_holder(&mut self) -> Step {
-        // The next attempt reports a change of the node set.
-        if self.client.driver.health.as_ref().is_some_and(|health| health.replaced().is_some()) {
-            return Step::Attempt;
-        }
+    pub(super) fn check_holder(&mut self) -> BoxFuture<'_, Step> {
+        Box::pin(async move {
+            // The next attempt reports a change of the node set.
+            if self.client.driver.health.as_ref().is_some_and(|health| health.replaced().is_some()) {
+                return Step::Attempt;
+            }
 
-        let inspection = self.inspect_slots().await;
-        // The latest round has requested one slot, so its votes name the holder of that slot only.
-        let is_full = inspection.iter().all(|slot| slot.holder().is_some());
-        let is_same_holder = self.latest_votes().iter().any(|vote| match *vote {
-            AcquireVote::Held { owner: Some(owner), .. } => inspection[self.slot()].view.is_held_by(owner),
-            _ => false,
-        });
-        if !is_full || !is_same_holder {
-            return Step::Attempt;
-        }
+            let inspection = self.inspect_slots().await;
+            // The latest round has requested one slot, so its votes name the holder of that slot only.
+            let is_full = inspection.iter().all(|slot| slot.holder().is_some());
+            let is_same_holder = self.latest_votes().iter().any(|vote| match *vote {
+                AcquireVote::Held { owner: Some(owner), .. } => {
+                    inspection[self.slot()].view.is_held_by(owner)
+                }
+                _ => false,
+            });
+            if !is_full || !is_same_holder {
+                return Step::Attempt;
+            }
 
-        self.waiter.on_same_holder(self.env().now(), self.env().jitter())
+            self.waiter.on_same_holder(self.env().now(), self.env().jitter())
+        })
     }
 
     /// The votes of the latest failed round, with the replies that came after its decision.

@@ -33,20 +33,22 @@ pub(super) enum Batch {
 
 impl<'a> Acquisition<'a> {
     /// Carries out [`Step::InspectSlots`]: inspects all slots, and chooses the one for the next round.
-    pub(super) async fn find_slot(&mut self) -> Step {
-        let inspection = self.inspect_slots().await;
-        let states = self.record_inspection(&inspection);
+    pub(super) fn find_slot(&mut self) -> BoxFuture<'_, Step> {
+        Box::pin(async move {
+            let inspection = self.inspect_slots().await;
+            let states = self.record_inspection(&inspection);
 
-        // One free slot is for this caller.
-        self.spare_slots = spare::slots(&states, 1 + self.reserved_slots(&inspection));
-        let step = self.waiter.on_inspection(&states, self.env().now(), self.env().jitter());
+            // One free slot is for this caller.
+            self.spare_slots = spare::slots(&states, 1 + self.reserved_slots(&inspection));
+            let step = self.waiter.on_inspection(&states, self.env().now(), self.env().jitter());
 
-        // A queued waiter takes the lowest free slot, because callers that pass the queue leave that one alone.
-        // A Cluster stores no queue for a semaphore, and shows no waiters. They would all request the same slot.
-        if waiters_in(&inspection).is_some_and(|waiters| waiters > 0) {
-            self.waiter.choose_reserved_slot(&states);
-        }
-        step
+            // A queued waiter takes the lowest free slot, because callers that pass the queue leave that one alone.
+            // A Cluster stores no queue for a semaphore, and shows no waiters. They would all request the same slot.
+            if waiters_in(&inspection).is_some_and(|waiters| waiters > 0) {
+                self.waiter.choose_reserved_slot(&states);
+            }
+            step
+        })
     }
 
     /// Whether an inspection is worth its requests, for a waiter behind others.

@@ -6,6 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use futures::StreamExt;
+use futures::future::BoxFuture;
 use futures::future::{Either, select, select_all};
 use futures::stream::FuturesUnordered;
 
@@ -94,33 +95,35 @@ impl Acquisition<'_> {
     }
 
     /// Carries out [`Step::AwaitTurn`]: waits for the caller's turn, a spare slot, or the attempt at `refresh_at`.
-    pub(super) async fn await_turn(&mut self, refresh_at: Instant) -> Step {
-        self.watching.clear();
-        let env = self.env();
-        let Some(failure) = &self.failure else { return Step::Attempt };
+    pub(super) fn await_turn(&mut self, refresh_at: Instant) -> BoxFuture<'_, Step> {
+        Box::pin(async move {
+            self.watching.clear();
+            let env = self.env();
+            let Some(failure) = &self.failure else { return Step::Attempt };
 
-        let should_watch = self.should_watch(failure, refresh_at);
-        let should_inspect = self.may_find_spare(failure) && env.now() < refresh_at;
-        if !should_watch && !should_inspect {
-            return self.sleep(refresh_at).await;
-        }
+            let should_watch = self.should_watch(failure, refresh_at);
+            let should_inspect = self.may_find_spare(failure) && env.now() < refresh_at;
+            if !should_watch && !should_inspect {
+                return self.sleep(refresh_at).await;
+            }
 
-        match self.watch_queue(should_watch, should_inspect, refresh_at).await {
-            Wakeup::Attempt => Step::Attempt,
-            Wakeup::Turn(turn, slot) => self.on_turn(turn, slot),
-            Wakeup::Spare(slots) => {
-                self.spare_slots = slots;
-                Step::TakeSpare { refresh_at }
+            match self.watch_queue(should_watch, should_inspect, refresh_at).await {
+                Wakeup::Attempt => Step::Attempt,
+                Wakeup::Turn(turn, slot) => self.on_turn(turn, slot),
+                Wakeup::Spare(slots) => {
+                    self.spare_slots = slots;
+                    Step::TakeSpare { refresh_at }
+                }
+                Wakeup::SpareAndTurn(slots) => {
+                    // The waiter ahead may have taken a reserved slot since the inspection.
+                    let slot = self.choose_slots(slots.clone(), 1).pop().unwrap_or_default();
+                    self.spare_slots = slots;
+                    self.begin_spare_time();
+                    self.waiter.skip_inspection();
+                    self.on_turn(Turn::Ready, slot)
+                }
             }
-            Wakeup::SpareAndTurn(slots) => {
-                // The waiter ahead may have taken a reserved slot since the inspection.
-                let slot = self.choose_slots(slots.clone(), 1).pop().unwrap_or_default();
-                self.spare_slots = slots;
-                self.begin_spare_time();
-                self.waiter.skip_inspection();
-                self.on_turn(Turn::Ready, slot)
-            }
-        }
+        })
     }
 
     /// Waits for the first reason to act. With `should_inspect`, it first inspects the slots for spare ones.
@@ -201,26 +204,28 @@ impl Acquisition<'_> {
     }
 
     /// Carries out [`Step::AwaitCapacity`]: waits until a full wait queue can take the caller, or until `poll_at`.
-    pub(super) async fn await_queue_capacity(&mut self, poll_at: Instant) -> Step {
-        let env = self.env();
-        let driver = &self.client.driver;
-        let Some(enqueued) = &self.enqueued else { return self.sleep(poll_at).await };
+    pub(super) fn await_queue_capacity(&mut self, poll_at: Instant) -> BoxFuture<'_, Step> {
+        Box::pin(async move {
+            let env = self.env();
+            let driver = &self.client.driver;
+            let Some(enqueued) = &self.enqueued else { return self.sleep(poll_at).await };
 
-        let place = &enqueued.entries().place;
-        let watches = self
-            .overflow_watches
-            .get_or_insert_with(|| Box::new(Watching::for_full_queue(driver, place.clone())));
-        let has_capacity = tokio::select! {
-            biased;
-            () = released_here(self.head.as_ref()) => false,
-            is_free = before(env, Some(poll_at), watches.until_free(poll_at)) => is_free == Some(true),
-        };
-        if !has_capacity {
-            return Step::Attempt;
-        }
+            let place = &enqueued.entries().place;
+            let watches = self
+                .overflow_watches
+                .get_or_insert_with(|| Box::new(Watching::for_full_queue(driver, place.clone())));
+            let has_capacity = tokio::select! {
+                biased;
+                () = released_here(self.head.as_ref()) => false,
+                is_free = before(env, Some(poll_at), watches.until_free(poll_at)) => is_free == Some(true),
+            };
+            if !has_capacity {
+                return Step::Attempt;
+            }
 
-        self.overflow_watches = None;
-        self.waiter.after_notification(env.now(), env.jitter())
+            self.overflow_watches = None;
+            self.waiter.after_notification(env.now(), env.jitter())
+        })
     }
 }
 

@@ -162,13 +162,18 @@ impl Register {
     }
 
     /// As [`run_round_now`](Self::run_round_now). A caller without a lock first waits for capacity.
-    async fn run_round(&self, nodes: &[usize], record: Option<&PeriodRecord>, awaited: &[usize]) -> Replies {
+    fn run_round<'a>(
+        &'a self,
+        nodes: &'a [usize],
+        record: Option<&'a PeriodRecord>,
+        awaited: &'a [usize],
+    ) -> BoxFuture<'a, Replies> {
         let replies = self.run_round_now(nodes, record, awaited);
-        if self.kind == RequestKind::Query {
-            self.driver.with_capacity(Rank::Query, replies).await
-        } else {
-            replies.await
+        if self.kind != RequestKind::Query {
+            return replies;
         }
+
+        Box::pin(self.driver.with_capacity(Rank::Query, replies))
     }
 
     /// Writes `record` to `nodes`, or reads them if there is none. Returns early once a quorum and the `awaited` nodes

@@ -129,7 +129,7 @@ impl NodeMonitor<'_> {
         }
 
         // All clients must agree on the first server. They may list the servers in any order, and by different names.
-        servers.sort();
+        servers.sort_unstable();
         let requests = self.init_requests(servers.iter().map(|&(.., node)| node), floor);
         let marked = requests.iter().map(|&(node, _)| node).collect();
 

@@ -184,7 +184,7 @@ pub(crate) fn run_on_driver(driver: &Driver, criteria: Criteria) -> BoxFuture<'_
         let env = &driver.env;
         let nodes = driver.nodes();
         let mut probes = driver.probe_each(0..nodes.len(), criteria.timeout()).await;
-        probes.sort_by_key(|&(node, _)| node);
+        probes.sort_unstable_by_key(|&(node, _)| node);
         let identities = probes.into_iter().map(|(_, reply)| reply).collect();
         let mut report = run_on_probed(env, nodes, identities, criteria).await;
 

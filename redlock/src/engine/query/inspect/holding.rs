@@ -99,8 +99,8 @@ impl Holding {
 /// The value at index `n` in descending order.
 fn nth_largest<T: Ord + Copy>(all: impl Iterator<Item = T>, n: usize) -> Option<T> {
     let mut all: Vec<T> = all.collect();
-    all.sort_by_key(|&value| std::cmp::Reverse(value));
-    all.get(n).copied()
+    all.sort_unstable();
+    all.into_iter().rev().nth(n)
 }
 
 /// The description on most nodes. The others may still have the text from before the last renewal.
