@@ -152,7 +152,8 @@
 //! metrics. The manual lists all [events, spans and metrics][monitoring].
 //!
 //! # Platforms
-//! Linux, macOS and Windows. A directory, Unix sockets and `testing::servers` need Linux or macOS. The manual says
+//! The library is tested on Linux. It is also written for Windows and macOS, but nothing has run on macOS.
+//! A directory, Unix sockets and `testing::servers` do not exist on Windows. The manual says
 //! [what is tested on each][platforms]. Other systems do not compile, because the library needs a clock that counts
 //! the time a machine sleeps. Rust 1.88 or later; raising that is not a breaking change.
 //!

@@ -95,7 +95,7 @@ const MIN_SCAN_TIMEOUT: Duration = Duration::from_secs(5);
 /// | release | transaction | revoke |
 /// | raise | transaction | |
 ///
-/// All requests except reads write to the disks of a majority. Each lock leaves some 450 bytes in the history
+/// All requests except reads write to the disks of a majority. Each lock leaves a few hundred bytes in the history
 /// until it is compacted. So set `auto-compaction-retention`, to minutes in busy stores.
 ///
 /// # Rights
