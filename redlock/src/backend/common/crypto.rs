@@ -27,6 +27,7 @@ fn choose(
 }
 
 /// ring wins if both features are on, so that `tls` always means the same.
+#[allow(deprecated, reason = "newer rustls deprecates ring, which has no post-quantum algorithms")]
 fn built_in() -> Option<CryptoProvider> {
     #[cfg(feature = "tls")]
     return Some(rustls::crypto::ring::default_provider());
