@@ -24,9 +24,10 @@ pub(crate) fn print(nodes: &[Arc<dyn Node>]) {
 pub(crate) fn describe(status: MemoryStatus, clock: Option<ClockReading>) -> String {
     match status {
         MemoryStatus::Unmarked(None) => "new".to_owned(),
+        // With `trustAof`, the next client may find the data complete.
         MemoryStatus::Unmarked(Some(config)) => {
             format!(
-                "has lost its data (restarted, flushed or promoted); it was in {}",
+                "may have lost its data (restarted, flushed or promoted); it was in {}",
                 describe_fleet(config)
             )
         }
@@ -122,6 +123,6 @@ mod tests {
             assert!(describe_fleet(config).contains(set), "{} instead of {set}", describe_fleet(config));
         }
         let lost = describe(MemoryStatus::Unmarked(Some(config)), clock);
-        assert!(lost.contains("has lost its data") && lost.ends_with(fleet), "{lost}");
+        assert!(lost.contains("may have lost its data") && lost.ends_with(fleet), "{lost}");
     }
 }
