@@ -102,7 +102,8 @@ impl LockRequest {
 
         let remaining = match lock.lease {
             NO_LEASE => None,
-            lease => self.shared.remaining(lease, self.until).await,
+            // The time is only a hint for the waiter, so the refusal stands without it.
+            lease => self.shared.time_to_live(lease, self.until).await.ok().flatten(),
         };
         // etcd rounds it down to whole seconds.
         let remaining = remaining.map(|left| left.saturating_add(Duration::from_secs(1)));
@@ -348,12 +349,7 @@ impl EtcdState {
         left
     }
 
-    /// The least remaining time of a lease. `None`: the lease is gone, or the request has failed.
-    pub(super) async fn remaining(&self, lease: i64, until: Instant) -> Option<Duration> {
-        self.time_to_live(lease, until).await.ok()?
-    }
-
-    /// As `remaining`, for callers that must distinguish a lease that is gone (`None`) from a failed request.
+    /// The least remaining time of a lease, or `None` if the lease is gone.
     pub(super) async fn time_to_live(&self, lease: i64, until: Instant) -> Result<Option<Duration>> {
         let request =
             move |client: Client| async move { client.lease_client().time_to_live(lease, None).await };
