@@ -215,6 +215,19 @@ tests:
         eval_time: 9m
         exp_samples:
           - {labels: '{alertname="RedlockUnavailable"}', value: 1}
+  - name: another job of the host does not hide a nightly job that finds no nodes
+    interval: 15s
+    input_series:
+      - {series: 'redlock_acquire_seconds_count{job="a", instance="1", lock="nightly", outcome="unavailable"}', values: '0x20 1x60'}
+      # This job runs every minute, and fails once in the same outage.
+      - {series: 'redlock_acquire_seconds_count{job="a", instance="1", lock="frequent", outcome="unavailable"}', values: '0x20 1x60'}
+      - {series: 'redlock_acquire_seconds_count{job="a", instance="1", lock="frequent", outcome="acquired"}', values: '0+0.25x80'}
+    alert_rule_test:
+      - alertname: RedlockUnavailable
+        eval_time: 9m
+        exp_alerts:
+          - exp_labels: {job: a, instance: "1", lock: nightly, severity: page}
+            exp_annotations: {summary: "1 cannot acquire locks: too few nodes answer"}
   - name: connected nodes that are full do not count
     interval: 15s
     input_series:

@@ -19,11 +19,12 @@ groups:
           description: "What was done under it lately may have overlapped with another holder."
       - alert: RedlockUnavailable
         # Calls keep failing, or none has reached the nodes lately, as with a nightly job.
+        # The command labels its metrics with `lock`, so the success of one job hides no failure of another.
         expr: >-
-          sum by (job, instance) (increase(redlock_acquire_seconds_count{outcome="unavailable"}[2m])) > 0
+          sum by (job, instance, lock) (increase(redlock_acquire_seconds_count{outcome="unavailable"}[2m])) > 0
           or (
-            sum by (job, instance) (increase(redlock_acquire_seconds_count{outcome="unavailable"}[5m])) > 0
-            unless sum by (job, instance) (increase(redlock_acquire_seconds_count{outcome=~"acquired|busy"}[5m])) > 0
+            sum by (job, instance, lock) (increase(redlock_acquire_seconds_count{outcome="unavailable"}[5m])) > 0
+            unless sum by (job, instance, lock) (increase(redlock_acquire_seconds_count{outcome=~"acquired|busy"}[5m])) > 0
           )
         for: 3m
         labels: {severity: page}
