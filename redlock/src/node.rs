@@ -42,9 +42,11 @@ pub use abilities::{Abilities, Durability, LateRequests};
 pub use clock::ClockReading;
 pub use description::Description;
 pub use error::{Effect, NodeError, NodeErrorKind};
-pub use examination::Examination;
 #[cfg(feature = "redis")]
-pub(crate) use examination::{AofDefect, Diagnosis};
+pub(crate) use examination::AofDefect;
+#[cfg(any(feature = "redis", feature = "memcached", feature = "etcd", feature = "zookeeper"))]
+pub(crate) use examination::Diagnosis;
+pub use examination::Examination;
 pub(crate) use examination::{AofSetup, SettingsAccess, is_this_machine};
 pub use fence::{Fence, Raise};
 pub use finding::{Finding, FindingKind, Persistence, Severity};

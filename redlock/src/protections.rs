@@ -221,4 +221,6 @@ protections! {
     reply_id,
     /// Behind Sentinel, a grant counts only if no replica was promoted, and a renewal waits for the replicas.
     planned_failover,
+    /// If the addresses of a node lead to different stores, only a store with a majority of them is used.
+    one_store,
 }

@@ -1,5 +1,5 @@
-//! Shows three of the library's warnings without `--log`: conflicting settings, a server that is no member, and an
-//! unprotected failover.
+//! Shows four of the library's warnings without `--log`: conflicting settings, a server that is no member, a stray
+//! address, and an unprotected failover.
 //!
 //! Locks work in these cases, so the user would not notice them. Other events stay silent, because cron mails all output.
 
@@ -14,9 +14,10 @@ use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 
 use crate::log;
 
-/// The messages of two events, and the start of the third one's reason.
+/// The messages of three events, and the start of the fourth one's reason.
 const SETTINGS_CONFLICT: &str = "settings conflict";
 const UNPROTECTED_FAILOVER: &str = "a planned failover can give a lock a second holder";
+const STRAY_ADDRESS: &str = "an address leads to another store";
 const NOT_A_MEMBER: &str = "it is not a member of node set";
 
 static STATE: Mutex<State> = Mutex::new(State { seen: BTreeSet::new(), deferred: Some(Vec::new()) });
@@ -90,7 +91,7 @@ impl Fields {
     /// The text for the user, if this event is shown.
     fn warning(&self) -> Option<String> {
         let Self { message, node, reason, advice } = self;
-        if message == SETTINGS_CONFLICT {
+        if message == SETTINGS_CONFLICT || message == STRAY_ADDRESS {
             return Some(format!("warning: {reason}; {advice}"));
         }
         if message == UNPROTECTED_FAILOVER {

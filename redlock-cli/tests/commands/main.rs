@@ -1,6 +1,7 @@
 //! The commands as people and programs run them: the real binary on real servers.
 #![allow(clippy::unwrap_used, clippy::panic)] // Clippy's allowance for tests does not reach their helpers.
 
+mod addresses;
 mod advice;
 mod cold_start;
 mod demo;

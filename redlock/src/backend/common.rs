@@ -15,6 +15,8 @@
 )]
 
 pub(crate) mod access;
+#[cfg(any(feature = "redis", feature = "memcached", feature = "etcd", feature = "zookeeper"))]
+pub(crate) mod addresses;
 pub(crate) mod credentials;
 #[cfg(feature = "_tls")]
 pub(crate) mod crypto;

@@ -332,6 +332,8 @@ impl Node for RedisNode {
 
             if self.state.config.topology.has_sentinels() {
                 examination.diagnosis = Some(sentinel::diagnosis(&self.state));
+            } else if self.state.config.socket.is_none() {
+                examination.address_check = Some(node::address_check::of_master(&self.state));
             }
             Ok(examination)
         })

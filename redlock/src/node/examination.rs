@@ -35,7 +35,10 @@ pub struct Examination {
     pub(crate) expiring: Vec<FindingKind>,
     /// The examined processes, as their grants name them. Empty if the store names none.
     pub(crate) processes: Vec<Incarnation>,
+    /// Tests whether a planned failover is protected.
     pub(crate) diagnosis: Option<Diagnosis>,
+    /// Tests whether all addresses and connections lead to one store.
+    pub(crate) address_check: Option<Diagnosis>,
 }
 
 /// Further checks that wait for other servers. They run only for operators, so they delay no client's start.
@@ -45,7 +48,7 @@ pub(crate) struct Diagnosis(Arc<AssertUnwindSafe<Box<Diagnose>>>);
 type Diagnose = dyn Fn(Ttl) -> BoxFuture<'static, Vec<FindingKind>> + Send + Sync;
 
 impl Diagnosis {
-    #[cfg(feature = "redis")]
+    #[cfg(any(feature = "redis", feature = "memcached", feature = "etcd", feature = "zookeeper"))]
     pub(crate) fn new(
         diagnose: impl Fn(Ttl) -> BoxFuture<'static, Vec<FindingKind>> + Send + Sync + 'static,
     ) -> Self {

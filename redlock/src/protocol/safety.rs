@@ -6,7 +6,7 @@
 //! A *switch* turns one rule off in builds with the feature `testing`. A scenario of its row then fails on real
 //! servers, and `cargo chaos mutants` shows which. The simulation fails too, except for these switches, whose faults it
 //! cannot cause: `settle_everywhere`, `sentinel_majority`, `preflight`, `moved_name`, `max_ttl_lowered`,
-//! `reader_clock_shift`, `prompt_restore`, `reply_id` and `planned_failover`.
+//! `reader_clock_shift`, `prompt_restore`, `reply_id`, `planned_failover` and `one_store`.
 //!
 //! `./run-tests --all TEST` runs a test. Debug builds also assert the
 //! invariants of leases, rounds and verdicts at each step, so every simulated run checks them.
@@ -47,6 +47,8 @@
 //! | A floor from the time comes later, and is provisional | `RestartGuard::provisional_admission` | `late_admission`, `late_admission_in_change`, `provisional_floor` | `scenarios::absent_tokens`, `scenarios::restart_during_change`, `scenarios::absent_tokens_back` |
 //! | A quarantine that is too short is noticed in time | `ShortQuarantines::observe` | `max_ttl_lowered` | `scenarios::short_quarantine` |
 //! | A holder relies on a learnt `maxExpiration` for 30 s at most | `MaxTtlSource::reliable_part` | | `learnt_max_ttl_is_relied_on_up_to_the_default` |
+//! | **addresses** | | | |
+//! | If the addresses of a node lead to different stores, only a store with a majority of them counts | `Agreement::of` | `one_store` | `scenarios::two_clusters` |
 //! | **aof** | | | |
 //! | With `trustAof`, a restart skips the quarantine only after a complete replay of a recently signed AOF | `aof::judge_aof` | `aof_replay` | `scenarios::idle_clone` |
 //! | **failover** | | | |
@@ -128,10 +130,14 @@
 //! | `backend/redis/transport/connection.rs`, `backend/redis/transport/connection`, `backend/redis/codec/reply.rs`, `backend/redis/node/outcome.rs`, `backend/redis/node/callback.rs` | Each operation of a batch gets its own reply. A grant names the marker and the process of its session | | |
 //! | `backend/redis/node/noscript_retry.rs` | A request is repeated only in the same process and incarnation, and only if it creates no lock | | |
 //! | `backend/redis/codec/scripts/period.lua`, `backend/redis/node/period.rs` | Only a greater version replaces a record | `period_order` | `scenarios::late_record` |
+//! | `backend/redis/cluster/seeds.rs`, `backend/redis/cluster/members.rs`, `backend/redis/cluster/refresh.rs` | Only with a Cluster: the slots come from the Cluster on which the seeds agree | | |
 //! | `backend/common/dial/moves.rs` | A client leaves a server whose name has moved | `moved_name` | `scenarios::name_moves` |
 //! | `backend/redis/sentinel.rs`, `backend/redis/cluster.rs`, `backend/redis/cluster/map.rs` | Only with Sentinel or Cluster: requests reach the right master | `sentinel_majority`, `settle_everywhere` | `scenarios::stale_sentinel`, `scenarios::moved_slot` |
 //! | `backend/redis/sentinel` | Only with Sentinel: each grant is decided by a listing that follows it on the same connection. The tests `topology::switchover` and `topology::replicas` show it | | |
 
+#[cfg(any(feature = "redis", feature = "memcached", feature = "etcd", feature = "zookeeper"))]
+#[cfg_attr(not(feature = "redis"), allow(dead_code, reason = "no other backend needs all of it"))]
+pub(crate) mod addresses;
 pub(crate) mod aof;
 pub(crate) mod clocks;
 pub(crate) mod failover;

@@ -29,6 +29,11 @@ pub(crate) fn connection_attempt_failed(node: &str, reason: &str) {
     debug!(target: NODE, node, reason, "connection attempt failed");
 }
 
+#[cfg(any(feature = "redis", feature = "memcached", feature = "etcd", feature = "zookeeper"))]
+pub(crate) fn stray_address(node: &str, reason: &str, advice: &str) {
+    warn!(target: NODE, node, reason, advice, "an address leads to another store");
+}
+
 #[cfg(feature = "redis")]
 pub(crate) fn wakeups_unavailable(node: &str, reason: &str) {
     debug!(target: NODE, node, reason, "node sends no release notifications");

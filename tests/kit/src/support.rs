@@ -6,10 +6,10 @@ mod certificates;
 
 use std::fs;
 use std::io;
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
@@ -246,4 +246,24 @@ pub fn fake_server(serve: impl FnOnce(TcpStream) + Clone + Send + 'static) -> So
         }
     });
     address
+}
+
+/// A load balancer that leads each new connection to the next of these servers. Runs until the process exits.
+pub fn balancer(servers: Vec<String>) -> SocketAddr {
+    let connections = Arc::new(AtomicUsize::new(0));
+    fake_server(move |client| {
+        let turn = connections.fetch_add(1, Ordering::SeqCst) % servers.len();
+        let Ok(server) = TcpStream::connect(&servers[turn]) else { return };
+
+        thread::scope(|scope| {
+            scope.spawn(|| forward(&client, &server));
+            forward(&server, &client);
+        });
+    })
+}
+
+fn forward(mut from: &TcpStream, mut to: &TcpStream) {
+    let _ = to.set_nodelay(true);
+    let _ = io::copy(&mut from, &mut to);
+    let _ = to.shutdown(Shutdown::Both);
 }

@@ -18,4 +18,5 @@ pub const ON_REAL_SERVERS: &[&str] = &[
     "prompt_restore",
     "reply_id",
     "planned_failover",
+    "one_store",
 ];

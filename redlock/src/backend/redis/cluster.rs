@@ -5,7 +5,10 @@
 
 mod findings;
 mod map;
+mod members;
 mod refresh;
+mod seeds;
+mod state;
 
 use std::fmt;
 use std::sync::{Arc, Mutex};
@@ -32,7 +35,7 @@ use crate::node::{
 };
 use crate::protections::Protections;
 use map::{SlotMap, View};
-use refresh::ClusterState;
+use state::ClusterState;
 
 /// A Redis Cluster as one node of the lock, given by [`RedisConfig::cluster`].
 ///
@@ -394,6 +397,7 @@ impl Node for RedisClusterNode {
             }
 
             all.findings.extend(findings::merge(&of_masters));
+            all.address_check = Some(seeds::address_check(&self.state));
             all.with_failed_members(absent)
         })
     }

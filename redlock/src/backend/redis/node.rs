@@ -3,6 +3,7 @@
 //! [`reconnect`] keeps a session open. A [`request`] is sent on that session, and its [`callback`] turns the
 //! [`outcome`] into the node's reply.
 
+pub(super) mod address_check;
 mod blockers;
 pub(super) mod callback;
 pub(super) mod list;

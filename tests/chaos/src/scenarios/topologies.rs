@@ -7,7 +7,7 @@ use futures::FutureExt as _;
 use futures::executor::block_on;
 use futures::future::{Either, select};
 use redlock::backend::redis::{RedisClusterNode, RedisConfig, RedisNode};
-use redlock::node::{AcquireRequest, ExtendRequest, Node, NodeError, ReleaseRequest, Reply};
+use redlock::node::{AcquireRequest, ExtendRequest, Node, NodeError, NodeErrorKind, ReleaseRequest, Reply};
 use redlock::testing::real_env;
 use redlock::testing::servers::{RedisCluster, RedisSentinels, RedisServer, ServerError};
 use redlock::{Instant, LockName, OwnerToken, Protections, Ttl};
@@ -28,6 +28,10 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .about("a client releases at a Cluster's new master, while the old one may still execute the acquire")
         .source("our own review; clients of Cluster that repeat commands elsewhere")
         .ttl(60_000).kills(&["settle_everywhere"]),
+    on_its_own("two-clusters", two_clusters)
+        .about("a client's seeds belong to two Clusters, and it locks in the one that replies first")
+        .source("clients of Cluster that take the slots from any seed")
+        .ttl(60_000).kills(&["one_store"]),
 ];
 
 /// The time within which a client without the safeguard shows the failure.
@@ -133,6 +137,18 @@ fn moved_slot(protections: Protections) -> Result {
         || block_on(Arc::clone(&node).release(ReleaseRequest::new(name.clone(), owner, Some(deadline))));
     let released = poll(LIMIT, release, Result::is_ok)?;
     bad_if(released.settled, "a request is taken for settled that a master may still run")
+}
+
+fn two_clusters(protections: Protections) -> Result {
+    let one = RedisCluster::start(1)?;
+    let other = RedisCluster::start(1)?;
+    let config = RedisConfig::cluster([one.addresses(), other.addresses()].concat())?;
+    let node = RedisClusterNode::start(config.connect_timeout(LIMIT), real_env()?, protections)?;
+
+    match block_on(node.probe()) {
+        Err(error) if error.kind != NodeErrorKind::Foreign => Err(error.into()),
+        probed => bad_if(probed.is_ok(), "a client uses one of two Clusters, and the next may use the other"),
+    }
 }
 
 /// A lock name whose slot belongs to the first master.

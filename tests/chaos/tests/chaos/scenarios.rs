@@ -128,6 +128,7 @@ scenarios! {
     two_addresses;
     stale_sentinel [sentinel_majority]: native;
     promoted_replica [planned_failover]: native;
+    two_clusters [one_store]: native;
     job_runs_twice [at_least];
     reader_after_writer [reader_exclusion]: native;
     short_reader [reader_expiry]: native;

@@ -6,6 +6,7 @@ mod cluster;
 mod migration;
 mod refused;
 mod replicas;
+mod seeds;
 mod sentinel;
 mod sentinels_down;
 mod strangers;
@@ -107,4 +108,11 @@ fn connections(server: &RedisServer) -> usize {
 fn nobody() -> String {
     let server = RedisServer::start().unwrap();
     server.address()
+}
+
+/// How often somebody has asked this server for the slots.
+fn slot_queries(server: &RedisServer) -> u64 {
+    let info = server.command(&["INFO", "commandstats"]).unwrap();
+    let Some((_, rest)) = info.text().unwrap().split_once("cmdstat_cluster|slots:calls=") else { return 0 };
+    rest.split(',').next().unwrap().parse().unwrap()
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use fred::interfaces::Resp3Frame;
 
+use super::members::Members;
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure;
 use crate::backend::redis::RedisNode;
@@ -22,16 +23,48 @@ pub(super) enum View {
     Starting,
     /// The result of the latest successful read.
     Known(Arc<SlotMap>),
-    /// No read has succeeded yet. Further ones follow.
+    /// No read has succeeded yet, or the seeds are in conflict. Further reads follow.
     Unknown(Failure),
 }
 
 /// Consecutive slots, and their master.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Range<M> {
+struct Range<M> {
     first: u16,
     last: u16,
-    pub(super) master: M,
+    master: M,
+}
+
+/// One member's reply to CLUSTER SLOTS.
+#[derive(Debug, Clone)]
+pub(super) struct Slots {
+    ranges: Vec<Range<Endpoint>>,
+    pub(super) members: Members,
+    #[cfg_attr(not(feature = "_tls"), allow(dead_code, reason = "only certificates need the names"))]
+    pub(super) names: Vec<(IpAddr, String)>,
+}
+
+impl Slots {
+    pub(super) fn read(frame: &Resp3Frame, queried: &Endpoint) -> Result<Self, Failure> {
+        let ranges = read(frame, queried)?;
+
+        let mut members = Members::default();
+        for range in &ranges {
+            members.add_master(range.master.clone());
+        }
+        for member in items(frame).iter().flat_map(items).filter_map(Member::read) {
+            member.add_to(&mut members, queried);
+        }
+
+        Ok(Self { ranges, members, names: names(frame, queried) })
+    }
+}
+
+fn items(frame: &Resp3Frame) -> &[Resp3Frame] {
+    match frame {
+        Resp3Frame::Array { data, .. } => data,
+        _ => &[],
+    }
 }
 
 /// The masters of a Cluster and their slots, as one member has reported them.
@@ -40,18 +73,16 @@ pub(super) struct SlotMap {
     /// In the order of their slots.
     ranges: Vec<Range<Arc<RedisNode>>>,
     masters: Vec<Arc<RedisNode>>,
+    pub(super) members: Members,
 }
 
 impl SlotMap {
     /// `node` returns the node of a master. It is called once for each address.
-    pub(super) fn new(
-        ranges: Vec<Range<Endpoint>>,
-        mut node: impl FnMut(&Endpoint) -> Arc<RedisNode>,
-    ) -> Self {
+    pub(super) fn new(slots: Slots, mut node: impl FnMut(&Endpoint) -> Arc<RedisNode>) -> Self {
         let mut addresses = Vec::new();
-        let mut map = Self { ranges: Vec::new(), masters: Vec::new() };
+        let mut map = Self { ranges: Vec::new(), masters: Vec::new(), members: slots.members };
 
-        for Range { first, last, master: address } in ranges {
+        for Range { first, last, master: address } in slots.ranges {
             let master = match addresses.iter().position(|known| *known == address) {
                 Some(index) => Arc::clone(&map.masters[index]),
                 None => {
@@ -81,7 +112,7 @@ fn master_of<M>(ranges: &[Range<M>], slot: u16) -> Option<&M> {
 }
 
 /// Reads the reply of the member at `queried` to CLUSTER SLOTS: the slots that have a master, in order.
-pub(super) fn read(frame: &Resp3Frame, queried: &Endpoint) -> Result<Vec<Range<Endpoint>>, Failure> {
+fn read(frame: &Resp3Frame, queried: &Endpoint) -> Result<Vec<Range<Endpoint>>, Failure> {
     let Resp3Frame::Array { data, .. } = frame else { return Err(malformed()) };
     let mut ranges: Vec<_> = data.iter().map(|entry| range(entry, queried)).collect::<Result<_, _>>()?;
     ranges.sort_unstable_by_key(|range| range.first);
@@ -120,10 +151,8 @@ fn range(entry: &Resp3Frame, queried: &Endpoint) -> Result<Range<Endpoint>, Fail
 }
 
 /// The host names of masters that are listed by IP address. Their certificates may be for these names.
-#[cfg_attr(not(feature = "_tls"), allow(dead_code, reason = "only certificates need the names"))]
-pub(super) fn names(frame: &Resp3Frame, queried: &Endpoint) -> Vec<(IpAddr, String)> {
-    let Resp3Frame::Array { data, .. } = frame else { return Vec::new() };
-    data.iter().filter_map(|entry| master_name(entry, queried)).collect()
+fn names(frame: &Resp3Frame, queried: &Endpoint) -> Vec<(IpAddr, String)> {
+    items(frame).iter().filter_map(|entry| master_name(entry, queried)).collect()
 }
 
 fn master_name(entry: &Resp3Frame, queried: &Endpoint) -> Option<(IpAddr, String)> {
@@ -139,6 +168,8 @@ fn master_name(entry: &Resp3Frame, queried: &Endpoint) -> Option<(IpAddr, String
 struct Member<'a> {
     endpoint: &'a str,
     port: i64,
+    /// Empty if the reply has none.
+    id: &'a str,
     /// Names and values in turn, since Redis 7.0.
     details: Vec<&'a str>,
 }
@@ -154,7 +185,19 @@ impl<'a> Member<'a> {
             endpoint => reply::text(endpoint)?,
         };
         let details = rest.get(1).and_then(reply::texts).unwrap_or_default();
-        Some(Self { endpoint, port: *port, details })
+        let id = rest.first().and_then(reply::text).unwrap_or_default();
+        Some(Self { endpoint, port: *port, id, details })
+    }
+
+    fn add_to(&self, members: &mut Members, queried: &'a Endpoint) {
+        members.add_id(self.id);
+
+        let Ok(port) = u64::try_from(self.port) else { return };
+        for host in [self.host(queried), self.detail("ip"), self.detail("hostname")].into_iter().flatten() {
+            if let Some(address) = Endpoint::from_server(host, port) {
+                members.add_address(address);
+            }
+        }
     }
 
     fn detail(&self, name: &str) -> Option<&'a str> {

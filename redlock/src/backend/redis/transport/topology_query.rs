@@ -34,18 +34,8 @@ pub(crate) struct TopologyQueries {
 
 impl TopologyQueries {
     /// Connects, logs in, sends the command and closes. An error reply is a failure.
-    pub(crate) async fn send(
-        &self,
-        config: &RedisConfig,
-        dialer: &Dialer,
-        name: &'static str,
-        arguments: Vec<Value>,
-    ) -> Result<Resp3Frame, Failure> {
-        let (_, reply) = self.send_after(config, dialer, name, None, arguments).await?;
-        Ok(reply)
-    }
-
-    /// As [`send`](Self::send), after the same command with the arguments `optional`, whose failure is ignored.
+    ///
+    /// The same command with the arguments `optional` goes first, and its failure is ignored.
     pub(crate) fn send_after<'a>(
         &'a self,
         config: &'a RedisConfig,
@@ -55,8 +45,23 @@ impl TopologyQueries {
         arguments: Vec<Value>,
     ) -> BoxFuture<'a, Result<(Option<Resp3Frame>, Resp3Frame), Failure>> {
         Box::pin(async move {
+            let addresses = dialer.resolve(&config.endpoint()).await?;
+            self.send_to(config, dialer, addresses, name, optional, arguments).await
+        })
+    }
+
+    /// As [`send_after`](Self::send_after), for a name that is resolved already.
+    pub(crate) fn send_to<'a>(
+        &'a self,
+        config: &'a RedisConfig,
+        dialer: &'a Dialer,
+        addresses: Vec<SocketAddr>,
+        name: &'static str,
+        optional: Option<Vec<Value>>,
+        arguments: Vec<Value>,
+    ) -> BoxFuture<'a, Result<(Option<Resp3Frame>, Resp3Frame), Failure>> {
+        Box::pin(async move {
             let server = config.endpoint();
-            let addresses = dialer.resolve(&server).await?;
             let credentials = login::credentials(dialer, config).await?;
             let address = self.choose_address(dialer, &server, addresses, credentials.as_ref()).await?;
 

@@ -156,9 +156,13 @@ pub(crate) async fn run_for_client(
     Report::new(criteria.quorum, &examined, findings).with_restart_costs(costs)
 }
 
-/// Adds the findings about a node's failover. Returns the passed checks that they put in doubt.
+/// Adds the findings about a node's addresses and its failover. Returns the passed checks that they put in doubt.
 async fn diagnose(node: &mut ExaminedNode, ttl: Ttl) -> Vec<Finding> {
     let Ok((_, examination)) = &mut node.reply else { return Vec::new() };
+    if let Some(check) = examination.address_check.take() {
+        examination.findings.extend(check.run(ttl).await);
+    }
+
     let Some(diagnosis) = examination.diagnosis.take() else { return Vec::new() };
     let problems = diagnosis.run(ttl).await;
 

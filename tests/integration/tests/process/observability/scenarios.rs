@@ -1,6 +1,7 @@
 //! Events in the life of locks and nodes. Together they cause every metric and log line of the library.
 
 mod acquisitions;
+mod addresses;
 mod clocks;
 mod conflicts;
 mod elections;
@@ -69,6 +70,9 @@ scenarios! {
         a_leader_stalls_and_panics,
         #[ignore = "second tier: needs real time"]
         an_election_is_won_too_late,
+    }
+    addresses {
+        stray_seed_is_left_out,
     }
     failovers {
         failover_lacks_permissions,

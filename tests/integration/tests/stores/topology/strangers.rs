@@ -35,14 +35,6 @@ fn silent_server_times_out_and_a_drop_disconnects() {
     }
 }
 
-/// How often somebody has asked this server for the slots.
-fn looks(server: &RedisServer) -> u64 {
-    let info = server.command(&["INFO", "commandstats"]).unwrap();
-    let line = info.text().unwrap().lines().find(|line| line.starts_with("cmdstat_cluster|slots:"));
-    let calls = line.and_then(|line| line.split_once("calls=")?.1.split(',').next()?.parse().ok());
-    calls.unwrap_or(0)
-}
-
 #[test]
 #[ignore = "second tier: needs much CPU time"]
 fn slot_refreshes_are_rate_limited() {
@@ -50,7 +42,7 @@ fn slot_refreshes_are_rate_limited() {
     let node = connected(of_cluster(&cluster));
     let lock = &names(&cluster)[0];
     cluster.master(0).kill();
-    let all_looks = || looks(cluster.master(1)) + looks(cluster.master(2));
+    let all_looks = || slot_queries(cluster.master(1)) + slot_queries(cluster.master(2));
     let before = all_looks();
     let started = Instant::now();
     let mut failed = 0;

@@ -1,0 +1,80 @@
+//! The commands name the addresses of a node that lead to different stores, and their advice helps.
+
+use std::process::{Command, Stdio};
+
+use redlock::testing::servers::{RedisCluster, RedisServer};
+use redlock_testkit::support::{CONNECT_TIMEOUT, NODE_TIMEOUT, balancer, steady_cluster};
+
+use crate::support::{Process, Sandbox, configured, finish, redlock};
+
+const DIFFERENT: &str = "lead to different";
+
+fn with_seeds(sandbox: &Sandbox, seeds: &[String], arguments: &[&str]) -> Command {
+    let timeouts = format!("nodeTimeout = '{NODE_TIMEOUT:?}'\nconnectTimeout = '{CONNECT_TIMEOUT:?}'");
+    let config = format!("[lock.redis]\ncluster = true\naddrs = {seeds:?}\n{timeouts}");
+
+    let mut command = redlock(arguments);
+    command.env("REDLOCK_CONFIG", sandbox.write("lock.toml", &config));
+    command
+}
+
+fn doctor(address: &str) -> Command {
+    configured(&[format!("redis://{address}")], "restartGuard = false", &["doctor"])
+}
+
+#[track_caller]
+fn assert_finds_one_store(doctor: Command) {
+    let report = finish(doctor).exits(0);
+    assert!(!report.stdout.contains(DIFFERENT), "{report}");
+}
+
+#[test]
+fn seeds_of_another_cluster_are_named() {
+    let sandbox = Sandbox::new();
+    let other = RedisCluster::start(1).unwrap();
+    let cluster = steady_cluster(RedisCluster::start(2).unwrap());
+    let seeds = [other.addresses(), cluster.addresses()].concat();
+
+    let tie = &seeds[..2];
+    let conflict = format!("{} and {} {DIFFERENT} Redis Clusters", tie[0], tie[1]);
+    finish(with_seeds(&sandbox, tie, &["doctor"])).exits(78).prints(&conflict);
+    let refused = finish(with_seeds(&sandbox, tie, &["run", "-n", "job", "true"])).exits(78);
+    refused.reports(&conflict).reports("list only members of one Cluster");
+
+    let stray = format!("{} is left out", seeds[0]);
+    finish(with_seeds(&sandbox, &seeds, &["doctor"])).exits(0).prints(&stray);
+    let mut holder =
+        Process::start(with_seeds(&sandbox, &seeds, &["run", "job", "cat"]).stdin(Stdio::piped()));
+    holder.wait_for_stderr(&stray);
+    holder.close_stdin();
+    holder.finish().exits(0);
+
+    let mixed = [balancer(tie.to_vec()).to_string()];
+    finish(with_seeds(&sandbox, &mixed, &["doctor"])).exits(1).prints(DIFFERENT);
+
+    // A balancer before the members of one Cluster is harmless.
+    let balanced = [balancer(cluster.addresses()).to_string()];
+    assert_finds_one_store(with_seeds(&sandbox, &balanced, &["doctor"]));
+    assert_finds_one_store(with_seeds(&sandbox, &cluster.addresses(), &["doctor"]));
+}
+
+#[test]
+fn doctor_finds_a_balancer_before_two_servers() {
+    let [one, other] = [(); 2].map(|()| RedisServer::start().unwrap());
+    let address = balancer(vec![one.address(), other.address()]).to_string();
+
+    let report = finish(doctor(&address)).exits(1);
+    report
+        .prints(&format!("connections to {address} {DIFFERENT} Redis servers"))
+        .prints("by its own address");
+
+    assert_finds_one_store(doctor(&one.address()));
+}
+
+#[test]
+fn doctor_accepts_one_restart_between_two_connections() {
+    let [before, after] = [(); 2].map(|()| RedisServer::start().unwrap());
+    let servers = [vec![before.address(); 4], vec![after.address(); 100]].concat();
+
+    assert_finds_one_store(doctor(&balancer(servers).to_string()));
+}

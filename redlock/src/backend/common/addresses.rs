@@ -1,0 +1,194 @@
+//! Reports addresses of one node that lead to different stores. `protocol::safety::addresses` has the rule.
+
+use std::fmt::Display;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+
+use futures::future::BoxFuture;
+use tokio::sync::oneshot;
+
+use super::dial::Dialer;
+use super::endpoint::Endpoint;
+use super::failure::Failure;
+use super::task::Task;
+use crate::compact::join_all;
+use crate::env::{Env, lock};
+use crate::node::{Diagnosis, FindingKind, NodeErrorKind, Severity};
+use crate::protections::Protections;
+use crate::protocol::safety::addresses::{Agreement, Evidence, StoreIdentity, group_by_store};
+use crate::telemetry::events;
+
+/// The connections that an operator's check opens to one address at once. A balancer that chooses between two servers
+/// at random hides from them in one of 128 checks.
+const CONNECTIONS: usize = 8;
+
+const STRAY_ADVICE: &str = "remove that address from the list, or let its server join the others";
+
+/// The words for one kind of store.
+#[derive(Debug)]
+pub(crate) struct Wording {
+    /// The stores in the plural, such as "etcd clusters". Follows "lead to different".
+    pub(crate) stores: &'static str,
+    /// The advice for addresses that lead to several of them.
+    pub(crate) remedy: &'static str,
+}
+
+impl Wording {
+    /// The failure of a node whose addresses are in conflict.
+    pub(crate) fn conflict(&self, first: &dyn Display, second: &dyn Display) -> Failure {
+        let detail = format!("{}; {}", self.describe_conflict(first, second), self.remedy);
+        Failure::new(NodeErrorKind::Foreign, detail)
+    }
+
+    fn describe_conflict(&self, first: &dyn Display, second: &dyn Display) -> String {
+        format!(
+            "{first} and {second} lead to different {}, which would each grant the same lock",
+            self.stores
+        )
+    }
+
+    fn describe_stray(&self, stray: &Endpoint, member: &Endpoint) -> String {
+        format!("{stray} is left out, because it and {member} lead to different {}", self.stores)
+    }
+}
+
+/// Logs each stray address of a node once, until it is a member again.
+#[derive(Debug, Default)]
+pub(crate) struct StrayLog {
+    logged: Mutex<Vec<usize>>,
+}
+
+impl StrayLog {
+    /// `addresses` are in the order of the evidence.
+    pub(crate) fn record(
+        &self,
+        node: &str,
+        wording: &Wording,
+        addresses: &[Endpoint],
+        agreement: &Agreement,
+    ) {
+        let Agreement::Agreed { members, strays } = agreement else { return };
+
+        let mut logged = lock(&self.logged);
+        logged.retain(|address| !members.contains(address));
+        let new: Vec<usize> = strays.iter().copied().filter(|stray| !logged.contains(stray)).collect();
+        logged.extend(&new);
+        drop(logged);
+
+        for stray in new {
+            let reason = wording.describe_stray(&addresses[stray], &addresses[members[0]]);
+            events::stray_address(node, &reason, STRAY_ADVICE);
+        }
+    }
+}
+
+/// Opens a new connection to one resolved address of a server, and reads the identity of its store. The result is
+/// `None` if that fails or times out.
+pub(crate) type Identify<'a, T> = dyn Fn(&'a Endpoint, SocketAddr) -> BoxFuture<'a, Option<T>> + Sync + 'a;
+
+/// Wraps a check for `Examination::address_check`. It runs on the I/O thread, because the caller may have no runtime in
+/// which a connection can be opened.
+pub(crate) fn diagnosis<S: Send + Sync + 'static>(
+    env: &Arc<dyn Env>,
+    state: &Arc<S>,
+    check: fn(Arc<S>) -> BoxFuture<'static, Vec<FindingKind>>,
+) -> Diagnosis {
+    // An examination that the caller keeps must not keep the node and its threads.
+    let env = Arc::downgrade(env);
+    let state = Arc::downgrade(state);
+
+    Diagnosis::new(move |_| match env.upgrade().zip(state.upgrade()) {
+        Some((env, state)) => Box::pin(run_on_io_thread(env, check(state))),
+        None => Box::pin(async { Vec::new() }),
+    })
+}
+
+async fn run_on_io_thread(
+    env: Arc<dyn Env>,
+    check: BoxFuture<'static, Vec<FindingKind>>,
+) -> Vec<FindingKind> {
+    let (sender, findings) = oneshot::channel();
+    let _task = Task::start(&*env, async move { drop(sender.send(check.await)) });
+    findings.await.unwrap_or_default()
+}
+
+/// Checks for an operator that these addresses lead to one store, with several connections to each.
+pub(crate) async fn compare_all<'a, T: StoreIdentity + Send + 'a>(
+    dialer: &Dialer,
+    wording: &Wording,
+    addresses: &'a [Endpoint],
+    identify: &Identify<'a, T>,
+) -> Vec<FindingKind> {
+    let findings = compare_once(dialer, wording, addresses, identify).await;
+    if findings.is_empty() {
+        return findings;
+    }
+
+    // A restart between two connections looks like two stores, but only once.
+    compare_once(dialer, wording, addresses, identify).await
+}
+
+async fn compare_once<'a, T: StoreIdentity + Send + 'a>(
+    dialer: &Dialer,
+    wording: &Wording,
+    addresses: &'a [Endpoint],
+    identify: &Identify<'a, T>,
+) -> Vec<FindingKind> {
+    let samples = join_all(addresses.iter().map(|address| sample(dialer, address, identify))).await;
+
+    let mut findings = Vec::new();
+    let mut evidence = Vec::new();
+    for (address, mut replies) in addresses.iter().zip(samples) {
+        if group_by_store(&replies).len() > 1 {
+            findings.push(shared_address(wording, address));
+            replies.clear();
+        }
+        evidence.push(replies.pop().unwrap_or(Evidence::Missing));
+    }
+
+    findings.extend(disagreements(wording, addresses, &Agreement::of(&evidence, Protections::default())));
+    findings
+}
+
+/// The replies on several connections to one address. They cover all addresses of its host name.
+async fn sample<'a, T: Send + 'a>(
+    dialer: &Dialer,
+    address: &'a Endpoint,
+    identify: &Identify<'a, T>,
+) -> Vec<Evidence<T>> {
+    let resolved = dialer.resolve(address).await.unwrap_or_default();
+    let targets = resolved.iter().cycle().take(CONNECTIONS.max(resolved.len()));
+    let queries: Vec<_> = targets.map(|&target| identify(address, target)).collect();
+
+    join_all(queries).await.into_iter().flatten().map(Evidence::Store).collect()
+}
+
+fn shared_address(wording: &Wording, address: &Endpoint) -> FindingKind {
+    let stores = wording.stores;
+    error(
+        format!("connections to {address} lead to different {stores}, which can each grant the same lock"),
+        "name each server by its own address, and not by a load balancer or a host name of several servers",
+    )
+}
+
+fn disagreements(wording: &Wording, addresses: &[Endpoint], agreement: &Agreement) -> Vec<FindingKind> {
+    match agreement {
+        Agreement::Undecided | Agreement::Unknown => Vec::new(),
+        Agreement::Conflict { first, second } => {
+            vec![error(wording.describe_conflict(&addresses[*first], &addresses[*second]), wording.remedy)]
+        }
+        Agreement::Agreed { members, strays } => {
+            let mut findings = Vec::new();
+            for &stray in strays {
+                let what = wording.describe_stray(&addresses[stray], &addresses[members[0]]);
+                let advice = Some(STRAY_ADVICE.to_owned());
+                findings.push(FindingKind::Other { severity: Severity::Warning, what, advice });
+            }
+            findings
+        }
+    }
+}
+
+fn error(what: String, advice: &str) -> FindingKind {
+    FindingKind::Other { severity: Severity::Error, what, advice: Some(advice.to_owned()) }
+}

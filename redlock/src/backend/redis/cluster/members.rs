@@ -1,0 +1,97 @@
+//! The members that a reply to CLUSTER SLOTS names. They identify a Cluster, which has no id of its own.
+
+use std::net::{IpAddr, SocketAddr};
+
+use crate::backend::common::endpoint::Endpoint;
+use crate::protocol::safety::addresses::StoreIdentity;
+
+/// The masters with slots, and their healthy replicas.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Members {
+    ids: Vec<String>,
+    masters: Vec<Endpoint>,
+    /// The addresses and host names of masters and replicas.
+    addresses: Vec<Endpoint>,
+}
+
+impl Members {
+    pub(super) fn add_id(&mut self, id: &str) {
+        if !id.is_empty() {
+            add_once(&mut self.ids, id.to_owned());
+        }
+    }
+
+    pub(super) fn add_master(&mut self, master: Endpoint) {
+        add_once(&mut self.masters, master);
+    }
+
+    pub(super) fn add_address(&mut self, address: Endpoint) {
+        add_once(&mut self.addresses, address);
+    }
+
+    /// Whether a member has the address of this seed, or one to which its name resolves.
+    pub(super) fn includes(&self, seed: &Endpoint, resolved: &[SocketAddr]) -> bool {
+        self.addresses.iter().any(|member| member == seed || is_among(member, resolved))
+    }
+}
+
+impl StoreIdentity for Members {
+    fn is_same_store(&self, other: &Self) -> bool {
+        // One common id is enough, because two members can differ in their view of a failover or a migration.
+        if self.ids.iter().any(|id| other.ids.contains(id)) {
+            return true;
+        }
+
+        // A proxy may invent or omit ids. With the same masters, all requests reach the same servers anyway.
+        self.masters.len() == other.masters.len()
+            && self.masters.iter().all(|master| other.masters.contains(master))
+    }
+}
+
+/// A reply repeats a member for each of its ranges.
+fn add_once<T: PartialEq>(list: &mut Vec<T>, item: T) {
+    if !list.contains(&item) {
+        list.push(item);
+    }
+}
+
+fn is_among(member: &Endpoint, resolved: &[SocketAddr]) -> bool {
+    let Ok(ip) = member.host.parse::<IpAddr>() else { return false };
+    resolved.contains(&SocketAddr::new(ip, member.port))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn members(masters: &[(&str, &str)]) -> Members {
+        let mut members = Members::default();
+        for &(id, host) in masters {
+            members.add_id(id);
+            members.add_master(Endpoint { host: host.to_owned(), port: 1 });
+        }
+        members
+    }
+
+    #[test]
+    fn common_id_or_equal_masters_show_one_cluster() {
+        let cluster = members(&[("1", "a"), ("2", "b")]);
+
+        assert!(cluster.is_same_store(&members(&[("2", "x"), ("3", "y")])));
+        assert!(cluster.is_same_store(&members(&[("4", "b"), ("3", "a")])));
+    }
+
+    #[test]
+    fn reinstalled_master_is_another_cluster() {
+        let cluster = members(&[("1", "a"), ("2", "b")]);
+        let reinstalled = members(&[("3", "a")]);
+
+        assert!(!cluster.is_same_store(&reinstalled));
+        assert!(!reinstalled.is_same_store(&cluster));
+    }
+
+    #[test]
+    fn empty_ids_prove_nothing() {
+        assert!(!members(&[("", "a")]).is_same_store(&members(&[("", "b")])));
+    }
+}

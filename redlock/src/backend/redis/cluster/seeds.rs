@@ -1,0 +1,233 @@
+//! Asks all seeds for the slots, and checks that they belong to one Cluster.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use futures::StreamExt as _;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+
+use super::map::Slots;
+use super::members::Members;
+use super::state::ClusterState;
+use crate::backend::common::addresses::{self, StrayLog, Wording};
+use crate::backend::common::endpoint::Endpoint;
+use crate::backend::common::failure::{Failure, permanent_kind};
+use crate::node::{Diagnosis, FindingKind, NodeErrorKind};
+use crate::protocol::safety::addresses::{Agreement, Evidence, group_by_store};
+
+const WORDING: Wording = Wording { stores: "Redis Clusters", remedy: "list only members of one Cluster" };
+
+/// The result of a query for the slots.
+pub(super) enum Verdict {
+    Slots(Slots),
+    /// No member has reported them.
+    Unknown(Failure),
+    /// The seeds belong to several Clusters, so no slots may be used.
+    Conflict(Failure),
+}
+
+/// The progress of the query to one seed.
+enum Query {
+    Resolving,
+    /// Sent to one of these addresses.
+    Sent(Vec<SocketAddr>),
+    Failed(Failure),
+    Replied(Slots),
+}
+
+/// The latest comparison of the seeds, and the memory of earlier ones.
+pub(super) struct Seeds<'a> {
+    state: &'a ClusterState,
+    queries: Vec<Query>,
+    /// Each future returns the index of a seed, and the next state of its query.
+    running: FuturesUnordered<BoxFuture<'a, (usize, Query)>>,
+    /// The Cluster that each seed has shown last.
+    last_seen: Vec<Option<Members>>,
+    /// Whether the seeds have contradicted each other, and have not all agreed since.
+    are_divided: bool,
+    log: StrayLog,
+}
+
+impl<'a> Seeds<'a> {
+    pub(super) fn new(state: &'a ClusterState) -> Self {
+        Self {
+            state,
+            queries: Vec::new(),
+            running: FuturesUnordered::new(),
+            last_seen: vec![None; state.seeds.len()],
+            are_divided: false,
+            log: StrayLog::default(),
+        }
+    }
+
+    /// Drops the queries that are still running.
+    pub(super) fn cancel(&mut self) {
+        self.running.clear();
+    }
+
+    /// Asks all seeds side by side, and returns as soon as their replies decide.
+    pub(super) async fn compare(&mut self) -> Verdict {
+        let state = self.state;
+        self.queries = state.seeds.iter().map(|_| Query::Resolving).collect();
+        self.running = (0..state.seeds.len()).map(|seed| resolve(state, seed)).collect();
+
+        match self.next_verdict().await {
+            Some(verdict) => verdict,
+            None => Verdict::Unknown(no_map(&self.failures())),
+        }
+    }
+
+    /// Waits for further replies until they decide. `None` if all queries have ended. Cancel safe.
+    pub(super) async fn next_verdict(&mut self) -> Option<Verdict> {
+        loop {
+            let (seed, query) = self.running.next().await?;
+            match &query {
+                Query::Sent(addresses) => self.running.push(send(self.state, seed, addresses.clone())),
+                Query::Replied(slots) => self.last_seen[seed] = Some(slots.members.clone()),
+                Query::Resolving | Query::Failed(_) => {}
+            }
+            self.queries[seed] = query;
+
+            if let Some(verdict) = self.decide() {
+                return Some(verdict);
+            }
+        }
+    }
+
+    fn decide(&mut self) -> Option<Verdict> {
+        let seeds = &self.state.seeds;
+        let evidence: Vec<_> = (0..seeds.len()).map(|seed| self.evidence(seed)).collect();
+        if group_by_store(&evidence).len() > 1 {
+            self.are_divided = true;
+        } else if self.running.is_empty() {
+            self.are_divided = false;
+        }
+
+        let agreement = Agreement::of(&evidence, self.state.protections);
+        self.log.record(&self.state.config.address(), &WORDING, seeds, &agreement);
+
+        match agreement {
+            Agreement::Undecided | Agreement::Unknown => None,
+            Agreement::Conflict { first, second } => {
+                Some(Verdict::Conflict(WORDING.conflict(&seeds[first], &seeds[second])))
+            }
+            Agreement::Agreed { members, .. } => {
+                let slots = members.iter().find_map(|&seed| self.queries[seed].slots())?;
+                Some(Verdict::Slots(slots.clone()))
+            }
+        }
+    }
+
+    fn evidence(&self, seed: usize) -> Evidence<Members> {
+        let resolved = match (&self.queries[seed], &self.last_seen[seed]) {
+            (Query::Replied(slots), _) => return Evidence::Store(slots.members.clone()),
+            // A stray must not win because the others are down. In a list that has always agreed, a dead seed counts
+            // for nothing, so the client can follow a Cluster that is replaced.
+            (Query::Failed(_), Some(members)) if self.are_divided => return Evidence::Store(members.clone()),
+            (Query::Failed(_), _) => return Evidence::Missing,
+            (Query::Resolving, _) => &[][..],
+            (Query::Sent(addresses), _) => addresses,
+        };
+
+        // A stray may still list its former peers.
+        if self.are_divided {
+            return Evidence::Pending;
+        }
+
+        let mut replies = self.queries.iter().filter_map(Query::slots);
+        let is_listed = replies.any(|slots| slots.members.includes(&self.state.seeds[seed], resolved));
+        if is_listed { Evidence::Listed } else { Evidence::Pending }
+    }
+
+    fn failures(&self) -> Vec<(Endpoint, Failure)> {
+        let mut failures = Vec::new();
+        for (seed, query) in self.state.seeds.iter().zip(&self.queries) {
+            if let Query::Failed(failure) = query {
+                failures.push((seed.clone(), failure.clone()));
+            }
+        }
+        failures
+    }
+}
+
+impl Query {
+    fn slots(&self) -> Option<&Slots> {
+        match self {
+            Self::Replied(slots) => Some(slots),
+            _ => None,
+        }
+    }
+}
+
+fn resolve(state: &ClusterState, seed: usize) -> BoxFuture<'_, (usize, Query)> {
+    Box::pin(async move {
+        let resolved = state.dialer.resolve(&state.seeds[seed]).await;
+        (seed, resolved.map_or_else(Query::Failed, Query::Sent))
+    })
+}
+
+fn send(state: &ClusterState, seed: usize, addresses: Vec<SocketAddr>) -> BoxFuture<'_, (usize, Query)> {
+    Box::pin(async move {
+        let reply = state.read_slots_at(&state.seeds[seed], addresses).await;
+        (seed, reply.map_or_else(Query::Failed, Query::Replied))
+    })
+}
+
+/// The operator's check of the seeds.
+pub(super) fn address_check(state: &Arc<ClusterState>) -> Diagnosis {
+    addresses::diagnosis(&state.env, state, |state| Box::pin(async move { compare_all(&state).await }))
+}
+
+async fn compare_all(state: &ClusterState) -> Vec<FindingKind> {
+    addresses::compare_all(&state.dialer, &WORDING, &state.seeds, &|seed, address| {
+        Box::pin(async move { Some(state.read_slots_at(seed, vec![address]).await.ok()?.members) })
+    })
+    .await
+}
+
+/// The failure after every seed has failed to report the slots.
+fn no_map(failed: &[(Endpoint, Failure)]) -> Failure {
+    let alone = failed.iter().find(|(_, failure)| failure.detail.contains("cluster support disabled"));
+    if let Some((member, _)) = alone {
+        let detail = format!(
+            "{member} is not a member of a Redis Cluster (cluster_enabled:0), which cluster = true or \
+             several addrs ask for; independent masters belong in [lock.redlock]: nodes = [...], or \
+             LocksBuilder::nodes"
+        );
+        return Failure::new(NodeErrorKind::Unsupported, detail);
+    }
+    let kind = permanent_kind(failed.iter().map(|(_, failure)| failure.kind));
+    let details: Vec<_> =
+        failed.iter().map(|(member, failure)| format!("{member}: {}", failure.detail)).collect();
+    let detail = format!("no member of the Cluster reports the slot map: {}", details.join("; "));
+    Failure::new(kind.unwrap_or(NodeErrorKind::Unreachable), detail)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn failed(kind: NodeErrorKind, detail: &str) -> (Endpoint, Failure) {
+        (Endpoint { host: "h".to_owned(), port: 1 }, Failure::new(kind, detail))
+    }
+
+    #[test]
+    fn server_without_cluster_support_gets_advice() {
+        let refused = "the server refused CLUSTER: ERR This instance has cluster support disabled";
+        let unreachable = failed(NodeErrorKind::Unreachable, "connection refused");
+        let failure = no_map(&[unreachable, failed(NodeErrorKind::Protocol, refused)]);
+        assert_eq!(failure.kind, NodeErrorKind::Unsupported);
+        assert!(failure.detail.contains("[lock.redlock]"), "{}", failure.detail);
+    }
+
+    #[test]
+    fn permanent_error_outranks_a_transient_one() {
+        let unreachable = failed(NodeErrorKind::Unreachable, "connection refused");
+        let denied = failed(NodeErrorKind::Denied, "NOAUTH");
+        assert_eq!(no_map(&[unreachable.clone(), denied]).kind, NodeErrorKind::Denied);
+        let failure = no_map(&[unreachable]);
+        assert_eq!(failure.kind, NodeErrorKind::Unreachable);
+        assert_eq!(failure.detail, "no member of the Cluster reports the slot map: h:1: connection refused");
+    }
+}

@@ -1,0 +1,73 @@
+//! The state that a Cluster's node and its task share.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+
+use tokio::sync::{Notify, watch};
+
+use super::map::{Slots, View};
+use super::members::Members;
+use crate::backend::common::dial::Dialer;
+use crate::backend::common::endpoint::Endpoint;
+use crate::backend::common::failure::Failure;
+use crate::backend::redis::RedisNode;
+use crate::backend::redis::config::RedisConfig;
+use crate::backend::redis::transport::topology_query::TopologyQueries;
+use crate::env::{Env, lock};
+use crate::protections::Protections;
+use crate::protocol::safety::addresses::StoreIdentity as _;
+
+pub(super) struct ClusterState {
+    pub(super) config: RedisConfig,
+    pub(super) dialer: Arc<Dialer>,
+    pub(super) queries: TopologyQueries,
+    pub(super) protections: Protections,
+    pub(super) env: Arc<dyn Env>,
+    pub(super) seeds: Vec<Endpoint>,
+    pub(super) view: watch::Sender<View>,
+    /// Notifies the task that the slots may have changed.
+    pub(super) refresh_due: Notify,
+    /// The member that knows of the latest change.
+    pub(super) informant: Mutex<Option<Endpoint>>,
+    /// The clocks of former masters may be behind ours. Their deadlines may pass this much later, in
+    /// microseconds.
+    pub(super) retired_lag_micros: Mutex<u64>,
+}
+
+impl ClusterState {
+    /// Requests a refresh of the slots, which queries this member first.
+    pub(super) fn request_refresh(&self, informant: Endpoint) {
+        *lock(&self.informant) = Some(informant);
+        self.refresh_due.notify_one();
+    }
+
+    pub(super) fn masters(&self) -> Vec<Arc<RedisNode>> {
+        match &*self.view.borrow() {
+            View::Known(map) => map.masters().to_vec(),
+            _ => Vec::new(),
+        }
+    }
+
+    /// Whether these members belong to the Cluster whose slots are in use.
+    pub(super) fn is_current_cluster(&self, members: &Members) -> bool {
+        matches!(&*self.view.borrow(), View::Known(map) if map.members.is_same_store(members))
+    }
+
+    pub(super) async fn read_slots(&self, member: &Endpoint) -> Result<Slots, Failure> {
+        let addresses = self.dialer.resolve(member).await?;
+        self.read_slots_at(member, addresses).await
+    }
+
+    /// As [`read_slots`](Self::read_slots), for a name that is resolved already.
+    pub(super) async fn read_slots_at(
+        &self,
+        member: &Endpoint,
+        addresses: Vec<SocketAddr>,
+    ) -> Result<Slots, Failure> {
+        let config = self.config.at(member);
+        let query =
+            self.queries.send_to(&config, &self.dialer, addresses, "CLUSTER", None, vec!["SLOTS".into()]);
+        let (_, frame) = query.await?;
+        Slots::read(&frame, member)
+    }
+}
