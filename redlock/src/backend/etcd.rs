@@ -67,6 +67,8 @@ const MIN_SCAN_TIMEOUT: Duration = Duration::from_secs(5);
 /// * Each lock has a lease of its own. Its TTL is rounded up to whole seconds, and etcd may raise it to one
 ///   and a half election time-outs. Every extension moves the lock to a new lease. Keep-alives are never
 ///   used, since a leader that was replaced without knowing it still confirms them.
+/// * The remaining time of a lock includes 2 s for etcd's rounding and for its deletion of the key. It is an upper
+///   bound, except that an election restarts the whole TTL.
 /// * A granted lock survives what etcd survives: the loss of any minority of the members, and restarts of
 ///   all.
 /// * Without a majority or a leader, nothing is granted, extended or released. A holder keeps its lock within
@@ -114,7 +116,8 @@ const MIN_SCAN_TIMEOUT: Duration = Duration::from_secs(5);
 ///
 /// # Wake-ups
 /// Waiters are notified when the key of the lock is deleted, also when its lease ends. All of them share one
-/// watch stream. It is opened for the first waiter and closed some seconds after the last.
+/// watch stream. It is opened for the first waiter and closed some seconds after the last. It also works
+/// through `etcd grpc-proxy`.
 pub struct EtcdNode {
     address: Arc<str>,
     shared: Arc<EtcdState>,

@@ -11,11 +11,15 @@ use std::time::Duration;
 use crate::env::lock;
 use crate::id::{Instant, LockName, OwnerToken};
 
-/// A lease and its earliest end, counted from before it was requested.
+/// The lease of a lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Lease {
     pub(super) id: i64,
+    /// The earliest end, counted from before the lease was requested.
     pub(super) ends: Instant,
+    /// The end that the owner has requested, without the rounding to whole seconds. The next lease must reach only
+    /// this end. Otherwise each renewal would round the remaining time up again.
+    pub(super) promised_until: Instant,
 }
 
 /// The owner of a lock, which may not have it yet.
@@ -150,7 +154,7 @@ mod tests {
     }
 
     fn lease(id: i64) -> Lease {
-        Lease { id, ends: at(10) }
+        Lease { id, ends: at(10), promised_until: at(10) }
     }
 
     #[test]
@@ -178,7 +182,7 @@ mod tests {
             leases.begun(&holder("a", n), lease(1), at(0));
         }
         for n in 0..200 {
-            leases.begun(&holder("a", n), Lease { id: 2, ends: at(200) }, at(100));
+            leases.begun(&holder("a", n), Lease { ends: at(200), ..lease(2) }, at(100));
         }
         for n in 0..100 {
             leases.begun(&holder("b", n), lease(3), at(1_000));

@@ -18,7 +18,7 @@ use futures::future::try_join;
 use super::failure::{Failure, Result};
 use super::keys::Keys;
 use super::leases::Lease;
-use super::state::{EtcdState, LockRequest, NewLease};
+use super::state::{EtcdState, LockRequest, NewLease, free_within};
 use super::txn::{self, Change, Changed, Counter, CounterMinimum, CounterStep, Created, NO_LEASE, NameState};
 use crate::backend::common::refused;
 use crate::id::{FencingToken, Instant, LockName};
@@ -146,13 +146,11 @@ impl EtcdState {
             }
 
             // The owner may still rely on its lease, so the tombstone must last at least as long.
-            let left = match lock.as_ref().map(|lock| lock.lease) {
-                None | Some(NO_LEASE) => Duration::ZERO,
-                // The remaining time comes in whole seconds, rounded down.
-                Some(lease) => {
-                    self.time_to_live(lease, until).await?.unwrap_or_default() + Duration::from_secs(1)
-                }
+            let left = match &lock {
+                Some(lock) => self.max_time_left(lock, until).await?,
+                None => Some(Duration::ZERO),
             };
+            let Some(left) = left else { continue };
             let mut new_lease = request.grant(left.max(request.ttl)).await?;
 
             // The transaction fails if the lock has changed since the read.
@@ -182,7 +180,7 @@ impl EtcdState {
 
         let remaining = match lock.lease {
             NO_LEASE => None,
-            lease => Some(self.time_to_live(lease, until).await?.unwrap_or_default()),
+            lease => Some(free_within(self.time_to_live(lease, until).await?.unwrap_or_default())),
         };
 
         let inspection = Inspection::new(true, remaining).with_counter(counter);
@@ -307,7 +305,7 @@ impl LockRequest {
         self.next(stored.value, fence)
     }
 
-    /// Moves the owner's lock to a new lease that ends no sooner than its present one. With `restore`, a missing
+    /// Moves the owner's lock to a new lease that keeps every earlier promise. With `restore`, a missing
     /// lock is created.
     async fn prolong(
         &self,
@@ -326,9 +324,8 @@ impl LockRequest {
                 Found::Nothing if restore => None,
                 Found::Nothing => return Ok(self.lost(refused(RefusalReason::Missing))),
                 Found::Refused(reply) => return Ok(self.lost(reply)),
+                Found::UnknownLease => continue,
             };
-            let left = from.map_or(Duration::ZERO, |lease| lease.ends.saturating_since(shared.env.now()));
-            let lasts = if shared.protections.never_shorten() { left.max(*ttl) } else { *ttl };
 
             // Without a new description the stored one moves along with the lock.
             let description = match from {
@@ -336,7 +333,8 @@ impl LockRequest {
                 _ => description.clone(),
             };
 
-            let (mut new_lease, minimum) = try_join(self.grant(lasts), self.minimum(raise)).await?;
+            let (mut new_lease, minimum) =
+                try_join(self.grant_after(from, *ttl), self.minimum(raise)).await?;
             let to = new_lease.lease.id;
             let change = match from {
                 Some(from) => Change::Attach { from: from.id, to },
@@ -409,13 +407,13 @@ impl LockRequest {
             return Ok(Found::Refused(self.held(&lock).await));
         }
 
-        // A leader that was replaced without knowing it may report a wrong time. Only the length of the new
-        // lease depends on it. The time comes in whole seconds, rounded down.
-        // Without a reply the time is unknown, and a new lease could shorten the lock. So the request fails.
-        let left = shared.time_to_live(lock.lease, self.until).await?.unwrap_or_default();
+        // Without the remaining time, a new lease could shorten the lock.
+        let Some(left) = shared.max_time_left(&lock, self.until).await? else {
+            return Ok(Found::UnknownLease);
+        };
         let now = shared.env.now();
-        let ends = now.saturating_add(left).saturating_add(Duration::from_secs(1));
-        let lease = Lease { id: lock.lease, ends };
+        let ends = now.saturating_add(left);
+        let lease = Lease { id: lock.lease, ends, promised_until: ends };
 
         if lock.is_of(&holder.owner) && lock.lease != NO_LEASE {
             shared.leases.found(holder, lease, now);
@@ -502,6 +500,8 @@ impl LockRequest {
 enum Found {
     /// The lock is on this lease.
     Ours(Lease),
+    /// The lock was on a lease that the leader does not know.
+    UnknownLease,
     /// Nobody has the lock.
     Nothing,
     /// Another owner has the lock.

@@ -28,6 +28,11 @@ const COUNTER_SHARING_PERIOD: Duration = Duration::from_secs(60);
 const MAX_COUNTER_USES: u32 = 256;
 /// This bit is set only in the ids of leases that keep counters or period records, and no lock.
 const COUNTERS_BIT: i64 = 1 << 62;
+/// etcd rounds the remaining time of a lease down to whole seconds.
+const TTL_ROUNDING: Duration = Duration::from_secs(1);
+/// A key outlasts its lease by up to this time. The leader looks for expired leases twice a second, and then a
+/// majority must store the deletion.
+const EXPIRY_DELAY: Duration = Duration::from_secs(1);
 /// How many names that were found held are remembered.
 const MAX_HELD_NAMES: usize = 1_024;
 
@@ -51,7 +56,9 @@ pub(super) struct EtcdState {
 }
 
 struct CounterLease {
-    lease: Lease,
+    id: i64,
+    /// The earliest end.
+    ends: Instant,
     uses: u32,
 }
 
@@ -84,14 +91,22 @@ impl LockRequest {
 
     /// Makes a lease for the request. Its time counts from before it was requested.
     pub(super) async fn grant(&self, ttl: Duration) -> Result<NewLease> {
+        self.grant_after(None, ttl).await
+    }
+
+    /// As [`grant`](Self::grant), for a lease that also keeps the promise of the `previous` one.
+    pub(super) async fn grant_after(&self, previous: Option<Lease>, ttl: Duration) -> Result<NewLease> {
         let shared = Arc::clone(&self.shared);
         let holder = self.holder.clone();
 
         let now = shared.env.now();
-        let seconds = whole_seconds(ttl);
+        let left = previous.map_or(Duration::ZERO, |lease| lease.promised_until.saturating_since(now));
+        let lasts = if shared.protections.never_shorten() { left.max(ttl) } else { ttl };
+        let seconds = whole_seconds(lasts);
         let id = shared.grant_lease(seconds, 0, self.until).await?;
 
-        let lease = Lease { id, ends: now.saturating_add(Duration::from_secs(seconds)) };
+        let ends = now.saturating_add(Duration::from_secs(seconds));
+        let lease = Lease { id, ends, promised_until: now.saturating_add(lasts) };
         shared.leases.begun(&holder, lease, now);
         Ok(NewLease { shared, holder, lease, keep: false })
     }
@@ -105,8 +120,7 @@ impl LockRequest {
             // The time is only a hint for the waiter, so the refusal stands without it.
             lease => self.shared.time_to_live(lease, self.until).await.ok().flatten(),
         };
-        // etcd rounds it down to whole seconds.
-        let remaining = remaining.map(|left| left.saturating_add(Duration::from_secs(1)));
+        let remaining = remaining.map(free_within);
 
         let refusal = Refusal::new(RefusalReason::Held, remaining);
         Reply::Refused(refusal.of_owner(OwnerId::of_stored(&lock.owner)))
@@ -255,7 +269,7 @@ impl EtcdState {
         let ends = self.env.now().saturating_add(Duration::from_secs(seconds));
         let id = self.grant_lease(seconds, COUNTERS_BIT, until).await?;
 
-        *lock(&self.counters) = Some(CounterLease { lease: Lease { id, ends }, uses: 1 });
+        *lock(&self.counters) = Some(CounterLease { id, ends, uses: 1 });
         Ok(id)
     }
 
@@ -269,12 +283,12 @@ impl EtcdState {
         let needed = self.env.now().saturating_add(keep);
         let mut counters = lock(&self.counters);
         let current = counters.as_mut()?;
-        if current.lease.ends < needed || current.uses >= MAX_COUNTER_USES {
+        if current.ends < needed || current.uses >= MAX_COUNTER_USES {
             return None;
         }
 
         current.uses += 1;
-        Some(current.lease.id)
+        Some(current.id)
     }
 
     /// The lease of the counters may be gone.
@@ -349,12 +363,30 @@ impl EtcdState {
         left
     }
 
-    /// The least remaining time of a lease, or `None` if the lease is gone.
+    /// The least remaining time of a lease, or `None` if the leader does not know the lease.
     pub(super) async fn time_to_live(&self, lease: i64, until: Instant) -> Result<Option<Duration>> {
         let request =
             move |client: Client| async move { client.lease_client().time_to_live(lease, None).await };
         let reply = self.ensemble.call(until, request).await.map_err(Failure::harmless)?;
-        Ok(u64::try_from(reply.ttl()).ok().map(Duration::from_secs))
+        if reply.granted_ttl() <= 0 {
+            return Ok(None);
+        }
+
+        // The time is negative between the expiry and the deletion.
+        Ok(Some(Duration::from_secs(u64::try_from(reply.ttl()).unwrap_or(0))))
+    }
+
+    /// The longest time for which an owner may still rely on a lock that was just read.
+    ///
+    /// `None`: the time is unknown, and the lock must be read again. Its lease may have ended meanwhile. But a
+    /// leader that lags, or was replaced without knowing it, also denies a new lease.
+    pub(super) async fn max_time_left(&self, lock: &Lock, until: Instant) -> Result<Option<Duration>> {
+        if lock.lease == NO_LEASE {
+            return Ok(Some(Duration::ZERO));
+        }
+
+        let left = self.time_to_live(lock.lease, until).await?;
+        Ok(left.map(|left| left.saturating_add(TTL_ROUNDING)))
     }
 
     pub(super) fn was_held(&self, name: &LockName) -> bool {
@@ -372,6 +404,11 @@ impl EtcdState {
     pub(super) fn note_free(&self, name: &LockName) {
         lock(&self.held_names).remove(name);
     }
+}
+
+/// The time within which etcd deletes a key, if it reports that the lease has this time left.
+pub(super) fn free_within(left: Duration) -> Duration {
+    left.saturating_add(TTL_ROUNDING + EXPIRY_DELAY)
 }
 
 /// The result is rounded up, since a lease must last at least this long.

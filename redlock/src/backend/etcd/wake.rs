@@ -6,6 +6,9 @@
 //! A stream keeps the token that it was opened with. Once the token has expired, etcd refuses further
 //! watches, in some versions without saying which. The stream is then replaced by one with a fresh token and
 //! all watches, which no waiter notices.
+//!
+//! `etcd grpc-proxy` ignores the id in a request, and numbers the watches of a stream from 0. It may confirm them
+//! in any order. So the client numbers them in the same way, and no watch waits for the confirmation of another.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -30,7 +33,7 @@ type WakeSender = oneshot::Sender<Result<()>>;
 
 /// A command for the task that serves the stream.
 enum Command {
-    /// Begins a watch under this id.
+    /// Begins a watch for the waiter with this id.
     Watch { id: i64, waiter: Waiter },
     /// Ends the watch of a waiter that has gone.
     Cancel { id: i64 },
@@ -44,12 +47,34 @@ struct Waiter {
     wake_sender: WakeSender,
 }
 
+/// An open stream, and the waiters of its watches.
+struct Stream {
+    messages: WatchStream,
+    /// The id of the next watch.
+    next_watch: i64,
+    waiter_by_watch: HashMap<i64, i64>,
+    watch_by_waiter: HashMap<i64, i64>,
+}
+
+impl Stream {
+    fn new(messages: WatchStream) -> Self {
+        Self { messages, next_watch: 0, waiter_by_watch: HashMap::new(), watch_by_waiter: HashMap::new() }
+    }
+
+    /// Records that the next watch was requested for this waiter.
+    fn record_watch(&mut self, waiter: i64) {
+        self.waiter_by_watch.insert(self.next_watch, waiter);
+        self.watch_by_waiter.insert(waiter, self.next_watch);
+        self.next_watch += 1;
+    }
+}
+
 /// The watches of one node.
 pub(super) struct Wakeups {
     shared: Arc<EtcdState>,
     /// Leads to the task that has the stream, if there is one.
     stream: Mutex<Option<mpsc::UnboundedSender<Command>>>,
-    /// The number of the last watch.
+    /// The id of the last waiter.
     count: AtomicI64,
 }
 
@@ -130,7 +155,7 @@ async fn serve_until_failure(
 ) -> Failure {
     let (member, mut moves) = shared.ensemble.preferred();
     let mut name_moved = std::pin::pin!(member.moved.notified());
-    let mut stream: Option<WatchStream> = None;
+    let mut stream: Option<Stream> = None;
     let mut opened = shared.env.now();
     // Whether the stream has a fresh token that has not served yet.
     let mut is_fresh = false;
@@ -166,9 +191,8 @@ async fn serve_until_failure(
                 }
             }
             Next::Command(Some(Command::Cancel { id })) => {
-                // A watch whose waiter has been notified is cancelled already.
-                let was_waiting = waiting.remove(&id).is_some();
-                if was_waiting && let Err(error) = cancel(&mut stream, id).await {
+                waiting.remove(&id);
+                if let Err(error) = cancel(&mut stream, id).await {
                     return failed(&error, &member);
                 }
             }
@@ -192,7 +216,7 @@ async fn serve_until_failure(
             }
             Next::Message(Ok(Some(message))) => {
                 is_fresh = false;
-                let finished = notify_waiter(&message, waiting);
+                let finished = stream.as_ref().and_then(|stream| notify_waiter(&message, stream, waiting));
                 if let Some(id) = finished
                     && let Err(error) = cancel(&mut stream, id).await
                 {
@@ -205,9 +229,13 @@ async fn serve_until_failure(
     }
 }
 
-async fn cancel(stream: &mut Option<WatchStream>, id: i64) -> Result<(), Error> {
+/// Ends the watch of a waiter, unless that was done before.
+async fn cancel(stream: &mut Option<Stream>, waiter: i64) -> Result<(), Error> {
     let Some(stream) = stream else { return Ok(()) };
-    stream.cancel(id).await
+    let Some(watch) = stream.watch_by_waiter.remove(&waiter) else { return Ok(()) };
+
+    stream.waiter_by_watch.remove(&watch);
+    stream.messages.cancel(watch).await
 }
 
 /// The next input of the task that serves the stream.
@@ -219,9 +247,9 @@ enum Next {
 }
 
 /// This is cancel safe: a message is taken whole or not at all.
-async fn next_message(stream: &mut Option<WatchStream>) -> Result<Option<WatchResponse>, Error> {
+async fn next_message(stream: &mut Option<Stream>) -> Result<Option<WatchResponse>, Error> {
     match stream {
-        Some(stream) => stream.message().await,
+        Some(stream) => stream.messages.message().await,
         None => std::future::pending().await,
     }
 }
@@ -230,25 +258,25 @@ async fn next_message(stream: &mut Option<WatchStream>) -> Result<Option<WatchRe
 async fn begin(
     shared: &Arc<EtcdState>,
     member: &Arc<Member>,
-    stream: &mut Option<WatchStream>,
+    stream: &mut Option<Stream>,
     id: i64,
     waiter: &Waiter,
 ) -> Result<()> {
-    let options = WatchOptions::new()
-        .with_watch_id(id)
-        .with_start_revision(waiter.from)
-        .with_filters([WatchFilterType::NoPut]);
+    let options = WatchOptions::new().with_start_revision(waiter.from).with_filters([WatchFilterType::NoPut]);
     let key = waiter.key.clone();
 
     if let Some(stream) = stream {
-        return stream.watch(key, Some(options)).await.map_err(|error| failed(&error, member));
+        let options = options.with_watch_id(stream.next_watch);
+        stream.record_watch(id);
+        return stream.messages.watch(key, Some(options)).await.map_err(|error| failed(&error, member));
     }
 
-    *stream = Some(open(shared, member, key, options).await?);
+    let messages = open(shared, member, key, options).await?;
+    stream.insert(Stream::new(messages)).record_watch(id);
     Ok(())
 }
 
-/// Opens the stream with its first watch.
+/// Opens the stream with its first watch, which gets the id 0.
 async fn open(
     shared: &Arc<EtcdState>,
     member: &Arc<Member>,
@@ -265,9 +293,13 @@ async fn open(
     })
 }
 
-/// Passes a message to its waiter. Returns the watch that is not needed any more.
-fn notify_waiter(message: &WatchResponse, waiting: &mut HashMap<i64, Waiter>) -> Option<i64> {
-    let id = message.watch_id();
+/// Passes a message to its waiter. Returns the waiter if its watch is not needed any more.
+fn notify_waiter(
+    message: &WatchResponse,
+    stream: &Stream,
+    waiting: &mut HashMap<i64, Waiter>,
+) -> Option<i64> {
+    let id = *stream.waiter_by_watch.get(&message.watch_id())?;
     if message.canceled() {
         if let Some(waiter) = waiting.remove(&id) {
             let why = match message.compact_revision() {

@@ -7,6 +7,7 @@
 mod access;
 mod counters;
 mod faults;
+mod grpc_proxy;
 mod mixed;
 mod relay;
 mod replies;
@@ -47,6 +48,18 @@ fn start_with_signed_tokens(ttl: &str) -> EtcdEnsemble {
     std::fs::write(&secret, "signs the tokens of a test").unwrap();
     let token = format!("jwt,priv-key={},sign-method=HS256,ttl={ttl}", secret.display());
     EtcdEnsemble::options().auth().arg("--auth-token", token).start(1).unwrap()
+}
+
+/// Independent servers with equal names, URLs, cluster ids and member ids, as the defaults of a package give them.
+fn start_with_equal_ids<const N: usize>() -> [EtcdEnsemble; N] {
+    // The ids are hashes of the advertised URL, to which a single member never connects.
+    let options = EtcdEnsemble::options().args([
+        "--unsafe-no-fsync",
+        "--initial-advertise-peer-urls=http://127.0.0.1:2380",
+        "--initial-cluster=m0=http://127.0.0.1:2380",
+        "--advertise-client-urls=http://127.0.0.1:2379",
+    ]);
+    [(); N].map(|()| options.start(1).unwrap())
 }
 
 /// Acquires for a minute, and releases.

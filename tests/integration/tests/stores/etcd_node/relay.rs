@@ -31,6 +31,8 @@ pub(crate) struct Relay {
 struct Shared {
     member: String,
     answer: Mutex<Option<Answer>>,
+    /// The suffix of the methods that go to another server, and its address.
+    diversion: Mutex<Option<(&'static str, String)>>,
     /// The number of injected errors so far.
     given: AtomicUsize,
 }
@@ -40,7 +42,12 @@ impl Relay {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
         listener.set_nonblocking(true).unwrap();
-        let shared = Arc::new(Shared { member, answer: Mutex::default(), given: AtomicUsize::new(0) });
+        let shared = Arc::new(Shared {
+            member,
+            answer: Mutex::default(),
+            diversion: Mutex::default(),
+            given: AtomicUsize::new(0),
+        });
         let serving = Arc::clone(&shared);
         thread::spawn(move || {
             let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build().unwrap();
@@ -59,26 +66,41 @@ impl Relay {
         *self.shared.answer.lock().unwrap() = answer;
     }
 
+    /// Sends the methods with this suffix to another server, also on open connections.
+    pub(crate) fn divert(&self, method: &'static str, server: String) {
+        *self.shared.diversion.lock().unwrap() = Some((method, server));
+    }
+
     pub(crate) fn given(&self) -> usize {
         self.shared.given.load(Ordering::SeqCst)
     }
 }
 
-async fn connection(
-    stream: TcpStream,
-    shared: Arc<Shared>,
-) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
-    let onward = TcpStream::connect(&shared.member).await?;
+type AnyError = Box<dyn std::error::Error + Send + Sync>;
+
+async fn connection(stream: TcpStream, shared: Arc<Shared>) -> Result<(), AnyError> {
+    let member = connect(&shared.member).await?;
     stream.set_nodelay(true)?;
-    onward.set_nodelay(true)?;
     let mut requests = h2::server::handshake(stream).await?;
-    let (member, connection) = h2::client::handshake(onward).await?;
-    tokio::spawn(connection);
+
     while let Some(request) = requests.accept().await {
         let (request, respond) = request?;
-        tokio::spawn(exchange(request, respond, member.clone(), Arc::clone(&shared)));
+        let diversion = shared.diversion.lock().unwrap().clone();
+        let server = match diversion {
+            Some((method, server)) if request.uri().path().ends_with(method) => connect(&server).await?,
+            _ => member.clone(),
+        };
+        tokio::spawn(exchange(request, respond, server, Arc::clone(&shared)));
     }
     Ok(())
+}
+
+async fn connect(server: &str) -> Result<SendRequest<Bytes>, AnyError> {
+    let stream = TcpStream::connect(server).await?;
+    stream.set_nodelay(true)?;
+    let (sender, connection) = h2::client::handshake(stream).await?;
+    tokio::spawn(connection);
+    Ok(sender)
 }
 
 async fn exchange(

@@ -106,3 +106,18 @@ fn failed_read_of_the_remaining_time_shortens_no_lock() {
     assert!(is_granted(&extend(&other, "a", 1, 60_000)));
     assert!(look(&holder, "a").remaining.unwrap() > millis(300_000));
 }
+
+#[test]
+fn leader_that_denies_the_lease_shortens_no_lock() {
+    let [ensemble, lagging] = start_with_equal_ids();
+    let holder = start(config(&ensemble));
+    assert!(is_granted(&acquire(&holder, "a", 1, 600_000)));
+
+    let relay = Relay::to(ensemble.member(0).address());
+    relay.divert("LeaseTimeToLive", lagging.member(0).address());
+    let reply = extend(&asking_at(&[&relay.address]), "a", 1, 60_000);
+
+    let remaining = look(&holder, "a").remaining.unwrap();
+    assert!(remaining > millis(300_000), "shortened to {remaining:?}");
+    assert_eq!(reply.unwrap_err().effect, Effect::None);
+}

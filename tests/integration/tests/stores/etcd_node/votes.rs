@@ -1,5 +1,7 @@
 //! The effects of operations on keys and leases.
 
+use std::time::Instant;
+
 use redlock::node::Released;
 
 use super::*;
@@ -46,7 +48,7 @@ fn repeated_acquire_is_granted_if_its_lock_ends_meanwhile() {
 
     for round in 0..12 {
         let lock = format!("ending-{round}");
-        let started = std::time::Instant::now();
+        let started = Instant::now();
         assert!(is_granted(&acquire(&other, &lock, 1, 60_000)));
         let first_step = started.elapsed();
 
@@ -57,5 +59,55 @@ fn repeated_acquire_is_granted_if_its_lock_ends_meanwhile() {
             repeated.join().unwrap()
         });
         assert!(is_granted(&vote), "{vote:?}");
+    }
+}
+
+#[test]
+fn short_extensions_do_not_push_a_distant_end() {
+    let ensemble = EtcdEnsemble::options().args(["--unsafe-no-fsync"]).start(1).unwrap();
+    let node = start(config(&ensemble));
+    let requested = Instant::now();
+    assert!(is_granted(&acquire(&node, "a", 1, 600_000)));
+
+    // Each extension finds a fraction of a second, which it must round up.
+    let granted = Instant::now();
+    while granted.elapsed() < millis(2_000) {
+        assert!(is_granted(&extend(&node, "a", 1, 60_000)));
+        std::thread::sleep(millis(200));
+    }
+    assert!(is_granted(&extend(&node, "a", 1, 60_000)));
+
+    let remaining = millis(1_000 * ensemble.lease_lasts(lease_of(&ensemble, "redlock:a")).unwrap().unwrap());
+    assert!(remaining <= millis(598_000), "pushed to {remaining:?}");
+    assert!(remaining + requested.elapsed() >= millis(599_000), "shortened to {remaining:?}");
+}
+
+#[test]
+#[ignore = "second tier: needs real time"]
+fn lock_is_free_after_the_time_in_any_reply() {
+    let ensemble = EtcdEnsemble::options().args(["--unsafe-no-fsync"]).start(1).unwrap();
+    let node = start(config(&ensemble));
+
+    // etcd deletes expired keys twice a second, so the rounds begin at different phases.
+    for round in 0..3 {
+        let lock = format!("round-{round}");
+        std::thread::sleep(millis(150 * round));
+        assert!(is_granted(&acquire(&node, &lock, 1, 2_000)));
+
+        let mut free_at = Instant::now() + millis(60_000);
+        loop {
+            let sent = Instant::now();
+            let vote = acquire(&node, &lock, 2, 60_000);
+            if is_granted(&vote) {
+                break;
+            }
+
+            assert!(sent < free_at, "still held {:?} after the predicted end", sent - free_at);
+            let predictions = [refusal(vote, RefusalReason::Held), look(&node, &lock).remaining];
+            for remaining in predictions.into_iter().flatten() {
+                free_at = free_at.min(Instant::now() + remaining);
+            }
+            std::thread::sleep(millis(20));
+        }
     }
 }

@@ -5,6 +5,7 @@ use std::thread;
 use futures::FutureExt;
 use redlock::node::Watch;
 
+use super::grpc_proxy::GrpcProxy;
 use super::*;
 
 /// Returns an established watch.
@@ -45,5 +46,32 @@ fn waiter_is_notified_after_its_auth_token_expires() {
     for (lock, watch) in [("b", second), ("a", first), ("c", third)] {
         assert!(release(&other, lock, 1).unwrap().was_held);
         block_on(watch).unwrap();
+    }
+}
+
+#[test]
+fn each_waiter_gets_its_own_notification_also_through_the_grpc_proxy() {
+    let ensemble = EtcdEnsemble::options().args(["--unsafe-no-fsync"]).start(1).unwrap();
+    let proxy = GrpcProxy::to(&ensemble);
+    let holder = start(config(&ensemble));
+
+    for address in [&proxy.address, &ensemble.member(0).address()] {
+        let node = asking_at(&[address]);
+        let mut watches = Vec::new();
+        for lock in ["a", "b", "c", "d"] {
+            assert!(is_granted(&acquire(&holder, lock, 1, 600_000)));
+            watches.push((lock, watch(&node, lock)));
+
+            // A waiter that leaves before its watch is confirmed must end no other watch.
+            drop(watch(&node, lock));
+        }
+
+        while let Some((lock, mut watch)) = watches.pop() {
+            assert!((&mut watch).now_or_never().is_none(), "{lock} is still held");
+            assert!(release(&holder, lock, 1).unwrap().was_held);
+            eventually("the waiter is notified", || {
+                (&mut watch).now_or_never().map(Result::unwrap).is_some()
+            });
+        }
     }
 }
