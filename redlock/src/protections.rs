@@ -85,6 +85,8 @@ protections! {
     fence_quorum,
     /// A node follows a client's hint for a fencing counter only up to one second from its own time.
     fence_clamp,
+    /// On memcached without the restart guard, tokens follow the client's wall clock, and a new counter starts ahead.
+    fence_coarse_clock,
     /// An extension carries the fencing token, so that a node that has lost its counter stores it again.
     fence_extend,
     /// A repeated request with the same owner token does not advance the fencing counter again.

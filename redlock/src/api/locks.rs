@@ -244,7 +244,7 @@ impl Locks {
     ///
     /// The holder loses the lock with [`LostReason::Revoked`](crate::LostReason::Revoked) at its next renewal, about a
     /// third of its TTL later. Nobody else gets the lock before the holder's validity would have ended, so this takes up
-    /// to a TTL.
+    /// to a TTL. memcached rounds the ends of the lock and of its tombstone up, which adds up to 8 s.
     ///
     /// On a [shared](Lock::shared) lock it revokes all current readers. New readers can still join.
     ///

@@ -6,6 +6,7 @@ mod codec;
 mod config;
 mod connection;
 mod counter;
+mod ends;
 mod examine;
 mod failure;
 #[cfg(fuzzing)]
@@ -14,6 +15,7 @@ mod keys;
 mod link;
 mod marking;
 mod operations;
+mod pending;
 mod period;
 mod shard;
 mod url;
@@ -68,7 +70,14 @@ const MIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// TTLs are rounded up to whole seconds; the longest is 30 days. The stored end is an absolute time of the
 /// server. So a request that runs late, because the server was stopped, grants no more time than it would
 /// have in time. memcached tells the time in whole seconds, so a lock that nobody releases stays up to three
-/// seconds longer than its TTL.
+/// seconds longer than its TTL, however often it was renewed. After a renewal whose reply was lost, the next one can
+/// add three more seconds, once. A revocation rounds the end up again, so it takes up to a TTL and 8 s.
+///
+/// # Fencing tokens without the restart guard
+/// A lost counter starts again from the time. The server's clock is too coarse for that, so tokens follow the
+/// client's wall clock, and a new counter starts one second ahead of it. Tokens rise across a restart or a flush if
+/// the clocks of all clients and of the server's machine differ by less than a second, and those of the clients by
+/// less than the age of the lost counter. A wall clock that is more than 4 s from the server's time is ignored.
 ///
 /// # What memcached cannot do
 /// memcached is a cache and may forget. This is what that costs, and what to do about it:
@@ -83,7 +92,7 @@ const MIN_TIMEOUT: Duration = Duration::from_secs(10);
 ///
 /// With one server and no restart guard, each of the first three events can give a lock two holders at a
 /// time. Fencing tokens then protect the resources that check them: the counters are lost too, but tokens
-/// follow the clocks and go on rising. In a quorum with the guard, one server that forgets does no harm.
+/// follow the clocks as described above. In a quorum with the guard, one server that forgets does no harm.
 ///
 /// This node checks things that due does not. It compares the owner and not only the CAS value, which a
 /// restarted server gives out anew. It refuses TTLs above 30 days, which would allow two owners, and rounds
@@ -247,6 +256,7 @@ impl Node for MemcachedNode {
             steps: 3,
             settable_clock: false,
             descriptions: true,
+            counts_from_coarse_clock: !self.config.is_guarded(),
             ..Abilities::default()
         }
     }

@@ -38,6 +38,8 @@ pub struct Abilities {
     pub wakes_when_answered: bool,
     /// Whether an extension waits for replicas after the server's reply, and so uses its `ReplyNotice`.
     pub(crate) awaits_replicas: bool,
+    /// Whether a lost fencing counter has no floor, and the store's clock shows only whole seconds.
+    pub(crate) counts_from_coarse_clock: bool,
 }
 
 /// The effect of a restart of the store on its locks.
@@ -83,6 +85,7 @@ impl Default for Abilities {
             outlives_holder: true,
             wakes_when_answered: false,
             awaits_replicas: false,
+            counts_from_coarse_clock: false,
         }
     }
 }

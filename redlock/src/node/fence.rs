@@ -41,7 +41,8 @@ pub(crate) use counting::{keep_for, next_counter};
 #[non_exhaustive]
 pub struct Fence {
     /// The median of the nodes' times as the client knows them, in microseconds. 0 if the client knows none.
-    /// Nodes that follow the same hint reach the same value, which saves a round.
+    /// Nodes that follow the same hint reach the same value, which saves a round. For memcached without the restart
+    /// guard, it is the client's wall clock if that is within 4 s of the median.
     pub hint: u64,
     /// How many tokens to reserve, at least 1. The counter then has the value of the last one.
     pub span: u64,

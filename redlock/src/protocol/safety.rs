@@ -5,8 +5,8 @@
 //!
 //! A *switch* turns one rule off in builds with the feature `testing`. A scenario of its row then fails on real
 //! servers, and `cargo chaos mutants` shows which. The simulation fails too, except for these switches, whose faults it
-//! cannot cause: `settle_everywhere`, `sentinel_majority`, `preflight`, `moved_name`, `max_ttl_lowered`,
-//! `reader_clock_shift`, `prompt_restore`, `reply_id`, `planned_failover` and `one_store`.
+//! cannot cause: `fence_coarse_clock`, `settle_everywhere`, `sentinel_majority`, `preflight`, `moved_name`,
+//! `max_ttl_lowered`, `reader_clock_shift`, `prompt_restore`, `reply_id`, `planned_failover` and `one_store`.
 //!
 //! `./run-tests --all TEST` runs a test. Debug builds also assert the
 //! invariants of leases, rounds and verdicts at each step, so every simulated run checks them.
@@ -58,6 +58,8 @@
 //! | A node whose clock has moved loses its vote | `Clocks::trust`, `RestartGuard::after_clock_move` | `clock_guard` | `scenarios::clock_jump` |
 //! | If a quorum of clocks moves together, ours is wrong | `RestartGuard::after_own_clock_move` | `own_clock` | `scenarios::clocks_jump_together` |
 //! | A distant clock gives no fencing token | `RestartGuard::clock_too_far` | `near_clocks` | `scenarios::absent_clock` |
+//! | **coarse_clock** | | | |
+//! | On memcached without the restart guard, a lost counter starts ahead of the client's wall clock | `coarse_clock::token_time`, `coarse_clock::lead` | `fence_coarse_clock` | `scenarios::memcached_tokens` |
 //! | **membership** | | | |
 //! | Only an address in the roster gets a marker | `membership::judge`, `RosterCheck::excludes` | `roster` | `scenarios::edited_list` |
 //! | A server that returns to an address gets a quarantine | `ServerHistory::has_returned` | `returned_server` | `scenarios::server_returns` |
@@ -140,6 +142,7 @@
 pub(crate) mod addresses;
 pub(crate) mod aof;
 pub(crate) mod clocks;
+pub(crate) mod coarse_clock;
 pub(crate) mod failover;
 pub(crate) mod fleet;
 pub(crate) mod lease;

@@ -9,6 +9,7 @@ pub mod simulation;
 
 /// The safeguards that no seed catches: they need a real server, or a fault that no plan injects.
 pub const ON_REAL_SERVERS: &[&str] = &[
+    "fence_coarse_clock",
     "settle_everywhere",
     "sentinel_majority",
     "preflight",

@@ -39,7 +39,7 @@ pub(super) const MAX_END: u64 = i32::MAX as u64;
 pub(super) const MAX_RELATIVE_END: u64 = 30 * 86_400;
 
 /// A server process, as its `stats` describe it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct Process {
     pub(super) pid: u64,
     /// The server's time when its uptime was 0. It is constant.
@@ -130,18 +130,32 @@ impl ServerClock {
     }
 }
 
-/// The new end of an item that has `left` seconds now and is to live until `wanted`. `None`: it lives that
-/// long already. The server's clock shows something between `least` and `most`. The new end is never before
-/// the present one, and exceeds `wanted` by no more than that uncertainty.
-pub(super) fn prolonged(left: Option<u64>, wanted: u64, least: u64, most: u64) -> Option<u64> {
-    // An item without an end was not written here.
-    let left = left?;
-    if least.saturating_add(left) >= wanted {
-        return None;
+/// The bounds of the end of a stored item, in the server's seconds.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct EndBounds {
+    earliest: u64,
+    pub(super) latest: u64,
+}
+
+impl EndBounds {
+    /// The item had `left` seconds when the server's clock showed something between `least` and `most`. A
+    /// `remembered` end is exact, unless the item visibly lasts longer.
+    pub(super) fn new(left: u64, least: u64, most: u64, remembered: Option<u64>) -> Self {
+        let earliest = least.saturating_add(left);
+        match remembered {
+            Some(end) if end >= earliest => Self { earliest: end, latest: end },
+            _ => Self { earliest, latest: most.saturating_add(left).min(MAX_END) },
+        }
     }
 
-    let latest_present_end = most.saturating_add(left).min(MAX_END);
-    Some(wanted.max(latest_present_end))
+    /// The end to store, so that the item lasts until `wanted` and is not shortened. `None`: it lasts that long already.
+    pub(super) fn prolonged(self, wanted: u64) -> Option<u64> {
+        if self.earliest >= wanted {
+            return None;
+        }
+
+        Some(wanted.max(self.latest))
+    }
 }
 
 fn instant_micros(at: Instant) -> i64 {
@@ -178,11 +192,21 @@ mod tests {
 
     #[test]
     fn extension_never_shortens_and_barely_overshoots() {
-        assert_eq!(prolonged(Some(10), 120, 100, 102), Some(120));
-        assert_eq!(prolonged(Some(20), 120, 100, 102), None);
-        assert_eq!(prolonged(Some(19), 120, 100, 102), Some(121));
-        assert_eq!(prolonged(None, 120, 100, 102), None);
-        assert_eq!(prolonged(Some(u64::MAX), 120, 100, 102), None);
+        let prolonged = |left| EndBounds::new(left, 100, 102, None).prolonged(120);
+
+        assert_eq!(prolonged(10), Some(120));
+        assert_eq!(prolonged(20), None);
+        assert_eq!(prolonged(19), Some(121));
+        assert_eq!(prolonged(u64::MAX), None);
+    }
+
+    #[test]
+    fn remembered_end_avoids_the_overshoot() {
+        let prolonged = |end| EndBounds::new(19, 100, 102, Some(end)).prolonged(120);
+
+        assert_eq!(prolonged(119), Some(120));
+        assert_eq!(prolonged(120), None);
+        assert_eq!(prolonged(118), Some(121), "the item contradicts this end");
     }
 
     proptest! {

@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use super::clock::MAX_END;
 use super::codec::{Pipeline, Response};
 use super::counter::{Counter, CounterChange};
 use super::keys;
+use super::pending::Requests;
 use super::shard::{Marker, Session, Shard};
 use super::vote::{Holder, MAX_ATTEMPTS, Snapshot, Vote, remaining};
 use crate::backend::common::reconnect::ControlRequest;
@@ -77,6 +77,10 @@ impl Shard {
 
         // A restore stores the missing lock as an acquire does, but also during a quarantine.
         if restore && snapshot.is_marked && snapshot.main.is_none() {
+            if vote.is_late() {
+                return Ok(refused(RefusalReason::Stale));
+            }
+
             let (added, after) = vote.add(end).await?;
             if !after.is_marked {
                 return vote.roll_back(after.main).await;
@@ -118,17 +122,17 @@ impl Shard {
 
     pub(super) async fn release(self: Arc<Self>, request: ReleaseRequest) -> Result<Released, NodeError> {
         let ReleaseRequest { name, owner, unsettled, .. } = request;
-        let pending = if unsettled.is_some() { self.pending_of(&owner) } else { None };
+        let pending = if unsettled.is_some() { self.pending().of(&owner) } else { Requests::new() };
 
         let mut vote = Vote::new(self, &name, owner)?;
         let was_held = vote.free().await?;
-        let Some(pending) = pending else { return Ok(Released::new(was_held, true)) };
 
         // An earlier request without a reply could still create the lock after this release.
-        let shown = vote.shown_time(pending).await?;
-        let settled = pending.is_over(&vote.session, shown);
+        let settled = vote.are_over(&pending).await?;
         if settled {
-            vote.shard.settle(&owner);
+            for sent in pending {
+                vote.shard.pending().settle(&owner, sent);
+            }
         }
 
         Ok(Released::new(was_held, settled))
@@ -144,40 +148,46 @@ impl Shard {
 
         vote.shard.require_marker(&vote.session)?;
         let end = vote.shard.end(ttl)?;
-        let (_, mut snapshot) = vote.add(end).await?;
 
         for _ in 0..MAX_ATTEMPTS {
             if vote.is_late() {
                 return Ok(refused(RefusalReason::Stale));
             }
 
+            let (added, snapshot) = vote.add(end).await?;
+            if added {
+                return vote.finish_revocation(snapshot).await;
+            }
+
             let Some(refusal) = vote.refusal(&snapshot)? else {
-                // The tombstone is in place.
-                let (_, snapshot) = vote.run_and_read(Pipeline::default()).await?;
-                return vote.finish(snapshot).await;
+                // The tombstone of an earlier revocation must last for this TTL too.
+                match vote.prolong(snapshot, end).await? {
+                    Ok(snapshot) => return vote.finish(snapshot).await,
+                    // The request is late, or the tombstone has expired. The next attempt tells which.
+                    Err(_) => continue,
+                }
             };
 
             // Only the revoked owner is replaced, never a later holder.
-            let Some(item) = snapshot.main else { return Ok(refusal) };
+            let Some(item) = &snapshot.main else { continue };
             let is_revoked_owner = item.value.as_deref() == Some(owner.to_hex().as_bytes());
             if !is_revoked_owner && vote.shard.protections.revoke_seen() {
                 return Ok(refusal);
             }
+            if vote.is_late() {
+                return Ok(refused(RefusalReason::Stale));
+            }
 
             // The tombstone ends no sooner than the lock would have.
-            let max_seconds = vote.shard.clock().max_seconds(vote.shard.env.now());
-            let lock_end = max_seconds.saturating_add(item.left.unwrap_or(0));
-            let end = end.max(lock_end).min(MAX_END);
-
+            let end = vote.end_bounds(&snapshot).map_or(end, |lock_end| lock_end.latest.max(end));
             let pipeline = Pipeline::default().swap(&vote.main, &vote.token, vote.sent_end(end), item.cas);
             let (reply, after) = vote.run_and_read(pipeline).await?;
             match reply {
-                Some(Response::Stored) => vote.has_written = true,
+                Some(Response::Stored) => return vote.finish_revocation(after).await,
                 Some(Response::Changed | Response::Missing) => {}
                 Some(Response::Refused(_)) => return Err(vote.shard.full(Effect::None)),
                 _ => return Err(vote.unexpected()),
             }
-            snapshot = after;
         }
 
         Err(vote.contended())
@@ -252,5 +262,18 @@ impl Shard {
         }
 
         Ok(())
+    }
+}
+
+impl Vote {
+    /// Replies to a revocation that has stored its tombstone, and has then read this snapshot.
+    async fn finish_revocation(&mut self, snapshot: Snapshot) -> Result<Reply, NodeError> {
+        self.has_written = true;
+        if self.refusal(&snapshot)?.is_some() {
+            // The tombstone was gone at once, so the request ran after its end.
+            return Ok(refused(RefusalReason::Stale));
+        }
+
+        self.finish(snapshot).await
     }
 }

@@ -1,6 +1,5 @@
 //! One server and what is known of it: its connection, its clock, its marker, and its pending requests.
 
-use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
@@ -9,6 +8,8 @@ use super::clock::{MAX_END, Process, ServerClock};
 use super::codec::{Pipeline, Response};
 use super::config::MemcachedConfig;
 use super::connection::{Connection, Exchange, Outcome};
+use super::ends::Ends;
+use super::pending::Pending;
 use super::version::Quirks;
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::endpoint::Endpoint;
@@ -16,7 +17,7 @@ use crate::backend::common::marker_text::MarkerState;
 use crate::backend::common::reconnect::{ConnectionState, Connectivity, ControlRequest};
 use crate::backend::common::silence::Ttls;
 use crate::env::{Env, lock};
-use crate::id::{Incarnation, OwnerToken, Ttl};
+use crate::id::{Incarnation, Ttl};
 use crate::node::{Effect, NodeError, NodeErrorKind};
 use crate::protections::Protections;
 use crate::telemetry;
@@ -24,8 +25,6 @@ use crate::telemetry;
 /// The longest TTL. memcached takes a longer relative one for a date in 1970, so clients that send relative
 /// ends could not use it.
 pub(super) const MAX_TTL: Duration = Duration::from_secs(super::clock::MAX_RELATIVE_END);
-/// This many pending requests are remembered one by one.
-const MAX_PENDING: usize = 65_536;
 
 /// One server.
 pub(super) struct Shard {
@@ -42,6 +41,7 @@ pub(super) struct Shard {
     pub(super) ttls: Ttls,
     connections: AtomicU64,
     pending: Mutex<Pending>,
+    ends: Mutex<Ends>,
 }
 
 /// The server's marker as it was last read. It is stored as bytes, if there is one.
@@ -74,24 +74,6 @@ impl Session {
     }
 }
 
-/// Pending requests that could create a lock, by owner.
-#[derive(Default)]
-struct Pending {
-    by_owner: HashMap<OwnerToken, Sent>,
-    /// One merged entry for all requests beyond the limit.
-    others: Option<Sent>,
-}
-
-/// A request that may still run.
-#[derive(Debug, Clone, Copy)]
-pub(super) struct Sent {
-    /// The connection's number.
-    session: u64,
-    process: Process,
-    /// When the lock that it creates ends, by the server's clock.
-    end: u64,
-}
-
 impl Shard {
     pub(super) fn new(
         node: &Arc<str>,
@@ -114,11 +96,20 @@ impl Shard {
             ttls: Ttls::default(),
             connections: AtomicU64::new(0),
             pending: Mutex::default(),
+            ends: Mutex::default(),
         })
     }
 
     pub(super) fn clock(&self) -> MutexGuard<'_, ServerClock> {
         lock(&self.clock)
+    }
+
+    pub(super) fn pending(&self) -> MutexGuard<'_, Pending> {
+        lock(&self.pending)
+    }
+
+    pub(super) fn ends(&self) -> MutexGuard<'_, Ends> {
+        lock(&self.ends)
     }
 
     /// The connection, if there is one.
@@ -204,53 +195,8 @@ impl Shard {
         self.clock().read(shown, exchange.sent, exchange.received);
     }
 
-    /// Records a request that can create a lock, before it is sent. A release is not settled while it may run.
-    pub(super) fn record_pending(&self, owner: &OwnerToken, session: &Session, end: u64) {
-        let sent = Sent { session: session.number, process: session.process, end };
-        let mut pending = lock(&self.pending);
-
-        if pending.by_owner.len() >= MAX_PENDING && !pending.by_owner.contains_key(owner) {
-            let min_seconds = self.clock().min_seconds();
-            pending.by_owner.retain(|_, sent| !sent.is_over(session, min_seconds));
-        }
-
-        // A request must not be forgotten, so those beyond the limit share one entry with the latest end.
-        if pending.by_owner.len() >= MAX_PENDING {
-            let end = pending.others.map_or(end, |others| others.end.max(end));
-            // No connection has the number 0, so only its end settles such a request.
-            pending.others = Some(Sent { end, session: 0, ..sent });
-            return;
-        }
-
-        let later = pending.by_owner.get(owner).map_or(end, |earlier| earlier.end.max(end));
-        pending.by_owner.insert(*owner, Sent { end: later, ..sent });
-    }
-
-    /// Forgets the owner's pending request, after its reply.
-    pub(super) fn settle(&self, owner: &OwnerToken) {
-        lock(&self.pending).by_owner.remove(owner);
-    }
-
-    /// The record of this owner's pending requests.
-    pub(super) fn pending_of(&self, owner: &OwnerToken) -> Option<Sent> {
-        let pending = lock(&self.pending);
-        pending.by_owner.get(owner).copied().or(pending.others)
-    }
-
     /// The next connection's number.
     pub(super) fn next_connection(&self) -> u64 {
         self.connections.fetch_add(1, Ordering::Relaxed) + 1
-    }
-}
-
-impl Sent {
-    /// Whether the request can have no effect any more. Something that was sent behind it on this session's
-    /// connection has got its reply, and `least` is what the server's clock shows.
-    /// * Sent on the same connection: it has run.
-    /// * Sent to another process: that one is dead.
-    /// * Sent on an earlier connection: it may still lie in a buffer of a server that was stopped. Run after
-    ///   its end, it creates an item that is gone at once.
-    pub(super) fn is_over(&self, session: &Session, least: u64) -> bool {
-        self.session == session.number || self.process != session.process || self.end <= least
     }
 }

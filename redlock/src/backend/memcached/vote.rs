@@ -13,18 +13,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::clock::{MAX_END, prolonged};
+use super::clock::{EndBounds, MAX_END};
 use super::codec::{Item, Pipeline, Response};
 use super::connection::Exchange;
-use super::counter::{self, Counter, CounterChange};
+use super::counter::{self, Counter, CounterChange, Next};
+use super::ends::Write;
 use super::keys;
 use super::link;
-use super::shard::{Marker, Sent, Session, Shard};
+use super::pending::Sent;
+use super::shard::{Marker, Session, Shard};
 use crate::backend::common::refused;
 use crate::id::{Instant, LockName, OwnerToken, millis_up};
 use crate::node::{
-    Description, Effect, Grant, NodeError, NodeErrorKind, OwnerId, Refusal, RefusalReason, Reply,
+    Description, Effect, Fence, Grant, NodeError, NodeErrorKind, OwnerId, Refusal, RefusalReason, Reply,
 };
+use crate::protocol::safety::coarse_clock::{lead, token_time};
 
 /// How often a change is tried when others change the item in between.
 pub(super) const MAX_ATTEMPTS: usize = 16;
@@ -37,6 +40,8 @@ pub(super) struct Snapshot {
     pub(super) counter: Option<Item>,
     /// Whether the marker is the one that the session has validated, or none is required.
     pub(super) is_marked: bool,
+    /// A time that the server's clock had reached before the read, in seconds.
+    min_seconds: u64,
 }
 
 /// A request about a lock while it runs.
@@ -121,6 +126,7 @@ impl Vote {
         let has_counter = self.counter_change.is_some();
         let canary = self.session.canary();
         let is_guarded = self.session.marker.stored().is_some();
+        let min_seconds = self.shard.clock().min_seconds();
 
         pipeline = pipeline.get(&self.main);
         if has_counter {
@@ -155,7 +161,7 @@ impl Vote {
             _ => !self.shard.protections.marker_check(),
         };
 
-        Ok((reply, Snapshot { main, counter, is_marked }))
+        Ok((reply, Snapshot { main, counter, is_marked, min_seconds }))
     }
 
     /// Takes the last reply, which must be that of a read.
@@ -164,19 +170,23 @@ impl Vote {
         self.item(reply)
     }
 
-    /// A time that the server's clock has reached. The server is asked only where the result matters, for a
-    /// request that was sent on an earlier connection.
-    pub(super) async fn shown_time(&mut self, sent: Sent) -> Result<u64, NodeError> {
+    /// Whether these earlier requests can have no effect any more. Call it after a reply.
+    pub(super) async fn are_over(&mut self, requests: &[Sent]) -> Result<bool, NodeError> {
+        let connection = self.session.number;
+        let process = self.session.process;
+        let are_over_at = |shown| requests.iter().all(|sent| sent.is_over(connection, process, shown));
+
+        // The server is asked for its time only where the result depends on it.
         let known = self.shard.clock().min_seconds();
-        if sent.is_over(&self.session, known) {
-            return Ok(known);
+        if are_over_at(known) {
+            return Ok(true);
         }
 
         let exchange = self.run(Pipeline::default().stats()).await?;
         let [Response::Stats(stats)] = exchange.replies.as_slice() else { return Err(self.unexpected()) };
         let shown = link::number(stats, "time").ok_or_else(|| self.unexpected())?;
         self.shard.note_time(shown, &exchange);
-        Ok(shown)
+        Ok(are_over_at(shown))
     }
 
     /// The item in the reply to a read. Any other kind of reply closes the connection.
@@ -193,17 +203,21 @@ impl Vote {
         let pipeline = Pipeline::default().add(&self.main, &self.token, self.sent_end(end));
 
         // The request is recorded before it is sent, in case this future is dropped meanwhile.
-        self.shard.record_pending(&self.owner, &self.session, end);
+        let sent = Sent { connection: self.session.number, process: self.session.process, end };
+        let shown = self.shard.clock().min_seconds();
+        self.shard.pending().record(self.owner, sent, shown);
+
         let result = self.run_and_read(pipeline).await;
         let may_still_run = result.as_ref().is_err_and(|error| error.effect == Effect::Unknown);
         if !may_still_run {
-            self.shard.settle(&self.owner);
+            self.shard.pending().settle(&self.owner, sent);
         }
 
         let (reply, snapshot) = result?;
         match reply {
             Some(Response::Stored) => {
                 self.has_written = true;
+                self.remember_end(&snapshot, end);
                 Ok((true, snapshot))
             }
             // A lack of memory matters only if the lock is free.
@@ -279,7 +293,7 @@ impl Vote {
             }
 
             let Some(item) = &snapshot.main else { return Ok(Err(refused(RefusalReason::Missing))) };
-            let Some(end) = self.extended_end(item, end) else { return Ok(Ok(snapshot)) };
+            let Some(end) = self.extended_end(&snapshot, end) else { return Ok(Ok(snapshot)) };
             if self.is_late() {
                 return Ok(Err(refused(RefusalReason::Stale)));
             }
@@ -293,6 +307,9 @@ impl Vote {
             match reply {
                 Some(Response::Stored) => {
                     self.has_written = true;
+                    self.shard.ends().forget(&self.write(item.cas));
+                    self.remember_end(&after, end);
+
                     if let Some(refusal) = self.refusal(&after)?
                         && !ignores_holder
                     {
@@ -309,18 +326,38 @@ impl Vote {
         Err(self.contended())
     }
 
-    /// The end to store, so that `item` lasts until `wanted` and is not shortened. `None`: it lasts that long already.
-    fn extended_end(&self, item: &Item, wanted: u64) -> Option<u64> {
-        let clock = self.shard.clock();
-        let min_seconds = clock.min_seconds();
-        let max_seconds = clock.max_seconds(self.shard.env.now());
-        drop(clock);
-
+    /// The end to store, so that the lock lasts until `wanted` and is not shortened. `None`: it lasts that long already.
+    fn extended_end(&self, snapshot: &Snapshot, wanted: u64) -> Option<u64> {
         if !self.shard.protections.never_shorten() {
             return Some(wanted);
         }
 
-        prolonged(item.left, wanted, min_seconds, max_seconds)
+        self.end_bounds(snapshot)?.prolonged(wanted)
+    }
+
+    /// The bounds of the lock's present end. `None`: it has no item, or no end.
+    pub(super) fn end_bounds(&self, snapshot: &Snapshot) -> Option<EndBounds> {
+        let item = snapshot.main.as_ref()?;
+        let max_seconds = self.shard.clock().max_seconds(self.shard.env.now());
+        let remembered = self.shard.ends().of(&self.write(item.cas));
+
+        Some(EndBounds::new(item.left?, snapshot.min_seconds, max_seconds, remembered))
+    }
+
+    /// Remembers the `end` that the pipeline of this snapshot has stored.
+    ///
+    /// An item with the owner's token is the one that was stored, because one client sends the requests of an owner,
+    /// and one at a time. That does not hold for a tombstone, which any client may write.
+    fn remember_end(&self, snapshot: &Snapshot, end: u64) {
+        let Some(item) = &snapshot.main else { return };
+        let is_absolute = self.sent_end(end) == end;
+        if is_absolute && self.is_ours(item) && !self.owner.is_tombstone() {
+            self.shard.ends().record(self.write(item.cas), end, snapshot.min_seconds);
+        }
+    }
+
+    fn write(&self, cas: u64) -> Write {
+        Write { process: self.session.process, owner: self.owner, cas }
     }
 
     /// Updates the fencing counter, and grants.
@@ -341,9 +378,7 @@ impl Vote {
             let counter = Counter::read(snapshot.counter.as_ref()).map_err(|()| self.invalid_counter())?;
             let now = self.shard.clock().at(self.shard.env.now());
             let left = snapshot.counter.as_ref().and_then(remaining).unwrap_or_default();
-            let floor = self.session.floor();
-            let protections = &self.shard.protections;
-            let Some(next) = change.next(&counter, left, &self.token, now, floor, protections) else {
+            let Some(next) = self.next_counter(change, &counter, left, now) else {
                 return self.give_up_exhausted(snapshot).await;
             };
 
@@ -387,6 +422,37 @@ impl Vote {
         }
 
         Err(self.contended())
+    }
+
+    /// The next value of a counter that is kept for `left`. `now` is a lower bound of the server's time.
+    fn next_counter(
+        &self,
+        change: CounterChange,
+        counter: &Counter,
+        left: Duration,
+        now: u64,
+    ) -> Option<Next> {
+        let protections = &self.shard.protections;
+        let (change, now) = match change {
+            // Without the restart guard no floor replaces a lost counter, so the time alone must exceed it.
+            CounterChange::Up(fence, ttl) if !self.shard.config.is_guarded() => {
+                let lead = lead(counter.value, protections);
+                let fence = Fence { hint: fence.hint.saturating_add(lead), ..fence };
+
+                // Counters expire by the server's time, so a slow wall clock must not admit smaller hints.
+                let time = self.token_time().max(now);
+                (CounterChange::Up(fence, ttl), time.saturating_add(lead))
+            }
+            _ => (change, now),
+        };
+
+        change.next(counter, left, &self.token, now, self.session.floor(), protections)
+    }
+
+    fn token_time(&self) -> u64 {
+        let env = &self.shard.env;
+        let estimate = self.shard.clock().reading().map_or(0, |reading| reading.at(env.now()));
+        token_time(estimate, env.wall_micros(), &self.shard.protections)
     }
 
     fn granted(&self, counter: Option<u64>) -> Reply {
@@ -433,6 +499,7 @@ impl Vote {
         };
 
         self.has_written = true;
+        self.shard.ends().forget(&self.write(cas));
         match self.run(pipeline).await?.replies.pop() {
             // `expire` succeeds by storing an expired item.
             Some(Response::Stored) => Ok(Response::Deleted),

@@ -18,6 +18,7 @@ use crate::env::{Env, Process, Supervisor, wait_for};
 use crate::id::MemoryStatus;
 use crate::node::{Node, NodeError, RefusalReason, Reply};
 use crate::protections::Protections;
+use crate::protocol::safety::coarse_clock::token_time;
 use crate::protocol::{DriftFactor, Quorum, Vote};
 use crate::telemetry::{ConflictLog, LockLog, Meters};
 
@@ -37,6 +38,8 @@ pub(crate) struct Driver {
     pub(super) nodes: Vec<Arc<dyn Node>>,
     /// The nodes' addresses, shared with every report.
     pub(super) addresses: Arc<[Arc<str>]>,
+    /// Whether the clock of any node is too coarse for its fencing counters.
+    counts_from_coarse_clock: bool,
     /// `None` without the restart guard.
     pub(crate) health: Option<NodeHealth>,
     pub(crate) checks: Checks,
@@ -67,6 +70,7 @@ impl Driver {
         let addresses: Arc<[Arc<str>]> = nodes.iter().map(|node| node.address().into()).collect();
         let meters = Meters::new(&addresses);
         Arc::new(Self {
+            counts_from_coarse_clock: nodes.iter().any(|node| node.abilities().counts_from_coarse_clock),
             process: Process::current(),
             dispatcher: Dispatcher::new(&env, quorum, &addresses, &meters),
             env,
@@ -167,8 +171,18 @@ impl Driver {
         }
     }
 
-    /// The median of the nodes' known times in microseconds, or 0 if none is known. Fencing counters follow it.
+    /// The time that fencing counters follow, in microseconds. 0 if no node's time is known.
     pub(crate) fn hint(&self) -> u64 {
+        let median = self.median_time();
+        if !self.counts_from_coarse_clock {
+            return median;
+        }
+
+        token_time(median, self.env.wall_micros(), &self.protections)
+    }
+
+    /// The median of the nodes' known times in microseconds, or 0 if none is known.
+    pub(crate) fn median_time(&self) -> u64 {
         let now = self.env.now();
         let known = self.nodes.iter().filter_map(|node| Some(node.clock()?.at(now)));
 

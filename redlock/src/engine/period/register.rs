@@ -69,7 +69,7 @@ impl Register {
 
     /// The median time of the nodes in microseconds. etcd has no clock, so the client's stands in.
     fn now(&self) -> u64 {
-        match self.driver.hint() {
+        match self.driver.median_time() {
             0 => self.driver.env.wall_micros(),
             median => median,
         }

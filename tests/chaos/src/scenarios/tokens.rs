@@ -10,7 +10,7 @@ use redlock::{Instant, LockGuard, LockName, Locks, OwnerToken, Ttl};
 use redlock_testkit::network::Direction;
 use redlock_testkit::support::{LIMIT, poll};
 
-use super::scene::{COUNTER, HOUR_OF_TOKENS, NAME, arrivals, token_of};
+use super::scene::{COUNTER, HOUR_OF_TOKENS, NAME, arrivals, built, token_of};
 use super::{Finding, Result, Scenario, Scene, bad_if, scenario};
 use crate::fleet::Action;
 
@@ -47,6 +47,10 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .about("a node whose clock is an hour ahead issues a token, and tokens decrease when it fails")
         .source("docs/protocol.md: a floor for the counters of a node that forgot")
         .ttl(1_000).kills(&["near_clocks"]),
+    scenario("memcached-tokens", memcached_tokens)
+        .about("a flushed server starts its counter from a clock with whole seconds, and the next holder has a lower token")
+        .source("operators who clear a cache that contains locks")
+        .on("memcached").nodes(1).patient().kills(&["fence_coarse_clock"]),
 ];
 
 fn token_of_a_minority(scene: &Scene) -> Result {
@@ -108,6 +112,24 @@ fn incarnation(node: &Arc<dyn Node>) -> Option<Incarnation> {
 
 fn is_admitted(node: &Arc<dyn Node>) -> bool {
     matches!(node.standing(), MemoryStatus::Marked(marker) if marker.floor.is_some() && !marker.provisional)
+}
+
+fn memcached_tokens(scene: &Scene) -> Result {
+    // Each client reads the server's clock in another part of a second, so their estimates differ.
+    let mut clients = Vec::new();
+    for _ in 0..3 {
+        clients.push(built(scene.builder(0)?.restart_guard(false))?);
+        std::thread::sleep(Duration::from_millis(300));
+    }
+
+    let mut tokens = Vec::new();
+    for locks in clients.iter().chain(clients.iter().rev()) {
+        scene.act(0, Action::Flush)?;
+        tokens.push(scene.token(locks)?);
+    }
+
+    let do_rise = tokens.is_sorted_by(|earlier, later| earlier < later);
+    bad_if(!do_rise, format!("the holders had the tokens {tokens:?}"))
 }
 
 fn wrong_hint(scene: &Scene) -> Result {

@@ -101,6 +101,7 @@ scenarios! {
     init_before_renewal [prompt_restore]: native;
     eviction_returns [process_check]: native;
     idle_clone [aof_replay]: native;
+    memcached_tokens [fence_coarse_clock]: native;
     memcached_flushed [marker_check quarantine]: native;
     restart_during_change [late_admission_in_change];
     clock_jump [clock_guard]: native;

@@ -104,6 +104,7 @@ fn modules_use_only_lower_layers_and_no_other_backend() {
             code.replace("crate::protocol::safety::aof::", "")
                 .replace("crate::protocol::safety::addresses::", "")
                 .replace("crate::protocol::safety::failover::", "")
+                .replace("crate::protocol::safety::coarse_clock::", "")
         } else {
             code
         };

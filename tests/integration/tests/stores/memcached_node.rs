@@ -9,6 +9,7 @@ mod full;
 mod link;
 mod memory;
 mod posing;
+mod revoking;
 mod stopped;
 mod tls;
 mod votes;
@@ -22,6 +23,7 @@ use redlock::node::{Node, NodeError, RefusalReason};
 use redlock::testing::real_env;
 use redlock::testing::servers::MemcachedServer;
 use redlock_testkit::asking::{acquire, extend, is_granted, look, millis, refusal, release};
+use redlock_testkit::moved_env::MovedEnv;
 use redlock_testkit::support::{CONNECT_TIMEOUT, LIMIT, eventually, poll};
 
 /// A configuration without the restart guard, as for sharing locks with due.
@@ -34,11 +36,19 @@ fn start(config: MemcachedConfig) -> Arc<MemcachedNode> {
 }
 
 fn probe(config: MemcachedConfig) -> Result<Arc<MemcachedNode>, NodeError> {
-    let node = start(config);
+    probed(start(config))
+}
+
+fn probed(node: Arc<MemcachedNode>) -> Result<Arc<MemcachedNode>, NodeError> {
     // A node connects again if a stall has delayed its first reading of the server's clock.
     let was_slow = |error: &NodeError| error.detail.contains("to report its time");
     poll(LIMIT, || block_on(Arc::clone(&node).probe()), |probed| !probed.as_ref().is_err_and(was_slow))
         .map(|_| node)
+}
+
+/// A connected node whose clocks the test can move.
+fn moved_node(config: MemcachedConfig, env: &Arc<MovedEnv>) -> Arc<MemcachedNode> {
+    probed(MemcachedNode::start(config, env.clone(), Protections::default()).unwrap()).unwrap()
 }
 
 /// A new server, and a node for it that is connected.
@@ -63,6 +73,17 @@ fn store(server: &MemcachedServer, key: &str, value: &str) {
 fn left(server: &MemcachedServer, key: &str) -> Option<i64> {
     let answer = ask(server, &format!("mg {key} t"));
     answer.trim().strip_prefix("HD t").map(|left| left.parse().unwrap())
+}
+
+/// The end of an item, in the server's seconds.
+fn end(server: &MemcachedServer, key: &str) -> u64 {
+    loop {
+        let time = stat(server, "time");
+        let left = left(server, key).unwrap();
+        if stat(server, "time") == time {
+            return time.saturating_add_signed(left);
+        }
+    }
 }
 
 /// One of the lines that begin with `STAT`.

@@ -6,7 +6,6 @@ use std::thread;
 use std::time::Duration;
 
 use redlock::node::{Effect, NodeErrorKind};
-use redlock_testkit::moved_env::MovedEnv;
 use redlock_testkit::resolver::Resolver;
 use redlock_testkit::support::fake_server;
 

@@ -9,14 +9,14 @@ use super::memory::{init, mark, quarantine};
 use super::*;
 
 /// The port of a proxy to this server. The proxy runs until the process ends.
-fn relay(server: &MemcachedServer, requests: Rewrite, replies: Rewrite) -> u16 {
+pub(super) fn relay(server: &MemcachedServer, requests: Rewrite, replies: Rewrite) -> u16 {
     let network = Network::start_for(Protocol::Bytes, &[server.address()], 1).unwrap();
     let proxy = Box::leak(Box::new(network)).proxy(0, 0);
     proxy.rewrite_lines(requests, replies);
     proxy.reached_at().parse::<std::net::SocketAddr>().unwrap().port()
 }
 
-const AS_IT_IS: Rewrite = |_| None;
+pub(super) const AS_IT_IS: Rewrite = |_| None;
 
 fn config(port: u16) -> MemcachedConfig {
     MemcachedConfig::new("127.0.0.1").port(port).connect_timeout(CONNECT_TIMEOUT)

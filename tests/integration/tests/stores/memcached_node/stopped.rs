@@ -2,7 +2,7 @@
 
 use futures::FutureExt as _;
 use redlock::node::Effect;
-use redlock_testkit::asking::{acquisition, from_now, release_behind};
+use redlock_testkit::asking::{acquisition, from_now, release_behind, restore};
 
 use super::*;
 
@@ -31,4 +31,7 @@ fn unanswered_request_settles_only_when_its_lock_would_expire() {
     eventually("its end has passed", || is_settled("short", 2));
     assert!(!is_settled("long", 1));
     assert!(!look(&node, "short").held);
+
+    assert!(is_granted(&restore(&node, "long", 1)));
+    assert!(!is_settled("long", 1), "the reply to the restore says nothing about the earlier connection");
 }

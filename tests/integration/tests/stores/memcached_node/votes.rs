@@ -82,3 +82,34 @@ fn foreign_value_under_a_lock_name_is_left_alone() {
     assert!(error.to_string().contains("delete #redlock:aux:redlock:b"), "{error}");
     assert!(!format!("{node:?} {error:?}").contains(&owner(1).to_hex()));
 }
+
+#[test]
+fn renewed_lock_ends_with_a_new_one() {
+    let (server, node) = server();
+    assert!(is_granted(&acquire(&node, "renewed", 1, 60_000)));
+
+    // Each TTL is a little longer, as if that time had passed.
+    for lasts in (60_000..65_000).step_by(500) {
+        assert!(is_granted(&acquire(&node, &format!("before-{lasts}"), 2, lasts)));
+        assert!(is_granted(&extend(&node, "renewed", 1, lasts)));
+        assert!(is_granted(&acquire(&node, &format!("after-{lasts}"), 3, lasts)));
+
+        let renewed = end(&server, "redlock:renewed");
+        assert!(renewed >= end(&server, &format!("redlock:before-{lasts}")));
+        assert!(renewed <= end(&server, &format!("redlock:after-{lasts}")));
+    }
+}
+
+#[test]
+fn renewal_never_shortens_the_write_of_another_client() {
+    let (server, node) = server();
+    let other = probe(config(&server)).unwrap();
+    assert!(is_granted(&acquire(&node, "a", 1, 60_000)));
+    assert!(is_granted(&extend(&other, "a", 1, 63_000)));
+
+    for lasts in [10, 61_000, 62_000, 63_000, 64_000, 10] {
+        let before = end(&server, "redlock:a");
+        assert!(is_granted(&extend(&node, "a", 1, lasts)));
+        assert!(end(&server, "redlock:a") >= before, "with a TTL of {lasts} ms");
+    }
+}

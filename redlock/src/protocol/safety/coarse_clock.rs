@@ -1,0 +1,50 @@
+//! Keeps fencing tokens rising on a node that has neither a precise clock nor the restart guard.
+//!
+//! A lost counter starts again from the time. memcached shows whole seconds, and each of its processes rounds them
+//! differently. So two estimates of its time can be seconds apart, and a restart or a flush takes less than that.
+//! The clients' wall clocks are more precise. Tokens follow them, and the node's clock only limits their error.
+
+use crate::protections::Protections;
+
+/// The greatest distance of a usable wall clock from the estimate of the node's time, in microseconds. The estimate
+/// errs by less than 3 s, and the machines' clocks may differ by 1 s.
+const MAX_DISTANCE_MICROS: u64 = 4_000_000;
+
+/// The time that tokens follow. All times are microseconds since 1970.
+pub(crate) fn token_time(node_time: u64, wall_time: u64, protections: &Protections) -> u64 {
+    if !protections.fence_coarse_clock() || wall_time.abs_diff(node_time) > MAX_DISTANCE_MICROS {
+        return node_time;
+    }
+
+    wall_time
+}
+
+/// How far ahead of that time a counter starts, in microseconds. A missing counter is 0.
+///
+/// A lost counter may have followed a client whose clock is up to a second ahead of ours. A stored counter gets no
+/// lead, so the time catches up with it before the next loss.
+#[cfg(feature = "memcached")]
+pub(crate) fn lead(counter: u64, protections: &Protections) -> u64 {
+    if counter == 0 && protections.fence_coarse_clock() { 1_000_000 } else { 0 }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: u64 = 1_700_000_000_000_000;
+
+    #[test]
+    fn error_of_the_estimate_moves_no_token() {
+        for estimate in [NOW - 3_750_000, NOW, NOW + 2_750_000] {
+            assert_eq!(token_time(estimate, NOW, &Protections::default()), NOW);
+        }
+    }
+
+    #[test]
+    fn distant_wall_clock_is_ignored() {
+        for wall_time in [0, NOW - 4_000_001, NOW + 4_000_001, u64::MAX] {
+            assert_eq!(token_time(NOW, wall_time, &Protections::default()), NOW);
+        }
+    }
+}
