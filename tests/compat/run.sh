@@ -3,6 +3,8 @@
 #
 # It uses the build of the tests, which has all features. With --installed, the command has only its default features,
 # and the programs only those that they name.
+# The rolling upgrade starts from the first release of each stored format, and from the last release. With --installed,
+# it starts from every release.
 # RELEASED_COMMANDS names a folder with redlock-COMMIT or redlock-COMMIT.xz for each commit in `released`.
 # Without that variable they are built from the repository's history.
 set -euo pipefail
@@ -62,7 +64,8 @@ group() {
     "$@" || echo "FAILED  ${*:1:2} ended with code $?"
 }
 
-for commit in $(released_commits); do get_released "$commit"; done
+if [ $# = 0 ]; then commits=$(main_released_commits); else commits=$(released_commits); fi
+for commit in $commits; do get_released "$commit"; done
 cargo build --quiet --locked --workspace --all-features --tests --bin compat --bin testing
 programs=$CARGO_TARGET_DIR/debug
 new=$programs/redlock chaos=$programs/redlock-chaos
