@@ -8,6 +8,8 @@ use redlock_testkit::support::{CONNECT_TIMEOUT, NODE_TIMEOUT, balancer, steady_c
 use crate::support::{Process, Sandbox, configured, finish, redlock};
 
 const DIFFERENT: &str = "lead to different";
+/// The servers of the tests have no persistence, which is a warning.
+const DOCTOR: &[&str] = &["doctor", "--fail-on", "error"];
 
 fn with_seeds(sandbox: &Sandbox, seeds: &[String], arguments: &[&str]) -> Command {
     let timeouts = format!("nodeTimeout = '{NODE_TIMEOUT:?}'\nconnectTimeout = '{CONNECT_TIMEOUT:?}'");
@@ -19,7 +21,7 @@ fn with_seeds(sandbox: &Sandbox, seeds: &[String], arguments: &[&str]) -> Comman
 }
 
 fn doctor(address: &str) -> Command {
-    configured(&[format!("redis://{address}")], "restartGuard = false", &["doctor"])
+    configured(&[format!("redis://{address}")], "restartGuard = false", DOCTOR)
 }
 
 #[track_caller]
@@ -37,12 +39,12 @@ fn seeds_of_another_cluster_are_named() {
 
     let tie = &seeds[..2];
     let conflict = format!("{} and {} {DIFFERENT} Redis Clusters", tie[0], tie[1]);
-    finish(with_seeds(&sandbox, tie, &["doctor"])).exits(78).prints(&conflict);
+    finish(with_seeds(&sandbox, tie, DOCTOR)).exits(78).prints(&conflict);
     let refused = finish(with_seeds(&sandbox, tie, &["run", "-n", "job", "true"])).exits(78);
     refused.reports(&conflict).reports("list only members of one Cluster");
 
     let stray = format!("{} is left out", seeds[0]);
-    finish(with_seeds(&sandbox, &seeds, &["doctor"])).exits(0).prints(&stray);
+    finish(with_seeds(&sandbox, &seeds, DOCTOR)).exits(0).prints(&stray);
     let mut holder =
         Process::start(with_seeds(&sandbox, &seeds, &["run", "job", "cat"]).stdin(Stdio::piped()));
     holder.wait_for_stderr(&stray);
@@ -50,12 +52,12 @@ fn seeds_of_another_cluster_are_named() {
     holder.finish().exits(0);
 
     let mixed = [balancer(tie.to_vec()).to_string()];
-    finish(with_seeds(&sandbox, &mixed, &["doctor"])).exits(1).prints(DIFFERENT);
+    finish(with_seeds(&sandbox, &mixed, DOCTOR)).exits(1).prints(DIFFERENT);
 
     // A balancer before the members of one Cluster is harmless.
     let balanced = [balancer(cluster.addresses()).to_string()];
-    assert_finds_one_store(with_seeds(&sandbox, &balanced, &["doctor"]));
-    assert_finds_one_store(with_seeds(&sandbox, &cluster.addresses(), &["doctor"]));
+    assert_finds_one_store(with_seeds(&sandbox, &balanced, DOCTOR));
+    assert_finds_one_store(with_seeds(&sandbox, &cluster.addresses(), DOCTOR));
 }
 
 #[test]
