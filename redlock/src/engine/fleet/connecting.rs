@@ -1,5 +1,6 @@
 //! Waits for nodes that are connecting, if their votes could change a failed round.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -7,11 +8,12 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 
+use crate::engine::deadline::before;
 use crate::engine::fleet::Driver;
 use crate::engine::fleet::report::{NodeReport, NodeVote};
 use crate::id::{Instant, MemoryStatus};
-use crate::node::{Identity, NodeError, NodeErrorKind, NodeFuture, RefusalReason};
-use crate::protocol::Quorum;
+use crate::node::{Identity, Node, NodeError, NodeErrorKind, NodeFuture, RefusalReason};
+use crate::protocol::{NodeMask, Quorum};
 
 /// A node that is not usable after this time counts as down.
 const MAX_WAIT: Duration = Duration::from_secs(2);
@@ -22,6 +24,10 @@ const MAX_WAIT_IF_REFUSED: Duration = Duration::from_millis(750);
 const MIN_PAUSE: Duration = Duration::from_millis(2);
 /// The longest pause between two probes of a node.
 const MAX_PAUSE: Duration = Duration::from_millis(50);
+/// The time between two probes of a node that failed renewals wait for.
+const RETURN_PROBE_INTERVAL: Duration = Duration::from_millis(250);
+/// The shortest timeout of such a probe.
+const RETURN_PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Backends ping idle connections more often than this. A longer silence means that this process was frozen.
 const MAX_IDLE: Duration = Duration::from_secs(10);
 
@@ -84,6 +90,10 @@ impl Disconnected {
 impl Driver {
     /// Requests an early attempt to connect from each disconnected node.
     pub(crate) fn hasten_connections(&self) {
+        if self.is_forked() {
+            return;
+        }
+
         for node in &self.nodes {
             // The call itself requests the attempt.
             drop(node.reconnect());
@@ -94,14 +104,54 @@ impl Driver {
     pub(crate) fn disconnected(&self) -> Disconnected {
         let attempts = FuturesUnordered::new();
         for node in &self.nodes {
-            let Some(mut attempt) = node.reconnect() else { continue };
-            let is_pending = (&mut attempt).now_or_never().is_none();
-            if is_pending {
+            if let Some(attempt) = pending_attempt(&**node) {
                 attempts.push(attempt);
             }
         }
 
         Disconnected { quorum: self.quorum, attempts }
+    }
+
+    /// The nodes that have failed in this round, and had no connection. A node that is only slow is not among them.
+    pub(crate) fn absent_from(&self, round: &[NodeReport]) -> NodeMask {
+        let mut absent = NodeMask::default();
+        for (node, report) in round.iter().enumerate() {
+            let NodeVote::Failed(error) = &report.vote else { continue };
+            let was_cut_off = matches!(error.kind, NodeErrorKind::Disconnected | NodeErrorKind::Unreachable);
+            if was_cut_off || pending_attempt(&*self.nodes[node]).is_some() {
+                absent.insert(node);
+            }
+        }
+        absent
+    }
+
+    /// Waits until a quorum has replied that includes one of the absent nodes.
+    pub(crate) async fn await_return(self: Arc<Self>, absent: NodeMask) {
+        let mut waits: FuturesUnordered<_> =
+            (0..self.nodes.len()).map(|node| self.await_reply(node).boxed()).collect();
+
+        let mut replies = 0;
+        let mut has_returned = false;
+        while let Some(node) = waits.next().await {
+            replies += 1;
+            has_returned |= absent.contains(node);
+            if has_returned && replies >= self.quorum.size() {
+                return;
+            }
+        }
+    }
+
+    /// Probes a node until it replies, and returns it. Probes work with every store, also if it reports no reconnect.
+    async fn await_reply(&self, node: usize) -> usize {
+        loop {
+            let probe_at = self.env.now().saturating_add(RETURN_PROBE_INTERVAL);
+            before(&*self.env, Some(probe_at), self.disconnected().until_reconnected()).await;
+
+            let probed = self.probe_each([node], self.check_timeout(RETURN_PROBE_TIMEOUT)).await;
+            if matches!(probed[..], [(_, Ok(_))]) {
+                return node;
+            }
+        }
     }
 
     /// Waits for the nodes that gave no vote because they are connecting or being checked. Returns whether a
@@ -236,6 +286,13 @@ impl Driver {
         let obstacles = health.obstacles(&self.nodes, self.env.now());
         nodes.iter().filter(|&&node| obstacles.iter().all(|one| one.node != self.addresses[node])).count()
     }
+}
+
+/// Requests an early attempt to connect. `None` unless the node is disconnected, and reports its return.
+fn pending_attempt(node: &dyn Node) -> Option<NodeFuture<()>> {
+    let mut attempt = node.reconnect()?;
+    let is_pending = (&mut attempt).now_or_never().is_none();
+    is_pending.then_some(attempt)
 }
 
 /// The limit that comes first.

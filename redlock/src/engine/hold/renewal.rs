@@ -5,7 +5,10 @@
 //! Renewals that are due at about the same time are sent together, so that a node can process them together.
 //! If more are due than a quorum of nodes has capacity for, the lock that ends first is renewed first. While no renewal is
 //! urgent, only a few run at once, so that other requests do not wait behind a whole window of them.
+//!
+//! A failed renewal is repeated after a pause. The reconnect of a missing node ends that pause.
 
+mod outage;
 mod plan;
 
 use std::future::poll_fn;
@@ -25,7 +28,8 @@ use crate::engine::hold::lease::Lease;
 use crate::env::{Env, lock};
 use crate::id::{Instant, nanos};
 use crate::protocol::safety::lease::{Event, Length};
-use crate::protocol::{LostReason, RequestKind};
+use crate::protocol::{LostReason, NodeMask, RequestKind};
+use outage::OutageWatch;
 pub(crate) use plan::RenewalTicket;
 use plan::{Grid, Plan, Times};
 
@@ -74,8 +78,13 @@ struct DueWork {
 enum RenewalResult {
     /// Renew again after about a third of the TTL.
     Renewed,
-    /// Try again soon, until the lock is lost. The pause begins by this time.
-    Failed(Instant),
+    /// Try again soon, until the lock is lost.
+    Failed {
+        /// The pause begins by this time.
+        timeout_at: Instant,
+        /// The nodes that had no connection.
+        absent: NodeMask,
+    },
     /// Not renewed. Check again at this time.
     At(Instant),
     /// The lease has ended.
@@ -238,6 +247,7 @@ impl Renewal {
         let mut rounds = FuturesUnordered::new();
         let mut finished = Vec::with_capacity(BATCH_SIZE);
         let mut timer = TurnTimer::default();
+        let mut outage = OutageWatch::default();
 
         loop {
             let now = driver.env.now();
@@ -254,11 +264,17 @@ impl Renewal {
                 });
             }
 
-            timer.set(next, &*driver.env);
+            outage.expire(now);
+            timer.set(next.into_iter().chain(outage.deadline()).min(), &*driver.env);
             let mut woken = pin!(self.wake.notified());
             let mut has_yielded = false;
             poll_fn(|context| {
                 collect_finished(&mut rounds, &mut finished, context);
+                if outage.poll(context).is_ready() {
+                    self.schedule().plan.hasten_retries();
+                    return Poll::Ready(());
+                }
+
                 let has_fired = timer.poll(context).is_ready();
                 if !finished.is_empty() || has_fired || woken.as_mut().poll(context).is_ready() {
                     return Poll::Ready(());
@@ -272,12 +288,12 @@ impl Renewal {
             })
             .await;
 
-            self.finish(&mut finished);
+            self.finish(&mut finished, &mut outage);
         }
     }
 
     /// Schedules the next renewal of each lease, unless it has ended or its guard was dropped meanwhile.
-    fn finish(&self, finished: &mut Vec<Finished>) {
+    fn finish(&self, finished: &mut Vec<Finished>, outage: &mut OutageWatch) {
         if finished.is_empty() {
             return;
         }
@@ -285,11 +301,12 @@ impl Renewal {
         // Read the leases before the schedule is locked: never hold two locks at a time.
         let times_left: Vec<_> = finished.iter().map(|renewal| TimeLeft::of(&renewal.lease)).collect();
 
+        let mut failures = Vec::new();
         let mut schedule = self.schedule();
         for (renewal, left) in finished.iter().zip(times_left) {
             let due = match renewal.result {
                 RenewalResult::Renewed => schedule.after_success(left),
-                RenewalResult::Failed(timeout_at) => schedule.after_failure(timeout_at, left),
+                RenewalResult::Failed { timeout_at, .. } => schedule.after_failure(timeout_at, left),
                 RenewalResult::At(at) => at,
                 RenewalResult::Ended => {
                     schedule.plan.remove(renewal.ticket);
@@ -299,9 +316,19 @@ impl Renewal {
 
             // No wake-up is needed: the scheduler itself runs this, and sets its timer next.
             schedule.plan.schedule(renewal.ticket, left.until(due));
+
+            if let RenewalResult::Failed { absent, .. } = renewal.result {
+                schedule.plan.allow_early_retry(renewal.ticket);
+                failures.push((&renewal.lease.driver, absent, due));
+            }
         }
         self.unlock(schedule);
 
+        for (driver, absent, retry_at) in failures {
+            for node in (0..driver.nodes().len()).filter(|&node| absent.contains(node)) {
+                outage.add(driver, node, retry_at);
+            }
+        }
         finished.clear();
     }
 }
@@ -409,33 +436,13 @@ async fn renew(lease: &Arc<Lease>, frozen: bool) -> RenewalResult {
     let timeout_at = lease.env().now().saturating_add(lease.node_timeout);
     match lease.extend(Length::FullTtl, RequestKind::Renewal).await {
         Ok(_) => RenewalResult::Renewed,
-        Err(ExtendError::Failed { .. }) => match last_chance(lease, lost_at) {
-            Some(at) => RenewalResult::At(at),
-            None => RenewalResult::Failed(timeout_at),
-        },
+        Err(ExtendError::Failed { nodes, .. }) => {
+            RenewalResult::Failed { timeout_at, absent: lease.driver.absent_from(&nodes) }
+        }
         Err(_) => {
             // The validity may have ended during the round.
             lease.step(Event::Tick);
             RenewalResult::Ended
         }
     }
-}
-
-/// The time of an earlier retry, if the usual pause would outlast the lease while its nodes may reconnect.
-fn last_chance(lease: &Lease, lost_at: Instant) -> Option<Instant> {
-    let (now, ttl) = lease.inspect(|machine, now| (now, machine.ttl().get()));
-    let left = lost_at.saturating_since(now);
-    let pause = retry_pause(ttl);
-
-    // Each retry halves the remaining time, so the lower limit allows three of them.
-    if left > pause || left <= pause / 8 {
-        return None;
-    }
-
-    // Nodes that are connected may be overloaded, and must get no extra rounds.
-    if !lease.driver.disconnected().block_quorum() {
-        return None;
-    }
-
-    Some(now.saturating_add(left / 2))
 }

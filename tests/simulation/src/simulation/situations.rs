@@ -34,6 +34,7 @@ const ALL: &[&str] = &[
     "lost by its own clock",
     "lost by expiry",
     "an extension fails",
+    "renewed at a reconnect",
     "handed over",
     "readers side by side",
     "a reader yields to a writer",

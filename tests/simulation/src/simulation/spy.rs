@@ -72,6 +72,8 @@ pub(crate) struct Spy {
     seen_servers: Mutex<Vec<SeenServer>>,
     /// Whether the marker is unknown while the server refuses, as on Redis. Otherwise the last one stays known.
     forgets_marker: bool,
+    /// The time at which a probe was the first request to get through after a refusal.
+    reconnected_at: Mutex<Option<Instant>>,
 }
 
 /// The time in which the library has read one admitted incarnation at this address.
@@ -99,6 +101,7 @@ impl Spy {
             reader,
             seen_servers: Mutex::default(),
             forgets_marker: world.setting.suffers(Trouble::Forget),
+            reconnected_at: Mutex::default(),
         })
     }
 
@@ -174,6 +177,9 @@ impl Spy {
                 state.tell(&Event::Asked(&asked));
                 asked
             };
+            if op == Op::Extend && *self.reconnected_at.lock().unwrap() == Some(self.ledger.env.now()) {
+                self.ledger.count("renewed at a reconnect");
+            }
             let reply = request.await;
             self.ledger.tell(&Event::Heard(&asked, &reply));
             reply
@@ -238,7 +244,11 @@ impl NodeWrapper for Spy {
                 let (node, scene) = (self.address.binding().node, &mut self.ledger.now().scene);
                 scene.health.on_probe(scene.processes[process].client, node, scene.now);
             }
+            let was_refused = self.address.is_refused();
             let identity = self.address.send(|node| node.probe()).await?;
+            if was_refused {
+                *self.reconnected_at.lock().unwrap() = Some(self.ledger.env.now());
+            }
             let status = self.address.server().standing();
             let is_admitted = matches!(status, MemoryStatus::Marked(marker) if marker.floor.is_some());
             if let Some(process) = self.process.filter(|_| is_admitted) {

@@ -52,7 +52,21 @@ struct Slot<T> {
     times: Times,
     /// The latest time for the renewal after the running one.
     hastened: Option<Instant>,
+    early_retry: EarlyRetry,
     value: T,
+}
+
+/// Whether a reconnect makes an entry due. A full pause follows each early retry, so a flapping node at most doubles
+/// the retries.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum EarlyRetry {
+    /// No failed renewal waits for its retry.
+    Needless,
+    Allowed,
+    /// The entry is in the backlog because of a reconnect.
+    Due,
+    /// The latest renewal was an early retry.
+    Used,
 }
 
 impl<T> Default for Plan<T> {
@@ -66,7 +80,14 @@ impl<T> Plan<T> {
     pub(super) fn add(&mut self, value: T, times: Times) -> RenewalTicket {
         self.added += 1;
         let serial = self.added;
-        let index = self.slots.insert(Slot { serial, at: None, times, hastened: None, value });
+        let index = self.slots.insert(Slot {
+            serial,
+            at: None,
+            times,
+            hastened: None,
+            early_retry: EarlyRetry::Needless,
+            value,
+        });
 
         let ticket = RenewalTicket { index, serial };
         self.schedule(ticket, times);
@@ -119,6 +140,34 @@ impl<T> Plan<T> {
 
         let end_of_time = now.saturating_add(Duration::MAX);
         self.fall_due(end_of_time);
+    }
+
+    /// Records a failed renewal for [`hasten_retries`](Self::hasten_retries), unless it was an early retry itself.
+    pub(super) fn allow_early_retry(&mut self, ticket: RenewalTicket) {
+        if self.get(ticket).is_none() {
+            return;
+        }
+
+        let slot = &mut self.slots[ticket.index];
+        if slot.early_retry != EarlyRetry::Used {
+            slot.early_retry = EarlyRetry::Allowed;
+        }
+    }
+
+    /// Ends the pause of each entry that may retry early.
+    pub(super) fn hasten_retries(&mut self) {
+        let mut indices = Vec::new();
+        for (index, slot) in &mut self.slots {
+            if slot.early_retry == EarlyRetry::Allowed && slot.at.is_some() {
+                slot.early_retry = EarlyRetry::Due;
+                self.backlog.push(Reverse((slot.times.end, RenewalTicket { index, serial: slot.serial })));
+                indices.push(index);
+            }
+        }
+
+        for index in indices {
+            self.unschedule(index);
+        }
     }
 
     /// Cancels the planned renewal of an entry. Does nothing if it is in the backlog or being renewed.
@@ -175,6 +224,10 @@ impl<T> Plan<T> {
 
         // This renewal starts after any call of `hasten` so far, so no second one is needed.
         slot.hastened = None;
+        slot.early_retry = match slot.early_retry {
+            EarlyRetry::Due => EarlyRetry::Used,
+            _ => EarlyRetry::Needless,
+        };
         Some((ticket, &slot.value))
     }
 

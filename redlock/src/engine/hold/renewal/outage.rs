@@ -1,0 +1,61 @@
+//! Watches the nodes while failed renewals wait for their retry. One watch serves all locks of a client.
+
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use futures::future::BoxFuture;
+
+use crate::engine::fleet::Driver;
+use crate::id::Instant;
+use crate::protocol::NodeMask;
+
+#[derive(Default)]
+pub(super) struct OutageWatch(Option<Outage>);
+
+struct Outage {
+    /// The nodes to which a failed renewal had no connection.
+    absent: NodeMask,
+    /// The latest retry of those renewals. A later reconnect saves no time.
+    until: Instant,
+    reconnected: BoxFuture<'static, ()>,
+}
+
+impl OutageWatch {
+    /// Watches for the return of this node too, at least until `retry_at`.
+    pub(super) fn add(&mut self, driver: &Arc<Driver>, node: usize, retry_at: Instant) {
+        let mut absent = NodeMask::default();
+        let mut until = retry_at;
+        if let Some(outage) = &mut self.0 {
+            outage.until = outage.until.max(retry_at);
+            if outage.absent.contains(node) {
+                return;
+            }
+
+            absent = outage.absent;
+            until = outage.until;
+        }
+
+        // The watch starts anew, because it may have counted an earlier reply of this node.
+        absent.insert(node);
+        let reconnected = Box::pin(Arc::clone(driver).await_return(absent));
+        self.0 = Some(Outage { absent, until, reconnected });
+    }
+
+    /// The time at which [`expire`](Self::expire) is due.
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        self.0.as_ref().map(|outage| outage.until)
+    }
+
+    pub(super) fn expire(&mut self, now: Instant) {
+        self.0.take_if(|outage| outage.until <= now);
+    }
+
+    /// Is ready once when the outage ends, and never while there is none.
+    pub(super) fn poll(&mut self, context: &mut Context<'_>) -> Poll<()> {
+        let Some(outage) = &mut self.0 else { return Poll::Pending };
+        std::task::ready!(outage.reconnected.as_mut().poll(context));
+
+        self.0 = None;
+        Poll::Ready(())
+    }
+}
