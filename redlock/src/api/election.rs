@@ -260,19 +260,37 @@ impl Election {
     /// [`run`](Election::run) wait. If it leads already, [`Term::stop_requested`] completes; `run` then waits
     /// for the work to return, and resigns.
     pub fn set_eligible(&self, eligible: bool) {
-        self.eligibility.set(if eligible { Candidacy::Eligible } else { Candidacy::Ineligible });
+        self.set_candidacy(if eligible { Candidacy::Eligible } else { Candidacy::Ineligible });
     }
 
     /// Whether this candidate may lead.
     pub fn is_eligible(&self) -> bool {
-        self.eligibility.get() == Candidacy::Eligible
+        !self.is_forked() && self.eligibility.get() == Candidacy::Eligible
     }
 
     /// Removes this candidate from the election permanently, for example before the program ends. It has the
     /// effect of [`set_eligible(false)`](Election::set_eligible), and [`run`](Election::run) returns after it
     /// has resigned.
     pub fn retire(&self) {
-        self.eligibility.set(Candidacy::Retired);
+        self.set_candidacy(Candidacy::Retired);
+    }
+
+    fn set_candidacy(&self, candidacy: Candidacy) {
+        if !self.is_forked() {
+            self.eligibility.set(candidacy);
+        }
+    }
+
+    /// A forked child must not touch the candidate's state. A thread of the parent may have held its mutexes at the fork.
+    fn is_forked(&self) -> bool {
+        self.locks.core.driver.is_forked()
+    }
+
+    fn refuse_if_forked(&self) -> Result<(), AcquireError> {
+        if self.is_forked() {
+            return Err(AcquireError::Forked);
+        }
+        Ok(())
     }
 
     /// The same candidate with a blocking API, for code without an async runtime.
@@ -325,6 +343,7 @@ impl Election {
     /// As [`campaign`](Election::campaign), with a choice of when the win is announced.
     fn win(&self, announcement: Announcement) -> BoxFuture<'_, Result<Leadership, CampaignError>> {
         Box::pin(async move {
+            self.refuse_if_forked()?;
             let _campaigning = self.shared.activity.begin(None);
             let stop_margin = self.fit_stop_margin();
 
@@ -384,6 +403,7 @@ impl Election {
 
     fn try_to_win(&self) -> BoxFuture<'_, Result<Option<Leadership>, CampaignError>> {
         Box::pin(async move {
+            self.refuse_if_forked()?;
             let _campaigning = self.shared.activity.begin(None);
             let stop_margin = self.fit_stop_margin();
 

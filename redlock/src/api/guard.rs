@@ -74,7 +74,7 @@ impl Held {
     /// Until when the holder may act. Each renewal moves this time forward. It is read from this machine's
     /// clock that also counts suspend time, and has no meaning on another machine.
     ///
-    /// After a loss or a release it no longer changes: check [`Held::is_valid`].
+    /// After a loss or a release it no longer changes: check [`Held::is_valid`]. In a forked child it lies in the past.
     pub fn valid_until(&self) -> Instant {
         self.min_of(Hold::valid_until)
     }

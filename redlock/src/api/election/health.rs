@@ -85,6 +85,10 @@ impl Election {
     /// Nodes that are down do not make it unhealthy, because restarting this program does not bring them
     /// back. See [`Health`].
     pub fn health(&self) -> Health {
+        if self.is_forked() {
+            return Health::CannotWin;
+        }
+
         let now = self.locks.env().now();
         let mut health = self.shared.health(now);
         if health == Health::Standby
@@ -135,6 +139,9 @@ impl Election {
     /// * Its work is [stuck](Election::heartbeat_timeout), or stalls in every term that it wins.
     /// * A background task of the client has panicked.
     pub fn why_cannot_win(&self) -> Option<String> {
+        if let Err(error) = self.refuse_if_forked() {
+            return Some(error.to_string());
+        }
         if let Some(heartbeat) = self.shared.stuck() {
             let timeout = heartbeat.timeout;
             return Some(format!("the work of the leader has sent no heartbeat within {timeout:?}"));

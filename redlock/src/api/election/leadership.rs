@@ -66,6 +66,10 @@ impl Deref for Leadership {
 
 impl Drop for Leadership {
     fn drop(&mut self) {
+        if self.term.is_forked() {
+            return;
+        }
+
         if std::thread::panicking() && self.term.state() != LeadershipState::Resigned {
             events::work_panicked(self.term.name(), self.term.epoch);
             self.term.shared.activity.interrupt(Interruption::Panicked(None));

@@ -137,7 +137,7 @@ impl Election {
                     LeaderStatus::Winner(_) if attempt >= MAX_WINNER_QUERIES => {
                         return Err(Disconnected { view }.into());
                     }
-                    LeaderStatus::Unclear if attempt >= MAX_LEADER_QUERIES => {
+                    LeaderStatus::Unclear if attempt >= MAX_LEADER_QUERIES || self.is_forked() => {
                         return Err(Disconnected { view }.into());
                     }
                     // The query may have met a change of leader.
@@ -165,6 +165,14 @@ impl Election {
     /// [`InvalidName`] for a name that no lock can have.
     pub fn observe(&self) -> Result<Observer, InvalidName> {
         let name = self.name.clone()?;
+        if self.is_forked() {
+            // A forked child has neither connections nor a timer, so its first observation is its last.
+            let locks = self.locks.clone();
+            let only =
+                async move { Observation::Disconnected(Disconnected { view: locks.inspect(name).await }) };
+            return Ok(Observer(futures::stream::once(only).chain(futures::stream::pending()).boxed()));
+        }
+
         let (feed, is_surplus) = self.locks.feeds.join(&name, self.poll_interval);
 
         let mut state = ObserverState::new(self.locks.clone(), name.clone(), self.poll_interval);

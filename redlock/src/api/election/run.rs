@@ -136,6 +136,7 @@ impl Election {
         F: FnMut(Term) -> W,
         W: Future,
     {
+        self.refuse_if_forked()?;
         let campaigning = self.shared.activity.begin(Some(Interruption::Cancelled));
 
         let terms = async {

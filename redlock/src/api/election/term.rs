@@ -204,9 +204,16 @@ impl Term {
     /// Call it from the loop that does the work, also while that is idle. A separate timer would go on when
     /// the work hangs. A late heartbeat does not save the term, but lets the candidate campaign again.
     pub fn heartbeat(&self) {
-        if let Some(heartbeat) = &self.heartbeat {
+        if let Some(heartbeat) = &self.heartbeat
+            && !self.is_forked()
+        {
             heartbeat.beat();
         }
+    }
+
+    /// A forked child must not touch the term's state. A thread of the parent may have held its mutexes at the fork.
+    pub(super) fn is_forked(&self) -> bool {
+        self.held.holds[0].lease.is_forked()
     }
 
     /// Completes when a heartbeat is overdue.
@@ -220,6 +227,10 @@ impl Term {
     /// Expects no more heartbeats. This value no longer counts as work that may be stuck. A healthy leader that
     /// hands over, or steps down on request, keeps its priority.
     pub(super) fn end_work(&mut self, is_handover: bool) {
+        if self.is_forked() {
+            return;
+        }
+
         self.in_use = None;
         if let Some(heartbeat) = &self.heartbeat {
             heartbeat.end();
@@ -239,7 +250,7 @@ impl Term {
 
     /// Refuses a round to the nodes after a stall, because it would extend the term.
     fn refuse_if_stalled(&self) -> Result<(), ExtendError> {
-        if self.has_stalled() && self.is_valid() {
+        if !self.is_forked() && self.has_stalled() && self.is_valid() {
             return Err(ExtendError::Lost(LostReason::Stalled));
         }
 
@@ -320,6 +331,9 @@ impl Term {
         let value = value.as_ref();
         if value.len() > MAX_VALUE_BYTES {
             return Err(ProclaimError::TooLong { bytes: value.len() });
+        }
+        if self.is_forked() {
+            return Err(ExtendError::Lost(LostReason::Forked).into());
         }
         let mut revision = self.revision.lock().await;
         *revision += 1;

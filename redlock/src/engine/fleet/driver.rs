@@ -219,10 +219,13 @@ impl Driver {
             _ => None,
         };
 
+        // A thread of the parent may have held the mutex at the fork.
+        let health = self.health.as_ref().filter(|_| !self.is_forked());
+
         let mut reports = Vec::with_capacity(votes.len());
         for (index, mut vote) in votes.into_iter().enumerate() {
             let address = &self.addresses[index];
-            if let Some(health) = &self.health {
+            if let Some(health) = health {
                 vote = health.explain(index, address, vote);
             }
 

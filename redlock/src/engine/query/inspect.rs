@@ -411,6 +411,7 @@ fn view(
 ) -> LockView {
     let mut rejections = validator.rejections(&replies);
     let at = driver.env.wall_micros() / 1_000;
+    let is_forked = driver.is_forked();
 
     let mut nodes = Vec::with_capacity(driver.nodes().len());
     for (index, node) in driver.nodes().iter().enumerate() {
@@ -426,7 +427,8 @@ fn view(
 
         let rejected = rejections[index].take();
         let is_awaited = position.is_some();
-        nodes.push(NodeView { address, standing: node.standing(), answer, rejected, is_awaited });
+        let standing = if is_forked { MemoryStatus::Unknown } else { node.standing() };
+        nodes.push(NodeView { address, standing, answer, rejected, is_awaited });
     }
 
     LockView {

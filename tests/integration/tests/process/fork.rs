@@ -6,12 +6,17 @@
 
 use std::collections::HashSet;
 use std::io::{Read as _, Write as _, pipe};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::Duration;
 
+use futures::FutureExt as _;
 use futures::executor::block_on;
 use redlock::env::Env;
 use redlock::testing::real_env;
 use redlock::testing::servers::RedisFleet;
-use redlock::{OwnerToken, ShutdownReport};
+use redlock::{Election, Health, Observation, OwnerToken, ShutdownReport, Term};
 use redlock_testkit::isolated;
 use redlock_testkit::support::{LIMIT, connect};
 
@@ -110,6 +115,72 @@ fn inherited_locks_fail_with_advice_after_a_fork() {
         let [errors @ .., open_guards] = lines.as_slice() else { panic!("the child has hung") };
         assert_eq!((errors.len(), *open_guards), (7, "0"), "{said}");
         assert!(errors.iter().all(|error| error.contains("build Locks after the fork")), "{said}");
+    });
+}
+
+/// Calls each accessor that takes a mutex in the parent.
+fn read_state(election: &Election, term: &Term) {
+    term.valid_until();
+    term.at_risk(Duration::ZERO).now_or_never();
+    term.stop_requested().now_or_never();
+    term.renewal_error();
+    term.heartbeat();
+    election.set_eligible(election.is_eligible());
+    election.health();
+    election.why_cannot_win();
+    drop(election.observe());
+}
+
+#[test]
+fn child_waits_for_no_mutex_of_its_parent() {
+    isolated(|| {
+        let fleet = RedisFleet::start(3).unwrap();
+        let locks = connect(&fleet);
+        let election = locks.election("leader").heartbeat_timeout(LIMIT);
+        let mut leadership = Some(block_on(election.campaign()).unwrap());
+        let term = leadership.as_ref().unwrap().term();
+
+        let is_done = Arc::new(AtomicBool::new(false));
+        let reader = thread::spawn({
+            let is_done = Arc::clone(&is_done);
+            let election = election.clone();
+            let term = term.clone();
+            let standby = locks.election("leader");
+            move || {
+                while !is_done.load(Ordering::Relaxed) {
+                    read_state(&election, &term);
+                    // Only a standby reads the state of the nodes, as queries do.
+                    standby.health();
+                }
+            }
+        });
+
+        for _ in 0..4 * FORKS {
+            let said = in_child(|| {
+                read_state(&election, &term);
+                let results = [
+                    term.valid_until() <= locks.env().now(),
+                    election.health() == Health::CannotWin,
+                    block_on(term.verify()).is_err(),
+                    block_on(term.proclaim("child")).is_err(),
+                    block_on(election.campaign()).is_err(),
+                    block_on(election.leader()).is_err(),
+                    matches!(block_on(election.observe().unwrap().next()), Observation::Disconnected(_)),
+                    !block_on(locks.readiness()).is_ready(),
+                    block_on(locks.list()).is_err(),
+                    block_on(locks.period("job")).is_err(),
+                    block_on(locks.periods()).is_err(),
+                    block_on(locks.revoke("leader")).is_err(),
+                    block_on(leadership.take().unwrap().resign()).is_err(),
+                ];
+                format!("{results:?}")
+            });
+            assert_eq!(said, format!("{:?}", [true; 13]), "an empty text means that the child has hung");
+        }
+
+        is_done.store(true, Ordering::Relaxed);
+        reader.join().unwrap();
+        block_on(term.verify()).unwrap();
     });
 }
 

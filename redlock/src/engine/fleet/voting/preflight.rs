@@ -17,7 +17,8 @@ use crate::engine::settings::Settings;
 use crate::env::Env;
 use crate::id::Ttl;
 use crate::node::{
-    Examination, Finding, FindingKind, Identity, Node, NodeError, NodeErrorKind, NodeFuture, Severity,
+    Examination, Finding, FindingKind, Identity, MemoryStatus, Node, NodeError, NodeErrorKind, NodeFuture,
+    Severity,
 };
 use crate::protocol::{DriftFactor, Quorum};
 
@@ -185,6 +186,10 @@ fn is_same_check(one: &Finding, other: &Finding) -> bool {
 /// Runs the preflight checks for a running client, and adds the known state of the nodes.
 pub(crate) fn run_on_driver(driver: &Driver, criteria: Criteria) -> BoxFuture<'_, Report> {
     Box::pin(async move {
+        if driver.is_forked() {
+            return report_fork(driver, criteria);
+        }
+
         let env = &driver.env;
         let nodes = driver.nodes();
         let mut probes = driver.probe_each(0..nodes.len(), criteria.timeout()).await;
@@ -215,6 +220,18 @@ pub(crate) fn run_on_driver(driver: &Driver, criteria: Criteria) -> BoxFuture<'_
         }
         report
     })
+}
+
+/// The report for a forked child, which must take no mutex of its parent.
+fn report_fork(driver: &Driver, criteria: Criteria) -> Report {
+    let mut examined = Vec::new();
+    let mut costs = Vec::new();
+    for (index, node) in driver.nodes().iter().enumerate() {
+        let result = ExaminedNode { address: node.address().into(), reply: Err(driver.fork_error(index)) };
+        costs.push(restart::cost(&result, node.abilities().durability, MemoryStatus::Unknown, criteria));
+        examined.push(result);
+    }
+    report(&examined, costs, criteria)
 }
 
 /// A marker gets the floor of its fencing counters only when a client ends its quarantine.

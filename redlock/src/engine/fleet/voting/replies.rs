@@ -231,6 +231,12 @@ impl Driver {
 
     /// Begins a query. Call it before the requests are sent.
     pub(crate) fn query_validator(&self, purpose: Purpose) -> QueryValidator<'_> {
+        // A forked child gets no replies, and must take no mutex of its parent.
+        if self.is_forked() {
+            let servers = vec![None; self.nodes.len()];
+            return QueryValidator { driver: self, health: None, purpose, sent_at: self.env.now(), servers };
+        }
+
         let servers = self.nodes.iter().map(|node| node.incarnation()).collect();
         QueryValidator {
             driver: self,
@@ -264,6 +270,10 @@ impl QueryValidator<'_> {
     /// For each node, why its reply is rejected. `None` if the reply counts, has failed or is missing.
     pub(crate) fn rejections<T>(&self, replies: &[IndexedReply<T>]) -> Vec<Option<RejectedReply>> {
         let driver = self.driver;
+        if driver.is_forked() {
+            return vec![None; driver.nodes.len()];
+        }
+
         let evidence = self.evidence();
 
         // Of two addresses of one server, only the earlier reply counts.

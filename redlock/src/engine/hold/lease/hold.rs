@@ -100,6 +100,11 @@ impl Lease {
 impl Hold {
     /// The end of this hold's validity. It stays the same once the hold has ended.
     pub(crate) fn valid_until(&self) -> Instant {
+        // A thread of the parent may have held the mutex at the fork.
+        if self.lease.is_forked() {
+            return self.acquired_at;
+        }
+
         self.lease.inner().machine.valid_until(self.number)
     }
 
