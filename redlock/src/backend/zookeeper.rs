@@ -1,16 +1,21 @@
 //! ZooKeeper as a node. One ensemble is a node, which keeps a session open and has an ephemeral znode for
 //! every lock.
 
+mod candidate;
 mod change;
 mod clash;
 mod config;
 mod connect;
+mod eviction;
 mod examine;
 mod failure;
 mod four_letter_words;
 mod heartbeats;
+mod history;
+mod identity;
 mod keeper;
 mod leases;
+mod moves;
 mod opening;
 mod paths;
 mod period;
@@ -20,6 +25,7 @@ mod record;
 mod release;
 mod session;
 mod state;
+mod survey;
 mod sweep;
 mod swept;
 #[cfg(feature = "_tls")]
@@ -35,6 +41,7 @@ use crate::backend::common::dial::Dialer;
 use crate::backend::common::incarnation_of;
 use crate::backend::common::task::Task;
 use crate::backend::common::tls_files::TlsProfile;
+use crate::compact::boxed;
 use crate::env::Env;
 use crate::id::{Instant, LockName};
 use crate::node::{
@@ -83,14 +90,19 @@ use state::ZooKeeperState;
 /// refused (`Unsupported`). All members must have the same bounds of session timeouts.
 ///
 /// While the connection is broken, requests fail. The holder's validity counts from before its request was
-/// sent, so it ends before the session can. A lost session is replaced by a new one, with attempts up to 2 s
-/// apart. The new session first **fences off** the old one: every transaction checks the version of its
+/// sent, so it ends before the session can. A broken or silent connection leads to a new session, with attempts up to
+/// 2 s apart. The new session first **fences off** the old one: every transaction checks the version of its
 /// session's marker, and the new session changes that version. A lock that is left of the old session moves
-/// to the new one with its next extension, in one transaction.
+/// to the new one with its next extension, in one transaction. The old session is not closed before its locks end.
 ///
 /// The locks of a client that crashes are free when its session ends. That is after the session timeout and a
 /// tick, and so later than the TTL; see [`session_timeout`](ZooKeeperConfig::session_timeout). While the
 /// client lives, its node removes a lock whose TTL is over.
+///
+/// # Addresses
+/// The node opens a session at each address, and checks that they see each other's markers. It keeps the fastest one
+/// once a majority of the addresses agrees, or all that reply. An address of another ensemble is left out. If no
+/// ensemble has a majority then, requests fail.
 ///
 /// # Requests
 /// Each request takes two round trips: one read (a `sync` and reads, sent together), and one transaction that
@@ -103,8 +115,8 @@ use state::ZooKeeperState;
 /// # Waiting
 /// Waiters of all processes form a queue below the name, so that a release wakes only one of them. A woken
 /// waiter keeps its place until its client's next acquire has got its reply, or for half a second. Clients that
-/// acquire without waiting may come first. If a client hangs, those behind it wait until its session has ended,
-/// or until they poll.
+/// acquire without waiting may come first. If waiters die or hang, those behind them delete their znodes once the lock
+/// has been free for 1 to 1.5 s.
 ///
 /// # Counters
 /// Counters follow the leader's clock, which is seen with every write. Clients remove the expired counters of
@@ -156,7 +168,9 @@ impl ZooKeeperNode {
         work: impl FnOnce(Arc<ZooKeeperState>) -> F,
     ) -> NodeFuture<T> {
         let deadline = deadline.unwrap_or_else(|| self.shared.default_deadline());
-        let reply = self.shared.dispatch.run(name, deadline, work(Arc::clone(&self.shared)));
+        let shared = Arc::clone(&self.shared);
+        let request = boxed(work(Arc::clone(&shared)));
+        let reply = self.shared.dispatch.run(name, deadline, async move { shared.in_session(request).await });
         Box::pin(async move {
             let _node = self;
             reply.await
@@ -205,15 +219,19 @@ impl Node for ZooKeeperNode {
 
     fn probe(self: Arc<Self>) -> NodeFuture<Identity> {
         self.run(None, None, |shared| async move {
-            shared.session().await?;
+            let session = shared.session().await?;
             let counter_bound = Some(shared.counter_bound().await?);
             let mut identity = shared.identity();
             if identity.version.is_none() {
-                identity.version = four_letter_words::version(&shared).await.ok();
+                identity.version = four_letter_words::version(&shared, session.member).await.ok();
                 shared.saw_identity(identity.clone());
             }
             Ok(Identity { ceiling: counter_bound, ..identity })
         })
+    }
+
+    fn reconnect(&self) -> Option<NodeFuture<()>> {
+        Some(self.shared.state.reconnect(&self.shared.address))
     }
 
     fn acquire(self: Arc<Self>, request: AcquireRequest) -> NodeFuture<Reply> {

@@ -262,7 +262,10 @@ impl Attempt<'_> {
             _ => None,
         };
 
+        // The lock may move to this session although no reply comes, and its owner relies on the earlier grant.
         let sent = shared.env.now();
+        session.keep_open_until(earlier_end.unwrap_or_else(|| sent.saturating_add(ttl)));
+
         let lives_until = session.lives_until(sent);
         let mut writer = self.transaction(count, top).map_err(|error| shared.failed(error))?;
         let result = writer.commit().await;
@@ -291,6 +294,7 @@ impl Attempt<'_> {
         // The owner may still rely on an earlier grant, so a shorter TTL does not shorten the lock.
         let end = now.saturating_add(ttl);
         shared.leases.set(name, *owner, earlier_end.map_or(end, |earlier| earlier.max(end)));
+        session.keep_open_until(end);
 
         if lives_until < end {
             let detail = "the reply came so late that the session may end before the TTL";

@@ -1,19 +1,27 @@
 //! Reads the settings of an ensemble, for preflight. Settings that it does not report count as unknown.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use super::connect::{connect_at, credentials};
 use super::four_letter_words;
+use super::identity::{EnsembleIdentity, WORDING};
 use super::session::Session;
 use super::state::ZooKeeperState;
+use crate::backend::common::addresses;
+use crate::backend::common::task::within;
 use crate::node::{Examination, FindingKind, NodeError, Severity, is_this_machine};
 
 /// How many round trips are measured.
 const ROUND_TRIPS: usize = 3;
 
-pub(super) async fn examine(shared: &ZooKeeperState, session: &Session) -> Result<Examination, NodeError> {
+pub(super) async fn examine(
+    shared: &Arc<ZooKeeperState>,
+    session: &Session,
+) -> Result<Examination, NodeError> {
     let round_trips = measure_round_trips(shared, session).await?;
 
-    let version = match four_letter_words::version(shared).await {
+    let version = match four_letter_words::version(shared, session.member).await {
         Ok(version) => FindingKind::Version { version },
         Err(reason) => FindingKind::Unreadable { what: vec!["its version (srvr)".into()], reason },
     };
@@ -27,12 +35,29 @@ pub(super) async fn examine(shared: &ZooKeeperState, session: &Session) -> Resul
     }
     examination.clock = shared.clock();
     examination.round_trips = round_trips;
+    examination.address_check =
+        Some(addresses::diagnosis(&shared.env, shared, |shared| Box::pin(compare_addresses(shared))));
 
     // A member that hangs must not delay the start of a client that locks.
     if shared.config.for_reader {
         examination.absent_members = four_letter_words::absent_members(shared).await;
     }
     Ok(examination)
+}
+
+async fn compare_addresses(shared: Arc<ZooKeeperState>) -> Vec<FindingKind> {
+    let shared = &*shared;
+    let Ok(credentials) = credentials(shared).await else { return Vec::new() };
+    let credentials = credentials.as_ref();
+
+    addresses::compare_all(&shared.dialer, &WORDING, &shared.config.members, &|member, address| {
+        Box::pin(async move {
+            let client = connect_at(shared, member, address, credentials).await.ok()?;
+            let identity = EnsembleIdentity::read(&client, &shared.tree);
+            within(&*shared.env, shared.config.access.connect_timeout, identity).await?.ok()
+        })
+    })
+    .await
 }
 
 async fn measure_round_trips(shared: &ZooKeeperState, session: &Session) -> Result<Vec<Duration>, NodeError> {

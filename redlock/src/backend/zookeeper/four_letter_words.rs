@@ -11,22 +11,20 @@ use crate::backend::common::task::within;
 
 /// Longer replies are cut off.
 const MAX_REPLY_BYTES: u64 = 64 * 1_024;
+/// The wait for a member that may be absent. It leaves time for the rest of an examination.
+const TIMEOUT: Duration = Duration::from_secs(1);
+/// A part of the reply of a member that has no leader.
+const NOT_SERVING: &str = "not currently serving";
 
-/// The version of the first member that reports it.
-pub(super) async fn version(shared: &ZooKeeperState) -> Result<String, String> {
+/// The version of the member with this index.
+pub(super) async fn version(shared: &ZooKeeperState, member: usize) -> Result<String, String> {
     // The port takes nothing but TLS then.
     if shared.config.access.tls.is_some() {
         return Err("four-letter words are not asked for over TLS".to_owned());
     }
 
-    let mut reason = String::new();
-    for member in &shared.config.members {
-        match version_of(shared, member).await {
-            Ok(version) => return Ok(version),
-            Err(problem) => reason = format!("{member}: {problem}"),
-        }
-    }
-    Err(reason)
+    let member = &shared.config.members[member];
+    version_of(shared, member).await.map_err(|problem| format!("{member}: {problem}"))
 }
 
 async fn version_of(shared: &ZooKeeperState, member: &Endpoint) -> Result<String, String> {
@@ -50,16 +48,23 @@ pub(super) async fn absent_members(shared: &ZooKeeperState) -> Vec<String> {
 
 /// The reason why a member does not serve. `None`: it serves.
 async fn absence(shared: &ZooKeeperState, member: &Endpoint) -> Option<String> {
-    /// Leaves time for the rest of an examination.
-    const TIMEOUT: Duration = Duration::from_secs(1);
-
     let problem = match within(&*shared.env, TIMEOUT, send(shared, member, b"srvr")).await {
-        Some(Ok(text)) if text.contains("not currently serving") => "has not joined the others".to_owned(),
+        Some(Ok(text)) if text.contains(NOT_SERVING) => "has not joined the others".to_owned(),
         Some(Ok(_)) => return None,
         Some(Err(error)) => format!("does not answer: {error}"),
         None => format!("does not answer within {TIMEOUT:?}"),
     };
     Some(format!("its member {member} {problem}"))
+}
+
+/// Whether the member with this index says that it has no leader.
+pub(super) async fn lacks_leader(shared: &ZooKeeperState, member: usize) -> bool {
+    if shared.config.access.tls.is_some() {
+        return false;
+    }
+
+    let reply = within(&*shared.env, TIMEOUT, send(shared, &shared.config.members[member], b"srvr")).await;
+    matches!(reply, Some(Ok(text)) if text.contains(NOT_SERVING))
 }
 
 async fn send(shared: &ZooKeeperState, member: &Endpoint, word: &[u8]) -> std::io::Result<String> {

@@ -23,6 +23,8 @@ use crate::id::Instant;
 
 /// This many heartbeats are remembered. Four of them are sent in one touch delay.
 const MAX_HEARTBEATS: usize = 16;
+/// A wait for a heartbeat up to this long is no reason for a new session.
+const TOLERATED_WAIT: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub(super) struct Heartbeats {
@@ -54,6 +56,15 @@ impl Heartbeats {
             None => self.opened,
         };
         counts_from.saturating_add(self.timeout)
+    }
+
+    /// Whether writes with this TTL would have to wait for a heartbeat that is sent `now`. That wait comes up to a touch
+    /// delay later, when the earlier heartbeats have become too old.
+    pub(super) fn has_gap(&self, now: Instant, ttl: Duration) -> bool {
+        let Some(&latest) = self.confirmed.back() else { return false };
+
+        let covered = self.timeout.saturating_sub(ttl).saturating_add(TOLERATED_WAIT);
+        now.saturating_since(latest).saturating_add(self.delay) > covered
     }
 
     /// The latest heartbeat that is certain to have reached the leader at this time.
@@ -88,6 +99,17 @@ mod tests {
         heartbeats.confirmed(at(2_500));
         assert_eq!(heartbeats.lives_until(at(3_400)), at(12_000));
         assert_eq!(heartbeats.lives_until(at(3_500)), at(12_500));
+    }
+
+    #[test]
+    fn gap_counts_once_it_would_hold_up_a_write() {
+        let mut heartbeats = heartbeats();
+        heartbeats.confirmed(at(2_000));
+
+        // That heartbeat serves this TTL until 6 s. One that is sent at 6 s counts from 7 s.
+        let ttl = Duration::from_secs(6);
+        assert!(!heartbeats.has_gap(at(6_000), ttl));
+        assert!(heartbeats.has_gap(at(6_001), ttl));
     }
 
     #[test]

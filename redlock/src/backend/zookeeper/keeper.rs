@@ -1,31 +1,57 @@
 //! Keeps a session open as long as the node lives.
+//!
+//! A broken or silent connection leads to a new session, so a running client returns just as a new one starts. The old
+//! session would have a gap between its heartbeats, and its address might lead to another ensemble by then.
 
-use std::sync::Arc;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
 use zookeeper_client::SessionState;
 
-use super::connect::{resolve, until_moved};
-use super::opening::open;
+use super::connect::{connect, credentials};
+use super::moves::until_moved;
 use super::session::Session;
 use super::state::ZooKeeperState;
+use super::survey::Survey;
 use crate::backend::common::failure::Failure;
 use crate::backend::common::reconnect::{ConnectionState, keep_connected};
-use crate::backend::common::task::{sleep, within};
+use crate::backend::common::silence::{self, Ttls};
+use crate::backend::common::task::within;
+use crate::env::lock;
+use crate::id::Ttl;
 use crate::node::{Effect, NodeErrorKind};
 use crate::telemetry::Link;
 
 /// How long the closing of a session is waited for.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(3);
-/// How often the TLS files are read while a session has no connection.
-const RELOAD_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The session that a survey has chosen.
+struct Chosen<'a> {
+    session: Arc<Session>,
+    /// The addresses of its member's name.
+    resolved: Vec<SocketAddr>,
+    survey: Survey<'a>,
+}
+
+/// The reason why the node leaves a session.
+enum End {
+    /// Its connection has broken, or is silent.
+    Broken(Failure),
+    /// It must not be used again.
+    Unusable(Failure),
+}
 
 /// Runs until the node is dropped.
 pub(super) async fn keep(shared: Arc<ZooKeeperState>) {
     let _closing = CloseOnDrop(Arc::clone(&shared));
     let link = Link::new(&shared.address);
     let timeout = shared.config.access.connect_timeout;
-    keep_connected(&*shared.env, timeout, &link, &shared.state, || connect(&shared, &link)).await;
+    let broken = Mutex::new(None);
+    keep_connected(&*shared.env, timeout, &link, &shared.state, || run_session(&shared, &link, &broken))
+        .await;
 }
 
 /// Closes the session when the node is dropped. Dropping the last handle of a session closes it, which
@@ -34,10 +60,14 @@ struct CloseOnDrop(Arc<ZooKeeperState>);
 
 impl Drop for CloseOnDrop {
     fn drop(&mut self) {
-        let states = self.0.state.now().session().map(|session| session.client.state_watcher());
+        let session = self.0.state.now().session().cloned();
         let dropped = Failure::new(NodeErrorKind::Disconnected, "the node was dropped");
         self.0.state.set(ConnectionState::Disconnected(dropped));
-        let Some(mut states) = states else { return };
+
+        let Some(session) = session else { return };
+        session.close_on_drop();
+        let mut states = session.client.state_watcher();
+
         // Keep the environment alive until the servers have learnt of the close.
         let env = Arc::clone(&self.0.env);
         self.0.env.spawn(Box::pin(async move {
@@ -51,79 +81,160 @@ impl Drop for CloseOnDrop {
     }
 }
 
-/// Opens a session and serves it until it has ended; returns why it did.
-async fn connect(shared: &ZooKeeperState, link: &Link) -> Failure {
-    let addresses = resolve(shared).await;
-    let session = match open(shared, &addresses).await {
-        Ok(session) => Arc::new(session),
+/// Opens a session and serves it; returns why it has ended. `broken` passes a broken session on to the next call.
+async fn run_session<'a>(
+    shared: &'a ZooKeeperState,
+    link: &Link,
+    broken: &Mutex<Option<Chosen<'a>>>,
+) -> Failure {
+    let mut chosen = match open(shared, broken).boxed().await {
+        Ok(chosen) => chosen,
         Err(failure) => return shared.dialer.on_failure(failure.with_effect(Effect::None)),
     };
 
     shared.dialer.on_accepted();
-    shared.leases.note_session(&session.id);
-    shared.state.set(ConnectionState::Connected(Arc::clone(&session)));
+    let _up = link.up();
+    shared.state.set(ConnectionState::Connected(Arc::clone(&chosen.session)));
 
-    // Only `follow` reports the end of the session. In the other cases it still lives, but is of no use.
-    let failure = tokio::select! {
+    let end = serve(shared, &mut chosen).boxed().await;
+    chosen.session.interrupt();
+    match end {
+        End::Broken(failure) => {
+            *lock(broken) = Some(chosen);
+            failure
+        }
+        End::Unusable(failure) => failure,
+    }
+}
+
+/// Opens a new session. If no member grants one, returns to the broken session, provided that it replies again. The
+/// client library reconnects it, and that may have taken the last connection that `maxClientCnxns` allows.
+async fn open<'a>(
+    shared: &'a ZooKeeperState,
+    broken: &Mutex<Option<Chosen<'a>>>,
+) -> Result<Chosen<'a>, Failure> {
+    lock(broken).take_if(|old| has_heartbeat_gap(shared, &old.session));
+
+    // The request is sent at once. Its reply takes fewer round trips than a survey that fails.
+    let old = lock(broken).as_ref().map(|old| Arc::clone(&old.session)).filter(|old| old.is_connected());
+    let ping = old.as_ref().map(|old| old.client.check_stat(&old.marker));
+
+    let mut survey = Survey::start(shared).await?;
+    let result = survey.choose().await;
+    if !survey.replying().is_empty() {
+        // The old session may have been fenced off, or contradicted.
+        *lock(broken) = None;
+    }
+
+    match result {
+        Ok((session, resolved)) => {
+            shared.leases.note_session(&session.id);
+            Ok(Chosen { session: Arc::new(session), resolved, survey })
+        }
+        Err(failure) => match ping.and_then(futures::FutureExt::now_or_never) {
+            Some(Ok(_)) => lock(broken).take().ok_or(failure),
+            Some(Err(_)) | None => Err(failure),
+        },
+    }
+}
+
+async fn serve(shared: &ZooKeeperState, chosen: &mut Chosen<'_>) -> End {
+    let Chosen { session, resolved, survey } = chosen;
+    tokio::select! {
         biased;
-        reason = follow(shared, link, &session) => return Failure::new(NodeErrorKind::Disconnected, reason),
-        deleted = send_heartbeats(shared, &session) => deleted,
-        moved = until_moved(shared, addresses) => moved,
+        end = until_disconnected(session) => end,
+        contradicted = survey.until_contradicted(session.member) => End::Unusable(contradicted),
+        failure = send_heartbeats(shared, session) => End::Unusable(failure),
+        silent = until_silent(shared, session) => End::Broken(silent),
+        moved = until_moved(shared, session, resolved) => End::Unusable(moved),
+    }
+}
+
+async fn until_disconnected(session: &Session) -> End {
+    // Any change counts, because the client library may have reconnected before this task runs.
+    let mut states = session.client.state_watcher();
+    let state = match states.state() {
+        SessionState::SyncConnected => states.changed().await,
+        state => state,
     };
 
-    // Closing the session would free its locks at once, while their holders still rely on them.
-    let expired = sleep(&*shared.env, session.timeout);
-    shared.env.spawn(Box::pin(async move {
-        expired.await;
-        drop(session);
-    }));
-    failure
+    let reason = match state {
+        SessionState::Expired => "the session has ended: it was without a connection for too long",
+        SessionState::AuthFailed => "the server refuses the credentials",
+        SessionState::Closed => "the session was closed",
+        _ => {
+            let reason = "the connection broke; another member is tried";
+            return End::Broken(Failure::new(NodeErrorKind::Unreachable, reason));
+        }
+    };
+    End::Unusable(Failure::new(NodeErrorKind::Disconnected, reason))
 }
 
-/// Reports the state of the connection until the session has ended, and returns why it did.
-async fn follow(shared: &ZooKeeperState, link: &Link, session: &Session) -> &'static str {
-    let mut states = session.client.state_watcher();
-    let mut state = session.client.state();
-    // The link is reported as connected while this guard exists.
-    let mut up = None;
-
-    loop {
-        match state {
-            SessionState::Expired => return "the session has ended: it was without a connection for too long",
-            SessionState::AuthFailed => return "the server refuses the credentials",
-            SessionState::Closed => return "the session was closed",
-            SessionState::SyncConnected => {
-                if up.is_none() {
-                    up = Some(link.up());
-                }
-                state = states.changed().await;
-                continue;
-            }
-            _ => {}
+async fn until_silent(shared: &ZooKeeperState, session: &Session) -> Failure {
+    let ttls = Ttls::default();
+    let ping = || {
+        // Znodes last as long as their session. So that is the TTL which excuses a slow member.
+        if let Ok(ttl) = Ttl::new(session.timeout) {
+            ttls.note(ttl);
         }
 
-        if up.is_some() {
-            up = None;
-            link.failed("the connection broke; another member is tried");
-        }
+        // An error is a reply too, or `until_disconnected` reports it.
+        session.client.check_stat(&session.marker).map(|_| Ok(()))
+    };
 
-        // The client library reconnects by itself, and may need renewed certificates for that.
-        // The earlier certificates stay in use if this fails.
-        #[cfg(feature = "_tls")]
-        drop(shared.certificates.refresh(&shared.dialer).await);
-        state = within(&*shared.env, RELOAD_INTERVAL, states.changed()).await.unwrap_or(state);
+    let has_waiting = || session.has_running_requests();
+    let pings = (ping, || is_overtaken(shared, session.member).boxed());
+    silence::until_silent(
+        &*shared.env,
+        &shared.config.access,
+        &ttls,
+        has_waiting,
+        || session.replies(),
+        pings,
+    )
+    .await
+}
+
+/// Whether any member grants a new session, or the silent one fails to. Neither happens while the ensemble is only slow.
+async fn is_overtaken(shared: &ZooKeeperState, silent: usize) -> bool {
+    let Ok(credentials) = credentials(shared).await else { return false };
+    let credentials = credentials.as_ref();
+
+    let mut attempts = FuturesUnordered::new();
+    for (index, member) in shared.config.members.iter().enumerate() {
+        attempts.push(async move {
+            let Ok(resolved) = shared.dialer.resolve(member).await else { return false };
+            connect(shared, member, &resolved, credentials).await.is_ok() || index == silent
+        });
     }
+
+    while let Some(has_reacted) = attempts.next().await {
+        if has_reacted {
+            return true;
+        }
+    }
+    false
 }
 
-/// Sends heartbeats, so that there is always a recent one. Completes if the session has lost its marker.
+/// Sends heartbeats, so that there is always a recent one. Completes if only a new session can grant locks.
 async fn send_heartbeats(shared: &ZooKeeperState, session: &Session) -> Failure {
-    loop {
-        if session.is_connected() && session.send_heartbeat().await.is_err() {
-            return Failure::new(
-                NodeErrorKind::Disconnected,
-                "the znode of the session was deleted; opening another session",
-            );
+    let reason = loop {
+        if has_heartbeat_gap(shared, session) {
+            break "this process or the server has paused for too long";
         }
-        sleep(&*shared.env, shared.config.touch_delay / 4).await;
-    }
+
+        let next = shared.env.now().saturating_add(shared.config.touch_delay / 4);
+        if session.send_heartbeat().await.is_err() {
+            break "the znode of the session was deleted";
+        }
+        shared.env.sleep_until(next).await;
+    };
+    Failure::new(NodeErrorKind::Disconnected, format!("{reason}; opening another session"))
+}
+
+fn has_heartbeat_gap(shared: &ZooKeeperState, session: &Session) -> bool {
+    let max_ttl = session.timeout.saturating_sub(shared.config.overhead()).min(shared.config.longest_ttl);
+
+    // A session that is too short for any lock is no better when it is new.
+    !max_ttl.is_zero() && session.has_heartbeat_gap(max_ttl)
 }

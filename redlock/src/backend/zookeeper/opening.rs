@@ -1,59 +1,65 @@
-//! Opens a session: connects, leaves its marker, and fences off what earlier sessions of this node still have under way.
+//! Sets a session up: leaves its marker, and fences off what earlier sessions of this node still have under way.
 
-use std::sync::Arc;
-
-use futures::future::join;
+use futures::future::{join3, join4};
 use zookeeper_client::{Client, CreateMode, Error};
 
+use super::candidate::Candidate;
 use super::clash;
-use super::connect::{self, Addresses};
-use super::heartbeats::Heartbeats;
 use super::session::{Session, found};
 use super::state::ZooKeeperState;
 use super::sweep::sweep_at_start;
+use crate::backend::common::credentials::Credentials;
 use crate::backend::common::failure::Failure;
 use crate::env::fresh_owner;
 use crate::id::Instant;
 use crate::node::{Identity, NodeError, NodeErrorKind};
 
-/// Opens a session. The time is limited, since a member that stands still never replies.
-pub(super) async fn open(shared: &ZooKeeperState, addresses: &Addresses) -> Result<Session, Failure> {
+/// The ephemeral znode of a session.
+#[derive(Clone)]
+pub(super) struct Marker {
+    pub(super) path: String,
+    /// In milliseconds of the leader's clock.
+    pub(super) created: i64,
+    sent: Instant,
+    received: Instant,
+}
+
+/// Runs a part of the set-up. The time is limited, since a member that stands still never replies.
+pub(super) async fn set_up_step<T>(
+    shared: &ZooKeeperState,
+    credentials: Option<&Credentials>,
+    step: impl Future<Output = Result<T, Failure>> + Send,
+) -> Result<T, Failure> {
     /// The first session below a prefix takes about a dozen round trips.
-    const SET_UP_TIMEOUTS: u32 = 4;
+    const TIMEOUTS: u32 = 4;
 
-    let credentials = connect::credentials(shared).await?;
-
-    // The session's life counts from here, before anything is sent.
-    let opened = shared.env.now();
-    let client = connect::connect(shared, addresses, credentials.as_ref()).await?;
-
-    let setting_up = set_up(shared, client, opened);
-    let session = shared.dialer.long_step(SET_UP_TIMEOUTS, "the set-up of the session", setting_up).await;
-    session.map_err(|failure| failure.of_login(credentials.as_ref()))
+    let result = shared.dialer.long_step(TIMEOUTS, "the set-up of the session", step).await;
+    result.map_err(|failure| failure.of_login(credentials))
 }
 
-async fn set_up(shared: &ZooKeeperState, client: Client, opened: Instant) -> Result<Session, Failure> {
-    let id = format!("{:016x}", client.session_id().0);
-    let marker = shared.tree.session(&id);
-    let heartbeats = Heartbeats::new(opened, client.session_timeout(), shared.config.touch_delay);
-    let session = Session::new(client, Arc::clone(&shared.env), marker, id, shared.acls(), heartbeats);
+/// Makes the chosen session ready for requests.
+pub(super) async fn activate(
+    shared: &ZooKeeperState,
+    chosen: &Candidate,
+    credentials: Option<&Credentials>,
+) -> Result<(), Failure> {
+    let session = &chosen.session;
+    let Some(marker) = &chosen.marker else {
+        shared.saw_identity(Identity { instance: chosen.identity.id.clone(), ..Identity::default() });
+        return set_up_step(shared, credentials, check_access(shared, session)).await;
+    };
 
-    if shared.config.for_reader {
-        check_access(shared, &session).await?;
-    } else {
-        register(shared, &session).await?;
-    }
-    Ok(session)
+    let registering = session.registered.get_or_try_init(|| register(shared, session, marker));
+    set_up_step(shared, credentials, registering).await.copied()
 }
 
-/// Fails as [`register`] would if the user may not write, and reads the id of the ensemble. Changes nothing.
+/// Fails as [`create_marker`] would if the user may not write. Changes nothing.
 async fn check_access(shared: &ZooKeeperState, session: &Session) -> Result<(), Failure> {
     let client = &session.client;
     clash::check_folders(shared, client).await?;
 
     // Try to create the first missing znode of the path, in a transaction whose second step always fails.
-    let marker = shared.tree.session(&session.id);
-    let mut path = marker.as_str();
+    let mut path = session.marker.as_str();
     while let Some((parent, _)) = path.rsplit_once('/') {
         let mut trial = client.new_multi_writer();
         trial.add_create(path, b"", &session.options(CreateMode::Ephemeral))?;
@@ -64,10 +70,6 @@ async fn check_access(shared: &ZooKeeperState, session: &Session) -> Result<(), 
             Err(error) => return Err(error.into()),
         }
     }
-
-    let id = found(client.get_data(&shared.tree.identity()).await)?;
-    let instance = id.map(|(data, _)| String::from_utf8_lossy(&data).into_owned());
-    shared.saw_identity(Identity { instance, ..Identity::default() });
     Ok(())
 }
 
@@ -77,40 +79,41 @@ pub(super) async fn prepare_write(shared: &ZooKeeperState) -> Result<(), NodeErr
         return Ok(());
     }
     let session = shared.session().await?;
-    register(shared, &session).await.map_err(|failure| failure.to_error(&shared.address))
+    let registering = session.registered.get_or_try_init(|| async {
+        let marker = create_marker(shared, &session).await?;
+        register(shared, &session, &marker).await
+    });
+    registering.await.copied().map_err(|failure| failure.to_error(&shared.address))
 }
 
-/// Makes a session ready for writes, unless that was done before.
-async fn register(shared: &ZooKeeperState, session: &Session) -> Result<(), Failure> {
-    session.registered.get_or_try_init(|| register_once(shared, session)).await.copied()
-}
-
-async fn register_once(shared: &ZooKeeperState, session: &Session) -> Result<(), Failure> {
+/// Makes a session with a marker ready for writes.
+async fn register(shared: &ZooKeeperState, session: &Session, marker: &Marker) -> Result<(), Failure> {
     // Renewals may be waiting for a later session, so only the first one sweeps.
     let may_sweep = shared.former().is_empty() && !shared.config.for_reader;
-    create_marker(shared, &session.client, shared.tree.session(&session.id)).await?;
-
-    // Both take four round trips, which they share.
-    let read_state = async {
-        read_top(shared, &session.client).await?;
-        identify(shared, &session.client).await
-    };
     let sweep = async {
         if may_sweep {
             // A failed sweep leaves its counters to a later client.
             drop(sweep_at_start(shared, session).await);
         }
     };
-    join(read_state, sweep).await.0
+
+    // The next session has to fence this one off.
+    shared.former().push(marker.path.clone());
+    shared.saw_time(marker.created, marker.sent, marker.received);
+
+    // The steps share their round trips.
+    let client = &session.client;
+    let fencing = fence_off(shared, client, &marker.path);
+    let (fenced, top, id, ()) =
+        join4(fencing, read_top(shared, client), identify(shared, client), sweep).await;
+    fenced.and(top).and(id)
 }
 
-async fn create_marker(shared: &ZooKeeperState, client: &Client, marker: String) -> Result<(), Failure> {
-    // The marker is noted first. If this session fails, the next one has to fence it off.
-    shared.former().push(marker.clone());
-
+pub(super) async fn create_marker(shared: &ZooKeeperState, session: &Session) -> Result<Marker, Failure> {
+    let Session { client, marker, .. } = session;
     let options = CreateMode::Ephemeral.with_acls(shared.acls());
     let mut sent = shared.env.now();
-    let mut created = client.create(&marker, b"", &options).await;
+    let mut created = client.create(marker, b"", &options).await;
 
     // The first client of a prefix has to create its folders.
     if matches!(created, Err(Error::NoNode)) {
@@ -119,12 +122,11 @@ async fn create_marker(shared: &ZooKeeperState, client: &Client, marker: String)
         client.mkdir(&shared.tree.sessions(), &persistent).await?;
 
         sent = shared.env.now();
-        created = client.create(&marker, b"", &options).await;
+        created = client.create(marker, b"", &options).await;
     }
 
     let (stat, _) = created?;
-    shared.saw_time(stat.mtime, sent);
-    fence_off(shared, client, &marker).await
+    Ok(Marker { path: marker.clone(), created: stat.ctime, sent, received: shared.env.now() })
 }
 
 /// Fences off earlier sessions: each of their writes checks the version of its session's marker, and so fails
@@ -153,9 +155,19 @@ async fn create_if_missing(
 }
 
 async fn read_top(shared: &ZooKeeperState, client: &Client) -> Result<(), Failure> {
-    create_if_missing(shared, client, &shared.tree.top(), b"0").await?;
-    create_if_missing(shared, client, &shared.tree.swept(), b"0").await?;
-    let (data, _) = client.get_data(&shared.tree.top()).await?;
+    let top = shared.tree.top();
+    let swept = shared.tree.swept();
+
+    // The requests are sent in this order. Outside of an `async` block, the read would be sent first.
+    let (has_top, has_swept, read) = join3(
+        create_if_missing(shared, client, &top, b"0"),
+        create_if_missing(shared, client, &swept, b"0"),
+        async { client.get_data(&top).await },
+    )
+    .await;
+    has_top.and(has_swept)?;
+
+    let (data, _) = read?;
     shared.saw_top(number(&data));
     Ok(())
 }

@@ -7,22 +7,21 @@ use std::time::Duration;
 
 use futures::future::{Either, select};
 use tokio::sync::oneshot;
-use zookeeper_client::{CreateMode, Error, EventType, OneshotWatcher, SessionState};
+use zookeeper_client::{CreateMode, Error, EventType, OneshotWatcher};
 
+use super::eviction::evict_stalled;
 use super::paths::{NamePaths, waiter_number};
 use super::record::Counter;
 use super::session::Session;
 use super::state::ZooKeeperState;
 use crate::backend::common::reconnect::ConnectionState;
-use crate::backend::common::task::{sleep, within};
+use crate::backend::common::task::within;
 use crate::env::lock;
 use crate::id::LockName;
 use crate::node::{NodeError, NodeErrorKind, Watch};
 
 /// How long a woken waiter keeps its place without requesting the lock.
-const WOKEN_TIMEOUT: Duration = Duration::from_millis(500);
-/// The pause between two attempts to leave the queue.
-const RETRY_DELAY: Duration = Duration::from_millis(200);
+pub(super) const WOKEN_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Woken waiters, which keep their places until their client's next acquire for the name has got its reply.
 #[derive(Debug, Default)]
@@ -89,6 +88,19 @@ struct Waiter {
     wake_sender: oneshot::Sender<Result<(), NodeError>>,
 }
 
+/// The znode of a waiter, which is deleted when this is dropped.
+struct Place<'a> {
+    session: &'a Session,
+    path: String,
+}
+
+impl Drop for Place<'_> {
+    fn drop(&mut self) {
+        // The request is sent at once. If it fails, the waiters behind this one evict it.
+        drop(self.session.client.delete(&self.path, None));
+    }
+}
+
 /// The event that came first.
 enum Turn {
     /// The watched znode has changed, or is gone.
@@ -103,26 +115,36 @@ impl Waiter {
     /// Joins the queue, notifies the caller when it is its turn, and leaves.
     async fn wait(&mut self) -> Result<(), NodeError> {
         let session = self.shared.session().await?;
-        let paths = self.shared.tree.name(&self.name);
-        let mine = self.enqueue(&session, &paths).await.map_err(|error| self.shared.failed(error))?;
-        let path = paths.child(&mine);
+        let shared = Arc::clone(&self.shared);
+        let turn = tokio::select! {
+            biased;
+            _ = shared.state.wait_for(|state| !is_of(state, &session)) => Turn::Ended,
+            turn = self.wait_in(&session) => turn.map_err(|error| shared.failed(error))?,
+        };
 
-        let turn = self.until_first(&session, &paths, &mine).await;
-        match turn {
-            Ok(Turn::Changed) => self.wake_caller().await,
-            Ok(Turn::Dropped) => {}
-            Ok(Turn::Ended) => {
-                let detail = "the session has ended, and the place in the queue with it";
-                return Err(self.shared.error(NodeErrorKind::Disconnected, detail));
-            }
-            Err(error) => {
-                remove(&self.shared, session, path).await;
-                return Err(self.shared.failed(error));
-            }
+        if matches!(turn, Turn::Ended) {
+            let detail = "the session has ended, and the place in the queue with it";
+            return Err(shared.error(NodeErrorKind::Disconnected, detail));
         }
-
-        remove(&self.shared, session, path).await;
         Ok(())
+    }
+
+    async fn wait_in(&mut self, session: &Session) -> Result<Turn, Error> {
+        let paths = self.shared.tree.name(&self.name);
+        let mine = self.enqueue(session, &paths).await?;
+        let _place = Place { session, path: paths.child(&mine) };
+
+        let env = Arc::clone(&self.shared.env);
+        let turn = tokio::select! {
+            biased;
+            turn = self.until_first(session, &paths, &mine) => turn?,
+            Err(error) = evict_stalled(&*env, &session.client, &paths, &mine) => return Err(error),
+        };
+
+        if matches!(turn, Turn::Changed) {
+            self.wake_caller().await;
+        }
+        Ok(turn)
     }
 
     /// Notifies the caller, and waits for its acquire. Leaving at once would wake the next waiter too.
@@ -179,12 +201,7 @@ impl Waiter {
     }
 
     /// Waits until this waiter is the first, and the lock is free.
-    async fn until_first(
-        &mut self,
-        session: &Arc<Session>,
-        paths: &NamePaths,
-        mine: &str,
-    ) -> Result<Turn, Error> {
+    async fn until_first(&mut self, session: &Session, paths: &NamePaths, mine: &str) -> Result<Turn, Error> {
         loop {
             let children = session.client.list_children(&paths.name).await?;
             let before = before(&children, mine);
@@ -205,7 +222,7 @@ impl Waiter {
                 return Ok(Turn::Changed);
             }
 
-            match self.event(session, watcher).await {
+            match self.event(watcher).await {
                 // The znode was written or is gone. The next read shows which.
                 Turn::Changed => {}
                 turn => return Ok(turn),
@@ -221,17 +238,14 @@ impl Waiter {
     }
 
     /// Waits for a change of the watched znode, the end of the session, or the caller's departure.
-    async fn event(&mut self, session: &Arc<Session>, watcher: OneshotWatcher) -> Turn {
-        let replaced = std::pin::pin!(self.shared.state.wait_for(|state| !is_of(state, session)));
+    async fn event(&mut self, watcher: OneshotWatcher) -> Turn {
         let changed = std::pin::pin!(watcher.changed());
         let dropped = std::pin::pin!(self.wake_sender.closed());
 
-        let Either::Left((first, _)) = select(select(changed, replaced), dropped).await else {
-            return Turn::Dropped;
-        };
-        match first {
-            Either::Left((event, _)) if event.event_type != EventType::Session => Turn::Changed,
-            _ => Turn::Ended,
+        match select(changed, dropped).await {
+            Either::Left((event, _)) if event.event_type == EventType::Session => Turn::Ended,
+            Either::Left(_) => Turn::Changed,
+            Either::Right(_) => Turn::Dropped,
         }
     }
 }
@@ -243,25 +257,18 @@ fn is_of(state: &ConnectionState<Session>, session: &Arc<Session>) -> bool {
 
 /// The waiter before `mine`: the last one with a lower number.
 fn before<'a>(children: &'a [String], mine: &str) -> Option<&'a String> {
-    let own = waiter_number(mine)?;
-    let waiters = children.iter().filter_map(|child| Some((waiter_number(child)?, child)));
-    let (_, nearest) = waiters.filter(|&(number, _)| number < own).max()?;
+    let (_, nearest) = waiters_ahead(children, mine).max()?;
     Some(nearest)
 }
 
-/// Leaves the queue as soon as there is a connection. Without the session the place is gone anyway.
-async fn remove(shared: &ZooKeeperState, session: Arc<Session>, path: String) {
-    loop {
-        match session.client.delete(&path, None).await {
-            Err(Error::ConnectionLoss | Error::Timeout | Error::Custom(_)) => {}
-            _ => return,
-        }
-        if !is_of(&shared.state.now(), &session) || session.client.state() == SessionState::Expired {
-            return;
-        }
-
-        sleep(&*shared.env, RETRY_DELAY).await;
-    }
+/// The waiters with a lower number than `mine`, each with its number.
+pub(super) fn waiters_ahead<'a>(
+    children: &'a [String],
+    mine: &str,
+) -> impl Iterator<Item = (i64, &'a String)> + use<'a> {
+    let own = waiter_number(mine).unwrap_or(i64::MIN);
+    let waiters = children.iter().filter_map(|child| Some((waiter_number(child)?, child)));
+    waiters.filter(move |&(number, _)| number < own)
 }
 
 #[cfg(test)]

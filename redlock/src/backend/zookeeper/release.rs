@@ -154,7 +154,7 @@ fn end_or_postpone(
     let removal = {
         let shared = Arc::clone(shared);
         let name = name.clone();
-        async move { shared.end(&name, owner).await }
+        async move { shared.in_session(shared.end(&name, owner)).await }
     };
     let ended = shared.dispatch.run(Some(name.clone()), shared.default_deadline(), removal);
 

@@ -1,15 +1,16 @@
 //! One session at the ensemble: its client, its marker, and until when it is certain to live.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use futures::future::join4;
-use tokio::sync::{Notify, OnceCell};
+use tokio::sync::{Notify, OnceCell, watch};
 use zookeeper_client::{Acls, Client, CreateMode, CreateOptions, Error, MultiWriter, SessionState, Stat};
 
 use super::clash::Above;
 use super::heartbeats::Heartbeats;
-use super::paths::NamePaths;
+use super::paths::{NamePaths, Tree};
 use super::record::{Counter, Holder};
 use crate::backend::common::task::within;
 use crate::env::{Env, lock};
@@ -20,10 +21,12 @@ const UNFENCED: i32 = 0;
 
 pub(super) struct Session {
     pub(super) client: Client,
+    /// The index of the configured address that it uses.
+    pub(super) member: usize,
     env: Arc<dyn Env>,
     /// The path of the session's marker, an ephemeral znode. Every write checks its version. Once that has
     /// changed, earlier requests of the session can no longer take effect.
-    marker: String,
+    pub(super) marker: String,
     /// The last part of the marker's path.
     pub(super) id: String,
     /// The session timeout that the servers have granted.
@@ -34,6 +37,19 @@ pub(super) struct Session {
     heartbeat_confirmed: Notify,
     /// Set once the marker exists. A reader creates it only before its first write.
     pub(super) registered: OnceCell<()>,
+    /// Each running request has a receiver.
+    interruption: watch::Sender<()>,
+    replies: AtomicU64,
+    closing: Mutex<Closing>,
+}
+
+/// When a dropped session is closed. That frees its locks.
+#[derive(Clone, Copy)]
+enum Closing {
+    /// Holders may rely on its locks until then.
+    NotBefore(Instant),
+    /// The node was dropped, so no holder is left.
+    AtOnce,
 }
 
 /// The stored state of a name.
@@ -75,24 +91,63 @@ pub(super) struct StoredLock {
 impl Session {
     pub(super) fn new(
         client: Client,
+        member: usize,
         env: Arc<dyn Env>,
-        marker: String,
-        id: String,
+        tree: &Tree,
         acls: Acls<'static>,
         heartbeats: Heartbeats,
     ) -> Self {
         let timeout = client.session_timeout();
+        let id = format!("{:016x}", client.session_id().0);
         Self {
             client,
+            member,
+            closing: Mutex::new(Closing::NotBefore(env.now())),
             env,
-            marker,
+            marker: tree.session(&id),
             id,
             timeout,
             acls,
             heartbeats: Mutex::new(heartbeats),
             heartbeat_confirmed: Notify::new(),
             registered: OnceCell::new(),
+            interruption: watch::Sender::new(()),
+            replies: AtomicU64::new(0),
         }
+    }
+
+    /// Keeps the session open until then, also if another one replaces it.
+    pub(super) fn keep_open_until(&self, end: Instant) {
+        if let Closing::NotBefore(time) = &mut *lock(&self.closing) {
+            *time = end.max(*time);
+        }
+    }
+
+    pub(super) fn close_on_drop(&self) {
+        *lock(&self.closing) = Closing::AtOnce;
+    }
+
+    /// Fails the running requests.
+    pub(super) fn interrupt(&self) {
+        self.interruption.send_replace(());
+    }
+
+    pub(super) async fn until_interrupted(&self) {
+        // The sender lives in `self`, so waiting cannot fail.
+        let _ = self.interruption.subscribe().changed().await;
+    }
+
+    pub(super) fn has_running_requests(&self) -> bool {
+        self.interruption.receiver_count() > 0
+    }
+
+    pub(super) fn count_reply(&self) {
+        self.replies.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// A number that grows while the member replies to requests.
+    pub(super) fn replies(&self) -> u64 {
+        self.replies.load(Ordering::Relaxed)
     }
 
     /// Whether requests are sent at once. Without a connection the client would keep them and send them
@@ -127,6 +182,7 @@ impl Session {
         };
         let (synced, name, lock, above) = join4(synced, name, lock, above).await;
         synced?;
+        self.count_reply();
 
         let name = found(name)?;
         let is_anothers_lock = name.as_ref().is_some_and(|(_, stat)| stat.ephemeral_owner != 0);
@@ -146,6 +202,11 @@ impl Session {
     /// Until when the session lives if a write that is sent now succeeds.
     pub(super) fn lives_until(&self, sent: Instant) -> Instant {
         lock(&self.heartbeats).lives_until(sent)
+    }
+
+    /// Whether a gap between heartbeats is about to hold up grants with this TTL.
+    pub(super) fn has_heartbeat_gap(&self, ttl: Duration) -> bool {
+        lock(&self.heartbeats).has_gap(self.env.now(), ttl)
     }
 
     /// Waits until a write that is sent now would prove that the session lives for this long.
@@ -175,6 +236,23 @@ impl Session {
         lock(&self.heartbeats).confirmed(sent);
         self.heartbeat_confirmed.notify_waiters();
         Ok(())
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        let Closing::NotBefore(time) = *lock(&self.closing) else { return };
+        if time <= self.env.now() {
+            return;
+        }
+
+        // The last handle of the client closes the session.
+        let client = self.client.clone();
+        let ended = self.env.sleep_until(time);
+        self.env.spawn(Box::pin(async move {
+            ended.await;
+            drop(client);
+        }));
     }
 }
 

@@ -8,12 +8,14 @@ use futures::future::join;
 use zookeeper_client::{Acls, MultiWriteResult};
 
 use super::config::ZooKeeperConfig;
+use super::history::History;
 use super::leases::Leases;
 use super::opening::number;
 use super::paths::Tree;
 use super::queue::WokenWaiters;
 use super::session::Session;
 use super::sweep::UsedNames;
+use crate::backend::common::addresses::StrayLog;
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::dispatch::Dispatch;
 use crate::backend::common::failure::Failure;
@@ -28,8 +30,6 @@ pub(super) struct ZooKeeperState {
     pub(super) env: Arc<dyn Env>,
     pub(super) config: ZooKeeperConfig,
     pub(super) dialer: Arc<Dialer>,
-    #[cfg(feature = "_tls")]
-    pub(super) certificates: super::tls::Certificates,
     pub(super) protections: Protections,
     pub(super) tree: Tree,
     pub(super) dispatch: Arc<Dispatch>,
@@ -37,6 +37,8 @@ pub(super) struct ZooKeeperState {
     pub(super) woken: WokenWaiters,
     pub(super) used: UsedNames,
     pub(super) state: Connectivity<Session>,
+    pub(super) strays: StrayLog,
+    history: Mutex<History>,
     clock: Mutex<Option<ClockReading>>,
     /// The bound of all fencing counters, as last read or written. 0: not read yet.
     top: AtomicU64,
@@ -56,6 +58,8 @@ impl ZooKeeperState {
             woken: WokenWaiters::default(),
             used: UsedNames::default(),
             state: Connectivity::new(),
+            strays: StrayLog::default(),
+            history: Mutex::default(),
             clock: Mutex::default(),
             top: AtomicU64::new(0),
             identity: Mutex::default(),
@@ -64,8 +68,6 @@ impl ZooKeeperState {
             env,
             config,
             dialer,
-            #[cfg(feature = "_tls")]
-            certificates: super::tls::Certificates::default(),
             protections,
         }
     }
@@ -79,6 +81,22 @@ impl ZooKeeperState {
         }
 
         Ok(session)
+    }
+
+    /// Runs a request, and fails it if the node leaves its session. On a silent connection, it would hold up the later
+    /// requests about its name.
+    pub(super) async fn in_session<T>(
+        &self,
+        request: impl Future<Output = Result<T, NodeError>>,
+    ) -> Result<T, NodeError> {
+        let session = self.session().await?;
+        tokio::select! {
+            biased;
+            result = request => result.inspect(|_| session.count_reply()),
+            () = session.until_interrupted() => {
+                Err(Failure::from(zookeeper_client::Error::ConnectionLoss).to_error(&self.address))
+            }
+        }
     }
 
     /// An error of a request that was not sent.
@@ -124,9 +142,8 @@ impl ZooKeeperState {
     }
 
     /// Notes the leader's time from the reply to a write, in whole milliseconds.
-    pub(super) fn saw_time(&self, millis: i64, sent: Instant) {
+    pub(super) fn saw_time(&self, millis: i64, sent: Instant, received: Instant) {
         let Ok(millis) = u64::try_from(millis) else { return };
-        let received = self.env.now();
 
         // The leader has cut off the microseconds, so the reading covers that whole millisecond.
         let early = millis.saturating_mul(1_000);
@@ -143,7 +160,7 @@ impl ZooKeeperState {
             if let MultiWriteResult::Create { stat, .. } | MultiWriteResult::SetData { stat } = result
                 && !stat.is_invalid()
             {
-                self.saw_time(stat.mtime, sent);
+                self.saw_time(stat.mtime, sent, self.env.now());
                 return;
             }
         }
@@ -181,6 +198,10 @@ impl ZooKeeperState {
     /// Notes the bound of all counters, which never falls.
     pub(super) fn saw_top(&self, top: u64) {
         self.top.fetch_max(top, Ordering::SeqCst);
+    }
+
+    pub(super) fn history(&self) -> MutexGuard<'_, History> {
+        lock(&self.history)
     }
 
     pub(super) fn former(&self) -> MutexGuard<'_, Vec<String>> {

@@ -1,11 +1,9 @@
 //! TLS towards an ensemble. The client library only uses the default crypto provider of the process. If there
 //! is none, ours becomes the default.
 
-use std::sync::OnceLock;
-
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::ServerName;
-use zookeeper_client::{Error, TlsCa, TlsCerts, TlsDynamicCerts, TlsIdentity, TlsOptions};
+use zookeeper_client::{Error, TlsCa, TlsCerts, TlsIdentity, TlsOptions};
 
 use super::config::ZooKeeperConfigError;
 use crate::backend::common::crypto;
@@ -42,21 +40,12 @@ pub(super) fn check(files: &TlsFiles, members: &[Endpoint]) -> Result<(), ZooKee
     Ok(())
 }
 
-/// The certificates of the client library, which reconnects by itself within a session.
-#[derive(Default)]
-pub(super) struct Certificates(OnceLock<TlsDynamicCerts>);
-
-impl Certificates {
-    /// Reads the files again, for existing sessions too. Returns the options for a new session.
-    pub(super) async fn refresh(&self, dialer: &Dialer) -> Result<Option<TlsOptions>, Failure> {
-        let Some(tls) = dialer.current_tls().await else { return Ok(None) };
-        let certs = convert(&tls.pems).map_err(|error| {
-            Failure::new(NodeErrorKind::Tls, format!("cannot use the TLS files: {error}"))
-        })?;
-        let dynamic = self.0.get_or_init(|| TlsDynamicCerts::new(certs.clone()));
-        dynamic.update(certs);
-        Ok(Some(TlsOptions::new().with_certs(dynamic.clone())))
-    }
+/// Reads the files again, and returns the options for a new session.
+pub(super) async fn options(dialer: &Dialer) -> Result<Option<TlsOptions>, Failure> {
+    let Some(tls) = dialer.current_tls().await else { return Ok(None) };
+    let certs = convert(&tls.pems)
+        .map_err(|error| Failure::new(NodeErrorKind::Tls, format!("cannot use the TLS files: {error}")))?;
+    Ok(Some(TlsOptions::new().with_certs(certs)))
 }
 
 fn convert(pems: &TlsPems) -> Result<TlsCerts, Error> {

@@ -5,9 +5,11 @@
 //! cases of a test share one, under different prefixes.
 
 mod access;
+mod addresses;
 mod ends;
 mod prefixes;
 mod queue;
+mod recovery;
 mod sweeps;
 mod votes;
 
@@ -23,6 +25,7 @@ use redlock::{Instant, Protections};
 use redlock_testkit::asking::{
     acquisition, counter, extend, from_now, is_granted, look, millis, name, release_behind,
 };
+use redlock_testkit::network::{Network, Protocol};
 use redlock_testkit::support::{CONNECT_TIMEOUT, eventually};
 
 /// Follows from the servers' tick of 200 ms and their `syncLimit` of 5.
@@ -31,12 +34,30 @@ const TOUCH_DELAY: Duration = Duration::from_millis(1_200);
 const SESSION: Duration = Duration::from_secs(60);
 
 fn config(ensemble: &ZooKeeperEnsemble, prefix: &str) -> ZooKeeperConfig {
-    ZooKeeperConfig::from_url(&ensemble.url())
+    config_at(&ensemble.addresses(), prefix)
+}
+
+fn config_at(addresses: &[String], prefix: &str) -> ZooKeeperConfig {
+    ZooKeeperConfig::new(addresses)
         .unwrap()
         .prefix(prefix)
         .touch_delay(TOUCH_DELAY)
         .session_timeout(SESSION)
         .connect_timeout(CONNECT_TIMEOUT)
+}
+
+/// A gateway to the first member of each of these.
+fn gateways(ensembles: &[&ZooKeeperEnsemble]) -> Network {
+    let addresses: Vec<_> = ensembles.iter().map(|ensemble| ensemble.member(0).address()).collect();
+    Network::start_for(Protocol::Bytes, &addresses, 1).unwrap()
+}
+
+/// Closes the connections of these gateways, and new ones too until they recover.
+fn shut(network: &Network, gateways: impl IntoIterator<Item = usize>) {
+    for gateway in gateways {
+        network.proxy(0, gateway).crash();
+        network.proxy(0, gateway).reset();
+    }
 }
 
 fn start(config: ZooKeeperConfig) -> Arc<ZooKeeperNode> {

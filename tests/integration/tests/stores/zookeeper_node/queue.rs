@@ -78,3 +78,50 @@ fn release_wakes_one_waiter_at_a_time() {
     drop(clients);
     assert!(block_on(last).is_err());
 }
+
+/// Releases a lock whose first waiters have died. Returns the time until the next one is woken, and the watch behind it.
+fn hand_over_behind(server: &ZooKeeperEnsemble, node: &Arc<ZooKeeperNode>, dead: usize) -> (Duration, Watch) {
+    let lock = format!("behind-{dead}");
+    let watch = |node: &Arc<ZooKeeperNode>| block_on(Arc::clone(node).watch(name(&lock))).unwrap();
+    counter(acquire(node, &lock, 1, 50_000));
+
+    // Their session outlasts the test.
+    let network = gateways(&[server]);
+    let dying = connected(config_at(&network.reached_at(0), "dead"));
+    let _places: Vec<_> = (0..dead).map(|_| watch(&dying)).collect();
+    network.proxy(0, 0).crash();
+
+    let mut next = watch(node);
+    let last = watch(node);
+    release(node, &lock, 1);
+    let released = std::time::Instant::now();
+    eventually("the next waiter is woken", || (&mut next).now_or_never().map(Result::unwrap).is_some());
+
+    let delay = released.elapsed();
+    counter(acquire(node, &lock, 2, 50_000));
+    (delay, last)
+}
+
+#[test]
+fn dead_waiters_are_evicted() {
+    let server = ZooKeeperEnsemble::start(1).unwrap();
+    let node = connected(config(&server, "dead"));
+
+    drop(hand_over_behind(&server, &node, 3));
+    eventually("the queue is empty", || server.children("/dead/behind-3").unwrap() == ["lock"]);
+}
+
+#[test]
+#[ignore = "second tier: needs real time"]
+fn dead_waiters_delay_the_next_one_for_less_than_two_seconds() {
+    let server = ZooKeeperEnsemble::start(1).unwrap();
+    let node = connected(config(&server, "dead"));
+
+    let (delay, _) = hand_over_behind(&server, &node, 20);
+    assert!(delay < millis(2_000), "{delay:?}");
+
+    let (delay, last) = hand_over_behind(&server, &node, 1);
+    assert!(delay < millis(2_000), "{delay:?}");
+    std::thread::sleep(millis(1_000));
+    assert!(last.now_or_never().is_none(), "only one waiter is woken");
+}

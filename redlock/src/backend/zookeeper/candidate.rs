@@ -1,0 +1,108 @@
+//! A new session at one address, with the identity of its ensemble. It holds no lock until a survey chooses it.
+
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+
+use futures::future::join;
+use zookeeper_client::{Client, Error};
+
+use super::connect::{ConnectError, connect};
+use super::heartbeats::Heartbeats;
+use super::identity::EnsembleIdentity;
+use super::opening::{Marker, create_marker, set_up_step};
+use super::session::Session;
+use super::state::ZooKeeperState;
+use crate::backend::common::credentials::Credentials;
+use crate::backend::common::failure::Failure;
+use crate::env::lock;
+
+pub(super) struct Candidate {
+    pub(super) session: Session,
+    /// The addresses of the member's name.
+    pub(super) resolved: Vec<SocketAddr>,
+    /// `None` for a reader.
+    pub(super) marker: Option<Marker>,
+    pub(super) identity: EnsembleIdentity,
+}
+
+/// Opens the candidates of one survey.
+pub(super) struct Opener {
+    pub(super) credentials: Option<Credentials>,
+    /// Their markers, in the order of the replies.
+    markers: Mutex<Vec<Marker>>,
+}
+
+impl Opener {
+    pub(super) fn new(credentials: Option<Credentials>) -> Self {
+        Self { credentials, markers: Mutex::default() }
+    }
+
+    pub(super) async fn open(
+        &self,
+        shared: &ZooKeeperState,
+        member: usize,
+    ) -> Result<Candidate, ConnectError> {
+        let credentials = self.credentials.as_ref();
+        let server = &shared.config.members[member];
+
+        // The diagnosis reports a name that does not resolve.
+        let resolved = shared.dialer.resolve(server).await.unwrap_or_default();
+        let (client, opened) = connect(shared, server, &resolved, credentials).await?;
+
+        let heartbeats = Heartbeats::new(opened, client.session_timeout(), shared.config.touch_delay);
+        let session =
+            Session::new(client, member, Arc::clone(&shared.env), &shared.tree, shared.acls(), heartbeats);
+
+        let (marker, identity) = set_up_step(shared, credentials, self.identify(shared, &session)).await?;
+        Ok(Candidate { session, resolved, marker, identity })
+    }
+
+    async fn identify(
+        &self,
+        shared: &ZooKeeperState,
+        session: &Session,
+    ) -> Result<(Option<Marker>, EnsembleIdentity), Failure> {
+        let identity = EnsembleIdentity::read(&session.client, &shared.tree);
+        if shared.config.for_reader {
+            return Ok((None, identity.await?));
+        }
+
+        let (marker, identity) = join(create_marker(shared, session), identity).await;
+        let marker = marker?;
+        let markers = self.visible_markers(&session.client, &marker).await?;
+        Ok((Some(marker), EnsembleIdentity { markers, ..identity? }))
+    }
+
+    /// Adds a marker, and looks for the earlier ones. So of any two candidates, one looks for the other's marker after
+    /// its creation.
+    async fn visible_markers(&self, client: &Client, own: &Marker) -> Result<Vec<usize>, Error> {
+        let earlier = self.add(own);
+        let mut visible = vec![earlier.len()];
+        if earlier.is_empty() {
+            return Ok(visible);
+        }
+
+        // All requests are sent at once. A follower must catch up with its leader first.
+        let synced = client.sync(&own.path);
+        let replies: Vec<_> = earlier.iter().map(|marker| client.check_stat(&marker.path)).collect();
+        synced.await?;
+
+        for (number, reply) in replies.into_iter().enumerate() {
+            let Some(stat) = reply.await? else { continue };
+
+            // Servers that have started in the same millisecond give their sessions the same ids.
+            if earlier[number].path != own.path && earlier[number].created == stat.ctime {
+                visible.push(number);
+            }
+        }
+        Ok(visible)
+    }
+
+    /// Returns the earlier markers.
+    fn add(&self, marker: &Marker) -> Vec<Marker> {
+        let mut markers = lock(&self.markers);
+        let earlier = markers.clone();
+        markers.push(marker.clone());
+        earlier
+    }
+}

@@ -1,0 +1,69 @@
+//! Detects that the name of a member has moved to another ensemble.
+
+use std::net::SocketAddr;
+
+use futures::future::{FutureExt as _, select_all};
+
+use super::connect::{ConnectError, connect, credentials};
+use super::session::Session;
+use super::state::ZooKeeperState;
+use crate::backend::common::endpoint::Endpoint;
+use crate::backend::common::failure::Failure;
+use crate::backend::common::task::within;
+
+/// Completes when a member has new addresses that do not lead to the ensemble of the session. `resolved` has the
+/// addresses with which the session was opened.
+pub(super) async fn until_moved(
+    shared: &ZooKeeperState,
+    session: &Session,
+    resolved: &[SocketAddr],
+) -> Failure {
+    let mut moves = Vec::new();
+    for (index, member) in shared.config.members.iter().enumerate() {
+        if index == session.member {
+            moves.push(until_own_moved(shared, session, member, resolved.to_vec()).boxed());
+        } else {
+            moves.push(until_other_moved(shared, session, member).boxed());
+        }
+    }
+    select_all(moves).await.0
+}
+
+async fn until_own_moved(
+    shared: &ZooKeeperState,
+    session: &Session,
+    member: &Endpoint,
+    known: Vec<SocketAddr>,
+) -> Failure {
+    let is_same = |addresses| async move {
+        let shown = shows_marker(shared, session, member, addresses).await;
+        Ok(matches!(shown, Ok(true)))
+    };
+    shared.dialer.until_moved(member, known, is_same).await
+}
+
+/// A member that restarts at a new address does not serve at once. That is no reason to leave another one.
+async fn until_other_moved(shared: &ZooKeeperState, session: &Session, member: &Endpoint) -> Failure {
+    let known = shared.dialer.resolve(member).await.unwrap_or_default();
+    let is_same = |addresses| async move {
+        let check = shows_marker(shared, session, member, addresses);
+        let shown = within(&*shared.env, shared.config.access.connect_timeout, check).await;
+        Ok(!matches!(shown, Some(Ok(false))))
+    };
+    shared.dialer.until_moved(member, known, is_same).await
+}
+
+/// The session's own marker is the proof. A copy of the ensemble's data would have its id too.
+async fn shows_marker(
+    shared: &ZooKeeperState,
+    session: &Session,
+    member: &Endpoint,
+    addresses: Vec<SocketAddr>,
+) -> Result<bool, ConnectError> {
+    let credentials = credentials(shared).await?;
+    let (client, _) = connect(shared, member, &addresses, credentials.as_ref()).await?;
+
+    client.sync(&session.marker).await.map_err(Failure::from)?;
+    let marker = client.check_stat(&session.marker).await.map_err(Failure::from)?;
+    Ok(marker.is_some())
+}

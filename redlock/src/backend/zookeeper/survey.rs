@@ -1,0 +1,274 @@
+//! Opens a session at each address side by side, and chooses one once the addresses agree on an ensemble.
+//!
+//! A majority of the addresses is enough, so a dead member delays nothing. Later replies are still compared.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt as _;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+
+use super::candidate::{Candidate, Opener};
+use super::connect::{self, ConnectError, RETRY_INTERVAL};
+use super::four_letter_words;
+use super::history::Ensemble;
+use super::identity::{EnsembleIdentity, WORDING};
+use super::opening::activate;
+use super::session::Session;
+use super::state::ZooKeeperState;
+use crate::backend::common::failure::Failure;
+use crate::backend::common::task::{sleep, until};
+use crate::compact::join_all;
+use crate::id::Instant;
+use crate::node::NodeErrorKind;
+use crate::protocol::safety::addresses::{Agreement, Evidence, group_by_store};
+
+/// The wait for an address that looks like a member, from the first reply. A second ensemble can be on the same hosts.
+const LISTED_WAIT: Duration = Duration::from_millis(500);
+/// The pause between attempts at a failed address, while a session is in use without a majority of replies.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
+
+/// The index of an address, and the result of an attempt there.
+type Outcome = (usize, Result<Candidate, ConnectError>);
+
+pub(super) struct Survey<'a> {
+    shared: &'a ZooKeeperState,
+    opener: Arc<Opener>,
+    attempts: FuturesUnordered<BoxFuture<'a, Outcome>>,
+    /// For each address.
+    replies: Vec<Evidence<EnsembleIdentity>>,
+    /// For each address, the error of its latest attempt.
+    errors: Vec<Option<ConnectError>>,
+    /// The open candidates, the fastest first.
+    candidates: Vec<Candidate>,
+    /// The end of [`LISTED_WAIT`]. `None` before the first reply.
+    listed_from: Option<Instant>,
+}
+
+impl<'a> Survey<'a> {
+    pub(super) async fn start(shared: &'a ZooKeeperState) -> Result<Self, Failure> {
+        let credentials = connect::credentials(shared).await?;
+        let count = shared.config.members.len();
+        let mut survey = Self {
+            shared,
+            opener: Arc::new(Opener::new(credentials)),
+            attempts: FuturesUnordered::new(),
+            replies: vec![Evidence::Pending; count],
+            errors: vec![None; count],
+            candidates: Vec::new(),
+            listed_from: None,
+        };
+
+        // A random order spreads the clients over members that are equally fast.
+        let first = (shared.env.jitter() % count as u64) as usize;
+        for member in (first..count).chain(0..first) {
+            survey.attempt(member, Duration::ZERO);
+        }
+        Ok(survey)
+    }
+
+    /// Returns a session that is ready for requests, with the addresses of its member's name. Closes the others.
+    pub(super) async fn choose(&mut self) -> Result<(Session, Vec<SocketAddr>), Failure> {
+        let members = self.until_agreed().await?;
+        let mut candidates = std::mem::take(&mut self.candidates).into_iter();
+        let Some(chosen) = candidates.find(|candidate| members.contains(&candidate.session.member)) else {
+            return Err(self.conflict(members[0], self.replying()[0]));
+        };
+        drop(candidates);
+
+        self.validate_standalone(&chosen).await?;
+        activate(self.shared, &chosen, self.opener.credentials.as_ref()).await?;
+
+        // The first client of a prefix has only now given the ensemble its id.
+        if let Evidence::Store(identity) = &mut self.replies[chosen.session.member] {
+            identity.id = self.shared.identity().instance;
+        }
+        self.shared.history().record(&self.replies);
+        Ok((chosen.session, chosen.resolved))
+    }
+
+    /// Completes if a later reply contradicts the session at this member.
+    pub(super) async fn until_contradicted(&mut self, member: usize) -> Failure {
+        loop {
+            let outcome = self.next_outcome().await;
+            self.record(outcome, RECHECK_INTERVAL);
+            self.candidates.clear();
+
+            // The next survey gives the verdict, because most markers of this one are gone.
+            if !matches!(self.compare(), Agreement::Agreed { members, .. } if members.contains(&member)) {
+                let detail = format!("its addresses may lead to different {}", WORDING.stores);
+                return Failure::new(NodeErrorKind::Disconnected, detail);
+            }
+        }
+    }
+
+    /// The addresses that have granted a session.
+    pub(super) fn replying(&self) -> Vec<usize> {
+        group_by_store(&self.replies).concat()
+    }
+
+    /// Returns the addresses that the node may use.
+    async fn until_agreed(&mut self) -> Result<Vec<usize>, Failure> {
+        loop {
+            let now = self.shared.env.now();
+            let listed_from = self.listed_from.filter(|&time| time > now);
+            if listed_from.is_none() {
+                self.mark_listed();
+            }
+
+            match self.compare() {
+                Agreement::Agreed { members, .. } => return Ok(members),
+                Agreement::Conflict { first, second } => return Err(self.conflict(first, second)),
+                Agreement::Unknown => self.diagnose().await?,
+                Agreement::Undecided => self.await_outcome(listed_from).await,
+            }
+        }
+    }
+
+    /// Fails with the reasons of all addresses. Finding them can take long, so the attempts go on meanwhile.
+    async fn diagnose(&mut self) -> Result<(), Failure> {
+        let diagnosis = connect::diagnose(self.shared, self.errors.iter().flatten().cloned().collect());
+        let granted = async {
+            while self.candidates.is_empty() {
+                self.await_outcome(None).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            failure = diagnosis => Err(failure),
+            () = granted => Ok(()),
+        }
+    }
+
+    async fn await_outcome(&mut self, deadline: Option<Instant>) {
+        let env = &*self.shared.env;
+        let deadline = deadline.unwrap_or(Instant::from_nanos(u64::MAX));
+        let Some(outcome) = until(env, deadline, self.next_outcome()).await else { return };
+
+        // An outage has ended. The other addresses may be back too, so their failures are outdated.
+        let (member, result) = &outcome;
+        let has_returned = result.is_ok() && self.errors[*member].is_some() && self.candidates.is_empty();
+        self.record(outcome, RETRY_INTERVAL);
+        if has_returned {
+            self.ask_again();
+        }
+    }
+
+    /// Begins anew at each address that has not replied.
+    fn ask_again(&mut self) {
+        self.attempts.clear();
+        for member in 0..self.replies.len() {
+            if !matches!(self.replies[member], Evidence::Store(_)) {
+                self.replies[member] = Evidence::Pending;
+                self.attempt(member, Duration::ZERO);
+            }
+        }
+    }
+
+    async fn next_outcome(&mut self) -> Outcome {
+        match self.attempts.next().await {
+            Some(outcome) => outcome,
+            None => std::future::pending().await,
+        }
+    }
+
+    fn attempt(&mut self, member: usize, pause: Duration) {
+        let shared = self.shared;
+        let opener = Arc::clone(&self.opener);
+        self.attempts.push(Box::pin(async move {
+            if !pause.is_zero() {
+                sleep(&*shared.env, pause).await;
+            }
+            (member, opener.open(shared, member).await)
+        }));
+    }
+
+    /// Repeats a failed attempt after `pause`, as long as its reply could change the result.
+    fn record(&mut self, (member, result): Outcome, pause: Duration) {
+        match result {
+            Ok(candidate) => {
+                self.replies[member] = Evidence::Store(candidate.identity.clone());
+                self.candidates.push(candidate);
+                self.listed_from.get_or_insert(self.shared.env.now().saturating_add(LISTED_WAIT));
+                self.shared.history().record(&self.replies);
+            }
+            Err(error) => {
+                self.replies[member] = Evidence::Missing;
+                self.errors[member] = Some(error);
+                if !self.has_majority() {
+                    self.attempt(member, pause);
+                }
+            }
+        }
+    }
+
+    fn has_majority(&self) -> bool {
+        group_by_store(&self.replies).iter().any(|group| group.len() > self.replies.len() / 2)
+    }
+
+    /// Stops waiting for the outstanding addresses that look like members.
+    fn mark_listed(&mut self) {
+        for member in 0..self.replies.len() {
+            if self.replies[member] == Evidence::Pending && self.looks_like_member(member) {
+                self.replies[member] = Evidence::Listed;
+            }
+        }
+    }
+
+    fn looks_like_member(&self, member: usize) -> bool {
+        if let Some(ensemble) = self.shared.history().recall(member, &self.replies) {
+            return ensemble != Ensemble::Silent;
+        }
+
+        let configured = &self.shared.config.members;
+        let host = &configured[member].host;
+        self.candidates.iter().any(|candidate| candidate.identity.layout.accounts_for(host, configured))
+    }
+
+    /// Applies the rule, and warns of stray addresses.
+    fn compare(&self) -> Agreement {
+        let shared = self.shared;
+        let evidence = shared.history().complete(&self.replies);
+        let mut agreement = Agreement::of(&evidence, shared.protections);
+
+        // A dead member of a restored ensemble is no stray.
+        if let Agreement::Agreed { strays, .. } = &mut agreement {
+            strays.retain(|&stray| matches!(self.replies[stray], Evidence::Store(_)));
+        }
+        shared.strays.record(&shared.address, &WORDING, &shared.config.members, &agreement);
+        agreement
+    }
+
+    /// A member without a leader grants no session. But it shows that its address is no gateway to a standalone server.
+    async fn validate_standalone(&mut self, chosen: &Candidate) -> Result<(), Failure> {
+        let shared = self.shared;
+        if !chosen.identity.layout.is_standalone() || self.has_majority() || !shared.protections.one_store() {
+            return Ok(());
+        }
+
+        let failed: Vec<_> =
+            (0..self.replies.len()).filter(|&member| self.replies[member] == Evidence::Missing).collect();
+        let queries: Vec<_> =
+            failed.iter().map(|&member| four_letter_words::lacks_leader(shared, member)).collect();
+
+        match join_all(queries).await.into_iter().position(|lacks_leader| lacks_leader) {
+            Some(position) => Err(self.conflict(failed[position], chosen.session.member)),
+            None => Ok(()),
+        }
+    }
+
+    fn conflict(&self, first: usize, second: usize) -> Failure {
+        let members = &self.shared.config.members;
+        let conflict = WORDING.conflict(&members[first], &members[second]);
+        let Some(failed) = [first, second].into_iter().find(|member| !self.replying().contains(member))
+        else {
+            return conflict;
+        };
+
+        // The return of that address may bring a majority, so callers keep waiting.
+        let detail = format!("{} grants no session, and {}", members[failed], conflict.detail);
+        Failure::new(NodeErrorKind::Unreachable, detail)
+    }
+}
