@@ -1,5 +1,6 @@
 //! memcached as a node.
 
+mod addresses;
 mod canary;
 mod clock;
 mod codec;
@@ -32,6 +33,7 @@ pub use config::{MemcachedConfig, MemcachedConfigError, TlsFiles};
 
 use shard::Shard;
 
+use crate::backend::common::addresses::diagnosis;
 use crate::backend::common::dispatch::Dispatch;
 use crate::backend::common::task::Task;
 use crate::env::Env;
@@ -52,7 +54,8 @@ const MIN_TIMEOUT: Duration = Duration::from_secs(10);
 ///
 /// The server must be version 1.6 or later, with CAS values (no `-C`). Before 1.6.13 a release needs free
 /// memory. ElastiCache Serverless is always refused, and memcached's built-in proxy with the restart guard:
-/// both hide when the servers behind them restart.
+/// both hide when the servers behind them restart. An address whose connections reach several servers in turn, as
+/// that of a load balancer does, is refused with [`NodeErrorKind::Foreign`].
 ///
 /// The node connects in the background and stays connected. After a failure it tries again at growing, random
 /// intervals of at most 2 s. Requests fail at once while there is no connection. Dropping the last reference
@@ -349,7 +352,10 @@ impl Node for MemcachedNode {
                 }
             }
 
-            let merged = examinations.into_iter().reduce(merge_examinations).unwrap_or_default();
+            let mut merged = examinations.into_iter().reduce(merge_examinations).unwrap_or_default();
+            merged.address_check = Some(diagnosis(&self.env, &self, |node| {
+                Box::pin(async move { addresses::check_all(&node.shards).await })
+            }));
             merged.with_failed_members(absent)
         })
     }

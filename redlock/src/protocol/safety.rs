@@ -49,6 +49,8 @@
 //! | A holder relies on a learnt `maxExpiration` for 30 s at most | `MaxTtlSource::reliable_part` | | `learnt_max_ttl_is_relied_on_up_to_the_default` |
 //! | **addresses** | | | |
 //! | If the addresses of a node lead to different stores, only a store with a majority of them counts | `Agreement::of` | `one_store` | `scenarios::two_clusters` |
+//! | **balancer** | | | |
+//! | A memcached whose connections reach several processes in turn has no vote | `Sightings::record` | `one_store` | `conflict_ends_only_after_many_equal_connections` |
 //! | **aof** | | | |
 //! | With `trustAof`, a restart skips the quarantine only after a complete replay of a recently signed AOF | `aof::judge_aof` | `aof_replay` | `scenarios::idle_clone` |
 //! | **failover** | | | |
@@ -141,6 +143,8 @@
 #[cfg_attr(not(feature = "redis"), allow(dead_code, reason = "no other backend needs all of it"))]
 pub(crate) mod addresses;
 pub(crate) mod aof;
+#[cfg(feature = "memcached")]
+pub(crate) mod balancer;
 pub(crate) mod clocks;
 pub(crate) mod coarse_clock;
 pub(crate) mod failover;

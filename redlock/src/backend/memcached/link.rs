@@ -13,7 +13,7 @@ use super::connection::{self, Connection, Exchange, Outcome};
 use super::failure::{of_dial, protocol_error};
 use super::shard::{Marker, Session, Shard};
 use super::version::{self, Quirks};
-use super::{canary, keys};
+use super::{addresses, canary, keys};
 use crate::backend::common::credentials::Credentials;
 use crate::backend::common::dial::{Stream, gets_reaction};
 use crate::backend::common::failure::Failure;
@@ -23,6 +23,7 @@ use crate::backend::common::reconnect::{ConnectionState, ControlRequest, confirm
 use crate::backend::common::silence::until_silent;
 use crate::env::random_number;
 use crate::node::NodeErrorKind;
+use crate::protocol::safety::balancer::Destination;
 
 /// The name of a step, for the message of its timeout.
 const READ_MARKER: &str = "the read of the marker";
@@ -34,7 +35,8 @@ const MAX_FIRST_READINGS: u32 = 3;
 enum End {
     /// The connection broke, or the server cannot be used.
     Failed(Failure),
-    /// The process is not known yet: its clock is to be read on another connection (see [`super::clock`]).
+    /// Another connection must read the clock of this process (see [`super::clock`]), or confirm that the address
+    /// leads to no other.
     NewProcess(Process),
 }
 
@@ -65,6 +67,7 @@ async fn try_connect(shard: &Arc<Shard>) -> Result<Infallible, Failure> {
     let mut addresses = shard.dialer.resolve(&shard.server).await?;
     let mut met = None;
     let mut earlier = 0_u32;
+    shard.sightings().begin_attempt();
 
     loop {
         let (stream, peer) = shard.dialer.open_at(&shard.server, addresses).await.map_err(of_dial)?;
@@ -147,22 +150,39 @@ async fn is_same_server(
     process: Process,
     id: Option<&str>,
 ) -> Result<bool, Failure> {
+    let Some(found) = identify(shard, addresses).await? else { return Ok(false) };
+    let has_id = id.is_none() || found.id.as_deref() == id;
+    Ok(has_id && found.process == process)
+}
+
+/// The facts that tell two servers apart.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct ServerId {
+    process: Process,
+    /// The server's random number. Only the restart guard stores one.
+    id: Option<String>,
+}
+
+/// Identifies the server on a new connection. `None`: its replies are not those of memcached.
+pub(super) async fn identify(shard: &Shard, addresses: Vec<SocketAddr>) -> Result<Option<ServerId>, Failure> {
     let credentials = credentials(shard).await?;
     let (stream, _) = shard.dialer.open_at(&shard.server, addresses).await?;
     let (connection, mut inbox) = connection::pair();
 
-    let compare = std::pin::pin!(async {
+    let reading = std::pin::pin!(async {
         log_in(shard, &connection, credentials.as_ref()).await?;
-        let read = call(shard, &connection, Pipeline::default().stats().settings().get(keys::ID)).await?;
+        let read = call(shard, &connection, Pipeline::default().stats().settings().get(keys::ID));
+        let read = shard.dialer.step("the read of its identity", read).await?;
         let [Response::Stats(stats), Response::Stats(settings), stored] = read.replies.as_slice() else {
-            return Ok(false);
+            return Ok(None);
         };
-        let has_id = id.is_none_or(|id| stored.stored().as_deref() == Some(id.as_bytes()));
-        Ok(has_id && validate_server(stats, settings)?.process == process)
+
+        let process = validate_server(stats, settings)?.process;
+        Ok(Some(ServerId { process, id: parse_server_id(stored) }))
     });
 
     let serving = std::pin::pin!(inbox.serve(stream, &*shard.env).map(Err));
-    select(serving, compare).await.factor_first().0
+    select(serving, reading).await.factor_first().0
 }
 
 async fn log_in(
@@ -200,6 +220,7 @@ async fn set_up(shard: &Shard, connection: &Arc<Connection>, attempt: Attempt<'_
         return Err(Failure::new(NodeErrorKind::Unsupported, detail).into());
     }
 
+    require_one_server(shard, process)?;
     update_clock(shard, attempt, process, shown, &exchange)?;
     let (marker, id) =
         shard.dialer.step(READ_MARKER, read_marker(shard, connection, process, quirks)).await?;
@@ -214,6 +235,15 @@ async fn set_up(shard: &Shard, connection: &Arc<Connection>, attempt: Attempt<'_
         id,
         marker,
     })
+}
+
+/// Ends the connection if the address may lead to another server too.
+fn require_one_server(shard: &Shard, process: Process) -> Result<(), End> {
+    match shard.sightings().record(process, &shard.protections) {
+        Destination::OneServer => Ok(()),
+        Destination::Unconfirmed => Err(End::NewProcess(process)),
+        Destination::SharedWith(other) => Err(addresses::conflict(process, other).into()),
+    }
 }
 
 /// Adds the time `shown` to the estimate of the server's clock. Ends the connection if a first reading is needed,

@@ -20,6 +20,7 @@ use crate::env::{Env, lock};
 use crate::id::{Incarnation, Ttl};
 use crate::node::{Effect, NodeError, NodeErrorKind};
 use crate::protections::Protections;
+use crate::protocol::safety::balancer::Sightings;
 use crate::telemetry;
 
 /// The longest TTL. memcached takes a longer relative one for a date in 1970, so clients that send relative
@@ -42,6 +43,7 @@ pub(super) struct Shard {
     connections: AtomicU64,
     pending: Mutex<Pending>,
     ends: Mutex<Ends>,
+    sightings: Mutex<Sightings<Process>>,
 }
 
 /// The server's marker as it was last read. It is stored as bytes, if there is one.
@@ -97,6 +99,7 @@ impl Shard {
             connections: AtomicU64::new(0),
             pending: Mutex::default(),
             ends: Mutex::default(),
+            sightings: Mutex::new(Sightings::new()),
         })
     }
 
@@ -110,6 +113,10 @@ impl Shard {
 
     pub(super) fn ends(&self) -> MutexGuard<'_, Ends> {
         lock(&self.ends)
+    }
+
+    pub(super) fn sightings(&self) -> MutexGuard<'_, Sightings<Process>> {
+        lock(&self.sightings)
     }
 
     /// The connection, if there is one.

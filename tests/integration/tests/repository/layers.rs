@@ -99,10 +99,11 @@ fn modules_use_only_lower_layers_and_no_other_backend() {
             assert!(["lib", "testing"].contains(&&*module), "{file}: its module is in no layer");
             continue;
         };
-        // A backend applies three rules itself, because only it has the evidence.
+        // A backend applies these rules itself, because only it has the evidence.
         let code = if module == "backend" {
             code.replace("crate::protocol::safety::aof::", "")
                 .replace("crate::protocol::safety::addresses::", "")
+                .replace("crate::protocol::safety::balancer::", "")
                 .replace("crate::protocol::safety::failover::", "")
                 .replace("crate::protocol::safety::coarse_clock::", "")
         } else {

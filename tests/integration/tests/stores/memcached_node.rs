@@ -3,6 +3,7 @@
 //!
 //! Every future is polled by a plain executor outside any runtime.
 
+mod addresses;
 mod counters;
 mod due;
 mod full;

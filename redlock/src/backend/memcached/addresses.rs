@@ -1,0 +1,48 @@
+//! Reports an address that leads to several servers.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use futures::future::BoxFuture;
+
+use super::clock::Process;
+use super::link::{ServerId, identify};
+use super::shard::Shard;
+use crate::backend::common::addresses::{Wording, compare_all};
+use crate::backend::common::failure::Failure;
+use crate::compact::join_all;
+use crate::node::FindingKind;
+use crate::protocol::safety::addresses::StoreIdentity;
+
+const WORDING: Wording = Wording {
+    stores: "memcached servers",
+    remedy: "name each server by its own address, and not by a load balancer",
+};
+
+impl StoreIdentity for ServerId {
+    fn is_same_store(&self, other: &Self) -> bool {
+        self == other
+    }
+}
+
+/// The failure of an attempt whose connections have reached both processes.
+pub(super) fn conflict(one: Process, other: Process) -> Failure {
+    let first = format!("one connection (pid {})", one.pid.min(other.pid));
+    let second = format!("another (pid {})", one.pid.max(other.pid));
+    WORDING.conflict(&first, &second)
+}
+
+/// Checks for an operator that each address leads to one server. The servers of one node are meant to differ.
+pub(super) async fn check_all(shards: &[Arc<Shard>]) -> Vec<FindingKind> {
+    let checks: Vec<_> = shards.iter().map(|shard| check(shard)).collect();
+    join_all(checks).await.into_iter().flatten().collect()
+}
+
+async fn check(shard: &Shard) -> Vec<FindingKind> {
+    let addresses = std::slice::from_ref(&shard.server);
+    compare_all(&shard.dialer, &WORDING, addresses, &|_, target| try_identify(shard, target)).await
+}
+
+fn try_identify(shard: &Shard, target: SocketAddr) -> BoxFuture<'_, Option<ServerId>> {
+    Box::pin(async move { identify(shard, vec![target]).await.ok().flatten() })
+}
