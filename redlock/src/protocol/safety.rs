@@ -55,6 +55,7 @@
 //! | With `trustAof`, a restart skips the quarantine only after a complete replay of a recently signed AOF | `aof::judge_aof` | `aof_replay` | `scenarios::idle_clone` |
 //! | **failover** | | | |
 //! | Behind Sentinel, a grant counts only if no replica that has left was promoted | `ReplicaSet::decide`, `Suspect::decide`, `SentinelEvidence::of` | `planned_failover` | `scenarios::promoted_replica` |
+//! | A refused connection or a restart outweighs no sentinel's report | `Suspect::is_cleared`, `SentinelReport::replaces` | `planned_failover` | `every_order_is_safe_or_refused_or_a_stated_limit` |
 //! | A renewal waits until each replica has acknowledged it | `Follower::decide` | `planned_failover` | `only_a_renewal_waits_for_every_replica` |
 //! | **clocks** | | | |
 //! | A node whose clock has moved loses its vote | `Clocks::trust`, `RestartGuard::after_clock_move` | `clock_guard` | `scenarios::clock_jump` |

@@ -14,6 +14,8 @@
 //! The type parameter `A` is the address of a server.
 #![cfg_attr(not(feature = "redis"), allow(dead_code, reason = "only Redis has sentinels"))]
 
+#[cfg(test)]
+mod model;
 pub(crate) mod suspect;
 #[cfg(test)]
 mod tests;
@@ -23,14 +25,19 @@ use std::time::Duration;
 
 use crate::id::Instant;
 use crate::protections::Protections;
-use suspect::{Inquiry, MAX_SILENCE, SentinelEvidence, Suspect};
+use suspect::{Inquiry, MAX_SILENCE, SentinelReport, Suspect};
 
 /// The maximum number of replicas that are tracked.
 pub(crate) const MAX_REPLICAS: usize = 64;
-/// A renewal waits for the replicas for this part of its TTL. It began after a third, so half of the TTL remains.
+/// A renewal waits for the replicas for this part of its TTL.
 const ACK_PART_OF_TTL: u32 = 6;
 /// A replica that needs longer is not merely distant.
 const MAX_ACK_WAIT: Duration = Duration::from_secs(1);
+
+/// The longest time for which a replica that hangs or has stopped delays a renewal.
+pub(crate) fn max_wait(ttl: Duration) -> Duration {
+    (ttl / ACK_PART_OF_TTL).min(MAX_ACK_WAIT)
+}
 
 /// A master's list of its replicas.
 #[derive(Debug, PartialEq, Eq)]
@@ -42,6 +49,7 @@ pub(crate) struct Listing<A> {
 
 /// An entry of a [`Listing`].
 #[derive(Debug, PartialEq, Eq)]
+#[cfg_attr(test, derive(Clone, Hash))]
 pub(crate) struct ListedReplica<A> {
     pub(crate) address: A,
     /// The replication offset that it has acknowledged. `None` while it copies the master's data.
@@ -52,6 +60,7 @@ pub(crate) struct ListedReplica<A> {
 
 /// A position in the master's replication stream.
 #[derive(Debug, Clone, Copy)]
+#[cfg_attr(test, derive(PartialEq, Eq, Hash))]
 pub(crate) struct Position {
     pub(crate) offset: u64,
     /// The master had reached the offset by this time.
@@ -103,6 +112,7 @@ pub(crate) enum Gap<A> {
 
 /// A replica that follows the master.
 #[derive(Debug)]
+#[cfg_attr(test, derive(Clone, PartialEq, Eq, Hash))]
 struct Follower<A> {
     listed: ListedReplica<A>,
     /// The earliest position of a renewal that it has yet to acknowledge.
@@ -111,6 +121,7 @@ struct Follower<A> {
 
 /// The replicas of one master. It outlasts a connection, so that a reconnect to an old master forgets no promotion.
 #[derive(Debug)]
+#[cfg_attr(test, derive(Clone, PartialEq, Eq, Hash))]
 pub(crate) struct ReplicaSet<A> {
     /// The replicas that the sentinels have named since the latest listing, and for how long each had been silent.
     announced: Vec<(A, Duration)>,
@@ -225,20 +236,23 @@ impl<A: Clone + PartialEq> ReplicaSet<A> {
 
     /// Records the result of a query to a suspect.
     pub(crate) fn record_inquiry(&mut self, address: &A, inquiry: Inquiry) {
+        self.update_suspect(address, |suspect| suspect.record_inquiry(inquiry));
+    }
+
+    /// Records each sentinel's report on a suspect, from queries that have run for `waited`. They must have begun
+    /// after it had left.
+    pub(crate) fn record_sentinels(&mut self, address: &A, reports: &[SentinelReport], waited: Duration) {
+        self.update_suspect(address, |suspect| suspect.record_sentinels(reports, waited));
+    }
+
+    fn update_suspect(&mut self, address: &A, record: impl FnOnce(&mut Suspect<A>)) {
         let Some(index) = self.suspects.iter().position(|suspect| suspect.address == *address) else {
             return;
         };
 
-        let is_cleared = self.suspects[index].record_inquiry(inquiry);
-        if is_cleared {
+        record(&mut self.suspects[index]);
+        if self.suspects[index].is_cleared() {
             self.suspects.remove(index);
-        }
-    }
-
-    /// Records the replies of the sentinels. Their queries must have begun after these suspects had left.
-    pub(crate) fn record_sentinels(&mut self, addresses: &[A], evidence: SentinelEvidence) {
-        for suspect in self.suspects.iter_mut().filter(|suspect| addresses.contains(&suspect.address)) {
-            suspect.record_sentinels(evidence);
         }
     }
 
@@ -248,7 +262,7 @@ impl<A: Clone + PartialEq> ReplicaSet<A> {
 
     /// Whether the replies of the sentinels can still change a decision.
     pub(crate) fn needs_sentinels(&self) -> bool {
-        self.suspects.iter().any(Suspect::needs_sentinels)
+        !self.suspects.iter().all(Suspect::is_ruled_out_by_sentinels)
     }
 
     /// The time since the latest suspect has left, if there is one.
@@ -293,8 +307,7 @@ impl<A: Clone + PartialEq> Follower<A> {
 
         // The time of the listing counts, because this process may have been paused since then.
         let behind_for = listed_at.saturating_since(behind_since);
-        let limit = (grant.ttl / ACK_PART_OF_TTL).min(MAX_ACK_WAIT);
-        if behind_for >= limit || self.has_stalled() {
+        if behind_for >= max_wait(grant.ttl) || self.has_stalled() {
             return Decision::Count(vec![Gap::Lagging(self.listed.address.clone())]);
         }
 

@@ -244,7 +244,7 @@ async fn check(state: &NodeState, timeout: Duration) -> Result<(Arc<Connection>,
     else {
         return Err(Failure::new(NodeErrorKind::Timeout, format!("no reply to INFO within {timeout:.1?}")));
     };
-    let MasterInfo { replication_id, offset, replicas } = MasterInfo::parse(&info?)?;
+    let MasterInfo { replication_id, predecessor_id, offset, replicas } = MasterInfo::parse(&info?)?;
 
     // The next connection may have another master, whose replicas are known by now.
     if connection.end().is_some() {
@@ -254,6 +254,7 @@ async fn check(state: &NodeState, timeout: Duration) -> Result<(Arc<Connection>,
     let now = state.env.now();
     let mut master = state.failover.master();
     master.replication_id = replication_id;
+    master.predecessor_id = predecessor_id;
     let has_new_suspect = master.replicas.update(Listing { requested_at, replicas }, now);
     drop(master);
 

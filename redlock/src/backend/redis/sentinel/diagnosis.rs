@@ -41,7 +41,7 @@ async fn diagnose(state: &NodeState, ttl: Ttl) -> Vec<FindingKind> {
         confirm::confirm_as_renewal(state, &session, ttl).await
     };
     // A sentinel that denies its list leaves a warning.
-    let (confirmed, _) = join(renewal, suspects::query_sentinels(state, &master, &[])).await;
+    let (confirmed, ()) = join(renewal, suspects::query_sentinels(state, &master, &[])).await;
 
     let mut findings = Vec::new();
     for cause in state.failover.warnings.current(state.env.now()) {

@@ -19,6 +19,8 @@ use crate::protocol::safety::failover::{ListedReplica, MAX_REPLICAS};
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct MasterInfo {
     pub(super) replication_id: String,
+    /// The replication id of the master that it has succeeded.
+    pub(super) predecessor_id: String,
     /// The end of its replication stream.
     pub(super) offset: u64,
     pub(super) replicas: Vec<ListedReplica<Endpoint>>,
@@ -50,6 +52,7 @@ impl MasterInfo {
         let lines = (0..MAX_REPLICAS).map_while(|index| field(info, &format!("slave{index}")));
         Ok(Self {
             replication_id: field(info, "master_replid").unwrap_or_default().to_owned(),
+            predecessor_id: field(info, "master_replid2").unwrap_or_default().to_owned(),
             // Without an offset, no replica may seem up to date.
             offset: number(field(info, "master_repl_offset")).unwrap_or(u64::MAX),
             replicas: lines.filter_map(parse_listed).collect(),
@@ -129,7 +132,12 @@ mod tests {
                     slave1:ip=h,port=0,state=online\r\nslave2:ip=h,port=2,state=wait_bgsave,offset=9\r\n\
                     slave3:ip=h,port=3,state=online,offset=2,lag=40\r\nmaster_replid:old\r\nmaster_repl_offset:9";
         let replicas = vec![replica(1, Some(7), 0), replica(2, None, 0), replica(3, Some(2), 40)];
-        let expected = MasterInfo { replication_id: "old".to_owned(), offset: 9, replicas };
+        let expected = MasterInfo {
+            replication_id: "old".to_owned(),
+            predecessor_id: String::new(),
+            offset: 9,
+            replicas,
+        };
 
         assert_eq!(MasterInfo::parse(info), Ok(expected));
         assert!(MasterInfo::parse("role:slave\r\n").is_err());

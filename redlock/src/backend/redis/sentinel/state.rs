@@ -1,6 +1,7 @@
 //! The state that the tasks of a node behind sentinels share.
 
 use std::sync::{Mutex, MutexGuard};
+use std::time::Duration;
 
 use tokio::sync::Notify;
 
@@ -29,6 +30,8 @@ pub(crate) struct FailoverState {
 pub(super) struct Master {
     address: Option<Endpoint>,
     pub(super) replication_id: String,
+    /// The replication id of the master that it has succeeded.
+    pub(super) predecessor_id: String,
     pub(super) replicas: ReplicaSet<Endpoint>,
     /// It has refused `WAIT` since that attempt.
     pub(super) refuses_wait: bool,
@@ -50,7 +53,9 @@ impl FailoverState {
         for replica in replicas {
             // A sentinel that has missed a failover still lists the new master as a replica.
             if replica.address != *address && (replica.is_eligible || replica.is_promoted) {
-                master.replicas.announce(replica.address, replica.silence);
+                // Silence excludes a promotion only until a sentinel has chosen the replica.
+                let silence = if replica.is_promoted { Duration::ZERO } else { replica.silence };
+                master.replicas.announce(replica.address, silence);
             }
         }
     }

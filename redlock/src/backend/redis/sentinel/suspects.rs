@@ -5,11 +5,13 @@ use std::pin::pin;
 use std::time::Duration;
 
 use futures::future::{join, pending};
+use futures::stream::{FuturesUnordered, StreamExt};
 
 use super::listing::read_info;
 use super::warnings::{Cause, warn};
 use super::{SentinelReply, poll_pause, query_one, query_timeout};
 use crate::backend::common::endpoint::Endpoint;
+use crate::backend::common::failure::Failure;
 use crate::backend::common::task::{sleep, within};
 use crate::backend::redis::codec::server_info::field;
 use crate::backend::redis::config::topology::Topology;
@@ -18,7 +20,12 @@ use crate::backend::redis::transport::connection_guard::ConnectionGuard;
 use crate::backend::redis::transport::login;
 use crate::compact::join_all;
 use crate::protocol::safety::failover::Gap;
-use crate::protocol::safety::failover::suspect::{Inquiry, SentinelEvidence, SentinelReport};
+use crate::protocol::safety::failover::suspect::{Inquiry, SentinelReport};
+
+/// The rule learns this often for how long the sentinels have been silent.
+const TICK: Duration = Duration::from_millis(10);
+/// A longer tick shows a pause of this process, after which a reply may be there, unnoticed.
+const MAX_TICK: Duration = Duration::from_millis(30);
 
 /// Queries each new suspect at once. It repeats the queries, because a failover can be abandoned, and a silent
 /// replica can reply later.
@@ -49,40 +56,59 @@ async fn run_round(state: &NodeState, master: &Endpoint) {
             return;
         }
 
-        let evidence = query_sentinels(state, master, &suspects).await;
-        state.failover.master().replicas.record_sentinels(&suspects, evidence);
+        query_sentinels(state, master, &suspects).await;
     };
     join(join_all(inquiries), sentinels).await;
 
     sleep(&*state.env, poll_pause(state)).await;
 }
 
-/// Asks every sentinel whether it replaces this master.
-pub(super) async fn query_sentinels(
-    state: &NodeState,
-    master: &Endpoint,
-    suspects: &[Endpoint],
-) -> SentinelEvidence {
-    let Topology::Sentinel { master_name, sentinels } = &state.config.topology else {
-        return SentinelEvidence::Inconclusive;
-    };
+/// Asks every sentinel whether it replaces this master. Records each reply at once, so a sentinel that hangs delays
+/// no other one's report.
+pub(super) async fn query_sentinels(state: &NodeState, master: &Endpoint, suspects: &[Endpoint]) {
+    let Topology::Sentinel { master_name, sentinels } = &state.config.topology else { return };
 
-    let reports = sentinels.iter().map(|sentinel| async move {
-        match within_running_time(state, query_one(state, master_name, sentinel, true)).await {
-            Some(Ok(reply)) => report(&reply, master, suspects),
-            Some(Err(failure)) if failure.is_connection_refused() => SentinelReport::Stopped,
-            Some(Err(_)) | None => SentinelReport::Unknown,
+    let mut queries = FuturesUnordered::new();
+    for (index, sentinel) in sentinels.iter().enumerate() {
+        let query = within_running_time(state, query_one(state, master_name, sentinel, true));
+        queries.push(async move { (index, query.await) });
+    }
+
+    let mut reports_by_suspect = vec![vec![SentinelReport::Pending; sentinels.len()]; suspects.len()];
+    let mut waited = Duration::ZERO;
+    while !queries.is_empty() {
+        let tick_start = state.env.now();
+        let ended = within(&*state.env, TICK, queries.next()).await.flatten();
+        waited += state.env.now().saturating_since(tick_start).min(MAX_TICK);
+
+        for (suspect, reports) in suspects.iter().zip(&mut reports_by_suspect) {
+            if let Some((index, result)) = &ended {
+                reports[*index] = report_of_query(result.as_ref(), master, suspect);
+            }
+            state.failover.master().replicas.record_sentinels(suspect, reports, waited);
         }
-    });
-    SentinelEvidence::of(&join_all(reports).await)
+    }
 }
 
-fn report(reply: &SentinelReply, master: &Endpoint, suspects: &[Endpoint]) -> SentinelReport {
+/// `result` is `None` after a timeout.
+fn report_of_query(
+    result: Option<&Result<SentinelReply, Failure>>,
+    master: &Endpoint,
+    suspect: &Endpoint,
+) -> SentinelReport {
+    match result {
+        Some(Ok(reply)) => report(reply, master, suspect),
+        Some(Err(failure)) if failure.is_connection_refused() => SentinelReport::Stopped,
+        Some(Err(_)) | None => SentinelReport::Unknown,
+    }
+}
+
+fn report(reply: &SentinelReply, master: &Endpoint, suspect: &Endpoint) -> SentinelReport {
     // A sentinel that does not know the master cannot replace it.
     let Some(named) = &reply.master else {
         return SentinelReport::NoFailover;
     };
-    if suspects.contains(named) {
+    if named == suspect {
         return SentinelReport::Failover;
     }
 
@@ -122,6 +148,12 @@ async fn inquire(state: &NodeState, replica: &Endpoint) -> Inquiry {
 
     if is_successor(&info, &state.failover.master().replication_id) {
         return Inquiry::Promoted;
+    }
+
+    // After a failover, the sentinels list the former master as a replica before it has become one.
+    let is_predecessor = field(&info, "master_replid") == Some(&state.failover.master().predecessor_id);
+    if field(&info, "role") == Some("master") && !is_predecessor {
+        return Inquiry::Restarted;
     }
 
     // Sentinels may still choose a replica whose link is down.
@@ -164,11 +196,12 @@ mod tests {
     #[test]
     fn denied_list_does_not_exclude_a_failover() {
         let master = Endpoint { host: "h".to_owned(), port: 1 };
+        let suspect = Endpoint { host: "h".to_owned(), port: 2 };
         let listed = SentinelReply { master: Some(master.clone()), replicas: Some(Vec::new()) };
-        assert_eq!(report(&listed, &master, &[]), SentinelReport::NoFailover);
+        assert_eq!(report(&listed, &master, &suspect), SentinelReport::NoFailover);
 
         let denied = SentinelReply { replicas: None, ..listed };
-        assert_eq!(report(&denied, &master, &[]), SentinelReport::Unknown);
+        assert_eq!(report(&denied, &master, &suspect), SentinelReport::Unknown);
     }
 
     #[test]

@@ -3,10 +3,12 @@
 //! The replica's own reply is the best evidence, because it also shows a promotion by hand. If it gives none, the
 //! sentinels decide. The one that leads a failover flags its replica as `promoted` before the promotion, and until it
 //! names the new master. No other sentinel shows that flag, so all of them must reply.
+//!
+//! A refused connection is no reply, because it can come from a proxy before a running server. It never outweighs a report.
 
 use std::time::Duration;
 
-use super::{Decision, Gap, Objection, PendingGrant};
+use super::{Decision, Gap, Objection, PendingGrant, max_wait};
 use crate::id::Instant;
 
 /// A replica that the sentinels do not name within this time was detached by hand. Sentinels can pause for 30 s (TILT).
@@ -19,13 +21,15 @@ const MAX_EVIDENCE_WAIT: Duration = Duration::from_secs(2);
 const REPLY_PART_OF_TTL: u32 = 20;
 
 /// The result of a query to a suspect.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum Inquiry {
     /// It has succeeded its master.
     Promoted,
-    /// It replies, and has not succeeded its master.
+    /// It is still a replica, or the predecessor of its master.
     NotPromoted,
-    /// Nothing listens at its address.
+    /// It is a master with another history. It has probably restarted, which hides an earlier promotion.
+    Restarted,
+    /// Its address refuses connections. It has probably stopped.
     Stopped,
     /// It accepts connections, but has not replied in time.
     Silent,
@@ -34,33 +38,52 @@ pub(crate) enum Inquiry {
 }
 
 /// The result of a query to one sentinel.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) enum SentinelReport {
-    /// It promotes a replica, or names a suspect as the master.
+    /// It promotes a replica, or names the suspect as the master.
     Failover,
     /// It shows no promotion, and afterwards names no other master.
     NoFailover,
-    /// Nothing listens at its address, so it leads no failover.
+    /// Its address refuses connections. It has probably stopped.
     Stopped,
     /// It has not replied in time, denies its list of replicas, or names an unknown master.
     Unknown,
+    /// Its first query has not ended.
+    Pending,
+}
+
+impl SentinelReport {
+    /// Whether this report outdates an earlier one of the same sentinel. A missing reply undoes no reply.
+    fn replaces(self, earlier: Self) -> bool {
+        match self {
+            Self::Failover | Self::NoFailover => true,
+            Self::Stopped => matches!(earlier, Self::Unknown | Self::Pending),
+            Self::Unknown => earlier == Self::Pending,
+            Self::Pending => false,
+        }
+    }
 }
 
 /// The conclusion from the reports of all sentinels.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum SentinelEvidence {
+pub(super) enum SentinelEvidence {
     /// At least one sentinel reports a failover.
     Failover,
     /// Most sentinels report none, and all others have stopped.
     NoFailover,
     /// A sentinel without a usable reply may be leading a failover.
     Inconclusive,
+    /// The first queries have not ended.
+    Pending,
 }
 
 impl SentinelEvidence {
-    pub(crate) fn of(reports: &[SentinelReport]) -> Self {
+    pub(super) fn of(reports: &[SentinelReport]) -> Self {
         if reports.contains(&SentinelReport::Failover) {
             return Self::Failover;
+        }
+        if reports.is_empty() || reports.contains(&SentinelReport::Pending) {
+            return Self::Pending;
         }
         if reports.contains(&SentinelReport::Unknown) {
             return Self::Inconclusive;
@@ -78,6 +101,7 @@ impl SentinelEvidence {
 
 /// A replica that has left its master.
 #[derive(Debug)]
+#[cfg_attr(test, derive(Clone, PartialEq, Eq, Hash))]
 pub(super) struct Suspect<A> {
     pub(super) address: A,
     /// The time at which this client noticed that.
@@ -86,13 +110,22 @@ pub(super) struct Suspect<A> {
     earlier_silence: Duration,
     /// `Silent` until the first query has ended.
     inquiry: Inquiry,
-    /// `None` until the first queries have ended.
-    sentinels: Option<SentinelEvidence>,
+    /// The report of each sentinel. Empty until the first queries have begun.
+    reports: Vec<SentinelReport>,
+    /// The time for which this client has waited for them. A pause of its process does not count.
+    report_wait: Duration,
 }
 
 impl<A: Clone> Suspect<A> {
     pub(super) fn new(address: A, earlier_silence: Duration, now: Instant) -> Self {
-        Self { address, since: now, earlier_silence, inquiry: Inquiry::Silent, sentinels: None }
+        Self {
+            address,
+            since: now,
+            earlier_silence,
+            inquiry: Inquiry::Silent,
+            reports: Vec::new(),
+            report_wait: Duration::ZERO,
+        }
     }
 
     /// Decides on a grant as far as this replica is concerned.
@@ -100,7 +133,9 @@ impl<A: Clone> Suspect<A> {
         if self.inquiry == Inquiry::Promoted {
             return Decision::Refuse(Objection::Promoted(self.address.clone()));
         }
-        if self.sentinels == Some(SentinelEvidence::Failover) {
+
+        let sentinels = SentinelEvidence::of(&self.reports);
+        if sentinels == SentinelEvidence::Failover {
             return Decision::Refuse(Objection::Reported(self.address.clone()));
         }
 
@@ -108,12 +143,17 @@ impl<A: Clone> Suspect<A> {
         if self.earlier_silence >= MAX_SILENCE {
             return Decision::Count(Vec::new());
         }
-        let Some(sentinels) = self.sentinels else {
+
+        if sentinels == SentinelEvidence::Pending {
+            // A replica that stops is a common event, so a sentinel that hangs must not stop the holders then.
+            if self.seems_stopped() && self.report_wait >= max_wait(grant.ttl) {
+                return Decision::Count(vec![Gap::Unexplained(self.address.clone())]);
+            }
             return Decision::Wait;
-        };
+        }
 
         let silence = self.earlier_silence.saturating_add(self.age(now));
-        let is_unreachable = self.inquiry == Inquiry::Unreachable;
+        let is_unreachable = self.inquiry == Inquiry::Unreachable || self.seems_stopped();
 
         // The sentinels know nothing of a promotion by hand, so the replica first gets its time to reply.
         let reply_time = grant.node_timeout.min(grant.ttl / REPLY_PART_OF_TTL).min(MAX_SILENCE);
@@ -132,35 +172,52 @@ impl<A: Clone> Suspect<A> {
         Decision::Refuse(Objection::Silent(self.address.clone()))
     }
 
-    /// Returns whether the result ends the suspicion.
-    pub(super) fn record_inquiry(&mut self, inquiry: Inquiry) -> bool {
-        if inquiry == Inquiry::NotPromoted {
-            return true;
-        }
-
-        // A missing reply undoes no promotion.
-        if self.inquiry == Inquiry::Promoted {
-            return false;
-        }
-
-        self.inquiry = inquiry;
-
-        // A server that does not run cannot grant locks as a second master.
-        inquiry == Inquiry::Stopped
-    }
-
-    pub(super) fn record_sentinels(&mut self, evidence: SentinelEvidence) {
-        // A missing reply undoes no earlier conclusion.
-        if evidence == SentinelEvidence::Inconclusive && self.sentinels.is_some() {
+    pub(super) fn record_inquiry(&mut self, inquiry: Inquiry) {
+        // A missing reply undoes no promotion. After a restart, the sentinels must show that they have given it up.
+        let undoes_promotion = match inquiry {
+            Inquiry::NotPromoted => true,
+            Inquiry::Restarted => self.is_ruled_out_by_sentinels(),
+            Inquiry::Promoted | Inquiry::Stopped | Inquiry::Silent | Inquiry::Unreachable => false,
+        };
+        if self.inquiry == Inquiry::Promoted && !undoes_promotion {
             return;
         }
 
-        self.sentinels = Some(evidence);
+        // A sentinel that has shown no failover may have replied before it began.
+        if inquiry == Inquiry::Promoted {
+            for report in self.reports.iter_mut().filter(|report| **report == SentinelReport::NoFailover) {
+                *report = SentinelReport::Pending;
+            }
+        }
+
+        self.inquiry = inquiry;
     }
 
-    /// Whether neither the replica has confirmed its promotion, nor the sentinels have ruled it out.
-    pub(super) fn needs_sentinels(&self) -> bool {
-        self.inquiry != Inquiry::Promoted && self.sentinels != Some(SentinelEvidence::NoFailover)
+    /// Records the reports that one round of queries has brought so far, and the time for which it has run.
+    pub(super) fn record_sentinels(&mut self, reports: &[SentinelReport], waited: Duration) {
+        self.report_wait = self.report_wait.max(waited);
+        self.reports.resize(reports.len(), SentinelReport::Pending);
+
+        for (known, &report) in self.reports.iter_mut().zip(reports) {
+            if report.replaces(*known) {
+                *known = report;
+            }
+        }
+    }
+
+    /// Whether the suspicion has ended.
+    pub(super) fn is_cleared(&self) -> bool {
+        self.inquiry == Inquiry::NotPromoted || (self.seems_stopped() && self.is_ruled_out_by_sentinels())
+    }
+
+    /// Whether the process that has followed the master seems to have ended.
+    fn seems_stopped(&self) -> bool {
+        matches!(self.inquiry, Inquiry::Stopped | Inquiry::Restarted)
+    }
+
+    /// Whether every sentinel has replied that it does not promote this replica.
+    pub(super) fn is_ruled_out_by_sentinels(&self) -> bool {
+        !self.reports.is_empty() && self.reports.iter().all(|&report| report == SentinelReport::NoFailover)
     }
 
     pub(super) fn age(&self, now: Instant) -> Duration {

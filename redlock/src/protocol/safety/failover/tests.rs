@@ -1,5 +1,4 @@
-use super::suspect::SentinelEvidence::{Failover, Inconclusive, NoFailover};
-use super::suspect::SentinelReport;
+use super::suspect::SentinelEvidence::{self, Failover, Inconclusive, NoFailover, Pending};
 use super::*;
 
 const COUNTS: Decision<u8> = Decision::Count(Vec::new());
@@ -43,6 +42,18 @@ fn two_replicas() -> ReplicaSet<u8> {
     set
 }
 
+/// Records reports on replica 2 that give this evidence.
+fn report(set: &mut ReplicaSet<u8>, evidence: SentinelEvidence, waited_millis: u64) {
+    let of_leader = match evidence {
+        Failover => SentinelReport::Failover,
+        NoFailover => SentinelReport::NoFailover,
+        Inconclusive => SentinelReport::Unknown,
+        Pending => SentinelReport::Pending,
+    };
+    let reports = [of_leader, SentinelReport::NoFailover, SentinelReport::NoFailover];
+    set.record_sentinels(&2, &reports, Duration::from_millis(waited_millis));
+}
+
 /// Replica 2 has left, and was queried.
 fn after(inquiry: Inquiry, sentinels: Option<SentinelEvidence>) -> ReplicaSet<u8> {
     let mut set = two_replicas();
@@ -50,7 +61,7 @@ fn after(inquiry: Inquiry, sentinels: Option<SentinelEvidence>) -> ReplicaSet<u8
 
     set.record_inquiry(&2, inquiry);
     if let Some(evidence) = sentinels {
-        set.record_sentinels(&[2], evidence);
+        report(&mut set, evidence, 0);
     }
     set
 }
@@ -62,7 +73,12 @@ fn evidence_decides_on_a_replica_that_has_left() {
         (Inquiry::Promoted, None, 0, Decision::Refuse(Objection::Promoted(2))),
         (Inquiry::Promoted, Some(NoFailover), 30_000, Decision::Refuse(Objection::Promoted(2))),
         (Inquiry::NotPromoted, None, 0, COUNTS),
-        (Inquiry::Stopped, None, 0, COUNTS),
+        (Inquiry::Stopped, None, 0, Decision::Wait),
+        (Inquiry::Stopped, Some(Failover), 0, Decision::Refuse(Objection::Reported(2))),
+        (Inquiry::Stopped, Some(NoFailover), 0, COUNTS),
+        (Inquiry::Stopped, Some(Inconclusive), 0, unexplained()),
+        (Inquiry::Restarted, Some(Failover), 0, Decision::Refuse(Objection::Reported(2))),
+        (Inquiry::Restarted, Some(NoFailover), 0, COUNTS),
         (Inquiry::Silent, None, 30_000, Decision::Wait),
         (Inquiry::Silent, Some(Failover), 30_000, Decision::Refuse(Objection::Reported(2))),
         (Inquiry::Silent, Some(NoFailover), 149, Decision::Wait),
@@ -98,9 +114,29 @@ fn every_running_sentinel_must_exclude_a_failover() {
 fn missing_replies_undo_no_conclusion() {
     for (evidence, expected) in [(Failover, Decision::Refuse(Objection::Reported(2))), (NoFailover, COUNTS)] {
         let mut set = after(Inquiry::Unreachable, Some(evidence));
-        set.record_sentinels(&[2], Inconclusive);
+        report(&mut set, Inconclusive, 0);
         assert_eq!(decide(&set, &acquire(3_000), 0), expected);
     }
+}
+
+#[test]
+fn hung_sentinel_delays_grants_beside_a_stopped_replica_by_a_sixth_of_the_ttl() {
+    let mut set = after(Inquiry::Stopped, None);
+
+    report(&mut set, Pending, 499);
+    assert_eq!(decide(&set, &acquire(3_000), 9_000), Decision::Wait, "a pause of the client is no wait");
+
+    report(&mut set, Pending, 500);
+    assert_eq!(decide(&set, &acquire(3_000), 500), Decision::Count(vec![Gap::Unexplained(2)]));
+}
+
+#[test]
+fn abandoned_failover_ends_the_suspicion() {
+    let mut set = after(Inquiry::Promoted, Some(Failover));
+
+    report(&mut set, NoFailover, 0);
+    set.record_inquiry(&2, Inquiry::Restarted);
+    assert!(set.suspects().is_empty());
 }
 
 #[test]
@@ -108,7 +144,7 @@ fn earlier_replies_of_sentinels_clear_no_later_suspect() {
     let mut set = after(Inquiry::Silent, None);
     assert!(list(&mut set, 10, &[]));
 
-    set.record_sentinels(&[2], NoFailover);
+    report(&mut set, NoFailover, 0);
     assert_eq!(decide(&set, &acquire(3_000), 1_000), Decision::Wait);
 }
 
@@ -143,7 +179,7 @@ fn new_client_counts_the_shortest_silence_that_sentinels_report() {
     assert!(list(&mut set, 0, &[]));
     assert_eq!(decide(&set, &acquire(3_000), 0), Decision::Wait);
 
-    set.record_sentinels(&[2], NoFailover);
+    report(&mut set, NoFailover, 0);
     assert_eq!(decide(&set, &acquire(3_000), 0), COUNTS);
 }
 

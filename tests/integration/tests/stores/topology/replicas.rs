@@ -55,6 +55,33 @@ fn silent_sentinel_clears_no_silent_replica() {
 }
 
 #[test]
+fn killed_replica_beside_a_hung_sentinel_fails_no_grant() {
+    let group = slow_sentinels();
+    let node = holder(by_sentinels(&group));
+
+    group.sentinel(2).pause().unwrap();
+    group.server(1).kill();
+    await_replicas(group.server(0), 1);
+
+    assert_renews(&node);
+}
+
+#[test]
+fn report_of_a_sentinel_outweighs_a_refused_connection() {
+    let group = slow_sentinels();
+    let node = holder(by_sentinels(&group));
+    let promoted = group.server(1);
+
+    // To the client, a proxy that refuses connections looks the same.
+    rename(&group, 0, promoted);
+    promoted.kill();
+    await_replicas(group.server(0), 1);
+
+    let error = extend(&node, "a", 1, TTL).unwrap_err();
+    assert!(error.detail.contains("a sentinel reports a promotion"), "{error}");
+}
+
+#[test]
 fn wait_has_a_connection_of_its_own() {
     let group = slow_sentinels();
     let master = group.server(0);
