@@ -8,6 +8,7 @@ use crate::engine::core::ClientState;
 use crate::engine::hold::renewal::renewal_pause;
 use crate::id::Ttl;
 use crate::protocol::DriftFactor;
+use crate::protocol::safety::failover;
 use crate::telemetry::{Conflict, LongMargin, Purpose};
 
 impl Lock {
@@ -39,7 +40,9 @@ impl Lock {
         // The campaign reports invalid settings.
         let Ok((core, _, ttl)) = self.validate() else { return wanted };
         let (valid, _) = core.settings.split_ttl(ttl);
-        let Some(margin) = long_margin(wanted, valid, core.driver.drift) else { return wanted };
+        let Some(margin) = long_margin(wanted, valid, core.driver.drift, core.driver.awaits_replicas) else {
+            return wanted;
+        };
 
         // The work may need all of its margin, so it keeps any margin with which a term can last.
         let used = if margin.precedes_renewal { margin.max_margin } else { wanted };
@@ -51,7 +54,7 @@ impl Lock {
 /// Warns if [`Held::at_risk`] completes with this margin although all renewals succeed.
 pub(crate) fn warn_of_risk_margin(held: &Held, margin: Duration) {
     let driver = &held.holds[0].lease.driver;
-    if let Some(margin) = long_margin(margin, held.ttl(), driver.drift)
+    if let Some(margin) = long_margin(margin, held.ttl(), driver.drift, driver.awaits_replicas)
         && margin.precedes_renewal
         && held.is_valid()
         && held.is_renewed()
@@ -61,14 +64,19 @@ pub(crate) fn warn_of_risk_margin(held: &Held, margin: Duration) {
 }
 
 /// Returns `None` if the margin leaves enough time for a renewal.
-fn long_margin(margin: Duration, ttl: Ttl, drift: DriftFactor) -> Option<LongMargin> {
+fn long_margin(margin: Duration, ttl: Ttl, drift: DriftFactor, awaits_replicas: bool) -> Option<LongMargin> {
     let validity = ttl.get().saturating_sub(drift.allowance(ttl));
     let ttl = ttl.get();
-    let left_at_renewal = validity.saturating_sub(renewal_pause(validity, ttl));
+    let left_at_renewal = validity.saturating_sub(renewal_pause(validity, ttl, awaits_replicas));
 
     // A renewal needs up to a twentieth of the TTL. With a large drift allowance, it ends after half of the TTL is gone.
-    let left_at_reply = left_at_renewal.saturating_sub(ttl / 20);
-    let margins_per_ttl = if left_at_reply >= ttl / 2 { 2 } else { 3 };
+    let replica_wait = if awaits_replicas { failover::max_wait(ttl) } else { Duration::ZERO };
+    let left_at_reply = left_at_renewal.saturating_sub(ttl / 20 + replica_wait);
+    let margins_per_ttl = match left_at_reply {
+        left if left >= ttl / 2 => 2,
+        left if left >= ttl / 3 || !awaits_replicas => 3,
+        _ => 5,
+    };
     let max_margin = ttl / margins_per_ttl;
     if margin <= max_margin {
         return None;
@@ -81,4 +89,27 @@ fn long_margin(margin: Duration, ttl: Ttl, drift: DriftFactor) -> Option<LongMar
         min_ttl: margin.saturating_mul(margins_per_ttl),
         precedes_renewal: margin >= left_at_renewal,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn accepted_margins_outlast_a_hanging_replica() {
+        for millis in [200, 1_000, 3_000, 6_000, 10_000, 30_000, 600_000] {
+            for factor in [0.0, 0.01, 0.1, 0.2, DriftFactor::MAX] {
+                let full = Duration::from_millis(millis);
+                let ttl = Ttl::new(full).unwrap();
+                let drift = DriftFactor::new(factor).unwrap();
+                let accepted = long_margin(full, ttl, drift, true).unwrap().max_margin;
+
+                let validity = full.saturating_sub(drift.allowance(ttl));
+                let renewed_after =
+                    renewal_pause(validity, full, true) + failover::max_wait(full) + full / 20;
+                assert!(renewed_after + accepted <= validity, "{full:?} with a drift of {factor}");
+                assert!(accepted == full / 2 || factor > 0.1, "{full:?} with a drift of {factor}");
+            }
+        }
+    }
 }

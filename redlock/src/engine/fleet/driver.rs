@@ -32,6 +32,8 @@ pub(crate) struct Driver {
     pub(crate) supervisor: OnceLock<Arc<Supervisor>>,
     pub(crate) quorum: Quorum,
     pub(crate) drift: DriftFactor,
+    /// Whether a node holds renewals back until its replicas have them.
+    pub(crate) awaits_replicas: bool,
     /// The longest node timeout, for requests that concern no lock.
     pub(crate) node_timeout: Duration,
     pub(crate) protections: Protections,
@@ -77,6 +79,7 @@ impl Driver {
             supervisor: OnceLock::new(),
             quorum,
             drift,
+            awaits_replicas: nodes.iter().any(|node| node.abilities().awaits_replicas),
             node_timeout,
             protections,
             checks: Checks::new(nodes.len(), protections),

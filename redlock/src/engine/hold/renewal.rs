@@ -35,6 +35,8 @@ use plan::{Grid, Plan, Times};
 
 /// The shortest pause before a failed renewal is repeated.
 const MIN_RETRY_PAUSE: Duration = Duration::from_millis(5);
+/// Covers the 2 s of a planned failover, and the pause before a retry.
+const MAX_REPLICA_RESERVE: Duration = Duration::from_secs(3);
 /// How many renewals may run at once while every waiting one has at least half of its TTL left.
 const MAX_EARLY_RENEWALS: usize = 256;
 /// How many renewals are started or finished before other tasks on the I/O thread get their turn.
@@ -363,7 +365,7 @@ impl Schedule {
     /// together. Earlier if less than half of the TTL would be left by then: the round may have been slow, or its
     /// caller blocked.
     fn after_success(&self, left: TimeLeft) -> Instant {
-        let pause = renewal_pause(left.end.saturating_since(left.now), left.ttl);
+        let pause = renewal_pause(left.end.saturating_since(left.now), left.ttl, left.awaits_replicas);
         let due = left.now.saturating_add(jittered(pause, left.random));
         // The time is rounded down, so that close renewals share one wake-up.
         self.grid.before(due, left.ttl)
@@ -386,13 +388,21 @@ struct TimeLeft {
     now: Instant,
     end: Instant,
     ttl: Duration,
+    awaits_replicas: bool,
     random: u64,
 }
 
 impl TimeLeft {
     fn of(lease: &Lease) -> Self {
         let random = lease.env().jitter();
-        lease.inspect(|machine, now| Self { now, end: machine.lost_at(), ttl: machine.ttl().get(), random })
+        let awaits_replicas = lease.driver.awaits_replicas;
+        lease.inspect(|machine, now| Self {
+            now,
+            end: machine.lost_at(),
+            ttl: machine.ttl().get(),
+            awaits_replicas,
+            random,
+        })
     }
 
     /// The times for a renewal at `due`. It becomes urgent when half of the TTL is left.
@@ -402,8 +412,10 @@ impl TimeLeft {
 }
 
 /// The longest time until the next renewal, if a successful round has left this validity.
-pub(crate) fn renewal_pause(left: Duration, ttl: Duration) -> Duration {
-    let until_half_is_left = left.saturating_sub(ttl / 2);
+pub(crate) fn renewal_pause(left: Duration, ttl: Duration, awaits_replicas: bool) -> Duration {
+    // A leader may stop when half of the TTL is left. A wait for a replica, or a planned failover, must end before that.
+    let reserve = if awaits_replicas { (ttl / 3).min(MAX_REPLICA_RESERVE) } else { Duration::ZERO };
+    let until_half_is_left = left.saturating_sub(reserve).saturating_sub(ttl / 2);
     let usual_pause = ttl / 3;
 
     // A short pause remains, so that a validity that is always short causes no busy loop.

@@ -46,15 +46,14 @@ impl RedisNode {
     pub(crate) fn submit_attempt(self: &Arc<Self>, request: NodeRequest, attempt: Attempt) {
         match request {
             NodeRequest::Acquire(request, callback) => {
-                let context = VoteContext { ttl: request.ttl, is_renewal: false, notice: None };
+                let context = VoteContext::of_grant(request.ttl);
                 let encoded = self.encode_acquire(&request);
                 self.send_vote(&request.name, encoded, context, attempt, None, callback);
             }
             NodeRequest::Extend(request, callback) => {
                 let name = request.name.clone();
                 let encoded = self.encode_extend(&request);
-                let context =
-                    VoteContext { ttl: request.ttl, is_renewal: true, notice: request.notice.clone() };
+                let context = VoteContext::of_renewal(&request);
 
                 let repeat: Option<Repeat> = if request.restore {
                     None
@@ -66,7 +65,7 @@ impl RedisNode {
             NodeRequest::Raise(request, callback) => {
                 let name = request.name.clone();
                 let encoded = self.encode_raise(&request);
-                let context = VoteContext { ttl: request.ttl, is_renewal: false, notice: None };
+                let context = VoteContext::of_grant(request.ttl);
 
                 let repeat: Repeat = Box::new(|to| NodeRequest::Raise(request, to));
                 self.send_vote(&name, encoded, context, attempt, Some(repeat), callback);

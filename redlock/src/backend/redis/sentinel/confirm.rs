@@ -19,8 +19,10 @@ use crate::backend::redis::session::state::{NodeState, Session};
 use crate::backend::redis::transport::connection::Connection;
 use crate::env::lock;
 use crate::id::{Instant, Ttl};
-use crate::node::{Effect, NodeErrorKind, Reply, ReplyNotice, ReplyTo};
-use crate::protocol::safety::failover::{Decision, Listing, Objection, PendingGrant, Position};
+use crate::node::{Effect, ExtendRequest, NodeErrorKind, Reply, ReplyNotice, ReplyTo};
+use crate::protocol::safety::failover::{
+    Decision, Listing, Objection, PendingGrant, Position, ttl_for_waits,
+};
 
 /// The shortest timeout of a check.
 const MIN_TIMEOUT: Duration = Duration::from_millis(250);
@@ -30,9 +32,20 @@ const MAX_PAUSE: Duration = Duration::from_millis(20);
 
 /// The facts about a vote that its confirmation needs.
 pub(crate) struct VoteContext {
-    pub(crate) ttl: Ttl,
-    pub(crate) is_renewal: bool,
-    pub(crate) notice: Option<ReplyNotice>,
+    ttl: Duration,
+    is_renewal: bool,
+    notice: Option<ReplyNotice>,
+}
+
+impl VoteContext {
+    pub(crate) fn of_grant(ttl: Ttl) -> Self {
+        Self { ttl: ttl.get(), is_renewal: false, notice: None }
+    }
+
+    pub(crate) fn of_renewal(request: &ExtendRequest) -> Self {
+        let ttl = ttl_for_waits(request.ttl.get(), request.lease_ttl.get());
+        Self { ttl, is_renewal: true, notice: request.notice.clone() }
+    }
 }
 
 /// The grants that have had no check yet.
@@ -55,7 +68,7 @@ struct CheckQueue {
 
 struct HeldGrant {
     connection: Arc<Connection>,
-    ttl: Ttl,
+    ttl: Duration,
     is_renewal: bool,
     /// The timeout of the request. That of a repeated renewal exceeds the node timeout.
     timeout: Duration,
@@ -165,7 +178,7 @@ pub(super) async fn confirm_as_renewal(
     let (sender, receiver) = oneshot::channel();
     let grant = HeldGrant {
         connection: Arc::clone(&session.connection),
-        ttl,
+        ttl: ttl.get(),
         is_renewal: true,
         timeout: Duration::ZERO,
         callback: Box::new(|result| drop(sender.send(result))),
@@ -279,7 +292,7 @@ fn conclude(
     // Without `WAIT`, each renewal would take until the next periodic acknowledgement.
     let awaits_acks = checked.grant.is_renewal && !master.refuses_wait;
     let grant = PendingGrant {
-        ttl: checked.grant.ttl.get(),
+        ttl: checked.grant.ttl,
         node_timeout: state.config.access.reply_timeout(Duration::ZERO),
         position: awaits_acks.then_some(checked.position),
     };

@@ -5,7 +5,7 @@ use futures::future::join_all;
 use redlock_testkit::asking::millis;
 use redlock_testkit::network::{Network, Protocol};
 
-use super::switchover::{await_replicas, slow_sentinels};
+use super::switchover::{allow_failover, await_replicas, slow_sentinels};
 use super::*;
 
 const TTL: u64 = 20_000;
@@ -171,4 +171,64 @@ fn calls_pass_more_waiting_renewals_than_the_flow_control_admits() {
     block_on(locks.lock("free").run(|_| async {})).unwrap();
     assert!(renewals.iter_mut().all(|renewal| renewal.now_or_never().is_none()));
     assert!(block_on(join_all(renewals)).iter().all(Result::is_ok));
+}
+
+/// Asserts that no holder reaches the largest advised margin within one TTL after the event.
+fn assert_margin_holds(group: &RedisSentinels, ttl: Duration, event: impl FnOnce()) {
+    const HOLDERS: u32 = 8;
+
+    // Each holder has a client and a renewal time of its own.
+    let mut holders = Vec::new();
+    for index in 0..HOLDERS {
+        let builder = Locks::builder().restart_guard(false).ttl(ttl).redis(by_sentinels(group));
+        let locks = block_on(builder.build()).unwrap();
+        let mut lock = locks.lock(format!("held-{index}"));
+        if index % 2 == 1 {
+            lock = lock.takeover_delay(millis(10_000));
+        }
+        holders.push((block_on(lock.acquire()).unwrap(), locks));
+        std::thread::sleep(ttl / 3 / HOLDERS);
+    }
+
+    event();
+
+    let since = std::time::Instant::now();
+    while since.elapsed() < ttl {
+        let least = holders.iter().map(|(guard, _)| guard.remaining()).min().unwrap();
+        assert!(least > ttl / 2, "{least:?} of {ttl:?} is left after {:?}", since.elapsed());
+        std::thread::sleep(millis(5));
+    }
+}
+
+#[test]
+#[ignore = "second tier: needs real time"]
+fn hanging_replica_stops_no_leader() {
+    for ttl in [2_000, 6_000] {
+        let group = slow_sentinels();
+        assert_margin_holds(&group, millis(ttl), || group.server(1).pause().unwrap());
+    }
+}
+
+#[test]
+#[ignore = "second tier: needs real time"]
+fn killed_replica_beside_a_hung_sentinel_stops_no_leader() {
+    for ttl in [1_500, 6_000] {
+        let group = slow_sentinels();
+        assert_margin_holds(&group, millis(ttl), || {
+            group.sentinel(2).pause().unwrap();
+            group.server(1).kill();
+        });
+    }
+}
+
+#[test]
+#[ignore = "second tier: needs real time"]
+fn planned_failover_stops_no_leader_with_a_ttl_of_ten_seconds() {
+    let group = slow_sentinels();
+    allow_failover(&group);
+
+    assert_margin_holds(&group, millis(10_000), || {
+        eventually("a sentinel begins", || group.fail_over().is_ok());
+    });
+    assert_ne!(group.master().unwrap().port(), group.server(0).port());
 }

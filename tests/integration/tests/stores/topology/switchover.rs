@@ -20,6 +20,12 @@ pub(super) fn slow_sentinels() -> RedisSentinels {
     group
 }
 
+/// Lets the first of the slow sentinels promote a replica.
+pub(super) fn allow_failover(group: &RedisSentinels) {
+    let command = ["SENTINEL", "SET", "mymaster", "rename-command", "SLAVEOF", "SLAVEOF"];
+    group.sentinel(0).command(&command).unwrap();
+}
+
 /// A sentinel closes all connections of the replica that it promotes, so a command can fail once.
 fn info(server: &RedisServer, section: &str) -> String {
     let ask = || server.command(&["INFO", section]);
@@ -180,10 +186,7 @@ fn grants_cause_no_queries_to_sentinels() {
 #[ignore = "second tier: needs real time"]
 fn planned_failover_gives_no_second_holder_at_any_ttl() {
     let group = slow_sentinels();
-    group
-        .sentinel(0)
-        .command(&["SENTINEL", "SET", "mymaster", "rename-command", "SLAVEOF", "SLAVEOF"])
-        .unwrap();
+    allow_failover(&group);
     let [holder, rival] = [(); 2].map(|()| locks(by_sentinels(&group)));
     let names = [500, 1_000, 3_000, 20_000].map(|ttl| (ttl.to_string(), Duration::from_millis(ttl)));
     let guards = names.each_ref().map(|(name, ttl)| block_on(holder.lock(name).ttl(*ttl).acquire()).unwrap());
