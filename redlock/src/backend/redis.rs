@@ -105,8 +105,8 @@ use transport::topology_query::TopologyQueries;
 /// [`preflight`](crate::preflight) finds out more if the user also has `+config|get` and `+acl|getuser`.
 /// Without `+client|tracking` waiters poll, and on Redis 6.0 also without `+hello`. A connection for wake-ups
 /// begins with `CLIENT ID`; without `+client|id` each one leaves an entry in the server's `ACL LOG`. A user at
-/// sentinels needs `+sentinel|get-master-addr-by-name`, `+sentinel|replicas`, `+client|id` and `+info`. A user of a
-/// Cluster also needs `+cluster|slots`.
+/// sentinels needs `+sentinel|get-master-addr-by-name`, `+sentinel|replicas`, `+sentinel|master`, `+client|id` and
+/// `+info`. A user of a Cluster also needs `+cluster|slots`.
 ///
 /// # Wake-ups
 /// The server notifies waiters when a lock is deleted or expires, by client-side caching (`CLIENT TRACKING`).
@@ -332,6 +332,7 @@ impl Node for RedisNode {
 
             if self.state.config.topology.has_sentinels() {
                 examination.diagnosis = Some(sentinel::diagnosis(&self.state));
+                examination.address_check = Some(sentinel::address_check(&self.state));
             } else if self.state.config.socket.is_none() {
                 examination.address_check = Some(node::address_check::of_master(&self.state));
             }

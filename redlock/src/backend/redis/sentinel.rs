@@ -1,12 +1,15 @@
 //! Which server is the master now, as Redis Sentinel has it.
 //!
 //! All sentinels are asked at once, and the majority decides. A sentinel that was cut off together with a
-//! former master goes on naming it.
+//! former master goes on naming it. Without a majority, [`agreement`] compares the [`claims`] of the sentinels.
 //!
-//! The modules cover the time until the sentinels name a promoted replica. [`confirm`] holds each grant back until
+//! The other modules cover the time until the sentinels name a promoted replica. [`confirm`] holds each grant back until
 //! the pure rule decides on it. [`acks`] and [`suspects`] get the evidence, and [`warnings`] reports when it is missing.
 
 mod acks;
+mod address_check;
+mod agreement;
+mod claims;
 mod confirm;
 mod diagnosis;
 mod listing;
@@ -30,6 +33,7 @@ use crate::backend::redis::config::RedisConfig;
 use crate::backend::redis::config::topology::Topology;
 use crate::backend::redis::session::state::NodeState;
 use crate::node::NodeErrorKind;
+pub(super) use address_check::address_check;
 pub(super) use confirm::{VoteContext, confirm_grants, send_confirmed};
 pub(super) use diagnosis::diagnosis;
 use listing::MonitoredReplica;
@@ -46,15 +50,12 @@ pub(super) async fn find(state: &NodeState) -> Result<RedisConfig, Failure> {
     let Topology::Sentinel { master_name, sentinels } = &state.config.topology else {
         return Ok(state.config.clone());
     };
-    let mut replies = query_all(state, master_name, sentinels, true).await;
-    let listed = std::mem::take(&mut replies.replicas);
-    let random = usize::try_from(state.env.jitter()).unwrap_or(0);
-    let master = replies.master(random).map_err(|why| why.into_failure(master_name, sentinels))?;
-    state.failover.follow(&master, listed);
+    let master = agreement::choose(state, master_name, sentinels).await?;
     Ok(state.config.at(&master))
 }
 
-/// Watches the master at `current` and its replicas. Completes when most sentinels name another master.
+/// Watches the master at `current` and its replicas. Completes when most sentinels name another master, or when they
+/// contradict each other.
 pub(super) async fn watch(state: &NodeState, current: &RedisConfig) -> Failure {
     let Topology::Sentinel { master_name, sentinels } = &state.config.topology else {
         return pending().await;
@@ -66,6 +67,7 @@ pub(super) async fn watch(state: &NodeState, current: &RedisConfig) -> Failure {
         never = acks::request_on_demand(state, current) => match never {},
         never = suspects::investigate(state, &master) => match never {},
         successor = await_successor(state, master_name, sentinels, &master) => successor,
+        failure = Box::pin(agreement::until_contradicted(state, master_name, sentinels, &master)) => return failure,
     };
 
     let detail = format!("the sentinels name {successor} as the master, and no longer {master}");
@@ -93,12 +95,15 @@ async fn await_successor(
             continue;
         }
 
-        let named = query_all(state, master_name, sentinels, false).await.named_by_majority();
+        let named =
+            query_all(state, master_name, sentinels, false, Wait::ForMajority).await.named_by_majority();
         if let Some(successor) = named
             && successor != *current
         {
             return successor;
         }
+
+        state.failover.dissent.seen.notify_one();
     }
     pending().await
 }
@@ -126,7 +131,7 @@ async fn poll_sentinel(
         if has_suspect { within(&*state.env, query_timeout(state), query).await } else { Some(query.await) };
     match reply {
         None => true,
-        Some(Ok(reply)) => reply.master.is_some_and(|master| master != *current),
+        Some(Ok(reply)) => reply.names_other_than(current),
         Some(Err(_)) => false,
     }
 }
@@ -144,25 +149,37 @@ fn query_timeout(state: &NodeState) -> Duration {
     state.config.access.reply_timeout(Duration::from_millis(125)).saturating_mul(4)
 }
 
-/// Queries all at once. Returns when more than half of them agree, or all have replied or failed.
+/// The replies that a query to all sentinels waits for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Wait {
+    /// More than half of the sentinels agree, or all have replied or failed.
+    ForMajority,
+    ForAll,
+}
+
+/// Queries all sentinels at once.
 fn query_all<'a>(
     state: &'a NodeState,
     master_name: &'a str,
     sentinels: &'a [Endpoint],
     with_replicas: bool,
+    wait: Wait,
 ) -> BoxFuture<'a, Replies> {
     Box::pin(async move {
         let mut queries = FuturesUnordered::new();
-        for sentinel in sentinels {
+        for (index, sentinel) in sentinels.iter().enumerate() {
             let query = query_one(state, master_name, sentinel, with_replicas);
-            queries.push(query.map(move |reply| (sentinel, reply)));
+            queries.push(query.map(move |reply| (index, reply)));
         }
 
         let mut replies = Replies { queried: sentinels.len(), ..Replies::default() };
-        while let Some((sentinel, reply)) = queries.next().await {
-            replies.record(sentinel, reply);
+        while let Some((index, reply)) = queries.next().await {
+            replies.record(index, &sentinels[index], reply);
+            if wait == Wait::ForAll {
+                continue;
+            }
 
-            let first_is_enough = !state.protections.sentinel_majority() && !replies.named.is_empty();
+            let first_is_enough = !state.protections.sentinel_majority() && !replies.namings.is_empty();
             if replies.named_by_majority().is_some() || first_is_enough {
                 break;
             }
@@ -177,6 +194,12 @@ struct SentinelReply {
     master: Option<Endpoint>,
     /// `None` unless they are wanted and permitted.
     replicas: Option<Vec<MonitoredReplica>>,
+}
+
+impl SentinelReply {
+    fn names_other_than(&self, current: &Endpoint) -> bool {
+        self.master.as_ref().is_some_and(|master| master != current)
+    }
 }
 
 async fn query_one(
@@ -230,54 +253,55 @@ fn endpoint(host: Option<&str>, port: Option<&str>) -> Option<Endpoint> {
 #[derive(Debug, Default)]
 struct Replies {
     queried: usize,
-    /// Each master that was named, and by how many.
-    named: Vec<(Endpoint, usize)>,
+    namings: Vec<Naming>,
+    rest: NoMaster,
+}
+
+/// The reply of a sentinel that has named a master.
+#[derive(Debug)]
+struct Naming {
+    /// The index in the configured list.
+    sentinel: usize,
+    master: Endpoint,
     replicas: Vec<MonitoredReplica>,
-    /// How many know no master of that name.
-    unknown: usize,
-    failed: Vec<(Endpoint, Failure)>,
 }
 
 impl Replies {
-    fn record(&mut self, sentinel: &Endpoint, reply: Result<SentinelReply, Failure>) {
+    fn record(&mut self, sentinel: usize, address: &Endpoint, reply: Result<SentinelReply, Failure>) {
         match reply {
             Ok(SentinelReply { master: Some(master), replicas }) => {
-                self.count(master);
-                self.replicas.extend(replicas.unwrap_or_default());
+                self.namings.push(Naming { sentinel, master, replicas: replicas.unwrap_or_default() });
             }
-            Ok(SentinelReply { master: None, .. }) => self.unknown += 1,
-            Err(failure) => self.failed.push((sentinel.clone(), failure)),
+            Ok(SentinelReply { master: None, .. }) => self.rest.unknown += 1,
+            Err(failure) => self.rest.failed.push((address.clone(), failure)),
         }
     }
 
-    fn count(&mut self, master: Endpoint) {
-        match self.named.iter_mut().find(|(named, _)| *named == master) {
-            Some((_, votes)) => *votes += 1,
-            None => self.named.push((master, 1)),
-        }
+    fn master_of(&self, sentinel: usize) -> Option<&Endpoint> {
+        self.namings.iter().find(|naming| naming.sentinel == sentinel).map(|naming| &naming.master)
+    }
+
+    fn votes(&self, master: &Endpoint) -> usize {
+        self.namings.iter().filter(|naming| naming.master == *master).count()
     }
 
     /// The master that more than half of all sentinels name.
     fn named_by_majority(&self) -> Option<Endpoint> {
-        self.named.iter().find(|(_, votes)| votes * 2 > self.queried).map(|(master, _)| master.clone())
+        let mut masters = self.namings.iter().map(|naming| &naming.master);
+        masters.find(|master| self.votes(master) * 2 > self.queried).cloned()
     }
 
-    /// The master that was named most often. Among equals `random` decides, so that another attempt tries
-    /// another one.
-    fn master(self, random: usize) -> Result<Endpoint, NoMaster> {
-        let Some(max_votes) = self.named.iter().map(|&(_, votes)| votes).max() else {
-            return Err(NoMaster { unknown: self.unknown, failed: self.failed });
-        };
-
-        let tied: Vec<_> = self.named.iter().filter(|&&(_, votes)| votes == max_votes).collect();
-        let (master, _) = tied[random % tied.len()];
-        Ok(master.clone())
+    /// The master, if only one was named.
+    fn undisputed(&self) -> Option<Endpoint> {
+        let master = &self.namings.first()?.master;
+        (self.votes(master) == self.namings.len()).then(|| master.clone())
     }
 }
 
-/// No sentinel has named a master.
-#[derive(Debug)]
+/// The sentinels that have named no master.
+#[derive(Debug, Default)]
 struct NoMaster {
+    /// How many know no master of that name.
     unknown: usize,
     failed: Vec<(Endpoint, Failure)>,
 }
@@ -317,25 +341,24 @@ mod tests {
 
     fn replies(queried: usize, named: &[u16]) -> Replies {
         let mut replies = Replies { queried, ..Replies::default() };
-        named.iter().for_each(|&port| replies.count(address(port)));
+        for (sentinel, &port) in named.iter().enumerate() {
+            replies.namings.push(Naming { sentinel, master: address(port), replicas: Vec::new() });
+        }
         replies
     }
 
     #[test]
     fn sentinel_majority_beats_the_first_reply() {
         assert_eq!(replies(3, &[1, 2, 2]).named_by_majority(), Some(address(2)));
-        assert_eq!(replies(3, &[1, 2, 2]).master(0).unwrap(), address(2));
         assert_eq!(replies(3, &[1, 2]).named_by_majority(), None, "one is still missing");
         assert_eq!(replies(2, &[1]).named_by_majority(), None, "half is not most");
         assert_eq!(replies(1, &[1]).named_by_majority(), Some(address(1)));
     }
 
     #[test]
-    fn most_frequent_master_is_tried_and_ties_rotate() {
-        assert_eq!(replies(5, &[1, 2, 2]).master(0).unwrap(), address(2));
-        assert_eq!(replies(3, &[1]).master(7).unwrap(), address(1));
-        assert_eq!(replies(3, &[1, 2]).master(0).unwrap(), address(1));
-        assert_eq!(replies(3, &[1, 2]).master(1).unwrap(), address(2));
+    fn minority_needs_no_comparison_only_if_it_agrees() {
+        assert_eq!(replies(3, &[1]).undisputed(), Some(address(1)));
+        assert_eq!(replies(5, &[1, 2, 2]).undisputed(), None);
     }
 
     #[test]

@@ -14,6 +14,7 @@
 //! The type parameter `A` is the address of a server.
 #![cfg_attr(not(feature = "redis"), allow(dead_code, reason = "only Redis has sentinels"))]
 
+pub(crate) mod claims;
 #[cfg(test)]
 mod model;
 pub(crate) mod suspect;

@@ -3,6 +3,7 @@
 
 mod clocks;
 mod cluster;
+mod disagreement;
 mod migration;
 mod refused;
 mod replicas;

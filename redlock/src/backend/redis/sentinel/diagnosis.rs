@@ -64,6 +64,6 @@ async fn request_acks(state: &NodeState, session: &Session) {
     acks::request_on_new_connection(state, &session.config).await;
 }
 
-fn warning(what: String, advice: &str) -> FindingKind {
+pub(super) fn warning(what: String, advice: &str) -> FindingKind {
     FindingKind::Other { severity: Severity::Warning, what, advice: Some(advice.to_owned()) }
 }

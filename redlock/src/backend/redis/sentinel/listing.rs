@@ -80,7 +80,7 @@ impl MonitoredReplica {
 
     fn parse(frame: &Resp3Frame) -> Option<Self> {
         let fields = reply::texts(frame)?;
-        let value = |name| fields.chunks_exact(2).find(|pair| pair[0] == name).map(|pair| pair[1]);
+        let value = |name| value_of(&fields, name);
         let has_flag = |wanted| value("flags").unwrap_or_default().split(',').any(|flag| flag == wanted);
 
         // Sentinels never forget a server. They list a replaced master too, without an id until it replies.
@@ -93,6 +93,11 @@ impl MonitoredReplica {
             silence: Duration::from_millis(number(value("last-ping-sent")).unwrap_or(0)),
         })
     }
+}
+
+/// A value in a sentinel's flat list of names and values.
+pub(super) fn value_of<'a>(fields: &[&'a str], name: &str) -> Option<&'a str> {
+    fields.chunks_exact(2).find(|pair| pair[0] == name).map(|pair| pair[1])
 }
 
 fn number(text: Option<&str>) -> Option<u64> {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
+use super::agreement::Dissent;
 use super::confirm::Checks;
 use super::listing::MonitoredReplica;
 use super::warnings::Warnings;
@@ -16,6 +17,7 @@ use crate::protocol::safety::failover::ReplicaSet;
 pub(crate) struct FailoverState {
     master: Mutex<Master>,
     pub(super) checks: Checks,
+    pub(super) dissent: Dissent,
     pub(super) warnings: Warnings,
     /// A renewal waits for acknowledgements.
     pub(super) acks_due: Notify,

@@ -165,9 +165,15 @@ async fn inquire(state: &NodeState, replica: &Endpoint) -> Inquiry {
 
 /// A promotion keeps the old master's id as the second one. From Redis 7.0 a restart from a snapshot does that too,
 /// but such a process has received nothing from a master.
+pub(super) fn predecessor_id(info: &str) -> Option<&str> {
+    if field(info, "total_net_repl_input_bytes") == Some("0") {
+        return None;
+    }
+    field(info, "master_replid2")
+}
+
 fn is_successor(info: &str, replication_id: &str) -> bool {
-    field(info, "master_replid2") == Some(replication_id)
-        && field(info, "total_net_repl_input_bytes") != Some("0")
+    predecessor_id(info) == Some(replication_id)
 }
 
 /// Ends before the timeout of any step of a connection, so that silence is not taken for a failed login.

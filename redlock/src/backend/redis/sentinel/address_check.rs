@@ -1,0 +1,76 @@
+//! Tests for an operator whether all sentinels, and all connections to each, lead to one master.
+
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex};
+
+use super::agreement::WORDING;
+use super::diagnosis::warning;
+use super::{claims, query_one};
+use crate::backend::common::addresses;
+use crate::backend::common::endpoint::Endpoint;
+use crate::backend::redis::config::topology::Topology;
+use crate::backend::redis::session::state::NodeState;
+use crate::env::lock;
+use crate::node::{Diagnosis, FindingKind};
+use crate::protocol::safety::addresses::StoreIdentity;
+use crate::protocol::safety::failover::claims::Claim;
+
+const ADVICE: &str = "unless a failover is under way, correct its `sentinel monitor` line";
+
+/// The claim on one connection.
+struct Sample(Claim<Endpoint>);
+
+impl StoreIdentity for Sample {
+    fn is_same_store(&self, other: &Self) -> bool {
+        let Self(one) = self;
+        let Self(other) = other;
+
+        // The master's own address may be a balancer.
+        if one.master == other.master && one.is_running() && other.is_running() {
+            return one.run_id == other.run_id;
+        }
+        one.is_same_store(other)
+    }
+}
+
+pub(crate) fn address_check(state: &Arc<NodeState>) -> Diagnosis {
+    addresses::diagnosis(&state.env, state, |state| Box::pin(async move { compare_sentinels(&state).await }))
+}
+
+async fn compare_sentinels(state: &NodeState) -> Vec<FindingKind> {
+    let Topology::Sentinel { master_name, sentinels } = &state.config.topology else { return Vec::new() };
+
+    let warnings = &Mutex::default();
+    let mut findings = addresses::compare_all(&state.dialer, &WORDING, sentinels, &|sentinel, address| {
+        Box::pin(identify(state, master_name, sentinel, address, warnings))
+    })
+    .await;
+
+    findings.extend(lock(warnings).iter().map(|what| warning(what.clone(), ADVICE)));
+    findings
+}
+
+/// A sentinel without a running master contradicts nobody, so it only adds a warning.
+async fn identify(
+    state: &NodeState,
+    master_name: &str,
+    sentinel: &Endpoint,
+    address: SocketAddr,
+    warnings: &Mutex<BTreeSet<String>>,
+) -> Option<Sample> {
+    let reply = query_one(state, master_name, sentinel, true).await.ok()?;
+    let Some(master) = reply.master else {
+        lock(warnings).insert(format!("the sentinel {sentinel} knows no master called `{master_name}`"));
+        return None;
+    };
+
+    let replicas = reply.replicas.unwrap_or_default();
+    let claim = claims::collect(state, master_name, sentinel, vec![address], &master, &replicas).await;
+    if claim.is_gone() {
+        lock(warnings)
+            .insert(format!("the sentinel {sentinel} names {}, which is down or a replica", claim.master));
+        return None;
+    }
+    Some(Sample(claim))
+}

@@ -1,0 +1,198 @@
+//! Applies the [rule for different masters](crate::protocol::safety::failover::claims) before and during a connection.
+
+use std::sync::Mutex;
+
+use tokio::sync::Notify;
+
+use super::{Naming, Replies, Wait, claims, query_all, query_one};
+use crate::backend::common::addresses::{StrayLog, Wording};
+use crate::backend::common::endpoint::Endpoint;
+use crate::backend::common::failure::Failure;
+use crate::backend::redis::session::state::NodeState;
+use crate::compact::join_all;
+use crate::env::lock;
+use crate::node::NodeErrorKind;
+use crate::protocol::safety::addresses::Agreement;
+use crate::protocol::safety::failover::claims::{Choice, Claim};
+
+pub(super) const WORDING: Wording = Wording {
+    stores: "Redis masters",
+    remedy: "list only the sentinels of one master, or correct their `sentinel monitor` lines",
+};
+
+/// The knowledge of sentinels that may not agree with the others. Sentinels are indexes into the configured list.
+#[derive(Default)]
+pub(super) struct Dissent {
+    /// The sentinels that have not named our master before the connection.
+    unconfirmed: Mutex<Vec<usize>>,
+    /// The sentinels that a majority has overruled, each with its master. They stay out while that majority is silent.
+    strays: Mutex<Vec<(usize, Endpoint)>>,
+    log: StrayLog,
+    /// A sentinel names another master than ours.
+    pub(super) seen: Notify,
+}
+
+/// Chooses the master for a new connection, and records its replicas.
+pub(super) async fn choose(
+    state: &NodeState,
+    master_name: &str,
+    sentinels: &[Endpoint],
+) -> Result<Endpoint, Failure> {
+    let mut replies = query_all(state, master_name, sentinels, true, Wait::ForMajority).await;
+    leave_out_strays(state, sentinels, &mut replies);
+    if replies.namings.is_empty() {
+        return Err(replies.rest.into_failure(master_name, sentinels));
+    }
+
+    let (master, replaced) = match replies.named_by_majority().or_else(|| replies.undisputed()) {
+        Some(master) => (master, Vec::new()),
+        None => {
+            let comparison = Box::pin(Comparison::run(state, master_name, sentinels, &replies)).await;
+            let chosen = comparison.chosen(sentinels)?;
+            (chosen.master.clone(), comparison.outdated_by(chosen))
+        }
+    };
+
+    let unconfirmed = (0..sentinels.len()).filter(|&sentinel| replies.master_of(sentinel) != Some(&master));
+    *lock(&state.failover.dissent.unconfirmed) = unconfirmed.collect();
+
+    // An outdated sentinel names a replaced master. As a suspect, that server would look promoted.
+    let mut replicas: Vec<_> = replies.namings.into_iter().flat_map(|naming| naming.replicas).collect();
+    replicas.retain(|replica| !replaced.contains(&replica.address));
+    state.failover.follow(&master, replicas);
+    Ok(master)
+}
+
+/// Completes when the sentinels contradict each other, or only strays name the `current` master.
+pub(super) async fn until_contradicted(
+    state: &NodeState,
+    master_name: &str,
+    sentinels: &[Endpoint],
+    current: &Endpoint,
+) -> Failure {
+    let dissent = &state.failover.dissent;
+
+    // The connection has not waited for these sentinels.
+    let unconfirmed = lock(&dissent.unconfirmed).clone();
+    let queries =
+        unconfirmed.into_iter().map(|index| query_one(state, master_name, &sentinels[index], false));
+    let late_replies = join_all(queries).await;
+    if late_replies.iter().flatten().any(|reply| reply.names_other_than(current)) {
+        dissent.seen.notify_one();
+    }
+
+    loop {
+        dissent.seen.notified().await;
+
+        let mut replies = query_all(state, master_name, sentinels, true, Wait::ForAll).await;
+        leave_out_strays(state, sentinels, &mut replies);
+        if replies.undisputed().is_some() {
+            continue;
+        }
+
+        let comparison = Comparison::run(state, master_name, sentinels, &replies).await;
+        if comparison.strays().iter().any(|(_, master)| master == current) {
+            return Failure::new(NodeErrorKind::Unreachable, "most sentinels monitor another master");
+        }
+        if replies.named_by_majority().is_none()
+            && let Some(conflict) = comparison.conflict(sentinels)
+        {
+            return conflict;
+        }
+    }
+}
+
+/// Turns the replies of known strays into failures, unless a majority names their master by now.
+fn leave_out_strays(state: &NodeState, sentinels: &[Endpoint], replies: &mut Replies) {
+    let mut strays = lock(&state.failover.dissent.strays);
+    if let Some(agreed) = replies.named_by_majority() {
+        strays.retain(|(_, master)| *master != agreed);
+    }
+
+    let is_stray = |naming: &mut Naming| strays.contains(&(naming.sentinel, naming.master.clone()));
+    for stray in replies.namings.extract_if(.., is_stray) {
+        let detail =
+            format!("left out, because most sentinels have contradicted its master {}", stray.master);
+        let failure = Failure::new(NodeErrorKind::Unreachable, detail);
+        replies.rest.failed.push((sentinels[stray.sentinel].clone(), failure));
+    }
+}
+
+/// The claims of all sentinels, and the rule's decision on them.
+struct Comparison {
+    claims: Vec<Option<Claim<Endpoint>>>,
+    choice: Choice,
+}
+
+impl Comparison {
+    /// Collects the claims and compares them. Records and logs the strays.
+    async fn run(state: &NodeState, master_name: &str, sentinels: &[Endpoint], replies: &Replies) -> Self {
+        let claims = sentinels.iter().enumerate().map(|(index, sentinel)| async move {
+            let naming = replies.namings.iter().find(|naming| naming.sentinel == index)?;
+            let addresses = state.dialer.resolve(sentinel).await.unwrap_or_default();
+            Some(
+                claims::collect(state, master_name, sentinel, addresses, &naming.master, &naming.replicas)
+                    .await,
+            )
+        });
+        let claims = join_all(claims).await;
+        let choice = Choice::of(&claims, state.protections);
+        let comparison = Self { claims, choice };
+
+        let dissent = &state.failover.dissent;
+        let mut strays = lock(&dissent.strays);
+        strays.retain(|&(sentinel, _)| comparison.claims[sentinel].is_none());
+        strays.extend(comparison.strays());
+        drop(strays);
+
+        dissent.log.record(&state.config.address(), &WORDING, sentinels, &comparison.choice.agreement);
+        comparison
+    }
+
+    fn chosen(&self, sentinels: &[Endpoint]) -> Result<&Claim<Endpoint>, Failure> {
+        if let Some(conflict) = self.conflict(sentinels) {
+            return Err(conflict);
+        }
+        if let Some(chosen) = self.choice.chosen.and_then(|sentinel| self.claims[sentinel].as_ref()) {
+            return Ok(chosen);
+        }
+
+        let named: Vec<_> = self.claims.iter().flatten().map(|claim| claim.master.to_string()).collect();
+        let detail = format!(
+            "the sentinels name different masters ({}), and the current one is down",
+            named.join(", ")
+        );
+        Err(Failure::new(NodeErrorKind::Unreachable, detail))
+    }
+
+    fn conflict(&self, sentinels: &[Endpoint]) -> Option<Failure> {
+        let Agreement::Conflict { first, second } = self.choice.agreement else { return None };
+        let one = self.claims[first].as_ref()?;
+        let other = self.claims[second].as_ref()?;
+
+        let mut failure = WORDING.conflict(
+            &format!("{} (master {})", sentinels[first], one.master),
+            &format!("{} (master {})", sentinels[second], other.master),
+        );
+
+        // Only two independent masters that run prove a wrong set-up. Any other conflict can end by itself.
+        if !one.is_running() || !other.is_running() || one.is_related(other) {
+            failure.kind = NodeErrorKind::Unreachable;
+        }
+        Some(failure)
+    }
+
+    fn strays(&self) -> Vec<(usize, Endpoint)> {
+        let Agreement::Agreed { strays, .. } = &self.choice.agreement else { return Vec::new() };
+        strays
+            .iter()
+            .filter_map(|&stray| Some((stray, self.claims[stray].as_ref()?.master.clone())))
+            .collect()
+    }
+
+    /// The masters whose epoch proves that they came before the chosen one.
+    fn outdated_by(&self, chosen: &Claim<Endpoint>) -> Vec<Endpoint> {
+        let is_outdated = |claim: &&Claim<Endpoint>| claim.epoch.is_some() && claim.epoch < chosen.epoch;
+        self.claims.iter().flatten().filter(is_outdated).map(|claim| claim.master.clone()).collect()
+    }
+}

@@ -1,0 +1,94 @@
+//! Collects the facts about a master that a sentinel names, from both of them. Only a disagreement needs them.
+
+use std::net::SocketAddr;
+
+use fred::interfaces::Resp3Frame;
+
+use super::listing::{MonitoredReplica, read_info, value_of};
+use super::suspects::predecessor_id;
+use super::{endpoint, read};
+use crate::backend::common::endpoint::Endpoint;
+use crate::backend::common::failure::Failure;
+use crate::backend::redis::codec::reply;
+use crate::backend::redis::codec::server_info::field;
+use crate::backend::redis::session::state::NodeState;
+use crate::backend::redis::transport::connection_guard::ConnectionGuard;
+use crate::backend::redis::transport::login;
+use crate::protocol::safety::failover::claims::{Claim, Role};
+
+/// Completes the reply of a sentinel, whose name resolves to `addresses`.
+pub(super) async fn collect(
+    state: &NodeState,
+    master_name: &str,
+    sentinel: &Endpoint,
+    addresses: Vec<SocketAddr>,
+    master: &Endpoint,
+    replicas: &[MonitoredReplica],
+) -> Claim<Endpoint> {
+    let mut claim = Claim {
+        master: master.clone(),
+        replicas: replicas.iter().map(|replica| replica.address.clone()).collect(),
+        epoch: None,
+        is_reached: None,
+        run_id: None,
+        role: Role::Unknown,
+    };
+
+    // The address is read again after the epoch. Otherwise an old master could get the epoch of its successor.
+    let describe = Some(vec!["master".into(), master_name.into()]);
+    let get_master = vec!["get-master-addr-by-name".into(), master_name.into()];
+    let config = state.config.at_sentinel(sentinel);
+    let replies =
+        state.queries.send_to(&config, &state.dialer, addresses, "SENTINEL", describe, get_master).await;
+
+    if let Ok((description, master)) = replies
+        && let Ok(Some(master)) = read(&master)
+    {
+        claim.master = master;
+        add_description(&mut claim, description.as_ref());
+    }
+
+    match query_master(state, &claim.master).await {
+        Ok(info) => add_info(&mut claim, &info),
+        Err(failure) if failure.is_connection_refused() => claim.role = Role::Refused,
+        Err(_) => {}
+    }
+    claim
+}
+
+/// Adds the reply to `SENTINEL MASTER`, unless that was denied.
+fn add_description(claim: &mut Claim<Endpoint>, description: Option<&Resp3Frame>) {
+    let Some(fields) = description.and_then(reply::texts) else { return };
+    let value = |name| value_of(&fields, name);
+    claim.epoch = value("config-epoch").and_then(|epoch| epoch.parse().ok());
+
+    // Until its failover ends, the leader has the new epoch, but describes the old master.
+    if endpoint(value("ip"), value("port")).as_ref() != Some(&claim.master) {
+        return;
+    }
+
+    claim.run_id = value("runid").filter(|id| !id.is_empty()).map(str::to_owned);
+    claim.is_reached =
+        value("flags").map(|flags| !flags.contains("s_down") && !flags.contains("disconnected"));
+}
+
+fn add_info(claim: &mut Claim<Endpoint>, info: &str) {
+    claim.run_id = field(info, "run_id").map(str::to_owned);
+    claim.role = match field(info, "role") {
+        Some("master") => Role::Master {
+            history: field(info, "master_replid").unwrap_or_default().to_owned(),
+            predecessor: predecessor_id(info).map(str::to_owned),
+        },
+        Some("slave" | "replica") => Role::Replica,
+        _ => Role::Unknown,
+    };
+}
+
+async fn query_master(state: &NodeState, master: &Endpoint) -> Result<String, Failure> {
+    let dialer = &state.dialer;
+    let addresses = dialer.resolve(master).await?;
+    let credentials = login::credentials(dialer, &state.config.at(master)).await?;
+    let (opened, _) = ConnectionGuard::connect(dialer, master, addresses, credentials.as_ref()).await?;
+
+    dialer.step("INFO", read_info(&opened.connection, Vec::new())).await
+}
