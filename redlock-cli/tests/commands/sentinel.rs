@@ -84,7 +84,8 @@ fn doctor_compares_all_sentinels() {
     let (group, other) = group_with_a_stray();
     let sentinels = group.sentinel_addresses();
     let sandbox = Sandbox::new();
-    let doctor = |sentinels: &[String]| finish(with_sentinels(&sandbox, sentinels, &["doctor"]));
+    let doctor =
+        |sentinels: &[String]| finish(with_sentinels(&sandbox, sentinels, &["doctor", "--fail-on", "error"]));
 
     doctor(&sentinels).exits(0).prints(&format!("{} is left out", sentinels[0]));
     doctor(&sentinels[..2]).exits(78).prints(DIFFERENT).prints("list only the sentinels of one master");

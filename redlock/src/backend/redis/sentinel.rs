@@ -44,6 +44,8 @@ use warnings::{Cause, warn};
 const MAX_POLL_PAUSE: Duration = Duration::from_secs(5);
 /// The same during a failover. It then grows with the failover's length.
 const FAILOVER_POLL_PAUSE: Duration = Duration::from_millis(200);
+/// The sentinels usually agree on a promoted replica within this time.
+const USUAL_FAILOVER: Duration = Duration::from_secs(3);
 
 /// Where to connect to now: the configuration of that one server.
 pub(super) async fn find(state: &NodeState) -> Result<RedisConfig, Failure> {
@@ -103,7 +105,11 @@ async fn await_successor(
             return successor;
         }
 
-        state.failover.dissent.seen.notify_one();
+        // Sentinels disagree for a moment in each failover. A comparison would only add load then.
+        let suspected_for = state.failover.master().replicas.suspected_for(state.env.now());
+        if suspected_for.is_none_or(|time| time > USUAL_FAILOVER) {
+            state.failover.dissent.seen.notify_one();
+        }
     }
     pending().await
 }

@@ -271,7 +271,7 @@ impl<A: Clone + PartialEq> ReplicaSet<A> {
 
     /// Whether the replies of the sentinels can still change a decision.
     pub(crate) fn needs_sentinels(&self) -> bool {
-        !self.suspects.iter().all(Suspect::is_ruled_out_by_sentinels)
+        self.suspects.iter().any(Suspect::needs_sentinels)
     }
 
     /// The time since the latest suspect has left, if there is one.

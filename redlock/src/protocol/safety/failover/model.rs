@@ -162,10 +162,11 @@ impl World {
             Event::MasterRenews => self.renewal == Renewal::Unsent,
             Event::ReplicaAcknowledges => self.renewal == Renewal::OnMaster && self.link == Link::Up,
             Event::ClientLists => true,
-            Event::ReplicaReplies | Event::InquiryFails(_) => !self.rule.suspects.is_empty(),
-            Event::Leader(_) | Event::OtherSentinels(_) | Event::ClientWaitsForSentinels => {
-                self.rule.needs_sentinels()
-            }
+            Event::ReplicaReplies
+            | Event::InquiryFails(_)
+            | Event::Leader(_)
+            | Event::OtherSentinels(_)
+            | Event::ClientWaitsForSentinels => !self.rule.suspects.is_empty(),
         }
     }
 

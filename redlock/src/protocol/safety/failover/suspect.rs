@@ -110,6 +110,8 @@ pub(super) struct Suspect<A> {
     earlier_silence: Duration,
     /// `Silent` until the first query has ended.
     inquiry: Inquiry,
+    /// It has confirmed its promotion. A missing reply does not undo that.
+    was_promoted: bool,
     /// The report of each sentinel. Empty until the first queries have begun.
     reports: Vec<SentinelReport>,
     /// The time for which this client has waited for them. A pause of its process does not count.
@@ -123,6 +125,7 @@ impl<A: Clone> Suspect<A> {
             since: now,
             earlier_silence,
             inquiry: Inquiry::Silent,
+            was_promoted: false,
             reports: Vec::new(),
             report_wait: Duration::ZERO,
         }
@@ -130,7 +133,7 @@ impl<A: Clone> Suspect<A> {
 
     /// Decides on a grant as far as this replica is concerned.
     pub(super) fn decide(&self, grant: &PendingGrant, now: Instant) -> Decision<A> {
-        if self.inquiry == Inquiry::Promoted {
+        if self.was_promoted {
             return Decision::Refuse(Objection::Promoted(self.address.clone()));
         }
 
@@ -173,24 +176,14 @@ impl<A: Clone> Suspect<A> {
     }
 
     pub(super) fn record_inquiry(&mut self, inquiry: Inquiry) {
-        // A missing reply undoes no promotion. After a restart, the sentinels must show that they have given it up.
-        let undoes_promotion = match inquiry {
-            Inquiry::NotPromoted => true,
-            Inquiry::Restarted => self.is_ruled_out_by_sentinels(),
-            Inquiry::Promoted | Inquiry::Stopped | Inquiry::Silent | Inquiry::Unreachable => false,
-        };
-        if self.inquiry == Inquiry::Promoted && !undoes_promotion {
+        self.inquiry = inquiry;
+        if inquiry != Inquiry::Promoted {
             return;
         }
 
         // A sentinel that has shown no failover may have replied before it began.
-        if inquiry == Inquiry::Promoted {
-            for report in self.reports.iter_mut().filter(|report| **report == SentinelReport::NoFailover) {
-                *report = SentinelReport::Pending;
-            }
-        }
-
-        self.inquiry = inquiry;
+        self.was_promoted = true;
+        self.reports.clear();
     }
 
     /// Records the reports that one round of queries has brought so far, and the time for which it has run.
@@ -207,7 +200,17 @@ impl<A: Clone> Suspect<A> {
 
     /// Whether the suspicion has ended.
     pub(super) fn is_cleared(&self) -> bool {
-        self.inquiry == Inquiry::NotPromoted || (self.seems_stopped() && self.is_ruled_out_by_sentinels())
+        match self.inquiry {
+            Inquiry::NotPromoted => true,
+            Inquiry::Restarted => self.is_ruled_out_by_sentinels(),
+            Inquiry::Stopped => !self.was_promoted && self.is_ruled_out_by_sentinels(),
+            Inquiry::Promoted | Inquiry::Silent | Inquiry::Unreachable => false,
+        }
+    }
+
+    /// Whether neither the replica confirms its promotion, nor the sentinels have ruled it out.
+    pub(super) fn needs_sentinels(&self) -> bool {
+        self.inquiry != Inquiry::Promoted && !self.is_ruled_out_by_sentinels()
     }
 
     /// Whether the process that has followed the master seems to have ended.
@@ -216,7 +219,7 @@ impl<A: Clone> Suspect<A> {
     }
 
     /// Whether every sentinel has replied that it does not promote this replica.
-    pub(super) fn is_ruled_out_by_sentinels(&self) -> bool {
+    fn is_ruled_out_by_sentinels(&self) -> bool {
         !self.reports.is_empty() && self.reports.iter().all(|&report| report == SentinelReport::NoFailover)
     }
 
