@@ -57,7 +57,7 @@
 //! | Behind Sentinel, a grant counts only if no replica that has left was promoted | `ReplicaSet::decide`, `Suspect::decide`, `SentinelEvidence::of` | `planned_failover` | `scenarios::promoted_replica` |
 //! | A refused connection or a restart outweighs no sentinel's report | `Suspect::is_cleared`, `SentinelReport::replaces` | `planned_failover` | `every_order_is_safe_or_refused_or_a_stated_limit` |
 //! | A renewal waits until each replica has acknowledged it | `Follower::decide` | `planned_failover` | `only_a_renewal_waits_for_every_replica` |
-//! | Without a majority of sentinels, a master counts only if each other named one is the same server, replaced or gone | `Choice::of`, `Claim::replaces`, `Claim::is_gone` | `one_store` | `tie_has_no_vote_until_one_master_is_demoted_or_dead` |
+//! | Without a majority of sentinels, a master counts only if each other named one is the same server, replaced or gone | `Choice::of`, `Claim::replaces`, `Claim::is_gone` | `one_store` | `independent_masters_need_a_majority` |
 //! | **clocks** | | | |
 //! | A node whose clock has moved loses its vote | `Clocks::trust`, `RestartGuard::after_clock_move` | `clock_guard` | `scenarios::clock_jump` |
 //! | If a quorum of clocks moves together, ours is wrong | `RestartGuard::after_own_clock_move` | `own_clock` | `scenarios::clocks_jump_together` |

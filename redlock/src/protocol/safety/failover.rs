@@ -15,8 +15,6 @@
 #![cfg_attr(not(feature = "redis"), allow(dead_code, reason = "only Redis has sentinels"))]
 
 pub(crate) mod claims;
-#[cfg(test)]
-mod model;
 pub(crate) mod suspect;
 #[cfg(test)]
 mod tests;

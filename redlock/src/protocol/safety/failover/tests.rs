@@ -1,3 +1,5 @@
+mod model;
+
 use super::suspect::SentinelEvidence::{self, Failover, Inconclusive, NoFailover, Pending};
 use super::*;
 
