@@ -1,14 +1,19 @@
 //! Reads the settings of an ensemble, for preflight. Settings that it does not report count as unknown.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::join;
+
 use super::connect::{connect_at, credentials};
 use super::four_letter_words;
-use super::identity::{EnsembleIdentity, WORDING};
+use super::identity::{EnsembleIdentity, Layout, WORDING};
 use super::session::Session;
 use super::state::ZooKeeperState;
 use crate::backend::common::addresses;
+use crate::backend::common::credentials::Credentials;
+use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::task::within;
 use crate::node::{Examination, FindingKind, NodeError, Severity, is_this_machine};
 
@@ -51,13 +56,29 @@ async fn compare_addresses(shared: Arc<ZooKeeperState>) -> Vec<FindingKind> {
     let credentials = credentials.as_ref();
 
     addresses::compare_all(&shared.dialer, &WORDING, &shared.config.members, &|member, address| {
-        Box::pin(async move {
-            let client = connect_at(shared, member, address, credentials).await.ok()?;
-            let identity = EnsembleIdentity::read(&client, &shared.tree);
-            within(&*shared.env, shared.config.access.connect_timeout, identity).await?.ok()
-        })
+        Box::pin(identify(shared, member, address, credentials))
     })
     .await
+}
+
+async fn identify(
+    shared: &ZooKeeperState,
+    member: &Endpoint,
+    address: SocketAddr,
+    credentials: Option<&Credentials>,
+) -> Option<EnsembleIdentity> {
+    let connecting = connect_at(shared, member, address, credentials);
+    let (client, is_standalone) = join(connecting, four_letter_words::is_standalone(shared, address)).await;
+    let client = client.ok()?;
+
+    // A former member that now runs alone still stores the id and the members of its ensemble.
+    if is_standalone {
+        let layout = Layout::Standalone { session: client.session_id().0 };
+        return Some(EnsembleIdentity { id: None, layout, markers: Vec::new() });
+    }
+
+    let identity = EnsembleIdentity::read(&client, &shared.tree);
+    within(&*shared.env, shared.config.access.connect_timeout, identity).await?.ok()
 }
 
 async fn measure_round_trips(shared: &ZooKeeperState, session: &Session) -> Result<Vec<Duration>, NodeError> {

@@ -1,5 +1,6 @@
 //! Sends four-letter words to a member. Each has its own connection, which closes after the reply.
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -59,12 +60,22 @@ async fn absence(shared: &ZooKeeperState, member: &Endpoint) -> Option<String> {
 
 /// Whether the member with this index says that it has no leader.
 pub(super) async fn lacks_leader(shared: &ZooKeeperState, member: usize) -> bool {
+    reports(shared, &shared.config.members[member], NOT_SERVING).await
+}
+
+/// Whether the server at this address says that it belongs to no ensemble.
+pub(super) async fn is_standalone(shared: &ZooKeeperState, address: SocketAddr) -> bool {
+    let server = Endpoint { host: address.ip().to_string(), port: address.port() };
+    reports(shared, &server, "Mode: standalone").await
+}
+
+async fn reports(shared: &ZooKeeperState, server: &Endpoint, words: &str) -> bool {
     if shared.config.access.tls.is_some() {
         return false;
     }
 
-    let reply = within(&*shared.env, TIMEOUT, send(shared, &shared.config.members[member], b"srvr")).await;
-    matches!(reply, Some(Ok(text)) if text.contains(NOT_SERVING))
+    let reply = within(&*shared.env, TIMEOUT, send(shared, server, b"srvr")).await;
+    matches!(reply, Some(Ok(text)) if text.contains(words))
 }
 
 async fn send(shared: &ZooKeeperState, member: &Endpoint, word: &[u8]) -> std::io::Result<String> {

@@ -1,6 +1,7 @@
 //! The addresses of one node must lead to one ensemble.
 
 use redlock::node::{NodeErrorKind, RefusalReason};
+use redlock::testing::servers::ZooKeeperMember;
 use redlock_testkit::asking::refusal;
 use redlock_testkit::network::{Direction, Proxy};
 use redlock_testkit::resolver::Resolver;
@@ -22,6 +23,12 @@ fn await_conflict(node: &Arc<ZooKeeperNode>, kind: NodeErrorKind) -> String {
     let error = poll(LIMIT, probe, |result| result.as_ref().is_err_and(is_conflict)).unwrap_err();
     assert!(is_conflict(&error), "{error}");
     error.detail
+}
+
+/// The text of an operator's preflight checks.
+fn report(builder: &redlock::LocksBuilder) -> String {
+    let nodes = block_on(builder.look()).unwrap();
+    block_on(builder.preflight(&nodes)).unwrap().to_string()
 }
 
 #[test]
@@ -84,20 +91,16 @@ fn preflight_finds_a_stray_and_a_name_of_two_servers() {
     let [one, other] = two_servers();
     let gateways = gateways(&[&one, &one, &other]);
     let addresses = gateways.reached_at(0);
-    let report = |builder: redlock::LocksBuilder| {
-        let nodes = block_on(builder.look()).unwrap();
-        block_on(builder.preflight(&nodes)).unwrap().to_string()
-    };
     let at = |addresses: &[String]| patient().zookeeper(config_at(addresses, "doctor"));
 
-    let text = report(at(&addresses[..2]));
+    let text = report(&at(&addresses[..2]));
     assert!(!text.contains("different"), "{text}");
 
-    let text = report(at(&addresses));
+    let text = report(&at(&addresses));
     assert!(text.contains(&format!("{} is left out", addresses[2])), "{text}");
 
     let resolver = Resolver::new(&[&addresses[0], &addresses[2]]);
-    let text = report(at(&["localhost:1".to_owned()]).env(resolver));
+    let text = report(&at(&["localhost:1".to_owned()]).env(resolver));
     assert!(text.contains("connections to localhost:1 lead to different"), "{text}");
 }
 
@@ -121,7 +124,7 @@ fn members_of_two_ensembles_are_told_apart() {
     let [main, other] = [(); 2].map(|()| ZooKeeperEnsemble::start(3).unwrap());
     let holder = connected(config(&main, "two"));
     counter(acquire(&holder, "a", 1, 50_000));
-    let mixed = [other.member(0), main.member(0), main.member(1)].map(|member| member.address());
+    let mixed = [other.member(0), main.member(0), main.member(1)].map(ZooKeeperMember::address);
 
     await_conflict(&start(config_at(&mixed[..2], "two")), NodeErrorKind::Foreign);
     for _ in 0..5 {
@@ -138,7 +141,7 @@ fn standalone_stray_is_not_used_during_an_election() {
     ensemble.member(2).kill();
     eventually("the last member has no leader", || ensemble.member(0).mode().is_none());
 
-    let mixed = [stray.member(0), ensemble.member(0), ensemble.member(1)].map(|member| member.address());
+    let mixed = [stray.member(0), ensemble.member(0), ensemble.member(1)].map(ZooKeeperMember::address);
     let node = start(config_at(&mixed, "election"));
     await_conflict(&node, NodeErrorKind::Unreachable);
 
@@ -158,4 +161,26 @@ fn start_does_not_wait_for_a_frozen_member_that_the_ensemble_lists() {
     let addresses = [follower.address(), ensemble.member(leader).address()];
     let node = start(config_at(&addresses, "frozen").connect_timeout(LIMIT));
     counter(acquire(&node, "a", 1, 1_000));
+}
+
+#[test]
+#[ignore = "second tier: needs much CPU time"]
+fn standalone_server_with_a_copied_id_is_a_stray() {
+    let ensemble = ZooKeeperEnsemble::start(3).unwrap();
+    let copy = ZooKeeperEnsemble::start(1).unwrap();
+    let _clients = [&ensemble, &copy].map(|servers| connected(config(servers, "copy")));
+
+    let path = "/copy/#redlock:id";
+    let id = ensemble.data(path).unwrap().unwrap();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    runtime.block_on(async {
+        let client = zookeeper_client::Client::connect(&copy.member(0).address()).await.unwrap();
+        client.set_data(path, &id, None).await.unwrap();
+    });
+
+    let mixed = [copy.member(0), ensemble.member(0), ensemble.member(1)].map(ZooKeeperMember::address);
+    await_conflict(&start(config_at(&mixed[..2], "copy")), NodeErrorKind::Foreign);
+
+    let text = report(&patient().zookeeper(config_at(&mixed, "copy")));
+    assert!(text.contains(&format!("{} is left out", mixed[0])), "{text}");
 }
