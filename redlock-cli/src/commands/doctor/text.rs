@@ -98,9 +98,11 @@ pub(super) fn summary(
 
 /// The most urgent statement: first about the nodes, then about the trial, and then about lesser findings.
 fn verdict(report: &Report, readiness: &Readiness, attempt: Option<&Attempt>) -> (Tone, String) {
+    const NOT_FIT: &str = "Not fit for locks: see the errors.";
+
     let worst = report.worst();
     if worst == Severity::Error && (readiness.start_error.is_some() || readiness.is_new()) {
-        return (Tone::Bad, "Not fit for locks: see the errors.".to_owned());
+        return (Tone::Bad, NOT_FIT.to_owned());
     }
     if !readiness.is_ready() && !readiness.is_new() {
         return (Tone::Bad, readiness::sentence(readiness));
@@ -123,6 +125,8 @@ fn verdict(report: &Report, readiness: &Readiness, attempt: Option<&Attempt>) ->
     }
 
     let (tone, text) = match worst {
+        // The node with the error still votes, as behind a load balancer.
+        Severity::Error if readiness.obstacles.is_empty() => (Tone::Bad, NOT_FIT),
         Severity::Error => {
             (Tone::Bad, "Locks can be acquired, but not every node can be used: see the errors.")
         }
