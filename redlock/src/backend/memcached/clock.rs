@@ -11,9 +11,11 @@
 //!   connection, which is opened after the first one got its reply. The main thread accepts one connection in
 //!   a turn of its event loop, and runs due timers at the end of that turn. By the time of the second
 //!   connection the timer has therefore run. The round trip of this reading is limited ([`MAX_FIRST_ROUND_TRIP`]),
-//!   so the reading is at most a second and a half behind.
+//!   so the reading is at most a second and a half behind the ticks.
 //! * An item must live until `now + ttl` by the true clock. Its end is rounded up and two seconds are added,
 //!   which covers the error of the reading. Further readings, one every few seconds, only move it later.
+//!
+//! A late tick can skip a second. That uses up the margin, so the drift allowance must then cover the round trip.
 //!
 //! The price is that a lock that nobody releases stays up to three seconds longer than its TTL. A server's
 //! clock can also fall behind, by drift or while its machine sleeps. That adds up to [`MAX_LAG`]. Beyond that,
