@@ -37,7 +37,7 @@ pub(crate) mod period;
 pub(crate) mod reconnect;
 #[cfg(any(feature = "memory", feature = "file"))]
 pub(crate) mod rules;
-#[cfg(any(feature = "redis", feature = "memcached", feature = "zookeeper"))]
+#[cfg(any(feature = "redis", feature = "memcached", feature = "etcd", feature = "zookeeper"))]
 pub(crate) mod silence;
 pub(crate) mod small_file;
 pub(crate) mod task;

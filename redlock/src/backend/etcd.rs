@@ -4,20 +4,27 @@
 //! also need a lease. This backend decides which member is tried, and which leases are revoked. It does not
 //! use the lock and election calls of etcd-client, which can succeed after the lease has ended.
 
+mod address_check;
+mod admission;
 mod channel;
 mod config;
 mod ensemble;
+mod evidence;
 mod examine;
 mod failure;
+mod identity;
 mod keys;
 mod leases;
 mod list;
 mod member;
 mod operations;
 mod period;
+mod session;
+mod socket;
 mod state;
 #[cfg(all(test, feature = "testing"))]
 mod tests;
+mod twins;
 mod txn;
 mod url;
 mod wake;
@@ -34,7 +41,6 @@ use ensemble::Ensemble;
 use failure::Failure;
 use keys::Keys;
 use list::Listed;
-use member::Member;
 use state::EtcdState;
 use wake::Wakeups;
 
@@ -62,6 +68,15 @@ const MIN_SCAN_TIMEOUT: Duration = Duration::from_secs(5);
 /// the other members are tried as well. So a member that hangs costs one request a fraction of its time. A
 /// member that fails, or reports that it cannot serve, is left alone for growing, random times of at most 2 s
 /// while there are others. All reads are linearizable.
+///
+/// A connection that stays silent for about a second is replaced, as after the restart of a gateway. The node tests
+/// it with `Status` while a request waits, and otherwise every 5 s. That request has no login, and may be denied.
+///
+/// # One cluster
+/// All addresses must lead to one cluster, and the node compares them. It leaves out a stray address if a majority
+/// agrees. After any other contradiction, requests fail as [`Foreign`](crate::node::NodeErrorKind::Foreign).
+/// Independent servers can have equal ids. So addresses that do not show different members of one list are compared
+/// by a lease without keys, which expires after about 80 s.
 ///
 /// # What it promises
 /// * Each lock has a lease of its own. Its TTL is rounded up to whole seconds, and etcd may raise it to one
@@ -98,7 +113,8 @@ const MIN_SCAN_TIMEOUT: Duration = Duration::from_secs(5);
 /// | raise | transaction | |
 ///
 /// All requests except reads write to the disks of a majority. Each lock leaves a few hundred bytes in the history
-/// until it is compacted. So set `auto-compaction-retention`, to minutes in busy stores.
+/// until it is compacted, and a held lock about 10 MB a day. etcd does not compact by default.
+/// So set `auto-compaction-retention`, to minutes in busy stores.
 ///
 /// # Rights
 /// With authentication, the user needs read and write access to two prefixes, and nothing else:
@@ -112,7 +128,8 @@ const MIN_SCAN_TIMEOUT: Duration = Duration::from_secs(5);
 /// ```
 ///
 /// Another prefix takes the place of `redlock:`. With an empty one the user needs access to all names that
-/// are locked. The node logs in again when its token has expired.
+/// are locked. The node logs in again when its token has expired. etcd refuses a login before
+/// `etcdctl auth enable`.
 ///
 /// # Wake-ups
 /// Waiters are notified when the key of the lock is deleted, also when its lease ends. All of them share one
@@ -140,10 +157,7 @@ impl EtcdNode {
         let dialer = Dialer::new(&config.access, profile, &env)?;
 
         let address: Arc<str> = config.address().into();
-        let has_any_reply = Arc::default();
-        let members =
-            config.endpoints.iter().map(|endpoint| Member::new(endpoint.clone(), &dialer, &has_any_reply));
-        let ensemble = Ensemble::new(&address, members.collect(), Arc::clone(&env));
+        let ensemble = Ensemble::new(&address, &config.endpoints, dialer, protections);
 
         let dispatch = Dispatch::new(&address, &env);
         let timeout = config.access.reply_timeout(MIN_TIMEOUT);
@@ -212,12 +226,16 @@ impl Node for EtcdNode {
     }
 
     fn acquire(self: Arc<Self>, request: AcquireRequest) -> NodeFuture<Reply> {
+        self.shared.ensemble.transport.ttls.note(request.ttl);
+
         let name = request.name.clone();
         let until = self.until(Some(request.deadline));
         self.run(Some(name), until, |shared, until| shared.acquire(request, until))
     }
 
     fn extend(self: Arc<Self>, request: ExtendRequest) -> NodeFuture<Reply> {
+        self.shared.ensemble.transport.ttls.note(request.ttl);
+
         // A holder with a long TTL can wait for a slow ensemble.
         let timeout = self.shared.timeout.max(request.ttl.get() / 3);
         let until = request.deadline.min(self.shared.env.now().saturating_add(timeout));

@@ -108,7 +108,7 @@ impl LocksBuilder {
     /// Checks nodes from [`look`](LocksBuilder::look) as [`Locks::preflight`](crate::Locks::preflight) does.
     /// It also works on nodes that [`build`](LocksBuilder::build) would refuse because their settings differ
     /// from these, such as another `maxExpiration` or node set. That is reported as a finding
-    /// ([`FindingKind::Unusable`]). Changes nothing on the nodes.
+    /// ([`FindingKind::Unusable`]). Changes no key on the nodes. On etcd it makes one empty lease, which expires.
     ///
     /// Cancel safe: a dropped future leaves nothing behind.
     ///

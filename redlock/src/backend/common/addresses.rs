@@ -22,7 +22,7 @@ use crate::telemetry::events;
 /// at random hides from them in one of 128 checks.
 const CONNECTIONS: usize = 8;
 
-const STRAY_ADVICE: &str = "remove that address from the list, or let its server join the others";
+pub(crate) const STRAY_ADVICE: &str = "remove that address from the list, or let its server join the others";
 
 /// The words for one kind of store.
 #[derive(Debug)]
@@ -47,7 +47,7 @@ impl Wording {
         )
     }
 
-    fn describe_stray(&self, stray: &Endpoint, member: &Endpoint) -> String {
+    pub(crate) fn describe_stray(&self, stray: &Endpoint, member: &Endpoint) -> String {
         format!("{stray} is left out, because it and {member} lead to different {}", self.stores)
     }
 }

@@ -10,28 +10,38 @@ use tokio::sync::watch;
 use tonic::transport::Uri;
 
 use super::failure::{Failure, Result};
+use super::socket::Socket;
 use crate::backend::common::dial::Dialer;
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::Failure as DialFailure;
 use crate::node::NodeErrorKind;
 
-/// How often a connection is tested while a request or a watch waits on it. etcd closes connections that are
-/// tested more often than every 5 s.
+/// The interval of HTTP/2 pings. They end a dead socket that was replaced, but still carries the watch stream. etcd
+/// closes connections that get them more often than every 5 s, so they are too slow for requests.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(10);
-/// The minimum time that a member gets to reply to such a test.
+/// The minimum time that a member gets to reply to such a ping.
 const MIN_KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The address of a client's latest connection. The channel closes when the client is dropped.
-pub(super) type Peer = watch::Receiver<Option<SocketAddr>>;
+/// The latest socket of a channel. The sender ends when the channel is dropped.
+pub(super) type Sockets = watch::Receiver<Option<Arc<Socket>>>;
+
+/// A client that has logged in, and its channel.
+pub(super) struct Login {
+    pub(super) client: Client,
+    pub(super) channel: Channel,
+    pub(super) sockets: Sockets,
+}
 
 /// Connects and logs in. The client reconnects by itself, with the certificates of that moment.
 pub(super) async fn connect(
     dialer: &Arc<Dialer>,
     server: &Endpoint,
+    resolved: Option<SocketAddr>,
     may_need_tls: bool,
-) -> Result<(Client, Peer)> {
+) -> Result<Login> {
     let credentials = dialer.credentials(&dialer.access.login, &server.to_string()).await?;
-    let (channel, peer) = open(dialer, server).await.map_err(|error| Failure::of(&error, may_need_tls))?;
+    let (channel, sockets) =
+        open(dialer, server, resolved).await.map_err(|error| Failure::of(&error, may_need_tls))?;
 
     // A member that is cut off from its leader then reports that at once, and ends its watches.
     let mut options = ConnectOptions::new().with_require_leader(true).with_auto_token_refresh(true);
@@ -40,10 +50,13 @@ pub(super) async fn connect(
     }
 
     let login = async {
-        Client::from_channel(channel, Some(options)).await.map_err(|error| Failure::of(&error, may_need_tls))
+        Client::from_channel(channel.clone(), Some(options))
+            .await
+            .map_err(|error| Failure::of(&error, may_need_tls))
     };
-    let failure = match dialer.step("the login", login).await {
-        Ok(client) => return Ok((client, peer)),
+    let logged_in = dialer.step("the login", login).await;
+    let failure = match logged_in {
+        Ok(client) => return Ok(Login { client, channel, sockets }),
         Err(failure) => failure,
     };
     if !matches!(failure.kind, NodeErrorKind::Denied | NodeErrorKind::Tls) {
@@ -55,8 +68,12 @@ pub(super) async fn connect(
     Err(Failure { try_elsewhere: failure.try_elsewhere, ..dialer.on_failure(refusal).into() })
 }
 
-/// Opens a gRPC channel that makes each of its connections through the dialer.
-async fn open(dialer: &Arc<Dialer>, server: &Endpoint) -> Result<(Channel, Peer), Error> {
+/// Opens a gRPC channel that makes each of its connections through the dialer. `resolved` replaces the lookup of the name.
+pub(super) async fn open(
+    dialer: &Arc<Dialer>,
+    server: &Endpoint,
+    resolved: Option<SocketAddr>,
+) -> Result<(Channel, Sockets), Error> {
     // The dialer does the handshake. With `https` in the first URI tonic would do another one.
     let scheme = if dialer.access.tls.is_some() { "https" } else { "http" };
     let endpoint = tonic::transport::Channel::builder(format!("http://{server}").parse()?)
@@ -65,20 +82,25 @@ async fn open(dialer: &Arc<Dialer>, server: &Endpoint) -> Result<(Channel, Peer)
         .keep_alive_timeout(dialer.access.reply_timeout(MIN_KEEP_ALIVE_TIMEOUT))
         .keep_alive_while_idle(false);
 
-    // Each new connection publishes its address, so that a moved name can be detected.
-    let (sender, peer) = watch::channel(None);
+    // Each new socket is published, because it may lead to another server.
+    let (sender, sockets) = watch::channel(None);
     let target = Arc::new((Arc::clone(dialer), server.clone(), sender));
     let connector = tower::service_fn(move |_: Uri| {
         let target = Arc::clone(&target);
         async move {
             let (dialer, server, sender) = &*target;
-            let (stream, address) =
-                dialer.open(server).await.map_err(|failure| dialer.on_failure(failure))?;
-            sender.send_replace(Some(address));
-            Ok::<_, DialFailure>(TokioIo::new(stream.boxed()))
+            let opened = match resolved {
+                Some(address) => dialer.open_at(server, vec![address]).await,
+                None => dialer.open(server).await,
+            };
+            let (stream, address) = opened.map_err(|failure| dialer.on_failure(failure))?;
+
+            let (socket, stream) = Socket::wrap(stream.boxed(), address);
+            sender.send_replace(Some(socket));
+            Ok::<_, DialFailure>(TokioIo::new(stream))
         }
     });
 
     let channel = endpoint.connect_with_connector(connector).await?;
-    Ok((Channel::Tonic(channel), peer))
+    Ok((Channel::Tonic(channel), sockets))
 }

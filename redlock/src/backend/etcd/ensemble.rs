@@ -16,13 +16,19 @@ use futures::future::{BoxFuture, Either, select};
 use futures::stream::FuturesUnordered;
 use tokio::sync::watch;
 
+use super::admission::Admission;
 use super::failure::{Failure, Result};
+use super::identity::Origin;
 use super::member::Member;
+use super::session::Transport;
+use crate::backend::common::dial::Dialer;
+use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::failure::permanent_kind;
 use crate::backend::common::task::sleep;
 use crate::env::Env;
 use crate::id::{Instant, micros};
 use crate::node::{Effect, NodeErrorKind};
+use crate::protections::Protections;
 use crate::telemetry;
 
 /// The shortest wait for a reply before the request also goes to the next member.
@@ -34,6 +40,8 @@ const FIRST_ROUND_TRIP: Duration = Duration::from_millis(10);
 
 pub(super) struct Ensemble {
     pub(super) env: Arc<dyn Env>,
+    pub(super) transport: Arc<Transport>,
+    pub(super) admission: Arc<Admission>,
     members: Vec<Arc<Member>>,
     /// The index of the member that replied last.
     preferred: watch::Sender<usize>,
@@ -58,11 +66,22 @@ enum Health {
 
 impl Ensemble {
     /// There is at least one member.
-    pub(super) fn new(node: &Arc<str>, members: Vec<Arc<Member>>, env: Arc<dyn Env>) -> Self {
+    pub(super) fn new(
+        node: &Arc<str>,
+        endpoints: &[Endpoint],
+        dialer: Arc<Dialer>,
+        protections: Protections,
+    ) -> Self {
+        let env = Arc::clone(&dialer.env);
+        let transport = Transport::new(dialer);
+        let members: Vec<_> =
+            endpoints.iter().map(|endpoint| Member::new(endpoint.clone(), &transport)).collect();
+        let admission = Admission::start(node, &members, &transport, protections);
+
         let round_trip = AtomicU64::new(micros(FIRST_ROUND_TRIP));
         let health = watch::Sender::new(Health::Unknown);
         env.spawn(Box::pin(report_health(telemetry::Link::new(node), health.subscribe())));
-        Self { env, members, preferred: watch::Sender::new(0), round_trip, health }
+        Self { env, transport, admission, members, preferred: watch::Sender::new(0), round_trip, health }
     }
 
     pub(super) fn members(&self) -> &[Arc<Member>] {
@@ -76,15 +95,12 @@ impl Ensemble {
             return Ok(());
         }
 
-        // The attempts start one after the other, so a healthy first member gets the only connection.
-        let connect = |(member, position): (Arc<Member>, u32)| async move {
-            sleep(&*self.env, FIRST_ROUND_TRIP * 3 * position).await;
-            member.client().await.map(drop)
-        };
-        let mut attempts: FuturesUnordered<_> = self.members.iter().cloned().zip(0..).map(connect).collect();
+        let connect = |index: usize| async move { (index, self.admission.admit(index).await) };
+        let mut attempts: FuturesUnordered<_> = (0..self.members.len()).map(connect).collect();
 
         // The first success ends the loop.
-        while let Some(Err(failure)) = attempts.next().await {
+        while let Some((index, Err(failure))) = attempts.next().await {
+            self.members[index].failed(&failure);
             if !failure.try_elsewhere || attempts.is_empty() {
                 self.record_failure(&failure.detail);
                 return Err(self.ensemble_failure(failure));
@@ -93,18 +109,17 @@ impl Ensemble {
         Ok(())
     }
 
-    /// The member that is tried first, and a receiver that reports when it changes.
-    pub(super) fn preferred(&self) -> (Arc<Member>, watch::Receiver<usize>) {
+    /// The index of the member that is tried first, and a receiver that reports when it changes.
+    pub(super) fn preferred(&self) -> (usize, watch::Receiver<usize>) {
         let mut changes = self.preferred.subscribe();
         let index = *changes.borrow_and_update();
-        (Arc::clone(&self.members[index.min(self.members.len() - 1)]), changes)
+        (index, changes)
     }
 
     /// The member does not reply, so others are tried first from now on.
-    pub(super) fn avoid(&self, member: &Arc<Member>) {
+    pub(super) fn avoid(&self, index: usize) {
         self.preferred.send_if_modified(|preferred| {
-            let is_preferred = self.members.get(*preferred).is_some_and(|known| Arc::ptr_eq(known, member));
-            if !is_preferred {
+            if *preferred != index {
                 return false;
             }
 
@@ -123,7 +138,7 @@ impl Ensemble {
         request: impl Fn(Client) -> F + Send + Sync,
     ) -> Result<T>
     where
-        T: Send,
+        T: Origin + Send,
         F: Future<Output = Result<T, Error>> + Send,
     {
         self.call_counted(deadline, request).await.map(|(reply, _)| reply)
@@ -137,15 +152,18 @@ impl Ensemble {
         request: impl Fn(Client) -> F + Send + Sync,
     ) -> Result<(T, usize)>
     where
-        T: Send,
+        T: Origin + Send,
         F: Future<Output = Result<T, Error>> + Send,
     {
+        // This wait is no reason to try a second member.
+        let mut pending = Pending { ensemble: self, has_ended: false };
+        self.admission.until_decided().await;
+
         let mut copies_sent = 0;
         let mut waiting = self.order();
         let mut attempts: FuturesUnordered<BoxFuture<'_, Attempt<T>>> = FuturesUnordered::new();
         let mut worst: Option<Failure> = None;
         let hedge_delay = self.hedge_delay(deadline);
-        let mut pending = Pending { ensemble: self, has_ended: false };
 
         loop {
             if !waiting.is_empty() {
@@ -184,7 +202,11 @@ impl Ensemble {
             // The other members would fail in the same way.
             if !failure.try_elsewhere {
                 pending.has_ended = true;
-                self.record_reply(index, took);
+                if failure.kind == NodeErrorKind::Foreign {
+                    self.record_failure(&failure.detail);
+                } else {
+                    self.record_reply(index, took);
+                }
 
                 // Another copy of the request may have run, or may still run.
                 let may_have_run =
@@ -209,41 +231,44 @@ impl Ensemble {
     /// Runs a request on one member, and repeats it once if it needs a new login.
     async fn attempt<T, F>(&self, index: usize, request: &(impl Fn(Client) -> F + Sync)) -> Attempt<T>
     where
+        T: Origin,
         F: Future<Output = Result<T, Error>> + Send,
     {
         let Some(member) = self.members.get(index) else {
             return (index, Duration::ZERO, Err(self.backoff_failure()));
         };
-        let (mut sent, mut result) = self.send(member, request).await;
+        let (mut sent, mut result) = self.send(index, request).await;
         if result.as_ref().is_err_and(|failure| failure.log_in_again) {
             // Tokens expire, and become invalid when the permissions of any user change. That is no failure of the
             // member.
             member.log_in_again(sent);
-            (sent, result) = self.send(member, request).await;
+            (sent, result) = self.send(index, request).await;
         }
         (index, self.env.now().saturating_since(sent), result)
     }
 
     /// Runs a request on one member, and returns when it was sent.
-    async fn send<T, F>(
-        &self,
-        member: &Arc<Member>,
-        request: &(impl Fn(Client) -> F + Sync),
-    ) -> (Instant, Result<T>)
+    async fn send<T, F>(&self, index: usize, request: &(impl Fn(Client) -> F + Sync)) -> (Instant, Result<T>)
     where
+        T: Origin,
         F: Future<Output = Result<T, Error>> + Send,
     {
-        let client = member.client().await;
+        let admitted = self.admission.admit(index).await;
         let sent = self.env.now();
-        let result = match client {
-            Ok(client) => request(client).await.map_err(|error| Failure::of(&error, member.may_need_tls())),
-            Err(failure) => Err(failure),
+        let exchange = async {
+            let admitted = admitted?;
+            let reply = admitted.session().call(request).await?;
+
+            // The request has run, so it must not be repeated as one that only needs a login.
+            let validated = self.admission.validate_reply(index, &admitted, reply.origin()).await;
+            validated.map_err(|failure| Failure { log_in_again: false, ..failure.with_unknown_effect() })?;
+            Ok(reply)
         };
-        (sent, result)
+        (sent, exchange.await)
     }
 
     /// The members to try, in order. Those that failed a moment ago are left out. If all have failed, those
-    /// that did reply are tried again, since their problem may be over.
+    /// whose problem may be over are tried again.
     fn order(&self) -> Vec<usize> {
         let first = *self.preferred.borrow();
         let count = self.members.len();
@@ -254,7 +279,10 @@ impl Ensemble {
             return available;
         }
 
-        all.filter(|&index| self.members[index].has_replied()).collect()
+        // A member's own reply explains a failure best, and the last failure is reported.
+        let returned = all.clone().filter(|&index| self.members[index].may_have_returned());
+        let replied = all.filter(|&index| self.members[index].has_replied());
+        returned.chain(replied).collect()
     }
 
     /// Makes one member's own failure transient while most members may recover.

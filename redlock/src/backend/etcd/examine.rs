@@ -3,14 +3,16 @@
 use std::sync::Arc;
 
 use etcd_client::{AlarmAction, AlarmType, Client, Error, GetOptions, GetResponse, StatusResponse};
+use futures::future::{join, join3};
 
-use super::failure::{Failure, NO_SPACE, Result};
+use super::failure::{Failure, NO_SPACE, Result, reply_within};
+use super::identity::unless_denied;
 use super::keys::TOP;
-use super::member::Member;
 use super::state::EtcdState;
 use super::txn;
-use crate::backend::common::task::within;
+use crate::backend::common::addresses::{STRAY_ADVICE, diagnosis};
 use crate::backend::common::version_numbers;
+use crate::compact::join_all;
 use crate::id::Instant;
 use crate::node::{Effect, Examination, FindingKind, Identity, NodeErrorKind, Severity};
 
@@ -26,10 +28,10 @@ const ROUND_TRIPS: usize = 3;
 impl EtcdState {
     /// Identifies the ensemble. Success shows that a majority replies, and that the user may read.
     pub(super) async fn probe(self: Arc<Self>, until: Instant) -> Result<Identity> {
-        let status = self.status(until).await?;
-        let version = status.map(|status| supported(status.version())).transpose()?;
+        let (status, top) = join(self.status(until), self.ensemble.call(until, read_top)).await;
+        let version = status?.map(|status| supported(status.version())).transpose()?;
 
-        let top = self.ensemble.call(until, read_top).await.map_err(Failure::harmless)?;
+        let top = top.map_err(Failure::harmless)?;
         let counter_bound = match top.kvs().first() {
             Some(key) => txn::number(key.value())?,
             None => 0,
@@ -56,24 +58,32 @@ impl EtcdState {
         let durability = "a majority of the members has a lock on disk before it is granted";
         let mut findings = vec![version, other(Severity::Good, durability.to_owned(), None)];
 
-        let absent_members = self.check_members(until, &mut findings).await;
-        findings.push(self.check_permissions(until).await);
+        let members = self.check_members(until, &mut findings);
+        let (absent_members, permissions, alarms) =
+            join3(members, self.check_permissions(until), self.check_alarms(until)).await;
+        findings.push(permissions);
         findings.extend(status.as_ref().map(size_finding));
-        self.check_alarms(until, &mut findings).await;
-        if self.ensemble.members().iter().all(|member| member.dialer.access.tls.is_some()) {
+        findings.extend(alarms);
+
+        let dialer = &self.ensemble.transport.dialer;
+        if dialer.access.tls.is_some() {
             findings.push(FindingKind::Encrypted);
         }
-        let mut examination = Examination { absent_members, ..Examination::new(findings) };
 
-        // The members share their TLS settings.
-        if let Some(member) = self.ensemble.members().first() {
-            examination.expiring = member.dialer.expiring_certificates();
-        }
+        let mut examination = Examination {
+            absent_members,
+            expiring: dialer.expiring_certificates(),
+            address_check: Some(diagnosis(&self.env, &self, |state| Box::pin(state.check_addresses()))),
+            ..Examination::new(findings)
+        };
 
         for _ in 0..ROUND_TRIPS {
             let sent = self.env.now();
-            if self.status(until).await.is_ok() {
-                examination.round_trips.push(self.env.now().saturating_since(sent));
+            match self.status(until).await {
+                Ok(_) => examination.round_trips.push(self.env.now().saturating_since(sent)),
+                // A late member has contradicted the first one.
+                Err(failure) if failure.kind == NodeErrorKind::Foreign => return Err(failure),
+                Err(_) => {}
             }
         }
         Ok(examination)
@@ -101,11 +111,9 @@ impl EtcdState {
             Err(failure) => findings.push(unreadable("its members", &failure)),
         }
 
+        let checks = (0..self.ensemble.members().len()).map(|index| self.member_problem(index, until));
         let mut absent = Vec::new();
-        for member in self.ensemble.members() {
-            let Some((problem, advice)) = self.member_problem(member, until).await else { continue };
-
-            let what = format!("its member {} {problem}", member.address);
+        for (what, advice) in join_all(checks).await.into_iter().flatten() {
             findings.push(other(Severity::Warning, what.clone(), Some(advice.to_owned())));
             absent.push(what);
         }
@@ -113,38 +121,40 @@ impl EtcdState {
     }
 
     /// The reason why a member does not serve, with advice. `None`: it serves.
-    async fn member_problem(&self, member: &Arc<Member>, until: Instant) -> Option<(String, &'static str)> {
-        match self.has_leader(member, until).await {
+    async fn member_problem(&self, index: usize, until: Instant) -> Option<(String, &'static str)> {
+        let address = &self.ensemble.members()[index].address;
+
+        // A member that hangs must leave time for the other checks.
+        let share = until.saturating_since(self.env.now()) / 4;
+        let has_leader = reply_within(&*self.env, share, self.has_leader(index)).await;
+        if let Some(reason) = self.ensemble.admission.stray_reason(index) {
+            return Some((reason, STRAY_ADVICE));
+        }
+
+        match has_leader {
             Ok(true) => None,
             Ok(false) => Some((
-                "has no leader: it is cut off, or a majority of the members is down".to_owned(),
+                format!(
+                    "its member {address} has no leader: it is cut off, or a majority of the members is down"
+                ),
                 "check its connection to the other members",
             )),
             Err(failure) => Some((
-                format!("does not answer: {}", failure.detail),
+                format!("its member {address} does not answer: {}", failure.detail),
                 "start it, or check its address and the network",
             )),
         }
     }
 
-    async fn has_leader(&self, member: &Arc<Member>, until: Instant) -> Result<bool> {
-        let check = async {
-            let client = member.client().await?;
-            let failed = |error| Failure::of(&error, member.may_need_tls());
-            if let Some(status) = read_status(client.clone()).await.map_err(failed)? {
-                return Ok(status.leader() != 0);
-            }
+    async fn has_leader(&self, index: usize) -> Result<bool> {
+        let admitted = self.ensemble.admission.admit(index).await?;
+        if let Some(status) = admitted.session().call(read_status).await? {
+            return Ok(status.leader() != 0);
+        }
 
-            // The user may not read the status. A linearizable read needs a leader too.
-            read_top(client).await.map_err(failed)?;
-            Ok(true)
-        };
-
-        // A member that hangs must leave time for the other checks.
-        let share = until.saturating_since(self.env.now()) / 4;
-        within(&*self.env, share, check).await.unwrap_or_else(|| {
-            Err(Failure::unreachable(NodeErrorKind::Timeout, format!("no reply within {share:.1?}")))
-        })
+        // The user may not read the status. A linearizable read needs a leader too.
+        admitted.session().call(read_top).await?;
+        Ok(true)
     }
 
     /// Checks that the user may read our keys. Whether it may write them shows only with the first lock.
@@ -173,16 +183,14 @@ impl EtcdState {
         other(Severity::Good, "this user may read all that is needed".to_owned(), None)
     }
 
-    async fn check_alarms(&self, until: Instant, findings: &mut Vec<FindingKind>) {
+    async fn check_alarms(&self, until: Instant) -> Vec<FindingKind> {
         let request = |client: Client| async move {
             client.maintenance_client().alarm(AlarmAction::Get, AlarmType::None, None).await
         };
 
         match self.ensemble.call(until, request).await {
-            Ok(reply) => {
-                findings.extend(reply.alarms().iter().filter_map(|alarm| alarm_finding(alarm.alarm())))
-            }
-            Err(failure) => findings.push(unreadable("its alarms", &failure)),
+            Ok(reply) => reply.alarms().iter().filter_map(|alarm| alarm_finding(alarm.alarm())).collect(),
+            Err(failure) => vec![unreadable("its alarms", &failure)],
         }
     }
 }
@@ -200,10 +208,7 @@ fn alarm_finding(alarm: AlarmType) -> Option<FindingKind> {
 }
 
 async fn read_status(client: Client) -> Result<Option<StatusResponse>, Error> {
-    match client.maintenance_client().status().await {
-        Err(Error::GRpcStatus(status)) if status.message().contains("permission denied") => Ok(None),
-        reply => reply.map(Some),
-    }
+    unless_denied(client.maintenance_client().status().await)
 }
 
 async fn read_top(client: Client) -> Result<GetResponse, Error> {

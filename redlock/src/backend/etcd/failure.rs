@@ -1,10 +1,13 @@
 //! Converts etcd's errors to the kinds and messages of a node.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use etcd_client::Error;
 
 use crate::backend::common::failure::Failure as DialFailure;
+use crate::backend::common::task::within;
+use crate::env::Env;
 use crate::node::{Effect, NodeError, NodeErrorKind};
 
 pub(super) type Result<T, E = Failure> = std::result::Result<T, E>;
@@ -41,7 +44,7 @@ impl Failure {
         }
     }
 
-    fn try_elsewhere(self) -> Self {
+    pub(super) fn try_elsewhere(self) -> Self {
         Self { try_elsewhere: true, ..self }
     }
 
@@ -103,8 +106,19 @@ impl From<DialFailure> for Failure {
     }
 }
 
+/// Limits the time of a request to one member. The request must change no lock.
+pub(super) async fn reply_within<T>(
+    env: &dyn Env,
+    limit: Duration,
+    request: impl Future<Output = Result<T>> + Send,
+) -> Result<T> {
+    within(env, limit, request).await.unwrap_or_else(|| {
+        Err(Failure::unreachable(NodeErrorKind::Timeout, format!("no reply within {limit:.1?}")))
+    })
+}
+
 /// The failure to connect among the causes of an error. The request was not sent then.
-fn dial_failure(error: &Error) -> Option<&DialFailure> {
+pub(super) fn dial_failure(error: &Error) -> Option<&DialFailure> {
     let outer: &(dyn std::error::Error + 'static) = match error {
         Error::GRpcStatus(status) => status,
         Error::TransportError(error) => error,

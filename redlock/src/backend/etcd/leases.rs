@@ -8,8 +8,23 @@ use std::collections::HashMap;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use crate::env::lock;
+use etcd_client::Error;
+
+use crate::env::{Env, lock};
 use crate::id::{Instant, LockName, OwnerToken};
+
+/// This bit is set only in the ids of leases that carry no lock, such as those of counters and period records.
+pub(super) const NO_LOCK_BIT: i64 = 1 << 62;
+
+/// Draws a lease id. It has enough random bits never to collide.
+pub(super) fn random_id(env: &dyn Env) -> Result<i64, Error> {
+    let mut bytes = [0; 8];
+    env.fill_random(&mut bytes).map_err(|error| Error::Internal(error.to_string()))?;
+    let random = i64::from_be_bytes(bytes) & (NO_LOCK_BIT - 1);
+
+    // With 0, etcd would choose an id.
+    Ok(random.max(1))
+}
 
 /// The lease of a lock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

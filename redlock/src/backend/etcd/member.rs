@@ -1,30 +1,30 @@
 //! One member of the ensemble. It is connected on demand, with growing pauses after failures.
 
 use std::fmt;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
+use std::time::Duration;
 
-use etcd_client::Client;
 use tokio::sync::{Notify, watch};
 
-use super::channel::{self, Peer};
+use super::channel::Sockets;
 use super::failure::{Failure, Result};
-use crate::backend::common::dial::Dialer;
+use super::session::{Session, Transport};
 use crate::backend::common::endpoint::Endpoint;
 use crate::backend::common::reconnect::max_pause;
 use crate::env::Env;
 use crate::id::Instant;
 use crate::node::NodeErrorKind;
 
+/// The pause before another attempt to connect, if no other member is left.
+const EARLY_PAUSE: Duration = Duration::from_millis(200);
+
 /// How to reach one member.
 pub(super) struct Member {
     pub(super) address: String,
-    server: Endpoint,
-    pub(super) dialer: Arc<Dialer>,
+    pub(super) server: Endpoint,
+    pub(super) transport: Arc<Transport>,
     /// Signals that the member's name has moved, so that open streams must end.
     pub(super) moved: Notify,
-    /// Whether any member of the ensemble has ever replied.
-    has_any_reply: Arc<AtomicBool>,
     env: Arc<dyn Env>,
     state: watch::Sender<MemberState>,
 }
@@ -34,6 +34,7 @@ struct MemberState {
     connection: Connection,
     /// The latest failure. `None`: the member has served since.
     latest: Option<Failure>,
+    failed_at: Instant,
     /// The number of failures in a row, and the end of the pause after them.
     failures: u32,
     backoff_until: Instant,
@@ -45,21 +46,26 @@ enum Connection {
     Idle,
     /// A background task connects and logs in.
     Connecting,
-    /// The client, and when it has logged in. It reconnects by itself.
-    Ready(Box<Client>, Instant),
+    /// The session, and when it has logged in. It reconnects by itself.
+    Ready(Arc<Session>, Instant),
 }
 
 impl Member {
-    pub(super) fn new(server: Endpoint, dialer: &Arc<Dialer>, has_any_reply: &Arc<AtomicBool>) -> Arc<Self> {
-        let backoff_until = Instant::from_nanos(0);
-        let state = MemberState { connection: Connection::Idle, latest: None, failures: 0, backoff_until };
+    pub(super) fn new(server: Endpoint, transport: &Arc<Transport>) -> Arc<Self> {
+        let never = Instant::from_nanos(0);
+        let state = MemberState {
+            connection: Connection::Idle,
+            latest: None,
+            failed_at: never,
+            failures: 0,
+            backoff_until: never,
+        };
         Arc::new(Self {
             address: server.to_string(),
             server,
-            dialer: Arc::clone(dialer),
+            transport: Arc::clone(transport),
             moved: Notify::new(),
-            has_any_reply: Arc::clone(has_any_reply),
-            env: Arc::clone(&dialer.env),
+            env: Arc::clone(&transport.dialer.env),
             state: watch::Sender::new(state),
         })
     }
@@ -82,15 +88,32 @@ impl Member {
         })
     }
 
-    /// Returns the client once it has logged in. The attempt goes on when nobody waits for it any more, since
+    /// Whether the member or its gateway may have restarted since the latest failure.
+    pub(super) fn may_have_returned(&self) -> bool {
+        let state = self.state.borrow();
+        let Some(failure) = &state.latest else { return false };
+
+        let was_away = matches!(failure.kind, NodeErrorKind::Unreachable | NodeErrorKind::Disconnected);
+        was_away && self.env.now() >= state.failed_at.saturating_add(EARLY_PAUSE)
+    }
+
+    /// The session, if it has logged in.
+    pub(super) fn ready_session(&self) -> Option<Arc<Session>> {
+        match &self.state.borrow().connection {
+            Connection::Ready(session, _) => Some(Arc::clone(session)),
+            Connection::Idle | Connection::Connecting => None,
+        }
+    }
+
+    /// Returns the session once it has logged in. The attempt goes on when nobody waits for it any more, since
     /// some requests have less time than a login takes.
-    pub(super) async fn client(self: &Arc<Self>) -> Result<Client> {
+    pub(super) async fn session(self: &Arc<Self>) -> Result<Arc<Session>> {
         self.connect_if(|connection| matches!(connection, Connection::Idle));
         let mut state = self.state.subscribe();
         // The sender lives in `self`, so that this cannot fail.
         let known = state.wait_for(|state| !matches!(state.connection, Connection::Connecting)).await;
         match known.map(|state| state.clone()) {
-            Ok(MemberState { connection: Connection::Ready(client, _), .. }) => Ok(*client),
+            Ok(MemberState { connection: Connection::Ready(session, _), .. }) => Ok(session),
             Ok(MemberState { latest: Some(failure), .. }) => Err(failure),
             _ => Err(Failure::unreachable(NodeErrorKind::Unreachable, "not connected")),
         }
@@ -120,16 +143,16 @@ impl Member {
     /// Connects, and connects again whenever the name has moved. The old client serves until the attempt has
     /// ended, so another address of the same member disturbs no request.
     async fn connect_and_follow(self: Arc<Self>) {
-        let mut peer = self.connect().await;
-        let dialer = Arc::clone(&self.dialer);
+        let mut sockets = self.connect().await;
+        let dialer = Arc::clone(&self.transport.dialer);
         let server = self.server.clone();
 
         // This task must not keep the member alive.
         let member = Arc::downgrade(&self);
         drop(self);
 
-        while let Some(current) = &mut peer {
-            let known = Vec::from_iter(*current.borrow_and_update());
+        while let Some(current) = &mut sockets {
+            let known = current.borrow_and_update().iter().map(|socket| socket.peer).collect();
             tokio::select! {
                 biased;
                 changed = current.changed() => match changed {
@@ -139,18 +162,19 @@ impl Member {
                 _ = dialer.until_moved(&server, known, |_| async { Ok(false) }) => {}
             }
             let Some(member) = Weak::upgrade(&member) else { return };
-            peer = member.connect().await;
+            sockets = member.connect().await;
             member.moved.notify_waiters();
         }
     }
 
-    async fn connect(&self) -> Option<Peer> {
-        match Box::pin(channel::connect(&self.dialer, &self.server, self.may_need_tls())).await {
-            Ok((client, peer)) => {
-                self.dialer.on_accepted();
-                let ready = Connection::Ready(Box::new(client), self.env.now());
+    async fn connect(&self) -> Option<Sockets> {
+        match Box::pin(Session::open(&self.transport, &self.server)).await {
+            Ok(session) => {
+                self.transport.dialer.on_accepted();
+                let sockets = session.sockets.clone();
+                let ready = Connection::Ready(session, self.env.now());
                 self.state.send_modify(|state| state.connection = ready);
-                Some(peer)
+                Some(sockets)
             }
             Err(failure) => {
                 self.failed(&failure.harmless());
@@ -162,7 +186,7 @@ impl Member {
 
     /// The member has replied.
     pub(super) fn record_reply(&self) {
-        self.has_any_reply.store(true, Ordering::Relaxed);
+        self.transport.record_reply();
         self.state.send_if_modified(|state| {
             let changed = state.failures > 0;
             state.failures = 0;
@@ -193,12 +217,8 @@ impl Member {
                 state.connection = Connection::Idle;
             }
             state.latest = Some(failure.clone());
+            state.failed_at = now;
         });
-    }
-
-    /// Whether a lack of TLS can explain a closed connection.
-    pub(super) fn may_need_tls(&self) -> bool {
-        self.dialer.access.tls.is_none() && !self.has_any_reply.load(Ordering::Relaxed)
     }
 }
 

@@ -9,7 +9,7 @@ use etcd_client::{Client, Error, LeaseGrantOptions, Txn, TxnResponse};
 use super::ensemble::Ensemble;
 use super::failure::{Failure, Result};
 use super::keys::Keys;
-use super::leases::{Holder, Lease, Leases};
+use super::leases::{Holder, Lease, Leases, NO_LOCK_BIT, random_id};
 use super::txn::{self, Lock, NO_LEASE, NameState};
 use crate::backend::common::task::{sleep, until};
 use crate::env::{Env, lock};
@@ -26,8 +26,6 @@ const COUNTER_SHARING_PERIOD: Duration = Duration::from_secs(60);
 /// How often a counter lease is used. At each put, current versions of etcd check the user's permission for
 /// every key on the lease, and apply nothing else meanwhile.
 const MAX_COUNTER_USES: u32 = 256;
-/// This bit is set only in the ids of leases that keep counters or period records, and no lock.
-const COUNTERS_BIT: i64 = 1 << 62;
 /// etcd rounds the remaining time of a lease down to whole seconds.
 const TTL_ROUNDING: Duration = Duration::from_secs(1);
 /// A key outlasts its lease by up to this time. The leader looks for expired leases twice a second, and then a
@@ -151,14 +149,9 @@ struct RequestedIds {
 }
 
 impl RequestedIds {
-    /// Draws a new id. It has enough random bits never to collide.
+    /// Draws a new id that has these bits set.
     fn draw(&self, bits: i64) -> Result<i64, Error> {
-        let mut bytes = [0; 8];
-        self.shared.env.fill_random(&mut bytes).map_err(|error| Error::Internal(error.to_string()))?;
-        let random = i64::from_be_bytes(bytes) & (COUNTERS_BIT - 1);
-
-        // With 0, etcd would choose an id.
-        let id = random.max(1) | bits;
+        let id = random_id(&*self.shared.env)? | bits;
         lock(&self.ids).push(id);
         Ok(id)
     }
@@ -267,7 +260,7 @@ impl EtcdState {
         let shared_for = COUNTER_SHARING_PERIOD.max(keep / 8);
         let seconds = whole_seconds(keep.saturating_add(shared_for));
         let ends = self.env.now().saturating_add(Duration::from_secs(seconds));
-        let id = self.grant_lease(seconds, COUNTERS_BIT, until).await?;
+        let id = self.grant_lease(seconds, NO_LOCK_BIT, until).await?;
 
         *lock(&self.counters) = Some(CounterLease { id, ends, uses: 1 });
         Ok(id)
@@ -275,7 +268,7 @@ impl EtcdState {
 
     /// A lease for one period record.
     pub(super) async fn record_lease(self: &Arc<Self>, keep: Duration, until: Instant) -> Result<i64> {
-        self.grant_lease(whole_seconds(keep), COUNTERS_BIT, until).await
+        self.grant_lease(whole_seconds(keep), NO_LOCK_BIT, until).await
     }
 
     /// Counts a use of the shared counter lease. `None`: a new lease is needed.

@@ -15,11 +15,10 @@ use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use etcd_client::{Error, EventType, WatchFilterType, WatchOptions, WatchResponse, WatchStream};
+use etcd_client::{Client, Error, EventType, WatchFilterType, WatchOptions, WatchResponse, WatchStream};
 use tokio::sync::{mpsc, oneshot};
 
 use super::failure::{Failure, Result};
-use super::member::Member;
 use super::state::EtcdState;
 use crate::backend::common::task::{sleep, within};
 use crate::env::lock;
@@ -153,7 +152,8 @@ async fn serve_until_failure(
     commands: &mut mpsc::UnboundedReceiver<Command>,
     waiting: &mut HashMap<i64, Waiter>,
 ) -> Failure {
-    let (member, mut moves) = shared.ensemble.preferred();
+    let (index, mut moves) = shared.ensemble.preferred();
+    let member = &shared.ensemble.members()[index];
     let mut name_moved = std::pin::pin!(member.moved.notified());
     let mut stream: Option<Stream> = None;
     let mut opened = shared.env.now();
@@ -178,7 +178,7 @@ async fn serve_until_failure(
             Next::Command(None) => return ended("the node has been dropped"),
             Next::Command(Some(Command::Watch { id, waiter })) => {
                 let is_first = stream.is_none();
-                let begun = begin(shared, &member, &mut stream, id, &waiter).await;
+                let begun = begin(shared, index, &mut stream, id, &waiter).await;
 
                 // The waiter is recorded even after a failure, so that it learns the reason.
                 waiting.insert(id, waiter);
@@ -193,7 +193,7 @@ async fn serve_until_failure(
             Next::Command(Some(Command::Cancel { id })) => {
                 waiting.remove(&id);
                 if let Err(error) = cancel(&mut stream, id).await {
-                    return failed(&error, &member);
+                    return failed(&error, shared);
                 }
             }
             // etcd has refused a new watch.
@@ -206,7 +206,7 @@ async fn serve_until_failure(
                 member.log_in_again(opened);
                 stream = None;
                 for (&id, waiter) in waiting.iter() {
-                    if let Err(failure) = begin(shared, &member, &mut stream, id, waiter).await {
+                    if let Err(failure) = begin(shared, index, &mut stream, id, waiter).await {
                         return failure;
                     }
                 }
@@ -220,11 +220,11 @@ async fn serve_until_failure(
                 if let Some(id) = finished
                     && let Err(error) = cancel(&mut stream, id).await
                 {
-                    return failed(&error, &member);
+                    return failed(&error, shared);
                 }
             }
             Next::Message(Ok(None)) => return ended("etcd ended the stream"),
-            Next::Message(Err(error)) => return failed(&error, &member),
+            Next::Message(Err(error)) => return failed(&error, shared),
         }
     }
 }
@@ -257,7 +257,7 @@ async fn next_message(stream: &mut Option<Stream>) -> Result<Option<WatchRespons
 /// Begins a watch, on a new stream if there is none.
 async fn begin(
     shared: &Arc<EtcdState>,
-    member: &Arc<Member>,
+    index: usize,
     stream: &mut Option<Stream>,
     id: i64,
     waiter: &Waiter,
@@ -268,10 +268,10 @@ async fn begin(
     if let Some(stream) = stream {
         let options = options.with_watch_id(stream.next_watch);
         stream.record_watch(id);
-        return stream.messages.watch(key, Some(options)).await.map_err(|error| failed(&error, member));
+        return stream.messages.watch(key, Some(options)).await.map_err(|error| failed(&error, shared));
     }
 
-    let messages = open(shared, member, key, options).await?;
+    let messages = open(shared, index, key, options).await?;
     stream.insert(Stream::new(messages)).record_watch(id);
     Ok(())
 }
@@ -279,16 +279,17 @@ async fn begin(
 /// Opens the stream with its first watch, which gets the id 0.
 async fn open(
     shared: &Arc<EtcdState>,
-    member: &Arc<Member>,
+    index: usize,
     key: Vec<u8>,
     options: WatchOptions,
 ) -> Result<WatchStream> {
     let opening = async {
-        let client = member.client().await?;
-        client.watch_client().watch(key, Some(options)).await.map_err(|error| failed(&error, member))
+        let admitted = shared.ensemble.admission.admit(index).await?;
+        let request = |client: Client| async move { client.watch_client().watch(key, Some(options)).await };
+        admitted.session().call(request).await
     };
     within(&*shared.env, shared.timeout, opening).await.unwrap_or_else(|| {
-        shared.ensemble.avoid(member);
+        shared.ensemble.avoid(index);
         Err(ended("no reply in time"))
     })
 }
@@ -325,6 +326,6 @@ fn ended(why: &str) -> Failure {
     Failure::unreachable(NodeErrorKind::Disconnected, format!("no longer watched: {why}"))
 }
 
-fn failed(error: &Error, member: &Member) -> Failure {
-    Failure::of(error, member.may_need_tls())
+fn failed(error: &Error, shared: &EtcdState) -> Failure {
+    Failure::of(error, shared.ensemble.transport.may_need_tls())
 }

@@ -5,12 +5,14 @@
 //! several things on it, under different names.
 
 mod access;
+mod addresses;
 mod counters;
 mod faults;
 mod grpc_proxy;
 mod mixed;
 mod relay;
 mod replies;
+mod silence;
 mod versions;
 mod votes;
 mod wake;
@@ -26,6 +28,7 @@ use redlock::testing::servers::EtcdEnsemble;
 use redlock_testkit::asking::{
     acquire, counter, extend, fenced, is_granted, look, millis, name, refusal, release,
 };
+use redlock_testkit::network::{Network, Protocol};
 use redlock_testkit::support::{CONNECT_TIMEOUT, eventually, patient};
 
 fn config(ensemble: &EtcdEnsemble) -> EtcdConfig {
@@ -48,6 +51,20 @@ fn start_with_signed_tokens(ttl: &str) -> EtcdEnsemble {
     std::fs::write(&secret, "signs the tokens of a test").unwrap();
     let token = format!("jwt,priv-key={},sign-method=HS256,ttl={ttl}", secret.display());
     EtcdEnsemble::options().auth().arg("--auth-token", token).start(1).unwrap()
+}
+
+/// An ensemble that does not wait for its disks.
+fn start_unsynced(members: usize) -> EtcdEnsemble {
+    EtcdEnsemble::options().args(["--unsafe-no-fsync"]).start(members).unwrap()
+}
+
+/// One gateway for each address.
+fn gateways(addresses: &[String]) -> Network {
+    Network::start_for(Protocol::Bytes, addresses, 1).unwrap()
+}
+
+fn url(addresses: &[String]) -> String {
+    format!("etcd://{}", addresses.join(","))
 }
 
 /// Independent servers with equal names, URLs, cluster ids and member ids, as the defaults of a package give them.

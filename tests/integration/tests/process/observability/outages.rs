@@ -149,3 +149,25 @@ fn dead_zookeeper_is_logged_once() {
         assert_outage_is_logged_once(builder, || member.kill(), || member.restart().unwrap());
     });
 }
+
+#[cfg(feature = "etcd")]
+#[test]
+fn stray_etcd_address_is_logged_once() {
+    use redlock_testkit::network::{Network, Protocol};
+
+    isolated(|| {
+        let [stray, cluster] = [(); 2].map(|()| redlock::testing::servers::EtcdEnsemble::start(1).unwrap());
+        let servers = [&stray, &cluster, &cluster].map(|server| server.member(0).address());
+        let network = Network::start_for(Protocol::Bytes, &servers, 1).unwrap();
+        let addresses = network.reached_at(0);
+
+        text_log::start(Level::WARN);
+        let locks = block_on(patient().nodes([format!("etcd://{}", addresses.join(","))]).build()).unwrap();
+        let warnings = || lines_with("an address leads to another store");
+        eventually("the stray is logged", || !warnings().is_empty());
+        block_on(locks.preflight());
+
+        assert_eq!(warnings().len(), 1);
+        assert!(warnings()[0].contains(&format!("{} is left out", addresses[0])), "{:?}", warnings());
+    });
+}

@@ -42,7 +42,7 @@ fn extension_moves_the_key_to_a_new_lease() {
 /// A repeated acquire takes several steps. The release stands for an expiry between them.
 #[test]
 fn repeated_acquire_is_granted_if_its_lock_ends_meanwhile() {
-    let ensemble = EtcdEnsemble::options().args(["--unsafe-no-fsync"]).start(1).unwrap();
+    let ensemble = start_unsynced(1);
     let node = start(config(&ensemble));
     let other = start(config(&ensemble));
 
@@ -64,7 +64,7 @@ fn repeated_acquire_is_granted_if_its_lock_ends_meanwhile() {
 
 #[test]
 fn short_extensions_do_not_push_a_distant_end() {
-    let ensemble = EtcdEnsemble::options().args(["--unsafe-no-fsync"]).start(1).unwrap();
+    let ensemble = start_unsynced(1);
     let node = start(config(&ensemble));
     let requested = Instant::now();
     assert!(is_granted(&acquire(&node, "a", 1, 600_000)));
@@ -85,7 +85,7 @@ fn short_extensions_do_not_push_a_distant_end() {
 #[test]
 #[ignore = "second tier: needs real time"]
 fn lock_is_free_after_the_time_in_any_reply() {
-    let ensemble = EtcdEnsemble::options().args(["--unsafe-no-fsync"]).start(1).unwrap();
+    let ensemble = start_unsynced(1);
     let node = start(config(&ensemble));
 
     // etcd deletes expired keys twice a second, so the rounds begin at different phases.

@@ -51,7 +51,7 @@ fn waiter_is_notified_after_its_auth_token_expires() {
 
 #[test]
 fn each_waiter_gets_its_own_notification_also_through_the_grpc_proxy() {
-    let ensemble = EtcdEnsemble::options().args(["--unsafe-no-fsync"]).start(1).unwrap();
+    let ensemble = start_unsynced(1);
     let proxy = GrpcProxy::to(&ensemble);
     let holder = start(config(&ensemble));
 

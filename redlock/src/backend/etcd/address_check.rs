@@ -1,0 +1,62 @@
+//! Checks for an operator that all connections to all addresses lead to one cluster.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use futures::FutureExt as _;
+
+use super::channel;
+use super::identity::{LeaseTest, Membership, WORDING};
+use super::state::EtcdState;
+use crate::backend::common::addresses::compare_all;
+use crate::backend::common::endpoint::Endpoint;
+use crate::backend::common::task::within;
+use crate::node::{FindingKind, Severity};
+use crate::protocol::safety::addresses::StoreIdentity;
+
+/// The evidence from one connection.
+struct Sample {
+    cluster_id: u64,
+    /// The result of the lease test. `None` if it has failed, as in a full cluster.
+    twin: Option<i64>,
+}
+
+impl StoreIdentity for Sample {
+    fn is_same_store(&self, other: &Self) -> bool {
+        let are_twins = self.twin.zip(other.twin).is_some_and(|(one, other)| one != other);
+        self.cluster_id == other.cluster_id && !are_twins
+    }
+}
+
+impl EtcdState {
+    pub(super) async fn check_addresses(self: Arc<Self>) -> Vec<FindingKind> {
+        let admission = &self.ensemble.admission;
+        let dialer = &self.ensemble.transport.dialer;
+        let test = LeaseTest::new(&*self.env).ok();
+        let identify = |server, resolved| self.sample(server, resolved, test.as_ref()).boxed();
+        let mut findings = compare_all(dialer, &WORDING, &admission.endpoints, &identify).await;
+
+        // The examination has warned of strays already.
+        if (0..admission.endpoints.len()).any(|index| admission.stray_reason(index).is_some()) {
+            findings.retain(|finding| finding.severity() > Severity::Warning);
+        }
+        findings
+    }
+
+    async fn sample(
+        &self,
+        server: &Endpoint,
+        resolved: SocketAddr,
+        test: Option<&LeaseTest>,
+    ) -> Option<Sample> {
+        let dialer = &self.ensemble.transport.dialer;
+        let client = channel::connect(dialer, server, Some(resolved), false).await.ok()?.client;
+        let membership = within(&*self.env, self.timeout, Membership::read(client.clone())).await?.ok()?;
+
+        let twin = match test {
+            Some(test) => within(&*self.env, self.timeout, test.run(client)).await.and_then(Result::ok),
+            None => None,
+        };
+        Some(Sample { cluster_id: membership.cluster_id, twin })
+    }
+}

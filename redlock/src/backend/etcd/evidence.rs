@@ -1,0 +1,118 @@
+//! The latest evidence from each address, and the agreement that follows from it.
+
+use std::sync::Arc;
+
+use super::failure::Failure;
+use super::identity::{Cluster, Membership};
+use super::member::Member;
+use super::session::Session;
+use super::socket::Socket;
+use crate::id::Instant;
+use crate::protections::Protections;
+use crate::protocol::safety::addresses::{Agreement, Evidence};
+
+pub(super) struct Survey {
+    pub(super) addresses: Vec<Address>,
+    pub(super) agreement: Agreement,
+}
+
+#[derive(Clone)]
+pub(super) struct Address {
+    pub(super) member: Arc<Member>,
+    pub(super) query: Query,
+    /// The latest reply. It outlasts its server, so that an outage of the majority promotes no stray.
+    pub(super) reply: Option<Identified>,
+    /// The socket for which the reply is valid.
+    pub(super) socket: Option<Arc<Socket>>,
+}
+
+#[derive(Clone)]
+pub(super) struct Identified {
+    pub(super) cluster: Cluster,
+    pub(super) membership: Membership,
+}
+
+/// The state of the latest query of an address.
+#[derive(Clone)]
+pub(super) enum Query {
+    Unsent,
+    /// It runs, and the earlier result counts meanwhile.
+    Running,
+    /// It runs, and the earlier result is in doubt.
+    Awaited,
+    Replied,
+    Failed(Failure, Instant),
+}
+
+impl Query {
+    pub(super) fn is_running(&self) -> bool {
+        matches!(self, Self::Running | Self::Awaited)
+    }
+}
+
+/// A session, and the cluster to which its socket leads.
+pub(super) struct Route {
+    pub(super) session: Arc<Session>,
+    pub(super) socket: Arc<Socket>,
+    pub(super) cluster: Cluster,
+}
+
+impl Address {
+    /// `None` unless the next request would use the socket that has given the reply.
+    pub(super) fn route(&self) -> Option<Route> {
+        let session = self.member.ready_session()?;
+        let socket = self.socket.clone()?;
+        if !socket.is_open() || !session.is_on(&socket) {
+            return None;
+        }
+
+        Some(Route { session, socket, cluster: self.reply.as_ref()?.cluster })
+    }
+
+    /// Whether it may have come to lead elsewhere before this time, without a query that shows it.
+    pub(super) fn is_outdated_at(&self, time: Instant) -> bool {
+        let has_failed_since = matches!(self.query, Query::Failed(_, at) if at >= time);
+        !has_failed_since && self.route().is_none()
+    }
+}
+
+impl Survey {
+    pub(super) fn new(members: &[Arc<Member>]) -> Self {
+        let unknown = |member| Address { member, query: Query::Unsent, reply: None, socket: None };
+        Self { addresses: members.iter().cloned().map(unknown).collect(), agreement: Agreement::Unknown }
+    }
+
+    /// Updates the agreement after a change of the addresses.
+    pub(super) fn decide(&mut self, protections: Protections) {
+        let evidence: Vec<_> = self.addresses.iter().map(|address| self.evidence(address)).collect();
+        self.agreement = Agreement::of(&evidence, protections);
+    }
+
+    fn evidence(&self, address: &Address) -> Evidence<Cluster> {
+        match (&address.query, &address.reply) {
+            (Query::Awaited, _) if self.is_listed(&address.member) => Evidence::Listed,
+            (Query::Awaited, _) => Evidence::Pending,
+            (_, Some(reply)) => Evidence::Store(reply.cluster),
+            (_, None) => Evidence::Missing,
+        }
+    }
+
+    /// Whether a reply that counts names this address. The number of members would not suffice, because a stray
+    /// can belong to another cluster of the same size.
+    fn is_listed(&self, member: &Member) -> bool {
+        let counting = self.addresses.iter().filter(|address| !matches!(address.query, Query::Awaited));
+        counting.flat_map(|address| &address.reply).any(|reply| reply.membership.lists(&member.address))
+    }
+
+    pub(super) fn is_decided(&self) -> bool {
+        self.agreement != Agreement::Undecided
+    }
+
+    /// The addresses that may be used.
+    pub(super) fn members(&self) -> &[usize] {
+        match &self.agreement {
+            Agreement::Agreed { members, .. } => members,
+            Agreement::Undecided | Agreement::Unknown | Agreement::Conflict { .. } => &[],
+        }
+    }
+}

@@ -1,0 +1,193 @@
+//! A login on one member. It outlasts its sockets, and fails each one that becomes silent.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+
+use etcd_client::{Channel, Client, Error};
+use futures::FutureExt as _;
+
+use super::channel::{self, Login, Sockets};
+use super::failure::{Failure, Result, dial_failure};
+use super::socket::Socket;
+use crate::backend::common::dial::Dialer;
+use crate::backend::common::endpoint::Endpoint;
+use crate::backend::common::failure::Cause;
+use crate::backend::common::silence::{Ttls, until_silent};
+use crate::backend::common::task::Task;
+use crate::node::NodeErrorKind;
+
+/// The state that all members of an ensemble share.
+pub(super) struct Transport {
+    pub(super) dialer: Arc<Dialer>,
+    pub(super) ttls: Ttls,
+    /// Whether any member has ever replied.
+    has_any_reply: AtomicBool,
+}
+
+impl Transport {
+    pub(super) fn new(dialer: Arc<Dialer>) -> Arc<Self> {
+        Arc::new(Self { dialer, ttls: Ttls::default(), has_any_reply: AtomicBool::new(false) })
+    }
+
+    pub(super) fn record_reply(&self) {
+        self.has_any_reply.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether a lack of TLS can explain a closed connection.
+    pub(super) fn may_need_tls(&self) -> bool {
+        self.dialer.access.tls.is_none() && !self.has_any_reply.load(Ordering::Relaxed)
+    }
+}
+
+pub(super) struct Session {
+    client: Client,
+    pub(super) sockets: Sockets,
+    monitor: Arc<Monitor>,
+    _monitoring: Task,
+}
+
+impl Session {
+    /// Connects and logs in.
+    pub(super) async fn open(transport: &Arc<Transport>, server: &Endpoint) -> Result<Arc<Self>> {
+        let Login { client, channel, sockets } =
+            channel::connect(&transport.dialer, server, None, transport.may_need_tls()).await?;
+
+        let monitor = Arc::new(Monitor {
+            transport: Arc::clone(transport),
+            server: server.clone(),
+            channel,
+            waiting: AtomicUsize::new(0),
+            has_abandoned: AtomicBool::new(false),
+        });
+        let monitoring = Task::start(&*transport.dialer.env, Arc::clone(&monitor).run(sockets.clone()));
+        Ok(Arc::new(Self { client, sockets, monitor, _monitoring: monitoring }))
+    }
+
+    /// The latest socket. It may have ended.
+    pub(super) fn socket(&self) -> Option<Arc<Socket>> {
+        self.sockets.borrow().clone()
+    }
+
+    /// Whether this is still the latest socket.
+    pub(super) fn is_on(&self, socket: &Arc<Socket>) -> bool {
+        self.sockets.borrow().as_ref().is_some_and(|latest| Arc::ptr_eq(latest, socket))
+    }
+
+    /// Runs a request. It fails if its socket stays silent.
+    pub(super) async fn call<T, F>(&self, request: impl FnOnce(Client) -> F) -> Result<T>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        let waiting = Waiting::begin(&self.monitor);
+        let result = request(self.client.clone()).await;
+        waiting.end();
+
+        result.map_err(|error| self.classify(&error))
+    }
+
+    fn classify(&self, error: &Error) -> Failure {
+        let failure = Failure::of(error, self.monitor.transport.may_need_tls());
+        if failure.kind == NodeErrorKind::Disconnected
+            && let Some(silence) = self.socket().and_then(|socket| socket.failure())
+        {
+            return Failure { detail: silence.detail, ..failure };
+        }
+        failure
+    }
+}
+
+/// Applies the common detection of silence to the sockets of a session.
+struct Monitor {
+    transport: Arc<Transport>,
+    server: Endpoint,
+    channel: Channel,
+    /// The number of requests that wait for their replies.
+    waiting: AtomicUsize,
+    /// Whether a request was given up since the last check. Short requests can begin and end between two checks.
+    has_abandoned: AtomicBool,
+}
+
+impl Monitor {
+    async fn run(self: Arc<Self>, mut sockets: Sockets) {
+        loop {
+            let socket = sockets.borrow_and_update().clone();
+            let watch_socket = async {
+                if let Some(socket) = socket {
+                    self.fail_when_silent(&socket).await;
+                }
+                std::future::pending().await
+            };
+
+            tokio::select! {
+                biased;
+                changed = sockets.changed() => if changed.is_err() { return },
+                () = watch_socket => {}
+            }
+        }
+    }
+
+    /// Completes when the socket has ended.
+    async fn fail_when_silent(&self, socket: &Socket) {
+        let Transport { dialer, ttls, .. } = &*self.transport;
+        let pings = (|| ping(self.channel.clone()).map(Ok), || self.ping_anew());
+        let silence =
+            until_silent(&*dialer.env, &dialer.access, ttls, || self.take_demand(), || socket.reads(), pings);
+
+        tokio::select! {
+            biased;
+            () = socket.until_ended() => {}
+            reason = silence => socket.fail(reason),
+        }
+    }
+
+    /// Whether a request waits, or was given up since the last call.
+    fn take_demand(&self) -> bool {
+        let has_abandoned = self.has_abandoned.swap(false, Ordering::Relaxed);
+        has_abandoned || self.waiting.load(Ordering::Relaxed) > 0
+    }
+
+    /// Whether a new connection gets a reply, or is refused or closed.
+    async fn ping_anew(&self) -> bool {
+        match channel::open(&self.transport.dialer, &self.server, None).await {
+            Ok((channel, _)) => {
+                ping(channel).await;
+                true
+            }
+            Err(error) => dial_failure(&error).is_none_or(|failure| failure.cause != Cause::NoContact),
+        }
+    }
+}
+
+/// Completes at any reaction of the member, also a refusal. `Status` needs neither a leader nor the disk. It is sent
+/// without a token, so that it never waits for a login.
+async fn ping(channel: Channel) {
+    if let Ok(anonymous) = Client::from_channel(channel, None).await {
+        let _ = anonymous.maintenance_client().status().await;
+    }
+}
+
+/// Counts a request while it waits.
+struct Waiting<'a> {
+    monitor: &'a Monitor,
+    has_ended: bool,
+}
+
+impl<'a> Waiting<'a> {
+    fn begin(monitor: &'a Monitor) -> Self {
+        monitor.waiting.fetch_add(1, Ordering::Relaxed);
+        Self { monitor, has_ended: false }
+    }
+
+    fn end(mut self) {
+        self.has_ended = true;
+    }
+}
+
+impl Drop for Waiting<'_> {
+    fn drop(&mut self) {
+        self.monitor.waiting.fetch_sub(1, Ordering::Relaxed);
+        if !self.has_ended {
+            self.monitor.has_abandoned.store(true, Ordering::Relaxed);
+        }
+    }
+}
