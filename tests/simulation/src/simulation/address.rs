@@ -30,12 +30,21 @@ struct Connection {
     is_refused: bool,
     /// Requests fail until this time of the client's clock.
     reconnects_at: Instant,
+    /// No reply has come since the latest disconnect.
+    is_fresh: bool,
 }
 
 impl Connection {
     fn open(binding: Binding, env: &Arc<ClientEnv>, ways: &[Arc<dyn Node>]) -> Self {
         let node = env.reach(Arc::clone(&ways[binding.node]));
-        Self { binding, node, has_reply: false, is_refused: false, reconnects_at: Instant::default() }
+        Self {
+            binding,
+            node,
+            has_reply: false,
+            is_refused: false,
+            reconnects_at: Instant::default(),
+            is_fresh: false,
+        }
     }
 }
 
@@ -87,7 +96,24 @@ impl Address {
     }
 
     pub(crate) fn disconnect_until(&self, until: Instant) {
-        self.connection().reconnects_at = until;
+        let mut connection = self.connection();
+        connection.reconnects_at = until;
+        connection.is_fresh = true;
+    }
+
+    /// Waits for the end of [`disconnect_until`](Self::disconnect_until).
+    pub(crate) async fn reconnected(&self) {
+        loop {
+            let at = self.connection().reconnects_at;
+            if self.env.now() >= at {
+                return;
+            }
+            self.env.sleep_until(at).await;
+        }
+    }
+
+    pub(crate) fn is_fresh(&self) -> bool {
+        self.connection().is_fresh
     }
 
     /// Sends a request with its first poll. The reply is lost if the address moves meanwhile.
@@ -112,6 +138,7 @@ impl Address {
                 return Err(NodeError::with_unknown_effect(&address.name, kind, detail));
             }
             connection.has_reply |= reply.is_ok();
+            connection.is_fresh &= reply.is_err();
             connection.is_refused =
                 reply.as_ref().is_err_and(|error| error.kind == NodeErrorKind::Unreachable);
             reply.map_err(|mut error| {

@@ -135,11 +135,25 @@ impl World {
 
     /// Breaks one connection of a process, which needs a while to reconnect.
     pub(crate) fn disconnect(&self, process: usize) {
-        let (dice, client) = (self.side_dice(), self.ledger.now().scene.processes[process].client);
+        let dice = self.side_dice();
         let node = dice.one_of(&self.ledger.now().scene.members_of(process));
         let time = dice.millis_in(&(0..MAX_RECONNECT_MILLIS));
-        self.ledger.tell(&Event::Fault(format_args!("client {client} needs {time:.1?} to reconnect")));
         self.ledger.count("a reset before a shutdown");
+        self.disconnect_for(process, node, time);
+    }
+
+    /// Breaks all connections of a process. Each returns between the first renewal of a new lock and its end.
+    pub(crate) fn disconnect_all(&self, process: usize, ttl: Duration) {
+        let millis = ttl.as_millis() as u64;
+        let members = self.ledger.now().scene.members_of(process);
+        for node in members {
+            self.disconnect_for(process, node, self.side_dice().millis_in(&(millis / 3..millis)));
+        }
+    }
+
+    fn disconnect_for(&self, process: usize, node: usize, time: Duration) {
+        let client = self.ledger.now().scene.processes[process].client;
+        self.ledger.tell(&Event::Fault(format_args!("client {client} needs {time:.1?} to reconnect")));
         let env = &self.clients[client].env;
         let until = env.now() + time;
         self.ledger.now().scene.health.hold_up(client, node, env.true_time(until));

@@ -82,6 +82,9 @@ pub(crate) fn setting_of(seed: u64, dice: &Dice<'_>) -> Setting {
     if seed % PERIOD == 1 && !setting.has(Feature::LongTtl) {
         setting.features.push(Feature::FailingWork);
     }
+    if seed.is_multiple_of(2 * PERIOD) && !setting.has(Feature::LongTtl) {
+        setting.features.push(Feature::Reconnects);
+    }
     if seed % PERIOD == 3 && setting.has(Feature::Semaphores) {
         setting.features.push(Feature::Rushes);
     }

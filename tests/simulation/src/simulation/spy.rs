@@ -21,7 +21,7 @@ use super::faults::Trouble;
 use super::ledger::Ledger;
 use super::reader::Reader;
 use super::scene::Silence;
-use super::workload::is_traffic;
+use super::workload::{Feature, is_traffic};
 use super::world::World;
 
 /// A group of `LockGroups`. Both use the same servers, with different key prefixes.
@@ -72,7 +72,8 @@ pub(crate) struct Spy {
     seen_servers: Mutex<Vec<SeenServer>>,
     /// Whether the marker is unknown while the server refuses, as on Redis. Otherwise the last one stays known.
     forgets_marker: bool,
-    /// The time at which a probe was the first request to get through after a refusal.
+    reports_reconnects: bool,
+    /// The time at which a probe was the first request to get through after an outage.
     reconnected_at: Mutex<Option<Instant>>,
 }
 
@@ -101,6 +102,7 @@ impl Spy {
             reader,
             seen_servers: Mutex::default(),
             forgets_marker: world.setting.suffers(Trouble::Forget),
+            reports_reconnects: world.setting.has(Feature::Reconnects),
             reconnected_at: Mutex::default(),
         })
     }
@@ -235,6 +237,18 @@ impl NodeWrapper for Spy {
         None
     }
 
+    fn reconnect(&self) -> Option<NodeFuture<()>> {
+        if !self.reports_reconnects {
+            return None;
+        }
+
+        let address = Arc::clone(&self.address);
+        Some(Box::pin(async move {
+            address.reconnected().await;
+            Ok(())
+        }))
+    }
+
     fn probe(self: Arc<Self>) -> NodeFuture<Identity> {
         Arc::clone(&self).track(Box::pin(async move {
             if self.is_faulty() {
@@ -244,9 +258,9 @@ impl NodeWrapper for Spy {
                 let (node, scene) = (self.address.binding().node, &mut self.ledger.now().scene);
                 scene.health.on_probe(scene.processes[process].client, node, scene.now);
             }
-            let was_refused = self.address.is_refused();
+            let was_cut_off = self.address.is_refused() || self.address.is_fresh();
             let identity = self.address.send(|node| node.probe()).await?;
-            if was_refused {
+            if was_cut_off {
                 *self.reconnected_at.lock().unwrap() = Some(self.ledger.env.now());
             }
             let status = self.address.server().standing();

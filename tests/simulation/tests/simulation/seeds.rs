@@ -44,6 +44,20 @@ fn bursts_keep_all_invariants() {
 }
 
 #[test]
+fn reconnects_keep_all_invariants() {
+    let seeds = simulation::seeds_with("mixed", &["Reconnects"]);
+    let mut seen = BTreeSet::new();
+    let mut bad = Vec::new();
+    for seed in seeds.take(number("REDLOCK_SEEDS").unwrap_or(3) as usize) {
+        let run = simulation::run(seed, Protections::default());
+        seen.extend(run.record.counts().filter(|(_, count)| *count > 0).map(|(situation, _)| situation));
+        bad.extend(run.outcome.complaint());
+    }
+    assert!(bad.is_empty(), "{bad:#?}");
+    assert!(seen.contains("renewed at a reconnect"), "{seen:?}");
+}
+
+#[test]
 fn rushes_for_permits_keep_all_invariants() {
     let seeds = simulation::seeds_with("mixed", &["Rushes", "WaitQueue"]);
     let mut seen = BTreeSet::new();

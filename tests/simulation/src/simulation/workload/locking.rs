@@ -226,7 +226,14 @@ impl Process {
     /// Works for a while, or until one of the locks is lost.
     async fn hold(&self, holders: &[Holder]) {
         let lost = select_all(holders.iter().map(|holder| Box::pin(holder.lost())));
-        let is_lost = self.within(self.draw_hold_time(), lost).await.is_some();
+        let mut time = self.draw_hold_time();
+        if self.world.sometimes(Feature::Reconnects, 4) {
+            let ttl = holders[0].held().ttl().get();
+            self.world.disconnect_all(self.id, ttl);
+            time = time.max(ttl);
+        }
+
+        let is_lost = self.within(time, lost).await.is_some();
         let (world, held) = (&self.world, holders[0].held());
         match world.below(8) {
             0 | 1 => drop(self.within(world.millis(20), held.extend()).await),
