@@ -13,6 +13,7 @@ Runs the named cells, or all. A BUILD is a commit, or "tree" for the working tre
 
   --candidate BUILD  The build to judge. Default: tree
   --baseline BUILD   A build to compare with; can be repeated. Default: the last two releases
+  --no-baseline      Checks only the absolute limits
   --jobs N           The number of cells that run side by side. Default: 5
   --list             Lists the cells, and runs nothing
 END
@@ -69,13 +70,14 @@ END
     arguments+=("$1" "$name=$CARGO_TARGET_DIR/demo/drills-client-$id")
 }
 
-candidate=tree baselines=() arguments=() only_lists=false
+candidate=tree baselines=() arguments=() only_lists=false compares=true
 while [ $# != 0 ]; do
     case $1 in
         -h | --help) usage && exit ;;
         --candidate) candidate=${2:?--candidate needs a build} && shift ;;
         --baseline) baselines+=("${2:?--baseline needs a build}") && shift ;;
         --jobs) arguments+=("$1" "${2:?--jobs needs a number}") && shift ;;
+        --no-baseline) compares=false ;;
         --list) only_lists=true ;;
         -*) usage >&2 && exit 64 ;;
         *) arguments+=("$1") ;;
@@ -83,6 +85,7 @@ while [ $# != 0 ]; do
     shift
 done
 [ ${#baselines[@]} != 0 ] || mapfile -t baselines < <(released_commits | tail -n 2 | tac)
+$compares || baselines=()
 
 ./run-tests --install
 cargo build --quiet --locked --workspace --all-features --example drills

@@ -12,6 +12,7 @@ pub(crate) enum Layout {
     Sentinel,
     Cluster,
     Memcached,
+    OneMemcached,
     Etcd,
     ZooKeeper,
 }
@@ -33,6 +34,9 @@ pub(crate) enum Event {
     SentinelDistant,
     Failover,
     FailoverDistant,
+    MemberFrozen,
+    ShorterOutage,
+    Outage,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,12 +46,13 @@ pub(crate) struct Cell {
 }
 
 impl Layout {
-    const ALL: [Self; 7] = [
+    const ALL: [Self; 8] = [
         Self::ThreeRedis,
         Self::OneRedis,
         Self::Sentinel,
         Self::Cluster,
         Self::Memcached,
+        Self::OneMemcached,
         Self::Etcd,
         Self::ZooKeeper,
     ];
@@ -59,6 +64,7 @@ impl Layout {
             Self::Sentinel => "sentinel",
             Self::Cluster => "cluster",
             Self::Memcached => "memcached",
+            Self::OneMemcached => "one-memcached",
             Self::Etcd => "etcd",
             Self::ZooKeeper => "zookeeper",
         }
@@ -67,9 +73,9 @@ impl Layout {
     fn cells(self) -> impl Iterator<Item = Cell> {
         use Event::*;
 
-        let common: &[Event] = &[Nothing, Distant, Killed, Frozen, Restarted, Gateway];
+        let common: &[Event] = &[Nothing, Distant, Killed, Frozen, Restarted, Gateway, Outage];
         let special: &[Event] = match self {
-            Self::ThreeRedis | Self::OneRedis | Self::Memcached => &[],
+            Self::ThreeRedis | Self::OneRedis | Self::Memcached | Self::OneMemcached => &[],
             Self::Sentinel => &[
                 ReplicaKilled,
                 ReplicaFrozen,
@@ -82,7 +88,7 @@ impl Layout {
             ],
             Self::Cluster => &[ReplicaVanishes, ReplicaDistant, Failover],
             Self::Etcd => &[ReplicaVanishes, Failover],
-            Self::ZooKeeper => &[ReplicaVanishes],
+            Self::ZooKeeper => &[ReplicaVanishes, MemberFrozen, ShorterOutage],
         };
         common.iter().chain(special).map(move |&event| Cell { layout: self, event })
     }
@@ -105,12 +111,33 @@ impl Event {
             Self::SentinelDistant => "sentinel-distant",
             Self::Failover => "failover",
             Self::FailoverDistant => "failover-distant",
+            Self::MemberFrozen => "member-frozen",
+            Self::ShorterOutage => "shorter-outage",
+            Self::Outage => "outage",
         }
     }
 
     /// Whether all connections of the clients lead through a proxy.
     pub(crate) fn needs_gateway(self) -> bool {
-        matches!(self, Self::Distant | Self::Gateway)
+        matches!(
+            self,
+            Self::Distant | Self::Gateway | Self::MemberFrozen | Self::ShorterOutage | Self::Outage
+        )
+    }
+
+    /// The time for which no server can be reached, if that outlasts every leadership.
+    pub(crate) fn outage(self) -> Option<Duration> {
+        match self {
+            // A ZooKeeper client returns to a session that has missed many heartbeats.
+            Self::ShorterOutage => Some(Duration::from_secs(18)),
+            Self::Outage => Some(Duration::from_secs(22)),
+            _ => None,
+        }
+    }
+
+    /// The time after the event. A leader that cannot renew any more is stopped within it.
+    pub(crate) fn observation_time(self) -> Duration {
+        Duration::from_secs(if self.outage().is_some() { 30 } else { 9 })
     }
 }
 
@@ -164,6 +191,22 @@ impl Cell {
             (Layout::Sentinel, Event::ReplicaDistant | Event::FailoverDistant) => 60,
             _ => 6,
         }
+    }
+
+    /// The number of `Locks` of each build that live through the event, apart from the rival for the contended lock.
+    pub(crate) fn running_clients(self) -> usize {
+        match self.event {
+            // Only a client's first renewal waits for the replica, and each client picks its next member by chance.
+            Event::ReplicaFrozen => 20,
+            Event::MemberFrozen => 12,
+            _ => 1,
+        }
+    }
+
+    /// The TTL of the long lock, and `maxExpiration`.
+    pub(crate) fn long_ttl(self) -> Duration {
+        // The recovery from an outage depends on the length of a ZooKeeper session. This TTL fits its default.
+        Duration::from_secs(if self.event.outage().is_some() { 20 } else { 120 })
     }
 
     pub(crate) fn short_ttl(self) -> Duration {

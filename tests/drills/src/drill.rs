@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 
 use crate::cell::Cell;
+use crate::exceptions::PRICES;
 use crate::process::{Build, Client};
 use crate::servers::{self, Servers};
 use crate::starvation::Starvation;
@@ -15,8 +16,6 @@ use crate::verdict::{Round, Verdict, breaks_exclusion};
 
 /// The time under full load before the event.
 const WARM_UP_TIME: Duration = Duration::from_secs(2);
-/// The time after the event. A leader that cannot renew any more is stopped within it.
-const OBSERVATION_TIME: Duration = Duration::from_secs(9);
 /// On a busy machine, servers can fail to start or to elect a master.
 const MAX_SETUP_ATTEMPTS: usize = 3;
 
@@ -59,7 +58,7 @@ impl Drill {
                 Err(error) => return Outcome { cell, rounds, verdict: Err(error) },
             }
 
-            let verdict = Verdict::new(cell, &baselines, &rounds);
+            let verdict = Verdict::new(cell, &baselines, PRICES, &rounds);
             if verdict.is_final() {
                 return Outcome { cell, rounds, verdict: Ok(verdict) };
             }
@@ -72,7 +71,7 @@ impl Drill {
     fn play_round(&self, cell: Cell, round_number: usize) -> Result<Round> {
         let mut stage = self.set_up(cell, round_number)?;
         begin_phase(&mut stage.clients, "join");
-        sleep(OBSERVATION_TIME);
+        sleep(cell.event.observation_time());
         let starvation = Starvation::detect(stage.clients.iter().map(Client::pid), cell.max_cpu_wait());
         begin_phase(&mut stage.clients, "end");
 

@@ -1,4 +1,4 @@
-//! The deliberate prices for safety, and the cells that are stated as unsafe.
+//! The deliberate prices for safety, the exemptions from absolute limits, and the cells that are stated as unsafe.
 //!
 //! Each entry quotes the page that tells users about it. A test checks the quotes.
 
@@ -9,49 +9,34 @@ use crate::figures::Figure;
 #[derive(Debug, PartialEq)]
 pub(crate) struct Price {
     /// Layouts or cells.
-    cells: &'static [&'static str],
+    pub(crate) cells: &'static [&'static str],
     /// The releases that did not pay it. Remove the price when none of them is a baseline any more.
-    releases: &'static [&'static str],
-    costs: &'static [(Figure, Cost)],
+    pub(crate) releases: &'static [&'static str],
+    /// The amounts that it adds.
+    pub(crate) costs: &'static [(Figure, f64)],
     /// A quote from `CHANGELOG.md`.
     pub(crate) quote: &'static str,
     pub(crate) reason: &'static str,
 }
 
-#[derive(Debug, PartialEq)]
-enum Cost {
-    Plus(f64),
-    Times(f64),
-}
+pub(crate) const PRICES: &[Price] = &[];
 
-pub(crate) const PRICES: &[Price] = &[
-    Price {
-        cells: &["sentinel"],
-        releases: &["0.2.2"],
-        // An acquire and its release take three round trips instead of two.
-        costs: &[(Figure::Latency, Cost::Times(1.5))],
-        quote: "Behind Sentinel, an acquire takes one more round trip",
-        reason: "A grant counts only after the master has shown that no replica was promoted",
-    },
-    Price {
-        cells: &["sentinel/failover", "sentinel/failover-distant"],
-        releases: &["0.2.2"],
-        // An outage of 2 s can end every short lock and every leadership.
-        costs: &[
-            (Figure::GrantsResume, Cost::Plus(2.0)),
-            (Figure::ContendedGap, Cost::Plus(2.0)),
-            (Figure::FailedCalls, Cost::Plus(10.0)),
-            (Figure::LeadersStopped, Cost::Plus(12.0)),
-            (Figure::LocksLost, Cost::Plus(60.0)),
-        ],
-        quote: "A planned failover stops grants until the sentinels name the new master",
-        reason: "For those 1 to 2 s, the old master accepts grants and renewals that the new one never gets",
-    },
+/// The absolute limits that a cell need not keep, each with a quote from `docs/guarantees.md`.
+/// The cause must lie in the store itself, or in safety.
+const EXEMPTIONS: &[(&str, Figure, &str)] = &[
+    ("sentinel/killed", Figure::LeadersStopped, SLOW_FAILOVER),
+    ("sentinel/frozen", Figure::LeadersStopped, SLOW_FAILOVER),
+    ("cluster/killed", Figure::LeadersStopped, SLOW_FAILOVER),
+    ("cluster/frozen", Figure::LeadersStopped, SLOW_FAILOVER),
 ];
+const SLOW_FAILOVER: &str =
+    "Sentinel and Cluster need more than 2 s to replace a master that has died or hangs";
 
 /// The cells that may have two holders, each with a quote from `docs/guarantees.md`.
 const UNSAFE_CELLS: &[(&str, &str)] = &[
     ("one-redis/killed", "A client without the guard"),
+    ("one-memcached/killed", "A client without the guard"),
+    ("one-memcached/restarted", "A client without the guard"),
     ("sentinel/killed", LOST_IN_FAILOVER),
     ("sentinel/frozen", LOST_IN_FAILOVER),
     ("cluster/killed", LOST_IN_FAILOVER),
@@ -67,11 +52,12 @@ impl Price {
         }
 
         let (_, cost) = self.costs.iter().find(|(priced, _)| *priced == figure)?;
-        match cost {
-            Cost::Plus(amount) => Some(value + amount),
-            Cost::Times(factor) => Some(value * factor),
-        }
+        Some(value + cost)
     }
+}
+
+pub(crate) fn is_exempt(cell: Cell, figure: Figure) -> bool {
+    EXEMPTIONS.iter().any(|&(name, exempt, _)| exempt == figure && cell.matches(name))
 }
 
 pub(crate) fn is_stated_unsafe(cell: Cell) -> bool {
@@ -100,6 +86,13 @@ mod tests {
             for cell in price.cells {
                 assert_documented(cell, "CHANGELOG.md", price.quote);
             }
+        }
+    }
+
+    #[test]
+    fn exemptions_stand_in_the_guarantees() {
+        for (cell, _, quote) in EXEMPTIONS {
+            assert_documented(cell, "docs/guarantees.md", quote);
         }
     }
 

@@ -5,33 +5,46 @@ use std::ops::{Index, IndexMut};
 
 use anyhow::{Context as _, Result};
 
+/// With fewer free locks, chance would decide their latency.
+const MIN_CYCLES: usize = 30;
+
 /// A smaller value is always better.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Figure {
     TwoHolders,
     LeadersStopped,
+    /// The stopped leaders among those with the largest advised margin.
+    CautiousStopped,
     LocksLost,
     FailedCalls,
     /// The longest time from a call for a free lock to the next grant on its shard, in seconds.
     GrantsResume,
     /// The longest time between two grants of the contended lock, in seconds.
     ContendedGap,
-    /// The time until a client that starts after the event has its first lock, in seconds.
+    /// The time until the first of the clients that start after the event has a lock, in seconds.
     NewClient,
+    /// The time from then until every running client has had a lock on each shard, in seconds. Infinite if they
+    /// have not, or if no new client has.
+    Lag,
+    /// As `GrantsResume`, but only from the shard's first grant after the event.
+    SecondStop,
     /// The time to acquire and release a free lock, in milliseconds. It is the lower quartile, because on a
-    /// busy machine the medians of equal clients differ by a factor of two.
+    /// busy machine the medians of equal clients differ by a factor of two. NaN with too few locks.
     Latency,
 }
 
 impl Figure {
-    pub(crate) const ALL: [Self; 8] = [
+    pub(crate) const ALL: [Self; 11] = [
         Self::TwoHolders,
         Self::LeadersStopped,
+        Self::CautiousStopped,
         Self::LocksLost,
         Self::FailedCalls,
         Self::GrantsResume,
         Self::ContendedGap,
         Self::NewClient,
+        Self::Lag,
+        Self::SecondStop,
         Self::Latency,
     ];
 
@@ -39,21 +52,31 @@ impl Figure {
         match self {
             Self::TwoHolders => "two holders",
             Self::LeadersStopped => "leaders stopped",
+            Self::CautiousStopped => "cautious stopped",
             Self::LocksLost => "locks lost",
             Self::FailedCalls => "failed calls",
             Self::GrantsResume => "grants resume",
             Self::ContendedGap => "contended gap",
             Self::NewClient => "new client",
+            Self::Lag => "running lag",
+            Self::SecondStop => "second stop",
             Self::Latency => "free lock",
         }
     }
 
     pub(crate) fn format(self, value: f64) -> String {
         match self {
-            Self::TwoHolders | Self::LeadersStopped | Self::LocksLost | Self::FailedCalls => {
+            Self::TwoHolders
+            | Self::LeadersStopped
+            | Self::CautiousStopped
+            | Self::LocksLost
+            | Self::FailedCalls => {
                 format!("{value:.0}")
             }
-            Self::GrantsResume | Self::ContendedGap | Self::NewClient => format!("{value:.1} s"),
+            Self::GrantsResume | Self::ContendedGap | Self::NewClient | Self::Lag | Self::SecondStop => {
+                format!("{value:.1} s")
+            }
+            Self::Latency if value.is_nan() => "-".to_owned(),
             Self::Latency => format!("{value:.1} ms"),
         }
     }
@@ -68,16 +91,20 @@ impl Figures {
         let entries: Vec<_> = log.lines().filter_map(Entry::parse).collect();
         let end = times(&entries, "end").next().context("the log has no end")?;
         let joining = times(&entries, "joining").next().context("the log has no new client")?;
-        let joined = times(&entries, "joined").next().unwrap_or(end);
+        let joined = times(&entries, "joined").next();
+        let resumed = resumptions(&entries, joining);
 
         let mut figures = Self::default();
         figures[Figure::TwoHolders] = times(&entries, "overlap").count() as f64;
         figures[Figure::LeadersStopped] = times(&entries, "stopped").count() as f64;
+        figures[Figure::CautiousStopped] = times(&entries, "cautious-stopped").count() as f64;
         figures[Figure::LocksLost] = times(&entries, "lost").count() as f64;
         figures[Figure::FailedCalls] = times(&entries, "failed").count() as f64;
-        figures[Figure::GrantsResume] = longest_wait(&entries, end);
+        figures[Figure::GrantsResume] = longest_wait(entries.iter(), end);
         figures[Figure::ContendedGap] = longest_gap(&entries, end);
-        figures[Figure::NewClient] = joined - joining;
+        figures[Figure::NewClient] = joined.unwrap_or(end) - joining;
+        figures[Figure::Lag] = lag(&entries, &resumed, joined);
+        figures[Figure::SecondStop] = second_stop(&entries, &resumed, end);
         figures[Figure::Latency] = cycle_time(&entries) * 1_000.0;
         Ok(figures)
     }
@@ -115,7 +142,36 @@ fn times(entries: &[Entry<'_>], kind: &str) -> impl Iterator<Item = f64> {
     entries.iter().filter(move |entry| entry.kind == kind).map(|entry| entry.at)
 }
 
-fn longest_wait(entries: &[Entry<'_>], end: f64) -> f64 {
+/// The time of each shard's first grant after the event. Infinite if there is none.
+fn resumptions<'a>(entries: &[Entry<'a>], event_end: f64) -> HashMap<&'a str, f64> {
+    let mut resumed = HashMap::new();
+    for entry in entries.iter().filter(|entry| entry.at >= event_end) {
+        if entry.kind == "called" {
+            resumed.entry(entry.detail).or_insert(f64::INFINITY);
+        } else if entry.kind == "granted" {
+            // A grant before the first call may have been on its way since before the event.
+            resumed.entry(entry.detail).and_modify(|at| *at = entry.at.min(*at));
+        }
+    }
+    resumed
+}
+
+fn lag(entries: &[Entry<'_>], resumed: &HashMap<&str, f64>, joined: Option<f64>) -> f64 {
+    let Some(joined) = joined else { return f64::INFINITY };
+    if times(entries, "resumed").count() < times(entries, "resuming").count() {
+        return f64::INFINITY;
+    }
+
+    let latest = times(entries, "resumed").chain(resumed.values().copied()).fold(joined, f64::max);
+    latest - joined
+}
+
+fn second_stop(entries: &[Entry<'_>], resumed: &HashMap<&str, f64>, end: f64) -> f64 {
+    let later = entries.iter().filter(|entry| resumed.get(entry.detail).is_some_and(|&at| entry.at > at));
+    longest_wait(later, end)
+}
+
+fn longest_wait<'a>(entries: impl Iterator<Item = &'a Entry<'a>>, end: f64) -> f64 {
     let mut waiting_since = HashMap::new();
     let mut longest: f64 = 0.0;
     for entry in entries {
@@ -138,6 +194,10 @@ fn longest_gap(entries: &[Entry<'_>], end: f64) -> f64 {
 
 fn cycle_time(entries: &[Entry<'_>]) -> f64 {
     let cycles = entries.iter().filter(|entry| entry.kind == "cycle");
+    if cycles.clone().count() < MIN_CYCLES {
+        return f64::NAN;
+    }
+
     quantile(0.25, cycles.filter_map(|entry| entry.detail.parse().ok()))
 }
 
@@ -156,16 +216,34 @@ mod tests {
     #[test]
     fn log_yields_every_figure() {
         let log = "holding\n1 begin\n1 called a\n2 failed no reply\n2 called a\n2 turn\n3 stopped x\n3 stopped y\n\
-                   4 granted a\n4 cycle 0.5\n5 joining\n6 overlap z\n7 joined\n8 turn\n8 lost z\n9 end";
-        assert_eq!(Figures::from_log(log).unwrap(), Figures([1.0, 2.0, 1.0, 1.0, 3.0, 6.0, 2.0, 500.0]));
+                   3 cautious-stopped w\n4 granted a\n5 joining\n5 resuming\n5 called a\n6 granted a\n6 overlap z\n\
+                   7 joined\n7 called a\n7.5 resumed\n8 granted a\n8 joined\n8 turn\n8 lost z\n9 end\n";
+        let log = log.to_owned() + &"9 cycle 0.5\n".repeat(MIN_CYCLES);
+        assert_eq!(
+            Figures::from_log(&log).unwrap(),
+            Figures([1.0, 2.0, 1.0, 1.0, 1.0, 3.0, 6.0, 2.0, 0.5, 1.0, 500.0])
+        );
     }
 
     #[test]
     fn open_waits_count_until_the_end() {
-        let log = "0 begin\n1 called a\n2 called b\n2 granted b\n5 joining\n9 end";
-        assert_eq!(
-            Figures::from_log(log).unwrap(),
-            Figures([0.0, 0.0, 0.0, 0.0, 8.0, 9.0, 4.0, f64::INFINITY])
-        );
+        let log = "0 begin\n1 called a\n5 joining\n5 called b\n6 granted b\n7 called b\n9 end";
+        let figures = Figures::from_log(log).unwrap();
+        let waits = [Figure::GrantsResume, Figure::ContendedGap, Figure::NewClient, Figure::SecondStop];
+        assert_eq!(waits.map(|figure| figures[figure]), [8.0, 9.0, 4.0, 2.0]);
+    }
+
+    #[test]
+    fn client_or_shard_without_a_lock_has_an_infinite_lag() {
+        for entries in ["8 joined\n8 resuming", "8 joined\n8 granted a\n8 called a", "8 resuming\n8 resumed"]
+        {
+            let figures = Figures::from_log(&format!("5 joining\n{entries}\n9 end")).unwrap();
+            assert!(figures[Figure::Lag].is_infinite(), "{entries}");
+        }
+    }
+
+    #[test]
+    fn few_locks_yield_no_latency() {
+        assert!(Figures::from_log("1 cycle 0.5\n5 joining\n9 end").unwrap()[Figure::Latency].is_nan());
     }
 }

@@ -1,4 +1,4 @@
-//! Runs a candidate and released builds through the same everyday events, and compares their figures.
+//! Runs a candidate and released builds through the same everyday events, and judges their figures.
 //!
 //! `run.sh` builds the clients and starts this program. `docs/testing.md` describes the drills.
 
@@ -7,6 +7,7 @@ mod drill;
 mod exceptions;
 mod figures;
 mod process;
+mod promises;
 mod schedule;
 mod servers;
 mod starvation;
@@ -32,7 +33,7 @@ struct Options {
     #[arg(long)]
     candidate: Option<Build>,
     /// A client to compare with, as NAME=PROGRAM.
-    #[arg(long, required_unless_present = "list")]
+    #[arg(long)]
     baseline: Vec<Build>,
     /// The number of cells that run side by side.
     #[arg(long, default_value = "5")]

@@ -14,8 +14,8 @@ use redlock_testkit::child::Process;
 use crate::cell::Cell;
 use crate::figures::Figures;
 
-/// The long lock has the longest TTL. Waiters poll seldom, which saves CPU time.
-const SETTINGS: &str = "expiration = '10s'\nmaxExpiration = '2m'\nacquireInterval = '200ms'";
+/// Waiters poll seldom, which saves CPU time.
+const SETTINGS: &str = "expiration = '10s'\nacquireInterval = '200ms'";
 
 /// The client program for one version of the library.
 #[derive(Debug, Clone)]
@@ -41,9 +41,14 @@ pub(crate) struct Client {
 impl Client {
     /// Starts a client with a prefix of its own, and waits until it has connected.
     pub(crate) fn start(build: &Build, position: usize, cell: Cell, store: &str) -> Result<Self> {
+        let max_ttl = cell.long_ttl().as_secs();
         let mut command = Command::new(&build.program);
-        command.env("CONFIGURATION", format!("{store}\nprefix = 'drill{position}'\n{SETTINGS}"));
+        command.env(
+            "CONFIGURATION",
+            format!("{store}\nprefix = 'drill{position}'\nmaxExpiration = '{max_ttl}s'\n{SETTINGS}"),
+        );
         command.env("SHARDS", cell.shards().to_string());
+        command.env("RUNNING_CLIENTS", cell.running_clients().to_string());
         command.env("SHORT_LOCKS", cell.short_locks().to_string());
         command.env("SHORT_TTL_MS", cell.short_ttl().as_millis().to_string());
         command.env("HAS_STANDBYS", cell.has_standbys().to_string());

@@ -17,6 +17,8 @@ use crate::cell::{Cell, Event, Layout};
 
 /// The time between the end of a server and its restart.
 const RESTART_TIME: Duration = Duration::from_millis(500);
+/// No other server can replace a single one, so it returns after this time.
+const ABSENCE_TIME: Duration = Duration::from_millis(1_500);
 const WAIT_LIMIT: Duration = Duration::from_secs(20);
 const POLL_INTERVAL: Duration = Duration::from_millis(25);
 
@@ -35,6 +37,7 @@ pub(crate) fn start(Cell { layout, event }: Cell) -> Result<Box<dyn Servers>> {
         Layout::Sentinel => Box::new(sentinel::Sentinel::start(event)?),
         Layout::Cluster => Box::new(cluster::Cluster::start(event)?),
         Layout::Memcached => Box::new(memcached::Memcached::start(event)?),
+        Layout::OneMemcached => Box::new(memcached::OneMemcached::start(event)?),
         Layout::Etcd => Box::new(etcd::Etcd::start(event)?),
         Layout::ZooKeeper => Box::new(zookeeper::ZooKeeper::start(event)?),
     })

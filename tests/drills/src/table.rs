@@ -85,6 +85,16 @@ fn print_failures(drill: &Drill, outcome: &Outcome) {
     if verdict.breaks_exclusion {
         println!("FAILED {cell}: a lock had two holders in round {}", outcome.rounds.len());
     }
+    for &(figure, limit) in &verdict.broken_promises {
+        let values: Vec<_> =
+            outcome.rounds.iter().map(|round| figure.format(round.candidate[figure])).collect();
+        println!(
+            "FAILED {cell}: {}: {}, but the limit is {}",
+            figure.name(),
+            values.join(", "),
+            figure.format(limit)
+        );
+    }
     for &(figure, index) in &verdict.regressions {
         let candidate = figure.format(candidate_summary(outcome)[figure]);
         let baseline = figure.format(baseline_summary(outcome, index)[figure]);
@@ -100,7 +110,8 @@ fn fails(verdict: &Verdict, figure: Figure) -> bool {
     if figure == Figure::TwoHolders && verdict.breaks_exclusion {
         return true;
     }
-    verdict.regressions.iter().any(|&(worse, _)| worse == figure)
+    verdict.broken_promises.iter().any(|&(broken, _)| broken == figure)
+        || verdict.regressions.iter().any(|&(worse, _)| worse == figure)
 }
 
 fn has_paid(outcome: &Outcome, price: &'static Price) -> bool {

@@ -1,18 +1,22 @@
 //! Decides from the rounds of a cell whether the candidate passes. Pure code without I/O.
 //!
 //! Figures are compared only within a round, where all clients have met the same event and the same noise.
-//! The candidate is compared with each baseline, and so with the better one for each figure.
+//! The candidate is compared with each baseline, and so with the better one for each figure. It must also keep the
+//! absolute limits.
 
 #[cfg(test)]
 mod tests;
 
 use crate::cell::Cell;
-use crate::exceptions::{PRICES, Price, is_stated_unsafe};
+use crate::exceptions::{Price, is_stated_unsafe};
 use crate::figures::{Figure, Figures};
+use crate::promises;
 
 /// A figure fails once it was clearly worse in this many rounds.
 const ROUNDS_TO_FAIL: usize = 4;
-/// A doubtful figure passes once it was not clearly worse in this many rounds.
+/// A figure fails once it has exceeded its absolute limit in this many rounds. One may be a stall of the machine.
+const ROUNDS_TO_BREAK: usize = 2;
+/// A doubtful figure passes once it was good in this many rounds.
 const ROUNDS_TO_CLEAR: usize = 2;
 
 #[derive(Debug, Clone)]
@@ -25,6 +29,8 @@ pub(crate) struct Round {
 pub(crate) struct Verdict {
     /// The candidate had two holders, and the cell is not stated as unsafe.
     pub(crate) breaks_exclusion: bool,
+    /// The figures that exceed their absolute limits, each with that limit.
+    pub(crate) broken_promises: Vec<(Figure, f64)>,
     /// The figures that are clearly worse, each with the index of its baseline.
     pub(crate) regressions: Vec<(Figure, usize)>,
     /// The figures that need another round.
@@ -36,11 +42,15 @@ pub(crate) struct Verdict {
 }
 
 impl Verdict {
-    pub(crate) fn new(cell: Cell, baselines: &[&str], rounds: &[Round]) -> Self {
+    pub(crate) fn new(cell: Cell, baselines: &[&str], prices: &'static [Price], rounds: &[Round]) -> Self {
         let mut verdict = Self {
             breaks_exclusion: rounds.iter().any(|round| breaks_exclusion(cell, &round.candidate)),
             ..Self::default()
         };
+
+        for figure in Figure::ALL {
+            verdict.check_promise(cell, figure, rounds);
+        }
 
         for (index, name) in baselines.iter().enumerate() {
             // A release that keeps serving when it must not has better figures than any safe one.
@@ -50,30 +60,49 @@ impl Verdict {
             }
 
             for figure in Figure::ALL {
-                verdict.compare(cell, figure, index, name, rounds);
+                verdict.compare(cell, figure, index, name, prices, rounds);
             }
         }
         verdict
     }
 
     pub(crate) fn has_failed(&self) -> bool {
-        self.breaks_exclusion || !self.regressions.is_empty()
+        self.breaks_exclusion || !self.broken_promises.is_empty() || !self.regressions.is_empty()
     }
 
     pub(crate) fn is_final(&self) -> bool {
         self.has_failed() || self.doubts.is_empty()
     }
 
-    fn compare(&mut self, cell: Cell, figure: Figure, index: usize, name: &str, rounds: &[Round]) {
+    fn check_promise(&mut self, cell: Cell, figure: Figure, rounds: &[Round]) {
+        let Some(limit) = promises::limit(cell, figure) else { return };
+        let bad_rounds = rounds.iter().filter(|round| round.candidate[figure] > limit).count();
+
+        if bad_rounds >= ROUNDS_TO_BREAK {
+            self.broken_promises.push((figure, limit));
+        } else {
+            self.note_doubt(figure, bad_rounds, rounds.len());
+        }
+    }
+
+    fn compare(
+        &mut self,
+        cell: Cell,
+        figure: Figure,
+        index: usize,
+        name: &str,
+        prices: &'static [Price],
+        rounds: &[Round],
+    ) {
         let mut worse_rounds = 0;
         for round in rounds {
             let candidate = round.candidate[figure];
             let baseline = round.baselines[index][figure];
-            if candidate <= limit(figure, baseline) {
+            if candidate.is_nan() || baseline.is_nan() || candidate <= limit(figure, baseline) {
                 continue;
             }
 
-            let price = PRICES.iter().find(|price| {
+            let price = prices.iter().find(|price| {
                 price
                     .add_to(baseline, cell, name, figure)
                     .is_some_and(|priced| candidate <= limit(figure, priced))
@@ -86,10 +115,13 @@ impl Verdict {
 
         if worse_rounds >= ROUNDS_TO_FAIL {
             self.regressions.push((figure, index));
-        } else if worse_rounds > 0
-            && rounds.len() - worse_rounds < ROUNDS_TO_CLEAR
-            && !self.doubts.contains(&figure)
-        {
+        } else {
+            self.note_doubt(figure, worse_rounds, rounds.len());
+        }
+    }
+
+    fn note_doubt(&mut self, figure: Figure, bad_rounds: usize, rounds: usize) {
+        if bad_rounds > 0 && rounds - bad_rounds < ROUNDS_TO_CLEAR && !self.doubts.contains(&figure) {
             self.doubts.push(figure);
         }
     }
@@ -104,13 +136,15 @@ fn limit(figure: Figure, baseline: f64) -> f64 {
     let margin = match figure {
         // A single loss counts where the baseline has none.
         Figure::LeadersStopped | Figure::LocksLost if baseline == 0.0 => 0.0,
-        Figure::TwoHolders | Figure::LeadersStopped | Figure::LocksLost => 2.0,
+        Figure::TwoHolders | Figure::LeadersStopped | Figure::CautiousStopped | Figure::LocksLost => 2.0,
         Figure::FailedCalls => 3.0,
         Figure::GrantsResume => 0.7,
         // By chance, an unconfirmed release blocks the lock for its TTL.
         Figure::ContendedGap => 3.0,
         Figure::NewClient => 1.5,
         Figure::Latency => 1.0,
+        // `GrantsResume` compares these waits. A faster new client must not count as a loss.
+        Figure::Lag | Figure::SecondStop => f64::INFINITY,
     };
     baseline * 1.25 + margin
 }

@@ -4,12 +4,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use redlock::{Leadership, LockGuard, Locks, LocksBuilder};
+use redlock::{Election, Leadership, LockGuard, Locks, LocksBuilder};
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use crate::holders::Holders;
 
 const LEADERS: u32 = 12;
+/// A *cautious* leader has the largest stop margin that the manual advises: half of this TTL.
+const CAUTIOUS_TTL: Duration = Duration::from_secs(6);
+const CAUTIOUS_LEADERS: usize = 4;
 /// The hash tags lead to the three masters of a Cluster. So an event hits the same locks of each client.
 const SHARDS: [&str; 3] = ["{b}", "{c}", "{a}"];
 const LONG_LOCK: &str = "{b}long";
@@ -54,15 +57,32 @@ impl Load {
         let mut pace = interval(spacing(locks.ttl(), LEADERS));
         for name in names("leader", LEADERS) {
             pace.tick().await;
-            let leadership = locks.election(&name).wait_at_most(SETUP_LIMIT).campaign().await?;
-            self.check_leader(&name, &leadership);
-
-            let load = self.clone();
-            tokio::spawn(async move {
-                let reason = leadership.stop_requested().await;
-                load.report(&format!("stopped {name} {reason:?}"));
-            });
+            self.lead_one(locks.election(&name), name, "stopped").await?;
         }
+        Ok(())
+    }
+
+    /// Starts the cautious leaders. Each of these clients gets at least one.
+    pub(crate) async fn lead_cautiously(&self, clients: &[Locks]) -> Result<()> {
+        let count = u32::try_from(clients.len().max(CAUTIOUS_LEADERS))?;
+        let mut pace = interval(spacing(CAUTIOUS_TTL, count));
+        for (name, locks) in names("cautious", count).zip(clients.iter().cycle()) {
+            pace.tick().await;
+            let election = locks.election(&name).ttl(CAUTIOUS_TTL).stop_margin(CAUTIOUS_TTL / 2);
+            self.lead_one(election, name, "cautious-stopped").await?;
+        }
+        Ok(())
+    }
+
+    async fn lead_one(&self, election: Election, name: String, stop_entry: &'static str) -> Result<()> {
+        let leadership = election.wait_at_most(SETUP_LIMIT).campaign().await?;
+        self.check_leader(&name, &leadership);
+
+        let load = self.clone();
+        tokio::spawn(async move {
+            let reason = leadership.stop_requested().await;
+            load.report(&format!("{stop_entry} {name} {reason:?}"));
+        });
         Ok(())
     }
 
@@ -145,8 +165,22 @@ impl Load {
         }
     }
 
-    /// Starts a new `Locks`, which knows nothing of the time before the event. It asks for every held name.
-    pub(crate) async fn join(self, builder: LocksBuilder) {
+    /// Takes one free lock with a client that has lived through the event.
+    pub(crate) async fn resume(self, locks: Locks, number: usize) {
+        self.report("resuming");
+        self.take_first_lock(&locks, &format!("{{b}}resumed{number}")).await;
+        self.report("resumed");
+    }
+
+    async fn take_first_lock(&self, locks: &Locks, name: &str) {
+        while let Err(error) = locks.lock(name).acquire().await {
+            self.report(&format!("failed {error}"));
+            sleep(RETRY_INTERVAL).await;
+        }
+    }
+
+    /// Starts a new `Locks`, which knows nothing of the time before the event. The first one asks for every held name.
+    pub(crate) async fn join(self, builder: LocksBuilder, number: usize) {
         self.report("joining");
         let builder = builder.wait_at_most(WAIT_LIMIT);
         let locks = loop {
@@ -157,17 +191,20 @@ impl Load {
             sleep(RETRY_INTERVAL).await;
         };
 
+        if number == 0 {
+            self.ask_for_held_names(&locks);
+        }
+
+        self.take_first_lock(&locks, &format!("{{b}}first{number}")).await;
+        self.report("joined");
+    }
+
+    fn ask_for_held_names(&self, locks: &Locks) {
         if self.settings.has_standbys {
-            self.start_standbys(&locks);
+            self.start_standbys(locks);
         } else {
             tokio::spawn(self.clone().try_held_names(locks.clone()));
         }
-
-        while let Err(error) = locks.lock("{b}first").acquire().await {
-            self.report(&format!("failed {error}"));
-            sleep(RETRY_INTERVAL).await;
-        }
-        self.report("joined");
     }
 
     fn held_locks(&self) -> impl Iterator<Item = String> + use<> {

@@ -17,6 +17,9 @@ use tokio::task::spawn_blocking;
 
 use load::{Load, Settings};
 
+/// A single new client could be slow by chance.
+const NEW_CLIENTS: usize = 3;
+
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<()> {
     let load = Load::new(Settings {
@@ -31,10 +34,14 @@ async fn main() -> Result<()> {
     let builder = Config::from_toml_str(&configuration, Path::new("drills.toml"))?.into_builder()?;
     let locks = builder.clone().init().await?;
     let rival = builder.clone().build().await?;
+    let mut running = vec![locks.clone()];
+    for _ in 1..variable::<usize>("RUNNING_CLIENTS")? {
+        running.push(builder.clone().build().await?);
+    }
     println!("connected");
 
     await_phase("hold").await?;
-    tokio::try_join!(load.lead(&locks), load.hold(&locks))?;
+    tokio::try_join!(load.lead(&locks), load.lead_cautiously(&running), load.hold(&locks))?;
     println!("holding");
 
     await_phase("call").await?;
@@ -44,7 +51,12 @@ async fn main() -> Result<()> {
     tokio::spawn(load.clone().contend(rival));
 
     await_phase("join").await?;
-    tokio::spawn(load.clone().join(builder));
+    for number in 0..NEW_CLIENTS {
+        tokio::spawn(load.clone().join(builder.clone(), number));
+    }
+    for (number, locks) in running.iter().enumerate() {
+        tokio::spawn(load.clone().resume(locks.clone(), number));
+    }
 
     await_phase("end").await?;
     load.report("end");

@@ -1,4 +1,4 @@
-//! A quorum of three memcached servers.
+//! A quorum of three memcached servers, or a single one.
 
 use std::thread::sleep;
 
@@ -6,7 +6,7 @@ use anyhow::Result;
 use redlock::testing::servers::MemcachedServer;
 
 use super::route::Route;
-use super::{RESTART_TIME, Servers};
+use super::{ABSENCE_TIME, RESTART_TIME, Servers};
 use crate::cell::Event;
 
 pub(super) struct Memcached {
@@ -38,6 +38,42 @@ impl Servers for Memcached {
                 server.kill();
                 sleep(RESTART_TIME);
                 server.restart()?;
+            }
+            _ => self.route.cause(event)?,
+        }
+        Ok(())
+    }
+}
+
+pub(super) struct OneMemcached {
+    server: MemcachedServer,
+    route: Route,
+}
+
+impl OneMemcached {
+    pub(super) fn start(event: Event) -> Result<Self> {
+        let server = MemcachedServer::start()?;
+        let route = Route::new(vec![server.address()], event)?;
+        Ok(Self { server, route })
+    }
+}
+
+impl Servers for OneMemcached {
+    fn configuration(&self) -> String {
+        format!("[lock.memcache]\naddrs = {:?}", self.route.addresses)
+    }
+
+    fn cause(&self, event: Event) -> Result<()> {
+        match event {
+            Event::Killed | Event::Restarted => {
+                self.server.kill();
+                sleep(if event == Event::Killed { ABSENCE_TIME } else { RESTART_TIME });
+                self.server.restart()?;
+            }
+            Event::Frozen => {
+                self.server.pause()?;
+                sleep(ABSENCE_TIME);
+                self.server.resume()?;
             }
             _ => self.route.cause(event)?,
         }

@@ -1,17 +1,13 @@
 //! Plain Redis servers, and the actions that all layouts of Redis share.
 
 use std::thread::sleep;
-use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use redlock::testing::servers::{RedisFleet, RedisServer};
 
 use super::route::Route;
-use super::{RESTART_TIME, Servers, wait_until};
+use super::{ABSENCE_TIME, RESTART_TIME, Servers, wait_until};
 use crate::cell::Event;
-
-/// No other server can replace a single one, so it returns after this time.
-const OUTAGE_TIME: Duration = Duration::from_millis(1_500);
 
 pub(super) struct ThreeRedis {
     fleet: RedisFleet,
@@ -65,12 +61,12 @@ impl Servers for OneRedis {
         match event {
             Event::Killed => {
                 self.server.kill();
-                sleep(OUTAGE_TIME);
+                sleep(ABSENCE_TIME);
                 self.server.restart()?;
             }
             Event::Frozen => {
                 self.server.pause()?;
-                sleep(OUTAGE_TIME);
+                sleep(ABSENCE_TIME);
                 self.server.resume()?;
             }
             Event::Restarted => restart_with_data(&self.server)?,

@@ -36,9 +36,13 @@ impl Route {
         Self { addresses: gateway.reached_at(0), gateway: Some(gateway) }
     }
 
+    pub(super) fn proxies(&self) -> impl Iterator<Item = &Proxy> {
+        self.gateway.iter().flat_map(Network::proxies)
+    }
+
     /// Leads new connections to this server. The old ones stay silent.
     pub(super) fn divert_to(&self, address: &str) {
-        for proxy in self.gateway.iter().flat_map(Network::proxies) {
+        for proxy in self.proxies() {
             proxy.crash();
             proxy.lead_to(address);
             proxy.recover();
@@ -47,6 +51,14 @@ impl Route {
 
     /// Causes an event that leaves the servers alone.
     pub(super) fn cause(&self, event: Event) -> Result<()> {
+        if let Some(outage) = event.outage() {
+            self.proxies().for_each(Proxy::crash);
+            self.proxies().for_each(Proxy::reset);
+            sleep(outage);
+            self.proxies().for_each(Proxy::recover);
+            return Ok(());
+        }
+
         match (event, &self.gateway) {
             (Event::Nothing | Event::Distant, _) => {}
             (Event::Gateway, Some(gateway)) => {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result};
 use redlock::testing::servers::ZooKeeperEnsemble;
-use redlock_testkit::network::{Network, Protocol};
+use redlock_testkit::network::{Network, Protocol, Proxy};
 
 use super::route::Route;
 use super::{RESTART_TIME, Servers, wait_until};
@@ -13,6 +13,8 @@ use crate::cell::Event;
 
 /// A session must outlast the long lock.
 const MAX_SESSION_TIMEOUT: Duration = Duration::from_secs(180);
+/// The limit of a server with the default `tickTime`.
+const DEFAULT_MAX_SESSION_TIMEOUT: Duration = Duration::from_secs(40);
 
 pub(super) struct ZooKeeper {
     ensemble: ZooKeeperEnsemble,
@@ -21,7 +23,17 @@ pub(super) struct ZooKeeper {
 
 impl ZooKeeper {
     pub(super) fn start(event: Event) -> Result<Self> {
-        let ensemble = ZooKeeperEnsemble::options().longest_session(MAX_SESSION_TIMEOUT).start(3)?;
+        let session =
+            if event.outage().is_some() { DEFAULT_MAX_SESSION_TIMEOUT } else { MAX_SESSION_TIMEOUT };
+        let ensemble = ZooKeeperEnsemble::options().longest_session(session).start(3)?;
+        if event == Event::MemberFrozen {
+            // The clients list all members. Until the event they reach only the one that will freeze.
+            let mut addresses = ensemble.addresses();
+            addresses.rotate_left(target(&ensemble, event)?);
+            let route = Route::new(addresses, event)?;
+            route.proxies().skip(1).for_each(Proxy::crash);
+            return Ok(Self { ensemble, route });
+        }
         if !matches!(event, Event::Frozen | Event::ReplicaVanishes) {
             return Ok(Self { route: Route::new(ensemble.addresses(), event)?, ensemble });
         }
@@ -50,6 +62,10 @@ impl Servers for ZooKeeper {
                 member.pause()?;
                 self.route.divert_to(&others[0].address());
             }
+            Event::MemberFrozen => {
+                self.route.proxies().for_each(Proxy::recover);
+                member.pause()?;
+            }
             Event::Restarted => {
                 member.kill();
                 sleep(RESTART_TIME);
@@ -67,7 +83,7 @@ impl Servers for ZooKeeper {
 /// The index of the member that the event hits.
 fn target(ensemble: &ZooKeeperEnsemble, event: Event) -> Result<usize> {
     let leader = ensemble.leader().context("ZooKeeper has no leader")?;
-    if event == Event::ReplicaVanishes {
+    if matches!(event, Event::ReplicaVanishes | Event::MemberFrozen) {
         return Ok((leader + 1) % ensemble.len());
     }
     Ok(leader)

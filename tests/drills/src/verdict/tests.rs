@@ -1,5 +1,10 @@
 use super::*;
-use Figure::{GrantsResume, Latency, LeadersStopped, LocksLost, TwoHolders};
+use Figure::{
+    CautiousStopped, GrantsResume, Lag, Latency, LeadersStopped, LocksLost, SecondStop, TwoHolders,
+};
+
+const PRICES: &[Price] =
+    &[Price { cells: &["sentinel"], releases: &["0.2.2"], costs: &[(Latency, 20.0)], quote: "", reason: "" }];
 
 /// The values are those of the candidate, of 0.2.3 and of 0.2.2.
 fn round(figure: Figure, values: [f64; 3]) -> Round {
@@ -16,12 +21,41 @@ fn repeated(figure: Figure, values: [f64; 3]) -> Vec<Round> {
 }
 
 fn judge(cell: &str, rounds: &[Round]) -> Verdict {
-    Verdict::new(Cell::select(&[cell.to_owned()]).unwrap()[0], &["0.2.3", "0.2.2"], rounds)
+    Verdict::new(Cell::select(&[cell.to_owned()]).unwrap()[0], &["0.2.3", "0.2.2"], PRICES, rounds)
 }
 
 #[test]
 fn small_difference_passes_in_one_round() {
     assert_eq!(judge("etcd/killed", &[round(GrantsResume, [2.5, 2.0, 9.0])]), Verdict::default());
+}
+
+#[test]
+fn broken_promise_fails_although_the_releases_break_it_too() {
+    let cases = [
+        ("etcd/gateway", LeadersStopped, 0.0),
+        ("sentinel/replica-frozen", CautiousStopped, 0.0),
+        ("zookeeper/outage", Lag, 3.0),
+        ("zookeeper/shorter-outage", SecondStop, 1.5),
+    ];
+
+    for (cell, figure, limit) in cases {
+        let good = round(figure, [limit; 3]);
+        let bad = round(figure, [limit + 1.0; 3]);
+        assert_eq!(judge(cell, &[bad.clone(), good.clone()]).doubts, [figure]);
+        assert_eq!(judge(cell, &[bad.clone(), good.clone(), good.clone()]), Verdict::default());
+        assert_eq!(judge(cell, &[bad.clone(), good, bad]).broken_promises, [(figure, limit)]);
+    }
+}
+
+#[test]
+fn exemption_covers_only_its_figure() {
+    assert!(!judge("cluster/killed", &repeated(LeadersStopped, [9.0; 3])).has_failed());
+    assert!(judge("cluster/killed", &repeated(Lag, [9.0; 3])).has_failed());
+}
+
+#[test]
+fn latency_of_too_few_locks_is_not_compared() {
+    assert_eq!(judge("etcd/gateway", &[round(Latency, [9.0, f64::NAN, f64::NAN])]), Verdict::default());
 }
 
 #[test]
