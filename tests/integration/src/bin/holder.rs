@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::io::{self, Read as _};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process;
 use std::thread;
 use std::time::Duration;
@@ -11,13 +11,13 @@ use clap::{Parser, Subcommand};
 use futures::StreamExt as _;
 use futures::channel::mpsc;
 use futures::executor::block_on;
-use redlock::{Held, Instant, RunError, blocking};
+use redlock::{Held, Instant, Locks, RunError, blocking};
 use redlock_testkit::support::{LIMIT, patient};
 use rustix::time::{ClockId, clock_gettime};
 
 type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>>;
 
-/// Acquires locks on Redis servers, as a test asks it to
+/// Acquires locks, as a test asks it to
 #[derive(Parser)]
 struct Command {
     #[command(subcommand)]
@@ -42,6 +42,16 @@ enum What {
     },
     /// Adds 1 to the number in a file so many times, each time under the lock; prints "done"
     Count { name: String, rounds: u32, file: PathBuf, urls: Vec<String> },
+    /// Acquires a lock on the store of a configuration file, and holds it
+    ///
+    /// Prints "waiting", and then the end of the validity in nanoseconds, again after each renewal. Prints "lost" when the
+    /// lock is no longer valid. When stdin ends, it shuts down and exits.
+    Configured {
+        config: PathBuf,
+        name: String,
+        #[arg(long)]
+        at_least_millis: Option<u64>,
+    },
 }
 
 fn main() -> Result<()> {
@@ -51,6 +61,9 @@ fn main() -> Result<()> {
             block_on(work(&name, Duration::from_millis(ttl_millis), no_renewal, urls))
         }
         What::Count { name, rounds, file, urls } => count(&name, rounds, &file, urls),
+        What::Configured { config, name, at_least_millis } => {
+            hold_configured(&config, &name, at_least_millis.map(Duration::from_millis))
+        }
     }
 }
 
@@ -69,6 +82,38 @@ fn hold(name: &str, ttl: Duration, urls: Vec<String>) -> Result<()> {
     guard.wait_lost();
     println!("lost");
     Ok(())
+}
+
+fn hold_configured(config: &Path, name: &str, at_least: Option<Duration>) -> Result<()> {
+    let locks = block_on(Locks::from_toml(config))?.blocking();
+    let mut lock = locks.lock(name);
+    if let Some(time) = at_least {
+        lock = lock.hold_at_least(time);
+    }
+
+    println!("waiting");
+    thread::spawn(move || match lock.acquire() {
+        Ok(guard) => print_validities(&guard),
+        Err(error) => println!("{error}"),
+    });
+
+    io::stdin().read_to_end(&mut Vec::new())?;
+    locks.shutdown(LIMIT);
+    Ok(())
+}
+
+fn print_validities(held: &Held) {
+    let mut printed = Instant::default();
+    while held.is_valid() {
+        let valid_until = held.valid_until();
+        if valid_until > printed {
+            println!("{}", valid_until.as_nanos());
+            printed = valid_until;
+        }
+        thread::sleep(Duration::from_millis(20));
+    }
+
+    println!("lost");
 }
 
 async fn work(name: &str, ttl: Duration, no_renewal: bool, urls: Vec<String>) -> Result<()> {

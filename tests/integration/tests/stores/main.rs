@@ -10,6 +10,7 @@ mod hosting;
 mod memcached_node;
 mod outages;
 mod preflight;
+mod promises;
 mod redis_node;
 mod slow_replies;
 mod topology;

@@ -1,0 +1,139 @@
+//! The promises of `docs/guarantees.md` and `docs/choosing.md`, on every store.
+//!
+//! Each promise is one function, which uses only the public API and names no store. `stores.rs` has all differences
+//! between the stores, and `manual.rs` compares them with the manual. Servers are costly, so a test checks many
+//! promises on one set of them. It reports each broken promise by name.
+
+mod ends;
+mod faults;
+mod features;
+mod fixture;
+mod manual;
+mod servers;
+mod stores;
+mod waiters;
+
+use std::thread::{self, Scope, ScopedJoinHandle};
+
+use fixture::{Fixture, Tier};
+use stores::Store;
+
+struct Promise {
+    /// Also the name of its lock.
+    name: &'static str,
+    check: fn(&Fixture, &str),
+}
+
+macro_rules! promises {
+    ($($module:ident::$check:ident,)+) => {
+        &[$(Promise { name: stringify!($check), check: $module::$check }),+]
+    };
+}
+
+/// These promises leave the servers alone, so they run side by side.
+const ON_HEALTHY_SERVERS: &[Promise] = promises![
+    features::holders_take_turns_with_rising_tokens,
+    features::several_locks_do_not_deadlock,
+    features::semaphore_limits_its_holders,
+    features::election_has_one_leader,
+    features::job_starts_once_per_period,
+    features::readers_exclude_only_writers,
+    features::locks_and_periods_are_listed,
+    ends::dead_holder_expires_after_renewals,
+    ends::paused_holder_loses_its_lock,
+    ends::renew_limit_ends_the_lock,
+    ends::lock_is_left_to_expire,
+    ends::minimum_hold_outlasts_a_release,
+    ends::minimum_hold_outlasts_the_process,
+    ends::revoked_holder_has_time_to_stop,
+    waiters::release_reaches_the_waiter,
+    waiters::queue_serves_in_order,
+    waiters::cancelled_waiter_is_passed,
+    waiters::exited_waiter_is_passed,
+    waiters::killed_waiter_is_passed,
+];
+
+const AFTER_DATA_LOSS: &[Promise] = promises![
+    faults::tokens_rise_after_a_restart,
+    faults::tokens_rise_after_a_flush,
+    faults::no_rival_goes_unnoticed_after_a_restart,
+    faults::no_rival_goes_unnoticed_after_a_flush,
+];
+
+/// These promises need real time.
+const IN_OUTAGES: &[Promise] =
+    promises![faults::outage_is_reported_and_ends, faults::minority_fails_unnoticed,];
+
+macro_rules! test_stores {
+    ($($(#[$condition:meta])* $module:ident: $store:ident,)+) => {
+        const ALL_STORES: &[&Store] = &[$(&stores::$store),+];
+
+        $($(#[$condition])* mod $module {
+            use super::*;
+
+            #[test]
+            fn are_kept() {
+                check(&stores::$store, Tier::First, ON_HEALTHY_SERVERS, AFTER_DATA_LOSS);
+            }
+
+            #[test]
+            #[ignore = "second tier: upper bounds on real time"]
+            fn are_kept_in_time() {
+                check(&stores::$store, Tier::Second, ON_HEALTHY_SERVERS, IN_OUTAGES);
+            }
+
+            #[test]
+            #[ignore = "second tier: many restarts, and whole quarantines"]
+            fn are_kept_in_time_after_data_loss() {
+                check(&stores::$store, Tier::Second, &[], AFTER_DATA_LOSS);
+            }
+        })+
+    };
+}
+
+test_stores! {
+    of_three_redis: THREE_REDIS,
+    of_one_redis: ONE_REDIS,
+    of_sentinel: SENTINEL,
+    of_cluster: CLUSTER,
+    of_one_memcached: ONE_MEMCACHED,
+    of_three_memcached: THREE_MEMCACHED,
+    #[cfg(feature = "etcd")]
+    of_etcd: ETCD,
+    of_zookeeper: ZOOKEEPER,
+    of_directory: DIRECTORY,
+}
+
+fn check(store: &'static Store, tier: Tier, side_by_side: &[Promise], in_turn: &[Promise]) {
+    let fixture = Fixture::start(store, tier);
+    let mut broken = broken_promises(&fixture, side_by_side);
+
+    for promise in in_turn {
+        // The previous promise may have begun a quarantine.
+        fixture.init();
+        broken.extend(broken_promises(&fixture, std::slice::from_ref(promise)));
+    }
+
+    assert!(broken.is_empty(), "{} breaks {broken:?}", store.name);
+}
+
+/// Checks promises side by side.
+fn broken_promises(fixture: &Fixture, promises: &[Promise]) -> Vec<&'static str> {
+    thread::scope(|scope| {
+        let threads: Vec<_> = promises.iter().map(|promise| spawn(scope, fixture, promise)).collect();
+
+        let mut broken = Vec::new();
+        for (promise, thread) in promises.iter().zip(threads) {
+            if thread.join().is_err() {
+                broken.push(promise.name);
+            }
+        }
+        broken
+    })
+}
+
+/// The message of a panic names its thread, and so its promise.
+fn spawn<'a>(scope: &'a Scope<'a, '_>, fixture: &'a Fixture, promise: &'a Promise) -> ScopedJoinHandle<'a, ()> {
+    let thread = thread::Builder::new().name(promise.name.to_owned());
+    thread.spawn_scoped(scope, || (promise.check)(fixture, promise.name)).unwrap()
+}

@@ -1,0 +1,155 @@
+//! The stores, and every exception that a promise makes for one of them.
+
+use std::time::Duration;
+
+use super::servers::Layout;
+
+pub(super) struct Store {
+    /// Its row in the manual's table of promises.
+    pub(super) name: &'static str,
+    pub(super) layout: Layout,
+    /// Its table in a configuration file.
+    pub(super) table: &'static str,
+    pub(super) features: Features,
+    /// All servers restart. `None` if there are none.
+    pub(super) restart: Option<Survival>,
+    /// All data is removed. `None` if the store has no command for that.
+    pub(super) flush: Option<Survival>,
+    /// The longest time that the store keeps a lock beyond its TTL.
+    pub(super) rounding: Duration,
+    /// The same for a revoked lock.
+    pub(super) revoked_rounding: Duration,
+    /// The lock of a dead or paused holder ends with a session of this length, not with its TTL.
+    pub(super) session: Option<Duration>,
+    /// The longest time that a killed waiter delays the next holder.
+    pub(super) killed_waiter: Duration,
+    /// The most by which the store's clock makes a period shorter or longer.
+    pub(super) period_error: Duration,
+}
+
+/// The effect of a restart or a flush on a held lock.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Survival {
+    /// The store still has the lock.
+    Kept,
+    /// A quarantine keeps rivals out, and a renewal restores the lock.
+    Guarded,
+    /// A rival can get the lock. Otherwise a renewal restores it.
+    Restored,
+    /// A rival can get the lock, and the next renewal fails in any case.
+    Lost,
+}
+
+pub(super) struct Features {
+    /// Its column in the manual's table of features.
+    pub(super) column: &'static str,
+    pub(super) shares: bool,
+    pub(super) queues: bool,
+    pub(super) notifies: bool,
+    pub(super) holds_at_least: bool,
+    pub(super) revokes: bool,
+    pub(super) lists: bool,
+}
+
+/// The longest time that a waiter delays the next holder after it has gone.
+pub(super) const WAITER_DELAY: Duration = Duration::from_secs(2);
+
+const ALL_FEATURES: Features = Features {
+    column: "Redis",
+    shares: true,
+    queues: true,
+    notifies: true,
+    holds_at_least: true,
+    revokes: true,
+    lists: true,
+};
+
+const WITHOUT_QUEUE: Features = Features { shares: false, queues: false, ..ALL_FEATURES };
+
+pub(super) const THREE_REDIS: Store = Store {
+    name: "three Redis",
+    layout: Layout::Redis(3),
+    table: "redlock",
+    features: ALL_FEATURES,
+    restart: Some(Survival::Guarded),
+    flush: Some(Survival::Guarded),
+    rounding: Duration::ZERO,
+    revoked_rounding: Duration::ZERO,
+    session: None,
+    killed_waiter: WAITER_DELAY,
+    period_error: Duration::ZERO,
+};
+
+pub(super) const ONE_REDIS: Store = Store {
+    name: "one Redis",
+    layout: Layout::Redis(1),
+    table: "redis",
+    restart: Some(Survival::Restored),
+    // Without a marker, a flush looks like the deletion of one key.
+    flush: Some(Survival::Lost),
+    ..THREE_REDIS
+};
+
+pub(super) const SENTINEL: Store = Store { name: "Sentinel", layout: Layout::Sentinel, ..ONE_REDIS };
+
+pub(super) const CLUSTER: Store = Store {
+    name: "Cluster",
+    layout: Layout::Cluster,
+    // No single process stands for the data of a Cluster.
+    restart: Some(Survival::Lost),
+    ..ONE_REDIS
+};
+
+pub(super) const ONE_MEMCACHED: Store = Store {
+    name: "one memcached",
+    layout: Layout::Memcached(1),
+    table: "memcache",
+    features: Features { column: "memcached", notifies: false, lists: false, ..WITHOUT_QUEUE },
+    rounding: Duration::from_secs(3),
+    revoked_rounding: Duration::from_secs(8),
+    period_error: Duration::from_secs(2),
+    ..ONE_REDIS
+};
+
+pub(super) const THREE_MEMCACHED: Store = Store {
+    name: "three memcached",
+    layout: Layout::Memcached(3),
+    features: ONE_MEMCACHED.features,
+    rounding: ONE_MEMCACHED.rounding,
+    revoked_rounding: ONE_MEMCACHED.revoked_rounding,
+    period_error: ONE_MEMCACHED.period_error,
+    ..THREE_REDIS
+};
+
+pub(super) const ETCD: Store = Store {
+    name: "etcd",
+    layout: Layout::Etcd,
+    table: "etcd",
+    features: Features { column: "etcd", ..WITHOUT_QUEUE },
+    restart: Some(Survival::Kept),
+    flush: None,
+    rounding: Duration::from_secs(2),
+    revoked_rounding: Duration::from_secs(4),
+    ..THREE_REDIS
+};
+
+pub(super) const ZOOKEEPER: Store = Store {
+    name: "ZooKeeper",
+    layout: Layout::ZooKeeper,
+    table: "zookeeper",
+    features: Features { column: "ZooKeeper", holds_at_least: false, revokes: false, ..WITHOUT_QUEUE },
+    restart: Some(Survival::Kept),
+    flush: None,
+    session: Some(Duration::from_secs(54)),
+    ..THREE_REDIS
+};
+
+pub(super) const DIRECTORY: Store = Store {
+    name: "a directory",
+    layout: Layout::Directory,
+    table: "file",
+    features: Features { column: "`file`", notifies: cfg!(target_os = "linux"), ..WITHOUT_QUEUE },
+    restart: None,
+    flush: Some(Survival::Restored),
+    ..THREE_REDIS
+};

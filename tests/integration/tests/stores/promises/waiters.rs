@@ -1,0 +1,100 @@
+//! A released lock reaches the next waiter, also if an earlier one has gone.
+
+use std::thread;
+use std::time::Duration;
+
+use redlock::blocking::{LockGuard, Locks};
+use redlock::{AcquireError, Instant};
+use redlock_testkit::support::eventually;
+
+use super::fixture::{Fixture, Tier, finish, hold, next_token};
+use super::stores::WAITER_DELAY;
+
+/// The time in which a caller begins to wait. Only stores with a wait queue show their waiters.
+const ARRIVAL_TIME: Duration = Duration::from_millis(500);
+
+pub(super) fn release_reaches_the_waiter(fixture: &Fixture, name: &str) {
+    let locks = fixture.client();
+    for node in locks.as_async().nodes() {
+        assert_eq!(node.abilities().notification, fixture.store.features.notifies);
+    }
+
+    assert_next_holder_within(fixture, name, hold(&locks, name), Duration::ZERO, || {});
+}
+
+pub(super) fn queue_serves_in_order(fixture: &Fixture, name: &str) {
+    let locks = fixture.client();
+    if !fixture.store.features.queues {
+        assert!(!locks.as_async().nodes().iter().any(|node| node.has_queue()));
+        return;
+    }
+
+    let guard = hold(&locks, name);
+    let tokens = thread::scope(|scope| {
+        let waiters = [1, 2, 3].map(|place| {
+            let waiter = scope.spawn(|| next_token(&fixture.client(), name));
+            eventually("the waiter is in the queue", || has_waiters(&locks, name, place));
+            waiter
+        });
+
+        guard.finish();
+        waiters.map(|waiter| waiter.join().unwrap())
+    });
+
+    // On a busy machine, a waiter can stall for so long that it loses its place.
+    assert!(fixture.tier == Tier::First || tokens.is_sorted(), "{tokens:?}");
+}
+
+pub(super) fn cancelled_waiter_is_passed(fixture: &Fixture, name: &str) {
+    let guard = hold(&fixture.client(), name);
+    let lock = fixture.client().lock(name).wait_at_most(3 * ARRIVAL_TIME);
+
+    thread::scope(|scope| {
+        let first = scope.spawn(|| lock.acquire().unwrap_err());
+        assert_next_holder_within(fixture, name, guard, WAITER_DELAY, || {
+            let error = first.join().unwrap();
+            assert!(matches!(error, AcquireError::Busy { .. } | AcquireError::Unavailable { .. }), "{error}");
+        });
+    });
+}
+
+pub(super) fn exited_waiter_is_passed(fixture: &Fixture, name: &str) {
+    let guard = hold(&fixture.client(), name);
+    let mut first = fixture.process(name, None);
+
+    assert_next_holder_within(fixture, name, guard, WAITER_DELAY, || {
+        first.close_stdin();
+        assert!(first.wait().success());
+    });
+}
+
+pub(super) fn killed_waiter_is_passed(fixture: &Fixture, name: &str) {
+    let guard = hold(&fixture.client(), name);
+    let mut first = fixture.process(name, None);
+
+    assert_next_holder_within(fixture, name, guard, fixture.store.killed_waiter, || first.kill());
+}
+
+/// Adds a waiter behind the present ones, lets those leave, and releases the lock.
+fn assert_next_holder_within(fixture: &Fixture, name: &str, guard: LockGuard, delay: Duration, leave: impl FnOnce()) {
+    let locks = fixture.client();
+    thread::sleep(ARRIVAL_TIME);
+
+    thread::scope(|scope| {
+        let waiter = scope.spawn(|| locks.lock(name).acquire().unwrap());
+        thread::sleep(ARRIVAL_TIME);
+        leave();
+        assert!(!waiter.is_finished(), "the wait has ended before the release");
+
+        let token = finish(guard);
+        let released = Instant::now();
+        let next = waiter.join().unwrap();
+        fixture.assert_not_after(released + delay);
+        assert!(finish(next) > token);
+    });
+}
+
+fn has_waiters(locks: &Locks, name: &str, count: usize) -> bool {
+    let view = locks.look(name).unwrap();
+    view.nodes.iter().all(|node| node.answer.as_ref().is_ok_and(|answer| answer.waiters == count))
+}
