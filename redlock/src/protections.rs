@@ -223,6 +223,8 @@ protections! {
     reply_id,
     /// Behind Sentinel, a grant counts only if no replica was promoted, and a renewal waits for the replicas.
     planned_failover,
+    /// A lock that is restored on a single node is lost if the fencing counter shows that a rival has had it.
+    rival_token,
     /// If the addresses of a node lead to different stores, only a store with a majority of them is used.
     one_store,
 }

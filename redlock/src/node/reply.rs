@@ -25,6 +25,8 @@ pub struct Grant {
     pub charter: Option<NodeSetConfig>,
     /// The server process that has granted.
     pub(crate) process: Option<Incarnation>,
+    /// For a reader's extension: whether the node knows that a writer has stored `counter`.
+    pub(crate) is_writers_counter: bool,
 }
 
 impl Grant {

@@ -7,8 +7,9 @@ pub enum LostReason {
     /// Its validity ended before a renewal succeeded.
     #[error("its validity ended before a quorum renewed it")]
     Expired,
-    /// A majority of nodes says that somebody else holds the lock.
-    #[error("a majority of nodes says that somebody else holds it")]
+    /// A majority of nodes says that somebody else holds the lock. Or the only node has lost its data, and has issued
+    /// a greater fencing token since.
+    #[error("a majority of nodes says that somebody else holds it, or has held it meanwhile")]
     Superseded,
     /// So many nodes have lost the lock's key that no quorum is left.
     #[error("so many nodes have lost its key that no quorum is left")]

@@ -27,6 +27,7 @@
 //! | A release repeats until no request can take effect | `NodeAccount::is_settled` | `release_unknown`, `adopt_stragglers` | `scenarios::lost_reply`, `scenarios::dropped_acquire`, `settled_session_leaves_nothing` |
 //! | **lease** | | | |
 //! | A holder learns of a loss before the validity ends | `LeaseMachine::lost_at` | `lost_ahead` | `scenarios::told_late` |
+//! | A lock that is restored on a single node is lost if a rival has drawn a token | `LeaseMachine::shows_rival` | `rival_token` | `scenarios::restarted_and_held_in_between` |
 //! | A shutdown releases only leases that no caller has | `LeaseMachine::apply` | | `within::lifecycle` |
 //! | After a revocation, or with a takeover delay, lost keys stay until the drop | `LeaseMachine::lose` | `takeover_delay`, `revoke_keeps_out` | `scenarios::leader_killed`, `scenarios::revoked_while_working` |
 //! | The keys stay for the minimum hold time | `LeaseMachine::end_hold` | `at_least` | `scenarios::job_runs_twice` |

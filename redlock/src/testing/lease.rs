@@ -91,7 +91,15 @@ impl Lease {
     /// Applies an event. Returns whether it was accepted, and the requests to send.
     pub fn step(&mut self, event: Event, now: Instant) -> (bool, Vec<Request>) {
         let vote = |round: usize, node, vote, counter, key_effect| {
-            lease::Event::Vote(VoteEvent { round: self.rounds[round], node, vote, counter, key_effect })
+            let round = self.rounds[round];
+            lease::Event::Vote(VoteEvent {
+                round,
+                node,
+                vote,
+                counter,
+                is_writers_counter: false,
+                key_effect,
+            })
         };
         let event = match event {
             Event::Granted { round, node, counter, created_in } => {

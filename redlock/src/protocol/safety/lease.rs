@@ -195,7 +195,7 @@ impl LeaseMachine {
 
     fn apply(&mut self, event: Event, now: Instant) -> Outcome {
         match event {
-            Event::Vote(vote) => self.session.on_reply(vote),
+            Event::Vote(vote) => self.on_vote(vote, now),
             Event::Raised { round, node, counter } => self.session.on_raise(round, node, counter),
             Event::ReleaseReply { node, reply } => self.session.on_release(node, reply),
             Event::RetryReleases => self.session.retry_releases(),

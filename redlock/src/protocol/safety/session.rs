@@ -30,6 +30,8 @@ pub(crate) struct LockSession {
     rounds: Vec<Round>,
     /// How many rounds were begun.
     begun: u32,
+    /// Whether any extension was allowed to create a key.
+    may_be_restored: bool,
     valid_until: Instant,
     /// The latest validity that any round has requested.
     requested_until: Instant,
@@ -81,6 +83,8 @@ pub(crate) struct VoteEvent {
     pub(crate) vote: Vote,
     /// The name's fencing counter on that node.
     pub(crate) counter: Option<u64>,
+    /// For a reader's extension: whether the node knows that a writer has stored that counter.
+    pub(crate) is_writers_counter: bool,
     /// `None` if the request could not create a key. A grant leaves a key even if its vote does not count.
     pub(crate) key_effect: Option<KeyEffect>,
 }
@@ -93,6 +97,7 @@ impl LockSession {
             nodes: vec![NodeAccount::default(); quorum.nodes()].into(),
             rounds: Vec::new(),
             begun: 0,
+            may_be_restored: false,
             valid_until: Instant::from_nanos(0),
             requested_until: Instant::from_nanos(0),
             release: ReleaseState::NotStarted,
@@ -131,6 +136,7 @@ impl LockSession {
             let node_may_restore = node.may_restore(incarnation) || !self.protections.restore_new_only();
             if session_may_restore && node_may_restore {
                 restored.insert(index);
+                self.may_be_restored = true;
                 node.record_request(times.deadline, times.keeps_for);
             } else {
                 node.record_prolongation(times.deadline, times.keeps_for);
@@ -163,7 +169,7 @@ impl LockSession {
 
     /// Records a reply in the node's account, and in its round if that is still open.
     pub(crate) fn on_reply(&mut self, reply: VoteEvent) {
-        let VoteEvent { round, node, vote, counter, key_effect } = reply;
+        let VoteEvent { round, node, vote, counter, key_effect, .. } = reply;
 
         // A request can create a key after its round has ended, and that key needs a release too.
         let adopts_stragglers = self.protections.adopt_stragglers();
@@ -306,6 +312,12 @@ impl LockSession {
         if !self.protections.adopt_stragglers() {
             self.nodes.iter_mut().for_each(NodeAccount::forget_awaited);
         }
+    }
+
+    /// Whether the lock has only one node, and that node may have been without its key for a while.
+    /// This stays true, because the reply to the restoring request can get lost.
+    pub(super) fn may_be_restored_on_only_node(&self) -> bool {
+        self.may_be_restored && self.quorum.nodes() == 1
     }
 
     /// The end of the validity.

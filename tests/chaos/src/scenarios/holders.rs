@@ -12,6 +12,7 @@ use redlock_testkit::network::Direction;
 
 use super::scene::{KEY, NAME};
 use super::{Result, Scenario, Scene, bad, bad_if, both_hold, scenario};
+use crate::fleet::Action;
 
 pub(super) const SCENARIOS: &[Scenario] = &[
     scenario("deleted-and-taken", deleted_and_taken)
@@ -28,6 +29,12 @@ pub(super) const SCENARIOS: &[Scenario] = &[
         .source("aioredlock; RedLock.net (an extension sets a missing key anew)")
         .patient()
         .kills(&["restore_new_only", "lost_on_majority"]),
+    scenario("restarted-and-held-in-between", restarted_and_held_in_between)
+        .about("the only node restarts empty, another client holds the lock, and the first holder never learns of it")
+        .source("this library up to 0.2.4, without the restart guard")
+        .nodes(1)
+        .patient()
+        .kills(&["rival_token"]),
     scenario("shortened", shortened)
         .about("a short or late extension ends a lock before its validity ends")
         .source("whoever extends by a plain PEXPIRE: redsync, node-redlock, RedLock.net")
@@ -68,6 +75,21 @@ fn deleted_and_held_in_between(scene: &Scene) -> Result {
     let guard = held_and_deleted(scene, &locks)?;
     block_on(scene.acquire(&other)?.release())?;
     let _ = block_on(guard.extend());
+    bad_if(guard.is_valid(), "a holder believes in its lock after another client has held it")
+}
+
+fn restarted_and_held_in_between(scene: &Scene) -> Result {
+    let unguarded = |client| scene.connect(scene.builder(client)?.restart_guard(false));
+    let locks = unguarded(0)?;
+    let guard = scene.hold(&locks)?;
+
+    scene.act(0, Action::Kill)?;
+    scene.act(0, Action::StartEmpty)?;
+    block_on(scene.acquire(&unguarded(1)?)?.release())?;
+
+    scene.eventually("the node decides a renewal", || {
+        Ok(!matches!(block_on(guard.extend()), Err(ExtendError::Failed { .. })))
+    })?;
     bad_if(guard.is_valid(), "a holder believes in its lock after another client has held it")
 }
 

@@ -111,6 +111,7 @@ scenarios! {
     dropped_acquire [adopt_stragglers];
     deleted_and_taken [extend_owner_check lost_on_majority];
     deleted_and_held_in_between [restore_new_only lost_on_majority];
+    restarted_and_held_in_between [rival_token];
     shortened [never_shorten];
     failed_extension;
     token_of_a_minority [fence_quorum];

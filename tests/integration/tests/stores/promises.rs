@@ -14,6 +14,7 @@ mod stores;
 mod waiters;
 
 use std::thread::{self, Scope, ScopedJoinHandle};
+use std::time::Duration;
 
 use fixture::{Fixture, Tier};
 use stores::Store;
@@ -133,7 +134,16 @@ fn broken_promises(fixture: &Fixture, promises: &[Promise]) -> Vec<&'static str>
 }
 
 /// The message of a panic names its thread, and so its promise.
-fn spawn<'a>(scope: &'a Scope<'a, '_>, fixture: &'a Fixture, promise: &'a Promise) -> ScopedJoinHandle<'a, ()> {
+fn spawn<'a>(
+    scope: &'a Scope<'a, '_>,
+    fixture: &'a Fixture,
+    promise: &'a Promise,
+) -> ScopedJoinHandle<'a, ()> {
+    // Dozens of clients that start together would exceed the default timeouts on a small machine.
+    if fixture.tier == Tier::Second {
+        thread::sleep(Duration::from_millis(300));
+    }
+
     let thread = thread::Builder::new().name(promise.name.to_owned());
     thread.spawn_scoped(scope, || (promise.check)(fixture, promise.name)).unwrap()
 }

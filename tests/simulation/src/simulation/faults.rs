@@ -1,8 +1,10 @@
 //! The faults other than those of single messages. A plan chooses their kinds and frequency.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use redlock::Instant;
+use redlock::node::{Incarnation, Mark, MarkRequest, Node};
 
 use super::event::Event;
 use super::network::Cut;
@@ -31,6 +33,8 @@ pub(crate) enum Trouble {
     Forget,
     /// The same, while a quorum of other nodes is healthy.
     ForgetOne,
+    /// The only node loses its data under a holder, and grants again at once, as without the restart guard.
+    ForgetUnguarded,
     /// A client's machine is suspended, and its clock stops too.
     StandStill,
     /// The clock of a node is set ahead.
@@ -85,6 +89,7 @@ impl World {
             Trouble::Forget => self.forget(node),
             Trouble::ForgetOne if self.may_lose(node) => self.forget(node),
             Trouble::ForgetOne => {}
+            Trouble::ForgetUnguarded => self.forget_unguarded(node).await,
             Trouble::WrongClock => {
                 let millis = 50 + self.below(self.dice().one_of(&[400, 4_000])) as i64;
                 self.turn_wrong_clock(dials, self.dice().one_of(&self.setting.wrong_clocks), millis);
@@ -222,6 +227,36 @@ impl World {
         self.nodes[node].restart();
         self.nodes[node].node.crash_losing_memory();
         (0..self.clients.len()).for_each(|client| self.reset(client, node));
+    }
+
+    /// Simulated nodes always keep a marker, so the node gets one that is admitted already.
+    async fn forget_unguarded(&self, node: usize) {
+        let Some(marker) = self.ledger.now().scene.marker(node) else { return };
+        let Some((holder, validity)) = self.any_holder() else { return };
+        let server = || Arc::clone(&self.nodes[node]);
+        let identity = server().probe().await.expect("a table in memory");
+
+        self.flush(node);
+        self.ledger.now().scene.excuse();
+
+        let incarnation = Incarnation::new(self.sim.random());
+        let mark = Mark::Init { incarnation, floor: identity.ceiling.unwrap_or(0) };
+        server()
+            .swap_roster(Vec::new(), identity.roster.unwrap_or_default())
+            .await
+            .expect("a table in memory");
+        server().mark(MarkRequest::new(marker.charter, mark)).await.expect("a table in memory");
+
+        // A rival gets time to come and go before the next renewal.
+        self.pause(holder, self.sim.now() + validity * 3 / 4);
+        self.sim.sleep(validity).await;
+    }
+
+    /// A client that holds a lock, and the remaining validity.
+    fn any_holder(&self) -> Option<(usize, Duration)> {
+        let scene = &self.ledger.now().scene;
+        let (_, hold) = scene.open_holds().find(|(_, hold)| hold.held.is_valid())?;
+        Some((hold.client, hold.held.remaining()))
     }
 
     async fn stand_still(&self, client: usize) {

@@ -5,6 +5,7 @@
 //! | exclusion, as requested, tokens | A guard is for the requested lock or one of its slots. Each has one writer or only readers, and its tokens rise |
 //! | members, one list | Each lease has a quorum of distinct members that evict no keys. Commands issue one list for each number |
 //! | mixed list, own fleet | A process that has seen two fleets in its list holds nothing. No lease is renewed in a fleet that `init` has founded without it |
+//! | rival noticed, true rival | On one node without a quarantine, a writer is never renewed after a rival has had its lock. No lock is superseded without a rival |
 //! | one wins | Of several callers that ask for a free lock one wins, and k on a semaphore, while a majority is healthy |
 //! | order, local order | Waiting processes are served by priority and then in order, while no fault hits them. A caller passes them for a permit only if it leaves a lower slot free, or has done so for that slot in the last 100 ms. The tasks of one process are always served in order |
 //! | no idle waiter | Nobody waits for a free lock for more than 200 ms, or 700 ms without the queue. A waiter with a fault may add 2 s |
@@ -44,6 +45,7 @@ mod periods;
 mod progress;
 mod promises;
 mod queries;
+mod rivals;
 mod spare;
 
 use super::event::Event;
@@ -72,6 +74,8 @@ pub(crate) fn before() -> Vec<(&'static str, Rule)> {
         ("return of the lost", holds::return_of_the_lost()),
         ("told in time", Box::new(holds::told_in_time)),
         ("heard", holds::heard()),
+        ("rival noticed", rivals::noticed()),
+        ("true rival", rivals::true_rival()),
         ("standstill", Box::new(holds::standstill)),
         ("local order", Box::new(order::local_order)),
         ("order", order::first_come()),

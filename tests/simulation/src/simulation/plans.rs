@@ -24,6 +24,7 @@ use std::time::Duration;
 use futures::future::{BoxFuture, select};
 use redlock::testing::virtual_env::VirtualEnv;
 
+use super::faults::Trouble;
 use super::setting::{Network, Profile, Setting};
 use super::workload::{Feature, Operation};
 use super::world::World;
@@ -87,6 +88,9 @@ pub(crate) fn setting_of(seed: u64, dice: &Dice<'_>) -> Setting {
     }
     if seed % PERIOD == 3 && setting.has(Feature::Semaphores) {
         setting.features.push(Feature::Rushes);
+    }
+    if seed.is_multiple_of(2) && setting.servers() == 1 && setting.suffers(Trouble::Forget) {
+        setting.troubles.push((20, Trouble::ForgetUnguarded));
     }
     setting
 }

@@ -58,6 +58,15 @@ fn reconnects_keep_all_invariants() {
 }
 
 #[test]
+fn unguarded_restarts_keep_all_invariants() {
+    let seeds = simulation::seeds_with("mixed", &["ForgetUnguarded"]);
+    let seeds = seeds.take(number("REDLOCK_SEEDS").unwrap_or(3) as usize);
+    let bad: Vec<_> =
+        seeds.filter_map(|seed| simulation::violation_of(seed, Protections::default())).collect();
+    assert!(bad.is_empty(), "{bad:#?}");
+}
+
+#[test]
 fn rushes_for_permits_keep_all_invariants() {
     let seeds = simulation::seeds_with("mixed", &["Rushes", "WaitQueue"]);
     let mut seen = BTreeSet::new();

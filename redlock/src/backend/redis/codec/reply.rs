@@ -268,6 +268,10 @@ impl Returned {
             (code::DONE, Some(counter)) => {
                 return Ok(Reply::Granted(Grant::with_counter(token(counter)?.get())));
             }
+            (code::AFTER_WRITER, Some(counter)) => {
+                let grant = Grant::with_counter(token(counter)?.get());
+                return Ok(Reply::Granted(Grant { is_writers_counter: true, ..grant }));
+            }
             (code::HELD, Some(pttl)) => Refusal::new(RefusalReason::Held, remaining(pttl)?),
             (code::QUEUED, Some(left)) => Refusal::new(RefusalReason::Queued, remaining(left)?),
             (code::MISSING, None) => Refusal::new(RefusalReason::Missing, None),

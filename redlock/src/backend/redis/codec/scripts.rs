@@ -107,6 +107,8 @@ pub(crate) mod code {
     pub(crate) const QUEUED: i64 = 7;
     /// Every operation of a batch was a plain success. Their number follows the clock.
     pub(crate) const ALL_DONE: i64 = 8;
+    /// A reader's success. The fencing counter is above its token, and a writer has stored it.
+    pub(crate) const AFTER_WRITER: i64 = 9;
 }
 
 /// The kind of consecutive operations in a batch.
@@ -373,6 +375,7 @@ fn rust_constants() -> Constants {
         ("EXHAUSTED", with_id(code::EXHAUSTED)),
         ("QUARANTINED", with_id(code::QUARANTINED)),
         ("QUEUED", with_id(code::QUEUED)),
+        ("AFTER_WRITER", with_id(code::AFTER_WRITER)),
         ("ALL_DONE", code::ALL_DONE.to_string()),
         ("RUN_OF_ROWS", (Run::Rows as u8).to_string()),
         ("RUN_OF_RELEASES", (Run::Releases as u8).to_string()),

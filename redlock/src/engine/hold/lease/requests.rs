@@ -137,7 +137,14 @@ impl Lease {
             self.step(Event::Lose(LostReason::Revoked));
         }
 
-        let vote = VoteEvent { round, node, vote: vote_of(&reply), counter: counter_of(&reply), key_effect };
+        let vote = VoteEvent {
+            round,
+            node,
+            vote: vote_of(&reply),
+            counter: counter_of(&reply),
+            is_writers_counter: matches!(&reply, Ok(Reply::Granted(grant)) if grant.is_writers_counter),
+            key_effect,
+        };
         let topic = if is_extension { Topic::Extend(round) } else { Topic::Acquire(round) };
         let is_late = self.step_with(Event::Vote(vote), |inner, _| {
             inner.publish(topic, node, NodeVote::of(reply));

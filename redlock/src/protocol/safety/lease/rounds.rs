@@ -5,9 +5,9 @@ use std::time::Duration;
 use super::{LeaseMachine, Outcome, Removal, Renewal, State, Terms};
 use crate::id::{FencingToken, Incarnation, Instant, Ttl};
 use crate::protections::Protections;
-use crate::protocol::safety::session::{Conclusion, LockSession, RoundId, RoundRequest};
+use crate::protocol::safety::session::{Conclusion, LockSession, RoundId, RoundRequest, VoteEvent};
 use crate::protocol::safety::validation::{Evidence, Rejection};
-use crate::protocol::{DriftFactor, NodeMask, Quorum};
+use crate::protocol::{DriftFactor, LostReason, NodeMask, Quorum};
 
 /// A lease that is delivered within this time after its grant needs no extension for `hold_at_least`.
 const MAX_FRESH_AGE: Duration = Duration::from_millis(1);
@@ -162,6 +162,33 @@ impl LeaseMachine {
             Some(round) => self.session.validate_vote(round, node, reply),
             None => self.session.validate_release(node, reply),
         }
+    }
+
+    /// Records a vote. One that shows a rival ends the lease, even if its round was cancelled.
+    pub(super) fn on_vote(&mut self, vote: VoteEvent, now: Instant) {
+        self.session.on_reply(vote);
+
+        if self.shows_rival(&vote) && self.session.protections.rival_token() {
+            self.lose(LostReason::Superseded, now);
+        }
+    }
+
+    /// Whether somebody else has had the lock between a loss of data and the restore.
+    /// Without the restart guard nothing prevents that, and only the rival's fencing token remains of it.
+    fn shows_rival(&self, vote: &VoteEvent) -> bool {
+        // On one node, each grant is a whole quorum. On several, failed attempts raise counters too.
+        if !self.session.may_be_restored_on_only_node() {
+            return false;
+        }
+
+        // Other readers raise the counter too, and are no rivals of a reader.
+        if self.terms.is_shared && !vote.is_writers_counter {
+            return false;
+        }
+
+        // The lease itself stores the last token of its span, whichever hold it has reached.
+        let Some(top) = self.top else { return false };
+        vote.counter.is_some_and(|counter| counter > top.get())
     }
 
     /// Takes the result of a round, and moves the lease to the state that follows from it.

@@ -1,8 +1,10 @@
 //! The rules that the model checker leaves out: minimum hold times, takeover delays, limits and clocks.
 
+mod rivals;
+
 use super::*;
 use crate::protections::Protections;
-use crate::protocol::safety::session::{KeyEffect, VoteEvent};
+use crate::protocol::safety::session::{KeyEffect, RoundId, VoteEvent};
 use crate::protocol::{DriftFactor, Quorum, Vote};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -21,13 +23,20 @@ fn at(millis: u64) -> Instant {
     Instant::from_nanos(millis * 1_000_000)
 }
 
+/// The last token of each lease's span.
+const TOP: u64 = 9;
+
+fn grant_of(round: RoundId, node: usize, key_effect: Option<KeyEffect>) -> VoteEvent {
+    VoteEvent { round, node, vote: Vote::Granted, counter: Some(TOP), is_writers_counter: false, key_effect }
+}
+
 /// A lease that was asked for at 0, and whose caller takes the grant at `millis`.
 fn granted(terms: Terms, may_acquire: bool, millis: u64) -> LeaseMachine {
     let quorum = Quorum::majority(1).unwrap();
     let (mut lease, Acquire { round, .. }) =
         LeaseMachine::acquire(quorum, Protections::default(), DriftFactor::DEFAULT, terms, None, at(0));
     let key_effect = Some(KeyEffect::Key(None));
-    let vote = VoteEvent { round, node: 0, vote: Vote::Granted, counter: Some(9), key_effect };
+    let vote = grant_of(round, 0, key_effect);
     for event in [Event::Vote(vote), Event::Conclude { round, may_acquire }] {
         let _ = lease.step(event, at(millis));
     }
@@ -105,10 +114,7 @@ fn only_a_grant_that_has_run_out_is_restored() {
         LeaseMachine::acquire(quorum, Protections::default(), drift, PLAIN, None, at(0));
     let grant = |lease: &mut LeaseMachine, round, nodes: &[usize], key_effect, now| {
         for &node in nodes {
-            let _ = lease.step(
-                Event::Vote(VoteEvent { round, node, vote: Vote::Granted, counter: Some(9), key_effect }),
-                now,
-            );
+            let _ = lease.step(Event::Vote(grant_of(round, node, key_effect)), now);
         }
         let _ = lease.step(Event::Conclude { round, may_acquire: true }, now);
     };

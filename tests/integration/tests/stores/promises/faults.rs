@@ -1,5 +1,6 @@
 //! Servers fail, restart, or lose their data.
 
+use std::thread;
 use std::time::Duration;
 
 use redlock::blocking::{Lock, LockGuard};
@@ -35,7 +36,7 @@ fn assert_tokens_rise(fixture: &Fixture, name: &str, fault: Fault, survival: Sur
     for _ in 0..rounds {
         let old_client = fixture.client();
         // The two clients read the store's clock at different parts of a second.
-        std::thread::sleep(Duration::from_millis(300));
+        thread::sleep(Duration::from_millis(300));
         let before = next_token(&old_client, name);
 
         let began = Instant::now();
@@ -53,6 +54,8 @@ fn assert_tokens_rise(fixture: &Fixture, name: &str, fault: Fault, survival: Sur
 /// Waits for the end of a quarantine. The first tier has no time for that, and ends it as an operator would.
 fn pass_quarantine(fixture: &Fixture, began: Instant) {
     if fixture.tier == Tier::First {
+        // The floors of two calls differ only if the store's clock has advanced between them.
+        thread::sleep(fixture.store.clock_error);
         return fixture.init();
     }
 
@@ -94,7 +97,10 @@ fn assert_survival(fixture: &Fixture, name: &str, fault: Fault, survival: Surviv
     for guard in &contested {
         let lock = rival.lock(guard.name().as_bytes());
         if lets_rival_in {
-            assert!(Some(finish(lock.acquire().unwrap())) > guard.fencing_token(), "the rival's token is stale");
+            assert!(
+                Some(finish(lock.acquire().unwrap())) > guard.fencing_token(),
+                "the rival's token is stale"
+            );
         } else {
             assert!(!matches!(lock.try_acquire(), Ok(Some(_))), "{} has two holders", guard.name());
         }

@@ -101,7 +101,7 @@ pub(super) fn job_starts_once_per_period(fixture: &Fixture, name: &str) {
     });
 
     // A client reads the store's clock only as exactly as a round trip allows.
-    let clock_error = fixture.store.period_error + started.saturating_since(requested);
+    let clock_error = fixture.store.clock_error + started.saturating_since(requested);
     assert_not_before((requested + PERIOD).saturating_sub(clock_error));
     fixture.assert_not_after(started + PERIOD + clock_error);
 }

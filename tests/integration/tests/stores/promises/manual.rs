@@ -37,7 +37,7 @@ fn row_of(store: &Store) -> Vec<String> {
         dead_holder_text(store),
         if store.features.revokes { ttl_text(store.revoked_rounding) } else { NOT_APPLICABLE.to_owned() },
         format!("{} s", store.killed_waiter.as_secs()),
-        format!("{} s", store.period_error.as_secs()),
+        format!("{} s", store.clock_error.as_secs()),
     ]
 }
 

@@ -46,10 +46,14 @@ impl Servers {
     /// The lines of a configuration table that name the servers.
     pub(super) fn config(&self) -> String {
         match self {
-            Self::Redis(fleet) if self.is_quorum() => format!("nodes = {:?}", fleet.urls()),
+            Self::Redis(fleet) if self.is_quorum() => format!("nodes = {:?}", fleet.admin_urls()),
             Self::Redis(fleet) => format!("addrs = [{:?}]", fleet.server(0).address()),
             Self::Sentinel(group) => {
-                format!("addrs = {:?}\nmasterName = {:?}", group.sentinel_addresses(), RedisSentinels::MASTER_NAME)
+                format!(
+                    "addrs = {:?}\nmasterName = {:?}",
+                    group.sentinel_addresses(),
+                    RedisSentinels::MASTER_NAME
+                )
             }
             Self::Cluster(cluster) => format!("addrs = {:?}", cluster.addresses()),
             Self::Memcached(servers) if self.is_quorum() => {

@@ -23,8 +23,8 @@ pub(super) struct Store {
     pub(super) session: Option<Duration>,
     /// The longest time that a killed waiter delays the next holder.
     pub(super) killed_waiter: Duration,
-    /// The most by which the store's clock makes a period shorter or longer.
-    pub(super) period_error: Duration,
+    /// The greatest error in a reading of the store's clock, by which a period is shorter or longer.
+    pub(super) clock_error: Duration,
 }
 
 /// The effect of a restart or a flush on a held lock.
@@ -77,7 +77,7 @@ pub(super) const THREE_REDIS: Store = Store {
     revoked_rounding: Duration::ZERO,
     session: None,
     killed_waiter: WAITER_DELAY,
-    period_error: Duration::ZERO,
+    clock_error: Duration::ZERO,
 };
 
 pub(super) const ONE_REDIS: Store = Store {
@@ -107,7 +107,7 @@ pub(super) const ONE_MEMCACHED: Store = Store {
     features: Features { column: "memcached", notifies: false, lists: false, ..WITHOUT_QUEUE },
     rounding: Duration::from_secs(3),
     revoked_rounding: Duration::from_secs(8),
-    period_error: Duration::from_secs(2),
+    clock_error: Duration::from_secs(2),
     ..ONE_REDIS
 };
 
@@ -117,7 +117,7 @@ pub(super) const THREE_MEMCACHED: Store = Store {
     features: ONE_MEMCACHED.features,
     rounding: ONE_MEMCACHED.rounding,
     revoked_rounding: ONE_MEMCACHED.revoked_rounding,
-    period_error: ONE_MEMCACHED.period_error,
+    clock_error: ONE_MEMCACHED.clock_error,
     ..THREE_REDIS
 };
 
@@ -150,6 +150,6 @@ pub(super) const DIRECTORY: Store = Store {
     table: "file",
     features: Features { column: "`file`", notifies: cfg!(target_os = "linux"), ..WITHOUT_QUEUE },
     restart: None,
-    flush: Some(Survival::Restored),
+    flush: Some(Survival::Lost),
     ..THREE_REDIS
 };

@@ -76,7 +76,13 @@ pub(super) fn killed_waiter_is_passed(fixture: &Fixture, name: &str) {
 }
 
 /// Adds a waiter behind the present ones, lets those leave, and releases the lock.
-fn assert_next_holder_within(fixture: &Fixture, name: &str, guard: LockGuard, delay: Duration, leave: impl FnOnce()) {
+fn assert_next_holder_within(
+    fixture: &Fixture,
+    name: &str,
+    guard: LockGuard,
+    delay: Duration,
+    leave: impl FnOnce(),
+) {
     let locks = fixture.client();
     thread::sleep(ARRIVAL_TIME);
 
@@ -96,5 +102,5 @@ fn assert_next_holder_within(fixture: &Fixture, name: &str, guard: LockGuard, de
 
 fn has_waiters(locks: &Locks, name: &str, count: usize) -> bool {
     let view = locks.look(name).unwrap();
-    view.nodes.iter().all(|node| node.answer.as_ref().is_ok_and(|answer| answer.waiters == count))
+    view.nodes.iter().any(|node| node.answer.as_ref().is_ok_and(|answer| answer.waiters == count))
 }

@@ -27,6 +27,7 @@ macro_rules! missed {
 missed! {
     mixed []: release_owner_check 100 fence_quorum 100;
     mixed ["Forget"]: marker_check 100 quarantine 100 quarantine_from_marker 100;
+    mixed ["ForgetUnguarded"]: rival_token 200;
     mixed ["BadNetwork"]: stale_deadline 100 fence_once 100;
     mixed ["BadNetwork", "LongTtl", "Break"]:
         fresh_owner 200 release_unknown 100 adopt_stragglers 100;

@@ -71,9 +71,13 @@ if is_refused then return held(key, value) end
 if own == tombstone and action ~= REVOKE then return held(key, tombstone) end
 if not own and (action == EXTEND or action == RAISE) then return {MISSING, now} end
 
+local writers_text
 if keep then
-    local old = read_counter(counter_key)
+    local old, old_text = read_counter(counter_key)
     if not old then return invalid_counter(counter_key) end
+    -- Only writers describe themselves beside the counter. That text stays, so that each earlier reader finds it.
+    local is_renewal = action == EXTEND or action == RESTORE
+    writers_text = is_renewal and old > token and string.match(old_text, DESCRIBED_COUNTER) and old_text
     counter = math.max(counter, is_new and old + 1 or old)
     if action == ACQUIRE and own and old > 0 then counter = old end
     if counter > MAX_COUNTER then return {EXHAUSTED, now} end
@@ -87,5 +91,6 @@ if action ~= RAISE then
 end
 if not keep then return success end
 -- The counter must outlast every reader, not only this one.
-write_counter(counter_key, counter, math.max(keep + 0, call('PTTL', counter_key)), token, token_text, '')
+write_counter(counter_key, counter, math.max(keep + 0, call('PTTL', counter_key)), token, token_text, writers_text or '')
+if writers_text then return {AFTER_WRITER, now, counter} end
 return granted(counter, token)
