@@ -49,8 +49,8 @@
 //!   lack these safeguards.
 //! * **Only Redis serves waiting processes in order** ([`LocksBuilder::wait_queue`]). Waiters of one [`Locks`]
 //!   are served in order on every store.
-//! * **A dead holder blocks others until its TTL has passed.** While a majority of the nodes is unreachable,
-//!   nobody gets a lock.
+//! * **A dead holder blocks others until its TTL has passed.** memcached adds up to 3 s, and etcd 2 s. ZooKeeper waits
+//!   for the holder's session, 54 s by default. While a majority of the nodes is unreachable, nobody gets a lock.
 //!
 //! The manual lists all [promises and their conditions][guarantees].
 //!

@@ -42,6 +42,7 @@ const ON_HEALTHY_SERVERS: &[Promise] = promises![
     features::locks_and_periods_are_listed,
     ends::dead_holder_expires_after_renewals,
     ends::paused_holder_loses_its_lock,
+    ends::short_locks_last_for_their_ttl,
     ends::renew_limit_ends_the_lock,
     ends::lock_is_left_to_expire,
     ends::minimum_hold_outlasts_a_release,

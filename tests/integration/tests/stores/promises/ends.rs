@@ -79,6 +79,26 @@ pub(super) fn lock_is_left_to_expire(fixture: &Fixture, name: &str) {
     fixture.assert_free_between(&waiter, name, earliest, latest);
 }
 
+/// A store that counts whole seconds must round up, in whichever part of a second a lock begins.
+pub(super) fn short_locks_last_for_their_ttl(fixture: &Fixture, name: &str) {
+    let locks = fixture.client();
+    let waiter = &fixture.client();
+    let ttl = Duration::from_secs(2);
+
+    thread::scope(|scope| {
+        for quarter in 0..4 {
+            let name = format!("{name}-{quarter}");
+            let guard = locks.lock(&name).ttl(ttl).acquire().unwrap();
+            let earliest = guard.valid_until();
+            guard.let_expire();
+
+            let latest = Instant::now() + ttl + fixture.store.rounding;
+            scope.spawn(move || fixture.assert_free_between(waiter, &name, earliest, latest));
+            thread::sleep(Duration::from_millis(250));
+        }
+    });
+}
+
 pub(super) fn minimum_hold_outlasts_a_release(fixture: &Fixture, name: &str) {
     let waiter = fixture.client();
     let minimum = minimum_hold(fixture, &waiter);

@@ -54,8 +54,8 @@ fn assert_tokens_rise(fixture: &Fixture, name: &str, fault: Fault, survival: Sur
 /// Waits for the end of a quarantine. The first tier has no time for that, and ends it as an operator would.
 fn pass_quarantine(fixture: &Fixture, began: Instant) {
     if fixture.tier == Tier::First {
-        // The floors of two calls differ only if the store's clock has advanced between them.
-        thread::sleep(fixture.store.clock_error);
+        // The manual requires this time between two admissions, because each takes its floor from the clock.
+        thread::sleep(2 * fixture.store.clock_error);
         return fixture.init();
     }
 
