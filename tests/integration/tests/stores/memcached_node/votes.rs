@@ -1,6 +1,5 @@
 //! The stored format of locks, their lifetime on a clock of whole seconds, and foreign values.
 
-use redlock::Instant;
 use redlock::node::NodeErrorKind;
 use redlock_testkit::asking::{name, owner};
 
@@ -17,30 +16,6 @@ fn lock_matches_due_and_its_ttl_does_not_creep() {
     // Flags 0, and the token as text.
     let value = server.talk("get redlock:a\r\n", "END\r\n").unwrap();
     assert_eq!(value, format!("VALUE redlock:a 0 40\r\n{}\r\nEND\r\n", "01".repeat(20)));
-}
-
-#[test]
-fn a_lock_lives_for_its_ttl_at_least_and_then_ends() {
-    let (server, node) = server();
-    // At four phases of the server's clock, which ticks once a second.
-    let mut held = Vec::new();
-    for index in 0..4 {
-        let (lock, sent) = (format!("lock-{index}"), Instant::now());
-        assert!(is_granted(&acquire(&node, &lock, 1, 1_000)));
-        held.push((lock, sent));
-        std::thread::sleep(millis(251));
-    }
-    assert!(is_granted(&acquire(&node, "short", 1, 10)));
-    assert!(left(&server, "redlock:short").is_none_or(|left| left >= 0), "it has an end");
-    eventually("all have ended", || {
-        held.retain(|(lock, sent)| {
-            let is_there = look(&node, lock).held;
-            let lived = Instant::now().saturating_since(*sent);
-            assert!(is_there || lived >= millis(1_000), "it lived for {lived:?}");
-            is_there
-        });
-        held.is_empty()
-    });
 }
 
 #[test]

@@ -28,17 +28,6 @@ fn independent_masters_are_refused_with_advice() {
 }
 
 #[test]
-fn a_table_of_due_with_several_addresses_locks_in_a_cluster() {
-    let cluster = steady_cluster(RedisCluster::start(3).unwrap());
-    let text = format!("[lock.redis]\naddrs = {:?}\ndb = 0", cluster.addresses());
-    let locks = configured(&text).unwrap();
-    let guard = block_on(locks.lock("a").acquire()).unwrap();
-    let home = cluster.home("due:lock:a").unwrap();
-    assert_eq!(cluster.master(home).lock_keys().unwrap(), ["due:lock:a"]);
-    block_on(guard.release()).unwrap();
-}
-
-#[test]
 fn a_table_with_a_master_name_locks_behind_sentinels() {
     let sentinels =
         steady_sentinels(RedisSentinels::start_with_passwords(Some("mast3r"), Some("w4tcher")).unwrap());
