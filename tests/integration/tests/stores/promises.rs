@@ -14,7 +14,6 @@ mod stores;
 mod waiters;
 
 use std::thread::{self, Scope, ScopedJoinHandle};
-use std::time::Duration;
 
 use fixture::{Fixture, Tier};
 use stores::Store;
@@ -31,15 +30,19 @@ macro_rules! promises {
     };
 }
 
-/// These promises leave the servers alone, so they run side by side.
-const ON_HEALTHY_SERVERS: &[Promise] = promises![
+/// These promises keep the servers busy for a moment, so they run in turn.
+const BRIEF: &[Promise] = promises![
     features::holders_take_turns_with_rising_tokens,
     features::several_locks_do_not_deadlock,
     features::semaphore_limits_its_holders,
     features::election_has_one_leader,
-    features::job_starts_once_per_period,
     features::readers_exclude_only_writers,
     features::locks_and_periods_are_listed,
+];
+
+/// These promises mostly wait, and leave the servers alone. So they run side by side.
+const WAITING: &[Promise] = promises![
+    features::job_starts_once_per_period,
     ends::dead_holder_expires_after_renewals,
     ends::paused_holder_loses_its_lock,
     ends::short_locks_last_for_their_ttl,
@@ -75,19 +78,19 @@ macro_rules! test_stores {
 
             #[test]
             fn are_kept() {
-                check(&stores::$store, Tier::First, ON_HEALTHY_SERVERS, AFTER_DATA_LOSS);
+                check(&stores::$store, Tier::First, WAITING, &[BRIEF, AFTER_DATA_LOSS]);
             }
 
             #[test]
             #[ignore = "second tier: upper bounds on real time"]
             fn are_kept_in_time() {
-                check(&stores::$store, Tier::Second, ON_HEALTHY_SERVERS, IN_OUTAGES);
+                check(&stores::$store, Tier::Second, WAITING, &[BRIEF, IN_OUTAGES]);
             }
 
             #[test]
             #[ignore = "second tier: many restarts, and whole quarantines"]
             fn are_kept_in_time_after_data_loss() {
-                check(&stores::$store, Tier::Second, &[], AFTER_DATA_LOSS);
+                check(&stores::$store, Tier::Second, &[], &[AFTER_DATA_LOSS]);
             }
         })+
     };
@@ -106,11 +109,11 @@ test_stores! {
     of_directory: DIRECTORY,
 }
 
-fn check(store: &'static Store, tier: Tier, side_by_side: &[Promise], in_turn: &[Promise]) {
+fn check(store: &'static Store, tier: Tier, side_by_side: &[Promise], in_turn: &[&[Promise]]) {
     let fixture = Fixture::start(store, tier);
     let mut broken = broken_promises(&fixture, side_by_side);
 
-    for promise in in_turn {
+    for promise in in_turn.iter().copied().flatten() {
         // The previous promise may have begun a quarantine.
         fixture.init();
         broken.extend(broken_promises(&fixture, std::slice::from_ref(promise)));
@@ -140,10 +143,7 @@ fn spawn<'a>(
     fixture: &'a Fixture,
     promise: &'a Promise,
 ) -> ScopedJoinHandle<'a, ()> {
-    // Dozens of clients that start together would exceed the default timeouts on a small machine.
-    if fixture.tier == Tier::Second {
-        thread::sleep(Duration::from_millis(300));
-    }
+    fixture.stagger();
 
     let thread = thread::Builder::new().name(promise.name.to_owned());
     thread.spawn_scoped(scope, || (promise.check)(fixture, promise.name)).unwrap()

@@ -20,6 +20,7 @@ pub(super) fn dead_holder_expires_after_renewals(fixture: &Fixture, name: &str) 
     thread::scope(|scope| {
         for renewals in counts {
             scope.spawn(move || kill_holder(fixture, &format!("{name}-{renewals}"), renewals));
+            fixture.stagger();
         }
     });
 }

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
+use std::thread;
 use std::time::Duration;
 
 use futures::executor::block_on;
@@ -10,7 +11,7 @@ use redlock::blocking::{LockGuard, Locks};
 use redlock::config::Config;
 use redlock::{AcquireError, FencingToken, Instant, LocksBuilder};
 use redlock_testkit::child::Process;
-use redlock_testkit::support::{CONNECT_TIMEOUT, LIMIT};
+use redlock_testkit::support::{CONNECT_TIMEOUT, LIMIT, NODE_TIMEOUT, SHORT_TTL};
 use tempfile::TempDir;
 
 use super::servers::Servers;
@@ -19,12 +20,9 @@ use super::stores::Store;
 /// An upper bound allows this time for the waiter's next attempt, and for the scheduler.
 const REACTION_TIME: Duration = Duration::from_millis(750);
 
-/// The longest node timeout that the default TTL of every table allows.
-const PATIENT_NODE_TIMEOUT: Duration = Duration::from_secs(3);
-
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Tier {
-    /// Checks lower bounds. Timeouts outlast a stall of the machine, and an ensemble has one member.
+    /// Checks lower bounds. The TTL and the timeouts outlast a stall of the machine, and an ensemble has one member.
     First,
     /// Checks both bounds. Every setting has its default, and an ensemble has three members.
     Second,
@@ -45,7 +43,7 @@ impl Fixture {
 
         let mut config = format!("[lock.{}]\n{}\n", store.table, servers.config());
         if tier == Tier::First {
-            config += &format!("nodeTimeout = \"{PATIENT_NODE_TIMEOUT:?}\"\n");
+            config += &format!("nodeTimeout = \"{NODE_TIMEOUT:?}\"\nexpiration = \"{SHORT_TTL:?}\"\n");
         }
         if tier == Tier::First && servers.count() > 0 {
             config += &format!("connectTimeout = \"{CONNECT_TIMEOUT:?}\"\n");
@@ -85,6 +83,12 @@ impl Fixture {
         let mut process = Process::start(command);
         assert_eq!(process.line(), "waiting", "{}", process.stderr());
         process
+    }
+
+    /// Pauses between two starts. Dozens of clients that connect together would overload a small machine.
+    pub(super) fn stagger(&self) {
+        let millis = if self.tier == Tier::First { 100 } else { 1_000 };
+        thread::sleep(Duration::from_millis(millis));
     }
 
     /// Fails in the second tier if `latest` has passed.

@@ -36,7 +36,6 @@ fn row_of(store: &Store) -> Vec<String> {
         survival_text(store.flush).to_owned(),
         dead_holder_text(store),
         if store.features.revokes { ttl_text(store.revoked_rounding) } else { NOT_APPLICABLE.to_owned() },
-        format!("{} s", store.killed_waiter.as_secs()),
         format!("{} s", store.clock_error.as_secs()),
     ]
 }

@@ -37,8 +37,8 @@ impl Servers {
             Layout::Sentinel => Self::Sentinel(steady_sentinels(RedisSentinels::start().unwrap())),
             Layout::Cluster => Self::Cluster(Box::new(steady_cluster(RedisCluster::start(3).unwrap()))),
             Layout::Memcached(count) => Self::Memcached((0..count).map(|_| start_memcached()).collect()),
-            Layout::Etcd => Self::Etcd(Box::new(EtcdEnsemble::start(members).unwrap())),
-            Layout::ZooKeeper => Self::ZooKeeper(ZooKeeperEnsemble::start(members).unwrap()),
+            Layout::Etcd => Self::Etcd(Box::new(start_etcd(members))),
+            Layout::ZooKeeper => Self::ZooKeeper(start_zookeeper(members)),
             Layout::Directory => Self::Directory(folder.join("locks")),
         }
     }
@@ -160,6 +160,16 @@ impl Servers {
 
 fn start_memcached() -> MemcachedServer {
     MemcachedServer::options().arg("-M").start().unwrap()
+}
+
+/// A disk that other tests keep busy would outlast the default TTL. Killed servers keep their writes without a sync.
+fn start_etcd(members: usize) -> EtcdEnsemble {
+    EtcdEnsemble::options().args(["--unsafe-no-fsync"]).start(members).unwrap()
+}
+
+/// Does not sync either. A follower may lag for the usual 10 s, although the ticks are short.
+fn start_zookeeper(members: usize) -> ZooKeeperEnsemble {
+    ZooKeeperEnsemble::options().setting("forceSync", "no").setting("syncLimit", "50").start(members).unwrap()
 }
 
 /// Removes the snapshot that a master may have written for its replicas.

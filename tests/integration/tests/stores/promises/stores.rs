@@ -21,8 +21,6 @@ pub(super) struct Store {
     pub(super) revoked_rounding: Duration,
     /// The lock of a dead or paused holder ends with a session of this length, not with its TTL.
     pub(super) session: Option<Duration>,
-    /// The longest time that a killed waiter delays the next holder.
-    pub(super) killed_waiter: Duration,
     /// The greatest error in a reading of the store's clock, by which a period is shorter or longer.
     pub(super) clock_error: Duration,
 }
@@ -51,9 +49,6 @@ pub(super) struct Features {
     pub(super) lists: bool,
 }
 
-/// The longest time that a waiter delays the next holder after it has gone.
-pub(super) const WAITER_DELAY: Duration = Duration::from_secs(2);
-
 const ALL_FEATURES: Features = Features {
     column: "Redis",
     shares: true,
@@ -76,7 +71,6 @@ pub(super) const THREE_REDIS: Store = Store {
     rounding: Duration::ZERO,
     revoked_rounding: Duration::ZERO,
     session: None,
-    killed_waiter: WAITER_DELAY,
     clock_error: Duration::ZERO,
 };
 

@@ -8,7 +8,9 @@ use redlock::{AcquireError, Instant};
 use redlock_testkit::support::eventually;
 
 use super::fixture::{Fixture, Tier, finish, hold, next_token};
-use super::stores::WAITER_DELAY;
+
+/// The longest time that a waiter delays the next holder after it has gone.
+const WAITER_DELAY: Duration = Duration::from_secs(2);
 
 /// The time in which a caller begins to wait. Only stores with a wait queue show their waiters.
 const ARRIVAL_TIME: Duration = Duration::from_millis(500);
@@ -72,7 +74,7 @@ pub(super) fn killed_waiter_is_passed(fixture: &Fixture, name: &str) {
     let guard = hold(&fixture.client(), name);
     let mut first = fixture.process(name, None);
 
-    assert_next_holder_within(fixture, name, guard, fixture.store.killed_waiter, || first.kill());
+    assert_next_holder_within(fixture, name, guard, WAITER_DELAY, || first.kill());
 }
 
 /// Adds a waiter behind the present ones, lets those leave, and releases the lock.
