@@ -23,10 +23,15 @@ fn source(path: &Path) -> String {
     files(path).iter().map(|file| fs::read_to_string(file).unwrap()).collect()
 }
 
+fn is_test(file: &Path) -> bool {
+    let mut below_sources = file.iter().rev().take_while(|&part| part != "src");
+    below_sources.any(|part| part == "tests" || part == "tests.rs")
+}
+
 /// The lines and the number of the files below these paths of the library, without tests.
 fn size(paths: &[String]) -> [usize; 2] {
     let all = paths.iter().flat_map(|below| files(&path(&format!("redlock/src/{below}"))));
-    let all: BTreeSet<_> = all.filter(|file| !file.ends_with("tests.rs")).collect();
+    let all: BTreeSet<_> = all.filter(|file| !is_test(file)).collect();
     let lines = |file: &PathBuf| {
         source(file).lines().take_while(|&line| line != "mod tests {" && line != "#[test]").count()
     };
