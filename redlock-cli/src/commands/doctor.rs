@@ -29,7 +29,7 @@ use attempt::Attempt;
 /// Check the nodes, and say what is wrong and what to do
 ///
 /// The command checks how each node is set up, and whether the nodes fit together. The worst findings come first, each with advice. Then it says what a
-/// restart of each node costs, and which change avoids that. The last line says whether a lock can be acquired now, or why not. Settings that this user may not read are reported as unknown. Without --try the command changes nothing, so you can
+/// restart of each node costs, and which change avoids that. The last line says whether a lock can be acquired now, or why not. Settings that this user may not read are reported as unknown. Without --try the command changes no key or setting, so you can
 /// run it at any time.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
