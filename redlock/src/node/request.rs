@@ -52,9 +52,6 @@ pub struct ExtendRequest {
     pub description: Option<Description>,
     #[cfg_attr(not(feature = "redis"), allow(dead_code, reason = "only Redis waits for replicas"))]
     pub(crate) notice: Option<ReplyNotice>,
-    /// The holder's own TTL, without a takeover delay or a minimum hold time.
-    #[cfg_attr(not(feature = "redis"), allow(dead_code, reason = "only Redis waits for replicas"))]
-    pub(crate) lease_ttl: Ttl,
 }
 
 /// Asks a node to raise the fencing counter of a name.
@@ -169,7 +166,6 @@ impl ExtendRequest {
             restore: false,
             description: None,
             notice: None,
-            lease_ttl: ttl,
         }
     }
 }

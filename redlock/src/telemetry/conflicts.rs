@@ -18,6 +18,8 @@ pub(crate) enum Conflict {
     LimitedLeadership { limit: Duration },
     /// Only a part of the TTL is valid, because `maxExpiration` was read from the nodes.
     UnstatedMaxTtl { ttl: Duration, valid: Duration, max: Duration },
+    /// Behind Sentinel, a takeover delay makes a leader's renewals wait too long for a replica that hangs.
+    ReplicaWait { ttl: Duration, delay: Duration, min_ttl: Duration },
     /// The minimum hold time outlasts the period.
     HoldAbovePeriod { at_least: Duration, period: Duration },
 }
@@ -61,6 +63,9 @@ impl Conflict {
                 "a TTL of {ttl:?} (--ttl) is valid for only {valid:?} after each renewal, because max_ttl (--max-ttl) \
                  is read from the nodes, so an outage stops the holder within {valid:?}"
             ),
+            Self::ReplicaWait { ttl, delay, .. } => format!(
+                "behind Sentinel, a takeover delay of {delay:?} with a ttl of {ttl:?} lets a hanging replica stop the leader"
+            ),
             Self::HoldAbovePeriod { at_least, period } => format!(
                 "hold_at_least (--at-least) keeps the next run out for {at_least:?}, although once_per (--once-per) \
                  makes it due after {period:?}"
@@ -79,6 +84,9 @@ impl Conflict {
             }
             Self::UnstatedMaxTtl { valid, max, .. } => {
                 format!("give every client --max-ttl {max:?}, or use --ttl {valid:?}")
+            }
+            Self::ReplicaWait { ttl, min_ttl, .. } => {
+                format!("use a ttl of {min_ttl:?}, or a takeover delay of at most {:?}", ttl / 2)
             }
             Self::HoldAbovePeriod { .. } => "remove hold_at_least (--at-least): once_per needs none".into(),
         }

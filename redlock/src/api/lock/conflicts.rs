@@ -27,6 +27,13 @@ impl Lock {
             conflicts.warn(Conflict::LimitedLeadership { limit });
         }
 
+        if self.purpose == Purpose::Campaign
+            && core.driver.awaits_replicas
+            && let Some(conflict) = long_replica_wait(ttl.get(), self.takeover_delay)
+        {
+            conflicts.warn(conflict);
+        }
+
         if let Some(at_least) = self.at_least
             && let Some(period) = self.once_per
             && at_least > period
@@ -61,6 +68,20 @@ pub(crate) fn warn_of_risk_margin(held: &Held, margin: Duration) {
     {
         driver.conflicts.warn(Conflict::RiskMargin(margin));
     }
+}
+
+/// The wait for a replica protects the takeover delay too, so it grows with that. Returns `None` if the time that
+/// renewals reserve covers the wait.
+fn long_replica_wait(ttl: Duration, delay: Duration) -> Option<Conflict> {
+    const WAITS_PER_TTL: u32 = 4;
+
+    let wait = failover::max_wait(ttl.saturating_add(delay));
+    if wait <= ttl / WAITS_PER_TTL {
+        return None;
+    }
+
+    let min_ttl = failover::max_wait(Duration::MAX) * WAITS_PER_TTL;
+    Some(Conflict::ReplicaWait { ttl, delay, min_ttl })
 }
 
 /// Returns `None` if the margin leaves enough time for a renewal.

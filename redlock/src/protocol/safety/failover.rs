@@ -38,14 +38,6 @@ pub(crate) fn max_wait(ttl: Duration) -> Duration {
     (ttl / ACK_PART_OF_TTL).min(MAX_ACK_WAIT)
 }
 
-/// The TTL that limits the waits of a renewal.
-///
-/// A takeover delay or a minimum hold time lets the key outlast the lease, whose holder cannot wait that much longer.
-/// From half a TTL on, the surplus itself covers the renewals that are on their way to a replica.
-pub(crate) fn ttl_for_waits(of_key: Duration, of_lease: Duration) -> Duration {
-    of_key.min(of_lease.saturating_add(of_lease / 2))
-}
-
 /// A master's list of its replicas.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) struct Listing<A> {

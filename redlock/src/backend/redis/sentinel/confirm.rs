@@ -20,9 +20,7 @@ use crate::backend::redis::transport::connection::Connection;
 use crate::env::lock;
 use crate::id::{Instant, Ttl};
 use crate::node::{Effect, ExtendRequest, NodeErrorKind, Reply, ReplyNotice, ReplyTo};
-use crate::protocol::safety::failover::{
-    Decision, Listing, Objection, PendingGrant, Position, ttl_for_waits,
-};
+use crate::protocol::safety::failover::{Decision, Listing, Objection, PendingGrant, Position};
 
 /// The shortest timeout of a check.
 const MIN_TIMEOUT: Duration = Duration::from_millis(250);
@@ -43,8 +41,7 @@ impl VoteContext {
     }
 
     pub(crate) fn of_renewal(request: &ExtendRequest) -> Self {
-        let ttl = ttl_for_waits(request.ttl.get(), request.lease_ttl.get());
-        Self { ttl, is_renewal: true, notice: request.notice.clone() }
+        Self { ttl: request.ttl.get(), is_renewal: true, notice: request.notice.clone() }
     }
 }
 

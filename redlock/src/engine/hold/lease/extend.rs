@@ -132,7 +132,6 @@ impl Lease {
         request.mode = self.mode;
         request.fence = raise_to.map(|token| Raise::new(token.get(), retention));
         request.description = description;
-        request.lease_ttl = self.inner().machine.ttl();
 
         let mut envelope = Envelope::new(kind, self.node_timeout, started);
         envelope.expires_at = envelope.expires_at.min(deadline);

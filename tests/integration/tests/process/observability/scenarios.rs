@@ -77,6 +77,7 @@ scenarios! {
     failovers {
         failover_lacks_permissions,
         replica_misses_renewals,
+        long_takeover_delay_is_named_once,
     }
     holds {
         #[ignore = "second tier: needs real time"]

@@ -184,7 +184,9 @@ fn assert_margin_holds(group: &RedisSentinels, ttl: Duration, event: impl FnOnce
         let locks = block_on(builder.build()).unwrap();
         let mut lock = locks.lock(format!("held-{index}"));
         if index % 2 == 1 {
-            lock = lock.takeover_delay(millis(10_000));
+            // A longer delay with a short TTL gets a warning.
+            let delay = if ttl < millis(4_000) { ttl / 2 } else { millis(10_000) };
+            lock = lock.takeover_delay(delay);
         }
         holders.push((block_on(lock.acquire()).unwrap(), locks));
         std::thread::sleep(ttl / 3 / HOLDERS);
@@ -203,7 +205,7 @@ fn assert_margin_holds(group: &RedisSentinels, ttl: Duration, event: impl FnOnce
 #[test]
 #[ignore = "second tier: needs real time"]
 fn hanging_replica_stops_no_leader() {
-    for ttl in [2_000, 6_000] {
+    for ttl in [2_000, 4_000, 6_000] {
         let group = slow_sentinels();
         assert_margin_holds(&group, millis(ttl), || group.server(1).pause().unwrap());
     }

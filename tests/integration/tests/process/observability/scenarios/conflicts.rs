@@ -11,7 +11,7 @@ use super::{Stage, fleet};
 const SECOND: Duration = Duration::from_secs(1);
 
 /// The advice of each warning whose reason contains this text.
-fn advice_for(stage: &Stage, reason: &str) -> Vec<String> {
+pub(super) fn advice_for(stage: &Stage, reason: &str) -> Vec<String> {
     let warnings = stage.lines().into_iter().filter(|line| line.text == "settings conflict");
     warnings
         .filter(|line| line.field("reason").contains(reason))

@@ -1,5 +1,7 @@
 //! Behind sentinels, the log and the operator's report name each cause that leaves a planned failover unprotected.
 
+use std::time::Duration;
+
 use futures::executor::block_on;
 use redlock::LocksBuilder;
 use redlock::backend::redis::RedisConfig;
@@ -7,6 +9,7 @@ use redlock::testing::servers::{RedisSentinels, RedisServer};
 use redlock_testkit::support::{LONG, eventually, patient, steady_sentinels};
 
 use super::Stage;
+use super::conflicts::advice_for;
 use crate::observability::journal::Line;
 
 const UNPROTECTED: &str = "a planned failover can give a lock a second holder";
@@ -106,4 +109,20 @@ pub(super) fn replica_misses_renewals(stage: &Stage) {
     hanging.kill();
     detached.kill();
     eventually("the advice has helped", || diagnose(&config).is_empty());
+}
+
+pub(super) fn long_takeover_delay_is_named_once(stage: &Stage) {
+    let group = steady_sentinels(RedisSentinels::start().unwrap());
+    let locks = stage.build(builder(&by_sentinels(&group)));
+
+    // The advised values come first, because only the first conflict is logged.
+    for (ttl, delay) in [(4_000, 9_000), (3_000, 1_500), (3_000, 9_000), (3_000, 9_000)] {
+        let election = stage.election(&locks, "chief-delayed").ttl(Duration::from_millis(ttl));
+        drop(block_on(election.takeover_delay(Duration::from_millis(delay)).campaign()).unwrap());
+    }
+
+    assert_eq!(
+        advice_for(stage, "a takeover delay of 9s with a ttl of 3s"),
+        ["use a ttl of 4s, or a takeover delay of at most 1.5s"]
+    );
 }
