@@ -12,7 +12,7 @@ const SEEDS: &[(&str, u64)] = &[
     ("marker_check", 7),
     ("quarantine", 15),
     ("quarantine_from_marker", 7),
-    ("rival_token", 450),
+    ("rival_token", 676),
     ("stale_deadline", 3),
     ("fence_once", 5),
     ("fresh_owner", 125),
