@@ -10,7 +10,8 @@ use tokio::task::JoinSet;
 /// Has 100 tasks increment a counter, each under the lock, and prints the result.
 ///
 /// # Errors
-/// If a lock was not acquired or an update was lost. The original program prints no counter, and so would miss both.
+/// If a lock was not acquired or an update was lost. The original program prints no counter, and so would
+/// miss both.
 pub async fn count(locks: &Locks) -> anyhow::Result<()> {
     let total = 100;
     let counter = Arc::new(AtomicU32::new(0));
@@ -18,17 +19,21 @@ pub async fn count(locks: &Locks) -> anyhow::Result<()> {
 
     let mut tasks = JoinSet::new();
     for _ in 0..total {
-        let (lock, counter) = (locks.lock("lock"), Arc::clone(&counter));
+        let lock = locks.lock("lock");
+        let counter = Arc::clone(&counter);
         tasks.spawn(async move {
             let _guard = lock.acquire().await?;
+
             // The pause between reading and writing would lose updates without the lock.
             let seen = counter.load(Ordering::Relaxed);
             tokio::task::yield_now().await;
             counter.store(seen + 1, Ordering::Relaxed);
+
             // The guard releases when it is dropped here, as `defer locker.Release(ctx)` does.
             anyhow::Ok(())
         });
     }
+
     while let Some(task) = tasks.join_next().await {
         task??;
     }
@@ -38,6 +43,7 @@ pub async fn count(locks: &Locks) -> anyhow::Result<()> {
     println!("counter : {counter}");
     println!("latency : {:.6}s", started.elapsed().as_secs_f64());
     anyhow::ensure!(counter == total, "updates were lost");
+
     locks.shutdown(Duration::from_secs(1)).await;
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! How to use the lock: one file per task, in `src/bin`. This library has what the examples share, which is mainly their nodes.
+//! How to use the lock: one file per task, in `src/bin`. This library has what the examples share, which is
+//! mainly their nodes.
 //!
 //! An example uses the nodes that `REDLOCK_NODES` names, separated by commas:
 //!
@@ -48,17 +49,20 @@ impl Nodes {
         if urls.is_empty() {
             bail!("REDLOCK_NODES is empty; expected addresses such as 127.0.0.1:7001,127.0.0.1:7002");
         }
+
         // The addresses are not printed, because one may contain a password.
         println!("nodes: {} of REDLOCK_NODES", urls.len());
         Ok(Self { urls, servers: None })
     }
 
-    /// Starts servers that write every grant to disk before they reply, so that they forget no lock when they crash.
+    /// Starts servers that write every grant to disk before they reply, so that they forget no lock when they
+    /// crash.
     fn start(count: usize) -> anyhow::Result<Self> {
         let servers = RedisFleet::start_with(count, &RedisServer::options().persistent()).context(
             "an example needs Redis: install redis-server, or run `docker compose up --wait` and set \
              REDLOCK_NODES=127.0.0.1:7001,127.0.0.1:7002,127.0.0.1:7003,127.0.0.1:7004,127.0.0.1:7005",
         )?;
+
         // New nodes may grant at once, because nobody holds a lock on them.
         redlock::Locks::builder().nodes(servers.admin_urls()).init_blocking()?;
         println!("nodes: {count} started for this example");

@@ -43,8 +43,12 @@ impl TableNode {
         Box::pin(async move {
             let mut rows = self.table.0.lock().unwrap_or_else(PoisonError::into_inner);
             let row = rows.entry((self.prefix.clone(), name)).or_default();
+
             let now = Instant::now();
-            row.lease.take_if(|lease| lease.expires <= now);
+            if row.lease.as_ref().is_some_and(|lease| lease.expires <= now) {
+                row.lease = None;
+            }
+
             Ok(step(row, now))
         })
     }
@@ -58,13 +62,20 @@ impl TableNode {
         step: impl FnOnce(&mut Row, Instant) -> Result<Grant, RefusalReason> + Send + 'static,
     ) -> NodeFuture<Reply> {
         self.transaction(name, move |row, now| {
-            let refuse = |reason, remaining| Reply::Refused(Refusal::new(reason, remaining));
-            match &row.lease {
-                _ if now > deadline => refuse(RefusalReason::Stale, None),
-                Some(lease) if lease.owner != owner => {
-                    refuse(RefusalReason::Held, Some(lease.expires.saturating_since(now)))
-                }
-                _ => step(row, now).map_or_else(|reason| refuse(reason, None), Reply::Granted),
+            if now > deadline {
+                return Reply::Refused(Refusal::new(RefusalReason::Stale, None));
+            }
+
+            if let Some(lease) = &row.lease
+                && lease.owner != owner
+            {
+                let remaining = lease.expires.saturating_since(now);
+                return Reply::Refused(Refusal::new(RefusalReason::Held, Some(remaining)));
+            }
+
+            match step(row, now) {
+                Ok(grant) => Reply::Granted(grant),
+                Err(reason) => Reply::Refused(Refusal::new(reason, None)),
             }
         })
     }
@@ -92,11 +103,16 @@ impl Node for TableNode {
         let AcquireRequest { name, owner, ttl, deadline, fence, description, .. } = request;
         self.vote(name, owner, deadline, move |row, now| {
             // A repeated request finds its own lease, and keeps its token.
-            if let Some(fence) = fence.filter(|_| row.lease.is_none() || row.counter == 0) {
+            let needs_token = row.lease.is_none() || row.counter == 0;
+            if needs_token && let Some(fence) = fence {
                 row.counter = next_counter(row.counter, fence).ok_or(RefusalReason::Exhausted)?;
             }
+
             row.hold(owner, now, ttl, description);
-            Ok(fence.map(|_| Grant::with_counter(row.counter)).unwrap_or_default())
+            match fence {
+                Some(_) => Ok(Grant::with_counter(row.counter)),
+                None => Ok(Grant::default()),
+            }
         })
     }
 
@@ -106,15 +122,22 @@ impl Node for TableNode {
             if row.lease.is_none() && !restore {
                 return Err(RefusalReason::Missing);
             }
+
             row.hold(owner, now, ttl, description);
-            Ok(fence.map(|fence| row.raise(fence)).unwrap_or_default())
+            match fence {
+                Some(fence) => Ok(row.raise(fence)),
+                None => Ok(Grant::default()),
+            }
         })
     }
 
     fn raise(self: Arc<Self>, request: RaiseRequest) -> NodeFuture<Reply> {
         let RaiseRequest { name, owner, deadline, fence, .. } = request;
         self.vote(name, owner, deadline, move |row, _| {
-            row.lease.as_ref().ok_or(RefusalReason::Missing)?;
+            if row.lease.is_none() {
+                return Err(RefusalReason::Missing);
+            }
+
             Ok(row.raise(fence))
         })
     }
@@ -122,9 +145,14 @@ impl Node for TableNode {
     fn release(self: Arc<Self>, request: ReleaseRequest) -> NodeFuture<Released> {
         let ReleaseRequest { name, owner, unsettled, .. } = request;
         self.transaction(name, move |row, now| {
-            let was_held = row.lease.take_if(|lease| lease.owner == owner).is_some();
+            let was_held = row.lease.as_ref().is_some_and(|lease| lease.owner == owner);
+            if was_held {
+                row.lease = None;
+            }
+
             // A pending acquire may still arrive until its deadline.
-            Released::new(was_held, unsettled.is_none_or(|deadline| now > deadline))
+            let is_settled = unsettled.is_none_or(|deadline| now > deadline);
+            Released::new(was_held, is_settled)
         })
     }
 
@@ -177,12 +205,17 @@ impl Row {
     }
 }
 
-/// Reserves `span` tokens and returns the last. Follows the client's hint up to a second from the store's time.
+/// Reserves `span` tokens and returns the last. Follows the client's hint up to a second from the store's
+/// time.
 fn next_counter(counter: u64, fence: Fence) -> Option<u64> {
     const SECOND: u64 = 1_000_000;
+
     let now = wall_micros();
-    let first = fence.hint.clamp(now.saturating_sub(SECOND), now + SECOND).max(counter.checked_add(1)?);
-    FencingToken::new(first.checked_add(fence.span.saturating_sub(1))?).map(FencingToken::get)
+    let hint = fence.hint.clamp(now.saturating_sub(SECOND), now + SECOND);
+
+    let first = hint.max(counter.checked_add(1)?);
+    let last = first.checked_add(fence.span.saturating_sub(1))?;
+    FencingToken::new(last).map(FencingToken::get)
 }
 
 fn wall_micros() -> u64 {

@@ -16,17 +16,16 @@ fn main() -> anyhow::Result<()> {
 
     // Threads wait in line for the lock. A thread of the library renews it, however long its holder is busy.
     thread::scope(|scope| {
-        let workers: Vec<_> = (1..=3)
-            .map(|worker| {
-                scope.spawn({
-                    let locks = &locks;
-                    move || work(locks, worker)
-                })
-            })
-            .collect();
-        workers
-            .into_iter()
-            .try_for_each(|worker| worker.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+        let locks = &locks;
+        let mut workers = Vec::new();
+        for number in 1..=3 {
+            workers.push(scope.spawn(move || work(locks, number)));
+        }
+
+        for worker in workers {
+            worker.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+        }
+        anyhow::Ok(())
     })?;
 
     locks.shutdown(Duration::from_secs(1));

@@ -1,4 +1,5 @@
-//! A service that uses the fencing recipe for PostgreSQL, with a test of its data for `redlock-chaos --check`.
+//! A service that uses the fencing recipe for PostgreSQL, with a test of its data for
+//! `redlock-chaos --check`.
 //!
 //! ```sh
 //! export DATABASE_URL=postgres://localhost/scratch
@@ -28,6 +29,7 @@ const WORK: Duration = Duration::from_millis(100);
 async fn main() -> anyhow::Result<()> {
     let url = env::var("DATABASE_URL").context("set DATABASE_URL to an empty PostgreSQL database")?;
     let db = fencing::connect_postgres(&url).await?;
+
     match env::args().nth(1).as_deref() {
         Some("init") => Ok(db.batch_execute(&format!("{}; {SETUP}", postgres_row::SCHEMA)).await?),
         Some("fenced") => serve(&db, async |token| fenced(&db, token).await).await,
@@ -43,12 +45,14 @@ async fn serve(
 ) -> anyhow::Result<()> {
     let config = Config::from_env()?.context("set REDLOCK_NODES")?;
     let locks = config.into_builder()?.start_without_quorum().build().await?;
+
     loop {
         let guard = locks.lock("account:7").acquire().await?;
         let balance = match deposit(fencing::token(&guard)?).await {
             Err(StoreError::StaleToken) => None,
             result => Some(result?),
         };
+
         guard.finish().await;
         db.execute("INSERT INTO receipt VALUES ($1)", &[&balance]).await?;
     }
@@ -72,7 +76,10 @@ async fn unfenced(db: &Client) -> Result<i64, StoreError> {
 async fn check(db: &Client) -> anyhow::Result<()> {
     let row =
         db.query_one("SELECT count(*), count(balance), count(DISTINCT balance) FROM receipt", &[]).await?;
-    let (all, accepted, distinct): (i64, i64, i64) = (row.try_get(0)?, row.try_get(1)?, row.try_get(2)?);
+    let all: i64 = row.try_get(0)?;
+    let accepted: i64 = row.try_get(1)?;
+    let distinct: i64 = row.try_get(2)?;
+
     println!("{accepted} accepted, {} refused, {} lost", all - accepted, accepted - distinct);
     ensure!(accepted > 0, "no deposit was made");
     ensure!(accepted == distinct, "deposits were lost");

@@ -1,11 +1,15 @@
-//! The program of the manual of *due* (a Go framework) on memcached, with due's own file. It is in `src/due.rs`.
+//! The program of the manual of *due* (a Go framework) on memcached, with due's own file. It is in
+//! `src/due.rs`.
 //!
 //! ```sh
-//! cargo run -p redlock-examples --bin due_memcache                              # etc/memcache.toml, on a memcached of its own
-//! cargo run -p redlock-examples --bin due_memcache -- examples/etc/memcache.toml    # a file, as it is
+//! # With etc/memcache.toml, on a memcached of its own:
+//! cargo run -p redlock-examples --bin due_memcache
+//! # With a file, as it is:
+//! cargo run -p redlock-examples --bin due_memcache -- examples/etc/memcache.toml
 //! ```
 //!
-//! A file with both `[lock.redis]` and `[lock.memcache]` must say which one to use: `default = "memcache"` in `[lock]`.
+//! A file with both `[lock.redis]` and `[lock.memcache]` must say which one to use: `default = "memcache"` in
+//! `[lock]`.
 
 use std::env;
 use std::path::Path;
@@ -19,13 +23,19 @@ use redlock_examples::due;
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     if let Some(file) = env::args_os().nth(1) {
-        return due::count(&Locks::from_toml(file).await?).await;
+        let locks = Locks::from_toml(file).await?;
+        return due::count(&locks).await;
     }
+
     let server =
         MemcachedServer::start().context("this example needs memcached: install it, or give a file")?;
     println!("memcached: started for this example");
+
     // The shipped file, with the address of this server.
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("etc/memcache.toml");
     let text = std::fs::read_to_string(&file)?.replace("127.0.0.1:11211", &server.address());
-    due::count(&Config::from_toml_str(&text, &file)?.into_builder()?.build().await?).await
+    let config = Config::from_toml_str(&text, &file)?;
+
+    let locks = config.into_builder()?.build().await?;
+    due::count(&locks).await
 }

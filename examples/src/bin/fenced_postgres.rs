@@ -39,8 +39,10 @@ async fn main() -> anyhow::Result<()> {
 async fn deposit(locks: &Locks, db: &Client, amount: i64) -> anyhow::Result<FencingToken> {
     let guard = locks.lock("account:7").wait_at_most(Duration::from_secs(30)).acquire().await?;
     let token = fencing::token(&guard)?;
+
     let balance = postgres_row::read(db, 7, token).await? + amount;
     postgres_row::write(db, 7, token, balance).await?;
+
     guard.finish().await;
     println!("holder {token}: the balance is {balance}");
     Ok(token)

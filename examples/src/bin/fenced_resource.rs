@@ -42,6 +42,7 @@ async fn main() -> anyhow::Result<()> {
         Ok(()) => anyhow::bail!("the late write was accepted"),
         Err(error) => println!("first: {error}"),
     }
+
     account.write(token, balance + 20)?;
     println!("second: adds 20; the balance is {}", account.read(token)?);
 
@@ -76,6 +77,7 @@ impl Account {
         if self.token > Some(token) {
             return Err(StoreError::StaleToken);
         }
+
         self.token = Some(token);
         Ok(())
     }

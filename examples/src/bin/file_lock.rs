@@ -32,10 +32,9 @@ fn main() -> anyhow::Result<()> {
 
 /// Opens the locks of a directory. All programs that share the locks must name the same one.
 fn open(folder: &Path) -> anyhow::Result<blocking::Locks> {
-    Ok(Locks::builder()
-        .file(FileConfig::new(folder.join("locks")))
-        .ttl(Duration::from_secs(1))
-        .build_blocking()?)
+    let directory = FileConfig::new(folder.join("locks"));
+    let locks = Locks::builder().file(directory).ttl(Duration::from_secs(1)).build_blocking()?;
+    Ok(locks)
 }
 
 /// Starts the other processes, and kills one that holds the lock.
@@ -44,8 +43,10 @@ fn supervise() -> anyhow::Result<()> {
     let counter = folder.path().join("counter");
     fs::write(&counter, "0")?;
 
-    let workers: Vec<Child> =
-        (0..WORKERS).map(|_| start("count", folder.path())).collect::<anyhow::Result<_>>()?;
+    let mut workers = Vec::new();
+    for _ in 0..WORKERS {
+        workers.push(start("count", folder.path())?);
+    }
     for mut worker in workers {
         anyhow::ensure!(worker.wait()?.success(), "a worker has failed");
     }
@@ -55,6 +56,7 @@ fn supervise() -> anyhow::Result<()> {
     let mut line = String::new();
     let output = holder.stdout.take().context("its output is a pipe")?;
     BufReader::new(output).read_line(&mut line)?;
+
     holder.kill()?;
     holder.wait()?;
     println!("a holder was killed (SIGKILL), {}", line.trim_end());
@@ -66,6 +68,7 @@ fn supervise() -> anyhow::Result<()> {
     let waited = if killed.elapsed() < Duration::from_secs(2) { "within its TTL of 1 s" } else { "later" };
     let token = guard.fencing_token().map_or(0, |token| token.get());
     println!("the next one has the lock {waited}, token {token}");
+
     guard.release()?;
     locks.shutdown(Duration::from_secs(1));
     Ok(())
@@ -79,12 +82,14 @@ fn start(task: &str, folder: &Path) -> anyhow::Result<Child> {
 fn count(folder: &Path) -> anyhow::Result<()> {
     let locks = open(folder)?;
     let counter = folder.join("counter");
+
     for _ in 0..ROUNDS {
         let guard = locks.lock("counter").acquire()?;
         let number: u32 = fs::read_to_string(&counter)?.parse()?;
         fs::write(&counter, (number + 1).to_string())?;
         guard.release()?;
     }
+
     locks.shutdown(Duration::from_secs(1));
     Ok(())
 }

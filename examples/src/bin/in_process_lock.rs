@@ -1,7 +1,8 @@
 //! The lock within one process, without a server: 1000 tasks add 1 to a number, without the lock and with it.
 //!
-//! This is the first program of the chapter on locks in *Advanced Go Programming*. The memory backend is for tests and for programs that
-//! run as a single process. With other nodes, the same code takes a lock between machines.
+//! This is the first program of the chapter on locks in *Advanced Go Programming*. The memory backend is for
+//! tests and for programs that run as a single process. With other nodes, the same code takes a lock between
+//! machines.
 //!
 //! ```sh
 //! cargo run -p redlock-examples --bin in_process_lock
@@ -35,13 +36,15 @@ async fn count(locks: Option<&Locks>) -> anyhow::Result<u32> {
     let counter = Arc::new(AtomicU32::new(0));
     let mut tasks = JoinSet::new();
     for _ in 0..TASKS {
-        let (lock, counter) = (locks.map(|locks| locks.lock("counter")), Arc::clone(&counter));
+        let lock = locks.map(|locks| locks.lock("counter"));
+        let counter = Arc::clone(&counter);
         tasks.spawn(async move {
             // The guard releases the lock when it is dropped at the end of the task.
             let _guard = match &lock {
                 Some(lock) => Some(lock.acquire().await?),
                 None => None,
             };
+
             // Other tasks run between reading and writing. Without the lock, updates get lost.
             let seen = counter.load(Ordering::Relaxed);
             tokio::task::yield_now().await;
@@ -49,6 +52,7 @@ async fn count(locks: Option<&Locks>) -> anyhow::Result<u32> {
             anyhow::Ok(())
         });
     }
+
     while let Some(task) = tasks.join_next().await {
         task??;
     }

@@ -22,10 +22,13 @@ async fn main() -> anyhow::Result<()> {
     for _ in 0..10 {
         contenders.spawn(contend(locks.clone(), Arc::clone(&counter)));
     }
+
     // The winner returns its guard, so that the lock stays taken until all have tried.
     let mut guards = Vec::new();
     while let Some(contender) = contenders.join_next().await {
-        guards.extend(contender??);
+        if let Some(guard) = contender?? {
+            guards.push(guard);
+        }
     }
     println!("{} of 10 had the lock", guards.len());
 
@@ -40,6 +43,7 @@ async fn contend(locks: Locks, counter: Arc<AtomicU32>) -> anyhow::Result<Option
         println!("lock failed");
         return Ok(None);
     };
+
     let current = counter.fetch_add(1, Ordering::Relaxed) + 1;
     println!("current counter {current}");
     Ok(Some(guard))

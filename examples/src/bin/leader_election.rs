@@ -1,4 +1,5 @@
-//! Leader election: one of two candidates leads, steps down, and the other one takes over. An observer watches.
+//! Leader election: one of two candidates leads, steps down, and the other one takes over. An observer
+//! watches.
 //!
 //! In production each candidate is a process of its own, and only needs `keep_running`.
 //!
@@ -14,16 +15,16 @@ use redlock_examples::Nodes;
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
     let nodes = Nodes::find(5)?;
-    // Each candidate has its own connections, as if it were a process of its own.
-    let [first, second] = [Locks::builder().nodes(nodes.urls()), Locks::builder().nodes(nodes.urls())];
-    let (first, second) = (first.build().await?, second.build().await?);
-    let candidates = [("first", first.election("scheduler")), ("second", second.election("scheduler"))];
 
-    let [one, other] = &candidates;
-    let (one_runs, other_runs, watched) =
-        tokio::join!(campaign(one.0, &one.1), campaign(other.0, &other.1), watch(&candidates));
-    one_runs?;
-    other_runs?;
+    // Each candidate has its own connections, as if it were a process of its own.
+    let first = Locks::builder().nodes(nodes.urls()).build().await?;
+    let second = Locks::builder().nodes(nodes.urls()).build().await?;
+    let elections = [first.election("scheduler"), second.election("scheduler")];
+
+    let (first_result, second_result, watched) =
+        tokio::join!(campaign("first", &elections[0]), campaign("second", &elections[1]), watch(&elections));
+    first_result?;
+    second_result?;
     watched?;
 
     tokio::join!(first.shutdown(Duration::from_secs(1)), second.shutdown(Duration::from_secs(1)));
@@ -42,6 +43,7 @@ async fn campaign(name: &str, election: &Election) -> anyhow::Result<()> {
 async fn lead(name: &str, term: Term) -> anyhow::Result<()> {
     println!("{name}: leads");
     term.proclaim(format!("http://{name}.example")).await?;
+
     let mut ticks = tokio::time::interval(Duration::from_millis(100));
     let reason = loop {
         tokio::select! {
@@ -57,18 +59,21 @@ async fn lead(name: &str, term: Term) -> anyhow::Result<()> {
 }
 
 /// Has each leader step down, and ends the election when both candidates have led.
-async fn watch(candidates: &[(&str, Election)]) -> anyhow::Result<()> {
+async fn watch(elections: &[Election]) -> anyhow::Result<()> {
     // An observer does not have to be a candidate.
-    let mut observer = candidates[0].1.observe()?;
+    let mut observer = elections[0].observe()?;
     let mut seen = 0;
+
     while seen < 2 {
         match observer.next().await {
             Observation::Leader(leader) if !leader.value.is_empty() => {
                 println!("watcher: {} leads", leader.value);
                 seen += 1;
-                for (_, election) in candidates.iter().filter(|(_, one)| *one.candidate() == leader.candidate)
-                {
-                    election.set_eligible(false);
+
+                for election in elections {
+                    if *election.candidate() == leader.candidate {
+                        election.set_eligible(false);
+                    }
                 }
             }
             Observation::NoLeader => println!("watcher: nobody leads"),
@@ -76,6 +81,9 @@ async fn watch(candidates: &[(&str, Election)]) -> anyhow::Result<()> {
             _ => {}
         }
     }
-    candidates.iter().for_each(|(_, election)| election.retire());
+
+    for election in elections {
+        election.retire();
+    }
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! Sends a daily report once, although three hosts try it. A failed run gives its period back, so the next host takes over.
+//! Sends a daily report once, although three hosts try it. A failed run gives its period back, so the next
+//! host takes over.
 //!
 //! ```sh
 //! cargo run -p redlock-examples --bin once_per_period
@@ -24,6 +25,7 @@ async fn main() -> anyhow::Result<()> {
     for host in ["web-1", "web-2", "web-3"] {
         let locks = Locks::builder().nodes(nodes.urls()).build().await?;
         let report = locks.lock("daily-report").once_per(PERIOD).description(host);
+
         match report.acquire().await {
             Ok(guard) => {
                 if let Err(error) = send_report(host) {
@@ -35,6 +37,7 @@ async fn main() -> anyhow::Result<()> {
             Err(AcquireError::NotDue(period)) => println!("{host} skips the report: {period}"),
             Err(error) => return Err(error.into()),
         }
+
         locks.shutdown(Duration::from_secs(1)).await;
     }
     Ok(())

@@ -1,5 +1,5 @@
-//! A default for the whole process, as *due* (a Go framework) has it. It is set when the program starts, and locks are then created by
-//! name wherever they are needed.
+//! A default for the whole process, as *due* (a Go framework) has it. It is set when the program starts, and
+//! locks are then created by name wherever they are needed.
 //!
 //! | due | here |
 //! |---|---|
@@ -27,7 +27,8 @@ async fn main() -> anyhow::Result<()> {
     }
 
     let nodes = Nodes::find(3)?;
-    redlock::set_default(Locks::builder().nodes(nodes.urls()).build().await?);
+    let locks = Locks::builder().nodes(nodes.urls()).build().await?;
+    redlock::set_default(locks);
 
     transfer("alice", "bob").await?;
 
@@ -49,8 +50,8 @@ async fn main() -> anyhow::Result<()> {
 
 /// Stands for code that gets no `Locks` from its caller.
 async fn transfer(from: &str, to: &str) -> Result<(), AcquireError> {
-    let _guards =
-        redlock::Lock::acquire_all([from, to].map(|name| redlock::lock(format!("account:{name}")))).await?;
+    let accounts = [from, to].map(|name| redlock::lock(format!("account:{name}")));
+    let _guards = redlock::Lock::acquire_all(accounts).await?;
     println!("transfer: both accounts are locked");
     Ok(())
 }

@@ -8,15 +8,17 @@ use redlock::{BuildError, Held, Locks, RunError, backend::file::FileConfig};
 
 #[tokio::main]
 async fn main() -> ExitCode {
-    let Err(error) = run().await else { return ExitCode::SUCCESS };
-    eprintln!("error: {error:#}");
-    ExitCode::FAILURE
+    if let Err(error) = run().await {
+        eprintln!("error: {error:#}");
+        return ExitCode::FAILURE;
+    }
+
+    ExitCode::SUCCESS
 }
 
 async fn run() -> Result<(), Box<dyn Error>> {
     let (alice, bob) = if let Ok(nodes) = env::var("REDLOCK_NODES") {
-        let connect = || Locks::builder().nodes(nodes.split(',')).build();
-        (connect().await?, connect().await?)
+        (connect(&nodes).await?, connect(&nodes).await?)
     } else {
         println!("REDLOCK_NODES is not set: using embedded nodes, for this machine only.");
         embedded_clients().await?
@@ -25,7 +27,8 @@ async fn run() -> Result<(), Box<dyn Error>> {
     println!("A lock needs the votes of {} of {} nodes.", quorum.size(), quorum.nodes());
 
     let (first, second) = tokio::join!(take_turn("alice", &alice), take_turn("bob", &bob));
-    first.and(second)?;
+    first?;
+    second?;
 
     for client in [alice, bob] {
         client.shutdown(Duration::from_secs(1)).await;
@@ -34,14 +37,20 @@ async fn run() -> Result<(), Box<dyn Error>> {
     Ok(())
 }
 
+async fn connect(nodes: &str) -> Result<Locks, BuildError> {
+    Locks::builder().nodes(nodes.split(',')).build().await
+}
+
 async fn take_turn(name: &str, locks: &Locks) -> Result<(), RunError> {
     println!("  {name:5} waits for the lock");
-    // Waits up to 10 s for a majority, renews the lock while the work runs, and cancels the work if it is lost.
+    // Waits up to 10 s for a majority, renews the lock while the work runs, and cancels the work if it is
+    // lost.
     locks.lock("cache").wait_at_most(Duration::from_secs(10)).run(|held| work(name, held)).await
 }
 
 async fn work(name: &str, held: Held) {
-    // Each holder gets a greater token. A database that checks it can refuse the late write of an earlier holder.
+    // Each holder gets a greater token. A database that checks it can refuse the late write of an earlier
+    // holder.
     let token = held.fencing_token().map_or("none".to_owned(), |token| token.to_string());
     println!("  {name:5} holds it: valid for {:.1} s, fencing token {token}", held.remaining().as_secs_f64());
     tokio::time::sleep(Duration::from_secs(1)).await;
@@ -54,10 +63,19 @@ async fn embedded_clients() -> Result<(Locks, Locks), BuildError> {
         let locks = Locks::builder().memory().memory().memory().build().await?;
         return Ok((locks.clone(), locks));
     }
+
+    Ok((open_directories().await?, open_directories().await?))
+}
+
+async fn open_directories() -> Result<Locks, BuildError> {
     // The directories are private, so each user of the machine needs other names.
     let home = env::home_dir().unwrap_or_default();
     let user = home.file_name().unwrap_or_default().display();
-    let node = |number| FileConfig::new(env::temp_dir().join(format!("redlock-quick-start-{user}-{number}")));
-    let connect = || Locks::builder().file(node(1)).file(node(2)).file(node(3)).build();
-    Ok((connect().await?, connect().await?))
+
+    let mut builder = Locks::builder();
+    for number in 1..=3 {
+        let directory = env::temp_dir().join(format!("redlock-quick-start-{user}-{number}"));
+        builder = builder.file(FileConfig::new(directory));
+    }
+    builder.build().await
 }

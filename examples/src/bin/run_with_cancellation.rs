@@ -1,7 +1,7 @@
 //! `run` acquires the lock, does the work and releases. It cancels the work when the lock is lost.
 //!
-//! The example kills three of its five servers in the middle of the work, so that nobody can renew the lock. With
-//! `REDLOCK_NODES` it leaves the servers alone, and the work is finished.
+//! The example kills three of its five servers in the middle of the work, so that nobody can renew the lock.
+//! With `REDLOCK_NODES` it leaves the servers alone, and the work is finished.
 //!
 //! ```sh
 //! cargo run -p redlock-examples --bin run_with_cancellation
@@ -9,7 +9,6 @@
 
 use std::time::Duration;
 
-use redlock::testing::servers::RedisServer;
 use redlock::{Held, Locks, RunError};
 use redlock_examples::Nodes;
 
@@ -32,8 +31,8 @@ async fn main() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Works in many steps. If the lock is lost, this ends at one of its `await`s. So put what must be finished between two of them, or into
-/// a `Drop`.
+/// Works in many steps. If the lock is lost, this ends at one of its `await`s. So put what must be finished
+/// between two of them, or into a `Drop`.
 async fn migrate(held: Held, nodes: &Nodes) -> u32 {
     let _cleanup = Cleanup;
     for step in 1..=STEPS {
@@ -41,12 +40,20 @@ async fn migrate(held: Held, nodes: &Nodes) -> u32 {
         println!("step {step}, valid for another {:.1?}", held.remaining());
         tokio::time::sleep(Duration::from_millis(100)).await;
 
-        if let Some(servers) = nodes.own_servers().filter(|_| step == 3) {
-            println!("three of five servers crash");
-            servers.iter().take(3).for_each(RedisServer::kill);
+        if step == 3 {
+            crash_majority(nodes);
         }
     }
     STEPS
+}
+
+fn crash_majority(nodes: &Nodes) {
+    let Some(servers) = nodes.own_servers() else { return };
+
+    println!("three of five servers crash");
+    for server in servers.iter().take(3) {
+        server.kill();
+    }
 }
 
 /// Its `Drop` also runs when the work is cancelled.

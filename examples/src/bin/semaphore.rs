@@ -19,22 +19,30 @@ async fn main() -> anyhow::Result<()> {
     let nodes = Nodes::find(3)?;
     // The workers could as well be on several machines. All must give the same number of permits.
     let locks = Locks::builder().nodes(nodes.urls()).build().await?;
-    let (running, most) = (Arc::new(AtomicU32::new(0)), Arc::new(AtomicU32::new(0)));
+    let running = Arc::new(AtomicU32::new(0));
+    let most = Arc::new(AtomicU32::new(0));
 
-    let workers = (0..WORKERS).map(|worker| {
+    let mut workers = Vec::new();
+    for worker in 0..WORKERS {
         let import = locks.semaphore("import", PERMITS);
-        let (running, most) = (Arc::clone(&running), Arc::clone(&most));
-        tokio::spawn(async move {
+        let running = Arc::clone(&running);
+        let most = Arc::clone(&most);
+
+        workers.push(tokio::spawn(async move {
             let permit = import.acquire().await?;
-            most.fetch_max(running.fetch_add(1, Ordering::SeqCst) + 1, Ordering::SeqCst);
+            let others = running.fetch_add(1, Ordering::SeqCst);
+            most.fetch_max(others + 1, Ordering::SeqCst);
+
             println!("worker {worker} imports shard {}", permit.slot());
             tokio::time::sleep(Duration::from_millis(20)).await;
+
             running.fetch_sub(1, Ordering::SeqCst);
             permit.finish().await;
-            Ok::<(), redlock::AcquireError>(())
-        })
-    });
-    for worker in workers.collect::<Vec<_>>() {
+            anyhow::Ok(())
+        }));
+    }
+
+    for worker in workers {
         worker.await??;
     }
     println!("at most {} at a time", most.load(Ordering::SeqCst));

@@ -1,6 +1,7 @@
 //! A lock on a ZooKeeper ensemble: contenders wait in line, and one member fails meanwhile.
 //!
-//! The ensemble is one node with one vote, because its members agree among themselves. The example starts three members.
+//! The ensemble is one node with one vote, because its members agree among themselves. The example starts
+//! three members.
 //!
 //! ```sh
 //! cargo run -p redlock-examples --bin zookeeper
@@ -11,7 +12,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use redlock::testing::servers::ZooKeeperEnsemble;
-use redlock::{ExtendError, Locks};
+use redlock::{BuildError, ExtendError, Locks};
 use tokio::task::JoinSet;
 
 #[tokio::main]
@@ -20,15 +21,7 @@ async fn main() -> anyhow::Result<()> {
         .context("this example needs ZooKeeper and a Java runtime: `apt-get install zookeeperd`")?;
     println!("ZooKeeper: three members started for this example");
 
-    // One URL names all members: `zookeeper://10.0.0.1:2181,10.0.0.2:2181,10.0.0.3:2181`. ZooKeeper is slow, and the timeout also
-    // covers the election of a new leader.
-    let builder = || {
-        Locks::builder()
-            .nodes([ensemble.url()])
-            .ttl(Duration::from_secs(15))
-            .node_timeout(Duration::from_secs(3))
-    };
-    let locks = builder().build().await?;
+    let locks = connect(&ensemble.url()).await?;
     let guard = locks.lock("deployment").acquire().await?;
     println!("held, valid for another {:.0?}", guard.remaining());
 
@@ -39,7 +32,8 @@ async fn main() -> anyhow::Result<()> {
     // Three clients wait for the lock. ZooKeeper tells each when it is its turn.
     let mut waiting = JoinSet::new();
     for number in 1..=3 {
-        let (others, sender) = (builder().build().await?, sender.clone());
+        let others = connect(&ensemble.url()).await?;
+        let sender = sender.clone();
         waiting.spawn(async move {
             let guard = others.lock("deployment").wait_at_most(Duration::from_secs(60)).acquire().await?;
             println!("contender {number}: has it");
@@ -53,6 +47,7 @@ async fn main() -> anyhow::Result<()> {
     let leader = ensemble.leader().context("the ensemble has a leader")?;
     ensemble.member((leader + 1) % ensemble.len()).kill();
     println!("one member crashes");
+
     // The guard renews the lock by itself. This loop only shows when renewal works again.
     while let Err(error) = guard.extend().await {
         if let ExtendError::Lost(reason) = error {
@@ -66,8 +61,17 @@ async fn main() -> anyhow::Result<()> {
     while let Some(contender) = waiting.join_next().await {
         contender??;
     }
+
     anyhow::ensure!(tokens.try_iter().is_sorted_by(|one, next| one < next), "tokens must rise");
     println!("fencing tokens have risen from holder to holder");
+
     locks.shutdown(Duration::from_secs(3)).await;
     Ok(())
+}
+
+/// One URL names all members: `zookeeper://10.0.0.1:2181,10.0.0.2:2181,10.0.0.3:2181`.
+async fn connect(url: &str) -> Result<Locks, BuildError> {
+    // ZooKeeper is slow, and the timeout also covers the election of a new leader.
+    let node_timeout = Duration::from_secs(3);
+    Locks::builder().nodes([url]).ttl(Duration::from_secs(15)).node_timeout(node_timeout).build().await
 }

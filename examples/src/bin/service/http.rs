@@ -37,7 +37,8 @@ async fn transfer(
 }
 
 async fn balance(State(service): State<Service>, Path(id): Path<u32>) -> Result<String, TransferError> {
-    Ok(format!("{}\n", service.accounts.peek(&key(id)).await?))
+    let balance = service.accounts.peek(&key(id)).await?;
+    Ok(format!("{balance}\n"))
 }
 
 /// Sets a balance, for experiments.
@@ -47,9 +48,11 @@ async fn open(
     balance: String,
 ) -> Result<StatusCode, TransferError> {
     let Ok(balance) = balance.trim().parse() else { return Ok(StatusCode::BAD_REQUEST) };
+
     let account = key(id);
     let guard = service.locks.lock(&account).wait_at_most(LIMIT).acquire().await?;
     let token = fencing::token(&guard)?;
+
     let write = async move {
         service.accounts.write(&[(&account, token, balance)]).await.map_err(TransferError::of_write)
     };
@@ -83,6 +86,7 @@ impl IntoResponse for TransferError {
             Self::Store(StoreError::StaleToken) => (StatusCode::CONFLICT, "try again\n").into_response(),
             Self::Store(_) => StatusCode::SERVICE_UNAVAILABLE.into_response(),
         };
+
         // Addresses of nodes are for the log only.
         eprintln!("{:#}", anyhow::Error::from(self));
         response

@@ -6,18 +6,23 @@ use redlock::LockGuard;
 
 use crate::transfer::TransferError;
 
-/// The longest time for the work of one request. A shutdown must wait longer, and platforms usually allow it 30 s.
+/// The longest time for the work of one request. A shutdown must wait longer, and platforms usually allow it
+/// 30 s.
 pub(crate) const WORK_LIMIT: Duration = Duration::from_secs(20);
 
-/// Moves the work and its guards into a task. The server drops a handler when its caller hangs up, which would release
-/// the locks while a write is on its way. `Locks::shutdown` waits for the guards, and so for the task.
+/// Moves the work and its guards into a task. The server drops a handler when its caller hangs up, which
+/// would release the locks while a write is on its way. `Locks::shutdown` waits for the guards, and so for
+/// the task.
 pub(crate) async fn run_to_end<T: Send + 'static>(
     guards: Vec<LockGuard>,
     work: impl Future<Output = Result<T, TransferError>> + Send + 'static,
 ) -> Result<T, TransferError> {
     let task = tokio::spawn(async move {
-        let result = tokio::time::timeout(WORK_LIMIT, work).await;
-        let result = result.unwrap_or_else(|timeout| Err(TransferError::Unknown(timeout.into())));
+        let result = match tokio::time::timeout(WORK_LIMIT, work).await {
+            Ok(result) => result,
+            Err(timeout) => Err(TransferError::Unknown(timeout.into())),
+        };
+
         for guard in guards {
             match &result {
                 // The write may still arrive, so others must wait.

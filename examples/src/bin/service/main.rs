@@ -1,5 +1,5 @@
-//! A service with several instances. It transfers money between accounts, writes one report a day, has metrics, and leaves no lock behind
-//! when it is stopped.
+//! A service with several instances. It transfers money between accounts, writes one report a day, has
+//! metrics, and leaves no lock behind when it is stopped.
 //!
 //! ```sh
 //! LISTEN=127.0.0.1:8080 cargo run -p redlock-examples --bin service
@@ -8,7 +8,8 @@
 //! curl http://127.0.0.1:8080/metrics
 //! ```
 //!
-//! `REDLOCK_NODES` names the nodes of the locks, as for all examples. `ACCOUNTS` names the Redis with the accounts: `redis://HOST:PORT`.
+//! `REDLOCK_NODES` names the nodes of the locks, as for all examples. `ACCOUNTS` names the Redis with the
+//! accounts: `redis://HOST:PORT`.
 
 mod http;
 mod locked;
@@ -34,24 +35,30 @@ async fn main() -> anyhow::Result<()> {
     let metrics = PrometheusBuilder::new().install_recorder()?;
     let nodes = Nodes::find(3)?;
     let locks = Locks::builder().nodes(nodes.urls()).build().await?;
+
     let url = env::var("ACCOUNTS").ok().or_else(|| nodes.urls().first().cloned());
     let accounts = Accounts::connect(&url.context("there is no node")?).await?;
 
     let listener = TcpListener::bind(env::var("LISTEN").as_deref().unwrap_or("127.0.0.1:0")).await?;
     println!("listens on http://{}", listener.local_addr()?);
     let service = Service { locks: locks.clone(), accounts: accounts.clone(), metrics };
-    let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
     let asked_to_stop = async move {
         tokio::select! {
             _ = terminate.recv() => {}
             _ = interrupt.recv() => {}
         }
     };
+
+    // Current requests are completed before the service stops.
+    let server = axum::serve(listener, http::routes(service)).with_graceful_shutdown(asked_to_stop);
     tokio::select! {
-        // Current requests are completed before the service stops.
-        served = axum::serve(listener, http::routes(service)).with_graceful_shutdown(asked_to_stop) => served?,
+        served = server => served?,
         never = report::every_day(&locks, &accounts) => match never {},
     }
+
     // This waits for transfers whose callers have hung up, and sends the releases that are still due.
     let left = locks.shutdown(locked::WORK_LIMIT + Duration::from_secs(5)).await;
     println!("stopped; locks that others must wait for: {}", left.open_guards + left.unsettled);

@@ -52,26 +52,31 @@ impl Transfer {
         if self.from == self.to {
             return Err(TransferError::SameAccount);
         }
+
+        let from = locks.lock(key(self.from)).wait_at_most(LIMIT);
+        let to = locks.lock(key(self.to)).wait_at_most(LIMIT);
+
         // This takes the locks in one order for all clients, so two transfers never wait for each other.
-        let lock = |account| locks.lock(key(account)).wait_at_most(LIMIT);
-        let guards = Lock::acquire_each([lock(self.from), lock(self.to)]).await?;
+        let guards = Lock::acquire_each([from, to]).await?;
         let tokens = [fencing::token(&guards[0])?, fencing::token(&guards[1])?];
         run_to_end(guards.into(), self.book(accounts, tokens)).await
     }
 
     async fn book(self, accounts: Accounts, tokens: [FencingToken; 2]) -> Result<i64, TransferError> {
-        let ([from, to], [from_token, to_token]) = ([key(self.from), key(self.to)], tokens);
+        let from = key(self.from);
+        let to = key(self.to);
+        let [from_token, to_token] = tokens;
+
         // Each read stores its token. From then on, a late write of an earlier holder is refused.
         let amount = i64::from(self.amount);
         let rest = accounts.read(&from, from_token).await? - amount;
         if rest < 0 {
             return Err(TransferError::TooLow(rest + amount));
         }
+
         let sum = accounts.read(&to, to_token).await? + amount;
-        accounts
-            .write(&[(&from, from_token, rest), (&to, to_token, sum)])
-            .await
-            .map_err(TransferError::of_write)?;
+        let writes = [(from.as_str(), from_token, rest), (to.as_str(), to_token, sum)];
+        accounts.write(&writes).await.map_err(TransferError::of_write)?;
         Ok(rest)
     }
 }
