@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use redlock::testing::faulty::Op;
+use redlock::{OwnerToken, ShutdownReport};
 
 use super::{Verdict, forbid};
 use crate::simulation::call::{Action, Call, CallResult};
-use crate::simulation::event::Event;
+use crate::simulation::event::{Asked, Event};
 use crate::simulation::health::{Link, MAX_ROUND_TRIP};
 use crate::simulation::journal;
 use crate::simulation::scene::{Lease, Phase, Role, Scene};
@@ -22,30 +23,45 @@ const ROLLBACK_TIME: Duration = Duration::from_millis(3_200);
 /// cancelled leaves nothing, and neither does a release.
 pub(super) fn nothing_left(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Event::Tick = event else { return Ok(()) };
+
     let recently = scene.now.saturating_sub(RELEASE_TIME);
     for (node, owner, lease) in scene.stored_leases() {
-        let client = scene.processes[lease.process].client;
         let is_held = lease.hold.is_some_and(|hold| scene.holds[hold].let_go.is_none_or(|at| at >= recently));
-        let since = lease.sent.max(scene.now.saturating_sub(RETRY_TIME));
-        let can_release = scene.had_cpu(client, since)
-            && scene.health.link_was(client, node, Link::Good, since)
-            && is_within_reach(scene, node, lease);
-        let wants = |call: &Call| {
-            // A cancelled start keeps its locks during the rollback, which faults can delay.
-            let is_rolling_back = call.request().is_some_and(|request| request.once_per.is_some())
-                && !scene.is_undisturbed(call);
-            let recently = if is_rolling_back { recently.saturating_sub(ROLLBACK_TIME) } else { recently };
-            call.process == lease.process && call.lasted_until(recently) && call.wants(&lease.name)
-        };
-        forbid(
-            !is_held && can_release && !is_kept(scene, lease) && !scene.calls.iter().rev().any(wants),
-            || {
-                let owner = journal::owner(scene, owner);
-                format!("node {node} keeps {:?} for {owner}, which no caller has or waits for", lease.name)
-            },
-        )?;
+        if is_held || !could_release(scene, node, lease) || is_kept(scene, lease) {
+            continue;
+        }
+
+        let is_wanted = scene.calls.iter().rev().any(|call| may_need_lease(scene, call, lease));
+        forbid(!is_wanted, || {
+            let owner = journal::owner(scene, owner);
+            format!("node {node} keeps {:?} for {owner}, which no caller has or waits for", lease.name)
+        })?;
     }
+
     Ok(())
+}
+
+/// Whether no fault has kept the client from releasing its lease on this node.
+fn could_release(scene: &Scene, node: usize, lease: &Lease) -> bool {
+    let client = scene.processes[lease.process].client;
+    let since = lease.sent.max(scene.now.saturating_sub(RETRY_TIME));
+
+    scene.had_cpu(client, since)
+        && scene.health.link_was(client, node, Link::Good, since)
+        && is_within_reach(scene, node, lease)
+}
+
+/// Whether the call waits for the lease, or has ended too recently for its release to arrive.
+fn may_need_lease(scene: &Scene, call: &Call, lease: &Lease) -> bool {
+    let mut since = scene.now.saturating_sub(RELEASE_TIME);
+
+    // A cancelled start keeps its locks during the rollback, which faults can delay.
+    let starts_period = call.request().is_some_and(|request| request.once_per.is_some());
+    if starts_period && !scene.is_undisturbed(call) {
+        since = since.saturating_sub(ROLLBACK_TIME);
+    }
+
+    call.process == lease.process && call.lasted_until(since) && call.wants(&lease.name)
 }
 
 /// Whether a release ends the key permanently. An address may have left the node, and a wrong clock accepts
@@ -54,10 +70,13 @@ fn is_within_reach(scene: &Scene, node: usize, lease: &Lease) -> bool {
     scene.has_right_clock(node) && scene.moved < Some(lease.sent)
 }
 
-/// Whether a caller got the lease with `hold_at_least` or has left it to expire, so that it outlasts its hold.
+/// Whether a caller got the lease with `hold_at_least` or has left it to expire, so that it outlasts its
+/// hold.
 fn is_kept(scene: &Scene, lease: &Lease) -> bool {
-    let hold = lease.hold.map(|hold| &scene.holds[hold]);
-    hold.is_some_and(|hold| hold.is_left_to_expire || !scene.request_of(hold).at_least.is_zero())
+    let Some(number) = lease.hold else { return false };
+
+    let hold = &scene.holds[number];
+    hold.is_left_to_expire || !scene.request_of(hold).at_least.is_zero()
 }
 
 /// Only an acquiring call takes a key, and only `revoke` revokes. Processes that only read, or that disagree
@@ -67,12 +86,8 @@ pub(super) fn no_stray_write(scene: &Scene, event: &Event<'_>) -> Verdict {
         // The request for a slow node can wait in its outbox until the call has ended.
         Event::Asked(asked) if asked.op == Op::Acquire && scene.leases.contains_key(&asked.owner) => Ok(()),
         Event::Asked(asked) if matches!(asked.op, Op::Acquire | Op::Mark) => {
-            let explains = |call: &Call| match &call.action {
-                _ if call.process != asked.process || !call.lasted_until(scene.now) => false,
-                Action::Revoke(name) => asked.op == Op::Mark && *name == asked.name,
-                _ => asked.op == Op::Acquire && call.wants(&asked.name),
-            };
-            forbid(!scene.calls.iter().rev().any(explains), || {
+            let is_explained = scene.calls.iter().rev().any(|call| explains_write(scene, call, asked));
+            forbid(!is_explained, || {
                 format!(
                     "client {} writes {:?}, and none of its calls asks for that",
                     asked.client, asked.name
@@ -94,6 +109,17 @@ pub(super) fn no_stray_write(scene: &Scene, event: &Event<'_>) -> Verdict {
     }
 }
 
+fn explains_write(scene: &Scene, call: &Call, asked: &Asked) -> bool {
+    if call.process != asked.process || !call.lasted_until(scene.now) {
+        return false;
+    }
+
+    match &call.action {
+        Action::Revoke(name) => asked.op == Op::Mark && *name == asked.name,
+        _ => asked.op == Op::Acquire && call.wants(&asked.name),
+    }
+}
+
 /// `shutdown` accounts for every guard and every key, and no guard is returned once it was called.
 pub(super) fn shutdown(scene: &Scene, event: &Event<'_>) -> Verdict {
     match event {
@@ -107,41 +133,52 @@ pub(super) fn shutdown(scene: &Scene, event: &Event<'_>) -> Verdict {
             let is_running = scene.processes[scene.calls[*call].process].phase == Phase::Running;
             forbid(is_running, || format!("call {call} reports a shutdown that nobody began"))
         }
-        Event::Ended { call, result: CallResult::Report(report) } => {
-            let process = scene.calls[*call].process;
-            let holds =
-                scene.open_holds().filter(|(_, hold)| hold.process == process && hold.held.is_valid());
-            let guards = holds.count();
-            forbid(report.open_guards < guards, || format!("call {call}: {report:?}, with {guards} guards"))?;
-            let is_left = |lease: &Lease| {
-                let is_let_go = |hold: usize| scene.holds[hold].let_go.is_some() && !is_kept(scene, lease);
-                lease.process == process && lease.hold.is_none_or(is_let_go)
-            };
-            // A node whose clock was set back keeps a key for longer than any client knows.
-            let is_clean = report.open_guards + report.unsettled == 0 && scene.setting.tracks_health;
-            // A shutdown does not wait for a minority that is dead. It does wait for a reconnect.
-            let is_given_up = |node, owner, lease: &Lease| {
-                let (list, keys) =
-                    (scene.list_of(process), scene.stored().filter(|key| key.2 == owner).count());
-                let silence = scene.processes[process].silences.get(&(lease.group, node));
-                silence.and_then(|silence| silence.last_dead_at(scene.now)) >= Some(lease.sent)
-                    && !scene.health.link_was(scene.calls[*call].client, node, Link::Good, lease.sent)
-                    && keys + list.quorum() <= list.addresses.len()
-            };
-            match scene.stored_leases().find(|&(node, owner, lease)| {
-                is_clean
-                    && is_left(lease)
-                    && is_within_reach(scene, node, lease)
-                    && !is_given_up(node, owner, lease)
-            }) {
-                Some((node, owner, lease)) => Err(format!(
-                    "call {call} reports a clean shutdown, and node {node} keeps {:?} for {}",
-                    lease.name,
-                    journal::owner(scene, owner)
-                )),
-                None => Ok(()),
-            }
-        }
+        Event::Ended { call, result: CallResult::Report(report) } => check_report(scene, *call, report),
         _ => Ok(()),
     }
+}
+
+fn check_report(scene: &Scene, number: usize, report: &ShutdownReport) -> Verdict {
+    let call = &scene.calls[number];
+    let guards =
+        scene.open_holds().filter(|(_, hold)| hold.process == call.process && hold.held.is_valid()).count();
+    forbid(report.open_guards < guards, || format!("call {number}: {report:?}, with {guards} guards"))?;
+
+    // A node whose clock was set back keeps a key for longer than any client knows.
+    let is_clean = report.open_guards + report.unsettled == 0;
+    if !is_clean || !scene.setting.tracks_health {
+        return Ok(());
+    }
+
+    for (node, owner, lease) in scene.stored_leases() {
+        let is_left = lease.process == call.process && needs_release(scene, lease);
+        if is_left && is_within_reach(scene, node, lease) && !is_given_up(scene, call, node, owner, lease) {
+            return Err(format!(
+                "call {number} reports a clean shutdown, and node {node} keeps {:?} for {}",
+                lease.name,
+                journal::owner(scene, owner)
+            ));
+        }
+    }
+
+    Ok(())
+}
+
+fn needs_release(scene: &Scene, lease: &Lease) -> bool {
+    let Some(hold) = lease.hold else { return true };
+
+    scene.holds[hold].let_go.is_some() && !is_kept(scene, lease)
+}
+
+/// A shutdown does not wait for a minority that is dead. It does wait for a reconnect.
+fn is_given_up(scene: &Scene, shutdown: &Call, node: usize, owner: OwnerToken, lease: &Lease) -> bool {
+    let silence = scene.processes[shutdown.process].silences.get(&(lease.group, node));
+    let seemed_dead = silence.and_then(|silence| silence.last_dead_at(scene.now)) >= Some(lease.sent);
+    if !seemed_dead || scene.health.link_was(shutdown.client, node, Link::Good, lease.sent) {
+        return false;
+    }
+
+    let list = scene.list_of(shutdown.process);
+    let keys = scene.stored().filter(|(_, _, stored)| *stored == owner).count();
+    keys + list.quorum() <= list.addresses.len()
 }

@@ -8,18 +8,22 @@ use redlock::node::Mark;
 use super::{Rule, Verdict, forbid};
 use crate::simulation::event::Event;
 use crate::simulation::faults::Trouble;
-use crate::simulation::scene::Scene;
+use crate::simulation::scene::{Hold, Scene};
 
 /// A process holds nothing once servers of two fleets have replied to its probes.
 pub(super) fn mixed_list(scene: &Scene, event: &Event<'_>) -> Verdict {
     let (Event::Tick | Event::Acquired { .. }) = event else { return Ok(()) };
-    scene.open_holds().try_for_each(|(_, hold)| {
+
+    for (_, hold) in scene.open_holds() {
         let probed = &scene.processes[hold.process].probed;
-        let knows = |is_foreign| probed.iter().any(|&node| scene.is_foreign(node) == is_foreign);
-        forbid(knows(true) && knows(false) && hold.held.is_valid(), || {
+        let knows_foreign = probed.iter().any(|&node| scene.is_foreign(node));
+        let knows_own = probed.iter().any(|&node| !scene.is_foreign(node));
+        forbid(knows_foreign && knows_own && hold.held.is_valid(), || {
             format!("call {} holds {:?}, and its process has seen two fleets", hold.call, hold.name)
-        })
-    })
+        })?;
+    }
+
+    Ok(())
 }
 
 /// No client moves a node to another fleet while that node is part of a quorum.
@@ -27,10 +31,14 @@ pub(super) fn serving_quorum(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Event::Marked { node, mark: Mark::Quarantine { .. }, was_admitted: true, config, .. } = event else {
         return Ok(());
     };
-    let old = scene.fleets.admitted_in.get(node).copied().filter(|&old| old != config.fleet);
-    let others = scene.nodes().filter(|&other| old.is_some() && scene.voting_fleet(other) == old).count();
-    let is_divided = scene.setting.suffers(Trouble::Forget) && old.is_some();
-    forbid(is_divided && others + 1 >= scene.sets.latest().quorum(), || {
+
+    let Some(&old_fleet) = scene.fleets.admitted_in.get(node) else { return Ok(()) };
+    if old_fleet == config.fleet || !scene.setting.suffers(Trouble::Forget) {
+        return Ok(());
+    }
+
+    let others = scene.nodes().filter(|&other| scene.voting_fleet(other) == Some(old_fleet)).count();
+    forbid(others + 1 >= scene.sets.latest().quorum(), || {
         format!("node {node} is moved to another fleet, although it serves with {others} other nodes")
     })
 }
@@ -42,22 +50,30 @@ pub(super) fn own_fleet() -> Rule {
     Box::new(move |scene, event| {
         if let Event::Marked { mark: Mark::Init { .. }, .. } = event {
             for (number, hold) in scene.open_holds() {
-                let is_new = |node| {
-                    scene.serves(node, scene.list_of(hold.process))
-                        && scene
-                            .fleet_of(node)
-                            .is_some_and(|fleet| !scene.leases[&hold.owner].fleets.contains(&fleet))
-                };
-                if scene.members_of(hold.process).into_iter().all(is_new) {
-                    ends.entry(number)
-                        .or_insert(hold.held.valid_until().max(hold.env.now() + hold.held.ttl().get()));
+                let members = scene.members_of(hold.process);
+                if members.into_iter().all(|node| serves_new_fleet(scene, node, hold)) {
+                    let end = hold.held.valid_until().max(hold.env.now() + hold.held.ttl().get());
+                    ends.entry(number).or_insert(end);
                 }
             }
         }
-        ends.iter().map(|(&hold, &end)| (&scene.holds[hold], end)).try_for_each(|(hold, end)| {
+
+        for (&number, &end) in &ends {
+            let hold = &scene.holds[number];
             forbid(hold.held.is_valid() && hold.held.valid_until() > end, || {
                 format!("call {} has renewed {:?} in another fleet", hold.call, hold.name)
-            })
-        })
+            })?;
+        }
+
+        Ok(())
     })
+}
+
+/// Whether the node serves in a fleet that never had this lease.
+fn serves_new_fleet(scene: &Scene, node: usize, hold: &Hold) -> bool {
+    if !scene.serves(node, scene.list_of(hold.process)) {
+        return false;
+    }
+
+    scene.fleet_of(node).is_some_and(|fleet| !scene.leases[&hold.owner].fleets.contains(&fleet))
 }

@@ -22,37 +22,52 @@ pub(super) fn begun<'a>(scene: &'a Scene, event: &Event<'_>) -> Option<(usize, &
 
 /// The same, if its nodes know of all earlier holders.
 pub(super) fn successor<'a>(scene: &'a Scene, event: &Event<'_>) -> Option<(usize, &'a Hold)> {
-    begun(scene, event)
-        .filter(|(_, hold)| !scene.is_foreign_hold(hold) && !scene.leases[&hold.owner].is_overlooked)
+    let (number, hold) = begun(scene, event)?;
+    if scene.is_foreign_hold(hold) || scene.leases[&hold.owner].is_overlooked {
+        return None;
+    }
+
+    Some((number, hold))
 }
 
-/// Only readers hold a name together. An overlap begins when the second one acquires; each holder is asked by its own clock
-/// whether it may act.
+/// Whether the holder may act by its own clock, and the guarantees cover it.
+fn is_holder(scene: &Scene, hold: &Hold) -> bool {
+    hold.held.is_valid() && !scene.is_excused(hold)
+}
+
+/// Only readers hold a name together. An overlap begins when the second one acquires; each holder is asked by
+/// its own clock whether it may act.
 pub(super) fn exclusion(scene: &Scene, event: &Event<'_>) -> Verdict {
-    let holds = |hold: &Hold| hold.held.is_valid() && !scene.is_excused(hold);
-    let Some((number, new)) = begun(scene, event).filter(|(_, new)| holds(new)) else { return Ok(()) };
-    let mut others = scene.open_holds().filter(|(other, _)| *other != number).map(|(_, other)| other);
-    match others.find(|other| other.conflicts_with(new) && holds(other)) {
-        None => Ok(()),
-        Some(other) => Err(format!(
-            "client {} acquired {:?}, which client {} holds for another {:?}",
-            new.client,
-            new.name,
-            other.client,
-            other.held.remaining()
-        )),
+    let Some((number, new)) = begun(scene, event) else { return Ok(()) };
+    if !is_holder(scene, new) {
+        return Ok(());
     }
+
+    for (other_number, other) in scene.open_holds() {
+        if other_number != number && other.conflicts_with(new) && is_holder(scene, other) {
+            return Err(format!(
+                "client {} acquired {:?}, which client {} holds for another {:?}",
+                new.client,
+                new.name,
+                other.client,
+                other.held.remaining()
+            ));
+        }
+    }
+
+    Ok(())
 }
 
 /// A guard is for the lock that the caller asked for. A permit has a slot of the caller's own semaphore, so
 /// exclusion for each slot limits the holders to the greatest number of permits that any of them asked for.
 pub(super) fn as_requested(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Some((_, hold)) = begun(scene, event) else { return Ok(()) };
-    let (call, lease) = (&scene.calls[hold.call], &scene.leases[&hold.owner]);
-    forbid(
-        lease.name != hold.name || *hold.held.name() != hold.name || hold.held.is_shared() != hold.is_shared,
-        || format!("call {} ({}) got {:?}", hold.call, call.action, lease.name),
-    )
+    let call = &scene.calls[hold.call];
+    let lease = &scene.leases[&hold.owner];
+
+    let has_name = lease.name == hold.name && *hold.held.name() == hold.name;
+    let has_mode = hold.held.is_shared() == hold.is_shared;
+    forbid(!has_name || !has_mode, || format!("call {} ({}) got {:?}", hold.call, call.action, lease.name))
 }
 
 #[derive(Default)]
@@ -61,33 +76,59 @@ struct LargestTokens {
     of_all: Option<FencingToken>,
 }
 
+impl LargestTokens {
+    /// The token that a new holder must exceed.
+    fn bound_for(&self, hold: &Hold) -> Option<FencingToken> {
+        if hold.is_shared { self.of_writers } else { self.of_all }
+    }
+
+    fn record(&mut self, hold: &Hold, token: FencingToken) {
+        self.of_all = self.of_all.max(Some(token));
+        if !hold.is_shared {
+            self.of_writers = self.of_writers.max(Some(token));
+        }
+    }
+}
+
 /// Fencing tokens rise in the order of holding. Those of readers have no order among themselves.
 pub(super) fn tokens() -> Rule {
-    let (mut largest, mut of_old_fleet) = (BTreeMap::<LockName, LargestTokens>::new(), BTreeMap::new());
+    let mut of_current_fleet = BTreeMap::<LockName, LargestTokens>::new();
+    let mut of_old_fleet = BTreeMap::new();
+
     Box::new(move |scene, event| {
         if let Event::Switched = event {
-            of_old_fleet = std::mem::take(&mut largest);
+            of_old_fleet = std::mem::take(&mut of_current_fleet);
         }
+
         // A caller that was delayed beyond its validity is no longer a holder.
-        let holds = |hold: &Hold| hold.held.is_valid() && !scene.is_excused(hold);
-        let Some((_, hold)) = begun(scene, event).filter(|(_, hold)| holds(hold)) else { return Ok(()) };
-        let (client, name) = (hold.client, &hold.name);
+        let Some((_, hold)) = begun(scene, event) else { return Ok(()) };
+        if !is_holder(scene, hold) {
+            return Ok(());
+        }
+
+        let client = hold.client;
+        let name = &hold.name;
         if !scene.setting.clients[client].fencing {
             return Ok(());
         }
-        let token = hold.held.fencing_token();
-        let token = token.ok_or_else(|| format!("client {client} holds {name:?} without a fencing token"))?;
-        let relevant = |known: &LargestTokens| if hold.is_shared { known.of_writers } else { known.of_all };
+
+        let Some(token) = hold.held.fencing_token() else {
+            return Err(format!("client {client} holds {name:?} without a fencing token"));
+        };
+
         // A process that has never seen the old fleet depends on the clocks.
         let knows_old = scene.saw_switch(hold.process) || scene.setting.other_fleet_lag.is_zero();
-        let old = of_old_fleet.get(name).filter(|_| knows_old).and_then(relevant);
+        let old_bound = match of_old_fleet.get(name) {
+            Some(largest) if knows_old => largest.bound_for(hold),
+            _ => None,
+        };
+
         let is_old = scene.fleets.switched > Some(scene.leases[&hold.owner].sent);
-        let largest = if is_old { &mut of_old_fleet } else { &mut largest }.entry(name.clone()).or_default();
-        let earlier = relevant(largest).max(old);
-        largest.of_all = largest.of_all.max(Some(token));
-        if !hold.is_shared {
-            largest.of_writers = largest.of_writers.max(Some(token));
-        }
+        let of_own_fleet = if is_old { &mut of_old_fleet } else { &mut of_current_fleet };
+        let largest = of_own_fleet.entry(name.clone()).or_default();
+        let earlier = largest.bound_for(hold).max(old_bound);
+        largest.record(hold, token);
+
         forbid(earlier >= Some(token), || {
             format!("client {client} acquired {name:?} with token {token}, after {earlier:?}")
         })
@@ -97,6 +138,7 @@ pub(super) fn tokens() -> Rule {
 /// A lock is valid when its caller gets it. No time passes between the clock reading and the return.
 pub(super) fn validity(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Some((_, hold)) = begun(scene, event) else { return Ok(()) };
+
     // Another task may have detected a clock jump at the same instant.
     let is_valid = hold.held.is_valid() || hold.held.state() == LockState::Lost(LostReason::ClockMoved);
     forbid(!is_valid, || {
@@ -104,6 +146,7 @@ pub(super) fn validity(scene: &Scene, event: &Event<'_>) -> Verdict {
     })
 }
 
+/// A hold that was invalid once never becomes valid again.
 pub(super) fn return_of_the_lost() -> Rule {
     let mut ended = BTreeSet::new();
     Box::new(move |scene, event| {
@@ -111,6 +154,7 @@ pub(super) fn return_of_the_lost() -> Rule {
         if !matches!(event, Event::Heard(..) | Event::Tick | Event::LetGo { .. }) {
             return Ok(());
         }
+
         for (number, hold) in scene.open_holds() {
             if !hold.held.is_valid() {
                 ended.insert(number);
@@ -122,11 +166,13 @@ pub(super) fn return_of_the_lost() -> Rule {
     })
 }
 
-/// A holder that waits for a loss is notified before the validity ends. A paused process is notified when it resumes.
+/// A holder that waits for a loss is notified before the validity ends. A paused process is notified when it
+/// resumes.
 pub(super) fn told_in_time(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Event::Told { hold, reason: LostReason::Expired | LostReason::RenewLimit } = event else {
         return Ok(());
     };
+
     let hold = &scene.holds[*hold];
     let had_cpu = scene.now > scene.paused[hold.client] && !scene.is_excused(hold);
     forbid(had_cpu && hold.is_past(), || {
@@ -136,33 +182,39 @@ pub(super) fn told_in_time(scene: &Scene, event: &Event<'_>) -> Verdict {
 
 /// Fails if one of these holds is still valid after its deadline.
 fn overdue(scene: &Scene, must_end: &[(Instant, usize)], why: &str) -> Verdict {
-    let mut past = must_end.iter().filter(|(by, _)| *by < scene.now).map(|(_, hold)| &scene.holds[*hold]);
-    match past.find(|hold| hold.held.is_valid()) {
-        None => Ok(()),
-        Some(hold) => Err(format!("client {} believes in {:?} {why}", hold.client, hold.name)),
+    for &(deadline, number) in must_end {
+        if deadline >= scene.now {
+            continue;
+        }
+
+        let hold = &scene.holds[number];
+        forbid(hold.held.is_valid(), || format!("client {} believes in {:?} {why}", hold.client, hold.name))?;
     }
+
+    Ok(())
 }
 
 /// A holder ends its lock at once when a majority replies that it is not the owner.
 pub(super) fn heard() -> Rule {
-    let round = |asked: &Asked| (asked.client, asked.sent, *asked.owner.as_bytes());
-    let (mut sent, mut refused) = (BTreeMap::<_, Vec<usize>>::new(), BTreeMap::<_, BTreeSet<usize>>::new());
+    let mut sent = BTreeMap::<_, Vec<usize>>::new();
+    let mut refused = BTreeMap::<_, BTreeSet<usize>>::new();
     let mut must_end = Vec::new();
+
     Box::new(move |scene, event| {
         match event {
             Event::Asked(asked) if asked.op == Op::Extend => {
-                sent.entry(round(asked)).or_default().push(asked.node);
+                sent.entry(round_of(asked)).or_default().push(asked.node);
             }
             Event::Heard(asked, Ok(Reply::Refused(refusal)))
                 if asked.op == Op::Extend
                     && matches!(refusal.reason, RefusalReason::Held | RefusalReason::Missing) =>
             {
-                let round = round(asked);
                 // Two rounds of one moment cannot be told apart.
-                let is_one = |nodes: &Vec<usize>| nodes.iter().collect::<BTreeSet<_>>().len() == nodes.len();
-                if sent.get(&round).is_some_and(is_one) {
+                let round = round_of(asked);
+                if sent.get(&round).is_some_and(|nodes| are_distinct(nodes)) {
                     let refused = refused.entry(round).or_default();
                     refused.insert(asked.node);
+
                     let list = scene.list_of(asked.process);
                     if refused.len() + list.quorum() > list.addresses.len() {
                         let own = scene.open_holds().filter(|(_, hold)| hold.owner == asked.owner);
@@ -172,10 +224,20 @@ pub(super) fn heard() -> Rule {
             }
             _ => {}
         }
+
         let verdict = overdue(scene, &must_end, "although a majority has told it otherwise");
         must_end.retain(|(at, _)| *at >= scene.now);
         verdict
     })
+}
+
+/// A key that all requests of one round share.
+fn round_of(asked: &Asked) -> impl Ord + Send + use<> {
+    (asked.client, asked.sent, *asked.owner.as_bytes())
+}
+
+fn are_distinct(nodes: &[usize]) -> bool {
+    nodes.iter().collect::<BTreeSet<_>>().len() == nodes.len()
 }
 
 /// A lock whose keys were deleted on a majority ends within its TTL. Keys are not restored on nodes that kept
@@ -185,14 +247,16 @@ pub(super) fn deletion() -> Rule {
     Box::new(move |scene, event| {
         if let Event::Deleted { name, .. } = event {
             for (number, hold) in scene.open_holds().filter(|(_, hold)| hold.name == **name) {
-                let (left, quorum) = (scene.nodes_of(name, hold.owner), scene.quorum_of(hold.process));
+                let left = scene.nodes_of(name, hold.owner);
+                let quorum = scene.quorum_of(hold.process);
                 if hold.held.is_valid() && left + quorum <= scene.promises.len() && left < quorum {
                     let ttl = hold.held.ttl().get();
-                    must_end
-                        .push((scene.now.saturating_add(ttl + ttl / 50 + Duration::from_millis(5)), number));
+                    let deadline = scene.now.saturating_add(ttl + ttl / 50 + Duration::from_millis(5));
+                    must_end.push((deadline, number));
                 }
             }
         }
+
         overdue(scene, &must_end, "long after its keys were deleted")
     })
 }
@@ -200,33 +264,40 @@ pub(super) fn deletion() -> Rule {
 /// A holder whose clock was stopped gives up its locks.
 pub(super) fn standstill(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Event::Stood { client, until } = event else { return Ok(()) };
-    let had = |hold: &Hold| hold.client == *client && hold.acquired < *until;
-    let keeps = scene.open_holds().any(|(_, hold)| had(hold) && hold.held.is_valid());
+
+    let keeps = scene
+        .open_holds()
+        .any(|(_, hold)| hold.client == *client && hold.acquired < *until && hold.held.is_valid());
     forbid(keeps, || format!("client {client} believes in a lock long after its clock had stood still"))
 }
 
 /// A revoked holder has until the end of its validity to stop.
 pub(super) fn revoked(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Some((_, new)) = successor(scene, event) else { return Ok(()) };
-    let is_stopping = |old: &Hold| {
-        let is_revoked = old.held.state() == LockState::Lost(LostReason::Revoked);
-        is_revoked && old.let_go.is_none() && !old.is_past() && !scene.is_excused(old)
-    };
-    let mut others = scene.open_holds().map(|(_, old)| old).filter(|old| old.conflicts_with(new));
-    match others.find(|old| is_stopping(old)) {
-        None => Ok(()),
-        Some(old) => Err(format!(
-            "client {} acquired {:?}, which client {} has to give up, and has time left for it",
-            new.client, new.name, old.client
-        )),
+
+    for (_, old) in scene.open_holds() {
+        if old.conflicts_with(new) && is_stopping(scene, old) {
+            return Err(format!(
+                "client {} acquired {:?}, which client {} has to give up, and has time left for it",
+                new.client, new.name, old.client
+            ));
+        }
     }
+
+    Ok(())
+}
+
+fn is_stopping(scene: &Scene, hold: &Hold) -> bool {
+    let is_revoked = hold.held.state() == LockState::Lost(LostReason::Revoked);
+    is_revoked && hold.let_go.is_none() && !hold.is_past() && !scene.is_excused(hold)
 }
 
 /// Nobody gets a lock within the previous holder's minimum hold time, however early that holder released it.
 pub(super) fn least_time(scene: &Scene, event: &Event<'_>) -> Verdict {
     successions(scene, event).try_for_each(|(old, new)| {
-        let (least, apart) =
-            (scene.request_of(old).at_least, scene.now.saturating_since(scene.leases[&old.owner].sent));
+        let least = scene.request_of(old).at_least;
+        let apart = scene.now.saturating_since(scene.leases[&old.owner].sent);
+
         // Clocks may run at other rates.
         forbid(apart < least - least / 50, || {
             format!("call {} acquired {:?} only {apart:?} after call {}", new.call, new.name, old.call)
@@ -261,6 +332,7 @@ pub(super) fn takeover(scene: &Scene, event: &Event<'_>) -> Verdict {
             LockState::Lost(LostReason::Expired | LostReason::RenewLimit | LostReason::Stalled)
         );
         let has_kept = old.let_go.is_none() && (scene.crashed[old.client] || has_expired);
+
         // By the holder's clock. Those of the nodes may be faster, by less than the allowance for drift.
         let waited = old.env.now().saturating_since(old.held.valid_until());
         let delay = scene.request_of(old).takeover_delay;
@@ -273,7 +345,8 @@ pub(super) fn takeover(scene: &Scene, event: &Event<'_>) -> Verdict {
     })
 }
 
-/// Pairs the hold that begins with this event with the previous writer and, for a writer, with the readers since.
+/// Pairs the hold that begins with this event with the previous writer and, for a writer, with the readers
+/// since.
 fn successions<'a>(scene: &'a Scene, event: &Event<'_>) -> impl Iterator<Item = (&'a Hold, &'a Hold)> {
     successor(scene, event).into_iter().flat_map(move |(number, new)| {
         let writer = scene.holds[..number].iter().rposition(|old| old.name == new.name && !old.is_shared);
@@ -287,6 +360,7 @@ fn successions<'a>(scene: &'a Scene, event: &Event<'_>) -> impl Iterator<Item = 
 /// A released hold is invalid, even if another holder now has its lease.
 pub(super) fn former(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Event::Tick = event else { return Ok(()) };
+
     match scene.open_holds().find(|(_, hold)| hold.let_go.is_some() && hold.held.is_valid()) {
         None => Ok(()),
         Some((_, hold)) => Err(format!("call {} has let go of {:?}, and holds it", hold.call, hold.name)),

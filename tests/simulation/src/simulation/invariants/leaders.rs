@@ -3,43 +3,60 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use redlock::LeadershipState;
 use redlock::env::Env;
 use redlock::testing::was_forced_to_resign;
+use redlock::{Instant, LeadershipState};
 
 use super::holds::{begun, successor};
-use super::{Rule, forbid};
+use super::{Rule, Verdict, forbid};
 use crate::simulation::call::Method;
 use crate::simulation::event::Event;
+use crate::simulation::scene::{Hold, Scene};
 
 /// A validity can fall by this much between two events: a tick, on a fast clock.
 const MAX_EVENT_GAP: Duration = Duration::from_millis(50);
 
+fn has_cpu(scene: &Scene, client: usize) -> bool {
+    scene.now > scene.paused[client] && !scene.crashed[client]
+}
+
+fn forbid_work(hold: &Hold, is_wrong: bool, when: &str) -> Verdict {
+    forbid(is_wrong, || format!("call {} works {when}", hold.call))
+}
+
 /// The work of a leader ends before its leadership does, and before the next holder begins.
 pub(super) fn work() -> Rule {
     // The time at which each leadership was first seen to be lost.
-    let mut lost = BTreeMap::new();
+    let mut lost = BTreeMap::<usize, Instant>::new();
+
     Box::new(move |scene, event| {
         for (number, hold) in scene.open_holds().filter(|(_, hold)| hold.let_go.is_none()) {
+            let Some(term) = &hold.term else { continue };
+
             // A paused process does not work, and drops its work when it continues.
-            let has_cpu = scene.now > scene.paused[hold.client] && !scene.crashed[hold.client];
-            let Some(term) = hold.term.as_ref().filter(|_| has_cpu) else { continue };
+            if !has_cpu(scene, hold.client) {
+                continue;
+            }
+
             // Only `run` can end work that has stalled.
             if hold.is_stalled() && scene.request_of(hold).method != Method::Run {
                 continue;
             }
-            let works =
-                |is_wrong, when: &str| forbid(is_wrong, || format!("call {} works {when}", hold.call));
+
             match term.state() {
-                LeadershipState::Resigned => works(true, "after it has resigned")?,
-                LeadershipState::Lost(_) if hold.is_past() => works(true, "beyond its validity")?,
+                LeadershipState::Resigned => forbid_work(hold, true, "after it has resigned")?,
                 LeadershipState::Lost(_) => {
-                    works(*lost.entry(number).or_insert(scene.now) < scene.now, "after its loss")?;
+                    forbid_work(hold, hold.is_past(), "beyond its validity")?;
+
+                    let lost_at = *lost.entry(number).or_insert(scene.now);
+                    forbid_work(hold, lost_at < scene.now, "after its loss")?;
                 }
                 _ => {}
             }
-            let next = successor(scene, event).filter(|(next, new)| *next != number && new.name == hold.name);
-            works(next.is_some() && !scene.is_excused(hold), "beside the next holder")?;
+
+            let has_successor =
+                successor(scene, event).is_some_and(|(next, new)| next != number && new.name == hold.name);
+            forbid_work(hold, has_successor && !scene.is_excused(hold), "beside the next holder")?;
         }
         Ok(())
     })
@@ -48,25 +65,34 @@ pub(super) fn work() -> Rule {
 /// A stalled term is never extended, and its candidate does not win while it is stuck.
 pub(super) fn heartbeats() -> Rule {
     // The latest possible end of each term that was seen stalled.
-    let (mut ends, mut resumed) = (BTreeMap::new(), BTreeSet::new());
+    let mut ends = BTreeMap::new();
+    let mut resumed = BTreeSet::new();
+
     Box::new(move |scene, event| {
-        for (number, hold) in scene.open_holds().filter(|(_, hold)| hold.is_stalled() && hold.held.is_valid())
-        {
+        for (number, hold) in scene.open_holds() {
+            if !hold.is_stalled() || !hold.held.is_valid() {
+                continue;
+            }
+
             // A renewal may start at the instant at which a paused process continues.
-            if scene.now > scene.paused[hold.client] && !scene.crashed[hold.client] {
+            if has_cpu(scene, hold.client) {
                 let end = *ends.entry(number).or_insert(hold.env.now() + hold.held.ttl().get());
                 forbid(hold.held.valid_until() > end, || {
                     format!("call {} was renewed after a stall", hold.call)
                 })?;
             }
         }
+
         if let Event::Heartbeat { hold, .. } = event
             && scene.holds[*hold].is_stalled()
         {
             resumed.insert(*hold);
         }
+
         let Some((_, new)) = begun(scene, event) else { return Ok(()) };
-        for (number, old) in ends.keys().map(|number| (number, &scene.holds[*number])) {
+        for number in ends.keys() {
+            let old = &scene.holds[*number];
+
             // The scene keeps a clone of each term, so only a heartbeat shows that the work has moved on.
             forbid(old.call == new.call && !resumed.contains(number), || {
                 format!("call {} won again while it was stuck", old.call)
@@ -84,6 +110,7 @@ pub(super) fn failed_work() -> Rule {
             let hold = &scene.holds[*hold];
             pauses.insert(hold.call, hold.env.now() + Duration::from_millis(500));
         }
+
         let Some((_, new)) = begun(scene, event) else { return Ok(()) };
         forbid(pauses.get(&new.call).is_some_and(|&end| new.env.now() < end), || {
             format!("call {} leads again right after its work has failed", new.call)
@@ -91,12 +118,14 @@ pub(super) fn failed_work() -> Rule {
     })
 }
 
-/// A resignation is reported as a loss if the validity had nearly ended, and never if all renewals were in time.
+/// A resignation is reported as a loss if the validity had nearly ended, and never if all renewals were in
+/// time.
 pub(super) fn true_end() -> Rule {
     // The terms with a late or failed renewal.
     let mut troubled = BTreeSet::new();
     // The terms whose work has ended, and whether they must report a loss.
     let mut expected = BTreeMap::new();
+
     Box::new(move |scene, event| {
         // The stop margins of the workload are an eighth to a half of the TTL.
         for (number, hold) in scene.open_holds().filter(|(_, hold)| hold.term.is_some()) {

@@ -9,15 +9,20 @@ use crate::simulation::scene::Scene;
 /// A lease was granted by a quorum of distinct servers. A stranger does not count, and neither does a server
 /// that evicts keys, or has returned with outdated data.
 pub(super) fn quorum_of_members(scene: &Scene, event: &Event<'_>) -> Verdict {
-    let Some((_, hold)) = begun(scene, event).filter(|(_, hold)| !scene.is_foreign_hold(hold)) else {
+    let Some((_, hold)) = begun(scene, event) else { return Ok(()) };
+    if scene.is_foreign_hold(hold) {
         return Ok(());
-    };
+    }
+
     let list = &scene.sets.issued[scene.list_of(hold.process).number];
-    hold.owners.iter().map(|owner| &scene.leases[owner].granted_by).try_for_each(|nodes| {
+    for owner in &hold.owners {
+        let nodes = &scene.leases[owner].granted_by;
         forbid(nodes.len() < list.quorum(), || {
             format!("call {} got {:?} from the members {nodes:?} of {list}", hold.call, hold.name)
-        })
-    })
+        })?;
+    }
+
+    Ok(())
 }
 
 /// A command succeeds only for the one change that leads to its number.
@@ -25,6 +30,7 @@ pub(super) fn one_list(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Event::Operated { change, step: Step::Open | Step::Finish, result: Some(Ok(())) } = event else {
         return Ok(());
     };
+
     match scene.sets.changes.get(change.from.number) {
         Some(first) if first != *change => {
             Err(format!("{} and {} were both issued", first.to(), change.to()))
@@ -39,14 +45,15 @@ pub(super) fn periods_copied(scene: &Scene, event: &Event<'_>) -> Verdict {
     if scene.emptied.iter().any(|&emptied| emptied >= Some(*since)) {
         return Ok(());
     }
+
     for node in scene.resolver.nodes_of(&change.to()) {
-        if let Some((key, _)) =
-            records.iter().find(|(key, version)| scene.period_version(node, key) < Some(*version))
-        {
+        let missing = records.iter().find(|(key, version)| scene.period_version(node, key) < Some(*version));
+        if let Some((key, _)) = missing {
             return Err(format!(
                 "node {node} lacks the period record of {key:?} after the change from {change}"
             ));
         }
     }
+
     Ok(())
 }

@@ -13,6 +13,7 @@ use crate::simulation::scene::{Hold, Promise, Scene};
 pub(super) fn quarantine(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Event::Ran(ran) = event else { return Ok(()) };
     let Some(forgot) = scene.forgot[ran.node] else { return Ok(()) };
+
     let since = scene.now.saturating_since(forgot);
     forbid(ran.op == Op::Acquire && ran.granted() && since < scene.setting.longest_ttl, || {
         format!("node {} granted {:?} only {since:?} after it had lost its memory", ran.node, ran.name)
@@ -22,7 +23,7 @@ pub(super) fn quarantine(scene: &Scene, event: &Event<'_>) -> Verdict {
 /// Each request respects the node's promises to its clients.
 pub(super) fn promises(scene: &Scene, event: &Event<'_>) -> Verdict {
     match event {
-        Event::Ran(ran) if ran.granted() => granted(ran, scene),
+        Event::Ran(ran) if ran.granted() => check_grant(scene, ran),
         Event::Released { node, name, owner, was_held: true } => {
             let is_others = scene
                 .promised(*node, name)
@@ -33,42 +34,70 @@ pub(super) fn promises(scene: &Scene, event: &Event<'_>) -> Verdict {
     }
 }
 
-fn granted(ran: &Ran, scene: &Scene) -> Verdict {
-    let wrong = |is_wrong, what: &str| {
-        forbid(is_wrong, || format!("node {} ran {:?} of {:?} {what}", ran.node, ran.op, ran.name))
-    };
-    let is_others = |promise: &Promise| match ran.op {
-        // A tombstone takes the place of the owner that it names.
-        Op::Mark => promise.owner.tombstone() != ran.owner,
-        _ => promise.owner != ran.owner,
-    };
-    let promises = || scene.promised(ran.node, &ran.name);
-    let conflicts = |other: Promise| {
-        [other.mode, ran.mode].contains(&LockMode::Exclusive) || other.owner == ran.owner.tombstone()
-    };
-    wrong(promises().filter(is_others).any(conflicts), "for one while another has it")?;
-    let promise = promises().find(|promise| !is_others(promise));
-    wrong(ran.node_time > ran.deadline, "after its deadline")?;
-    let (before, after) = (ran.before.counter.unwrap_or(0), ran.after.counter.unwrap_or(0));
+fn check_grant(scene: &Scene, ran: &Ran) -> Verdict {
+    let has_conflict = scene.promised(ran.node, &ran.name).any(|promise| conflicts(ran, &promise));
+    forbid_grant(ran, has_conflict, "for one while another has it")?;
+    forbid_grant(ran, ran.node_time > ran.deadline, "after its deadline")?;
+
+    let was_promised = scene.promised(ran.node, &ran.name).any(|promise| is_own(ran, &promise));
     match ran.op {
-        Op::Extend => {
-            wrong(promise.is_some() && ran.after.remaining < ran.before.remaining, "and shortened it")?;
-            // The last holder of the lease counts.
-            let own = scene.open.iter().rev().find(|&&hold| scene.holds[hold].owner == ran.owner);
-            // The token of a lock in two groups was raised later, so an extension in flight may lack it.
-            let own = own.filter(|&&hold| scene.holds[hold].owners.len() == 1);
-            let token = own.and_then(|&hold| scene.holds[hold].held.fencing_token());
-            wrong(token.is_some_and(|token| after < token.get()), "and does not store its token")
-        }
-        Op::Acquire => {
-            let is_again = promise.is_some() && before > 0;
-            wrong(is_again && after > before && ran.floor <= before, "and counted twice for one request")?;
-            let known = before.max(ran.floor) + ran.span;
-            let near = ran.node_time.saturating_add(Duration::from_secs(1)).as_nanos() / 1_000 + ran.span;
-            wrong(ran.span > 0 && after > known && after > near, "by a hint that is far ahead of its time")
-        }
+        Op::Extend => check_extend(scene, ran, was_promised),
+        Op::Acquire => check_acquire(ran, was_promised),
         _ => Ok(()),
     }
+}
+
+fn is_own(ran: &Ran, promise: &Promise) -> bool {
+    match ran.op {
+        // A tombstone takes the place of the owner that it names.
+        Op::Mark => promise.owner.tombstone() == ran.owner,
+        _ => promise.owner == ran.owner,
+    }
+}
+
+fn conflicts(ran: &Ran, promise: &Promise) -> bool {
+    if is_own(ran, promise) {
+        return false;
+    }
+
+    let has_writer = promise.mode == LockMode::Exclusive || ran.mode == LockMode::Exclusive;
+    let is_revoked = promise.owner == ran.owner.tombstone();
+    has_writer || is_revoked
+}
+
+fn check_extend(scene: &Scene, ran: &Ran, was_promised: bool) -> Verdict {
+    forbid_grant(ran, was_promised && ran.after.remaining < ran.before.remaining, "and shortened it")?;
+
+    // The last holder of the lease counts.
+    let mut latest_first = scene.open.iter().rev().map(|&hold| &scene.holds[hold]);
+    let Some(hold) = latest_first.find(|hold| hold.owner == ran.owner) else { return Ok(()) };
+
+    // The token of a lock in two groups was raised later, so an extension in flight may lack it.
+    if hold.owners.len() != 1 {
+        return Ok(());
+    }
+
+    let Some(token) = hold.held.fencing_token() else { return Ok(()) };
+    let counter = ran.after.counter.unwrap_or(0);
+    forbid_grant(ran, counter < token.get(), "and does not store its token")
+}
+
+fn check_acquire(ran: &Ran, was_promised: bool) -> Verdict {
+    let before = ran.before.counter.unwrap_or(0);
+    let after = ran.after.counter.unwrap_or(0);
+
+    let is_repeated = was_promised && before > 0;
+    let has_counted = after > before && ran.floor <= before;
+    forbid_grant(ran, is_repeated && has_counted, "and counted twice for one request")?;
+
+    let limit_by_counter = before.max(ran.floor) + ran.span;
+    let limit_by_time = ran.node_time.saturating_add(Duration::from_secs(1)).as_nanos() / 1_000 + ran.span;
+    let is_too_high = after > limit_by_counter && after > limit_by_time;
+    forbid_grant(ran, ran.span > 0 && is_too_high, "by a hint that is far ahead of its time")
+}
+
+fn forbid_grant(ran: &Ran, is_wrong: bool, what: &str) -> Verdict {
+    forbid(is_wrong, || format!("node {} ran {:?} of {:?} {what}", ran.node, ran.op, ran.name))
 }
 
 /// A held lock is stored on a quorum, in runs without data loss.
@@ -78,19 +107,25 @@ pub(super) fn stored(scene: &Scene, event: &Event<'_>) -> Verdict {
     if !scene.setting.nodes_keep || !changes {
         return Ok(());
     }
-    let is_affected = |hold: &Hold| match event {
+
+    for (_, hold) in scene.open_holds() {
+        if !is_affected(scene, hold, event) || !hold.held.is_valid() || scene.is_excused(hold) {
+            continue;
+        }
+
+        forbid(scene.nodes_of(&hold.name, hold.owner) < scene.quorum_of(hold.process), || {
+            format!("client {} holds {:?}, and no quorum knows it", hold.client, hold.name)
+        })?;
+    }
+
+    Ok(())
+}
+
+fn is_affected(scene: &Scene, hold: &Hold, event: &Event<'_>) -> bool {
+    match event {
         Event::Released { name, .. } => hold.name == **name,
         Event::Acquired { hold: new } => hold.name == scene.holds[*new].name,
         _ => true,
-    };
-    let mut held =
-        scene.open_holds().map(|(_, hold)| hold).filter(|hold| is_affected(hold) && hold.held.is_valid());
-    let is_lost = |hold: &&_| {
-        !scene.is_excused(hold) && scene.nodes_of(&hold.name, hold.owner) < scene.quorum_of(hold.process)
-    };
-    match held.find(is_lost) {
-        None => Ok(()),
-        Some(hold) => Err(format!("client {} holds {:?}, and no quorum knows it", hold.client, hold.name)),
     }
 }
 
@@ -100,6 +135,7 @@ pub(super) fn stored_tokens(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Event::Acquired { hold } = event else { return Ok(()) };
     let hold = &scene.holds[*hold];
     let Some(token) = hold.held.fencing_token() else { return Ok(()) };
+
     let counters = scene.counters.iter().map(|counters| counters.get(&hold.name).copied().unwrap_or(0));
     let stored = counters.filter(|counter| *counter >= token.get()).count();
     forbid(scene.setting.nodes_keep && hold.held.is_valid() && stored < scene.quorum_of(hold.process), || {

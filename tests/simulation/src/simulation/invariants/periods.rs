@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use redlock::LockName;
 
-use super::{Rule, Verdict, forbid};
+use super::{Rule, Verdict};
 use crate::simulation::call::{Action, Call, CallResult, Kind, Method};
 use crate::simulation::event::Event;
 use crate::simulation::health::MAX_ROUND_TRIP;
@@ -30,19 +30,22 @@ fn is_reset(call: &Call, name: &LockName) -> bool {
 
 /// Whether the call gives back the period of this name that `starter` has begun.
 fn gives_back(scene: &Scene, call: &Call, starter: usize, name: &LockName) -> bool {
-    matches!(call.action, Action::GiveBack(hold) if scene.holds[hold].call == starter && scene.holds[hold].name == *name)
+    let Action::GiveBack(number) = call.action else { return false };
+
+    let hold = &scene.holds[number];
+    hold.call == starter && hold.name == *name
 }
 
 /// Whether the call uses the period record of the old group too.
 fn has_two_records(scene: &Scene, call: &Call) -> bool {
-    scene.processes[call.process].has_old_group
-        && call
-            .request()
-            .is_some_and(|request| request.targets.iter().any(|target| target.kind == Kind::Grouped))
+    let Some(request) = call.request() else { return false };
+
+    let is_grouped = request.targets.iter().any(|target| target.kind == Kind::Grouped);
+    is_grouped && scene.processes[call.process].has_old_group
 }
 
-/// No job starts, and no query says "due", within the period of an earlier start. Only the holder that began a period
-/// can give it back.
+/// No job starts, and no query says "due", within the period of an earlier start. Only the holder that began
+/// a period can give it back.
 pub(super) fn once_per_period(scene: &Scene, event: &Event<'_>) -> Verdict {
     let (number, name) = match event {
         Event::Acquired { hold } if scene.request_of(&scene.holds[*hold]).once_per.is_some() => {
@@ -51,32 +54,57 @@ pub(super) fn once_per_period(scene: &Scene, event: &Event<'_>) -> Verdict {
         Event::Ended { call, result: CallResult::Due(name) } => (*call, name),
         _ => return Ok(()),
     };
-    let call = &scene.calls[number];
-    let forbids = |start: &&Hold| {
-        let Some(period) = scene.request_of(start).once_per else { return false };
-        let (starter, since) = (&scene.calls[start.call], scene.leases[&start.owner].sent);
-        let lacks = |&node: &usize| scene.emptied[node] >= Some(since);
-        let lost = scene.nodes().filter(lacks).count();
-        let list = scene.list_of(call.process);
-        let is_same_list = scene.list_of(starter.process) == list;
-        start.name == *name
-            && start.call != number
-            && (call.request().is_some() || start.next_call <= number)
-            && scene.now + tolerance(scene, [call, starter]) < since + period
-            && !scene.calls.iter().any(|other| is_reset(other, name) && other.lasted_until(start.acquired))
-            && !scene.calls.iter().any(|other| gives_back(scene, other, start.call, name))
-            // Every quorum includes a node that has kept the record.
-            && (lost == 0 || (is_same_list && lost + list.addresses.len() < list.quorum() + start.good_links))
-            && is_passed_on(scene, [call, starter])
-    };
-    match scene.holds.iter().find(forbids) {
+
+    match scene.holds.iter().find(|start| start.name == *name && must_see_period(scene, number, start)) {
         Some(start) => Err(format!("{name:?} is due for call {number} in the period of call {}", start.call)),
         None => Ok(()),
     }
 }
 
-/// "Not due" needs a start whose period has not ended, been reset or been given back. A call that failed or was
-/// cancelled counts as a start only if a fault may have prevented its rollback.
+/// Whether `start` has begun a period that still lasts, and that the call with this number must see.
+fn must_see_period(scene: &Scene, number: usize, start: &Hold) -> bool {
+    let Some(period) = scene.request_of(start).once_per else { return false };
+    if start.call == number {
+        return false;
+    }
+
+    // A query takes no lock, so it may miss a start that overlaps it.
+    let call = &scene.calls[number];
+    if call.request().is_none() && number < start.next_call {
+        return false;
+    }
+
+    let starter = &scene.calls[start.call];
+    let end = scene.leases[&start.owner].sent + period;
+    if scene.now + tolerance(scene, [call, starter]) >= end {
+        return false;
+    }
+
+    for other in &scene.calls {
+        let resets = is_reset(other, &start.name) && other.lasted_until(start.acquired);
+        if resets || gives_back(scene, other, start.call, &start.name) {
+            return false;
+        }
+    }
+
+    is_in_every_quorum(scene, call, start) && is_passed_on(scene, [call, starter])
+}
+
+/// Whether every quorum of the caller includes a node that has kept the record of this start.
+fn is_in_every_quorum(scene: &Scene, call: &Call, start: &Hold) -> bool {
+    let since = scene.leases[&start.owner].sent;
+    let lost = scene.nodes().filter(|&node| scene.emptied[node] >= Some(since)).count();
+    if lost == 0 {
+        return true;
+    }
+
+    let list = scene.list_of(call.process);
+    let is_same_list = scene.list_of(scene.calls[start.call].process) == list;
+    is_same_list && lost + list.addresses.len() < list.quorum() + start.good_links
+}
+
+/// "Not due" needs a start whose period has not ended, been reset or been given back. A call that failed or
+/// was cancelled counts as a start only if a fault may have prevented its rollback.
 pub(super) fn no_false_skip() -> Rule {
     let mut successes = Vec::new();
     Box::new(move |scene, event| {
@@ -88,32 +116,51 @@ pub(super) fn no_false_skip() -> Rule {
             }
             _ => return Ok(()),
         };
+
         let call = &scene.calls[number];
-        let was_ended = |other: usize, starter: &Call| {
-            successes.iter().map(|&end| &scene.calls[end]).any(|end| {
-                let resets = is_reset(end, name)
-                    && !starter.lasted_until(end.began)
-                    && (has_two_records(scene, end) || !has_two_records(scene, call));
-                (resets || gives_back(scene, end, other, name))
-                    && !end.lasted_until(call.began)
-                    && scene.emptied.iter().all(|&emptied| emptied < Some(starter.began))
-                    && is_passed_on(scene, [call, end])
-            })
-        };
-        let explains = |(other, starter): (usize, &Call)| {
-            let Some(period) = starter.request().and_then(|request| request.once_per) else { return false };
-            other != number
-                && starter.wants(name)
-                && starter.lasted_until(call.began.saturating_sub(period + tolerance(scene, [call, starter])))
-                && (starter.holds > 0
-                    || !scene.is_undisturbed(starter)
-                    || may_see_rollback(scene, call, starter))
-                && !was_ended(other, starter)
-        };
-        forbid(!scene.calls.iter().enumerate().any(explains), || {
-            format!("{name:?} is not due for call {number}, and no start explains that")
-        })
+        for (other, starter) in scene.calls.iter().enumerate() {
+            if other == number || !may_see_start(scene, call, starter, name) {
+                continue;
+            }
+
+            let was_ended =
+                successes.iter().any(|&end| must_see_end(scene, call, &scene.calls[end], other, name));
+            if !was_ended {
+                return Ok(());
+            }
+        }
+
+        Err(format!("{name:?} is not due for call {number}, and no start explains that"))
     })
+}
+
+/// Whether `starter` may have recorded a period that lasted until `call` began.
+fn may_see_start(scene: &Scene, call: &Call, starter: &Call, name: &LockName) -> bool {
+    let Some(period) = starter.request().and_then(|request| request.once_per) else { return false };
+    if !starter.wants(name) {
+        return false;
+    }
+
+    let earliest_start = call.began.saturating_sub(period + tolerance(scene, [call, starter]));
+    if !starter.lasted_until(earliest_start) {
+        return false;
+    }
+
+    starter.holds > 0 || !scene.is_undisturbed(starter) || may_see_rollback(scene, call, starter)
+}
+
+/// Whether the successful call `end` has ended the starter's period, and `call` must see that.
+fn must_see_end(scene: &Scene, call: &Call, end: &Call, starter_number: usize, name: &LockName) -> bool {
+    let starter = &scene.calls[starter_number];
+    let resets = is_reset(end, name)
+        && !starter.lasted_until(end.began)
+        && (has_two_records(scene, end) || !has_two_records(scene, call));
+    if !resets && !gives_back(scene, end, starter_number, name) {
+        return false;
+    }
+
+    let nodes_kept_data = scene.emptied.iter().all(|&emptied| emptied < Some(starter.began));
+    !end.lasted_until(call.began) && nodes_kept_data && is_passed_on(scene, [call, end])
 }
 
 /// Whether `call` may have read a record just before its rollback. The starter's lock usually prevents that.

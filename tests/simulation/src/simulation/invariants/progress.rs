@@ -29,6 +29,7 @@ struct Race {
 pub(super) fn one_wins() -> Rule {
     // By the first key of the target, which semaphores of one name share.
     let mut races = BTreeMap::<LockName, Race>::new();
+
     Box::new(move |scene, event| {
         match event {
             Event::Began { call } => {
@@ -44,8 +45,12 @@ pub(super) fn one_wins() -> Rule {
             }
             Event::Ran(ran) if ran.granted() => {
                 let sent = scene.leases.get(&ran.owner).map(|lease| lease.sent);
-                let outsiders = races.values_mut().filter(|race| sent < Some(race.began));
-                outsiders.for_each(|race| race.free.retain(|key| *key != ran.name));
+                for race in races.values_mut() {
+                    // A request from before the race belongs to an outsider.
+                    if sent < Some(race.began) {
+                        race.free.retain(|key| *key != ran.name);
+                    }
+                }
             }
             Event::Ended { call, result } => {
                 for key in targets(scene, *call).iter().map(|target| &target.keys[0]) {
@@ -53,8 +58,13 @@ pub(super) fn one_wins() -> Rule {
                     if may_waste_a_win(scene, *call, result) {
                         race.free.clear();
                     }
-                    if race.calls.iter().all(|other| other == call || scene.calls[*other].ended.is_some()) {
-                        races.remove(key).map_or(Ok(()), |race| race.judge(scene))?;
+
+                    let is_over =
+                        race.calls.iter().all(|other| other == call || scene.calls[*other].ended.is_some());
+                    if is_over {
+                        let verdict = race.judge(scene);
+                        races.remove(key);
+                        verdict?;
                     }
                 }
             }
@@ -75,9 +85,11 @@ fn may_waste_a_win(scene: &Scene, call: usize, result: &CallResult) -> bool {
     let is_hasty = request.method != Method::Try
         && call.holds == 0
         && request.wait < MAX_IDLE + queue_delay(scene, &request.targets[0].keys[0], call.began);
+
     // Even a reader that only tries yields to the entry of a dead writer.
     let target = &request.targets[0];
     let may_yield = target.is_shared() && !queue_delay(scene, &target.keys[0], call.began).is_zero();
+
     request.single().is_none()
         || may_yield
         || call.stalled_until.is_some()
@@ -88,30 +100,40 @@ fn may_waste_a_win(scene: &Scene, call: usize, result: &CallResult) -> bool {
 /// The time for which the entry of a dead, paused or unreachable waiter may have held up others since then.
 fn queue_delay(scene: &Scene, key: &LockName, since: Instant) -> Duration {
     let since = since.saturating_sub(QueuePlace::MAX_LIFETIME);
-    let may_block = |call: &Call| {
+    let may_be_blocked = scene.calls.iter().any(|call| {
         scene.setting.clients[call.client].wait_queue
             && call.lasted_until(since)
             && call.wants(key)
             && !scene.is_undisturbed(call)
-    };
-    if scene.calls.iter().any(may_block) { QueuePlace::MAX_LIFETIME } else { Duration::ZERO }
+    });
+
+    if may_be_blocked { QueuePlace::MAX_LIFETIME } else { Duration::ZERO }
 }
 
 impl Race {
     fn judge(&self, scene: &Scene) -> Verdict {
-        let calls = || self.calls.iter().map(|&call| &scene.calls[call]);
-        let winners = calls().filter(|call| call.holds > 0).count();
-        let is_healthy = |&node: &usize| calls().all(|call| scene.is_healthy(call.process, node, self.began));
+        let winners = self.calls.iter().filter(|&&call| scene.calls[call].holds > 0).count();
         let expected = self.calls.len().min(self.free.len());
-        // Callers with different lists may each have a majority for the other one.
-        let list = scene.list_of(scene.calls[self.calls[0]].process);
-        let is_fair = || {
-            calls().all(|call| scene.list_of(call.process) == list)
-                && scene.nodes().filter(is_healthy).count() >= list.quorum()
-        };
-        forbid(winners < expected && is_fair(), || {
+
+        forbid(winners < expected && self.has_common_quorum(scene), || {
             format!("calls {:?} asked for {:?}, which nobody had, and {winners} won", self.calls, self.free)
         })
+    }
+
+    /// Whether one quorum was healthy for all callers.
+    fn has_common_quorum(&self, scene: &Scene) -> bool {
+        let processes: Vec<_> = self.calls.iter().map(|&call| scene.calls[call].process).collect();
+
+        // Callers with different lists may each have a majority for the other one.
+        let list = scene.list_of(processes[0]);
+        if processes.iter().any(|&process| scene.list_of(process) != list) {
+            return false;
+        }
+
+        let healthy = scene
+            .nodes()
+            .filter(|&node| processes.iter().all(|&process| scene.is_healthy(process, node, self.began)));
+        healthy.count() >= list.quorum()
     }
 }
 
@@ -119,6 +141,7 @@ impl Race {
 pub(super) fn no_idle_waiter() -> Rule {
     let mut last_taken = BTreeMap::<LockName, Instant>::new();
     let mut last_blocked = BTreeMap::<(usize, LockName), Instant>::new();
+
     Box::new(move |scene, event| {
         if let Event::Acquired { hold } = event {
             last_taken.insert(scene.holds[*hold].name.clone(), scene.now);
@@ -128,31 +151,14 @@ pub(super) fn no_idle_waiter() -> Rule {
         for (number, call) in scene.open_calls() {
             let Some(target) = call.request().and_then(|request| request.queue()) else { continue };
             for key in &target.keys {
-                // A reader does not wait for other readers, unless a writer is waiting too.
-                let has_writer =
-                    || !scene.is_readable(key) || scene.open_calls().any(|(_, call)| call.writes(key));
-                if !scene.is_free(key) && (!target.is_shared() || has_writer()) {
+                if is_blocked(scene, target, key) {
                     last_blocked.insert((number, key.clone()), scene.now);
                 }
+
                 let blocked = last_taken.get(key).max(last_blocked.get(&(number, key.clone())));
                 let since = blocked.map_or(call.began, |&taken| taken.max(call.began));
-                let idle = scene.now.saturating_since(since);
-                let is_queued = scene.setting.tells && scene.setting.clients[call.client].wait_queue;
-                // With few rounds at a time, each other call of the process can take a turn in between.
-                let others =
-                    scene.open_calls().filter(|(_, other)| other.process == call.process).count() - 1;
-                let turns = scene.setting.clients[call.client].max_rounds.map_or(0, |_| others as u32);
-                let limit = turns * MAX_ROUND_TRIP + if is_queued { MAX_IDLE_IN_QUEUE } else { MAX_IDLE };
-                let is_idle = idle > limit
-                    && (!(scene.setting.clients[call.client].wait_queue || target.is_shared())
-                        || idle > limit + queue_delay(scene, key, since));
-                // A caller that is not polled holds up the queue behind it.
-                let mut queue =
-                    scene.calls.iter().filter(|other| other.process == call.process && other.wants(key));
-                let is_wrong = is_idle
-                    && queue.all(|other| other.stalled_until < Some(since))
-                    && scene.has_healthy_quorum(call.process, call.began);
-                forbid(is_wrong, || {
+                forbid(has_idled_too_long(scene, call, target, key, since), || {
+                    let idle = scene.now.saturating_since(since);
                     format!("call {number} waits, and {key:?} has been free for {idle:.0?}")
                 })?;
             }
@@ -161,21 +167,74 @@ pub(super) fn no_idle_waiter() -> Rule {
     })
 }
 
+fn is_blocked(scene: &Scene, target: &Target, key: &LockName) -> bool {
+    if scene.is_free(key) {
+        return false;
+    }
+    if !target.is_shared() {
+        return true;
+    }
+
+    // A reader does not wait for other readers, unless a writer is waiting too.
+    !scene.is_readable(key) || scene.open_calls().any(|(_, call)| call.writes(key))
+}
+
+/// Whether the call should by now have taken a key that has been free since then.
+fn has_idled_too_long(scene: &Scene, call: &Call, target: &Target, key: &LockName, since: Instant) -> bool {
+    let idle = scene.now.saturating_since(since);
+    let limit = idle_limit(scene, call);
+    if idle <= limit {
+        return false;
+    }
+
+    let yields_to_queue = scene.setting.clients[call.client].wait_queue || target.is_shared();
+    if yields_to_queue && idle <= limit + queue_delay(scene, key, since) {
+        return false;
+    }
+
+    // A caller that is not polled holds up the queue behind it.
+    let mut queue = scene.calls.iter().filter(|other| other.process == call.process && other.wants(key));
+    if queue.any(|other| other.stalled_until >= Some(since)) {
+        return false;
+    }
+
+    scene.has_healthy_quorum(call.process, call.began)
+}
+
+fn idle_limit(scene: &Scene, call: &Call) -> Duration {
+    let client = &scene.setting.clients[call.client];
+    let is_queued = scene.setting.tells && client.wait_queue;
+    let limit = if is_queued { MAX_IDLE_IN_QUEUE } else { MAX_IDLE };
+    if client.max_rounds.is_none() {
+        return limit;
+    }
+
+    // With few rounds at a time, each other call of the process can take a turn in between.
+    let others = scene.open_calls().filter(|(_, other)| other.process == call.process).count() - 1;
+    limit + others as u32 * MAX_ROUND_TRIP
+}
+
 /// The hold that ends with this event, if it was lost and no caller asked for that.
 pub(super) fn unintended_loss<'a>(scene: &'a Scene, event: &Event<'_>) -> Option<(&'a Hold, LostReason)> {
     let Event::LetGo { hold } = event else { return None };
     let hold = &scene.holds[*hold];
     let LockState::Lost(reason) = hold.held.state() else { return None };
+
     let is_intended = (reason == LostReason::RenewLimit && scene.request_of(hold).renew_limit.is_some())
         || (reason == LostReason::Stalled && hold.is_stalled())
         || hold.owners.iter().any(|owner| !scene.leases[owner].revoked_by.is_empty())
         || scene.processes[hold.process].phase == Phase::Closed;
-    (!is_intended).then_some((hold, reason))
+    if is_intended {
+        return None;
+    }
+
+    Some((hold, reason))
 }
 
 /// A lock is not lost while a quorum of the nodes that granted it is healthy.
 pub(super) fn no_loss(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Some((hold, reason)) = unintended_loss(scene, event) else { return Ok(()) };
+
     // A caller that stalled until the very end of the validity has left no time for a renewal.
     let had_no_time = hold.validity < MAX_ROUND_TRIP + Duration::from_millis(2);
     let is_healthy = hold.owners.iter().map(|owner| &scene.leases[owner]).all(|lease| {
@@ -183,6 +242,7 @@ pub(super) fn no_loss(scene: &Scene, event: &Event<'_>) -> Verdict {
             lease.granted_by.iter().filter(|&&node| scene.is_healthy(hold.process, node, lease.sent));
         healthy.count() >= scene.quorum_of(hold.process)
     });
+
     forbid(is_healthy && !had_no_time, || {
         format!("call {} lost {:?} on healthy nodes: {reason}", hold.call, hold.name)
     })
@@ -193,46 +253,68 @@ pub(super) fn available(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Event::Ended { call: number, result: CallResult::Unavailable(message) } = event else {
         return Ok(());
     };
+
     let call = &scene.calls[*number];
+    forbid(had_needed_nodes(scene, call, message), || {
+        format!("call {number} ({}) failed on healthy nodes: {message}", call.action)
+    })
+}
+
+/// Whether the nodes give the call no reason to fail with this message.
+fn had_needed_nodes(scene: &Scene, call: &Call, message: &str) -> bool {
+    let members = scene.members_of(call.process);
+    let listed = scene.list_of(call.process).addresses.len();
+
+    // New nodes are in order for `init`.
+    if matches!(call.action, Action::Init) {
+        return scene.had_cpu(call.client, call.began)
+            && members.iter().all(|&node| scene.health.link_was(call.client, node, Link::Good, call.began));
+    }
+
+    // During a change, a holder may have a quorum that the caller's list cannot exclude.
     let is_query = !matches!(call.action, Action::Acquire(_) | Action::Readiness | Action::Build);
-    let has_loss = scene.members_of(call.process).iter().any(|&node| scene.health.lost[node] >= call.began);
-    let is_even = scene.list_of(call.process).addresses.len().is_multiple_of(2);
-    let is_wrong = match call.action {
-        // New nodes are in order for `init`.
-        Action::Init => {
-            let is_good = |node| scene.health.link_was(call.client, node, Link::Good, call.began);
-            scene.had_cpu(call.client, call.began)
-                && scene.members_of(call.process).iter().copied().all(is_good)
-        }
-        // During a change, a holder may have a quorum that the caller's list cannot exclude.
-        _ if is_query && !scene.has_settled_list(call.process, call.began) => false,
-        // An owner on exactly half of the nodes may have a quorum of a set with one node more or less.
-        _ if is_query && is_even && message.contains("one node more or less") => false,
-        // A single missing reply can leave it open whether somebody has a majority.
-        Action::List | Action::View | Action::Revoke(_) => {
-            scene.healthy_nodes(call.process, call.began) == scene.list_of(call.process).addresses.len()
-        }
-        // A new process validates its slow nodes in the background. A caller with a short wait, or one that stalls
-        // until its deadline, gets the result of a round from before that.
-        _ if (call.stalled_until.is_some()
-            || message.contains("passed the preflight checks")
-            || message.contains("has another marker"))
-            && call.began < scene.processes[call.process].started + 10 * MAX_ROUND_TRIP =>
-        {
-            false
-        }
-        // This message blames the wait limit.
-        _ if message.contains("too little time") => false,
-        // A lock on a bare quorum is lost before delivery if one of those nodes forgets it.
-        _ if message.contains("the key is gone") && has_loss => false,
-        _ => scene.has_healthy_quorum(call.process, call.began),
-    };
-    forbid(is_wrong, || format!("call {number} ({}) failed on healthy nodes: {message}", call.action))
+    if is_query && !scene.has_settled_list(call.process, call.began) {
+        return false;
+    }
+
+    // An owner on exactly half of the nodes may have a quorum of a set with one node more or less.
+    if is_query && listed.is_multiple_of(2) && message.contains("one node more or less") {
+        return false;
+    }
+
+    // A single missing reply can leave it open whether somebody has a majority.
+    if matches!(call.action, Action::List | Action::View | Action::Revoke(_)) {
+        return scene.healthy_nodes(call.process, call.began) == listed;
+    }
+
+    // A new process validates its slow nodes in the background. A caller with a short wait, or one that
+    // stalls until its deadline, gets the result of a round from before that.
+    let is_new_process = call.began < scene.processes[call.process].started + 10 * MAX_ROUND_TRIP;
+    let may_precede_validation = call.stalled_until.is_some()
+        || message.contains("passed the preflight checks")
+        || message.contains("has another marker");
+    if is_new_process && may_precede_validation {
+        return false;
+    }
+
+    // This message blames the wait limit.
+    if message.contains("too little time") {
+        return false;
+    }
+
+    // A lock on a bare quorum is lost before delivery if one of those nodes forgets it.
+    let has_loss = members.iter().any(|&node| scene.health.lost[node] >= call.began);
+    if has_loss && message.contains("the key is gone") {
+        return false;
+    }
+
+    scene.has_healthy_quorum(call.process, call.began)
 }
 
 /// The nodes stay one fleet, which accepts clients with its settings and rejects others.
 pub(super) fn one_fleet(scene: &Scene, event: &Event<'_>) -> Verdict {
     let Event::Ended { call: number, result } = event else { return Ok(()) };
+
     let call = &scene.calls[*number];
     match (scene.processes[call.process].role, result) {
         (Role::Misconfigured, CallResult::Ok) => {
@@ -244,10 +326,13 @@ pub(super) fn one_fleet(scene: &Scene, event: &Event<'_>) -> Verdict {
             let is_right = scene.has_settled_list(call.process, since);
             let names_eviction =
                 message.contains("evicts locks") && scene.nodes().any(|node| scene.has_evicted(node, since));
-            // An operator has put servers into another fleet. Only a quorum can show which of the two is right.
+
+            // An operator has put servers into another fleet. Only a quorum can show which of the two is
+            // right.
             let is_undecided = (scene.has_stray()
                 || scene.fleets.changed >= Some(scene.processes[call.process].started))
                 && !scene.has_healthy_quorum(call.process, call.began);
+
             forbid(is_right && !names_eviction && !is_undecided, || {
                 format!("call {number} was rejected: {message}")
             })

@@ -36,24 +36,36 @@ pub(super) fn promised_time() -> Rule {
 /// Whether the promise of a call is neither kept yet, nor void.
 fn is_binding(scene: &Scene, call: usize) -> bool {
     let call = &scene.calls[call];
-    let (process, list) = (&scene.processes[call.process], scene.list_of(call.process));
+    let process = &scene.processes[call.process];
+    let list = scene.list_of(call.process);
     let since = call.began.saturating_sub(MAX_ROUND_TRIP).max(process.started);
+
+    let has_run = process.phase == Phase::Running && !process.is_dropped && scene.had_cpu(call.client, since);
+    if !scene.setting.tracks_health || !has_run || !scene.has_steady_list(call.process, since) {
+        return false;
+    }
+
     let members = scene.members_of(call.process);
-    let is_good = |&node: &usize| scene.health.link_was(call.client, node, Link::Good, since);
-    let is_steady = |node: &usize| {
-        let is_dead = scene.setting.dead_node == Some(*node)
-            && scene.health.link_was(call.client, *node, Link::Cut, since);
-        (is_good(node) || is_dead)
-            && scene.health.lost[*node] <= since
-            && !scene.health.was_outvoted(*node, since)
-            && scene.has_right_clock(*node)
-            && !scene.has_evicted(*node, since)
-    };
-    scene.setting.tracks_health
-        && process.phase == Phase::Running
-        && !process.is_dropped
-        && scene.had_cpu(call.client, since)
-        && scene.has_steady_list(call.process, since)
-        && members.iter().all(is_steady)
-        && members.iter().filter(|node| is_good(node) && scene.serves(**node, list)).count() < list.quorum()
+    if !members.iter().all(|&node| is_steady(scene, call.client, node, since)) {
+        return false;
+    }
+
+    // The promise is kept once a quorum serves.
+    let serving = members.iter().filter(|&&node| {
+        scene.health.link_was(call.client, node, Link::Good, since) && scene.serves(node, list)
+    });
+    serving.count() < list.quorum()
+}
+
+/// Whether no new fault has hit the node or its link since then.
+fn is_steady(scene: &Scene, client: usize, node: usize, since: Instant) -> bool {
+    let is_reachable = scene.health.link_was(client, node, Link::Good, since);
+    let is_dead =
+        scene.setting.dead_node == Some(node) && scene.health.link_was(client, node, Link::Cut, since);
+
+    (is_reachable || is_dead)
+        && scene.health.lost[node] <= since
+        && !scene.health.was_outvoted(node, since)
+        && scene.has_right_clock(node)
+        && !scene.has_evicted(node, since)
 }

@@ -16,6 +16,7 @@ type Stored = Vec<(usize, LockName, OwnerToken)>;
 
 pub(super) fn true_results() -> Rule {
     let mut queries = BTreeMap::<usize, Stored>::new();
+
     Box::new(move |scene, event| {
         match event {
             Event::Began { call }
@@ -29,15 +30,19 @@ pub(super) fn true_results() -> Rule {
                 if ran.granted()
                     && (ran.before.owner != ran.after.owner || !ran.after.readers.is_empty()) =>
             {
-                queries.values_mut().for_each(|stored| stored.push((ran.node, ran.name.clone(), ran.owner)));
+                for stored in queries.values_mut() {
+                    stored.push((ran.node, ran.name.clone(), ran.owner));
+                }
             }
             Event::Ended { call: number, result } => {
-                if let (Some(stored), CallResult::Claims(claims)) = (queries.remove(number), result) {
-                    let truth = Truth { scene, number: *number, call: &scene.calls[*number], stored };
-                    for claim in claims {
-                        let action = &truth.call.action;
-                        let wrong = |fact| format!("call {number} ({action}) says {claim:?}, but {fact}");
-                        truth.check(claim).map_err(wrong)?;
+                let Some(stored) = queries.remove(number) else { return Ok(()) };
+                let CallResult::Claims(claims) = result else { return Ok(()) };
+
+                let call = &scene.calls[*number];
+                let truth = Truth { scene, number: *number, call, stored };
+                for claim in claims {
+                    if let Err(fact) = truth.check(claim) {
+                        return Err(format!("call {number} ({}) says {claim:?}, but {fact}", call.action));
                     }
                 }
             }
@@ -60,11 +65,15 @@ impl Truth<'_> {
         match claim {
             Claim::Held(name, owner) => self.had_quorum(name, *owner),
             Claim::NotHeld(name) => {
-                self.had_no_holder(name, |_| true).and_then(|()| self.revoked_nobody(name))
+                self.had_no_holder(name, |_| true)?;
+                self.revoked_nobody(name)
             }
             Claim::Leader(name, epoch, candidate) => self.led(name, *epoch, candidate),
             Claim::NoLeader(name) => self.had_no_holder(name, |hold| hold.term.is_some()),
-            Claim::Ended(name) => self.had_no_holder(name, |_| true).and_then(|()| self.has_ended(name)),
+            Claim::Ended(name) => {
+                self.had_no_holder(name, |_| true)?;
+                self.has_ended(name)
+            }
             Claim::Ready => self.was_ready(),
         }
     }
@@ -73,6 +82,7 @@ impl Truth<'_> {
     fn had_quorum(&self, name: &LockName, owner: OwnerId) -> Verdict {
         let own = self.stored.iter().filter(|(_, key, token)| key == name && OwnerId::from(token) == owner);
         let nodes: BTreeSet<_> = own.map(|(node, ..)| node).collect();
+
         // The owner may have the list of another set.
         let lease = self.scene.leases.iter().find(|(token, _)| OwnerId::from(*token) == owner);
         let processes = lease.map(|(_, lease)| lease.process).into_iter().chain([self.call.process]);
@@ -81,12 +91,16 @@ impl Truth<'_> {
     }
 
     fn had_no_holder(&self, name: &LockName, counts: impl Fn(&Hold) -> bool) -> Verdict {
-        let holds = self.scene.open_holds().map(|(_, hold)| hold);
-        let mut holds = holds.filter(|hold| hold.name == *name && !self.scene.is_excused(hold));
-        match holds.find(|hold| hold.next_call <= self.number && hold.held.is_valid() && counts(hold)) {
-            Some(hold) => Err(format!("call {} held it all the time", hold.call)),
-            None => Ok(()),
+        for (_, hold) in self.scene.open_holds() {
+            if hold.name != *name || self.scene.is_excused(hold) {
+                continue;
+            }
+
+            let spans_call = hold.next_call <= self.number && hold.held.is_valid();
+            forbid(spans_call && counts(hold), || format!("call {} held it all the time", hold.call))?;
         }
+
+        Ok(())
     }
 
     /// The holds that this call, and no other, has tried to revoke.
@@ -104,46 +118,64 @@ impl Truth<'_> {
 
     /// The revoked holder has no time left to act, and its keys keep nobody out.
     fn has_ended(&self, name: &LockName) -> Verdict {
-        self.revoked(name).filter(|hold| !self.scene.is_excused(hold)).try_for_each(|hold| {
+        for hold in self.revoked(name) {
+            if self.scene.is_excused(hold) {
+                continue;
+            }
+
             let is_stopping = hold.held.state() == LockState::Lost(LostReason::Revoked) && !hold.is_past();
             let may_act = hold.let_go.is_none() && (is_stopping || hold.held.is_valid());
             forbid(may_act, || format!("call {} still has time left", hold.call))?;
+
             let list = self.scene.list_of(self.call.process);
-            let keeps =
-                |&node: &usize| self.scene.has_right_clock(node) && self.scene.keeps(node, name, hold.owner);
-            let nodes = self.scene.members_of(self.call.process).into_iter().filter(keeps).count();
+            let members = self.scene.members_of(self.call.process);
+            let nodes = members
+                .into_iter()
+                .filter(|&node| self.scene.has_right_clock(node) && self.scene.keeps(node, name, hold.owner))
+                .count();
             forbid(nodes + list.quorum() > list.addresses.len(), || {
                 format!("{nodes} nodes still keep it for call {}", hold.call)
-            })
-        })
+            })?;
+        }
+
+        Ok(())
     }
 
     fn led(&self, name: &LockName, epoch: FencingToken, candidate: &Candidate) -> Verdict {
         if let Action::Observe(_, Some(latest)) = self.call.action {
             forbid(epoch < latest, || format!("the observer has reported epoch {latest} before"))?;
         }
+
         let mut holds = self.scene.holds.iter().filter(|hold| hold.name == *name);
         if let Some(hold) = holds.find(|hold| hold.held.fencing_token() == Some(epoch)) {
             let is_right = hold.term.as_ref().is_some_and(|term| term.candidate() == candidate);
             forbid(!is_right, || format!("that epoch belongs to call {}", hold.call))?;
             return self.had_quorum(name, OwnerId::from(&hold.owner));
         }
+
         // A winner announces itself before its campaign returns, and the caller may cancel in between.
-        let has_won = |(_, _, owner): &(_, _, OwnerToken)| {
-            self.scene.leases.get(owner).is_some_and(|lease| lease.counters.contains(&epoch.get()))
-                && self.had_quorum(name, OwnerId::from(owner)).is_ok()
-        };
-        forbid(!self.stored.iter().any(has_won), || "no owner with that epoch had a quorum".to_owned())
+        let has_winner = self.stored.iter().any(|(_, _, owner)| self.has_won(name, owner, epoch));
+        forbid(!has_winner, || "no owner with that epoch had a quorum".to_owned())
+    }
+
+    fn has_won(&self, name: &LockName, owner: &OwnerToken, epoch: FencingToken) -> bool {
+        let Some(lease) = self.scene.leases.get(owner) else { return false };
+
+        lease.counters.contains(&epoch.get()) && self.had_quorum(name, OwnerId::from(owner)).is_ok()
     }
 
     fn was_ready(&self) -> Verdict {
-        let (health, Call { client, process, began, .. }) = (&self.scene.health, self.call);
-        let was_usable = |&node: &usize| {
-            health.was_ever_admitted(node, *began) && !health.link_was(*client, node, Link::Cut, *began)
-        };
-        let usable = self.scene.members_of(*process).into_iter().filter(was_usable).count();
-        forbid(usable < self.scene.quorum_of(*process) && self.scene.moved < Some(*began), || {
+        let process = self.call.process;
+        let usable = self.scene.members_of(process).into_iter().filter(|&node| self.was_usable(node)).count();
+
+        forbid(usable < self.scene.quorum_of(process) && self.scene.moved < Some(self.call.began), || {
             format!("only {usable} nodes could grant")
         })
+    }
+
+    fn was_usable(&self, node: usize) -> bool {
+        let health = &self.scene.health;
+        let began = self.call.began;
+        health.was_ever_admitted(node, began) && !health.link_was(self.call.client, node, Link::Cut, began)
     }
 }

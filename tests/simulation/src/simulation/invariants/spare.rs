@@ -1,7 +1,7 @@
 //! Decides from the nodes' own state which permits may be taken out of turn.
 //!
-//! A slot is spare only above a free one. So the lowest slot that becomes free is left to the queue, and "no idle waiter"
-//! requires that the queue takes it. Together, the two rules let no waiter starve.
+//! A slot is spare only above a free one. So the lowest slot that becomes free is left to the queue, and "no
+//! idle waiter" requires that the queue takes it. Together, the two rules let no waiter starve.
 
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
@@ -48,6 +48,7 @@ impl SparePermits {
         if self.leaves_lower_slot(scene, asked) {
             self.seen_spare.insert(key.clone(), scene.now);
         }
+
         if self.seen_spare.get(&key).is_some_and(|&seen| scene.now < seen + SPARE_TIME) {
             self.owners.insert(asked.owner);
         }
