@@ -37,7 +37,8 @@ pub fn held_of(term: &crate::Term) -> crate::Held {
     term.held.clone()
 }
 
-/// Whether the log and the metrics report a term that was resigned as a loss, because it could not be renewed.
+/// Whether the log and the metrics report a term that was resigned as a loss, because it could not be
+/// renewed.
 pub fn was_forced_to_resign(term: &crate::Term) -> bool {
     !matches!(term.ending.end(None), crate::telemetry::TermEnd::Resigned)
 }

@@ -1,12 +1,13 @@
 //! A suite of checks for every backend: each clause of the contract of [`Node`](crate::node::Node), by name.
 //!
-//! A backend of your own passes it, or is not a node. The suite says which clause is broken, what was expected and what was
-//! found. It needs no runtime, no server of ours, and no wall clock: time passes as the subject's [`Env`](crate::env::Env) has it.
+//! A backend of your own passes it, or is not a node. The suite says which clause is broken, what was
+//! expected and what was found. It needs no runtime, no server of ours, and no wall clock: time passes as the
+//! subject's [`Env`](crate::env::Env) has it.
 //!
 //! # How to use it
-//! Say how to reach **one store**: a function that makes a new client of it. The suite calls it several times for one
-//! namespace (a prefix of keys, of random lower-case letters, digits and hyphens), since most clauses are about several clients of
-//! one store, and once for another.
+//! Say how to reach **one store**: a function that makes a new client of it. The suite calls it several times
+//! for one namespace (a prefix of keys, of random lower-case letters, digits and hyphens), since most clauses
+//! are about several clients of one store, and once for another.
 //!
 //! ```
 //! use std::collections::HashMap;
@@ -17,7 +18,8 @@
 //!
 //! # fn main() -> std::io::Result<()> {
 //! let env = real_env()?;
-//! // A table in memory is its own store: one for each namespace. A client of a server would set its prefix instead.
+//! // A table in memory is its own store: one for each namespace.
+//! // A client of a server would set its prefix instead.
 //! let tables = Mutex::new(HashMap::<String, Arc<MemoryNode>>::new());
 //! let of_nodes = env.clone();
 //! let subject = conformance::Subject::new(env, move |namespace: &str| {
@@ -31,31 +33,32 @@
 //! # }
 //! ```
 //!
-//! [`run`] returns the [`Report`] instead, and [`suite`] the single [`Check`]s. Checks on one store run side by side, each on
-//! names of its own; those that disturb the store (see [`Subject::pausing`]) run one after the other behind them. On a store
-//! that keeps TTLs to the second the suite takes a few seconds, elsewhere less than one. A slow machine fails no
-//! check. But if a round trip takes more than 300 ms, entries of the wait queue may expire, and their checks show less.
+//! [`run`] returns the [`Report`] instead, and [`suite`] the single [`Check`]s. Checks on one store run side
+//! by side, each on names of its own; those that disturb the store (see [`Subject::pausing`]) run one after
+//! the other behind them. On a store that keeps TTLs to the second the suite takes a few seconds, elsewhere
+//! less than one. A slow machine fails no check. But if a round trip takes more than 300 ms, entries of the
+//! wait queue may expire, and their checks show less.
 //!
 //! # Threads and tokio
-//! On real time, clients race from threads of their own. So a request that reads and then writes without a transaction fails,
-//! also behind a blocking driver. On virtual time, requests overlap only where they await.
+//! On real time, clients race from threads of their own. So a request that reads and then writes without a
+//! transaction fails, also behind a blocking driver. On virtual time, requests overlap only where they await.
 //!
-//! A node may use tokio's timers, sockets and tasks. The suite opens and polls it in the context of the runtime of
-//! [`real_env`](super::real_env()). Virtual time has no runtime. [`run`] blocks its thread, so open connections in the
-//! subject's function, and not on the runtime of a `#[tokio::test]`.
+//! A node may use tokio's timers, sockets and tasks. The suite opens and polls it in the context of the
+//! runtime of [`real_env`](super::real_env()). Virtual time has no runtime. [`run`] blocks its thread, so
+//! open connections in the subject's function, and not on the runtime of a `#[tokio::test]`.
 //!
 //! # What it does to the store
-//! The suite takes and releases names in its namespaces, leaves fencing counters behind, takes some counters to their end, and
-//! changes the marker of a node that has one (as an operator would who says that nobody holds a lock). Use a store that
-//! serves nobody else and is thrown away afterwards.
+//! The suite takes and releases names in its namespaces, leaves fencing counters behind, takes some counters
+//! to their end, and changes the marker of a node that has one (as an operator would who says that nobody
+//! holds a lock). Use a store that serves nobody else and is thrown away afterwards.
 //!
 //! # What it does not show
-//! Safety under faults that nobody can cause from here: lost replies, a server that forgets what it has confirmed, clocks that
-//! jump. A store that passes keeps the contract while it works; that its promises about durability are true is for tests of
-//! its own. A race can also miss a gap of a few microseconds between a read and a write.
+//! Safety under faults that nobody can cause from here: lost replies, a server that forgets what it has
+//! confirmed, clocks that jump. A store that passes keeps the contract while it works; that its promises
+//! about durability are true is for tests of its own. A race can also miss a gap of a few microseconds
+//! between a read and a write.
 
 mod atomicity;
-mod bench;
 mod check;
 mod client;
 mod deadlines;
@@ -63,6 +66,7 @@ mod describing;
 mod durability;
 mod extending;
 mod fencing;
+mod fixture;
 mod holding;
 mod inspecting;
 mod names;
@@ -107,8 +111,8 @@ pub fn suite() -> Vec<Check> {
     .concat()
 }
 
-/// Runs every check on `subject`. Blocks until all have ended; a check that hangs is given up after a minute of the
-/// subject's time.
+/// Runs every check on `subject`. Blocks until all have ended; a check that hangs is given up after a minute
+/// of the subject's time.
 ///
 /// On real time the checks run on threads of their own, so this may be called from anywhere.
 pub fn run(subject: &Subject) -> Report {

@@ -21,9 +21,10 @@ pub use fault::{Delay, Fault};
 
 /// One client's connection to a node, with injected faults.
 ///
-/// A request is on its way from the first poll of its future, and takes effect also when that future is dropped. Requests
-/// of one connection arrive in the order in which they were sent, whatever their delays. Give each client a `FaultyNode`
-/// of its own, and the world's environment to all of them: a network does not stop when a client does.
+/// A request is on its way from the first poll of its future, and takes effect also when that future is
+/// dropped. Requests of one connection arrive in the order in which they were sent, whatever their delays.
+/// Give each client a `FaultyNode` of its own, and the world's environment to all of them: a network does not
+/// stop when a client does.
 pub struct FaultyNode {
     node: Arc<dyn Node>,
     env: Arc<dyn Env>,
@@ -107,16 +108,16 @@ impl FaultyNode {
         self.script().per_op.insert(op, vec![(1, fault)]);
     }
 
-    /// From now on, every request meets one of these faults, drawn by weight from the environment's random source.
-    /// Replaces what was set for all or for single operations.
+    /// From now on, every request meets one of these faults, drawn by weight from the environment's random
+    /// source. Replaces what was set for all or for single operations.
     pub fn set_random(&self, faults: impl IntoIterator<Item = (u32, Fault)>) {
         let mut script = self.script();
         script.per_op.clear();
         script.all = faults.into_iter().collect();
     }
 
-    /// The next request of this operation for which nothing is scripted yet meets this fault; it comes before anything
-    /// that was set.
+    /// The next request of this operation for which nothing is scripted yet meets this fault; it comes before
+    /// anything that was set.
     pub fn next(&self, op: Op, fault: Fault) {
         self.script().next.entry(op).or_default().push_back(fault);
     }
@@ -129,11 +130,13 @@ impl FaultyNode {
     /// The server goes on and runs what has queued up, in order.
     pub fn resume(self: &Arc<Self>) {
         let idle = self.links().resume();
-        idle.into_iter().for_each(|link| self.start_carrying(link));
+        for link in idle {
+            self.start_carrying(link);
+        }
     }
 
-    /// The connection breaks: whoever waits gets [`Disconnected`](crate::node::NodeErrorKind::Disconnected). Requests in
-    /// flight still arrive, and later ones, which use a new connection, may overtake them.
+    /// The connection breaks: whoever waits gets [`Disconnected`](crate::node::NodeErrorKind::Disconnected).
+    /// Requests in flight still arrive, and later ones, which use a new connection, may overtake them.
     pub fn break_connection(&self) {
         let broken = self.links().break_current();
         drop(broken);
@@ -157,18 +160,23 @@ impl FaultyNode {
         if let Some(fault) = script.next.get_mut(&op).and_then(VecDeque::pop_front) {
             return fault;
         }
+
         let faults = script.per_op.get(&op).unwrap_or(&script.all);
         let total: u64 = faults.iter().map(|(weight, _)| u64::from(*weight)).sum();
         if total == 0 {
             return Fault::none();
         }
-        let mut left = if faults.len() == 1 { 0 } else { self.env.jitter() % total };
-        let chosen = faults.iter().find(|(weight, _)| {
-            let hit = left < u64::from(*weight);
-            left = left.saturating_sub(u64::from(*weight));
-            hit
-        });
-        chosen.map_or_else(Fault::none, |(_, fault)| fault.clone())
+
+        let mut draw = if faults.len() == 1 { 0 } else { self.env.jitter() % total };
+        for (weight, fault) in faults {
+            let weight = u64::from(*weight);
+            if draw < weight {
+                return fault.clone();
+            }
+            draw -= weight;
+        }
+
+        Fault::none()
     }
 }
 

@@ -52,7 +52,8 @@ pub enum Event {
 }
 
 impl Lease {
-    /// Begins to acquire with `span` fencing tokens; 0 means no fencing. Returns the span to ask every node for.
+    /// Begins to acquire with `span` fencing tokens; 0 means no fencing. Returns the span to ask every node
+    /// for.
     pub fn acquire(
         quorum: Quorum,
         protections: Protections,
@@ -61,15 +62,24 @@ impl Lease {
         is_shared: bool,
         now: Instant,
     ) -> (Self, u64) {
-        let (handoff, is_fenced) = (span.checked_sub(1).filter(|&more| more > 0), span > 0);
-        let (takeover_delay, at_least, renew_limit) = (Duration::ZERO, None, None);
-        let terms =
-            Terms { ttl, node_timeout, takeover_delay, at_least, renew_limit, handoff, is_shared, is_fenced };
+        // The first holder takes one token, and each hand-over takes another.
+        let handoff = if span > 1 { Some(span - 1) } else { None };
+        let is_fenced = span > 0;
+        let terms = Terms {
+            ttl,
+            node_timeout,
+            takeover_delay: Duration::ZERO,
+            at_least: None,
+            renew_limit: None,
+            handoff,
+            is_shared,
+            is_fenced,
+        };
+
         let (machine, request) = LeaseMachine::acquire(quorum, protections, drift, terms, None, now);
-        (
-            Self { machine, terms, drift, rounds: vec![request.round] },
-            if is_fenced { request.span } else { 0 },
-        )
+        let lease = Self { machine, terms, drift, rounds: vec![request.round] };
+        let requested_span = if is_fenced { request.span } else { 0 };
+        (lease, requested_span)
     }
 
     /// Begins to extend by the TTL or by half of it. `incarnations` has one entry for each node. Returns the
@@ -84,30 +94,20 @@ impl Lease {
             incarnations.iter().map(|&incarnation| Some(Incarnation::new(incarnation))).collect();
         let length = if is_half { Length::HalfTtl } else { Length::FullTtl };
         let request = self.machine.extend(length, &known, self.drift, now);
+
         self.rounds.push(request.round);
         (request.raise_to, (0..incarnations.len()).map(|node| request.restore.contains(node)).collect())
     }
 
     /// Applies an event. Returns whether it was accepted, and the requests to send.
     pub fn step(&mut self, event: Event, now: Instant) -> (bool, Vec<Request>) {
-        let vote = |round: usize, node, vote, counter, key_effect| {
-            let round = self.rounds[round];
-            lease::Event::Vote(VoteEvent {
-                round,
-                node,
-                vote,
-                counter,
-                is_writers_counter: false,
-                key_effect,
-            })
-        };
         let event = match event {
             Event::Granted { round, node, counter, created_in } => {
                 let key = created_in.map(|incarnation| KeyEffect::Key(Some(Incarnation::new(incarnation))));
-                vote(round, node, Vote::Granted, Some(counter), key)
+                self.vote(round, node, Vote::Granted, Some(counter), key)
             }
             Event::TimedOut { round, node, deadline } => {
-                vote(round, node, Vote::Unknown, None, Some(KeyEffect::Unknown { until: deadline }))
+                self.vote(round, node, Vote::Unknown, None, Some(KeyEffect::Unknown { until: deadline }))
             }
             Event::Raised { node, counter } => {
                 lease::Event::Raised { round: self.rounds[0], node, counter: Some(counter) }
@@ -122,10 +122,23 @@ impl Lease {
             Event::Shutdown => lease::Event::Shutdown,
             Event::SetAside => lease::Event::SetAside,
         };
+
         let actions = self.machine.step(event, now);
         let is_accepted =
             matches!(actions.outcome, Outcome::Done | Outcome::Concluded(Some(Conclusion::Held { .. })));
         (is_accepted, actions.requests.into_iter().map(Request::of).collect())
+    }
+
+    fn vote(
+        &self,
+        round: usize,
+        node: usize,
+        vote: Vote,
+        counter: Option<u64>,
+        key_effect: Option<KeyEffect>,
+    ) -> lease::Event {
+        let round = self.rounds[round];
+        lease::Event::Vote(VoteEvent { round, node, vote, counter, is_writers_counter: false, key_effect })
     }
 
     fn last_round(&self) -> RoundId {

@@ -22,14 +22,20 @@ fn acquiring(quorum: Quorum) -> (LockSession, RoundId) {
 /// The decisions of one acquisition: a majority grants, and stores the fencing token.
 pub fn granted_round(quorum: Quorum) -> bool {
     let (mut session, round) = acquiring(quorum);
-    (0..quorum.size()).for_each(|node| session.on_vote(round, node, Vote::Granted, Some(7)));
+    for node in 0..quorum.size() {
+        session.on_vote(round, node, Vote::Granted, Some(7));
+    }
+
     session.conclude(round, true, NOW) == Some(Conclusion::Held { valid_until: END, token: Some(7) })
 }
 
 /// A round in which every node says that another owner has the name.
 pub fn refused_round(quorum: Quorum) -> bool {
     let (mut session, round) = acquiring(quorum);
-    (0..quorum.nodes()).for_each(|node| session.on_vote(round, node, Vote::Taken, None));
+    for node in 0..quorum.nodes() {
+        session.on_vote(round, node, Vote::Taken, None);
+    }
+
     session.conclude(round, true, NOW) == Some(Conclusion::Failed)
 }
 
@@ -45,7 +51,10 @@ pub fn confirmed_release(quorum: Quorum) -> bool {
 
 fn released(quorum: Quorum) -> LockSession {
     let (mut session, _) = acquiring(quorum);
-    (0..quorum.nodes()).for_each(|node| session.record_key_effect(node, KeyEffect::Key(None)));
+    for node in 0..quorum.nodes() {
+        session.record_key_effect(node, KeyEffect::Key(None));
+    }
+
     session.release(NOW);
     for due in session.next_requests(NOW) {
         if let NextRequest::Release { node, .. } = due {

@@ -67,8 +67,9 @@ impl Session {
         Self { session, rounds: vec![round] }
     }
 
-    /// Starts to extend. The caller must ask every node. `incarnations` contains the current incarnation of each node,
-    /// as far as the client knows. Returns for each node whether the request may restore a missing key.
+    /// Starts to extend. The caller must ask every node. `incarnations` contains the current incarnation of
+    /// each node, as far as the client knows. Returns for each node whether the request may restore a missing
+    /// key.
     pub fn extend(&mut self, request: Asked, incarnations: &[u64]) -> Vec<bool> {
         let known: Vec<_> =
             incarnations.iter().map(|&incarnation| Some(Incarnation::new(incarnation))).collect();
@@ -77,8 +78,8 @@ impl Session {
         (0..incarnations.len()).map(|node| restored.contains(node)).collect()
     }
 
-    /// A request that may create a key has ended on this node. It was granted in this incarnation, or its reply
-    /// was lost (`None`).
+    /// A request that may create a key has ended on this node. It was granted in this incarnation, or its
+    /// reply was lost (`None`).
     pub fn left(&mut self, node: usize, granted_in: Option<u64>, deadline: u64) {
         let left = match granted_in {
             Some(incarnation) => KeyEffect::Key(Some(Incarnation::new(incarnation))),

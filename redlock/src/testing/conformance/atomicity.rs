@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use futures::future::{try_join_all, try_join3};
 
-use super::bench::Bench;
-use super::check::{TestResult, checks, demand};
+use super::check::{TestResult, checks, ensure};
 use super::client::{Claim, Client, to};
+use super::fixture::Fixture;
 use super::racer::{Race, Racer};
 use crate::id::{Instant, Ttl};
 use crate::node::{AcquireRequest, ExtendRequest, Reply};
@@ -16,7 +16,8 @@ use crate::node::{AcquireRequest, ExtendRequest, Reply};
 checks! {
     of_many_at_once_one_gets_it: "Of several owners who ask at the same time, one is granted the name.";
     extension_is_atomic:
-        "An extension checks the owner and writes in one step: it undoes no release, and never touches the next owner.";
+        "An extension checks the owner and writes in one step: it undoes no release, and never touches the \
+         next owner.";
     release_is_atomic: "A release checks the owner and deletes in one step: it never removes the next owner.";
 }
 
@@ -33,46 +34,47 @@ const OWNERS: usize = 4;
 /// The number of acquires with which the next owner races.
 const MAX_POLLS: usize = 24;
 
-fn rounds(bench: &Bench) -> impl Iterator<Item = u32> {
-    let end = bench.now().saturating_add(MAX_DURATION);
-    (0..MAX_ROUNDS).take_while(move |&round| round < MIN_ROUNDS || bench.now() < end)
+fn rounds(fixture: &Fixture) -> impl Iterator<Item = u32> {
+    let end = fixture.now().saturating_add(MAX_DURATION);
+    (0..MAX_ROUNDS).take_while(move |&round| round < MIN_ROUNDS || fixture.now() < end)
 }
 
-async fn of_many_at_once_one_gets_it(bench: Bench) -> TestResult {
-    for round in rounds(&bench) {
-        let first = bench.claim()?;
-        let claims: Vec<Claim> = (0..OWNERS).map(|_| bench.rival(&first)).collect::<TestResult<_>>()?;
+async fn of_many_at_once_one_gets_it(fixture: Fixture) -> TestResult {
+    for round in rounds(&fixture) {
+        let first = fixture.claim()?;
+        let claims: Vec<Claim> = (0..OWNERS).map(|_| fixture.rival(&first)).collect::<TestResult<_>>()?;
 
-        let race = Race::new(&bench, OWNERS);
-        let clients = [bench.one(), bench.other()].into_iter().cycle();
+        let race = Race::new(&fixture, OWNERS);
+        let clients = [fixture.one(), fixture.other()].into_iter().cycle();
         let racers = claims.into_iter().zip(clients).map(|(claim, client)| {
-            race.enter(client, |racer| take_free_name(racer, bench.clone(), claim, round))
+            race.enter(client, |racer| take_free_name(racer, fixture.clone(), claim, round))
         });
 
         let replies = try_join_all(racers).await?;
         let grants = replies.iter().filter(|reply| matches!(reply, Reply::Granted(_))).count();
-        demand!(grants == 1, format!("one of {OWNERS} concurrent acquires, or restoring extensions, gets the name");
+        ensure!(grants == 1,
+            format!("one of {OWNERS} concurrent acquires, or restoring extensions, gets the name");
             "{grants} got it");
     }
     Ok(())
 }
 
 /// Takes a name in one of three ways, because a store may have separate code for each.
-async fn take_free_name(racer: Racer, bench: Bench, claim: Claim, round: u32) -> TestResult<Reply> {
+async fn take_free_name(racer: Racer, fixture: Fixture, claim: Claim, round: u32) -> TestResult<Reply> {
     let reply = match round % 3 {
-        0 => racer.client.send_acquire(bench.fenced(&claim, bench.long())).await?,
-        1 => racer.client.acquire(&claim, bench.long()).await?,
-        _ => racer.client.restore(&claim, bench.long()).await?,
+        0 => racer.client.send_acquire(fixture.fenced(&claim, fixture.long())).await?,
+        1 => racer.client.acquire(&claim, fixture.long()).await?,
+        _ => racer.client.restore(&claim, fixture.long()).await?,
     };
     Ok(reply.value)
 }
 
-async fn extension_is_atomic(bench: Bench) -> TestResult {
-    race_with_changes_of_owner(&bench, Operation::Extend).await
+async fn extension_is_atomic(fixture: Fixture) -> TestResult {
+    race_with_changes_of_owner(&fixture, Operation::Extend).await
 }
 
-async fn release_is_atomic(bench: Bench) -> TestResult {
-    race_with_changes_of_owner(&bench, Operation::Release).await
+async fn release_is_atomic(fixture: Fixture) -> TestResult {
+    race_with_changes_of_owner(&fixture, Operation::Release).await
 }
 
 /// The request of an owner that runs while the name passes to the next one.
@@ -83,30 +85,30 @@ enum Operation {
 }
 
 /// Aims a release and the next owner's acquire between the read and the write of `operation`.
-async fn race_with_changes_of_owner(bench: &Bench, operation: Operation) -> TestResult {
+async fn race_with_changes_of_owner(fixture: &Fixture, operation: Operation) -> TestResult {
     // A client may run one request at a time, so each racer needs its own.
-    let third = bench.stage.open_client().await?;
+    let third = fixture.stage.open_client().await?;
     // The TTLs differ enough that a stray extension shows.
-    let next_ttl = bench.ttl(bench.long().get() / 3);
-    let max_remaining = max_remaining(bench, next_ttl).await?;
+    let next_ttl = fixture.ttl(fixture.long().get() / 3);
+    let max_remaining = max_remaining(fixture, next_ttl).await?;
     let mut step = Duration::ZERO;
 
-    for round in rounds(bench) {
-        let owner = bench.claim()?;
-        let next = bench.rival(&owner)?;
-        let acquire = bench.fenced(&owner, next_ttl);
-        let grant = bench.one().send_acquire(acquire).await?.granted("a name that nobody has")?;
+    for round in rounds(fixture) {
+        let owner = fixture.claim()?;
+        let next = fixture.rival(&owner)?;
+        let acquire = fixture.fenced(&owner, next_ttl);
+        let grant = fixture.one().send_acquire(acquire).await?.granted("a name that nobody has")?;
         let extension = ExtendRequest {
             fence: grant.value.counter.map(to),
-            ..bench.one().extension(&owner, bench.long())
+            ..fixture.one().extension(&owner, fixture.long())
         };
 
-        let started = bench.now();
-        let race = Race::new(bench, 3);
+        let started = fixture.now();
+        let race = Race::new(fixture, 3);
         let (duration, (), is_granted) = try_join3(
-            race.enter(bench.one(), |racer| time_operation(racer, operation, extension)),
-            race.enter(bench.other(), |racer| release_after(racer, owner, step * (round % MOMENTS + 1))),
-            race.enter(&third, |racer| poll_for_name(racer, bench.fenced(&next, next_ttl), step)),
+            race.enter(fixture.one(), |racer| time_operation(racer, operation, extension)),
+            race.enter(fixture.other(), |racer| release_after(racer, owner, step * (round % MOMENTS + 1))),
+            race.enter(&third, |racer| poll_for_name(racer, fixture.fenced(&next, next_ttl), step)),
         )
         .await?;
 
@@ -116,20 +118,21 @@ async fn race_with_changes_of_owner(bench: &Bench, operation: Operation) -> Test
                 .await?
                 .granted("a name that was released during a request of its owner")?;
         }
-        check_next_owner(bench, &third, &next, next_ttl, max_remaining, started).await?;
+        check_next_owner(fixture, &third, &next, next_ttl, max_remaining, started).await?;
 
         step = duration / (2 * MOMENTS);
     }
     Ok(())
 }
 
-/// The longest time that the next owner may have left of `ttl`, unless the previous one has extended its lock.
-async fn max_remaining(bench: &Bench, ttl: Ttl) -> TestResult<Duration> {
-    let client = bench.one();
-    let owner = bench.claim()?;
-    let next = bench.rival(&owner)?;
+/// The longest time that the next owner may have left of `ttl`, unless the previous one has extended its
+/// lock.
+async fn max_remaining(fixture: &Fixture, ttl: Ttl) -> TestResult<Duration> {
+    let client = fixture.one();
+    let owner = fixture.claim()?;
+    let next = fixture.rival(&owner)?;
 
-    client.acquire(&owner, bench.long()).await?.granted("a name that nobody has")?;
+    client.acquire(&owner, fixture.long()).await?.granted("a name that nobody has")?;
     client.release(&owner).await?;
     client.acquire(&next, ttl).await?.granted("a name that was released")?;
     let without_race = client.inspect(&next.name).await?.value.remaining.unwrap_or_default();
@@ -137,7 +140,7 @@ async fn max_remaining(bench: &Bench, ttl: Ttl) -> TestResult<Duration> {
 
     // A store may round a TTL up, have a minimum, or keep the later expiry of the previous owner.
     let granted = ttl.get().max(without_race).max(Duration::from_secs(5));
-    Ok(granted.saturating_add(bench.stage.abilities.ttl_granularity).saturating_mul(2))
+    Ok(granted.saturating_add(fixture.stage.abilities.ttl_granularity).saturating_mul(2))
 }
 
 /// Returns the duration of the request. Any reply is right, because the release may come first.
@@ -180,7 +183,7 @@ async fn poll_for_name(racer: Racer, mut request: AcquireRequest, interval: Dura
 
 /// Checks that `next` has exactly what it was granted after `started`, and releases it.
 async fn check_next_owner(
-    bench: &Bench,
+    fixture: &Fixture,
     client: &Client,
     next: &Claim,
     ttl: Ttl,
@@ -190,12 +193,13 @@ async fn check_next_owner(
     let inspection = client.inspect(&next.name).await?.value;
     let released = client.release(next).await?;
 
-    let may_have_expired = bench.now() >= bench.lasts_until(started, ttl);
-    demand!(released.was_held || may_have_expired, "the next owner keeps the name, whatever the previous one has sent";
+    let may_have_expired = fixture.now() >= fixture.lasts_until(started, ttl);
+    ensure!(released.was_held || may_have_expired,
+        "the next owner keeps the name, whatever the previous one has sent";
         "it has lost the name, which is {}", if inspection.held { "held by another owner" } else { "free" });
 
     let remaining = inspection.remaining.unwrap_or_default();
-    demand!(remaining <= max_remaining, "the next owner keeps its own TTL";
+    ensure!(remaining <= max_remaining, "the next owner keeps its own TTL";
         "{remaining:?} are left of {:?}", ttl.get());
     Ok(())
 }

@@ -1,38 +1,39 @@
-//! A check: a clause of the contract, when it applies, and how it is looked at.
+//! A check: a clause of the contract, its preconditions, and its test.
 
 use std::fmt;
 
 use futures::future::LocalBoxFuture;
 
-use super::bench::Bench;
+use super::fixture::Fixture;
 use super::{Subject, stage};
 use crate::node::{Abilities, Durability, LateRequests, MemoryStatus, Node};
 
 /// The result of a check's body.
-pub(super) type TestResult<T = ()> = Result<T, Stop>;
+pub(super) type TestResult<T = ()> = Result<T, Violation>;
 
 /// The clause is broken.
 #[derive(Debug)]
-pub(super) struct Stop {
+pub(super) struct Violation {
     pub(super) expected: String,
     pub(super) found: String,
 }
 
-impl Stop {
+impl Violation {
     pub(super) fn new(expected: impl Into<String>, found: impl Into<String>) -> Self {
         Self { expected: expected.into(), found: found.into() }
     }
 }
 
-/// Fails the check unless the condition holds. Takes the expectation and, after a semicolon, the actual result.
-macro_rules! demand {
+/// Fails the check unless the condition holds. Takes the expectation and, after a semicolon, the actual
+/// result.
+macro_rules! ensure {
     ($is_so:expr, $expected:expr; $($found:tt)+) => {
         if !$is_so {
-            return Err($crate::testing::conformance::check::Stop::new($expected, format!($($found)+)));
+            return Err($crate::testing::conformance::check::Violation::new($expected, format!($($found)+)));
         }
     };
 }
-pub(super) use demand;
+pub(super) use ensure;
 
 /// The test of one clause of the contract of [`Node`].
 #[derive(Clone, Copy)]
@@ -40,7 +41,7 @@ pub struct Check {
     pub(super) name: &'static str,
     pub(super) clause: &'static str,
     pub(super) needs: &'static [Need],
-    pub(super) body: fn(Bench) -> LocalBoxFuture<'static, TestResult>,
+    pub(super) body: fn(Fixture) -> LocalBoxFuture<'static, TestResult>,
 }
 
 /// The checks of a file, each a function of its name: when it applies, and the clause that it is about.
@@ -51,7 +52,7 @@ macro_rules! checks {
                 name: stringify!($body),
                 clause: $clause,
                 needs: &[$($($crate::testing::conformance::check::Need::$need),+)?],
-                body: |bench| Box::pin($body(bench)),
+                body: |fixture| Box::pin($body(fixture)),
             }),+]
         }
     };
@@ -218,7 +219,7 @@ impl From<TestResult> for Outcome {
     fn from(result: TestResult) -> Self {
         match result {
             Ok(()) => Self::Ok,
-            Err(Stop { expected, found }) => Self::Failed { expected, found },
+            Err(Violation { expected, found }) => Self::Failed { expected, found },
         }
     }
 }

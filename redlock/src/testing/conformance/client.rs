@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use futures::future::{Either, select};
 
-use super::check::{Stop, TestResult, demand};
+use super::check::{TestResult, Violation, ensure};
 use crate::env::Env;
 use crate::id::{Instant, LockName, OwnerToken, Ttl};
 use crate::node::{
-    AcquireRequest, ExtendRequest, Fence, Grant, Identity, Inspection, MarkRequest, MemoryStatus, Node,
-    NodeFuture, Raise, RaiseRequest, Refusal, RefusalReason, ReleaseRequest, Released, Reply,
+    AcquireRequest, Blocker, ExtendRequest, Fence, Grant, Identity, Inspection, MarkRequest, MemoryStatus,
+    Node, NodeFuture, Raise, RaiseRequest, Refusal, RefusalReason, ReleaseRequest, Released, Reply, Watch,
 };
 
 /// The timeout for an expected event. It is long because test machines are busy.
@@ -52,7 +52,7 @@ impl Client {
         Self { node, env }
     }
 
-    fn node(&self) -> Arc<dyn Node> {
+    pub(super) fn node(&self) -> Arc<dyn Node> {
         Arc::clone(&self.node)
     }
 
@@ -70,9 +70,11 @@ impl Client {
         let timeout = EVENT_TIMEOUT.saturating_add(4 * self.node.abilities().ttl_granularity);
         let end = self.env.now().saturating_add(timeout);
         let mut pause = Duration::from_millis(2);
+
         loop {
             let Err(found) = condition().await? else { return Ok(()) };
-            demand!(self.env.now() < end, expected; "{found}, still so after {timeout:?}");
+            ensure!(self.env.now() < end, expected; "{found}, still so after {timeout:?}");
+
             self.sleep(pause).await;
             pause = (2 * pause).min(Duration::from_millis(50));
         }
@@ -93,16 +95,17 @@ impl Client {
 
     /// Waits for a reply. Fails on an error or a timeout.
     pub(super) async fn reply<T>(&self, to: &str, future: NodeFuture<T>) -> TestResult<Timed<T>> {
-        let expected = || format!("an answer to {to}");
         let sent = self.env.now();
-        match select(future, self.env.sleep_until(sent.saturating_add(EVENT_TIMEOUT))).await {
-            Either::Left((Ok(value), _)) => Ok(Timed { sent, received: self.env.now(), value }),
+        let timeout = self.env.sleep_until(sent.saturating_add(EVENT_TIMEOUT));
+
+        let found = match select(future, timeout).await {
+            Either::Left((Ok(value), _)) => return Ok(Timed { sent, received: self.env.now(), value }),
             Either::Left((Err(error), _)) => {
-                let found = format!("the error \"{error}\" ({:?}, effect: {:?})", error.kind, error.effect);
-                Err(Stop::new(expected(), found))
+                format!("the error \"{error}\" ({:?}, effect: {:?})", error.kind, error.effect)
             }
-            Either::Right(_) => Err(Stop::new(expected(), format!("none after {EVENT_TIMEOUT:?}"))),
-        }
+            Either::Right(_) => format!("none after {EVENT_TIMEOUT:?}"),
+        };
+        Err(Violation::new(format!("an answer to {to}"), found))
     }
 
     pub(super) async fn probe(&self) -> TestResult<Identity> {
@@ -112,7 +115,7 @@ impl Client {
     /// Probes until the node replies.
     pub(super) async fn connect(&self) -> TestResult {
         self.eventually("a node that can be probed", async || {
-            Ok(self.probe().await.map(drop).map_err(|stop| stop.found))
+            Ok(self.probe().await.map(drop).map_err(|violation| violation.found))
         })
         .await
     }
@@ -138,10 +141,11 @@ impl Client {
     pub(super) async fn send_acquire(&self, request: AcquireRequest) -> TestResult<Timed<Reply>> {
         let sent = self.env.now();
         let reply = self.reply("an acquire", self.node().acquire(request.clone())).await;
+
         // A store that stalls for a whole TTL may rightly fail, because its grant could have ended.
-        if reply.is_err()
-            && (request.ttl.get()..EVENT_TIMEOUT).contains(&self.env.now().saturating_since(sent))
-        {
+        let elapsed = self.env.now().saturating_since(sent);
+        let has_stalled = (request.ttl.get()..EVENT_TIMEOUT).contains(&elapsed);
+        if reply.is_err() && has_stalled {
             return self.reply("an acquire", self.node().acquire(request)).await;
         }
         reply
@@ -180,9 +184,9 @@ impl Client {
     }
 
     /// Releases the claim, and checks that the reply has this value of `was_held`.
-    pub(super) async fn gives_back(&self, claim: &Claim, was_held: bool, what: &str) -> TestResult {
+    pub(super) async fn expect_release(&self, claim: &Claim, was_held: bool, what: &str) -> TestResult {
         let released = self.release(claim).await?;
-        demand!(released.was_held == was_held, what; "{released:?}");
+        ensure!(released.was_held == was_held, what; "{released:?}");
         Ok(())
     }
 
@@ -197,6 +201,10 @@ impl Client {
 
     pub(super) async fn inspect(&self, name: &LockName) -> TestResult<Timed<Inspection>> {
         self.reply("a look", self.node().inspect(name.clone())).await
+    }
+
+    pub(super) async fn watch_blocker(&self, blocker: Blocker) -> TestResult<Watch> {
+        Ok(self.reply("a watch", self.node().watch_blocker(blocker)).await?.value)
     }
 
     pub(super) async fn mark(&self, request: MarkRequest) -> TestResult<MemoryStatus> {
@@ -226,7 +234,7 @@ impl Timed<Reply> {
         let Self { sent, received, value } = self;
         match value {
             Reply::Granted(grant) => Ok(Timed { sent, received, value: grant }),
-            Reply::Refused(refusal) => Err(Stop::new(
+            Reply::Refused(refusal) => Err(Violation::new(
                 format!("{what} is granted"),
                 format!("refused: {} ({:?} left)", refusal.reason, refusal.remaining),
             )),
@@ -243,14 +251,18 @@ impl Timed<Reply> {
             Reply::Refused(refusal) => format!("refused: {}", refusal.reason),
             Reply::Granted(grant) => format!("granted: {grant:?}"),
         };
-        Err(Stop::new(format!("{what} is refused: {reason}"), found))
+        Err(Violation::new(format!("{what} is refused: {reason}"), found))
     }
 }
 
 impl Timed<Grant> {
     /// Returns the fencing counter. Fails if the grant has none.
     pub(super) fn counter(&self) -> TestResult<u64> {
-        let none = || Stop::new("a grant that says where the counter stands", "it says nothing of it");
-        self.value.counter.ok_or_else(none)
+        match self.value.counter {
+            Some(counter) => Ok(counter),
+            None => {
+                Err(Violation::new("a grant that says where the counter stands", "it says nothing of it"))
+            }
+        }
     }
 }

@@ -2,16 +2,17 @@
 
 use futures::FutureExt;
 
-use super::bench::{Bench, MOMENT};
-use super::check::{TestResult, checks, demand};
+use super::check::{TestResult, checks, ensure};
 use super::client::Claim;
+use super::fixture::{Fixture, MOMENT};
 use crate::id::Ttl;
 use crate::node::{Blocker, QueuePlace, Refusal, RefusalReason, Reply, Ticket};
 
 checks! {
     waiters_are_served_by_ticket [WaitQueue]:
         "A node refuses a ticket while an earlier one waits, whichever arrived first.";
-    an_acquire_without_a_ticket_ignores_the_queue [WaitQueue]: "The queue refuses only requests with a place.";
+    an_acquire_without_a_ticket_ignores_the_queue [WaitQueue]:
+        "The queue refuses only requests with a place.";
     an_entry_expires [WaitQueue]: "An entry that is not refreshed stops blocking later tickets.";
     leaving_notifies_the_waiter_behind [WaitQueue]:
         "The watch of an earlier waiter completes when it leaves, or if it has left.";
@@ -22,84 +23,92 @@ fn place(claim: &Claim, rank: u64) -> QueuePlace {
 }
 
 /// Asks for the name of `claim` as a new owner with this rank. Returns the refusal, if any.
-async fn send(bench: &Bench, claim: &Claim, rank: u64, ttl: Ttl) -> TestResult<Option<Refusal>> {
-    let mut request = bench.fenced(&bench.rival(claim)?, ttl);
+async fn send(fixture: &Fixture, claim: &Claim, rank: u64, ttl: Ttl) -> TestResult<Option<Refusal>> {
+    let mut request = fixture.fenced(&fixture.rival(claim)?, ttl);
     request.place = Some(place(claim, rank));
-    Ok(match bench.one().send_acquire(request).await?.value {
+    Ok(match fixture.one().send_acquire(request).await?.value {
         Reply::Granted(_) => None,
         Reply::Refused(refusal) => Some(refusal),
     })
 }
 
-async fn leave(bench: &Bench, claim: &Claim, rank: u64) -> TestResult {
-    let client = bench.one();
-    client.reply("a leave", client.node.clone().leave_queue(place(claim, rank))).await.map(drop)
+async fn leave(fixture: &Fixture, claim: &Claim, rank: u64) -> TestResult {
+    let client = fixture.one();
+    client.reply("a leave", client.node().leave_queue(place(claim, rank))).await.map(drop)
 }
 
 /// A free name whose queue has these ranks.
-async fn queue_of(bench: &Bench, ranks: &[u64], ttl: Ttl) -> TestResult<Claim> {
-    let (claim, _) = bench.held_by(bench.one(), bench.long()).await?;
+async fn queue_of(fixture: &Fixture, ranks: &[u64], ttl: Ttl) -> TestResult<Claim> {
+    let (claim, _) = fixture.held_by(fixture.one(), fixture.long()).await?;
     for &rank in ranks {
-        demand!(send(bench, &claim, rank, ttl).await?.is_some(), "a held name is refused"; "a grant");
+        ensure!(send(fixture, &claim, rank, ttl).await?.is_some(), "a held name is refused"; "a grant");
     }
-    bench.one().release(&claim).await?;
+
+    fixture.one().release(&claim).await?;
     Ok(claim)
 }
 
-async fn waiters_are_served_by_ticket(bench: Bench) -> TestResult {
-    let since = bench.now();
-    let claim = queue_of(&bench, &[3, 1, 2], bench.long()).await?;
+async fn waiters_are_served_by_ticket(fixture: Fixture) -> TestResult {
+    let since = fixture.now();
+    let claim = queue_of(&fixture, &[3, 1, 2], fixture.long()).await?;
+
     for ahead in [2, 1] {
-        let refusal = send(&bench, &claim, 3, bench.long()).await?;
-        if bench.may_have_left_queue(since) {
+        let refusal = send(&fixture, &claim, 3, fixture.long()).await?;
+        if fixture.may_have_left_queue(since) {
             return Ok(());
         }
-        let named = refusal
-            .as_ref()
-            .filter(|refusal| refusal.reason == RefusalReason::Queued)
-            .and_then(|refusal| refusal.ahead);
-        demand!(named == Some(Ticket::new(ahead, 0)), "a refusal that names the nearest ticket"; "{refusal:?}");
-        leave(&bench, &claim, ahead).await?;
+
+        let named = match &refusal {
+            Some(refusal) if refusal.reason == RefusalReason::Queued => refusal.ahead,
+            _ => None,
+        };
+        ensure!(named == Some(Ticket::new(ahead, 0)), "a refusal that names the nearest ticket";
+            "{refusal:?}");
+        leave(&fixture, &claim, ahead).await?;
     }
-    send(&bench, &claim, 4, bench.long()).await?;
-    let refusal = send(&bench, &claim, 3, bench.long()).await?;
-    if bench.may_have_left_queue(since) {
+
+    send(&fixture, &claim, 4, fixture.long()).await?;
+    let refusal = send(&fixture, &claim, 3, fixture.long()).await?;
+    if fixture.may_have_left_queue(since) {
         return Ok(());
     }
-    demand!(refusal.is_none(), "a grant for the first ticket"; "{refusal:?}");
-    let waiters = bench.other().inspect(&claim.name).await?.value.waiters;
-    let is_right = waiters == 1 || bench.may_have_left_queue(since);
-    demand!(is_right, "one waiter behind the holder"; "{waiters}");
+    ensure!(refusal.is_none(), "a grant for the first ticket"; "{refusal:?}");
+
+    let waiters = fixture.other().inspect(&claim.name).await?.value.waiters;
+    let is_right = waiters == 1 || fixture.may_have_left_queue(since);
+    ensure!(is_right, "one waiter behind the holder"; "{waiters}");
     Ok(())
 }
 
-async fn an_acquire_without_a_ticket_ignores_the_queue(bench: Bench) -> TestResult {
-    let claim = bench.rival(&queue_of(&bench, &[1], bench.long()).await?)?;
-    bench.other().acquire(&claim, bench.long()).await?.granted("a free name, without a ticket")?;
-    bench.other().release(&claim).await.map(drop)
+async fn an_acquire_without_a_ticket_ignores_the_queue(fixture: Fixture) -> TestResult {
+    let claim = fixture.rival(&queue_of(&fixture, &[1], fixture.long()).await?)?;
+    fixture.other().acquire(&claim, fixture.long()).await?.granted("a free name, without a ticket")?;
+    fixture.other().release(&claim).await.map(drop)
 }
 
-async fn an_entry_expires(bench: Bench) -> TestResult {
-    let claim = queue_of(&bench, &[1, 2], bench.short()).await?;
-    bench.sleep(QueuePlace::lifetime(bench.short()) + MOMENT).await;
-    let refusal = send(&bench, &claim, 3, bench.short()).await?;
-    demand!(refusal.is_none(), "a grant after the earlier entries have expired"; "{refusal:?}");
+async fn an_entry_expires(fixture: Fixture) -> TestResult {
+    let claim = queue_of(&fixture, &[1, 2], fixture.short()).await?;
+    fixture.sleep(QueuePlace::lifetime(fixture.short()) + MOMENT).await;
+    let refusal = send(&fixture, &claim, 3, fixture.short()).await?;
+    ensure!(refusal.is_none(), "a grant after the earlier entries have expired"; "{refusal:?}");
     Ok(())
 }
 
-async fn leaving_notifies_the_waiter_behind(bench: Bench) -> TestResult {
-    let since = bench.now();
-    let claim = queue_of(&bench, &[1], bench.long()).await?;
-    let client = bench.other();
-    let watch =
-        || client.reply("a watch", client.node.clone().watch_blocker(Blocker::Waiter(place(&claim, 1))));
-    let mut early = watch().await?.value;
+async fn leaving_notifies_the_waiter_behind(fixture: Fixture) -> TestResult {
+    let since = fixture.now();
+    let claim = queue_of(&fixture, &[1], fixture.long()).await?;
+    let client = fixture.other();
+
+    let mut early = client.watch_blocker(Blocker::Waiter(place(&claim, 1))).await?;
     let is_silent = (&mut early).now_or_never().is_none();
-    if bench.may_have_left_queue(since) {
+    if fixture.may_have_left_queue(since) {
         return Ok(());
     }
-    demand!(is_silent, "no notification while the ticket waits"; "a notification");
-    leave(&bench, &claim, 1).await?;
+    ensure!(is_silent, "no notification while the ticket waits"; "a notification");
+
+    leave(&fixture, &claim, 1).await?;
     client.reply("a notification", early).await?;
-    client.reply("a notification of an earlier leave", watch().await?.value).await.map(drop)
+
+    let late = client.watch_blocker(Blocker::Waiter(place(&claim, 1))).await?;
+    client.reply("a notification of an earlier leave", late).await.map(drop)
 }

@@ -11,8 +11,8 @@ use futures::executor::block_on;
 use futures::future::BoxFuture;
 use tokio::runtime::Handle;
 
-use super::bench::Bench;
 use super::client::Client;
+use super::fixture::Fixture;
 
 /// The common start of a fixed number of racers.
 pub(super) struct Race {
@@ -27,8 +27,8 @@ pub(super) struct Racer {
 }
 
 impl Race {
-    pub(super) fn new(bench: &Bench, racers: usize) -> Self {
-        if bench.stage.subject.is_on_virtual_time() {
+    pub(super) fn new(fixture: &Fixture, racers: usize) -> Self {
+        if fixture.stage.subject.is_on_virtual_time() {
             return Self { start: None };
         }
 

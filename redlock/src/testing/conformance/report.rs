@@ -79,11 +79,12 @@ impl Report {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let count = |is_it: fn(&Outcome) -> bool| self.entries.iter().filter(|e| is_it(&e.outcome)).count();
-        let (kept, broken) = (count(|outcome| *outcome == Outcome::Ok), count(Outcome::is_failed));
+        let kept = self.entries.iter().filter(|entry| entry.outcome == Outcome::Ok).count();
+        let broken = self.failed().count();
         let rest = self.entries.len() - kept - broken;
         let Self { address, took, .. } = self;
         writeln!(f, "{address}: {kept} kept, {broken} broken, {rest} not applicable ({took:.1?})")?;
+
         let width = self.entries.iter().map(|entry| entry.check.name.len()).max().unwrap_or(0);
         for Entry { check, outcome, took } in &self.entries {
             let name = check.name;
@@ -93,6 +94,7 @@ impl fmt::Display for Report {
                 Outcome::Failed { .. } => writeln!(f, "  BROKEN  {name}")?,
             }
         }
+
         for Entry { check, outcome, .. } in &self.entries {
             if let Outcome::Failed { expected, found } = outcome {
                 let Check { name, clause, .. } = check;

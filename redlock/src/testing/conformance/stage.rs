@@ -10,11 +10,11 @@ use futures::StreamExt;
 use futures::future::{Either, select};
 use futures::stream;
 
-use super::bench::Bench;
-use super::check::{Stop, TestResult};
+use super::check::{TestResult, Violation};
 use super::client::Client;
+use super::fixture::Fixture;
 use super::report::Entry;
-use super::{Check, Outcome, Report, Subject};
+use super::{Check, Need, Outcome, Report, Subject};
 use crate::env::fresh_owner;
 use crate::node::{Abilities, Incarnation, Mark, MarkRequest, MemoryStatus, NodeSetConfig};
 
@@ -43,13 +43,14 @@ pub(super) fn node_set() -> NodeSetConfig {
 pub(super) fn run(subject: &Subject, checks: Vec<Check>) -> Report {
     subject.drive(|| async {
         let started = subject.env.now();
-        let (address, outcomes) = match guarded(Stage::open(subject)).await {
+        let (address, outcomes) = match catch_panic(Stage::open(subject)).await {
             Ok(stage) => (stage.one.node.address().to_owned(), stage.run(&checks).await),
-            Err(stop) => {
-                let outcome = (Outcome::from(Err(stop)), Duration::ZERO);
+            Err(violation) => {
+                let outcome = (Outcome::from(Err(violation)), Duration::ZERO);
                 ("a store that cannot be used".to_owned(), vec![outcome; checks.len()])
             }
         };
+
         let entries = checks.into_iter().zip(outcomes);
         let entries = entries.map(|(check, (outcome, took))| Entry { check, outcome, took });
         let took = subject.env.now().saturating_since(started);
@@ -57,72 +58,94 @@ pub(super) fn run(subject: &Subject, checks: Vec<Check>) -> Report {
     })
 }
 
+fn new_client(subject: &Subject, namespace: &str) -> Client {
+    Client::new(subject.client(namespace), Arc::clone(&subject.env))
+}
+
 impl Stage {
     async fn open(subject: &Subject) -> TestResult<Arc<Self>> {
-        let fresh = fresh_owner(&*subject.env).map_err(|why| Stop::new("random numbers", why.to_string()))?;
+        let fresh =
+            fresh_owner(&*subject.env).map_err(|why| Violation::new("random numbers", why.to_string()))?;
         let run = &fresh.to_hex()[..10];
-        let client = |namespace: &str| Client::new(subject.client(namespace), Arc::clone(&subject.env));
         let namespace = format!("conformance-{run}");
-        let one = client(&namespace);
-        let other = client(&namespace);
-        let elsewhere = client(&format!("elsewhere-{run}"));
+        let one = new_client(subject, &namespace);
+        let other = new_client(subject, &namespace);
+        let elsewhere = new_client(subject, &format!("elsewhere-{run}"));
 
-        let (abilities, status) = (one.node.abilities(), MemoryStatus::Unguarded);
+        let abilities = one.node.abilities();
+        let status = MemoryStatus::Unguarded;
         let mut stage =
             Self { subject: subject.clone(), one, other, elsewhere, abilities, status, namespace };
+
         for client in [&stage.one, &stage.other, &stage.elsewhere] {
             client.connect().await?;
         }
         stage.status = stage.one.node.standing();
+
         let stage = Arc::new(stage);
-        Bench::new(&stage, "opening").be_ready().await?;
+        Fixture::new(&stage, "opening").be_ready().await?;
         Ok(stage)
     }
 
     /// Opens a further client in the namespace of `one` and `other`.
     pub(super) async fn open_client(&self) -> TestResult<Client> {
-        let client = Client::new(self.subject.client(&self.namespace), Arc::clone(&self.subject.env));
+        let client = new_client(&self.subject, &self.namespace);
         client.connect().await?;
         Ok(client)
     }
 
     async fn run(self: &Arc<Self>, checks: &[Check]) -> Vec<(Outcome, Duration)> {
-        let applies: Vec<_> = checks.iter().map(|check| self.applies(check)).collect();
-        let ready = |at: usize| applies[at].is_none();
-        let together = (0..checks.len()).filter(|&at| ready(at) && !checks[at].is_alone());
-        let together = together.map(async |at| (at, self.run_check(&checks[at]).await));
-        let mut done: Vec<_> = stream::iter(together).buffer_unordered(MAX_CONCURRENT_CHECKS).collect().await;
-        for at in (0..checks.len()).filter(|&at| ready(at) && checks[at].is_alone()) {
-            done.push((at, self.run_check(&checks[at]).await));
+        let mut results = Vec::new();
+        let mut concurrent = Vec::new();
+        let mut sequential = Vec::new();
+        for (index, check) in checks.iter().enumerate() {
+            if let Some(need) = self.unmet_need(check) {
+                let outcome = Outcome::NotApplicable(need.to_string());
+                results.push((index, (outcome, Duration::ZERO)));
+            } else if check.is_alone() {
+                sequential.push(index);
+            } else {
+                concurrent.push(index);
+            }
         }
-        let or_not = |why: Option<String>| (why.map_or(Outcome::Ok, Outcome::NotApplicable), Duration::ZERO);
-        let mut outcomes: Vec<_> = applies.into_iter().map(or_not).collect();
-        done.into_iter().for_each(|(at, outcome)| outcomes[at] = outcome);
-        outcomes
+
+        let runs = concurrent.into_iter().map(async |index| (index, self.run_check(&checks[index]).await));
+        let mut runs = stream::iter(runs).buffer_unordered(MAX_CONCURRENT_CHECKS);
+        while let Some(result) = runs.next().await {
+            results.push(result);
+        }
+
+        // These disturb the store, so nothing else may run beside them.
+        for index in sequential {
+            results.push((index, self.run_check(&checks[index]).await));
+        }
+
+        results.sort_by_key(|(index, _)| *index);
+        results.into_iter().map(|(_, result)| result).collect()
     }
 
-    /// Why the check does not apply, if it does not.
-    fn applies(&self, check: &Check) -> Option<String> {
-        let unmet = |need: &&super::Need| !need.is_met(&self.subject, &*self.one.node, self.status);
-        check.needs.iter().find(unmet).map(ToString::to_string)
+    fn unmet_need(&self, check: &Check) -> Option<Need> {
+        check.needs.iter().copied().find(|need| !need.is_met(&self.subject, &*self.one.node, self.status))
     }
 
     async fn run_check(self: &Arc<Self>, check: &Check) -> (Outcome, Duration) {
-        let bench = Bench::new(self, check.name);
-        let (body, is_alone) = (check.body, check.is_alone());
-        let running = guarded(async {
+        let fixture = Fixture::new(self, check.name);
+        let body = check.body;
+        let is_alone = check.is_alone();
+        let running = catch_panic(async {
             if is_alone {
-                bench.be_ready().await?;
+                fixture.be_ready().await?;
             }
-            body(bench.clone()).await
+            body(fixture.clone()).await
         });
+
         let env = &self.subject.env;
         let started = env.now();
         let late = env.sleep_until(started.saturating_add(CHECK_TIMEOUT));
         let result = match select(Box::pin(running), late).await {
             Either::Left((result, _)) => result,
             Either::Right(_) => {
-                Err(Stop::new("the check ends", format!("it had not after {CHECK_TIMEOUT:?}")))
+                Err(Violation::new("the check ends", format!("it had not after {CHECK_TIMEOUT:?}")))
             }
         };
         (result.into(), env.now().saturating_since(started))
@@ -142,11 +165,11 @@ impl Stage {
 }
 
 /// A panic is a finding too.
-async fn guarded<T>(work: impl Future<Output = TestResult<T>>) -> TestResult<T> {
-    AssertUnwindSafe(work)
-        .catch_unwind()
-        .await
-        .unwrap_or_else(|panic| Err(Stop::new("no panic", format!("a panic: {}", panic_message(&*panic)))))
+async fn catch_panic<T>(work: impl Future<Output = TestResult<T>>) -> TestResult<T> {
+    match AssertUnwindSafe(work).catch_unwind().await {
+        Ok(result) => result,
+        Err(panic) => Err(Violation::new("no panic", format!("a panic: {}", panic_message(&*panic)))),
+    }
 }
 
 fn panic_message(panic: &(dyn Any + Send)) -> &str {

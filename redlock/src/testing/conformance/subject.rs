@@ -19,8 +19,8 @@ pub(super) type Hook = Arc<dyn Fn() + Send + Sync>;
 
 /// A store to be checked, as its clients see it, and what the test can do to it.
 ///
-/// Only the way to make clients is needed. Every hook that is given makes more checks possible; those that lack theirs
-/// are reported as not applicable, with the hook that they lack.
+/// Only the way to make clients is needed. Every hook that is given makes more checks possible; those that
+/// lack theirs are reported as not applicable, with the hook that they lack.
 #[derive(Clone)]
 pub struct Subject {
     pub(super) env: Arc<dyn Env>,
@@ -36,10 +36,12 @@ pub struct Subject {
 }
 
 impl Subject {
-    /// Creates a subject. Each call of `open` must return a new client, with separate keys for each namespace (at most
-    /// 32 characters of `a-z`, `0-9` and `-`). `open` may panic on any error; every check then fails with that panic.
+    /// Creates a subject. Each call of `open` must return a new client, with separate keys for each namespace
+    /// (at most 32 characters of `a-z`, `0-9` and `-`). `open` may panic on any error; every check then fails
+    /// with that panic.
     ///
-    /// `env` is the environment in which the nodes live, or one like it: see [`real_env`](crate::testing::real_env).
+    /// `env` is the environment in which the nodes live, or one like it: see
+    /// [`real_env`](crate::testing::real_env).
     pub fn new(env: Arc<dyn Env>, open: impl Fn(&str) -> Arc<dyn Node> + Send + Sync + 'static) -> Self {
         Self {
             env,
@@ -62,8 +64,8 @@ impl Subject {
         Self { simulation: Some(simulation), ..Self::new(env, open) }
     }
 
-    /// The test can stop the store, for all of its clients, as SIGSTOP does, and let it go on: what was sent meanwhile queues up
-    /// and is run then. Both must have happened when the functions return.
+    /// The test can stop the store, for all of its clients, as SIGSTOP does, and let it go on: what was sent
+    /// meanwhile queues up and is run then. Both must have happened when the functions return.
     #[must_use]
     pub fn pausing(
         self,
@@ -106,27 +108,29 @@ impl Subject {
         self.simulation.is_some()
     }
 
-    /// The tokio runtime that runs the tasks of the environment, if any. `Locks` polls a node's futures there too.
+    /// The tokio runtime that runs the tasks of the environment, if any. `Locks` polls a node's futures there
+    /// too.
     fn runtime(&self) -> Option<Handle> {
         let (sender, runtime) = oneshot::channel();
         self.env.spawn(Box::pin(async move { drop(sender.send(Handle::try_current().ok())) }));
         block_on(runtime).ok().flatten()
     }
 
-    /// Drives the future that `make` makes to its end.
+    /// Creates a future with `make`, and runs it to its end.
     pub(super) fn drive<T: Send, F: Future<Output = T>>(&self, make: impl FnOnce() -> F + Send) -> T {
-        match &self.simulation {
-            Some(simulation) => simulation.block_on(make()),
-            // Use a new thread, because the caller's may belong to a runtime, or already drive another future.
-            None => thread::scope(|scope| {
-                let driven = scope.spawn(|| {
-                    let runtime = self.runtime();
-                    let _context = runtime.as_ref().map(Handle::enter);
-                    block_on(make())
-                });
-                driven.join().unwrap_or_else(|panic| resume_unwind(panic))
-            }),
+        if let Some(simulation) = &self.simulation {
+            return simulation.block_on(make());
         }
+
+        // Use a new thread, because the caller's may belong to a runtime, or already drive another future.
+        thread::scope(|scope| {
+            let driven = scope.spawn(|| {
+                let runtime = self.runtime();
+                let _context = runtime.as_ref().map(Handle::enter);
+                block_on(make())
+            });
+            driven.join().unwrap_or_else(|panic| resume_unwind(panic))
+        })
     }
 }
 

@@ -10,7 +10,7 @@ use super::fault::Fate;
 use super::link::Job;
 use super::{Event, FaultyNode, Op};
 use crate::env::lock;
-use crate::id::{LockName, OwnerToken};
+use crate::id::{Instant, LockName, OwnerToken};
 use crate::node::{
     ClockReading, Effect, Incarnation, MemoryStatus, Node, NodeError, NodeErrorKind, NodeFuture,
     PeriodRequest, Watch,
@@ -32,6 +32,10 @@ pub(super) struct Seen {
 impl Seen {
     pub(super) fn of(node: &dyn Node) -> Self {
         Self { clock: node.clock(), status: node.standing(), incarnation: node.incarnation() }
+    }
+
+    fn taken(&self) -> Option<Instant> {
+        self.clock.map(|clock| clock.taken)
     }
 }
 
@@ -56,8 +60,8 @@ impl Subject {
         Self { op, name: name.cloned(), owner, judged: MemoryStatus::Unknown }
     }
 
-    /// Whether the request carries an outdated marker. A backend sends its validated marker with each acquire,
-    /// extension, raise and mark. A node without a marker decides by itself.
+    /// Whether the request carries an outdated marker. A backend sends its validated marker with each
+    /// acquire, extension, raise and mark. A node without a marker decides by itself.
     fn is_outdated(&self, now: MemoryStatus) -> bool {
         let names_marker = matches!(self.op, Op::Acquire | Op::Extend | Op::Raise | Op::Mark);
         names_marker && matches!(now, MemoryStatus::Marked(_)) && now != self.judged
@@ -75,20 +79,25 @@ impl FaultyNode {
         if matches!(fault.fate, Fate::Refuse) {
             return Err(self.error(NodeErrorKind::Unreachable, Effect::None, "connection refused"));
         }
+
         let (sender, receiver) = oneshot::channel();
-        let (before, after) = (fault.before.draw(&*self.env), fault.after.draw(&*self.env));
+        let before = fault.before.draw(&*self.env);
+        let after = fault.after.draw(&*self.env);
         let node = Arc::clone(&self);
         let what = Subject { judged: self.seen().status, ..what };
+
         let run = Box::pin(async move {
             let Some(result) = node.deliver(&what, &fault.fate, call).await else { return };
             let seen = Seen::of(&*node.node);
             if !after.is_zero() {
                 node.env.sleep_until(node.env.now().saturating_add(after)).await;
             }
+
             node.learn(seen);
             // The caller may have dropped its future.
             let _ = sender.send(result);
         });
+
         let arrives = self.env.now().saturating_add(before);
         let sent = self.links().send(Job { arrives, run });
         let Some(sent) = sent else {
@@ -97,6 +106,7 @@ impl FaultyNode {
         if sent.link_is_idle {
             self.start_carrying(sent.link);
         }
+
         let reply = pin!(async {
             match receiver.await {
                 Ok(result) => result,
@@ -116,18 +126,14 @@ impl FaultyNode {
     pub(super) fn send_watch(self: Arc<Self>, name: LockName, call: impl Call<Watch>) -> NodeFuture<Watch> {
         Box::pin(async move {
             let what = Subject::new(Op::Watch, Some(&name), None);
-            let arm = move |node| -> NodeFuture<_> {
-                let arming = call(node);
-                Box::pin(async move {
-                    let mut watch = arming.await?;
-                    Ok(((&mut watch).now_or_never(), watch))
-                })
-            };
-            let (at_once, watch) = Arc::clone(&self).send(what, arm).await?;
+            let (at_once, watch) =
+                Arc::clone(&self).send(what, move |node| poll_new_watch(call(node))).await?;
+
             // As on a real server, the reply itself says that the name is free.
             if let Some(result) = at_once {
                 return Ok(Box::pin(std::future::ready(result)) as Watch);
             }
+
             let broken = self.links().broken();
             let notified: Watch = Box::pin(async move {
                 match select(watch, broken).await {
@@ -137,6 +143,7 @@ impl FaultyNode {
                         return Err(self.error(NodeErrorKind::Disconnected, Effect::None, detail));
                     }
                 }
+
                 let what = Subject::new(Op::Notify, Some(&name), None);
                 self.send(what, |_| Box::pin(std::future::ready(Ok(())))).await
             });
@@ -167,12 +174,14 @@ impl FaultyNode {
             Fate::Duplicate(later) => {
                 let first = self.call(what, call.clone()).await;
                 let later = later.draw(&*self.env);
+
                 // Nobody waits for the second reply.
                 if later.is_zero() {
                     // No later request runs in between.
                     let _ = self.call(what, call).await;
                 } else {
-                    let (node, what) = (Arc::clone(self), what.clone());
+                    let node = Arc::clone(self);
+                    let what = what.clone();
                     self.env.spawn(Box::pin(async move {
                         node.env.sleep_until(node.env.now().saturating_add(later)).await;
                         let _ = node.call(&what, call).await;
@@ -186,10 +195,12 @@ impl FaultyNode {
     async fn call<T>(&self, what: &Subject, call: impl Call<T>) -> Result<T, NodeError> {
         let event = Event { at: self.env.now(), op: what.op, name: what.name.clone(), owner: what.owner };
         lock(&self.log).push(event);
+
         if what.is_outdated(self.node.standing()) {
             let detail = "the node has another marker";
             return Err(self.error(NodeErrorKind::NotReady, Effect::None, detail));
         }
+
         call(Arc::clone(&self.node)).await
     }
 
@@ -200,8 +211,7 @@ impl FaultyNode {
     /// Stores the state that a reply shows, unless a later reply has overtaken it.
     fn learn(&self, new: Seen) {
         let mut seen = self.seen();
-        let taken = |seen: &Seen| seen.clock.map(|clock| clock.taken);
-        if taken(&new) >= taken(&seen) {
+        if new.taken() >= seen.taken() {
             *seen = new;
         }
     }
@@ -212,4 +222,13 @@ impl FaultyNode {
             Effect::Unknown => NodeError::with_unknown_effect(&self.address, kind, detail),
         }
     }
+}
+
+/// Polls a watch once as soon as it is set up. Returns its result, if it has one already, and the watch.
+fn poll_new_watch(setup: NodeFuture<Watch>) -> NodeFuture<(Option<Result<(), NodeError>>, Watch)> {
+    Box::pin(async move {
+        let mut watch = setup.await?;
+        let result = (&mut watch).now_or_never();
+        Ok((result, watch))
+    })
 }

@@ -68,8 +68,8 @@ impl Fault {
         Self::of(Fate::FailAfterEffect(kind))
     }
 
-    /// Runs the request again after `later`, behind any requests that were sent meanwhile. With a delay of zero,
-    /// nothing runs in between. The caller gets the first reply.
+    /// Runs the request again after `later`, behind any requests that were sent meanwhile. With a delay of
+    /// zero, nothing runs in between. The caller gets the first reply.
     pub fn duplicate(later: impl Into<Delay>) -> Self {
         Self::of(Fate::Duplicate(later.into()))
     }

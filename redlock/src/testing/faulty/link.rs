@@ -58,9 +58,13 @@ impl Links {
         if link.queue.len() >= MAX_QUEUED_REQUESTS {
             return None;
         }
+
         link.queue.push_back(job);
         let link_is_idle = !link.carried && !self.hung;
-        link.carried |= link_is_idle;
+        if link_is_idle {
+            link.carried = true;
+        }
+
         Some(Sent { link: self.current, link_is_idle, broken: link.broken.clone() })
     }
 
@@ -76,12 +80,15 @@ impl Links {
     /// The connections that now need somebody to deliver their requests.
     pub(super) fn resume(&mut self) -> Vec<u64> {
         self.hung = false;
-        let idle = self.links.iter_mut().filter(|(_, link)| !link.carried && !link.queue.is_empty());
-        idle.map(|(&number, link)| {
-            link.carried = true;
-            number
-        })
-        .collect()
+
+        let mut idle = Vec::new();
+        for (&number, link) in &mut self.links {
+            if !link.carried && !link.queue.is_empty() {
+                link.carried = true;
+                idle.push(number);
+            }
+        }
+        idle
     }
 
     /// Returns the sender whose drop breaks the connection. Drop it outside the mutex.
@@ -100,10 +107,12 @@ impl Links {
 
     /// When the first request of a connection arrives; `None` if there is nothing to deliver now.
     fn next_arrival(&mut self, number: u64) -> Option<Instant> {
-        let next = self.links.get(&number)?.queue.front().map(|job| job.arrives).filter(|_| !self.hung);
-        if next.is_none() {
+        let next = self.links.get(&number)?.queue.front().map(|job| job.arrives);
+        if self.hung || next.is_none() {
             self.stop_carrying(number);
+            return None;
         }
+
         next
     }
 
@@ -124,8 +133,7 @@ impl Links {
     }
 
     fn forget_if_done(&mut self, number: u64) {
-        let done = |link: &Link| link.alive.is_none() && link.queue.is_empty() && !link.carried;
-        if self.links.get(&number).is_some_and(done) {
+        if self.links.get(&number).is_some_and(Link::is_done) {
             self.links.remove(&number);
         }
     }
@@ -135,6 +143,11 @@ impl Link {
     fn new() -> Self {
         let (alive, broken) = oneshot::channel();
         Self { queue: VecDeque::new(), carried: false, alive: Some(alive), broken: broken.shared() }
+    }
+
+    /// Whether the connection is broken, and has nothing left to deliver.
+    fn is_done(&self) -> bool {
+        self.alive.is_none() && self.queue.is_empty() && !self.carried
     }
 }
 
@@ -148,6 +161,7 @@ impl FaultyNode {
                 if node.env.now() < arrives {
                     node.env.sleep_until(arrives).await;
                 }
+
                 let Some(mut job) = node.links().take(link) else { return };
                 // The first poll keeps the order; a slow reply must not hold up the next request.
                 if (&mut job.run).now_or_never().is_none() {

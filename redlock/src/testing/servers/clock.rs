@@ -85,6 +85,7 @@ impl ServerClock {
             ClockStep::Forward(by) => nanos(by)?,
             ClockStep::Back(by) => -nanos(by)?,
         };
+
         self.change(|reading| {
             reading.offset = reading.offset.checked_add(nanos).ok_or_else(too_far)?;
             Ok(())
@@ -120,8 +121,13 @@ impl ServerClock {
         let mut current = lock(&self.current);
         let mut reading = current.reading.at(nanos_of(ClockId::Monotonic));
         change(&mut reading)?;
+
         let shown = nanos_of(ClockId::Realtime).checked_add(reading.offset);
-        shown.filter(|&shown| shown >= 0).ok_or_else(too_far)?;
+        if shown.is_none_or(|shown| shown < 0) {
+            return Err(too_far());
+        }
+
+        // The generation selects the reading, so it is written last.
         let generation = current.generation.wrapping_add(1);
         self.file.write_all_at(&reading.to_bytes(), READINGS_AT[usize::from(generation % 2)])?;
         self.file.write_all_at(&[generation], GENERATION_AT)?;

@@ -30,14 +30,16 @@ impl RedisCluster {
     pub fn start_with(masters: usize, options: &RedisOptions) -> Result<Self, ServerError> {
         let options = member(options);
         let masters = (0..masters).map(|_| options.start()).collect::<Result<Vec<_>, _>>()?;
+
         let count = u32::try_from(masters.len()).unwrap_or(1);
         for (index, server) in (0..).zip(&masters) {
             let slots = (SLOTS * index / count..SLOTS * (index + 1) / count).map(|slot| slot.to_string());
-            let command: Vec<String> =
-                ["CLUSTER", "ADDSLOTS"].map(str::to_owned).into_iter().chain(slots).collect();
+            let mut command = vec!["CLUSTER".to_owned(), "ADDSLOTS".to_owned()];
+            command.extend(slots);
             server.command(&command.iter().map(String::as_str).collect::<Vec<_>>())?;
             server.command(&["CLUSTER", "SET-CONFIG-EPOCH", &(index + 1).to_string()])?;
         }
+
         let cluster = Self { masters, replica: None };
         cluster.wait_until_complete(cluster.masters.len())?;
         Ok(cluster)
@@ -50,6 +52,7 @@ impl RedisCluster {
     pub fn start_with_replica(masters: usize) -> Result<Self, ServerError> {
         let mut cluster = Self::start(masters)?;
         let replica = member(&RedisServer::options()).start()?;
+
         let id = cluster.id(0)?;
         eventually("it knows its master", &replica.address(), || {
             cluster.meet_unknown(&replica)?;
@@ -58,6 +61,7 @@ impl RedisCluster {
         eventually("it follows its master", &replica.address(), || {
             Ok(field(&replica, "replication", "master_link_status:")?.as_deref() == Some("up"))
         })?;
+
         cluster.replica = Some(replica);
         cluster.wait_until_complete(masters + 1)?;
         Ok(cluster)
@@ -105,7 +109,8 @@ impl RedisCluster {
     /// # Errors
     /// As [`RedisServer::command`].
     pub fn home(&self, key: &str) -> Result<usize, ServerError> {
-        let (slot, count) = (self.slot(key)?, u32::try_from(self.masters.len()).unwrap_or(1));
+        let slot = self.slot(key)?;
+        let count = u32::try_from(self.masters.len()).unwrap_or(1);
         let home = (0..count).find(|index| slot < SLOTS * (index + 1) / count);
         Ok(usize::try_from(home.unwrap_or(0)).unwrap_or(0))
     }
@@ -126,11 +131,15 @@ impl RedisCluster {
     /// # Errors
     /// As [`RedisServer::command`].
     pub fn finish_migration(&self, slot: u32, from: usize, to: usize) -> Result<(), ServerError> {
-        let (slot, id) = (slot.to_string(), self.id(to)?);
-        let (source, port) = (&self.masters[from], self.masters[to].port().to_string());
+        let slot = slot.to_string();
+        let id = self.id(to)?;
+        let source = &self.masters[from];
+        let port = self.masters[to].port().to_string();
+
         for key in source.command(&["CLUSTER", "GETKEYSINSLOT", &slot, "1000"])?.texts() {
             source.command(&["MIGRATE", "127.0.0.1", &port, &key, "0", "5000"])?;
         }
+
         self.masters[to].command(&["CLUSTER", "SETSLOT", &slot, "NODE", &id])?;
         source.command(&["CLUSTER", "SETSLOT", &slot, "NODE", &id]).map(drop)
     }
@@ -162,36 +171,49 @@ impl RedisCluster {
 
     /// Waits until every member knows all others and their slots.
     fn wait_until_complete(&self, members: usize) -> Result<(), ServerError> {
-        let masters = self.masters.len();
-        let expected = [
-            "cluster_state:ok".to_owned(),
-            format!("cluster_known_nodes:{members}"),
-            format!("cluster_size:{masters}"),
-        ];
         for server in self.masters.iter().chain(&self.replica) {
             eventually("it knows all members", &server.address(), || {
                 self.meet_unknown(server)?;
-                let info = server.command(&["CLUSTER", "INFO"])?;
-                let lines: Vec<_> = info.text().unwrap_or_default().lines().map(str::trim).collect();
-                let nodes = server.command(&["CLUSTER", "NODES"])?;
-                let nodes = nodes.text().unwrap_or_default();
-                let with = |what: &str| nodes.lines().filter(|line| line.contains(what)).count();
-                Ok(expected.iter().all(|line| lines.contains(&line.as_str()))
-                    && with("handshake") == 0
-                    && with(" connected") == members
-                    && with("slave ") == usize::from(self.replica.is_some()))
+                self.knows_all(server, members)
             })?;
         }
+
         Ok(())
     }
+
+    fn knows_all(&self, server: &RedisServer, members: usize) -> Result<bool, ServerError> {
+        let expected = [
+            "cluster_state:ok".to_owned(),
+            format!("cluster_known_nodes:{members}"),
+            format!("cluster_size:{}", self.masters.len()),
+        ];
+        let info = server.command(&["CLUSTER", "INFO"])?;
+        let lines: Vec<_> = info.text().unwrap_or_default().lines().map(str::trim).collect();
+        let is_complete = expected.iter().all(|line| lines.contains(&line.as_str()));
+
+        let nodes = server.command(&["CLUSTER", "NODES"])?;
+        let nodes = nodes.text().unwrap_or_default();
+        let is_connected =
+            count_lines(nodes, "handshake") == 0 && count_lines(nodes, " connected") == members;
+        let knows_replica = count_lines(nodes, "slave ") == usize::from(self.replica.is_some());
+
+        Ok(is_complete && is_connected && knows_replica)
+    }
+}
+
+fn count_lines(text: &str, pattern: &str) -> usize {
+    text.lines().filter(|line| line.contains(pattern)).count()
 }
 
 fn member(options: &RedisOptions) -> RedisOptions {
     // With TLS, the members must use it among themselves too. Otherwise they would not report their TLS ports
     // to clients.
+    let mut options = options.clone();
+    if options.tls.is_some() {
+        options = options.arg("--tls-cluster", "yes");
+    }
+
     options
-        .clone()
-        .args(options.tls.iter().flat_map(|_| ["--tls-cluster", "yes"]))
         .arg("--cluster-enabled", "yes")
         .arg("--cluster-node-timeout", "2000")
         .arg("--repl-diskless-sync-delay", "0")

@@ -41,23 +41,26 @@ impl EtcdEnsemble {
     }
 
     fn start_once(count: usize, options: &EtcdOptions) -> Result<Self, ServerError> {
-        let free = || port::free_for("etcd", "127.0.0.1");
-        let peers = (0..count).map(|_| free()).collect::<Result<Vec<_>, _>>()?;
-        let cluster: Vec<_> = peers
-            .iter()
-            .enumerate()
-            .map(|(index, port)| format!("m{index}=http://127.0.0.1:{port}"))
-            .collect();
-        let cluster = cluster.join(",");
+        let mut peers = Vec::new();
+        let mut peer_urls = Vec::new();
+        for index in 0..count {
+            let port = free_port()?;
+            peers.push(port);
+            peer_urls.push(format!("m{index}=http://127.0.0.1:{port}"));
+        }
+        let cluster = peer_urls.join(",");
+
         let password = lock_user::new_password().map_err(|error| failed("etcd", "draw a password", error))?;
-        let members = peers
-            .iter()
-            .enumerate()
-            .map(|(index, &peer)| EtcdMember::new(index, [free()?, free()?, peer], &cluster, options))
-            .collect::<Result<Vec<_>, _>>()?;
+        let mut members = Vec::new();
+        for (index, peer) in peers.into_iter().enumerate() {
+            let ports = [free_port()?, free_port()?, peer];
+            members.push(EtcdMember::new(index, ports, &cluster, options)?);
+        }
+
         // Start all members before waiting, because none is ready without a majority.
         members.iter().try_for_each(EtcdMember::launch)?;
         members.iter().try_for_each(EtcdMember::wait_until_ready)?;
+
         let ensemble = Self { members, options: options.clone(), password };
         if options.auth {
             ensemble.enable_auth()?;
@@ -125,6 +128,10 @@ impl EtcdEnsemble {
         })?;
         Ok(leader.unwrap_or_default())
     }
+}
+
+fn free_port() -> Result<u16, ServerError> {
+    port::free_for("etcd", "127.0.0.1")
 }
 
 impl fmt::Debug for EtcdEnsemble {

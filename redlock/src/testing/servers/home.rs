@@ -33,6 +33,7 @@ impl Home {
     pub(super) fn create(kind: &str, clock_shim: Option<&Path>) -> Result<Self, ServerError> {
         let directory = tempfile::Builder::new().prefix(&format!("redlock-{kind}-")).tempdir();
         let directory = directory.map_err(|error| failed(kind, "make a temporary directory", error))?;
+
         let clock = clock_shim.map(|shim| ServerClock::create(shim, directory.path().join("clock")));
         let clock = clock.transpose().map_err(|error| failed(kind, "create its clock", error))?;
         Ok(Self { process: Mutex::new(None), clock, directory })
@@ -91,16 +92,17 @@ impl Home {
     ) -> Result<(), ServerError> {
         let mut process = lock(&self.process);
         process.take();
-        let of_log = |error| failed(server, "create its log", error);
-        let log = File::create(self.log_file()).map_err(of_log)?;
-        let errors = log.try_clone().map_err(of_log)?;
-        command.current_dir(self.path()).stdout(log).stderr(errors);
+
+        self.redirect_to_log(command).map_err(|error| failed(server, "create its log", error))?;
+        command.current_dir(self.path());
         if let Some(clock) = &self.clock {
             clock.preload(command);
         }
+
         let started = ServerProcess::spawn(command, self.path());
         let started = started.map_err(|error| failed(server, "start the process", error))?;
         self.wait(server, timeout, Duration::from_millis(2), || started.is_running(), is_ready)?;
+
         // The dynamic loader ignores a library that it cannot load.
         if let Some(clock) = &self.clock
             && !clock.is_used_by(started.pid()).map_err(|error| failed(server, "read its clock", error))?
@@ -109,7 +111,15 @@ impl Home {
             let reason = format!("it has not loaded the clock shim {shim}, so that its clock cannot be set");
             return Err(self.not_started(server, reason));
         }
+
         *process = Some(started);
+        Ok(())
+    }
+
+    fn redirect_to_log(&self, command: &mut Command) -> io::Result<()> {
+        let log = File::create(self.log_file())?;
+        let errors = log.try_clone()?;
+        command.stdout(log).stderr(errors);
         Ok(())
     }
 

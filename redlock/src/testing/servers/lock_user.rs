@@ -9,12 +9,8 @@ pub(super) const NAME: &str = "locker";
 /// The default permissions of this user.
 #[cfg(feature = "redis")]
 pub(super) fn documented_permissions(trust_aof: bool) -> Option<String> {
-    Some(
-        crate::backend::redis::RedisConfig::new("localhost")
-            .restart_guard(true)
-            .trust_aof(trust_aof)
-            .acl_rule(),
-    )
+    let config = crate::backend::redis::RedisConfig::new("localhost");
+    Some(config.restart_guard(true).trust_aof(trust_aof).acl_rule())
 }
 
 /// Without the Redis backend there is no such user.
@@ -32,7 +28,12 @@ pub(super) fn new_password() -> io::Result<String> {
 
 /// The line for the server's configuration file.
 pub(super) fn directive(permissions: &str, password: &str) -> String {
-    let quoted = |word: &str| format!(" \"{}\"", word.replace('\\', "\\\\").replace('"', "\\\""));
-    let permissions: String = permissions.split_ascii_whitespace().map(quoted).collect();
-    format!("user {NAME} reset on >{password}{permissions}\n")
+    let mut line = format!("user {NAME} reset on >{password}");
+    for word in permissions.split_ascii_whitespace() {
+        let escaped = word.replace('\\', "\\\\").replace('"', "\\\"");
+        line.push_str(&format!(" \"{escaped}\""));
+    }
+
+    line.push('\n');
+    line
 }

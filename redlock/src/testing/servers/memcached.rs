@@ -44,9 +44,15 @@ impl MemcachedServer {
     }
 
     fn start_once(options: &MemcachedOptions) -> Result<Self, ServerError> {
+        let program = program::memcached()?;
+        let port = match options.port {
+            Some(port) => port,
+            None => port::free_for("memcached", &options.host)?,
+        };
+
         let server = Self {
-            program: program::memcached()?,
-            port: options.port.map_or_else(|| port::free_for("memcached", &options.host), Ok)?,
+            program,
+            port,
             options: options.clone(),
             home: Home::create("memcached", options.clock_shim.as_deref())?,
         };
@@ -68,10 +74,14 @@ impl MemcachedServer {
     /// [`MemcachedOptions::tls`].
     pub fn url(&self) -> String {
         let scheme = if self.options.tls.is_some() { "memcacheds" } else { "memcached" };
-        let encoded = |text| utf8_percent_encode(text, NON_ALPHANUMERIC);
-        let user = self.options.user.as_ref();
-        let log_in = user.map(|(name, password)| format!("{}:{}@", encoded(name), encoded(password)));
-        format!("{scheme}://{}{}", log_in.unwrap_or_default(), self.address())
+        let address = self.address();
+        let Some((name, password)) = &self.options.user else {
+            return format!("{scheme}://{address}");
+        };
+
+        let name = utf8_percent_encode(name, NON_ALPHANUMERIC);
+        let password = utf8_percent_encode(password, NON_ALPHANUMERIC);
+        format!("{scheme}://{name}:{password}@{address}")
     }
 
     /// The directory with its files.
@@ -88,10 +98,12 @@ impl MemcachedServer {
         self.options
             .write_users(self.directory())
             .map_err(|error| self.failed("write its file of users", error))?;
+
         // The server writes this file once it listens. Checking it needs no password, and another server on
         // the port cannot be mistaken for this one.
         let ready_file = self.directory().join("ready");
         let _ = fs::remove_file(&ready_file);
+
         let mut command = Command::new(&self.program);
         command.args(self.options.command_line(self.port, self.directory()));
         command.env("MEMCACHED_PORT_FILENAME", &ready_file);
@@ -122,21 +134,24 @@ impl MemcachedServer {
     /// # Errors
     /// [`ServerError::Io`] if there is no reply in time.
     pub fn talk(&self, request: &str, end: &str) -> Result<String, ServerError> {
-        let run = || -> io::Result<String> {
-            let mut stream = TcpStream::connect(self.address())?;
-            stream.set_read_timeout(Some(COMMAND_TIMEOUT))?;
-            stream.write_all(request.as_bytes())?;
-            let mut reply = Vec::new();
-            let mut part = [0; 4096];
-            while !reply.ends_with(end.as_bytes()) {
-                match stream.read(&mut part)? {
-                    0 => break,
-                    read => reply.extend_from_slice(&part[..read]),
-                }
+        self.exchange(request, end).map_err(|error| self.failed("talk to it", error))
+    }
+
+    fn exchange(&self, request: &str, end: &str) -> io::Result<String> {
+        let mut stream = TcpStream::connect(self.address())?;
+        stream.set_read_timeout(Some(COMMAND_TIMEOUT))?;
+        stream.write_all(request.as_bytes())?;
+
+        let mut reply = Vec::new();
+        let mut part = [0; 4096];
+        while !reply.ends_with(end.as_bytes()) {
+            match stream.read(&mut part)? {
+                0 => break,
+                read => reply.extend_from_slice(&part[..read]),
             }
-            Ok(String::from_utf8_lossy(&reply).into_owned())
-        };
-        run().map_err(|error| self.failed("talk to it", error))
+        }
+
+        Ok(String::from_utf8_lossy(&reply).into_owned())
     }
 }
 

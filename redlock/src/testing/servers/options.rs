@@ -1,5 +1,5 @@
 use std::fmt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use super::{RedisServer, ServerError, lock_user, port, program};
 
@@ -101,8 +101,8 @@ impl RedisOptions {
         self
     }
 
-    /// Sets the permissions of the user in [`RedisServer::url`], in the syntax of `ACL SETUSER`. By default they
-    /// are those that a node with the restart guard needs in database 0 with the default prefix.
+    /// Sets the permissions of the user in [`RedisServer::url`], in the syntax of `ACL SETUSER`. By default
+    /// they are those that a node with the restart guard needs in database 0 with the default prefix.
     /// `RedisConfig::acl_rule` returns the permissions for other configurations.
     #[must_use]
     pub fn rights(mut self, rule: impl Into<String>) -> Self {
@@ -140,7 +140,8 @@ impl RedisOptions {
     /// Options for a sentinel with this configuration, for servers with the options `of`. The sentinel
     /// changes its configuration while it runs.
     pub(super) fn sentinel(configuration: String, of: &Self) -> Self {
-        let (program, tls) = (of.program.clone(), of.tls.clone());
+        let program = of.program.clone();
+        let tls = of.tls.clone();
         Self { program, sentinel: Some(configuration), tls, permissions: None, ..Self::new() }
     }
 
@@ -161,19 +162,23 @@ impl RedisOptions {
             (None, true) => &["--save", "", "--appendonly", "yes", "--appendfsync", "always"],
             (None, false) => &["--save", "", "--appendonly", "no"],
         };
+
         let mut line: Vec<String> = fixed.iter().chain(kind).map(|&word| word.to_owned()).collect();
         if sentinel.is_some() {
             line.insert(0, "--sentinel".to_owned());
         }
-        if let (Some(files), Some(tls_port)) = (tls, tls_port) {
-            let path = |file: &Path| file.display().to_string();
+
+        if let Some(files) = tls
+            && let Some(tls_port) = tls_port
+        {
             let verify = if files.verify_clients { "yes" } else { "no" };
             line.extend(["--tls-port".to_owned(), tls_port.to_string()]);
-            line.extend(["--tls-cert-file".to_owned(), path(&files.certificate)]);
-            line.extend(["--tls-key-file".to_owned(), path(&files.key)]);
-            line.extend(["--tls-ca-cert-file".to_owned(), path(&files.authority)]);
+            line.extend(["--tls-cert-file".to_owned(), files.certificate.display().to_string()]);
+            line.extend(["--tls-key-file".to_owned(), files.key.display().to_string()]);
+            line.extend(["--tls-ca-cert-file".to_owned(), files.authority.display().to_string()]);
             line.extend(["--tls-auth-clients".to_owned(), verify.to_owned()]);
         }
+
         line.extend(args.iter().cloned());
         line
     }

@@ -53,15 +53,19 @@ pub(super) fn retry_if_taken<T>(
     start: impl Fn() -> Result<T, ServerError>,
 ) -> Result<T, ServerError> {
     const MAX_STARTS: u32 = 20;
-    // ZooKeeper logs the second text if its port for elections is taken.
-    let is_taken = |log: &str| log.contains("already in use") || log.contains("Leaving listener");
+
     for _ in 1..MAX_STARTS {
         match start() {
-            Err(ServerError::NotStarted { log, .. }) if fixed.is_none() && is_taken(&log) => {}
+            Err(ServerError::NotStarted { log, .. }) if fixed.is_none() && reports_taken_port(&log) => {}
             result => return result,
         }
     }
     start()
+}
+
+fn reports_taken_port(log: &str) -> bool {
+    // ZooKeeper logs the second text if its port for elections is taken.
+    log.contains("already in use") || log.contains("Leaving listener")
 }
 
 /// Reserves a port for this process, unless another running process has it. If reservations cannot be stored,
@@ -70,28 +74,33 @@ fn reserve(port: u16) -> bool {
     // Another user could not write to a shared folder.
     let folder = std::env::temp_dir().join(format!("redlock-test-ports-{}", getuid().as_raw()));
     let _ = fs::create_dir_all(&folder);
-    let open = File::options()
-        .read(true)
-        .write(true)
-        .create(true)
-        .truncate(false)
-        .open(folder.join(port.to_string()));
-    let Ok(mut note) = open else { return true };
-    if flock(&note, FlockOperation::NonBlockingLockExclusive).is_err() {
+
+    let path = folder.join(port.to_string());
+    let opened = File::options().read(true).write(true).create(true).truncate(false).open(path);
+    let Ok(mut reservation) = opened else { return true };
+    if flock(&reservation, FlockOperation::NonBlockingLockExclusive).is_err() {
         return false;
     }
-    let mut user = String::new();
-    let _ = note.read_to_string(&mut user);
-    let is_used = user
-        .parse()
-        .ok()
-        .and_then(Pid::from_raw)
-        .is_some_and(|user| test_kill_process(user) != Err(Errno::SRCH));
-    if is_used {
+
+    if names_running_process(&mut reservation) {
         return false;
     }
-    let noted = note.set_len(0).and_then(|()| note.rewind()).and_then(|()| write!(note, "{}", process::id()));
-    noted.is_ok()
+
+    write_own_pid(&mut reservation).is_ok()
+}
+
+fn names_running_process(reservation: &mut File) -> bool {
+    let mut text = String::new();
+    let _ = reservation.read_to_string(&mut text);
+    let Some(pid) = text.parse().ok().and_then(Pid::from_raw) else { return false };
+
+    test_kill_process(pid) != Err(Errno::SRCH)
+}
+
+fn write_own_pid(reservation: &mut File) -> io::Result<()> {
+    reservation.set_len(0)?;
+    reservation.rewind()?;
+    write!(reservation, "{}", process::id())
 }
 
 #[cfg(test)]

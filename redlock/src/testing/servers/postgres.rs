@@ -37,10 +37,12 @@ impl PostgresServer {
         let initdb = program::initdb()?;
         let server = Self { home: Home::create(NAME, None)? };
         server.create_database(&initdb)?;
+
         let mut command = server.command(&initdb.with_file_name("postgres"));
         // The port only names the socket.
         command.arg("-k").arg(server.data()).args(["--port=5432", "--listen_addresses="]);
         command.args(["--fsync=off", "--shared_buffers=8MB", "--dynamic_shared_memory_type=mmap"]);
+
         server.home.start(NAME, &mut command, TIMEOUT, || {
             let status = fs::read_to_string(server.data().join("postmaster.pid")).unwrap_or_default();
             status.lines().any(|line| line.trim() == "ready")
@@ -72,12 +74,14 @@ impl PostgresServer {
             chown(self.home.path(), Some(NOBODY), Some(NOBODY))
                 .map_err(|error| failed(NAME, "give its directory to the user nobody", error))?;
         }
+
         let options = ["--username=postgres", "--auth=trust", "--encoding=UTF8", "--no-sync"];
         let output = self.command(initdb).args(options).output();
         let output = output.map_err(|error| failed(NAME, &format!("run {}", initdb.display()), error))?;
         if output.status.success() {
             return Ok(());
         }
+
         Err(ServerError::NotStarted {
             server: NAME.to_owned(),
             reason: format!("initdb failed ({})", output.status),
@@ -91,6 +95,7 @@ impl Drop for PostgresServer {
     fn drop(&mut self) {
         let Some(pid) = self.home.pid().and_then(|pid| Pid::from_raw(pid.cast_signed())) else { return };
         let _ = kill_process(pid, Signal::QUIT);
+
         let deadline = Instant::now() + TIMEOUT;
         while self.home.is_running() && Instant::now() < deadline {
             thread::sleep(POLL_INTERVAL);

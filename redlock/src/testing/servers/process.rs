@@ -31,6 +31,7 @@ impl ServerProcess {
             .stderr(Stdio::null())
             .process_group(0)
             .spawn()?;
+
         let server = match command.stdin(Stdio::null()).process_group(0).spawn() {
             Ok(server) => server,
             Err(error) => {
@@ -38,6 +39,7 @@ impl ServerProcess {
                 return Err(error);
             }
         };
+
         let mut process = Self { server, watchdog, is_paused: false };
         let pid = process.pid();
         if let Some(pipe) = &mut process.watchdog.stdin {

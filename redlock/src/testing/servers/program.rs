@@ -59,18 +59,28 @@ pub(super) fn initdb() -> Result<PathBuf, ServerError> {
         .flat_map(|parent| Path::new(parent).read_dir().into_iter().flatten().flatten())
         .map(|version| version.path().join("bin/initdb"))
         .filter(|initdb| is_executable(initdb) && is_executable(&initdb.with_file_name("postgres")));
-    installed.max().map_or_else(|| find(&["initdb"], INSTALL_POSTGRES), Ok)
+
+    match installed.max() {
+        Some(initdb) => Ok(initdb),
+        None => find(&["initdb"], INSTALL_POSTGRES),
+    }
 }
 
 fn find(programs: &'static [&'static str], install: &'static str) -> Result<PathBuf, ServerError> {
     let path = env::var_os("PATH").unwrap_or_default();
     let directories: Vec<PathBuf> =
         env::split_paths(&path).chain(USUAL_DIRECTORIES.iter().map(PathBuf::from)).collect();
-    programs
-        .iter()
-        .flat_map(|program| directories.iter().map(move |directory| directory.join(program)))
-        .find(|candidate| is_executable(candidate))
-        .ok_or(ServerError::NotInstalled { programs, install })
+
+    for program in programs {
+        for directory in &directories {
+            let candidate = directory.join(program);
+            if is_executable(&candidate) {
+                return Ok(candidate);
+            }
+        }
+    }
+
+    Err(ServerError::NotInstalled { programs, install })
 }
 
 fn is_executable(file: &Path) -> bool {

@@ -43,17 +43,25 @@ impl RedisServer {
     }
 
     pub(super) fn start_once(options: &RedisOptions) -> Result<Self, ServerError> {
-        let free_port = || port::free_for("redis", &options.host);
+        let program = options.chosen_program()?;
+        let port = match options.port {
+            Some(port) => port,
+            None => port::free_for("redis", &options.host)?,
+        };
+        let tls_port = match options.tls {
+            Some(_) => Some(port::free_for("redis", &options.host)?),
+            None => None,
+        };
+        let password = match &options.lock_password {
+            Some(password) => password.clone(),
+            None => lock_user::new_password().map_err(|error| failed("redis", "draw a password", error))?,
+        };
+
         let server = Self {
-            program: options.chosen_program()?,
-            port: AtomicU16::new(options.port.map_or_else(free_port, Ok)?),
-            tls_port: options.tls.is_some().then(free_port).transpose()?,
-            password: match &options.lock_password {
-                Some(password) => password.clone(),
-                None => {
-                    lock_user::new_password().map_err(|error| failed("redis", "draw a password", error))?
-                }
-            },
+            program,
+            port: AtomicU16::new(port),
+            tls_port,
+            password,
             options: options.clone(),
             home: Home::create("redis", options.clock_shim.as_deref())?,
         };
@@ -86,11 +94,11 @@ impl RedisServer {
     /// `redis://127.0.0.1:PORT`: the default user, who may do everything, without a password unless one was
     /// set. [`command`](Self::command) uses this user.
     pub fn admin_url(&self) -> String {
-        let log_in = self
-            .options
-            .password()
-            .map(|password| format!(":{}@", utf8_percent_encode(password, NON_ALPHANUMERIC)));
-        format!("redis://{}{}", log_in.unwrap_or_default(), self.address())
+        let address = self.address();
+        let Some(password) = self.options.password() else { return format!("redis://{address}") };
+
+        let password = utf8_percent_encode(password, NON_ALPHANUMERIC);
+        format!("redis://:{password}@{address}")
     }
 
     /// As [`url`](Self::url), but `rediss://` with the TLS port. `None` without TLS.
@@ -119,8 +127,10 @@ impl RedisServer {
         self.home.kill();
         let configuration =
             self.configure().map_err(|error| self.failed("write its configuration", error))?;
+
         let mut command = Command::new(&self.program);
         command.arg(&configuration).args(self.options.command_line(self.port(), self.tls_port));
+
         // The log needs no password, and another server on the port cannot be mistaken for this one.
         let ready = match self.options.sentinel {
             None => "Ready to accept connections",
@@ -222,14 +232,13 @@ impl RedisServer {
             }
             return Ok(path);
         }
+
         let path = self.directory().join("redis.conf");
-        let permissions = self.options.permissions.as_deref();
-        fs::write(
-            &path,
-            permissions
-                .map(|permissions| lock_user::directive(permissions, &self.password))
-                .unwrap_or_default(),
-        )?;
+        let text = match &self.options.permissions {
+            Some(permissions) => lock_user::directive(permissions, &self.password),
+            None => String::new(),
+        };
+        fs::write(&path, text)?;
         Ok(path)
     }
 }

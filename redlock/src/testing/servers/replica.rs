@@ -22,22 +22,34 @@ impl RedisServer {
         options.port = None;
         options.lock_password = Some(self.password.clone());
         let replica = options.start()?;
-        if let (Some(copy), Some(clock)) = (&replica.home.clock, &self.home.clock) {
+
+        if let Some(copy) = &replica.home.clock
+            && let Some(clock) = &self.home.clock
+        {
             copy.copy(clock).map_err(|error| replica.failed("set its clock", error))?;
         }
+
         // Do not put this into its options, because it must not follow a master again after a restart.
         replica.command(&["REPLICAOF", &self.options.host, &self.port().to_string()])?;
-        eventually("it follows its master", &replica.address(), || {
-            let is = |section: &str, name: &str, value: &str| {
-                Ok::<_, ServerError>(field(&replica, section, name)?.as_deref() == Some(value))
-            };
-            Ok(is("replication", "master_link_status:", "up")?
-                && is("persistence", "loading:", "0")?
-                // Redis rewrites the log after it has received the data of its master.
-                && is("persistence", "aof_rewrite_in_progress:", "0")?
-                && is("persistence", "aof_rewrite_scheduled:", "0")?)
-        })?;
+        eventually("it follows its master", &replica.address(), || replica.is_in_sync())?;
         Ok(replica)
+    }
+
+    fn is_in_sync(&self) -> Result<bool, ServerError> {
+        let expected = [
+            ("replication", "master_link_status:", "up"),
+            ("persistence", "loading:", "0"),
+            // Redis rewrites the log after it has received the data of its master.
+            ("persistence", "aof_rewrite_in_progress:", "0"),
+            ("persistence", "aof_rewrite_scheduled:", "0"),
+        ];
+
+        for (section, name, value) in expected {
+            if field(self, section, name)?.as_deref() != Some(value) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     /// Makes this replica a master that keeps its data.

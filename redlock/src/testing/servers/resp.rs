@@ -65,6 +65,7 @@ impl Connection {
         for word in command {
             request.push_str(&format!("${}\r\n{word}\r\n", word.len()));
         }
+
         self.stream.get_mut().write_all(request.as_bytes())?;
         read_reply(&mut self.stream)
     }
@@ -73,16 +74,17 @@ impl Connection {
 fn read_reply(stream: &mut impl BufRead) -> io::Result<Reply> {
     let line = read_line(stream)?;
     let (kind, rest) = line.split_at_checked(1).ok_or_else(|| malformed(&line))?;
-    let number = || rest.parse::<i64>().map_err(|_| malformed(&line));
+    let number = rest.parse::<i64>().map_err(|_| malformed(&line));
+
     match kind {
         "+" => Ok(Reply::Text(rest.to_owned())),
         "-" => Ok(Reply::Error(rest.to_owned())),
-        ":" => Ok(Reply::Integer(number()?)),
-        "$" => match u64::try_from(number()?) {
+        ":" => Ok(Reply::Integer(number?)),
+        "$" => match u64::try_from(number?) {
             Ok(length) => read_bulk(stream, length),
             Err(_) => Ok(Reply::Nil),
         },
-        "*" => match u64::try_from(number()?) {
+        "*" => match u64::try_from(number?) {
             Ok(length) => {
                 (0..length).map(|_| read_reply(stream)).collect::<io::Result<_>>().map(Reply::Array)
             }

@@ -69,12 +69,15 @@ impl RedisSentinels {
         if let Some(password) = password {
             options = options.arg("--masterauth", password).arg("--requirepass", password);
         }
+
         let master = options.start()?;
-        let (host, port) = ("127.0.0.1", master.tls_port.unwrap_or_else(|| master.port()).to_string());
+        let host = "127.0.0.1";
+        let port = master.tls_port.unwrap_or_else(|| master.port()).to_string();
         let mut servers = vec![master];
         for _ in 0..REPLICAS {
             servers.push(options.clone().args(["--replicaof", host, &port]).start()?);
         }
+
         eventually("the replicas follow their master", &servers[0].address(), || {
             Ok(field(&servers[0], "replication", "connected_slaves:")?.as_deref() == Some("2"))
         })?;
@@ -86,13 +89,19 @@ impl RedisSentinels {
             format!("sentinel failover-timeout {name} 4000"),
             format!("sentinel parallel-syncs {name} {REPLICAS}"),
         ];
-        lines.extend(password.map(|password| format!("sentinel auth-pass {name} {password}")));
-        lines.extend(sentinel_password.map(|password| format!("sentinel sentinel-pass {password}")));
+        if let Some(password) = password {
+            lines.push(format!("sentinel auth-pass {name} {password}"));
+        }
+        if let Some(password) = sentinel_password {
+            lines.push(format!("sentinel sentinel-pass {password}"));
+        }
+
         let mut options =
             RedisOptions::sentinel(lines.join("\n"), &options).args(among_each_other.iter().copied());
         if let Some(password) = sentinel_password {
             options = options.arg("--requirepass", password);
         }
+
         let sentinels = (0..SENTINELS).map(|_| options.start()).collect::<Result<Vec<_>, _>>()?;
         let all = Self { servers, sentinels };
         all.wait_until_complete()?;
@@ -132,11 +141,7 @@ impl RedisSentinels {
 
     /// The master, according to all sentinels that reply. `None` if they disagree.
     pub fn master(&self) -> Option<&RedisServer> {
-        let named = |sentinel: &RedisServer| {
-            let question = ["SENTINEL", "get-master-addr-by-name", Self::MASTER_NAME];
-            sentinel.command(&question).ok()?.texts().get(1)?.parse::<u16>().ok()
-        };
-        let mut ports: Vec<_> = self.sentinels.iter().filter_map(named).collect();
+        let mut ports: Vec<_> = self.sentinels.iter().filter_map(master_port).collect();
         ports.dedup();
         let [port] = ports.as_slice() else { return None };
         self.servers.iter().find(|server| server.port() == *port)
@@ -154,13 +159,26 @@ impl RedisSentinels {
         for sentinel in &self.sentinels {
             eventually("it knows all others", &sentinel.address(), || {
                 let known = sentinel.command(&["SENTINEL", "MASTER", Self::MASTER_NAME])?.texts();
-                let count =
-                    |name: &str| known.chunks(2).find(|pair| pair[0] == name).map(|pair| pair[1].as_str());
-                Ok(count("num-slaves") == Some("2") && count("num-other-sentinels") == Some("2"))
+                let replicas = value_of(&known, "num-slaves");
+                let other_sentinels = value_of(&known, "num-other-sentinels");
+                Ok(replicas == Some("2") && other_sentinels == Some("2"))
             })?;
         }
         Ok(())
     }
+}
+
+/// The port of the master that this sentinel names. `None` if it does not reply.
+fn master_port(sentinel: &RedisServer) -> Option<u16> {
+    let command = ["SENTINEL", "get-master-addr-by-name", RedisSentinels::MASTER_NAME];
+    let host_and_port = sentinel.command(&command).ok()?.texts();
+    host_and_port.get(1)?.parse().ok()
+}
+
+/// Finds a value in a list of alternating names and values.
+fn value_of<'a>(pairs: &'a [String], name: &str) -> Option<&'a str> {
+    let pair = pairs.chunks(2).find(|pair| pair[0] == name)?;
+    Some(&pair[1])
 }
 
 /// The value after `name` in a server's INFO. `name` must end with a colon.

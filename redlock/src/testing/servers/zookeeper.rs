@@ -4,7 +4,7 @@ mod member;
 mod operator;
 
 use std::fmt::Write as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -68,14 +68,16 @@ impl ZooKeeperOptions {
             programs: &["zookeeper.jar"],
             install: "`apt-get install zookeeperd`, or set ZOOKEEPER_HOME to an unpacked release",
         })?;
-        let free_port = || port::free_for("zookeeper", "127.0.0.1");
+
         let mut peers = String::new();
         if members > 1 {
             for index in 1..=members {
-                let (among, election) = (free_port()?, free_port()?);
-                let _ = writeln!(peers, "server.{index}=127.0.0.1:{among}:{election}");
+                let quorum_port = free_port()?;
+                let election_port = free_port()?;
+                let _ = writeln!(peers, "server.{index}=127.0.0.1:{quorum_port}:{election_port}");
             }
         }
+
         let common = format!(
             "tickTime={}\ninitLimit=20\nsyncLimit=5\nadmin.enableServer=false\n4lw.commands.whitelist=*\n\
              maxClientCnxns=0\nminSessionTimeout={}\nmaxSessionTimeout={}\nclientPortAddress=127.0.0.1\n{}\n{peers}",
@@ -87,11 +89,16 @@ impl ZooKeeperOptions {
         let members = (1..=members)
             .map(|id| ZooKeeperMember::create(&java, &class_path, id, free_port()?, &common))
             .collect::<Result<Vec<_>, _>>()?;
+
         // Start all members before waiting, because none is ready without a majority.
         members.iter().try_for_each(ZooKeeperMember::launch)?;
         members.iter().try_for_each(|member| member.wait_until_ready(START_TIMEOUT))?;
         Ok(ZooKeeperEnsemble { members })
     }
+}
+
+fn free_port() -> Result<u16, ServerError> {
+    port::free_for("zookeeper", "127.0.0.1")
 }
 
 /// A ZooKeeper ensemble for a test. Dropping it kills its members and removes their directories.
@@ -206,6 +213,7 @@ impl ZooKeeperEnsemble {
                     Err(failed) => error = error.or(Some(failed)),
                 }
             }
+
             if let Some(error) = error
                 && Instant::now() >= deadline
             {
@@ -219,24 +227,28 @@ impl ZooKeeperEnsemble {
 /// The class path for ZooKeeper.
 fn class_path() -> Option<String> {
     let homes = std::env::var_os("ZOOKEEPER_HOME").map(PathBuf::from);
-    homes.into_iter().chain(USUAL_JARS.iter().map(PathBuf::from)).find_map(|place| {
-        if place.is_file() {
-            // The manifest of the jar names its dependencies, except for a logger and the jars for TLS.
-            let beside = ["slf4j-simple.jar", "netty-codec.jar", "netty-resolver.jar"];
-            let beside = beside.iter().map(|jar| place.with_file_name(jar)).filter(|jar| jar.is_file());
-            let all = std::iter::once(place.clone()).chain(beside).map(|jar| jar.display().to_string());
-            return Some(all.collect::<Vec<_>>().join(":"));
-        }
-        let holds_jars = |folder: &PathBuf| {
-            let Ok(files) = std::fs::read_dir(folder) else { return false };
-            files.flatten().any(|file| {
-                let name = file.file_name().to_string_lossy().into_owned();
-                name.starts_with("zookeeper") && name.ends_with(".jar")
-            })
-        };
-        [place.join("lib"), place]
-            .into_iter()
-            .find(holds_jars)
-            .map(|folder| format!("{}/*", folder.display()))
+    let mut places = homes.into_iter().chain(USUAL_JARS.iter().map(PathBuf::from));
+    places.find_map(class_path_at)
+}
+
+/// The class path for one jar, or for the directory of a release.
+fn class_path_at(place: PathBuf) -> Option<String> {
+    if place.is_file() {
+        // The manifest of the jar names its dependencies, except for a logger and the jars for TLS.
+        let beside = ["slf4j-simple.jar", "netty-codec.jar", "netty-resolver.jar"];
+        let beside = beside.iter().map(|jar| place.with_file_name(jar)).filter(|jar| jar.is_file());
+        let all = std::iter::once(place.clone()).chain(beside).map(|jar| jar.display().to_string());
+        return Some(all.collect::<Vec<_>>().join(":"));
+    }
+
+    let folder = [place.join("lib"), place].into_iter().find(|folder| has_zookeeper_jar(folder))?;
+    Some(format!("{}/*", folder.display()))
+}
+
+fn has_zookeeper_jar(folder: &Path) -> bool {
+    let Ok(files) = std::fs::read_dir(folder) else { return false };
+    files.flatten().any(|file| {
+        let name = file.file_name().to_string_lossy().into_owned();
+        name.starts_with("zookeeper") && name.ends_with(".jar")
     })
 }

@@ -48,7 +48,8 @@ impl ClientClock {
     /// The first true time at which the clock shows `local`.
     pub(super) fn true_time(self, local: Instant) -> Instant {
         let passed = i128::from(local.as_nanos()) - i128::from(self.start().as_nanos());
-        let (rate, nanos) = (self.rate(), passed * MILLION);
+        let rate = self.rate();
+        let nanos = passed * MILLION;
         instant(i128::from(VirtualEnv::START.as_nanos()) + (nanos + rate - 1).div_euclid(rate))
     }
 }
@@ -83,9 +84,13 @@ impl StoppableClock {
 
     /// The first true time at which the clock shows `local`.
     pub(super) fn true_time(&self, local: Instant) -> Instant {
-        self.stops.iter().fold(self.clock.true_time(local), |at, &(from, until)| {
-            if at > from { at.saturating_add(until.saturating_since(from)) } else { at }
-        })
+        let mut at = self.clock.true_time(local);
+        for &(from, until) in &self.stops {
+            if at > from {
+                at = at.saturating_add(until.saturating_since(from));
+            }
+        }
+        at
     }
 }
 

@@ -133,6 +133,7 @@ impl Executor {
             drop(future);
             return;
         }
+
         let id = state.next_number();
         let waker = Waker::from(Arc::new(TaskWaker { executor: Arc::downgrade(self), id }));
         state.tasks.insert(id, Task { owner, future: Some(future), waker, is_ready: false });
@@ -150,7 +151,14 @@ impl Executor {
         if state.clients[client].crashed {
             return;
         }
-        let ends = (until < Instant::from_nanos(u64::MAX)).then(|| (until, state.next_number()));
+
+        let mut ends = None;
+        if until < Instant::from_nanos(u64::MAX) {
+            let number = state.next_number();
+            ends = Some((until, number));
+        }
+
+        // This pause replaces an earlier one, and keeps its tasks.
         let earlier = state.clients[client].paused.take();
         if let Some(key) = earlier.as_ref().and_then(|pause| pause.ends) {
             state.timers.remove(&key);
@@ -158,6 +166,7 @@ impl Executor {
         if let Some(key) = ends {
             state.timers.insert(key, Timer::Resume(client));
         }
+
         let held_back = earlier.map_or_else(Vec::new, |pause| pause.held_back);
         state.clients[client].paused = Some(Pause { ends, held_back });
     }
@@ -188,9 +197,11 @@ impl Executor {
         let mut state = self.lock();
         state.resume(client);
         state.clients[client].crashed = true;
+
         let (dropped, kept) =
             std::mem::take(&mut state.tasks).into_iter().partition(|(_, task)| task.owner == Some(client));
         state.tasks = kept;
+
         drop(state);
         drop::<BTreeMap<_, _>>(dropped);
     }
@@ -212,6 +223,7 @@ impl Executor {
             state.make_ready(MAIN);
         }
         let _running = Running(self);
+
         let mut polls = 0;
         loop {
             let next = self.lock().ready.pop_front();
@@ -220,12 +232,14 @@ impl Executor {
                 polls = 0;
                 continue;
             };
+
             polls += 1;
             assert!(
                 polls <= MAX_POLLS_PER_INSTANT,
                 "livelock: {polls} polls at {:?} and time does not pass",
                 self.now(None)
             );
+
             if id == MAIN {
                 self.lock().main_is_ready = false;
                 if let Poll::Ready(result) = main.as_mut().poll(&mut Context::from_waker(&self.main_waker)) {
@@ -240,6 +254,7 @@ impl Executor {
     fn run(&self, id: TaskId) {
         let Some((mut future, waker)) = self.lock().take_for_poll(id) else { return };
         let done = future.as_mut().poll(&mut Context::from_waker(&waker)).is_ready();
+
         let mut state = self.lock();
         if done {
             state.tasks.remove(&id);
@@ -247,6 +262,7 @@ impl Executor {
             task.future = Some(future);
             return;
         }
+
         // The task has ended, or its client crashed while it ran.
         drop(state);
         drop(future);
@@ -260,16 +276,25 @@ impl Executor {
             drop(state);
             panic!("{report}");
         };
+
         state.now = state.now.max(now);
         let mut wakers = Vec::new();
-        while let Some(entry) = state.timers.first_entry().filter(|entry| entry.key().0 <= now) {
+        while let Some(entry) = state.timers.first_entry() {
+            let &(at, _) = entry.key();
+            if at > now {
+                break;
+            }
+
             match entry.remove() {
                 Timer::Wake(waker) => wakers.push(waker),
                 Timer::Resume(client) => state.resume(client),
             }
         }
+
         drop(state);
-        wakers.into_iter().for_each(Waker::wake);
+        for waker in wakers {
+            waker.wake();
+        }
     }
 }
 
@@ -298,9 +323,12 @@ impl State {
             None if id == MAIN => &mut self.main_is_ready,
             None => return,
         };
-        if !std::mem::replace(is_ready, true) {
-            self.ready.push_back(id);
+        if *is_ready {
+            return;
         }
+
+        *is_ready = true;
+        self.ready.push_back(id);
     }
 
     /// Takes the future of a task to poll it. `None` if the task does not exist, or if its client is paused;
@@ -311,6 +339,7 @@ impl State {
             pause.held_back.push(id);
             return None;
         }
+
         task.is_ready = false;
         Some((task.future.take()?, task.waker.clone()))
     }
@@ -357,12 +386,15 @@ impl Future for Sleep {
         if state.local_now(this.owner) >= this.at {
             return Poll::Ready(());
         }
+
         if let Some(Timer::Wake(waker)) = this.key.and_then(|key| state.timers.get_mut(&key)) {
             waker.clone_from(context.waker());
             return Poll::Pending;
         }
+
         // If the clock is stopped later, this time is too early. The sleep checks again when it is woken.
         let at = this.owner.map_or(this.at, |client| state.clients[client].clock.true_time(this.at));
+
         // The end of time is never reached, so a sleep until then must not keep the simulation running.
         if at < Instant::from_nanos(u64::MAX) && !state.closed {
             let key = (at, state.next_number());

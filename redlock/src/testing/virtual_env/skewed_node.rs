@@ -60,11 +60,14 @@ impl SkewedNode {
         if self.executor.has_crashed(self.client) {
             return std::future::pending().await;
         }
-        let (node, sent) = (Arc::clone(self), self.now());
+
+        let node = Arc::clone(self);
+        let sent = self.now();
         let mut reply = request.inspect_ok(move |_| node.sample(sent)).shared();
         if let Some(reply) = (&mut reply).now_or_never() {
             return reply;
         }
+
         // A task stands in for the I/O thread, because the caller may poll late. It ends with this future.
         let (_waiting, dropped) = oneshot::channel::<()>();
         self.executor.spawn(Some(self.client), select(reply.clone(), dropped).map(drop).boxed());

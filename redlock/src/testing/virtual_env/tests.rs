@@ -38,17 +38,20 @@ fn timers_fire_by_deadline_then_creation_order() {
     let sim = VirtualEnv::new(1);
     let notes = Notes::default();
     let note = |delay, what| {
-        let (sleep, notes) = (sim.sleep(delay), notes.clone());
+        let sleep = sim.sleep(delay);
+        let notes = notes.clone();
         sim.env().spawn(Box::pin(async move {
             sleep.await;
             notes.lock().unwrap().push(what);
         }));
     };
+
     note(ms(2), "second");
     note(ms(3), "third");
     note(ms(3), "fourth");
     note(ms(1), "first");
     assert_eq!(sim.tasks(), 4);
+
     sim.advance(ms(4));
     assert_eq!(noted(&notes), ["first", "second", "third", "fourth"]);
     assert_eq!(sim.tasks(), 0);
@@ -58,9 +61,11 @@ fn timers_fire_by_deadline_then_creation_order() {
 fn trace(seed: u64) -> Vec<(Instant, usize, u64)> {
     let sim = VirtualEnv::new(seed);
     let notes = Notes::default();
+
     let walk = |client: usize| {
         let env = sim.client(ClientClock::with_rate(1_000 * client as i32));
-        let (world, notes) = (sim.env(), notes.clone());
+        let world = sim.env();
+        let notes = notes.clone();
         env.clone().run(async move {
             for _ in 0..50 {
                 let number = env.jitter();
@@ -69,6 +74,7 @@ fn trace(seed: u64) -> Vec<(Instant, usize, u64)> {
             }
         })
     };
+
     sim.block_on(join3(walk(0), walk(1), walk(2)));
     noted(&notes)
 }
@@ -120,10 +126,13 @@ fn client_clock_has_its_own_rate_and_offset() {
     let fast = sim.client(ClientClock { rate_ppm: 5_000, offset: 10 * SECOND });
     let slow = sim.client(ClientClock::with_rate(-5_000));
     assert_eq!(fast.now(), VirtualEnv::START.saturating_add(10 * SECOND));
+
     sim.advance(100 * SECOND);
     assert_eq!(fast.now(), VirtualEnv::START.saturating_add(ms(110_500)));
     assert_eq!(slow.now(), VirtualEnv::START.saturating_add(ms(99_500)));
-    let (sleep, start) = (slow.sleep_until(slow.now().saturating_add(SECOND)), sim.now());
+
+    let sleep = slow.sleep_until(slow.now().saturating_add(SECOND));
+    let start = sim.now();
     sim.block_on(sleep);
     assert_eq!(sim.now().saturating_since(start), Duration::from_nanos(1_005_025_126));
 }
@@ -146,23 +155,28 @@ fn paused_client_runs_nothing_until_resumed() {
     let sim = VirtualEnv::new(1);
     let client = sim.client(ClientClock::default());
     let beats = Arc::new(AtomicUsize::new(0));
-    let (env, counter) = (client.clone(), beats.clone());
+    let env = client.clone();
+    let counter = beats.clone();
     drop(client.run(async move {
         for beat in 1..=10 {
             env.sleep_until(VirtualEnv::START.saturating_add(beat * SECOND)).await;
             counter.fetch_add(1, Ordering::Relaxed);
         }
     }));
+
     sim.advance(ms(2_500));
     assert_eq!(beats.load(Ordering::Relaxed), 2);
+
     client.pause_until(VirtualEnv::START.saturating_add(ms(6_500)));
     assert!(client.is_paused());
     sim.advance(ms(3_999));
     assert_eq!(beats.load(Ordering::Relaxed), 2);
+
     sim.advance(ms(1));
     assert!(!client.is_paused());
     sim.advance(Duration::ZERO);
     assert_eq!(beats.load(Ordering::Relaxed), 6, "it catches up at once");
+
     client.pause_until(Instant::from_nanos(u64::MAX));
     sim.advance(100 * SECOND);
     client.resume();
@@ -210,6 +224,7 @@ fn a_longer_pause_replaces_a_shorter_one() {
     client.pause_until(VirtualEnv::START.saturating_add(SECOND));
     let done = client.run(async {});
     sim.advance(ms(1));
+
     client.pause_until(VirtualEnv::START.saturating_add(2 * SECOND));
     assert_eq!(sim.block_on(done), Some(()));
     assert_eq!(sim.now(), VirtualEnv::START.saturating_add(2 * SECOND));
@@ -231,7 +246,8 @@ impl Drop for Dropped {
 #[test]
 fn a_crash_drops_a_clients_tasks_and_nobody_elses() {
     let sim = VirtualEnv::new(1);
-    let (doomed, other) = (sim.client(ClientClock::default()), sim.client(ClientClock::default()));
+    let doomed = sim.client(ClientClock::default());
+    let other = sim.client(ClientClock::default());
     let drops = Arc::new(AtomicUsize::new(0));
     let held = Dropped(doomed.clone(), drops.clone());
     let waiting = doomed.run(async move {
@@ -240,6 +256,7 @@ fn a_crash_drops_a_clients_tasks_and_nobody_elses() {
     });
     let survivor = other.run(sim.sleep(2 * SECOND));
     sim.advance(SECOND);
+
     doomed.crash();
     assert_eq!(sim.tasks(), 1);
     assert_eq!(sim.block_on(waiting), None);
@@ -272,6 +289,7 @@ fn the_end_of_a_simulation_drops_its_tasks() {
         pending::<()>().await;
     });
     sim.advance(SECOND);
+
     drop(sim);
     assert_eq!(drops.load(Ordering::Relaxed), 1);
     drop(task);
@@ -286,9 +304,11 @@ fn a_dropped_sleep_leaves_no_timer_behind() {
         futures::future::select(sleep, receiver).await;
     }));
     sim.advance(ms(1));
+
     sender.send(()).unwrap();
     sim.advance(ms(1));
     assert_eq!(sim.tasks(), 0);
+
     let stuck = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| sim.block_on(pending::<()>())));
     assert!(stuck.is_err());
     assert_eq!(sim.now(), VirtualEnv::START.saturating_add(ms(2)), "no timer was left to jump to");
@@ -302,18 +322,22 @@ fn a_clients_deadlines_reach_a_node_in_the_nodes_own_time() {
     let memory = MemoryNode::new("memory", sim.env());
     let node = client.reach(memory);
     sim.advance(100 * SECOND);
+
     // The reply shows the clock of the node.
     sim.block_on(node.clone().probe()).unwrap();
+
     let name = LockName::new("x").unwrap();
     let owner = OwnerToken::from_bytes([1; OwnerToken::BYTES]);
     let acquire_by = |deadline| {
         let request = AcquireRequest::new(name.clone(), owner, Ttl::new(SECOND).unwrap(), deadline);
         sim.block_on(node.clone().acquire(request)).unwrap()
     };
+
     let now = client.now();
     assert!(matches!(acquire_by(now.saturating_sub(ms(1))), Reply::Refused(_)));
     let deadline = now.saturating_add(ms(1));
     assert!(matches!(acquire_by(deadline), Reply::Granted(_)));
+
     let release = || {
         let request = ReleaseRequest::new(name.clone(), owner, Some(deadline));
         sim.block_on(node.clone().release(request)).unwrap()

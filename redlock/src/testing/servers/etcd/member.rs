@@ -35,6 +35,7 @@ impl EtcdMember {
     ) -> Result<Self, ServerError> {
         let program = program::etcd()?;
         let home = Home::create("etcd", None)?;
+
         let [port, operator_port, peer] = ports;
         let scheme = if options.tls.is_some() { "https" } else { "http" };
         let client = format!("{scheme}://127.0.0.1:{port}");
@@ -48,8 +49,10 @@ impl EtcdMember {
             format!("--initial-advertise-peer-urls={peer}"),
             format!("--initial-cluster={cluster}"),
         ];
+
         let fixed = ["--heartbeat-interval=50", "--election-timeout=500", "--bcrypt-cost=4", "--logger=zap"];
         arguments.extend(fixed.map(str::to_owned));
+
         if let Some(files) = &options.tls {
             arguments.push(format!("--cert-file={}", files.certificate.display()));
             arguments.push(format!("--key-file={}", files.key.display()));
@@ -58,6 +61,7 @@ impl EtcdMember {
                 arguments.push("--client-cert-auth".to_owned());
             }
         }
+
         arguments.extend(options.args.iter().cloned());
         Ok(Self { program, port, operator_port, arguments, home })
     }
@@ -102,8 +106,10 @@ impl EtcdMember {
     /// Whether it considers itself the leader.
     pub(super) fn leads(&self) -> bool {
         let status = self.post("maintenance/status", "{}", None).unwrap_or_default();
-        let first = |field: &str| texts(&status, field).into_iter().next();
-        first("leader").is_some_and(|leader| Some(leader) == first("member_id"))
+        let leaders = texts(&status, "leader");
+        let Some(leader) = leaders.first() else { return false };
+
+        texts(&status, "member_id").first() == Some(leader)
     }
 
     /// Sends a request to etcd's JSON interface.
@@ -112,10 +118,12 @@ impl EtcdMember {
         let length = request.len();
         let text = format!("POST /v3/{path} HTTP/1.0\r\n{token}Content-Length: {length}\r\n\r\n{request}");
         let reply = self.talk(&text).map_err(|error| self.failed(&format!("ask for {path}"), error))?;
+
         let (head, body) = reply.split_once("\r\n\r\n").unwrap_or((&reply, ""));
         if head.lines().next().is_some_and(|line| line.contains(" 200 ")) {
             return Ok(body.to_owned());
         }
+
         Err(ServerError::Refused {
             server: self.name(),
             command: path.to_owned(),
@@ -130,6 +138,7 @@ impl EtcdMember {
         let mut connection = TcpStream::connect_timeout(&address, limit)?;
         connection.set_read_timeout(Some(limit))?;
         connection.write_all(text.as_bytes())?;
+
         let mut reply = String::new();
         connection.read_to_string(&mut reply)?;
         Ok(reply)

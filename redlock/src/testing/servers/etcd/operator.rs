@@ -6,20 +6,20 @@ use super::EtcdEnsemble;
 use crate::testing::servers::ServerError;
 
 impl EtcdEnsemble {
-    /// Sends a request with administrator permissions to a running member, and returns the JSON of the reply. For
-    /// example `ensemble.ask("lease/leases", "{}")`. Keys and values are in base64, numbers in quotes.
+    /// Sends a request with administrator permissions to a running member, and returns the JSON of the reply.
+    /// For example `ensemble.ask("lease/leases", "{}")`. Keys and values are in base64, numbers in quotes.
     ///
     /// # Errors
     /// [`ServerError::Refused`] if etcd refuses it, [`ServerError::Io`] if there is no reply in time,
     /// [`ServerError::NotRunning`] if no member is running.
     pub fn ask(&self, path: &str, request: &str) -> Result<String, ServerError> {
-        let token = match self.options.auth {
-            false => None,
-            true => {
-                let log_in = format!(r#"{{"name":"root","password":"{}"}}"#, self.password());
-                texts(&self.send("auth/authenticate", &log_in, None)?, "token").into_iter().next()
-            }
-        };
+        if !self.options.auth {
+            return self.send(path, request, None);
+        }
+
+        let log_in = format!(r#"{{"name":"root","password":"{}"}}"#, self.password());
+        let reply = self.send("auth/authenticate", &log_in, None)?;
+        let token = texts(&reply, "token").into_iter().next();
         self.send(path, request, token.as_deref())
     }
 
@@ -127,22 +127,27 @@ impl EtcdEnsemble {
     /// Creates a user with exactly the permissions that the library documents, and enables authentication.
     pub(super) fn enable_auth(&self) -> Result<(), ServerError> {
         let user = Self::USER;
-        let run = |path: &str, request: String| self.send(path, &request, None).map(drop);
+        let password = self.password();
         for name in ["root", user] {
-            run("auth/user/add", format!(r#"{{"name":"{name}","password":"{}"}}"#, self.password()))?;
-            run("auth/role/add", format!(r#"{{"name":"{name}"}}"#))?;
-            run("auth/user/grant", format!(r#"{{"user":"{name}","role":"{name}"}}"#))?;
+            self.send("auth/user/add", &format!(r#"{{"name":"{name}","password":"{password}"}}"#), None)?;
+            self.send("auth/role/add", &format!(r#"{{"name":"{name}"}}"#), None)?;
+            self.send("auth/user/grant", &format!(r#"{{"user":"{name}","role":"{name}"}}"#), None)?;
         }
+
         for prefix in &self.options.prefixes {
+            // The range ends at the first key after those with this prefix.
             let mut end = prefix.clone().into_bytes();
             if let Some(last) = end.last_mut() {
                 *last += 1;
             }
-            let (key, end) = (BASE64_STANDARD.encode(prefix), BASE64_STANDARD.encode(end));
+
+            let key = BASE64_STANDARD.encode(prefix);
+            let end = BASE64_STANDARD.encode(end);
             let permission = format!(r#"{{"permType":"READWRITE","key":"{key}","range_end":"{end}"}}"#);
-            run("auth/role/grant", format!(r#"{{"name":"{user}","perm":{permission}}}"#))?;
+            self.send("auth/role/grant", &format!(r#"{{"name":"{user}","perm":{permission}}}"#), None)?;
         }
-        run("auth/enable", "{}".to_owned())
+
+        self.send("auth/enable", "{}", None).map(drop)
     }
 }
 

@@ -95,12 +95,16 @@ impl MemcachedOptions {
         // Root must name a user, and others may. One thread is enough for tests.
         let fixed = ["-l", &self.host, "-p", &port, "-U", "0", "-u", "root", "-t", "1"];
         let mut line: Vec<String> = fixed.map(str::to_owned).into();
+
         if self.user.is_some() {
             line.extend(["-Y".to_owned(), directory.join(Self::USERS).display().to_string()]);
         }
+
         if let Some(files) = &self.tls {
-            let [certificate, key, authority] =
-                [&files.certificate, &files.key, &files.authority].map(|path| path.display());
+            let certificate = files.certificate.display();
+            let key = files.key.display();
+            let authority = files.authority.display();
+
             // 2 requires a client certificate, and 0 does not ask for one.
             let verify = if files.verify_clients { 2 } else { 0 };
             line.extend(["-Z".to_owned(), "-o".to_owned()]);
@@ -108,6 +112,7 @@ impl MemcachedOptions {
                 "ssl_chain_cert={certificate},ssl_key={key},ssl_ca_cert={authority},ssl_verify_mode={verify}"
             ));
         }
+
         line.extend(self.args.iter().cloned());
         line
     }

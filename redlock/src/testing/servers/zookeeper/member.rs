@@ -1,6 +1,7 @@
 //! One server of a ZooKeeper ensemble.
 
 use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
@@ -40,13 +41,8 @@ impl ZooKeeperMember {
     ) -> Result<Self, ServerError> {
         let server = format!("zookeeper on 127.0.0.1:{port}");
         let home = Home::create("zookeeper", None)?;
-        let data = home.path().join("data");
-        let written = fs::create_dir(&data)
-            .and_then(|()| fs::write(data.join("myid"), id.to_string()))
-            .and_then(|()| {
-                let text = format!("{settings}\nclientPort={port}\ndataDir={}\n", data.display());
-                fs::write(home.path().join("zoo.cfg"), text)
-            });
+
+        let written = write_configuration(home.path(), id, port, settings);
         written.map_err(|error| home::failed(&server, "write its configuration", error))?;
         Ok(Self { java: java.to_owned(), class_path: class_path.to_owned(), port, home })
     }
@@ -120,3 +116,12 @@ impl ZooKeeperMember {
 }
 
 impl_process_control!(ZooKeeperMember, "zookeeper");
+
+fn write_configuration(directory: &Path, id: usize, port: u16, settings: &str) -> io::Result<()> {
+    let data = directory.join("data");
+    fs::create_dir(&data)?;
+    fs::write(data.join("myid"), id.to_string())?;
+
+    let text = format!("{settings}\nclientPort={port}\ndataDir={}\n", data.display());
+    fs::write(directory.join("zoo.cfg"), text)
+}

@@ -8,6 +8,7 @@ use std::time::Duration;
 const TIMEOUT: Duration = Duration::from_secs(3);
 const GET_DATA: i32 = 4;
 const GET_CHILDREN: i32 = 8;
+const SYNC: i32 = 9;
 const CLOSE: i32 = -11;
 const NO_NODE: i32 = -101;
 const NO_AUTH: i32 = -102;
@@ -38,12 +39,15 @@ pub(super) fn children(port: u16, path: &str) -> io::Result<Option<Vec<String>>>
 }
 
 pub(super) fn data(port: u16, path: &str) -> io::Result<Option<Vec<u8>>> {
-    read(port, GET_DATA, path)?.map(|body| buffer(&mut body.as_slice())).transpose()
+    let Some(body) = read(port, GET_DATA, path)? else { return Ok(None) };
+    buffer(&mut body.as_slice()).map(Some)
 }
 
 /// Opens a session, reads the data or the children at `path`, and closes the session.
 fn read(port: u16, operation: i32, path: &str) -> io::Result<Option<Vec<u8>>> {
     let mut stream = open(port)?;
+
+    // The fields are: protocol version, last zxid, timeout, session id, password, and the read-only flag.
     let mut hello = Vec::new();
     hello.extend(0_i32.to_be_bytes());
     hello.extend(0_i64.to_be_bytes());
@@ -55,7 +59,7 @@ fn read(port: u16, operation: i32, path: &str) -> io::Result<Option<Vec<u8>>> {
     receive(&mut stream)?;
 
     // Get the latest state, even from a server that lags behind.
-    let mut sync = request(1, 9);
+    let mut sync = request(1, SYNC);
     put(&mut sync, "/");
     send(&mut stream, &sync)?;
     receive(&mut stream)?;

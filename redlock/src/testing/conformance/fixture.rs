@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use super::check::{Stop, TestResult, demand};
+use super::check::{TestResult, Violation, ensure};
 use super::client::{Claim, Client, fence};
 use super::stage::Stage;
 use crate::env::fresh_owner;
@@ -20,13 +20,13 @@ const LONG: Duration = Duration::from_secs(60);
 
 /// The fixture of one check.
 #[derive(Clone)]
-pub(super) struct Bench {
+pub(super) struct Fixture {
     pub(super) stage: Arc<Stage>,
     check: &'static str,
     names: Arc<AtomicU64>,
 }
 
-impl Bench {
+impl Fixture {
     pub(super) fn new(stage: &Arc<Stage>, check: &'static str) -> Self {
         Self { stage: Arc::clone(stage), check, names: Arc::default() }
     }
@@ -46,8 +46,9 @@ impl Bench {
     }
 
     pub(super) fn claim_to(&self, name: impl AsRef<[u8]>) -> TestResult<Claim> {
-        let name = LockName::new(name).map_err(|why| Stop::new("a name", why.to_string()))?;
-        let owner = fresh_owner(&*self.one().env).map_err(|why| Stop::new("an owner", why.to_string()))?;
+        let name = LockName::new(name).map_err(|why| Violation::new("a name", why.to_string()))?;
+        let owner =
+            fresh_owner(&*self.one().env).map_err(|why| Violation::new("an owner", why.to_string()))?;
         Ok(Claim { name, owner })
     }
 
@@ -74,7 +75,10 @@ impl Bench {
     /// An acquisition with a fence where there are counters.
     pub(super) fn fenced(&self, claim: &Claim, ttl: Ttl) -> AcquireRequest {
         let mut request = self.one().acquisition(claim, ttl);
-        request.fence = self.stage.abilities.fencing.then(|| fence(self.one().node_micros().0, 1));
+        if self.stage.abilities.fencing {
+            let (now, _) = self.one().node_micros();
+            request.fence = Some(fence(now, 1));
+        }
         request
     }
 
@@ -101,7 +105,8 @@ impl Bench {
         Ttl::new(ttl).unwrap_or_else(|_| Ttl::from_const(Ttl::MIN))
     }
 
-    /// Until when a grant of `ttl` that was asked for at `sent` must last, with the drift that the quorum allows for.
+    /// Until when a grant of `ttl` that was asked for at `sent` must last, with the drift that the quorum
+    /// allows for.
     pub(super) fn lasts_until(&self, sent: Instant, ttl: Ttl) -> Instant {
         let drift = ttl.get() / 100 + Duration::from_millis(2);
         sent.saturating_add(ttl.get().saturating_sub(drift))
@@ -126,7 +131,7 @@ impl Bench {
         for _ in 0..4 {
             for client in [self.one(), self.other()] {
                 let inspection = client.inspect(&claim.name).await?.value;
-                demand!(inspection.held == held, expected; "a look shows {inspection:?}");
+                ensure!(inspection.held == held, expected; "a look shows {inspection:?}");
             }
             self.sleep(MOMENT / 4).await;
         }
@@ -137,42 +142,56 @@ impl Bench {
     pub(super) async fn held_until(&self, claim: &Claim, until: Instant, expected: &str) -> TestResult {
         let started = self.now();
         let step = until.saturating_since(started) / 24;
+
         loop {
             let inspection = self.other().inspect(&claim.name).await?;
             // An inspection whose reply came later says nothing of the time before.
             if inspection.received >= until {
                 return Ok(());
             }
+
             let early = until.saturating_since(inspection.received);
-            demand!(inspection.value.held, expected; "it was free {early:?} too early");
+            ensure!(inspection.value.held, expected; "it was free {early:?} too early");
             self.sleep(step.max(Duration::from_millis(1))).await;
         }
     }
 
-    /// Checks that the name is held at least until the distant time `until`, by its remaining TTL. If the node reports
-    /// none, checks only that the name outlasts shorter TTLs.
+    /// Checks that the name is held at least until the distant time `until`, by its remaining TTL. If the
+    /// node reports none, checks only that the name outlasts shorter TTLs.
     pub(super) async fn held_for_long(&self, claim: &Claim, until: Instant, expected: &str) -> TestResult {
         let inspection = self.other().inspect(&claim.name).await?;
-        match inspection.value.remaining {
-            Some(left) if inspection.value.held => {
-                let slack = self.stage.abilities.ttl_granularity.saturating_add(Duration::from_millis(5));
-                let ends = inspection.received.saturating_add(left).saturating_add(slack);
-                demand!(ends >= until, expected; "a look shows that {left:?} are left");
-                Ok(())
-            }
-            _ => {
-                let rounding = 4 * self.stage.abilities.ttl_granularity;
-                let short = self.now().saturating_add(self.short().get()).saturating_add(rounding);
-                self.held_until(claim, short.min(until), expected).await
-            }
+        if inspection.value.held
+            && let Some(left) = inspection.value.remaining
+        {
+            let end = self.latest_end(inspection.received, left);
+            ensure!(end >= until, expected; "a look shows that {left:?} are left");
+            return Ok(());
         }
+
+        let rounding = 4 * self.stage.abilities.ttl_granularity;
+        let short = self.now().saturating_add(self.short().get()).saturating_add(rounding);
+        self.held_until(claim, short.min(until), expected).await
     }
 
-    /// Whether the remaining time in a reply is possible for a hold that was requested at `sent` for `ttl`.
-    pub(super) fn is_left(&self, left: Duration, at: Instant, sent: Instant, ttl: Ttl) -> bool {
+    /// Whether a reply has a remaining time that is possible for a long TTL that was requested at `sent`.
+    pub(super) fn fits_long_ttl(
+        &self,
+        remaining: Option<Duration>,
+        received: Instant,
+        sent: Instant,
+    ) -> bool {
+        let Some(remaining) = remaining else { return false };
+
+        let ttl = self.long();
+        let lasts_long_enough = self.latest_end(received, remaining) >= self.lasts_until(sent, ttl);
+        let max_remaining = 2 * ttl.get().max(Duration::from_secs(5));
+        lasts_long_enough && remaining <= max_remaining
+    }
+
+    /// The latest expiry that a reply can mean, since a node may round the remaining time down.
+    fn latest_end(&self, received: Instant, remaining: Duration) -> Instant {
         let slack = self.stage.abilities.ttl_granularity.saturating_add(Duration::from_millis(5));
-        let ends = at.saturating_add(left).saturating_add(slack);
-        ends >= self.lasts_until(sent, ttl) && left <= 2 * ttl.get().max(Duration::from_secs(5))
+        received.saturating_add(remaining).saturating_add(slack)
     }
 
     /// Polls until the name is free.
@@ -197,16 +216,21 @@ impl Bench {
     pub(super) async fn be_ready(&self) -> TestResult {
         self.eventually("a store that answers both clients", async || {
             for client in [&self.stage.one, &self.stage.other, &self.stage.elsewhere] {
-                if let Err(stop) = client.probe().await {
-                    return Ok(Err(stop.found));
+                if let Err(violation) = client.probe().await {
+                    return Ok(Err(violation.found));
                 }
             }
+
             for client in [&self.stage.one, &self.stage.elsewhere] {
                 if self.stage.is_guarded() && !is_admitted(client.node.standing()) {
-                    let made = self.stage.init(client).await;
-                    return Ok(Err(made.map_or_else(|stop| stop.found, |status| format!("{status:?}"))));
+                    let found = match self.stage.init(client).await {
+                        Ok(status) => format!("{status:?}"),
+                        Err(violation) => violation.found,
+                    };
+                    return Ok(Err(found));
                 }
             }
+
             Ok(self.agreed())
         })
         .await
@@ -216,8 +240,8 @@ impl Bench {
     pub(super) async fn agree(&self) -> TestResult {
         self.eventually("both clients see the same marker", async || {
             for client in [self.one(), self.other()] {
-                if let Err(stop) = client.probe().await {
-                    return Ok(Err(stop.found));
+                if let Err(violation) = client.probe().await {
+                    return Ok(Err(violation.found));
                 }
             }
             Ok(self.agreed())
@@ -226,7 +250,8 @@ impl Bench {
     }
 
     fn agreed(&self) -> Result<(), String> {
-        let [one, other] = [self.one(), self.other()].map(|client| client.node.standing());
+        let one = self.one().node.standing();
+        let other = self.other().node.standing();
         if one == other { Ok(()) } else { Err(format!("{one:?} and {other:?}")) }
     }
 }
