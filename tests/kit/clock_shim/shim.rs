@@ -121,6 +121,11 @@ impl Clock {
         offset.wrapping_add(gained)
     }
 
+    fn is_stopped(&self) -> bool {
+        let (_, _, rate_ppm) = self.reading();
+        rate_ppm == -1_000_000
+    }
+
     fn reading(&self) -> (i64, i64, i64) {
         loop {
             let generation = self.generation.load(Ordering::Acquire);
@@ -166,7 +171,11 @@ fn wall_clock(clock: c_int) -> Result<Timespec, c_int> {
     }
     // SAFETY: what it points to is mapped for as long as the process lives.
     if let Some(file) = unsafe { CLOCK.load(Ordering::Acquire).as_ref() } {
-        let nanos = now.nanos_in_all().wrapping_add(file.offset(monotonic)).max(0);
+        let mut nanos = now.nanos_in_all().wrapping_add(file.offset(monotonic)).max(0);
+        // Valkey 9.1 counts on from a reading for up to a millisecond. That must not reach the next one.
+        if file.is_stopped() {
+            nanos -= nanos % 1_000_000;
+        }
         now = Timespec { seconds: nanos / 1_000_000_000, nanos: nanos % 1_000_000_000 };
     }
     Ok(now)
