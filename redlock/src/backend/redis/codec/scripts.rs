@@ -7,6 +7,7 @@
 //! The scripts must behave alike in Lua 5.1 (Redis, Valkey) and 5.4 (Dragonfly). In 5.4, `math.min` and `math.max`
 //! convert no strings, `unpack` is `table.unpack`, and `/` gives a float, which no reply may contain. The test
 //! `hosting::lua` runs every line in both versions, so a new line needs a request there that reaches it.
+//! A new condition also needs a rule in `tests/integration/tests/scripts`, which `.ci/mutation/lua` checks.
 //!
 //! Every call declares all keys that its script may touch. The keys of the restart guard come last.
 //!
