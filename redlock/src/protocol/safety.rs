@@ -161,5 +161,7 @@ pub(crate) mod quorum;
 pub(crate) mod restart;
 pub(crate) mod revoke;
 pub(crate) mod session;
+#[cfg(test)]
+mod tests;
 pub(crate) mod validation;
 pub(crate) mod verdict;

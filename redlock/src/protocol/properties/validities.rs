@@ -74,3 +74,8 @@ fn nan_and_extreme_factors_are_refused() {
         assert!(matches!(DriftFactor::new(factor), Err(InvalidDriftFactor { .. })), "{factor}");
     }
 }
+
+#[test]
+fn factor_keeps_its_value() {
+    assert_eq!(DriftFactor::new(0.25).unwrap().get(), 0.25);
+}

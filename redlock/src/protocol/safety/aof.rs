@@ -168,4 +168,12 @@ mod tests {
             assert_eq!(judge_aof(&evidence, &Protections::default()), verdict, "{evidence:?}");
         }
     }
+
+    #[test]
+    fn marker_flag_is_set_in_each_mode_that_syncs() {
+        assert!(!AofMode::Unsynced.is_synced());
+        for mode in [AofMode::IgnoresFailedSync, AofMode::RepairsItself, AofMode::Durable] {
+            assert!(mode.is_synced(), "{mode:?}");
+        }
+    }
 }

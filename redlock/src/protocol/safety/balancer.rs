@@ -91,7 +91,7 @@ mod tests {
 
     #[test]
     fn restarts_and_moves_are_one_server() {
-        for attempts in ["aa", "abb", "abcc", "aa bcc", "aa bb cc dd ee", "aa bb aa"] {
+        for attempts in ["aa", "abb", "aaabb", "abcc", "aa bcc", "aa bb cc dd ee", "aa bb aa"] {
             assert_eq!(judge(attempts), OneServer, "{attempts}");
         }
     }

@@ -47,4 +47,18 @@ mod tests {
             assert_eq!(token_time(NOW, wall_time, &Protections::default()), NOW);
         }
     }
+
+    #[test]
+    fn wall_clock_counts_up_to_four_seconds_away() {
+        for wall_time in [NOW - 4_000_000, NOW + 4_000_000] {
+            assert_eq!(token_time(NOW, wall_time, &Protections::default()), wall_time);
+        }
+    }
+
+    #[test]
+    #[cfg(feature = "memcached")]
+    fn only_a_missing_counter_starts_a_second_ahead() {
+        assert_eq!(lead(0, &Protections::default()), 1_000_000);
+        assert_eq!(lead(NOW, &Protections::default()), 0);
+    }
 }

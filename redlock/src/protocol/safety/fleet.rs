@@ -11,6 +11,9 @@
 //! | was founded in place by `init` | are lost | at once |
 //! | existed elsewhere, and got the addresses | are lost if it has an admitted node | after the time of a quarantine, above the old tokens |
 
+#[cfg(test)]
+mod tests;
+
 use std::time::Duration;
 
 use super::membership::is_same_member;

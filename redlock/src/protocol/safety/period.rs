@@ -187,4 +187,63 @@ mod tests {
         assert!(new.version > old.version);
         assert_eq!((new.due, new.expires), (210, 1_100));
     }
+
+    /// The replies of the first nodes of three.
+    fn read(records: &[Option<&PeriodRecord>], now: u64) -> Option<Reading> {
+        let replies = records.iter().map(|record| record.cloned()).enumerate().collect();
+        Reading::new(replies, Quorum::majority(3).unwrap(), now, Protections::default())
+    }
+
+    #[test]
+    fn read_awaits_all_nodes_and_needs_a_quorum() {
+        assert_eq!(awaited_nodes(Quorum::majority(3).unwrap(), &Protections::default()), [0, 1, 2]);
+        assert!(read(&[None], 0).is_none());
+        assert!(read(&[None, None], 0).is_some());
+    }
+
+    #[test]
+    fn lost_lock_voids_a_read() {
+        assert_eq!(validate_lock(None, &Protections::default()), Ok(()));
+        assert_eq!(
+            validate_lock(Some(LostReason::Expired), &Protections::default()),
+            Err(LostReason::Expired)
+        );
+    }
+
+    #[test]
+    fn latest_record_of_any_node_counts_until_it_is_due() {
+        let old = start(None, 7, 0, 1_000);
+        let new = start(None, 8, 100, 10);
+        let records = [Some(&old), Some(&new), Some(&old)];
+
+        assert_eq!(read(&records, 109).unwrap().current(), Some(&new));
+        assert_eq!(read(&records, 110).unwrap().current(), None);
+    }
+
+    #[test]
+    fn cancellation_ends_the_period_and_is_copied() {
+        let started = start(None, 7, 100, 10);
+        let cancelled = cancellation(&started);
+        let reading = read(&[Some(&started), Some(&cancelled), None], 100).unwrap();
+
+        assert_eq!(reading.current(), None);
+        assert_eq!(reading.repair(), Some((&cancelled, vec![0, 2])));
+    }
+
+    #[test]
+    fn later_token_outranks_an_unseen_successor() {
+        let successor = start(Some(&start(None, 7, 100, 10)), 8, 200, 10);
+        assert!(is_outranked(&successor, &start(None, 9, 300, 10)));
+    }
+
+    #[test]
+    fn reset_is_kept_for_a_week() {
+        let reset = read(&[None, None], 0).unwrap().reset(FencingToken::new(7), String::new());
+        assert_eq!(Duration::from_micros(reset.expires), Duration::from_secs(604_800));
+    }
+
+    #[test]
+    fn half_of_the_nodes_are_no_quorum() {
+        assert!(!is_quorum(2, Quorum::majority(4).unwrap(), &Protections::default()));
+    }
 }

@@ -42,4 +42,6 @@ fn checks_cover_only_their_processes() {
     assert!(!covers(Some(of(&ids[..2], 7)), of(&ids[2..], 7)), "an AOF keeps the incarnation");
     assert!(covers(Some(of(&[], 7)), of(&ids, 7)));
     assert!(!covers(Some(of(&[], 7)), of(&[], 8)));
+    assert!(!covers(Some(of(&ids, 7)), of(&[], 8)), "a reply without ids may come from any process");
+    assert!(!covers(Some(of(&ids[..2], 7)), of(&ids[1..], 7)), "one master of the Cluster has restarted");
 }

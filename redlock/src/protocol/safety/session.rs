@@ -6,6 +6,8 @@
 mod account;
 mod release;
 mod round;
+#[cfg(test)]
+mod tests;
 
 use std::time::Duration;
 
@@ -208,8 +210,7 @@ impl LockSession {
     ) -> Result<(), Rejection> {
         let Some(round) = self.rounds.iter_mut().find(|open| open.id == round) else {
             // A round that has ended counts no servers. The other checks still apply.
-            let without_server = Evidence { server: None, ..*reply };
-            return validate_reply(node, &without_server, &mut Servers::default(), &self.protections);
+            return validate_reply(node, reply, &mut Servers::default(), &self.protections);
         };
 
         validate_reply(node, reply, &mut round.servers, &self.protections)

@@ -1,3 +1,5 @@
+mod limits;
+
 use super::*;
 
 const WINDOW: Duration = Duration::from_secs(30);

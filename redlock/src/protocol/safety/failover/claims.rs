@@ -236,4 +236,29 @@ mod tests {
         let unreachable = Claim { master: 'A', role: Role::Refused, ..running('a') };
         assert_eq!(master(&[unreachable, running('a')]), Some('a'));
     }
+
+    #[test]
+    fn without_run_ids_only_the_address_identifies_a_server() {
+        let [a, x] = ['a', 'x'].map(|master| Claim { run_id: None, ..running(master) });
+        assert_eq!(master(&[a.clone(), a.clone()]), Some('a'));
+        assert_eq!(master(&[a, x]), None);
+    }
+
+    #[test]
+    fn list_of_replicas_or_history_relates_two_masters() {
+        let by_list = Claim { replicas: vec!['a'], ..running('b') };
+        let by_history = Claim { replicas: Vec::new(), ..promoted('b', None) };
+
+        for successor in [by_list, by_history] {
+            assert!(successor.is_related(&running('a')), "{successor:?}");
+            assert!(running('a').is_related(&successor), "{successor:?}");
+        }
+    }
+
+    #[test]
+    fn master_is_replaced_only_by_another_that_is_certainly_later() {
+        assert!(!promoted('a', Some(1)).replaces(&running('a')));
+        assert!(!promoted('b', Some(0)).replaces(&running('a')));
+        assert!(!dead(promoted('b', None)).replaces(&dead(running('a'))));
+    }
 }

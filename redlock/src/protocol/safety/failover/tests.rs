@@ -1,3 +1,4 @@
+mod limits;
 mod model;
 
 use super::suspect::SentinelEvidence::{self, Failover, Inconclusive, NoFailover, Pending};

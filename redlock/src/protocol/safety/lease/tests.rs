@@ -1,5 +1,6 @@
 //! The rules that the model checker leaves out: minimum hold times, takeover delays, limits and clocks.
 
+mod holds;
 mod rivals;
 
 use super::*;

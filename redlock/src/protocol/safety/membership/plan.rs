@@ -3,6 +3,9 @@
 //! A change first stores its plan on a quorum of old nodes, so that a second change finds it. Then it adds the
 //! new list to the roster, and opens the nodes. From then on the roster decides, and the plan cannot be abandoned.
 
+#[cfg(test)]
+mod tests;
+
 use super::change::{Refusal, Role, SeenNode, View, require};
 use crate::id::{Members, MemoryStatus, NodeSetConfig, Roster, Stage};
 use crate::protocol::Quorum;

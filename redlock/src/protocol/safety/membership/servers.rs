@@ -2,6 +2,9 @@
 //!
 //! An incarnation is the random id of a server's data. Each quarantine gives the server a new one.
 
+#[cfg(test)]
+mod tests;
+
 use std::collections::VecDeque;
 
 use crate::id::Incarnation;

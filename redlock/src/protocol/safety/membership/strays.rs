@@ -12,6 +12,9 @@
 //! A marker of a later node set is an exception. Its node is never a stray member.
 //! The list is then mixed, unless the address led to a member while this client ran.
 
+#[cfg(test)]
+mod tests;
+
 use super::{Entry, comparable_members, fleet_of, is_duplicate, members_of, merged};
 use crate::id::{Members, NodeSetConfig, Roster};
 use crate::protections::Protections;

@@ -1,3 +1,5 @@
+pub(super) mod lists;
+
 use std::time::Duration;
 
 use super::change::tests::{plan, view};

@@ -102,4 +102,20 @@ mod tests {
         assert_eq!(fencing(&[(0, 7), (1, 7)]).token(true), None);
         assert_eq!(fencing(&[(0, 7), (0, 8), (0, 9)]).token(true), None);
     }
+
+    #[test]
+    fn late_reply_lowers_no_counter() {
+        assert_eq!(fencing(&[(0, 9), (1, 9), (2, 9), (0, 7)]).token(true), Some(9));
+    }
+
+    #[test]
+    fn half_of_the_nodes_neither_fix_nor_confirm_a_token() {
+        let mut fencing = Fencing::new(Quorum::majority(2).unwrap());
+        fencing.record(0, 7);
+        fencing.record(1, 9);
+        assert_eq!(fencing.token(true), None);
+
+        fencing.record(0, 9);
+        assert_eq!(fencing.token(true), Some(9));
+    }
 }

@@ -4,6 +4,9 @@
 //! it. Such a node is a *witness* once it has reported its counter bound.
 //! The floor is the greatest counter bound of all nodes.
 
+#[cfg(test)]
+mod tests;
+
 use super::{Agreed, NodeSets, ObservedNode, mismatch};
 use crate::id::{MemoryStatus, NodeSetConfig, Stage};
 use crate::protocol::Quorum;

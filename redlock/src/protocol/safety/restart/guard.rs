@@ -3,6 +3,9 @@
 //! A floor is the minimum for a node's fencing counters. A node is *admitted* once its marker has one.
 //! All `protections` are on, except in tests that switch one off.
 
+#[cfg(test)]
+mod tests;
+
 use std::time::Duration;
 
 use super::{ObservedNode, Step, floor, provisional_floor};

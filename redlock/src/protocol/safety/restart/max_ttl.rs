@@ -1,5 +1,8 @@
 //! Keeps every validity within the shortest quarantine that any client may begin.
 
+#[cfg(test)]
+mod tests;
+
 use std::time::Duration;
 
 use super::{ObservedNode, RestartGuard};

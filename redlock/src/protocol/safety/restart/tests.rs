@@ -1,5 +1,7 @@
 //! Tests of the decisions about markers.
 
+mod agreement;
+
 use std::time::Duration;
 
 use super::*;

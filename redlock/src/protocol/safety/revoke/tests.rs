@@ -1,6 +1,8 @@
 use super::*;
 use crate::id::MemoryStatus;
 use crate::protocol::Quorum;
+use crate::protocol::safety::restart::ConfigMismatch;
+use crate::protocol::safety::tests::{OURS, admitted, quarantined};
 
 const NOW: Instant = Instant::from_nanos(0);
 const LEFT: Duration = Duration::from_secs(5);
@@ -9,7 +11,7 @@ const A: OwnerToken = OwnerToken::from_bytes([1; 20]);
 const B: OwnerToken = OwnerToken::from_bytes([2; 20]);
 
 /// A letter for each node: a writer `a` or `b`, the tombstone `t` of `a`, both as readers `r`, vacant `-`, vacant
-/// after a loss of data `f`, or no reply `?`.
+/// after a loss of data `f`, or no reply `?`. `A` and `B` are single readers.
 fn view(nodes: &str) -> Snapshot {
     let key = |token: OwnerToken| Key { owner: (&token).into(), remaining: Some(LEFT) };
     let node = |letter| NodeReply {
@@ -18,6 +20,8 @@ fn view(nodes: &str) -> Snapshot {
             'b' => Content::Writer(key(B)),
             't' => Content::Writer(key(A.tombstone())),
             'r' => Content::Readers(vec![key(A), key(B)]),
+            'A' => Content::Readers(vec![key(A)]),
+            'B' => Content::Readers(vec![key(B)]),
             '?' => Content::Unknown,
             _ => Content::Vacant,
         },
@@ -60,4 +64,150 @@ fn tombstone_outlasts_the_key_and_spares_others() {
     let (mut revocation, seen) = (Revocation::new(A, 5, NOW), view("atb-?"));
     revocation.observe(&seen, NOW, MAX_TTL);
     assert_eq!(revocation.missing_tombstones(&seen, NOW), (vec![0, 3, 4], LEFT));
+}
+
+#[test]
+fn missing_replies_never_mean_nobody() {
+    assert!(!view("-??").is_held_by_nobody());
+}
+
+#[test]
+fn one_node_of_another_list_can_hide_a_holder() {
+    for (nodes, rejection, is_free) in [
+        ("a--", Rejection::Foreign(ConfigMismatch::DividedFleet), false),
+        ("a--", Rejection::Foreign(ConfigMismatch::JoinedOtherFleet { fleet: 9 }), false),
+        ("a--", Rejection::Foreign(ConfigMismatch::SecondFleet { fleet: 9, theirs: 0 }), false),
+        ("---", Rejection::Foreign(ConfigMismatch::DividedFleet), true),
+        ("a--", Rejection::Foreign(ConfigMismatch::ReturnedServer), true),
+        ("---", Rejection::Foreign(ConfigMismatch::LaterNodeSet { theirs: 1, ours: 0 }), false),
+        ("---", Rejection::MixedList(0), false),
+    ] {
+        let mut snapshot = view(nodes);
+        snapshot.nodes[0].rejection = Some(rejection);
+        assert_eq!(snapshot.is_held_by_nobody(), is_free, "{nodes} {rejection:?}");
+    }
+}
+
+#[test]
+fn each_reader_with_a_possible_quorum_is_named_once() {
+    assert_eq!(targets(&view("rA-"), false), Targets::Readers(vec![(&A).into()]));
+}
+
+#[test]
+fn reader_is_never_revoked_as_a_writer() {
+    assert_eq!(target_writer(&view("AA-")), Targets::TooFewNodes);
+}
+
+#[test]
+fn only_trusted_nodes_without_another_writer_take_a_new_tombstone() {
+    assert_eq!(targets(&view("a-?"), false), Targets::Writer((&A).into()));
+    for nodes in ["af?", "Abf"] {
+        assert_eq!(targets(&view(nodes), false), Targets::TooFewNodes, "{nodes}");
+    }
+}
+
+#[test]
+fn every_reader_must_be_stoppable() {
+    let mut snapshot = view("rA-a?");
+    snapshot.nodes[1].rejection = Some(Rejection::Forgetful);
+    assert_eq!(targets(&snapshot, false), Targets::TooFewNodes);
+}
+
+#[test]
+fn holder_of_a_neighbouring_set_is_revoked_only_beside_one_of_ours() {
+    let both = Targets::Readers(vec![(&A).into(), (&B).into()]);
+    for (nodes, expected) in [("aa--", Targets::TooFewNodes), ("AABB", Targets::TooFewNodes), ("rrA-", both)]
+    {
+        assert_eq!(targets(&Snapshot { witnesses: 3, ..view(nodes) }, false), expected, "{nodes}");
+    }
+}
+
+#[test]
+fn readers_are_not_revoked_while_one_may_be_unseen() {
+    assert_eq!(targets(&Snapshot { witnesses: 3, ..view("AA??") }, false), Targets::TooFewNodes);
+}
+
+#[test]
+fn key_and_tombstone_are_told_apart() {
+    let revocation = Revocation::new(A, 3, NOW);
+    let nodes = view("atb").nodes;
+    assert_eq!([0, 1, 2].map(|node| revocation.key(&nodes[node]).is_some()), [true, false, false]);
+    assert_eq!([0, 1, 2].map(|node| revocation.tombstone(&nodes[node]).is_some()), [false, true, false]);
+}
+
+#[test]
+fn revocation_of_a_tombstone_learns_the_owner() {
+    let mut revocation = Revocation::new(A.tombstone(), 3, NOW);
+    revocation.observe(&view("tta"), NOW, MAX_TTL);
+    assert_eq!(revocation.token, A);
+}
+
+#[test]
+fn tombstone_lasts_as_long_as_the_longest_key_up_to_max_ttl() {
+    for (remaining, ttl) in [(Some(2 * LEFT), 2 * LEFT), (Some(2 * MAX_TTL), MAX_TTL), (None, MAX_TTL)] {
+        let mut snapshot = view("aaa");
+        snapshot.nodes[1].content = Content::Writer(Key { owner: (&A).into(), remaining });
+
+        let mut revocation = Revocation::new(A, 3, NOW);
+        revocation.observe(&snapshot, NOW, MAX_TTL);
+        assert_eq!(revocation.expires, NOW + ttl);
+    }
+}
+
+#[test]
+fn revocation_ends_when_a_quorum_can_grant_or_nothing_is_left() {
+    for (nodes, first, has_ended) in [
+        ("--t", admitted(1, OURS), true),
+        ("--t", quarantined(1, OURS), false),
+        ("--?", quarantined(1, OURS), true),
+        ("--??", admitted(1, OURS), false),
+        ("-fa", admitted(1, OURS), false),
+    ] {
+        let mut snapshot = view(nodes);
+        snapshot.nodes[0].status = first;
+        assert_eq!(Revocation::new(A, nodes.len(), NOW).has_ended(&snapshot), has_ended, "{nodes} {first:?}");
+    }
+}
+
+#[test]
+fn node_in_quarantine_confirms_only_in_the_incarnation_that_had_the_key() {
+    for (server, state) in [(1, RevocationState::Unconfirmed), (2, RevocationState::Open)] {
+        let mut revocation = Revocation::new(A, 3, NOW);
+        let mut before = view("aaa");
+        before.nodes[0].status = quarantined(1, OURS);
+        revocation.observe(&before, NOW, MAX_TTL);
+
+        let mut after = view("f-?");
+        after.nodes[0].status = quarantined(server, OURS);
+        assert_eq!(revocation.observe(&after, NOW, MAX_TTL), state);
+    }
+}
+
+#[test]
+fn vacant_member_gets_a_tombstone_unless_it_would_be_very_short() {
+    let mut snapshot = view("-f-");
+    snapshot.nodes[2].rejection = Some(Rejection::Foreign(ConfigMismatch::DividedFleet));
+    let revocation = Revocation::new(A, 3, NOW + MIN_TOMBSTONE);
+
+    assert_eq!(revocation.missing_tombstones(&snapshot, NOW).0, [0, 1]);
+    assert!(revocation.missing_tombstones(&snapshot, NOW + Duration::from_millis(1)).0.is_empty());
+}
+
+#[test]
+fn anonymous_key_may_belong_to_any_owner() {
+    let mut snapshot = view("ab-");
+    snapshot.nodes[1].content = Content::Anonymous;
+    assert!(!snapshot.is_held_by_nobody());
+}
+
+#[test]
+fn tombstone_of_a_reader_fits_beside_other_readers() {
+    assert_eq!(targets(&view("AB?"), false), Targets::Readers(vec![(&A).into(), (&B).into()]));
+}
+
+#[test]
+fn node_with_a_moved_clock_confirms_nothing() {
+    let mut snapshot = view("--?");
+    snapshot.nodes[0].rejection = Some(Rejection::ClockMoved(1));
+    assert!(!Revocation::new(A, 3, NOW).has_ended(&snapshot));
 }

@@ -3,6 +3,9 @@
 //! Each request that may create a key is in one of three places: *awaited*, in the *open* traces, or in the traces
 //! that a release in flight covers. The node is settled when all three are empty.
 
+#[cfg(test)]
+mod tests;
+
 use std::time::Duration;
 
 use crate::id::{Incarnation, Instant};

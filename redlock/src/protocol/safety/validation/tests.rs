@@ -1,4 +1,7 @@
 use super::*;
+use crate::protocol::safety::tests::{
+    AWAY, EMPTY, OURS, UNGUARDED, UNTIL, admitted, clock_move, quarantined,
+};
 
 const PURPOSES: [Purpose; 3] = [Purpose::Vote, Purpose::Query, Purpose::Record];
 
@@ -116,4 +119,79 @@ fn witnesses_meet_every_neighbouring_quorum() {
         1,
         "only a majority can change its nodes"
     );
+}
+
+#[test]
+fn unjudged_grant_names_the_first_missing_check() {
+    for (is_checked, rejection) in [(false, Rejection::Unchecked), (true, Rejection::Unjudged)] {
+        let grant = GrantFacts { membership: Membership::Unjudged, is_checked, ..GRANT };
+        assert_eq!(alone(with(Facts::Grant(grant))), Err(rejection));
+    }
+}
+
+#[test]
+fn counter_must_reach_the_floor_of_the_earlier_fleet() {
+    let membership = Membership::Member { wait: Duration::ZERO, token_floor: 6 };
+    for (counter, result) in [(Some(5), Err(Rejection::LowToken)), (Some(6), Ok(())), (None, Ok(()))] {
+        assert_eq!(alone(with(Facts::Grant(GrantFacts { membership, counter, ..GRANT }))), result);
+    }
+}
+
+#[test]
+fn reply_of_an_unchanged_server_counts() {
+    assert_eq!(
+        alone(with(Facts::Query(QueryFacts { earlier_server: Some(Incarnation::new(7)), ..QUERY }))),
+        Ok(())
+    );
+}
+
+#[test]
+fn moved_clock_has_no_vote_and_hides_keys_only_if_it_is_ahead() {
+    for (clock, expected) in [
+        (Trust::Moved(clock_move(0, 5_000_000)), [false, false, true]),
+        (Trust::Moved(clock_move(5_000_000, 0)), [false, true, true]),
+        (Trust::Unwatched(Some(0)), [false, true, true]),
+    ] {
+        assert_eq!(
+            PURPOSES.map(|purpose| alone(judged(purpose, MEMBER, clock)).is_ok()),
+            expected,
+            "{clock:?}"
+        );
+    }
+}
+
+#[test]
+fn distant_clock_has_no_vote() {
+    assert_eq!(
+        alone(with(Facts::Grant(GrantFacts { clock_too_far: Some(9), ..GRANT }))),
+        Err(Rejection::ClockTooFar(9))
+    );
+}
+
+#[test]
+fn node_may_have_forgotten_until_its_quarantine_is_certainly_over() {
+    for (status, clock, expected) in [
+        (EMPTY, Some(UNTIL), true),
+        (AWAY, Some(UNTIL), true),
+        (quarantined(1, OURS), None, true),
+        (quarantined(1, OURS), Some(UNTIL - 1), true),
+        (quarantined(1, OURS), Some(UNTIL), false),
+        (admitted(1, OURS), None, false),
+        (UNGUARDED, None, false),
+    ] {
+        assert_eq!(may_have_forgotten(status, clock), expected, "{status:?} at {clock:?}");
+    }
+}
+
+#[test]
+fn doubt_about_absent_keys_keeps_the_present_ones() {
+    for (membership, clock) in [
+        (Membership::Unjudged, Trust::Trusted),
+        (Membership::Member { wait: Duration::MAX, token_floor: 0 }, Trust::Trusted),
+        (MEMBER, Trust::Moved(clock_move(0, 5_000_000))),
+        (MEMBER, Trust::Unwatched(Some(5))),
+    ] {
+        let rejection = alone(judged(Purpose::Query, membership, clock)).unwrap_err();
+        assert!(rejection.keeps_keys(), "{rejection:?}");
+    }
 }

@@ -1,3 +1,5 @@
+mod records;
+
 use std::time::Duration;
 
 use super::*;

@@ -1,3 +1,5 @@
+mod stages;
+
 use super::*;
 use crate::id::{Instant, Marker, Ttl};
 use crate::protections::Protections;
