@@ -7,6 +7,7 @@ use futures::future::BoxFuture;
 
 use super::Lease;
 use super::requests::VoteRequest;
+use super::state::LockState;
 use super::subscription::{Subscriber, Subscription, Topic};
 use crate::engine::fleet::report::{NodeReport, NodeVote, Nodes};
 use crate::engine::hold::error::{ExtendError, renewal_end};
@@ -15,7 +16,7 @@ use crate::id::Instant;
 use crate::node::{Description, ExtendRequest, NodeRequest, Raise};
 use crate::protocol::safety::lease::{Extension, LeaseMachine, Length};
 use crate::protocol::safety::session::Conclusion;
-use crate::protocol::{Envelope, RequestKind};
+use crate::protocol::{Envelope, LostReason, RequestKind};
 use crate::telemetry::{LockEvent, events};
 
 impl Lease {
@@ -106,6 +107,10 @@ impl Lease {
                 // An earlier release or loss is the better explanation.
                 self.state().held()?;
                 Err(ExtendError::Lost(reason))
+            }
+            // A grant that shows a rival fails its round, but the node has no fault.
+            Conclusion::Failed if self.state() == LockState::Lost(LostReason::Superseded) => {
+                Err(ExtendError::Lost(LostReason::Superseded))
             }
             Conclusion::Failed => {
                 // The next round may need the nodes that are disconnected now.

@@ -4,7 +4,7 @@ use std::thread;
 use std::time::Duration;
 
 use redlock::blocking::{Lock, LockGuard};
-use redlock::{ExtendError, Instant, LostReason, ReleaseError};
+use redlock::{ExtendError, Instant, LostReason, NodeVote, ReleaseError};
 use redlock_testkit::support::eventually;
 
 use super::fixture::{Fixture, Tier, assert_not_before, finish, hold, next_token};
@@ -131,6 +131,11 @@ fn renew(guard: &LockGuard) -> Result<(), LostReason> {
 
     let reason = guard.wait_lost().unwrap();
     assert!(matches!(reason, LostReason::Superseded | LostReason::Missing), "{reason}");
+
+    // A rival's token is no failure of the nodes.
+    if let Some(ExtendError::Failed { nodes, .. }) = guard.renewal_error() {
+        assert!(nodes.iter().any(|node| node.vote != NodeVote::Granted), "{nodes:?}");
+    }
     Err(reason)
 }
 
