@@ -4,8 +4,6 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::future::join;
-
 use super::connect::{connect_at, credentials};
 use super::four_letter_words;
 use super::identity::{EnsembleIdentity, Layout, WORDING};
@@ -67,9 +65,10 @@ async fn identify(
     address: SocketAddr,
     credentials: Option<&Credentials>,
 ) -> Option<EnsembleIdentity> {
-    let connecting = connect_at(shared, member, address, credentials);
-    let (client, is_standalone) = join(connecting, four_letter_words::is_standalone(shared, address)).await;
-    let client = client.ok()?;
+    // The sessions of all probes come first. In turn with the four-letter words, they would all reach the same
+    // one of a balancer's two servers.
+    let client = connect_at(shared, member, address, credentials).await.ok()?;
+    let is_standalone = four_letter_words::is_standalone(shared, address).await;
 
     // A former member that now runs alone still stores the id and the members of its ensemble.
     if is_standalone {

@@ -5,7 +5,7 @@ use redlock::testing::servers::ZooKeeperMember;
 use redlock_testkit::asking::refusal;
 use redlock_testkit::network::{Direction, Proxy};
 use redlock_testkit::resolver::Resolver;
-use redlock_testkit::support::{LIMIT, patient, poll};
+use redlock_testkit::support::{LIMIT, balancer, patient, poll};
 
 use super::*;
 
@@ -46,6 +46,10 @@ fn independent_servers_vote_only_as_separate_nodes() {
     let error = patient().nodes([&url]).build_blocking().unwrap_err().to_string();
     assert!(error.contains(&format!("{} and {} lead to different", addresses[0], addresses[1])), "{error}");
     assert!(error.contains("a node with its own URL"), "{error}");
+
+    let balanced = balancer(addresses.to_vec());
+    let report = report(&patient().nodes([format!("zookeeper://{balanced}")]));
+    assert!(report.contains(&format!("connections to {balanced} lead to different")), "{report}");
 }
 
 #[test]
