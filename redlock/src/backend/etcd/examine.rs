@@ -115,7 +115,9 @@ impl EtcdState {
         let mut absent = Vec::new();
         for (what, advice) in join_all(checks).await.into_iter().flatten() {
             findings.push(other(Severity::Warning, what.clone(), Some(advice.to_owned())));
-            absent.push(what);
+
+            // Waiting brings no stray back, so `redlock wait` must show the remedy.
+            absent.push(if advice == STRAY_ADVICE { format!("{what}; {advice}") } else { what });
         }
         absent
     }

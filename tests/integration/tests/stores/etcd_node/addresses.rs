@@ -99,6 +99,7 @@ fn stray_that_is_first_and_fastest_is_left_out() {
         let report = diagnose(&patient().nodes([url(&addresses)]));
         assert_eq!(report.worst(), Severity::Warning, "{report}");
         assert_eq!(report.to_string().matches("is left out").count(), 1, "{report}");
+        assert!(report.absent_members()[0].detail.contains("remove that address"), "{report}");
 
         // An outage of the majority must not promote it.
         let closing_server = fake_server(drop).to_string();
