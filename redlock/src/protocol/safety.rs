@@ -142,7 +142,6 @@
 //! | `backend/redis/sentinel.rs`, `backend/redis/cluster.rs`, `backend/redis/cluster/map.rs` | Only with Sentinel or Cluster: requests reach the right master | `sentinel_majority`, `settle_everywhere` | `scenarios::stale_sentinel`, `scenarios::moved_slot` |
 //! | `backend/redis/sentinel` | Only with Sentinel: each grant is decided by a listing that follows it on the same connection. The tests `topology::switchover` and `topology::replicas` show it | | |
 
-#[cfg(any(feature = "redis", feature = "memcached", feature = "etcd", feature = "zookeeper"))]
 #[cfg_attr(not(feature = "redis"), allow(dead_code, reason = "no other backend needs all of it"))]
 pub(crate) mod addresses;
 pub(crate) mod aof;
