@@ -98,7 +98,7 @@ impl Figures {
         figures[Figure::TwoHolders] = times(&entries, "overlap").count() as f64;
         figures[Figure::LeadersStopped] = times(&entries, "stopped").count() as f64;
         figures[Figure::CautiousStopped] = times(&entries, "cautious-stopped").count() as f64;
-        figures[Figure::LocksLost] = times(&entries, "lost").count() as f64;
+        figures[Figure::LocksLost] = lost_locks(&entries) as f64;
         figures[Figure::FailedCalls] = times(&entries, "failed").count() as f64;
         figures[Figure::GrantsResume] = longest_wait(entries.iter(), end);
         figures[Figure::ContendedGap] = longest_gap(&entries, end);
@@ -140,6 +140,17 @@ impl<'a> Entry<'a> {
 
 fn times(entries: &[Entry<'_>], kind: &str) -> impl Iterator<Item = f64> {
     entries.iter().filter(move |entry| entry.kind == kind).map(|entry| entry.at)
+}
+
+/// Leaves out the holders that have learnt of a second holder. They must lose their locks, and the overlap is a figure
+/// of its own. A client that never tells them would otherwise look better.
+fn lost_locks(entries: &[Entry<'_>]) -> usize {
+    entries.iter().filter(|entry| entry.kind == "lost" && !is_lost_to_overlap(entry, entries)).count()
+}
+
+fn is_lost_to_overlap(loss: &Entry<'_>, entries: &[Entry<'_>]) -> bool {
+    let Some(name) = loss.detail.strip_suffix(" Some(Superseded)") else { return false };
+    entries.iter().any(|entry| entry.kind == "overlap" && entry.detail == name)
 }
 
 /// The time of each shard's first grant after the event. Infinite if there is none.
@@ -240,6 +251,13 @@ mod tests {
             let figures = Figures::from_log(&format!("5 joining\n{entries}\n9 end")).unwrap();
             assert!(figures[Figure::Lag].is_infinite(), "{entries}");
         }
+    }
+
+    #[test]
+    fn loss_to_a_second_holder_counts_only_as_an_overlap() {
+        let log = "5 joining\n6 overlap a\n7 lost a Some(Superseded)\n7 lost b Some(Superseded)\n9 end";
+        let figures = Figures::from_log(log).unwrap();
+        assert_eq!([figures[Figure::TwoHolders], figures[Figure::LocksLost]], [1.0, 1.0]);
     }
 
     #[test]
