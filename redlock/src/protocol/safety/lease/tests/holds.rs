@@ -344,7 +344,7 @@ fn unfenced_lease_serves_an_unfenced_waiter() {
 }
 
 #[test]
-#[cfg(debug_assertions)]
+#[cfg_attr(not(debug_assertions), ignore = "needs debug assertions")]
 #[should_panic = "a hold can get a token beyond the span"]
 fn each_step_checks_the_invariants() {
     let mut lease = held(PLAIN);
