@@ -22,6 +22,7 @@
 //! [choosing]: ../backend/file/index.html
 //! [planned failover]: ../backend/redis/struct.RedisConfig.html#method.sentinel
 //! [persistence]: ../struct.LocksBuilder.html#method.trust_aof
+//! [sentinels]: ../backend/redis/struct.RedisConfig.html#method.sentinel
 //! [slow server]: ../struct.LocksBuilder.html#method.node_timeout
 #![doc = include_str!(concat!(env!("OUT_DIR"), "/configuration.md"))]
 

@@ -173,7 +173,7 @@ impl Case<'_> {
 
 /// Checks at most this many pairs of a signal and a subcommand in each row.
 fn check_table(setting: Setting, per_row: usize) {
-    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/commands.md")).unwrap();
+    let page = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/signals.md")).unwrap();
     let rows = markdown::table(&page, "| signal | sent to | standby | leader | stopping leader |");
     assert!(rows.len() >= 7, "{rows:?}");
     let held = Sandbox::new();

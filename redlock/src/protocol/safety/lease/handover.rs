@@ -1,4 +1,4 @@
-//! Hands a lease to the next holder in this process, without the nodes (docs/protocol.md, "Handing over").
+//! Hands a lease to the next holder in this process, without the nodes (docs/protocol.md, "Handoff").
 //!
 //! A *hold* is one holder's use of the lease. The *span* is the range of fencing tokens that the acquisition has
 //! reserved, one for each hold. `top` is its last token.

@@ -77,7 +77,7 @@ fn is_yes(cell: &str) -> bool {
 fn has_feature(features: &Features, row: &str) -> bool {
     match row {
         "[shared locks](shared-locks.md)" => features.shares,
-        "[wait queue](guarantees.md#the-order-of-waiters)" => features.queues,
+        "[wait queue](waiting.md#the-order-of-waiters)" => features.queues,
         "notifies waiters" => features.notifies,
         "`hold_at_least`" => features.holds_at_least,
         "`revoke`" => features.revokes,
