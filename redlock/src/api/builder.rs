@@ -442,7 +442,7 @@ impl LocksBuilder {
     /// How long the last drop waits for releases: not at all by default.
     ///
     /// A guard that is dropped in the last line of `main` may not be released, because the library's threads
-    /// end with the process. Others then wait for the TTL. With this setting, dropping the last part of a
+    /// end with the process. Others then wait until it expires. With this setting, dropping the last part of a
     /// [`Locks`] (clones, [`Lock`](crate::Lock)s and guards) blocks its thread until all releases are
     /// confirmed, for at most `timeout`. A node that hangs uses up all of this time.
     ///
