@@ -4,7 +4,7 @@ mod real;
 
 use std::time::Duration;
 
-use redlock_simulation::contention::{Group, Kind, Store, Wait, Workload, workloads};
+use redlock_simulation::contention::{Workload, workloads};
 
 use crate::Result;
 use crate::section::Section;
@@ -15,7 +15,7 @@ pub struct Effort {
     /// The virtual time of each workload, in round trips
     #[arg(long, default_value_t = 3_000, value_parser = clap::value_parser!(u32).range(1..))]
     round_trips: u32,
-    /// Run the main rows on real servers instead, each for this time
+    /// Run the workloads on real servers instead, each for this time
     #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration, conflicts_with = "round_trips")]
     real: Option<Duration>,
     /// Decides the delays and the pauses
@@ -34,7 +34,7 @@ pub fn run(effort: &Effort) -> Result<Section> {
         "longest wait, s",
         "ideal wait, s",
     ]);
-    let workloads = if effort.real.is_some() { workloads::main_rows() } else { workloads::all() };
+    let workloads = workloads::main_rows();
     for (index, workload) in workloads.iter().enumerate() {
         eprintln!("workload {} of {}", index + 1, workloads.len());
         add_rows(&mut table, workload, effort)?;
@@ -70,10 +70,9 @@ fn add_rows(table: &mut Table, workload: &Workload, effort: &Effort) -> Result<(
     let ideal = workload.ideal(duration);
 
     for (index, group) in workload.groups.iter().enumerate() {
-        let prefix = if index == 0 { describe_nodes(workload) } else { "+".to_owned() };
         let figures = measured[index];
         table.row([
-            format!("{prefix} {}", describe_calls(group)),
+            workload.label(index),
             format!("{} x {}", group.clients, group.tasks),
             group.hold.as_millis().to_string(),
             format!("{:.1}", rate(figures.turns, duration)),
@@ -84,37 +83,6 @@ fn add_rows(table: &mut Table, workload: &Workload, effort: &Effort) -> Result<(
         ]);
     }
     Ok(())
-}
-
-fn describe_nodes(workload: &Workload) -> String {
-    let store = match workload.store {
-        Store::Redis => "",
-        Store::NoQueue => " no queue,",
-        Store::Memcached => " memcached,",
-    };
-    format!("{} ms,{store}", workload.round_trip.as_millis())
-}
-
-fn describe_calls(group: &Group) -> String {
-    let mut parts = vec![match group.kind {
-        Kind::Lock => "lock".to_owned(),
-        Kind::Reader => "readers".to_owned(),
-        Kind::Permits(permits) => format!("{permits} permits"),
-        Kind::Names(count) => format!("`acquire_all` of {count} names"),
-    }];
-
-    if !group.period.is_zero() {
-        parts.push(format!("{:.0}/s", rate(group.clients * group.tasks, group.period)));
-    }
-    match group.wait {
-        Wait::Unlimited => {}
-        Wait::AtMost(limit) => parts.push(format!("waits {limit:?}")),
-        Wait::Retries(retries) => parts.push(format!("`retries({retries})`")),
-    }
-    if !group.awaits_release {
-        parts.push("drops its guard".to_owned());
-    }
-    parts.join(", ")
 }
 
 fn rate(count: u32, duration: Duration) -> f64 {

@@ -1,6 +1,8 @@
 //! Measures contended locks beside an ideal FIFO server. No fault is injected.
 
 mod ideal;
+mod label;
+mod lag;
 mod measure;
 mod memcached;
 mod simulated;
@@ -8,7 +10,7 @@ pub mod workloads;
 
 use std::time::Duration;
 
-pub use measure::Clock;
+pub use measure::Testbed;
 
 /// Groups of callers that compete on three nodes.
 #[derive(Debug, Clone)]
@@ -42,6 +44,10 @@ pub struct Group {
     pub period: Duration,
     /// Whether a task waits for its release, or only drops its guard.
     pub awaits_release: bool,
+    /// Whether each call has a new client, as each `redlock run` does.
+    pub has_new_clients: bool,
+    /// The time from the wake-up of a task to its next poll.
+    pub lag: Duration,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -67,8 +73,8 @@ pub struct Figures {
     pub failed: u32,
     /// Includes the calls that have failed, and those that still wait at the end.
     pub longest_wait: Duration,
-    /// The requests to one node, with watches. Only a run on virtual time counts them.
-    pub requests: u32,
+    /// The requests to one node, and its notifications. Only a run on virtual time counts them.
+    pub messages: u32,
 }
 
 impl Group {
@@ -82,7 +88,30 @@ impl Group {
             wait: Wait::Unlimited,
             period: Duration::ZERO,
             awaits_release: true,
+            has_new_clients: false,
+            lag: Duration::ZERO,
         }
+    }
+
+    /// Makes so many calls a second in all, at random moments.
+    pub fn rate(self, calls: u32) -> Self {
+        Self { period: Duration::from_secs(1) * self.clients * self.tasks / calls, ..self }
+    }
+
+    pub fn wait_at_most(self, limit: Duration) -> Self {
+        Self { wait: Wait::AtMost(limit), ..self }
+    }
+
+    pub fn retries(self, retries: u32) -> Self {
+        Self { wait: Wait::Retries(retries), ..self }
+    }
+
+    pub fn new_clients(self) -> Self {
+        Self { has_new_clients: true, ..self }
+    }
+
+    pub fn lag(self, lag: Duration) -> Self {
+        Self { lag, ..self }
     }
 
     /// The earliest start of a task's call, counted from the start of the run.

@@ -2,23 +2,29 @@
 
 use std::time::{Duration, Instant};
 
-use futures::future::try_join_all;
-use redlock::Locks;
 use redlock::testing::servers::{MemcachedServer, RedisFleet, RedisServer};
-use redlock_simulation::contention::{Clock, Figures, Store, Workload};
+use redlock::{BuildError, Locks, LocksBuilder};
+use redlock_simulation::contention::{Figures, Store, Testbed, Workload};
 
 use crate::Result;
 use crate::layout::{FLOOR_LEAD, NODES, delayed};
 
-struct RealClock(Instant);
+struct Servers<'a> {
+    urls: &'a [String],
+    start: Instant,
+}
 
-impl Clock for RealClock {
+impl Testbed for Servers<'_> {
     fn elapsed(&self) -> Duration {
-        self.0.elapsed()
+        self.start.elapsed()
     }
 
     fn pause(&self, duration: Duration) -> impl Future<Output = ()> {
         tokio::time::sleep(duration)
+    }
+
+    async fn connect(&self, _group: usize, builder: LocksBuilder) -> Result<Locks, BuildError> {
+        builder.nodes(self.urls).build().await
     }
 }
 
@@ -45,11 +51,8 @@ fn run_on(urls: &[String], workload: &Workload, duration: Duration, seed: u64) -
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
         Locks::builder().nodes(urls).init().await?;
-        let clients =
-            try_join_all(workload.clients().map(|(_, group)| workload.builder(group).nodes(urls).build()))
-                .await?;
         tokio::time::sleep(FLOOR_LEAD).await;
 
-        Ok(workload.run(&RealClock(Instant::now()), &clients, duration, seed).await)
+        Ok(workload.run(&Servers { urls, start: Instant::now() }, duration, seed).await?)
     })
 }

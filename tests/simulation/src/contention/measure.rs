@@ -1,38 +1,67 @@
 //! Makes the calls of a workload, on virtual or on real time.
 
 use std::cell::RefCell;
-use std::iter::repeat_n;
 use std::pin::pin;
 use std::time::Duration;
 
-use futures::StreamExt;
+use futures::TryStreamExt;
 use futures::future::{Either, join_all, select};
 use futures::stream::FuturesUnordered;
 use redlock::testing::virtual_env::VirtualEnv;
-use redlock::{AcquireError, Lock, LockGuard, Locks, LocksBuilder};
+use redlock::{AcquireError, BuildError, Lock, LockGuard, Locks, LocksBuilder};
 
+use super::lag::with_lag;
 use super::{Figures, Group, Kind, Store, Wait, Workload};
 
 const NAME: &str = "name-0";
 
-pub trait Clock {
+/// The clock and the nodes of a run.
+pub trait Testbed {
     /// The time since any fixed moment.
     fn elapsed(&self) -> Duration;
 
     fn pause(&self, duration: Duration) -> impl Future<Output = ()>;
+
+    /// Adds the nodes, and builds a client for the group with this index.
+    fn connect(&self, group: usize, builder: LocksBuilder)
+    -> impl Future<Output = Result<Locks, BuildError>>;
 }
 
 impl Workload {
-    /// The group of each client, with its index.
-    pub fn clients(&self) -> impl Iterator<Item = (usize, &Group)> {
-        self.groups
-            .iter()
-            .enumerate()
-            .flat_map(|(index, group)| repeat_n((index, group), group.clients as usize))
+    /// Runs the tasks of all clients, and returns the figures of each group. Fails if a client cannot connect.
+    pub async fn run(
+        &self,
+        testbed: &impl Testbed,
+        duration: Duration,
+        seed: u64,
+    ) -> Result<Vec<Figures>, BuildError> {
+        let mut clients = Vec::new();
+        for (index, group) in self.groups.iter().enumerate() {
+            for _ in 0..group.clients {
+                clients.push((index, testbed.connect(index, self.builder(group)).await?));
+            }
+        }
+
+        let start = testbed.elapsed();
+        let figures = vec![RefCell::default(); self.groups.len()];
+        let run = Run { workload: self, testbed, start, end: start + duration, figures };
+
+        let seeds = VirtualEnv::new(seed);
+        let tasks = FuturesUnordered::new();
+        for (index, locks) in &clients {
+            let group = &self.groups[*index];
+            for _ in 0..group.tasks {
+                let task = run.take_turns(*index, locks.clone(), seeds.random());
+                tasks.push(with_lag(testbed, group.lag, Box::pin(task)));
+            }
+        }
+
+        tasks.try_collect::<()>().await?;
+        Ok(run.figures.iter().map(RefCell::take).collect())
     }
 
     /// The settings of a client, without its nodes.
-    pub fn builder(&self, group: &Group) -> LocksBuilder {
+    fn builder(&self, group: &Group) -> LocksBuilder {
         let builder = Locks::builder().wait_queue(self.store == Store::Redis);
         match group.wait {
             Wait::Unlimited => builder,
@@ -40,70 +69,66 @@ impl Workload {
             Wait::Retries(retries) => builder.retries(retries),
         }
     }
-
-    /// Runs the tasks of all [clients](Self::clients), and returns the figures of each group.
-    pub async fn run(
-        &self,
-        clock: &impl Clock,
-        clients: &[Locks],
-        duration: Duration,
-        seed: u64,
-    ) -> Vec<Figures> {
-        let dice = VirtualEnv::new(seed);
-        let figures = vec![RefCell::default(); self.groups.len()];
-
-        let tasks = FuturesUnordered::new();
-        for ((index, group), locks) in self.clients().zip(clients) {
-            for _ in 0..group.tasks {
-                tasks.push(take_turns(clock, &dice, locks, group, duration, &figures[index]));
-            }
-        }
-
-        tasks.collect::<()>().await;
-        figures.iter().map(RefCell::take).collect()
-    }
 }
 
-async fn take_turns(
-    clock: &impl Clock,
-    dice: &VirtualEnv,
-    locks: &Locks,
-    group: &Group,
-    duration: Duration,
-    figures: &RefCell<Figures>,
-) {
-    let start = clock.elapsed();
-    let end = start + duration;
+struct Run<'a, T> {
+    workload: &'a Workload,
+    testbed: &'a T,
+    start: Duration,
+    end: Duration,
+    figures: Vec<RefCell<Figures>>,
+}
 
-    for call in 0.. {
-        pause_until(clock, end.min(start + group.start_of(call, dice.random()))).await;
+impl<T: Testbed> Run<'_, T> {
+    /// One task of the group with this index.
+    async fn take_turns(&self, index: usize, mut locks: Locks, seed: u64) -> Result<(), BuildError> {
+        let group = &self.workload.groups[index];
+        // Each task has its own dice, so that a change of the library moves no arrival.
+        let dice = VirtualEnv::new(seed);
 
-        let began = clock.elapsed();
-        let ending = pin!(pause_until(clock, end));
+        for call in 0.. {
+            let arrival = self.start + group.start_of(call, dice.random());
+            self.pause_until(arrival.min(self.end)).await;
+            if self.testbed.elapsed() >= self.end {
+                break;
+            }
+
+            if group.has_new_clients {
+                locks = self.testbed.connect(index, self.workload.builder(group)).await?;
+            }
+            self.call(&locks, group, &self.figures[index]).await;
+        }
+        Ok(())
+    }
+
+    async fn call(&self, locks: &Locks, group: &Group, figures: &RefCell<Figures>) {
+        let began = self.testbed.elapsed();
+        let ending = pin!(self.pause_until(self.end));
         let acquiring = pin!(acquire(locks, group.kind));
         let outcome = select(ending, acquiring).await;
-        let longest_wait = figures.borrow().longest_wait.max(clock.elapsed() - began);
+
+        let longest_wait = figures.borrow().longest_wait.max(self.testbed.elapsed() - began);
         figures.borrow_mut().longest_wait = longest_wait;
 
         let Either::Right((result, _)) = outcome else { return };
         let Ok(guards) = result else {
             figures.borrow_mut().failed += 1;
-            continue;
+            return;
         };
 
         figures.borrow_mut().turns += 1;
-        clock.pause(group.hold).await;
+        self.testbed.pause(group.hold).await;
         if group.awaits_release {
             join_all(guards.into_iter().map(LockGuard::finish)).await;
         }
     }
-}
 
-async fn pause_until(clock: &impl Clock, moment: Duration) {
-    // A real timer would round a pause of zero up.
-    let left = moment.saturating_sub(clock.elapsed());
-    if !left.is_zero() {
-        clock.pause(left).await;
+    async fn pause_until(&self, moment: Duration) {
+        // A real timer would round a pause of zero up.
+        let left = moment.saturating_sub(self.testbed.elapsed());
+        if !left.is_zero() {
+            self.testbed.pause(left).await;
+        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! The workloads of the table in `docs/performance.md`. Tests assert the figures of some.
+//! The workloads that the benchmark and the tests share.
 
 use std::time::Duration;
 
@@ -14,47 +14,50 @@ const fn millis(millis: u64) -> Duration {
     Duration::from_millis(millis)
 }
 
-pub fn all() -> Vec<Workload> {
-    vec![
-        on_redis(NEAR, [Group::new(Kind::Lock, 4, 4, SHORT_HOLD)]),
-        on_redis(FAR, [Group::new(Kind::Lock, 4, 4, LONG_HOLD)]),
-        on_redis(FAR, [Group::new(Kind::Lock, 12, 1, SHORT_HOLD)]),
-        on_redis(FAR, [Group::new(Kind::Reader, 4, 4, LONG_HOLD), Group::new(Kind::Lock, 2, 1, SHORT_HOLD)]),
-        on_redis(FAR, [Group::new(Kind::Permits(16), 1, 16, LONG_HOLD)]),
-        permits_for_tasks(),
-        permits_for_clients(),
-        scarce_permits(),
-        long_held_permits(),
-        half_used_permits(),
-        retries_beside_busy_client(3),
-        retries_beside_busy_client(10),
-        waiter_beside_retries(Kind::Lock, 1),
-        on_memcached(1),
-        on_memcached(12),
-        retries_on_memcached(),
-        worker_loop(),
-        on_redis(FAR, [Group::new(Kind::Names(200), 1, 1, LONG_HOLD)]),
-        on_redis(FAR, [Group::new(Kind::Names(8), 4, 1, LONG_HOLD)]),
-    ]
-}
-
-/// The workloads that also run on real servers.
+/// The workloads of `docs/performance.md`, which also run on real servers.
 pub fn main_rows() -> Vec<Workload> {
     vec![
+        on_redis(NEAR, [Group::new(Kind::Lock, 4, 4, SHORT_HOLD)]),
+        on_redis(FAR, [Group::new(Kind::Lock, 12, 1, SHORT_HOLD)]),
+        readers_beside_writers(),
         permits_for_tasks(),
-        permits_for_clients(),
         scarce_permits(),
-        half_used_permits(),
+        permits_for_new_clients(),
+        retries_for_spare_permits(),
         retries_beside_busy_client(3),
-        retries_beside_busy_client(10),
         waiter_beside_retries(Kind::Lock, 1),
-        on_memcached(1),
+        overload_on_busy_runtime(),
+        contended_names(8),
+        contended_names(64),
         on_memcached(12),
     ]
 }
 
 pub fn on_redis(round_trip: Duration, groups: impl Into<Vec<Group>>) -> Workload {
     Workload { store: Store::Redis, round_trip, groups: groups.into() }
+}
+
+pub fn readers_beside_writers() -> Workload {
+    on_redis(FAR, [Group::new(Kind::Reader, 4, 4, LONG_HOLD), Group::new(Kind::Lock, 2, 1, SHORT_HOLD)])
+}
+
+pub fn contended_names(count: u32) -> Workload {
+    on_redis(FAR, [Group::new(Kind::Names(count), 4, 1, LONG_HOLD)])
+}
+
+/// The calls are ten times as many as the lock can serve.
+pub fn overload_on_busy_runtime() -> Workload {
+    let group = Group::new(Kind::Lock, 1, 1_000, millis(10));
+    on_redis(NEAR, [group.rate(500).wait_at_most(millis(800)).lag(millis(5))])
+}
+
+/// The work needs a third of the permits.
+pub fn retries_for_spare_permits() -> Workload {
+    on_redis(millis(140), [Group::new(Kind::Permits(4), 12, 7, millis(200)).rate(7).retries(3)])
+}
+
+pub fn permits_for_new_clients() -> Workload {
+    on_redis(FAR, [Group::new(Kind::Permits(16), 16, 1, LONG_HOLD).new_clients()])
 }
 
 pub fn permits_for_tasks() -> Workload {

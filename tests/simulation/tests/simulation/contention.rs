@@ -105,7 +105,7 @@ fn loops_on_enough_permits_seldom_inspect_them() {
     for workload in [workloads::permits_for_clients(), on_redis(NEAR, [retrying])] {
         // One inspection takes 16 requests.
         let figures = measure(&workload, 200)[0];
-        assert!(figures.requests < 12 * figures.turns, "{figures:?} in {workload:?}");
+        assert!(figures.messages < 12 * figures.turns, "{figures:?} in {workload:?}");
     }
 }
 

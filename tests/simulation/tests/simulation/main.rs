@@ -8,6 +8,7 @@ mod model;
 mod past_faults;
 mod saturation;
 mod seeds;
+mod workload_table;
 mod world;
 
 /// Reads a number from an environment variable.
