@@ -2,44 +2,16 @@
 
 use std::fs;
 use std::net::TcpStream;
-use std::path::PathBuf;
-
-use redlock::testing::servers::free_port;
 
 use crate::docker::{Sandbox, docker};
 use crate::page;
-use crate::support::{PATIENCE, eventually, finish, instructions, read, root, shell};
-
-/// Free ports in place of 7001 to 7003.
-struct Ports([u16; 3]);
-
-impl Ports {
-    fn new() -> Self {
-        Self([(); 3].map(|()| free_port("127.0.0.1").unwrap()))
-    }
-
-    /// Replaces the ports in a text. Markers come first, because a free port may contain the digits of another one.
-    fn insert(&self, text: &str) -> String {
-        let text =
-            (1..=3).fold(text.to_owned(), |text, n| text.replace(&format!("700{n}"), &format!("<{n}>")));
-        (1..=3).fold(text, |text, n| text.replace(&format!("<{n}>"), &self.0[n - 1].to_string()))
-    }
-}
-
-/// Runs a script when it is dropped.
-struct CleanUp(String, PathBuf);
-
-impl Drop for CleanUp {
-    fn drop(&mut self) {
-        finish(shell(&self.0, &self.1));
-    }
-}
+use crate::support::{CleanUp, PATIENCE, Ports, eventually, finish, instructions, read, root, shell};
 
 #[test]
 #[ignore = "second tier: needs a Docker engine and Docker Compose"]
 fn instructions_work_with_compose_in_containers() {
     let sandbox = Sandbox::new();
-    let file = Ports::new().insert(&read(&root().join("docker-compose.yml")));
+    let file = Ports::<3>::new().insert(&read(&root().join("docker-compose.yml")));
     let file = file.replace("redis:7-alpine", &sandbox.redis_image());
     let file = file.replace("name: redlock\n", &format!("name: {}\n", sandbox.name));
     fs::write(sandbox.folder().join("docker-compose.yml"), &file).unwrap();
@@ -57,7 +29,7 @@ fn instructions_work_with_compose_in_containers() {
 
 #[test]
 fn servers_of_the_readme_survive_a_restart() {
-    let (folder, ports) = (tempfile::tempdir().unwrap(), Ports::new());
+    let (folder, ports) = (tempfile::tempdir().unwrap(), Ports::<3>::new());
     let run = |script: &str| finish(shell(&ports.insert(script), folder.path())).exits(0);
     let servers = page::block("../README.md", "docker compose up");
     let (with_docker, servers) = servers.split_once("\n# or\n").unwrap();

@@ -14,6 +14,7 @@ mod kubernetes;
 mod manifests;
 mod page;
 mod policy;
+mod sentinel;
 mod servers;
 mod setup;
 mod support;

@@ -7,6 +7,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 use std::{env, fs};
 
+use redlock::testing::servers::free_port;
 pub(crate) use redlock_testkit::child::{Finished, Process, finish};
 pub(crate) use redlock_testkit::support::eventually;
 
@@ -90,4 +91,29 @@ pub(crate) fn compile_service(folder: &Path) -> PathBuf {
 /// The fencing tokens with which the service has started.
 pub(crate) fn tokens(log: &str) -> Vec<u64> {
     log.lines().filter_map(|line| line.strip_prefix(WORKS)).map(|token| token.parse().unwrap()).collect()
+}
+
+/// Free ports in place of the manual's 7001, 7002 and so on.
+pub(crate) struct Ports<const N: usize>(pub(crate) [u16; N]);
+
+impl<const N: usize> Ports<N> {
+    pub(crate) fn new() -> Self {
+        Self([(); N].map(|()| free_port("127.0.0.1").unwrap()))
+    }
+
+    /// Replaces the ports in a text. Markers come first, because a free port may contain the digits of another one.
+    pub(crate) fn insert(&self, text: &str) -> String {
+        let text =
+            (1..=N).fold(text.to_owned(), |text, n| text.replace(&format!("700{n}"), &format!("<{n}>")));
+        (1..=N).fold(text, |text, n| text.replace(&format!("<{n}>"), &self.0[n - 1].to_string()))
+    }
+}
+
+/// Runs a script in a folder when it is dropped.
+pub(crate) struct CleanUp(pub(crate) String, pub(crate) PathBuf);
+
+impl Drop for CleanUp {
+    fn drop(&mut self) {
+        finish(shell(&self.0, &self.1));
+    }
 }

@@ -7,3 +7,4 @@ mod manual;
 mod marks;
 mod public_api;
 mod reachable;
+mod released_links;
