@@ -3,10 +3,11 @@
 use super::expiry;
 use super::indexed::IndexedHistory;
 use crate::fault::FaultKind;
-use crate::history::{ClientEvent, Event, History, ProgramRun, Target, Workload, from_millis};
+use crate::history::{ClientEvent, Event, History, ProgramRun, Workload, from_millis};
 use crate::text::between;
 
-/// A client is idle if it holds nothing for `IDLE_TTLS`, while the others have `IDLE_TURNS` holds for each client.
+/// A client is idle if it holds nothing for `IDLE_TTLS`, while the others have `IDLE_TURNS` holds for each
+/// client.
 const IDLE_TTLS: u64 = 5;
 const IDLE_TURNS: usize = 5;
 
@@ -25,55 +26,113 @@ fn untested_by_holds(
     indexed: &IndexedHistory<'_>,
 ) -> Option<String> {
     let ttl = from_millis(history.run.ttl_millis);
-    let longest = indexed.holds.iter().map(|hold| hold.certain_until - hold.acquired_at).max()?;
-    let renewal = if program.reports_validity {
-        (longest <= ttl.max(from_millis(program.max_validity_millis)))
-            .then_some("lock renewal, because no client held a lock for longer than its TTL")?
-            .to_owned()
+    let longest_hold = indexed.holds.iter().map(|hold| hold.certain_until - hold.acquired_at).max()?;
+
+    let was_renewed = longest_hold > ttl.max(from_millis(program.max_validity_millis));
+    if program.reports_validity && was_renewed {
+        return None;
+    }
+
+    let mut untested = if program.reports_validity {
+        "lock renewal, because no client held a lock for longer than its TTL".to_owned()
     } else {
-        let has_tokens = indexed.holds.iter().any(|hold| hold.token.is_some());
-        format!(
-            "lock renewal, and {} after a client's pause. To test them, let your program report how long its lock is \
-             still valid (see --help)",
-            if has_tokens { "expiry and token order" } else { "expiry" }
-        )
+        untested_without_validity(indexed)
     };
+
     // A second holder shows only if it enters during a hold, and short holds rarely overlap.
-    let is_delay = |event: &Event| matches!(event, Event::Client { what: ClientEvent::Delayed { .. }, .. });
-    Some(if longest < ttl / 4 && !history.events.iter().any(is_delay) {
-        format!("{renewal}. The holds were also too short to test quorum and release")
-    } else {
-        renewal
-    })
+    if longest_hold < ttl / 4 && !history.events.iter().any(extends_hold) {
+        untested += ". The holds were also too short to test quorum and release";
+    }
+
+    Some(untested)
 }
 
+fn untested_without_validity(indexed: &IndexedHistory<'_>) -> String {
+    let has_tokens = indexed.holds.iter().any(|hold| hold.token.is_some());
+    let rules = if has_tokens { "expiry and token order" } else { "expiry" };
+
+    format!(
+        "lock renewal, and {rules} after a client's pause. To test them, let your program report how long \
+         its lock is still valid (see --help)"
+    )
+}
+
+fn extends_hold(event: &Event) -> bool {
+    matches!(event, Event::Client { what: ClientEvent::Delayed { .. }, .. })
+}
+
+/// A warning for each client of a program that stopped taking part.
 pub(super) fn idle_clients(history: &History, indexed: &IndexedHistory<'_>) -> Vec<String> {
+    // The rule of liveness covers each built-in client.
     if history.run.workload == Workload::BuiltIn {
         return Vec::new();
     }
+
     (0..history.run.clients).filter_map(|client| idle_client(history, indexed, client)).collect()
 }
 
 fn idle_client(history: &History, indexed: &IndexedHistory<'_>, client: usize) -> Option<String> {
-    let (run, (start, end)) = (&history.run, history.span());
-    let faults = || indexed.faults.iter().filter(|fault| fault.target == Target::Client(client));
-    let held = indexed.holds.iter().map(|hold| (hold.client, hold.acquired_at, hold.certain_until));
-    let late = indexed.late_work.iter().map(|work| (work.client, work.from, work.to));
-    let own: Vec<_> = held.chain(late).filter(|&(holder, ..)| holder == client).collect();
+    let (_, end) = history.span();
+    if let Some(warning) = idle_before(history, indexed, client, end, "the end") {
+        return Some(warning);
+    }
+
     // A kill ends a hang, and would hide it.
-    let kills = faults().filter(|fault| fault.kind == FaultKind::ClientKill.name());
-    let mut ends = [(end, "the end")].into_iter().chain(kills.map(|kill| (kill.at, "the tool killed it")));
-    ends.find_map(|(to, event)| {
-        let from = own.iter().filter(|&&(_, from, _)| from <= to).map(|&(.., to)| to).fold(start, u64::max);
-        let is_hindered = |at| faults().any(|fault| (fault.at..fault.healed_at.unwrap_or(0)).contains(&at));
-        let missed = indexed.entries().filter(|&(_, at)| from < at && at <= to && !is_hindered(at)).count();
-        let is_long = to.saturating_sub(from) / IDLE_TTLS >= from_millis(run.ttl_millis);
-        (is_long && missed >= IDLE_TURNS * run.clients).then(|| {
-            format!(
-                "client {client} reported no hold for {} before {event}, while the others had at least {missed}; \
-                 it may hang, or lose every race",
-                between(from, to)
-            )
-        })
-    })
+    indexed
+        .faults_of_client(client)
+        .filter(|fault| fault.kind == FaultKind::ClientKill.name())
+        .find_map(|kill| idle_before(history, indexed, client, kill.at, "the tool killed it"))
+}
+
+/// The warning for a client that was idle up to an `event` at the time `to`.
+fn idle_before(
+    history: &History,
+    indexed: &IndexedHistory<'_>,
+    client: usize,
+    to: u64,
+    event: &str,
+) -> Option<String> {
+    let from = end_of_last_work(history, indexed, client, to);
+    if to.saturating_sub(from) / IDLE_TTLS < from_millis(history.run.ttl_millis) {
+        return None;
+    }
+
+    let missed_turns = indexed
+        .entries()
+        .filter(|&(_, at)| from < at && at <= to && !is_hindered(indexed, client, at))
+        .count();
+    if missed_turns < IDLE_TURNS * history.run.clients {
+        return None;
+    }
+
+    Some(format!(
+        "client {client} reported no hold for {} before {event}, while the others had at least \
+         {missed_turns}; it may hang, or lose every race",
+        between(from, to)
+    ))
+}
+
+/// The end of the last hold or late work that a client had begun by a time. Otherwise the start of the run.
+fn end_of_last_work(history: &History, indexed: &IndexedHistory<'_>, client: usize, begun_by: u64) -> u64 {
+    let (mut latest, _) = history.span();
+
+    for hold in &indexed.holds {
+        if hold.client == client && hold.acquired_at <= begun_by {
+            latest = latest.max(hold.certain_until);
+        }
+    }
+    for work in &indexed.late_work {
+        if work.client == client && work.from <= begun_by {
+            latest = latest.max(work.to);
+        }
+    }
+
+    latest
+}
+
+/// Whether a fault kept a client from competing at this time.
+fn is_hindered(indexed: &IndexedHistory<'_>, client: usize, at: u64) -> bool {
+    indexed
+        .faults_of_client(client)
+        .any(|fault| fault.at <= at && fault.healed_at.is_some_and(|healed_at| at < healed_at))
 }

@@ -1,4 +1,5 @@
-//! Checks that a fault outlasted a lock of the program. Otherwise it names the options that give such a fault.
+//! Checks that a fault outlasted a lock of the program. Otherwise it names the options that give such a
+//! fault.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -27,8 +28,8 @@ pub(super) fn untested(
 
     if let Some(needed) = longer_ttl(ttl, validity) {
         return Some(format!(
-            "lock expiry, because the faults were sized for a TTL of {}, and the program reported a validity of {}. \
-             To test it, use {}",
+            "lock expiry, because the faults were sized for a TTL of {}, and the program reported a validity \
+             of {}. To test it, use {}",
             readable(ttl),
             readable(validity),
             options_for(needed, history, program)
@@ -52,8 +53,8 @@ pub(super) fn resize_warning(run: &Run) -> Option<String> {
     let ttl = Duration::from_millis(run.ttl_millis);
 
     Some(format!(
-        "the program reported a validity above CHAOS_TTL_MS, so the faults were sized as with --ttl {}; a full set \
-         of them takes --for {}",
+        "the program reported a validity above CHAOS_TTL_MS, so the faults were sized as with --ttl {}; a \
+         full set of them takes --for {}",
         option_value(ttl),
         option_value(ttl * FULL_RUN_TTLS)
     ))

@@ -1,37 +1,62 @@
 //! A later holder has a greater fencing token. The tokens of readers have no order among themselves.
 //!
-//! Holds are ordered by `Acquired`, which is the order of their grants unless they overlap. Holds without a token are
-//! skipped.
+//! Holds are ordered by `Acquired`, which is the order of their grants unless they overlap. Holds without a
+//! token are skipped.
 
 use super::indexed::{Hold, IndexedHistory, holder};
 use super::{Rule, Violation};
 
 pub(super) fn violations(indexed: &IndexedHistory<'_>) -> Vec<Violation> {
     let mut violations = Vec::new();
-    for (name, holds) in indexed.by_name() {
-        let mut highest: Option<&Hold<'_>> = None;
-        let mut highest_writer = highest;
-        for hold in holds.into_iter().filter(|hold| hold.token.is_some()) {
-            let conflicting = if hold.shared { highest_writer } else { highest };
-            if let Some(earlier) = conflicting.filter(|conflicting| hold.token <= conflicting.token) {
-                violations.push(Violation {
-                    rule: Rule::TokenOrder,
-                    blocked_lock: None,
-                    detail: format!(
-                        "the fencing token of {name} did not increase: {} held it after {}",
-                        holder(hold),
-                        holder(earlier)
-                    ),
-                    span: (hold.acquired_at, hold.acquired_at),
-                    holds: vec![(earlier.client, earlier.id), (hold.client, hold.id)],
-                });
-            } else if hold.shared {
-                highest = highest.filter(|highest| highest.token > hold.token).or(Some(hold));
-            } else {
-                (highest, highest_writer) = (Some(hold), Some(hold));
-            }
-        }
+    for holds in indexed.by_name().values() {
+        violations.extend(out_of_order(holds));
     }
+
     violations.sort_by_key(|violation| violation.span);
     violations
+}
+
+/// The violations among the holds of one lock, which are sorted by their starts.
+fn out_of_order(holds: &[&Hold<'_>]) -> Vec<Violation> {
+    let mut violations = Vec::new();
+    let mut highest: Option<&Hold<'_>> = None;
+    let mut highest_writer: Option<&Hold<'_>> = None;
+
+    for &hold in holds {
+        if hold.token.is_none() {
+            continue;
+        }
+
+        let conflicting = if hold.shared { highest_writer } else { highest };
+        if let Some(earlier) = conflicting
+            && hold.token <= earlier.token
+        {
+            violations.push(violation(earlier, hold));
+            continue;
+        }
+
+        if highest.is_none_or(|highest| hold.token >= highest.token) {
+            highest = Some(hold);
+        }
+        if !hold.shared {
+            highest_writer = Some(hold);
+        }
+    }
+
+    violations
+}
+
+fn violation(earlier: &Hold<'_>, later: &Hold<'_>) -> Violation {
+    Violation {
+        rule: Rule::TokenOrder,
+        blocked_lock: None,
+        detail: format!(
+            "the fencing token of {} did not increase: {} held it after {}",
+            later.name,
+            holder(later),
+            holder(earlier)
+        ),
+        span: (later.acquired_at, later.acquired_at),
+        holds: vec![earlier.key(), later.key()],
+    }
 }

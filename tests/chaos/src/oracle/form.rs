@@ -1,4 +1,5 @@
-//! The events of each hold are in a possible order. Without this rule, a history with missing acquires would pass.
+//! The events of each hold are in a possible order. Without this rule, a history with missing acquires would
+//! pass.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -7,6 +8,7 @@ use crate::history::{ClientEvent, Event, History, HoldId, RunEvent, Workload, Wr
 
 pub(super) fn violations(history: &History) -> Vec<Violation> {
     let mut form = Form::default();
+
     for event in &history.events {
         match event {
             // A reported hold can outlive a restart if a daemon reports it.
@@ -16,11 +18,12 @@ pub(super) fn violations(history: &History) -> Vec<Violation> {
                 if *client >= history.run.clients {
                     form.reject(*at, *client, None, &format!("is not one of {}", history.run.clients));
                 }
-                form.client(*at, *client, what);
+                form.check_client_event(*at, *client, what);
             }
-            Event::Run { at, what } => form.run(*at, what),
+            Event::Run { at, what } => form.check_run_event(*at, what),
         }
     }
+
     form.finish(history.events.last().map_or(0, Event::at))
 }
 
@@ -30,15 +33,15 @@ struct Form<'h> {
     processes: BTreeMap<usize, Process>,
     elements: BTreeSet<&'h str>,
     faults: BTreeSet<u64>,
-    faults_repaired: bool,
-    sets: bool,
-    accepted: bool,
+    are_faults_repaired: bool,
+    has_final_sets: bool,
+    has_accepted_update: bool,
     violations: Vec<Violation>,
 }
 
 #[derive(Default)]
 struct Process {
-    ended: bool,
+    has_ended: bool,
     holds: BTreeMap<HoldId, HoldState>,
     lost: BTreeSet<HoldId>,
 }
@@ -52,60 +55,84 @@ enum HoldState {
     Released,
 }
 
+impl HoldState {
+    const fn is_open(self) -> bool {
+        matches!(self, Self::Wanted | Self::Held | Self::Releasing)
+    }
+}
+
 impl<'h> Form<'h> {
-    fn client(&mut self, at: u64, client: usize, what: &'h ClientEvent) {
-        if let ClientEvent::Started { .. } = what {
+    fn check_client_event(&mut self, at: u64, client: usize, event: &'h ClientEvent) {
+        if let ClientEvent::Started { .. } = event {
             self.processes.insert(client, Process::default());
             return;
         }
+
         let Some(process) = self.processes.get_mut(&client) else {
-            return self.reject(at, client, None, "has an event before its start");
+            self.reject(at, client, None, "has an event before its start");
+            return;
         };
-        if process.ended && !matches!(what, ClientEvent::Starved { .. }) {
-            return self.reject(at, client, None, "has an event after it has ended");
+
+        // A wait for the CPU is the only event that may follow the end of its process.
+        if let ClientEvent::Starved { from } = event {
+            if *from > at {
+                self.reject(at, client, None, "recorded a wait for the CPU that ends before it begins");
+            }
+            return;
         }
-        let problem = match what {
-            ClientEvent::Started { .. } => None,
-            ClientEvent::Starved { from } => {
-                (*from > at).then_some((None, "recorded a wait for the CPU that ends before it begins"))
+
+        if process.has_ended {
+            self.reject(at, client, None, "has an event after it has ended");
+            return;
+        }
+
+        if let ClientEvent::Ended = event {
+            process.has_ended = true;
+            if let Some(hold) = process.first_open_hold() {
+                self.reject(at, client, Some(hold), "exited with an open hold");
             }
-            ClientEvent::Ended => {
-                process.ended = true;
-                let open = |state: &HoldState| {
-                    matches!(state, HoldState::Wanted | HoldState::Held | HoldState::Releasing)
-                };
-                let left = process.holds.iter().find(|(_, state)| open(state));
-                left.map(|(hold, _)| (Some(*hold), "exited with an open hold"))
-            }
-            ClientEvent::Added { hold, element, fenced, unfenced } => {
-                if *fenced == Write::Done || *unfenced == Write::Done {
-                    self.accepted = true;
-                }
-                let known = !self.elements.insert(element);
-                let problem = process.step(at, *hold, what);
-                problem
-                    .or(known.then_some("added an element that was added before"))
-                    .map(|what| (Some(*hold), what))
-            }
-            _ => what.hold().and_then(|hold| Some((Some(hold), process.step(at, hold, what)?))),
-        };
-        if let Some((hold, problem)) = problem {
-            self.reject(at, client, hold, problem);
+            return;
+        }
+
+        let Some(hold) = event.hold() else { return };
+        let transition = process.apply(at, hold, event);
+        let update = self.check_update(event);
+        if let Err(problem) = transition.and(update) {
+            self.reject(at, client, Some(hold), problem);
         }
     }
 
-    fn run(&mut self, at: u64, what: &RunEvent) {
-        match what {
-            RunEvent::Fault { id, .. } if !self.faults.insert(*id) => {
-                self.report(at, format!("fault {id} began twice"), Vec::new());
+    /// Each element must be unique. Otherwise a second update could hide the loss of the first.
+    fn check_update(&mut self, event: &'h ClientEvent) -> Result<(), &'static str> {
+        let ClientEvent::Added { element, fenced, unfenced, .. } = event else { return Ok(()) };
+
+        if *fenced == Write::Done || *unfenced == Write::Done {
+            self.has_accepted_update = true;
+        }
+
+        let is_new = self.elements.insert(element);
+        if !is_new {
+            return Err("added an element that was added before");
+        }
+
+        Ok(())
+    }
+
+    fn check_run_event(&mut self, at: u64, event: &RunEvent) {
+        match event {
+            RunEvent::Fault { id, .. } => {
+                let is_new = self.faults.insert(*id);
+                if !is_new {
+                    self.report(at, format!("fault {id} began twice"), Vec::new());
+                }
             }
             RunEvent::Healed { id } if !self.faults.contains(id) => {
                 self.report(at, format!("fault {id} was healed and had not begun"), Vec::new());
             }
-            RunEvent::FaultsRepaired => self.faults_repaired = true,
-            RunEvent::Sets { .. } => self.sets = true,
-            RunEvent::Fault { .. }
-            | RunEvent::Healed { .. }
+            RunEvent::FaultsRepaired => self.are_faults_repaired = true,
+            RunEvent::Sets { .. } => self.has_final_sets = true,
+
+            RunEvent::Healed { .. }
             | RunEvent::TookEffect { .. }
             | RunEvent::Evaded { .. }
             | RunEvent::Failed { .. }
@@ -116,20 +143,20 @@ impl<'h> Form<'h> {
     }
 
     fn finish(mut self, at: u64) -> Vec<Violation> {
-        if self.faults_repaired && !self.sets && self.accepted {
-            self.report(
-                at,
-                "the resource was updated, but its final content is missing".to_owned(),
-                Vec::new(),
-            );
+        if self.are_faults_repaired && self.has_accepted_update && !self.has_final_sets {
+            let detail = "the resource was updated, but its final content is missing";
+            self.report(at, detail.to_owned(), Vec::new());
         }
+
         self.violations
     }
 
     fn reject(&mut self, at: u64, client: usize, hold: Option<HoldId>, problem: &str) {
-        let of = hold.map_or_else(String::new, |hold| format!(" (its hold {hold})"));
-        let holds = hold.map(|hold| (client, hold)).into_iter().collect();
-        self.report(at, format!("client {client} {problem}{of}"), holds);
+        let detail = format!("client {client} {problem}");
+        match hold {
+            Some(hold) => self.report(at, format!("{detail} (its hold {hold})"), vec![(client, hold)]),
+            None => self.report(at, detail, Vec::new()),
+        }
     }
 
     fn report(&mut self, at: u64, detail: String, holds: Vec<(usize, HoldId)>) {
@@ -144,51 +171,83 @@ impl<'h> Form<'h> {
 }
 
 impl Process {
-    /// Applies an event to a hold, and returns its error.
-    fn step(&mut self, at: u64, hold: HoldId, what: &ClientEvent) -> Option<&'static str> {
-        use HoldState::{GivenUp, Held, Released, Releasing, Wanted};
+    fn first_open_hold(&self) -> Option<HoldId> {
+        let (&hold, _) = self.holds.iter().find(|(_, state)| state.is_open())?;
+        Some(hold)
+    }
+
+    /// Applies an event to a hold. The error says why the event is impossible.
+    fn apply(&mut self, at: u64, hold: HoldId, event: &ClientEvent) -> Result<(), &'static str> {
         let state = self.holds.get(&hold).copied();
-        let (next, problem) = match (what, state) {
-            (ClientEvent::Wants { .. }, None) => (Wanted, None),
-            (ClientEvent::Wants { .. }, Some(state)) => (state, Some("reused the id of a hold")),
-            (ClientEvent::GaveUp { .. }, Some(Wanted)) => (GivenUp, None),
-            (ClientEvent::Acquired { valid_until, .. }, Some(Wanted)) => {
-                (Held, (*valid_until < at).then_some("acquired an expired lock"))
+
+        match next_state(state, event) {
+            Ok(next) => {
+                self.holds.insert(hold, next);
+                self.check_validity(at, hold, event)
             }
-            (ClientEvent::Holds { valid_until, .. }, Some(Held)) => {
-                let problem = if self.lost.contains(&hold) {
-                    Some("holds a lost lock")
-                } else {
-                    (*valid_until < at).then_some("holds an expired lock")
-                };
-                (Held, problem)
+            Err(problem) => {
+                // An unknown hold counts as closed, so that the exit does not report it again.
+                let is_release = matches!(event, ClientEvent::Released { .. });
+                let closed = if is_release { HoldState::Released } else { HoldState::GivenUp };
+                self.holds.entry(hold).or_insert(closed);
+                Err(problem)
             }
-            // A client may be notified of a loss during its release, and may write late.
-            (ClientEvent::Lost { .. }, Some(state @ (Held | Releasing | Released))) => {
-                (state, (!self.lost.insert(hold)).then_some("lost it twice"))
+        }
+    }
+
+    /// A client cannot hold a lock after its expiry or its loss.
+    fn check_validity(&mut self, at: u64, hold: HoldId, event: &ClientEvent) -> Result<(), &'static str> {
+        let is_lost = self.lost.contains(&hold);
+
+        match event {
+            ClientEvent::Acquired { valid_until, .. } if *valid_until < at => Err("acquired an expired lock"),
+            ClientEvent::Holds { .. } if is_lost => Err("holds a lost lock"),
+            ClientEvent::Holds { valid_until, .. } if *valid_until < at => Err("holds an expired lock"),
+            ClientEvent::Lost { .. } if is_lost => Err("lost it twice"),
+            ClientEvent::Lost { .. } => {
+                self.lost.insert(hold);
+                Ok(())
             }
-            (ClientEvent::Added { .. } | ClientEvent::Works { .. }, Some(Held)) => (Held, None),
-            (
-                ClientEvent::LateWork { .. }
-                | ClientEvent::StillHolds { .. }
-                | ClientEvent::Delayed { .. }
-                | ClientEvent::KeptReporting { .. }
-                | ClientEvent::ForeignRenewal { .. },
-                Some(state @ (Wanted | Held)),
-            ) => (state, None),
-            (ClientEvent::Releases { .. }, Some(Held)) => (Releasing, None),
-            (ClientEvent::Released { .. }, Some(Releasing)) => (Released, None),
-            (ClientEvent::Released { .. }, state) => {
-                (state.unwrap_or(Released), Some("finished a release that it had not begun"))
-            }
-            (ClientEvent::GaveUp { .. } | ClientEvent::Acquired { .. }, state) => {
-                (state.unwrap_or(GivenUp), Some("finished an acquire that it had not begun"))
-            }
-            (_, state) => {
-                (state.unwrap_or(GivenUp), Some("does something with a lock that it does not have"))
-            }
-        };
-        self.holds.insert(hold, next);
-        problem
+            _ => Ok(()),
+        }
+    }
+}
+
+/// The state machine of a hold. An unknown hold has no `state`.
+fn next_state(state: Option<HoldState>, event: &ClientEvent) -> Result<HoldState, &'static str> {
+    use HoldState::{GivenUp, Held, Released, Releasing, Wanted};
+
+    match (event, state) {
+        (ClientEvent::Wants { .. }, None) => Ok(Wanted),
+        (ClientEvent::Wants { .. }, Some(_)) => Err("reused the id of a hold"),
+
+        (ClientEvent::GaveUp { .. }, Some(Wanted)) => Ok(GivenUp),
+        (ClientEvent::Acquired { .. }, Some(Wanted)) => Ok(Held),
+        (ClientEvent::GaveUp { .. } | ClientEvent::Acquired { .. }, _) => {
+            Err("finished an acquire that it had not begun")
+        }
+
+        (ClientEvent::Holds { .. } | ClientEvent::Added { .. } | ClientEvent::Works { .. }, Some(Held)) => {
+            Ok(Held)
+        }
+
+        // A client may be notified of a loss during its release.
+        (ClientEvent::Lost { .. }, Some(state @ (Held | Releasing | Released))) => Ok(state),
+
+        // A hold that is late work from its start has no `Acquired`.
+        (
+            ClientEvent::LateWork { .. }
+            | ClientEvent::StillHolds { .. }
+            | ClientEvent::Delayed { .. }
+            | ClientEvent::KeptReporting { .. }
+            | ClientEvent::ForeignRenewal { .. },
+            Some(state @ (Wanted | Held)),
+        ) => Ok(state),
+
+        (ClientEvent::Releases { .. }, Some(Held)) => Ok(Releasing),
+        (ClientEvent::Released { .. }, Some(Releasing)) => Ok(Released),
+        (ClientEvent::Released { .. }, _) => Err("finished a release that it had not begun"),
+
+        _ => Err("does something with a lock that it does not have"),
     }
 }

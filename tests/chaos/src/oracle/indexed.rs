@@ -11,12 +11,16 @@ use crate::history::{FaultId, History, HoldId, IdleLock, Target, Write};
 /// The library reports an expiry, and releases its keys, this long before the validity ends.
 pub(super) const LEAD: Duration = Duration::from_millis(1);
 
+/// The tolerance for scheduling delays that are too short to be recorded, in nanoseconds.
+pub(super) const ALLOWANCE: u64 = 100_000_000;
+
 /// The input of the rules.
 #[derive(Default)]
 pub(super) struct IndexedHistory<'h> {
     /// The successful acquires, sorted by time.
     pub(super) holds: Vec<Hold<'h>>,
-    /// The parts of holds that went on too long after a pause or an expiry. Only mutual exclusion applies to them.
+    /// The parts of holds that went on too long after a pause or an expiry. Only mutual exclusion applies to
+    /// them.
     pub(super) continued: Vec<Hold<'h>>,
     pub(super) given_up: usize,
     pub(super) processes: Vec<Process<'h>>,
@@ -80,6 +84,14 @@ pub(super) struct Hold<'h> {
     pub(super) added: Vec<Added<'h>>,
 }
 
+impl Hold<'_> {
+    /// The client and the id, by which violations and the index refer to a hold.
+    pub(super) const fn key(&self) -> (usize, HoldId) {
+        (self.client, self.id)
+    }
+}
+
+/// The notification of a holder that its lock is lost.
 #[derive(Clone, Copy)]
 pub(super) struct Loss<'h> {
     pub(super) at: u64,
@@ -87,6 +99,14 @@ pub(super) struct Loss<'h> {
     pub(super) valid_until: u64,
 }
 
+impl Loss<'_> {
+    /// Whether the lock was lost only because its validity ended.
+    pub(super) fn is_expiry(&self) -> bool {
+        matches!(self.why, "Expired" | "RenewLimit")
+    }
+}
+
+/// An update of the shared sets.
 #[derive(Clone, Copy)]
 pub(super) struct Added<'h> {
     pub(super) at: u64,
@@ -128,6 +148,19 @@ impl Fault<'_> {
     pub(super) fn counts(&self) -> bool {
         !self.failed && self.effect == Effect::Seen
     }
+
+    /// The time of the repair. A fault without one ends at its start.
+    pub(super) fn recorded_end(&self) -> u64 {
+        self.healed_at.unwrap_or(self.at)
+    }
+
+    pub(super) fn signals_client(&self) -> bool {
+        self.kind.parse().is_ok_and(FaultKind::signals_client)
+    }
+
+    fn paused_client(&self) -> bool {
+        self.effect != Effect::Evaded && self.kind.parse().is_ok_and(FaultKind::pauses_client)
+    }
 }
 
 /// The final content of the resource.
@@ -148,47 +181,60 @@ impl Sets<'_> {
     }
 }
 
-impl Loss<'_> {
-    /// Whether the lock was lost only because its validity ended.
-    pub(super) fn is_expiry(&self) -> bool {
-        matches!(self.why, "Expired" | "RenewLimit")
-    }
-}
-
 impl<'h> IndexedHistory<'h> {
     pub(super) fn of(history: &'h History) -> Self {
         let mut indexed = reader::read(history);
         indexed.holds.sort_by_key(|hold| (hold.acquired_at, hold.token));
-        let evaded = indexed.faults.iter().filter(|fault| fault.effect == Effect::Evaded);
-        let evading: Vec<_> = evaded.map(|fault| fault.target).collect();
-        for fault in &mut indexed.faults {
-            if evading.contains(&fault.target) && fault.kind.parse().is_ok_and(FaultKind::signals_client) {
+        indexed.mark_evaded_faults();
+        indexed
+    }
+
+    /// A client that has evaded one signal works outside its processes, so no other signal reached it either.
+    fn mark_evaded_faults(&mut self) {
+        let evaded = self.faults.iter().filter(|fault| fault.effect == Effect::Evaded);
+        let evading_clients: Vec<_> = evaded.map(|fault| fault.target).collect();
+
+        for fault in &mut self.faults {
+            if evading_clients.contains(&fault.target) && fault.signals_client() {
                 fault.effect = Effect::Evaded;
             }
         }
-        indexed
+    }
+
+    /// The faults that [count](Fault::counts) as evidence.
+    pub(super) fn effective_faults(&self) -> impl Iterator<Item = &Fault<'h>> {
+        self.faults.iter().filter(|fault| fault.counts())
+    }
+
+    pub(super) fn faults_of_client(&self, client: usize) -> impl Iterator<Item = &Fault<'h>> {
+        self.faults.iter().filter(move |fault| fault.target == Target::Client(client))
     }
 
     /// The injected pauses of a client.
     pub(super) fn pauses(&self, client: usize) -> impl Iterator<Item = (u64, u64)> {
-        let is_pause = move |fault: &&Fault<'_>| {
-            fault.target == Target::Client(client)
-                && fault.effect != Effect::Evaded
-                && fault.kind.parse().is_ok_and(FaultKind::pauses_client)
-        };
-        self.faults.iter().filter(is_pause).map(|fault| (fault.at, fault.healed_at.unwrap_or(u64::MAX)))
+        self.faults_of_client(client)
+            .filter(|fault| fault.paused_client())
+            .map(|fault| (fault.at, fault.healed_at.unwrap_or(u64::MAX)))
+    }
+
+    /// The intervals in which a client waited for a CPU. They are sorted by their ends, and can overlap.
+    pub(super) fn starved_spans(&self, client: usize) -> &[(u64, u64)] {
+        self.starved.get(&client).map(Vec::as_slice).unwrap_or_default()
     }
 
     /// The time that a client waited for a CPU within an interval.
     pub(super) fn starved_time(&self, client: usize, from: u64, to: u64) -> u64 {
-        let all = self.starved.get(&client).map_or(&[][..], Vec::as_slice);
-        // The intervals are sorted by their ends, and can overlap.
-        let ending_later = &all[all.partition_point(|&(_, end)| end <= from)..];
-        let (mut total, mut counted_from) = (0, to);
-        for &(start, end) in ending_later.iter().rev() {
+        let spans = self.starved_spans(client);
+        let first_relevant = spans.partition_point(|&(_, end)| end <= from);
+
+        // Going backwards, each span adds only its part before `counted_from`. So an overlap counts once.
+        let mut total = 0;
+        let mut counted_from = to;
+        for &(start, end) in spans[first_relevant..].iter().rev() {
             total += end.min(counted_from).saturating_sub(start.max(from));
             counted_from = counted_from.min(start);
         }
+
         total
     }
 
@@ -197,26 +243,42 @@ impl<'h> IndexedHistory<'h> {
         self.reporting_until.get(&(client, id)).is_some_and(|&until| at <= until)
     }
 
-    /// The earliest time at which a client could run, for an action that was due at `due` and happened at `done`.
+    /// The earliest time at which a client could run, for an action that was due at `due` and happened at
+    /// `done`.
     pub(super) fn could_run_at(&self, client: usize, due: u64, done: u64) -> u64 {
-        let starved = self.starved.get(&client).into_iter().flatten().copied();
-        // The interval lasted until the due time, or began between that and the completion.
-        let hindered = starved.chain(self.pauses(client)).filter(|(from, to)| *from <= done && *to >= due);
-        hindered.map(|(_, to)| to).fold(due, u64::max)
+        let starved = self.starved_spans(client).iter().copied();
+
+        let mut earliest = due;
+        for (from, to) in starved.chain(self.pauses(client)) {
+            // An interval that began after the action cannot have delayed it.
+            if from <= done {
+                earliest = earliest.max(to);
+            }
+        }
+
+        earliest
     }
 
     /// The last process of each client.
     pub(super) fn last_processes(&self) -> impl Iterator<Item = &Process<'h>> {
-        let last: BTreeMap<usize, &Process<'h>> =
-            self.processes.iter().map(|process| (process.client, process)).collect();
-        last.into_values()
+        let mut last_by_client = BTreeMap::new();
+        for process in &self.processes {
+            last_by_client.insert(process.client, process);
+        }
+
+        last_by_client.into_values()
+    }
+
+    /// The holds that were late work from their start.
+    pub(super) fn uncovered_holds(&self) -> impl Iterator<Item = &LateWork<'h>> {
+        self.late_work.iter().filter(|work| work.is_whole_hold)
     }
 
     /// The client and the start of every hold, including those that no validity covered.
     pub(super) fn entries(&self) -> impl Iterator<Item = (usize, u64)> {
-        let late =
-            self.late_work.iter().filter(|work| work.is_whole_hold).map(|work| (work.client, work.from));
-        self.holds.iter().map(|hold| (hold.client, hold.acquired_at)).chain(late)
+        let covered = self.holds.iter().map(|hold| (hold.client, hold.acquired_at));
+        let uncovered = self.uncovered_holds().map(|work| (work.client, work.from));
+        covered.chain(uncovered)
     }
 
     pub(super) fn entries_since(&self, time: u64) -> usize {
@@ -229,12 +291,10 @@ impl<'h> IndexedHistory<'h> {
         for hold in &self.holds {
             names.entry(hold.name).or_default().push(hold);
         }
+
         names
     }
 }
-
-/// The tolerance for scheduling delays that are too short to be recorded.
-pub(super) const ALLOWANCE: u64 = 100_000_000;
 
 /// Names the client of a hold, with its token.
 pub(super) fn holder(hold: &Hold<'_>) -> String {

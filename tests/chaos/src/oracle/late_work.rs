@@ -1,6 +1,7 @@
 //! Finds the work outside a validity that overlapped the work of another holder.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use super::indexed::{ALLOWANCE, IndexedHistory, LateWork};
 use crate::history::{Run, from_millis, nanos};
@@ -20,32 +21,30 @@ pub(super) fn overlapping<'s, 'h>(indexed: &'s IndexedHistory<'h>) -> Vec<&'s La
 pub(super) fn unexplained<'h>(run: &Run, indexed: &IndexedHistory<'h>) -> Vec<LateWork<'h>> {
     let mut parts: Vec<_> =
         indexed.late_work.iter().filter_map(|work| unexplained_part(run, indexed, work)).collect();
+
     let all = AllWork::new(indexed, &parts);
     parts.retain(|work| all.overlaps(work, work.to));
+
     if parts.len() < MIN_SHORT_OVERLAPS {
-        parts.retain(|work| {
-            let until = work.to.saturating_sub(ALLOWANCE);
-            work.is_whole_hold || until > work.from && all.overlaps(work, until)
-        });
+        parts.retain(|work| work.is_whole_hold || all.overlaps_beyond_allowance(work));
     }
+
     parts
 }
 
 /// The reason why late work prevents a pass.
 pub(super) fn reason(run: &Run, indexed: &IndexedHistory<'_>) -> Option<String> {
-    let (late, ttl) = (unexplained(run, indexed), from_millis(run.ttl_millis));
+    let late = unexplained(run, indexed);
     let longest = late.iter().max_by_key(|work| work.to - work.from)?;
-    let was_starved = |work: &LateWork<'_>| {
-        !indexed.kept_reporting(work.client, work.id, work.from)
-            && indexed.starved_time(work.client, work.from.saturating_sub(ttl), work.to) > ttl / 2
-    };
-    let advice = if late.iter().all(was_starved) {
+
+    let advice = if late.iter().all(|work| was_starved(run, indexed, work)) {
         "the machine was overloaded; use a quieter machine or raise --ttl"
     } else if late.iter().all(|work| work.is_whole_hold) {
         "the work begins after the lock's validity; check the validity after the acquire"
     } else {
         "the work outlasts the lock's validity; renew the lock, stop in time, or raise the TTL"
     };
+
     Some(format!(
         "{} overlapped another one without a pause, and client {} was {} late: {advice}",
         count(late.len(), "hold", "holds"),
@@ -54,55 +53,112 @@ pub(super) fn reason(run: &Run, indexed: &IndexedHistory<'_>) -> Option<String> 
     ))
 }
 
+/// Whether the client waited so long for a CPU that it may have missed a renewal.
+fn was_starved(run: &Run, indexed: &IndexedHistory<'_>, work: &LateWork<'_>) -> bool {
+    if indexed.kept_reporting(work.client, work.id, work.from) {
+        return false;
+    }
+
+    let ttl = from_millis(run.ttl_millis);
+    indexed.starved_time(work.client, work.from.saturating_sub(ttl), work.to) > ttl / 2
+}
+
 /// The first part of the late work that lies outside all excuses.
 fn unexplained_part<'h>(
     run: &Run,
     indexed: &IndexedHistory<'h>,
     work: &LateWork<'h>,
 ) -> Option<LateWork<'h>> {
-    let ttl = std::time::Duration::from_millis(run.ttl_millis);
+    let ttl = Duration::from_millis(run.ttl_millis);
+
     // A pause during the last TTL of the validity may have prevented a renewal, or have followed the acquire.
-    let is_recent = |&(_, to): &(u64, u64)| to.saturating_add(nanos(ttl)) >= work.from;
-    let mut pauses: Vec<_> = indexed.pauses(work.client).chain(work.delay).filter(is_recent).collect();
+    let mut pauses: Vec<_> = indexed.pauses(work.client).chain(work.delay).collect();
+    pauses.retain(|&(_, end)| end.saturating_add(nanos(ttl)) >= work.from);
     pauses.sort_unstable();
-    let (mut from, mut to) = (work.from, work.to);
+
+    let mut part = *work;
     for (start, end) in pauses {
-        if start > from {
-            to = to.min(start);
+        // A pause does not excuse the work before it.
+        if start > part.from {
+            part.to = part.to.min(start);
             break;
         }
-        from = from.max(end.saturating_add(nanos(time_to_stop(ttl))));
+
+        let excused_until = end.saturating_add(nanos(time_to_stop(ttl)));
+        part.from = part.from.max(excused_until);
     }
-    (from < to).then_some(LateWork { from, to, ..*work })
+
+    if part.from >= part.to {
+        return None;
+    }
+
+    Some(part)
 }
 
-/// The sorted starts and ends of all holds and of some late work, by name and by mode.
-struct AllWork<'h>(BTreeMap<(&'h str, bool), [Vec<u64>; 2]>);
+/// The intervals of all holds and of some late work, by the name of their lock.
+#[derive(Default)]
+struct AllWork<'h> {
+    readers: BTreeMap<&'h str, Bounds>,
+    writers: BTreeMap<&'h str, Bounds>,
+}
 
 impl<'h> AllWork<'h> {
     fn new(indexed: &IndexedHistory<'h>, late_work: &[LateWork<'h>]) -> Self {
-        let held =
-            indexed.holds.iter().map(|hold| (hold.name, hold.shared, hold.acquired_at, hold.certain_until));
-        let late = late_work.iter().map(|work| (work.name, work.shared, work.from, work.to));
-        let mut bounds: BTreeMap<_, [Vec<u64>; 2]> = BTreeMap::new();
-        for (name, shared, from, to) in held.chain(late) {
-            let [starts, ends] = bounds.entry((name, shared)).or_default();
-            starts.push(from);
-            ends.push(to);
+        let mut all = Self::default();
+        for hold in &indexed.holds {
+            all.add(hold.name, hold.shared, hold.acquired_at, hold.certain_until);
         }
-        bounds.values_mut().flatten().for_each(|times| times.sort_unstable());
-        Self(bounds)
+        for work in late_work {
+            all.add(work.name, work.shared, work.from, work.to);
+        }
+
+        for bounds in all.readers.values_mut().chain(all.writers.values_mut()) {
+            bounds.starts.sort_unstable();
+            bounds.ends.sort_unstable();
+        }
+
+        all
+    }
+
+    fn add(&mut self, name: &'h str, shared: bool, from: u64, to: u64) {
+        let by_name = if shared { &mut self.readers } else { &mut self.writers };
+        let bounds = by_name.entry(name).or_default();
+        bounds.starts.push(from);
+        bounds.ends.push(to);
     }
 
     /// Whether a member overlaps another one, up to the time `until`.
     fn overlaps(&self, work: &LateWork<'h>, until: u64) -> bool {
-        let count = |shared| {
-            self.0.get(&(work.name, shared)).map_or(0, |[starts, ends]| {
-                let ended = ends.partition_point(|&end| end <= work.from);
-                starts.partition_point(|&start| start <= until).saturating_sub(ended)
-            })
-        };
+        let writers = self.writers.get(work.name).map_or(0, |bounds| bounds.overlapping(work.from, until));
+        if work.shared {
+            return writers > 0;
+        }
+
+        let readers = self.readers.get(work.name).map_or(0, |bounds| bounds.overlapping(work.from, until));
+
+        // The work itself is among the writers, unless it has no duration.
         let itself = usize::from(work.from < work.to);
-        if work.shared { count(false) > 0 } else { count(false) + count(true) > itself }
+        writers + readers > itself
+    }
+
+    /// Whether a member would overlap another one even if it had ended [`ALLOWANCE`] earlier.
+    fn overlaps_beyond_allowance(&self, work: &LateWork<'h>) -> bool {
+        let until = work.to.saturating_sub(ALLOWANCE);
+        until > work.from && self.overlaps(work, until)
+    }
+}
+
+/// The starts and the ends of intervals. Each list is sorted by itself, which is enough to count overlaps.
+#[derive(Default)]
+struct Bounds {
+    starts: Vec<u64>,
+    ends: Vec<u64>,
+}
+
+impl Bounds {
+    fn overlapping(&self, from: u64, to: u64) -> usize {
+        let started = self.starts.partition_point(|&start| start <= to);
+        let ended = self.ends.partition_point(|&end| end <= from);
+        started.saturating_sub(ended)
     }
 }

@@ -1,21 +1,24 @@
 //! Nothing stays on a node when all clients have ended.
 
 use super::{Rule, Violation};
-use crate::history::{Event, History, RunEvent};
+use crate::history::{Event, History, Run, RunEvent};
 
 pub(super) fn violations(history: &History) -> Vec<Violation> {
-    let left = history.events.iter().filter_map(|event| match event {
-        Event::Run { at, what: RunEvent::LeftKey { node, key } } => {
-            let name = history.run.nodes.get(*node).map_or_else(|| format!("node {node}"), Clone::clone);
-            Some(Violation {
-                rule: Rule::NothingLeft,
-                blocked_lock: None,
-                detail: format!("{key} is still on {name} after all clients have ended"),
-                span: (*at, *at),
-                holds: Vec::new(),
-            })
-        }
-        _ => None,
-    });
-    left.collect()
+    history.events.iter().filter_map(|event| leftover_key(&history.run, event)).collect()
+}
+
+fn leftover_key(run: &Run, event: &Event) -> Option<Violation> {
+    let Event::Run { at, what: RunEvent::LeftKey { node, key } } = event else { return None };
+    let node_name = match run.nodes.get(*node) {
+        Some(name) => name.clone(),
+        None => format!("node {node}"),
+    };
+
+    Some(Violation {
+        rule: Rule::NothingLeft,
+        blocked_lock: None,
+        detail: format!("{key} is still on {node_name} after all clients have ended"),
+        span: (*at, *at),
+        holds: Vec::new(),
+    })
 }

@@ -1,61 +1,59 @@
 //! Finds the intervals in which a client and a majority of the nodes are healthy.
 //!
-//! A node is unavailable during a fault, unless the fault [is harmless](FaultKind::is_harmless), and for a recovery
-//! time after it. A client needs the same time after a start or a pause, to measure the nodes' clocks. The members of an
-//! ensemble elect a leader whenever one joins or leaves, so all of them are unavailable then.
+//! A node is unavailable during a fault, unless the fault [is harmless](FaultKind::is_harmless), and for a
+//! recovery time after it. A client needs the same time after a start or a pause, to measure the nodes'
+//! clocks. The members of an ensemble elect a leader whenever one joins or leaves, so all of them are
+//! unavailable then.
 
 use std::time::Duration;
 
-use super::indexed::IndexedHistory;
+use super::indexed::{Fault, IndexedHistory};
 use crate::fault::FaultKind;
 use crate::history::{ClientEvent, Event, History, Run, Target, nanos};
 
 /// A start and an end, in nanoseconds.
 pub(super) type Span = (u64, u64);
 
-/// The time after a fault in which a node may refuse locks: two of the longest TTL, and a margin for slewed clocks,
-/// rounded TTLs and a slow machine.
+/// The time after a fault in which a node may refuse locks: two of the longest TTL, and a margin for slewed
+/// clocks, rounded TTLs and a slow machine.
 pub(super) fn recovery(run: &Run) -> u64 {
-    let longest = Duration::from_millis(run.max_ttl_millis);
+    let max_ttl = Duration::from_millis(run.max_ttl_millis);
     let granularity = Duration::from_millis(run.granularity_millis);
-    nanos(2 * longest + longest / 5 + Duration::from_millis(500) + 3 * granularity)
+    let margin = max_ttl / 5 + 3 * granularity + Duration::from_millis(500);
+
+    nanos(2 * max_ttl + margin)
 }
 
 /// The sorted intervals in which this client must acquire an uncontested lock.
-pub(super) fn is_up(history: &History, indexed: &IndexedHistory<'_>, client: usize) -> Vec<Span> {
-    let mut outages = Outages { nodes: history.run.nodes.len(), changes: Vec::new() };
-    let recovery = recovery(&history.run);
-    let until_recovered = |from: u64, to: u64| (from, to.saturating_add(recovery));
+pub(super) fn healthy_spans(history: &History, indexed: &IndexedHistory<'_>, client: usize) -> Vec<Span> {
+    let mut outages = Outages { run: &history.run, client, changes: Vec::new() };
+
     for fault in &indexed.faults {
-        let kind = fault.kind.parse::<FaultKind>().ok();
-        if kind.is_some_and(FaultKind::is_harmless) {
-            continue;
-        }
-        // A clock jump extends the locks of its node. A fault without a repair has no end.
-        let has_no_end =
-            kind == Some(FaultKind::Clock) || fault.healed_at.is_none() && kind.is_some_and(FaultKind::lasts);
-        let end = if has_no_end { u64::MAX } else { fault.healed_at.unwrap_or(fault.at) };
-        match fault.target {
-            Target::Client(of) | Target::Way { client: of, .. } if of != client => {}
-            Target::Client(_) => outages.all(until_recovered(fault.at, end)),
-            Target::Node(node) | Target::Way { node, .. } => {
-                outages.node(node, until_recovered(fault.at, end));
-                if kind == Some(FaultKind::Slew) {
-                    // A client that has seen the clock move may start the quarantine only after its pause.
-                    resumptions(indexed, (fault.at, end))
-                        .for_each(|at| outages.node(node, until_recovered(at, at)));
-                }
-                if !history.run.restarts_forget {
-                    outages.all(until_recovered(fault.at, fault.at));
-                    outages.all(until_recovered(end, end));
-                }
-            }
-        }
+        outages.add_fault(indexed, fault);
     }
-    let starts = history.events.iter().filter(|event| is_start(event, client)).map(Event::at);
-    starts.for_each(|at| outages.all(until_recovered(at, at)));
-    indexed.starved.get(&client).into_iter().flatten().for_each(|&span| outages.all(span));
-    outages.majority()
+
+    for start in history.events.iter().filter(|event| is_start(event, client)) {
+        outages.add_with_recovery(Scope::AllNodes, start.at(), start.at());
+    }
+
+    for &(from, to) in indexed.starved_spans(client) {
+        outages.add(Scope::AllNodes, from, to);
+    }
+
+    outages.into_healthy_spans()
+}
+
+fn is_start(event: &Event, of: usize) -> bool {
+    matches!(event, Event::Client { client, what: ClientEvent::Started { .. }, .. } if *client == of)
+}
+
+fn end_of_outage(fault: &Fault<'_>) -> u64 {
+    match fault.kind.parse::<FaultKind>() {
+        // A clock jump extends the locks of its node.
+        Ok(FaultKind::Clock) => u64::MAX,
+        Ok(kind) if kind.lasts() && fault.healed_at.is_none() => u64::MAX,
+        _ => fault.recorded_end(),
+    }
 }
 
 /// The ends of the clients' pauses that began within this span.
@@ -65,45 +63,114 @@ fn resumptions(indexed: &IndexedHistory<'_>, (from, to): Span) -> impl Iterator<
     pauses.filter(move |pause| (from..=to).contains(&pause.at)).filter_map(|pause| pause.healed_at)
 }
 
-fn is_start(event: &Event, of: usize) -> bool {
-    matches!(event, Event::Client { client, what: ClientEvent::Started { .. }, .. } if *client == of)
-}
-
 /// The outages of the nodes, as one client sees them.
-struct Outages {
-    nodes: usize,
-    /// The time, whether the outage ends, and the node. The index `nodes` stands for all nodes.
-    changes: Vec<(u64, bool, usize)>,
+struct Outages<'h> {
+    run: &'h Run,
+    client: usize,
+    changes: Vec<Change>,
 }
 
-impl Outages {
-    fn node(&mut self, node: usize, (from, to): Span) {
-        self.changes.extend([(from, false, node), (to, true, node)]);
+/// The start or the end of an outage. Starts sort before ends of the same time, so adjacent outages merge.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Change {
+    at: u64,
+    is_end: bool,
+    scope: Scope,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Scope {
+    Node(usize),
+    AllNodes,
+}
+
+impl Outages<'_> {
+    fn add_fault(&mut self, indexed: &IndexedHistory<'_>, fault: &Fault<'_>) {
+        if fault.kind.parse().is_ok_and(FaultKind::is_harmless) {
+            return;
+        }
+
+        match fault.target {
+            Target::Client(client) | Target::Way { client, .. } if client != self.client => {}
+            Target::Client(_) => self.add_with_recovery(Scope::AllNodes, fault.at, end_of_outage(fault)),
+            Target::Node(node) | Target::Way { node, .. } => self.add_node_fault(indexed, node, fault),
+        }
     }
 
-    fn all(&mut self, span: Span) {
-        self.node(self.nodes, span);
+    fn add_node_fault(&mut self, indexed: &IndexedHistory<'_>, node: usize, fault: &Fault<'_>) {
+        let end = end_of_outage(fault);
+        self.add_with_recovery(Scope::Node(node), fault.at, end);
+
+        // A client that has seen the clock move may start the quarantine only after its pause.
+        if matches!(fault.kind.parse(), Ok(FaultKind::Slew)) {
+            for resumed_at in resumptions(indexed, (fault.at, end)) {
+                self.add_with_recovery(Scope::Node(node), resumed_at, resumed_at);
+            }
+        }
+
+        // An ensemble elects a leader when the member leaves, and again when it returns.
+        if !self.run.restarts_forget {
+            self.add_with_recovery(Scope::AllNodes, fault.at, fault.at);
+            self.add_with_recovery(Scope::AllNodes, end, end);
+        }
     }
 
-    fn majority(mut self) -> Vec<Span> {
+    fn add_with_recovery(&mut self, scope: Scope, from: u64, to: u64) {
+        self.add(scope, from, to.saturating_add(recovery(self.run)));
+    }
+
+    fn add(&mut self, scope: Scope, from: u64, to: u64) {
+        self.changes.push(Change { at: from, is_end: false, scope });
+        self.changes.push(Change { at: to, is_end: true, scope });
+    }
+
+    fn into_healthy_spans(mut self) -> Vec<Span> {
         self.changes.sort_unstable();
-        let (mut open, mut spans) = (vec![0_usize; self.nodes + 1], Vec::new());
-        let mut since = Some(0);
-        for (at, is_end, node) in self.changes {
-            let Some(count) = open.get_mut(node) else { continue };
-            *count = if is_end { count.saturating_sub(1) } else { *count + 1 };
-            let unavailable = open[..self.nodes].iter().filter(|&&count| count > 0).count();
-            let is_up = open[self.nodes] == 0 && 2 * (self.nodes - unavailable) > self.nodes;
-            match since {
-                Some(from) if !is_up => {
-                    spans.push((from, at));
-                    since = None;
+
+        let mut open = OpenOutages { by_node: vec![0; self.run.nodes.len()], of_all_nodes: 0 };
+        let mut spans = Vec::new();
+        let mut healthy_since = Some(0);
+
+        for change in &self.changes {
+            open.apply(change);
+
+            match healthy_since {
+                Some(from) if !open.leave_majority() => {
+                    spans.push((from, change.at));
+                    healthy_since = None;
                 }
-                None if is_up => since = Some(at),
+                None if open.leave_majority() => healthy_since = Some(change.at),
                 _ => {}
             }
         }
-        spans.extend(since.map(|from| (from, u64::MAX)));
+
+        if let Some(from) = healthy_since {
+            spans.push((from, u64::MAX));
+        }
+
         spans
+    }
+}
+
+/// The numbers of outages that have begun and not yet ended.
+struct OpenOutages {
+    by_node: Vec<usize>,
+    of_all_nodes: usize,
+}
+
+impl OpenOutages {
+    fn apply(&mut self, change: &Change) {
+        let count = match change.scope {
+            Scope::AllNodes => &mut self.of_all_nodes,
+            Scope::Node(node) if node < self.by_node.len() => &mut self.by_node[node],
+            Scope::Node(_) => return,
+        };
+
+        *count = if change.is_end { count.saturating_sub(1) } else { *count + 1 };
+    }
+
+    fn leave_majority(&self) -> bool {
+        let available = self.by_node.iter().filter(|&&outages| outages == 0).count();
+        self.of_all_nodes == 0 && 2 * available > self.by_node.len()
     }
 }

@@ -9,20 +9,38 @@ use crate::text::between;
 
 pub(super) fn violations(indexed: &IndexedHistory<'_>) -> Vec<Violation> {
     let mut violations = Vec::new();
+
     for terms in indexed.by_name().into_values() {
-        for (at, term) in terms.iter().enumerate() {
-            let Some(worked_at) = term.worked_at else { continue };
-            let valid_until =
-                term.lost.map_or(term.valid_until, |loss| loss.valid_until.max(term.valid_until));
-            let next = terms.get(at + 1).filter(|next| next.acquired_at <= valid_until);
-            let due = next.map_or(valid_until, |next| next.acquired_at);
-            let could = indexed.could_run_at(term.client, due, worked_at);
-            if worked_at > could.saturating_add(ALLOWANCE) {
-                violations.push(violation(term, next.copied(), due, worked_at));
-            }
+        for (index, term) in terms.iter().enumerate() {
+            let next = terms.get(index + 1).copied();
+            violations.extend(work_beyond_term(indexed, term, next));
         }
     }
+
     violations
+}
+
+fn work_beyond_term(
+    indexed: &IndexedHistory<'_>,
+    term: &Hold<'_>,
+    next: Option<&Hold<'_>>,
+) -> Option<Violation> {
+    let worked_at = term.worked_at?;
+    let valid_until = match term.lost {
+        Some(loss) => loss.valid_until.max(term.valid_until),
+        None => term.valid_until,
+    };
+
+    // The work must end with the validity, or with the start of the next leader if that is earlier.
+    let early_successor = next.filter(|next| next.acquired_at <= valid_until);
+    let due = early_successor.map_or(valid_until, |next| next.acquired_at);
+
+    let deadline = indexed.could_run_at(term.client, due, worked_at).saturating_add(ALLOWANCE);
+    if worked_at <= deadline {
+        return None;
+    }
+
+    Some(violation(term, early_successor, due, worked_at))
 }
 
 fn violation(term: &Hold<'_>, next: Option<&Hold<'_>>, due: u64, worked_at: u64) -> Violation {
@@ -31,6 +49,9 @@ fn violation(term: &Hold<'_>, next: Option<&Hold<'_>>, due: u64, worked_at: u64)
         Some(next) => format!("{} worked for {late} beside the next leader, {}", holder(term), holder(next)),
         None => format!("{} worked for {late} beyond the end of its term", holder(term)),
     };
-    let holds = [Some(term), next].into_iter().flatten().map(|hold| (hold.client, hold.id)).collect();
+
+    let mut holds = vec![term.key()];
+    holds.extend(next.map(Hold::key));
+
     Violation { rule: Rule::WorkInTerm, blocked_lock: None, detail, span: (due, worked_at), holds }
 }

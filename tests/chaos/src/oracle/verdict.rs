@@ -30,16 +30,24 @@ impl Verdict {
     }
 
     pub fn outcome(&self) -> Outcome {
-        match (self.is_good(), &self.missing_evidence) {
-            (false, _) => Outcome::Failed,
-            (true, Some(_)) => Outcome::Inconclusive,
-            (true, None) => Outcome::Passed,
+        if !self.is_good() {
+            return Outcome::Failed;
         }
+
+        if self.missing_evidence.is_some() {
+            return Outcome::Inconclusive;
+        }
+
+        Outcome::Passed
     }
 
     /// The untested behaviour, if the run has passed.
     pub(crate) fn caveat(&self) -> Option<&str> {
-        self.untested.as_deref().filter(|_| self.outcome() == Outcome::Passed)
+        if self.outcome() != Outcome::Passed {
+            return None;
+        }
+
+        self.untested.as_deref()
     }
 
     /// The headline and the caveat, in one line.
@@ -52,27 +60,41 @@ impl Verdict {
 
     /// The reason for the outcome.
     pub(crate) fn headline(&self) -> String {
-        let handovers = count(self.figures.handovers, "handover", "handovers");
-        let is_checked =
-            self.rules.iter().any(|result| result.rule == Rule::DataCheck && result.exercised > 0);
-        let violations = count(self.violations.len(), "violation", "violations");
-        let blocked = locks(self.violations.iter().filter_map(|one| one.blocked_lock.as_deref()));
-        let reason = match &self.missing_evidence {
-            _ if !self.is_good() => match blocked {
-                Some(locks) => format!("{violations}; {locks} stayed blocked after the faults"),
-                None => violations,
-            },
-            Some(reason) => reason.clone(),
-            None if is_checked && self.figures.acquired == 0 => {
-                "the data check succeeded; the program reported no holds, so nothing else was tested"
-                    .to_owned()
-            }
-            None => format!("no violation in {handovers} under faults"),
+        let reason = if !self.is_good() {
+            self.reason_for_failure()
+        } else if let Some(missing_evidence) = &self.missing_evidence {
+            missing_evidence.clone()
+        } else {
+            self.reason_for_pass()
         };
+
         match self.interrupted_after {
             Some(time) => format!("{reason} (interrupted after {:.0} s)", time.as_secs_f64()),
             None => reason,
         }
+    }
+
+    fn reason_for_failure(&self) -> String {
+        let violations = count(self.violations.len(), "violation", "violations");
+        let blocked = self.violations.iter().filter_map(|violation| violation.blocked_lock.as_deref());
+
+        match locks(blocked) {
+            Some(locks) => format!("{violations}; {locks} stayed blocked after the faults"),
+            None => violations,
+        }
+    }
+
+    fn reason_for_pass(&self) -> String {
+        let is_checked =
+            self.rules.iter().any(|result| result.rule == Rule::DataCheck && result.exercised > 0);
+        if is_checked && self.figures.acquired == 0 {
+            let reason =
+                "the data check succeeded; the program reported no holds, so nothing else was tested";
+            return reason.to_owned();
+        }
+
+        let handovers = count(self.figures.handovers, "handover", "handovers");
+        format!("no violation in {handovers} under faults")
     }
 }
 

@@ -9,72 +9,86 @@ pub(super) fn read(history: &History) -> IndexedHistory<'_> {
     let confirms_faults =
         matches!(history.run.workload, Workload::Program(program) if program.confirms_faults);
     let mut reader = Reader { confirms_faults, ..Reader::default() };
+
     for event in &history.events {
         match event {
-            // The id of a reported hold is unique in the run. The hold can outlive a restart if a daemon reports it.
+            // The id of a reported hold is unique in the run. The hold can outlive a restart if a daemon
+            // reports it.
             Event::Client { client, what: ClientEvent::Started { .. }, .. }
-                if history.run.workload != Workload::BuiltIn && reader.current.contains_key(client) => {}
-            Event::Client { at, client, what } => reader.client(*at, *client, what),
-            Event::Run { at, what } => reader.run(*at, what),
+                if history.run.workload != Workload::BuiltIn
+                    && reader.current_processes.contains_key(client) => {}
+            Event::Client { at, client, what } => reader.read_client_event(*at, *client, what),
+            Event::Run { at, what } => reader.read_run_event(*at, what),
         }
     }
+
     reader.indexed
 }
+
+/// The index of a process, and the id of one of its acquisitions.
+type AcquisitionKey = (usize, HoldId);
 
 /// A history, read up to some event.
 #[derive(Default)]
 struct Reader<'h> {
     indexed: IndexedHistory<'h>,
-    current: BTreeMap<usize, usize>,
-    /// The name and the start of each acquisition.
-    wants: BTreeMap<(usize, HoldId), (&'h str, u64)>,
-    /// The acquisitions that ask for a shared lock.
-    readers: BTreeSet<(usize, HoldId)>,
-    delays: BTreeMap<(usize, HoldId), (u64, u64)>,
+    /// Whether a fault counts only after [`RunEvent::TookEffect`].
     confirms_faults: bool,
-    holds: BTreeMap<(usize, HoldId), usize>,
+    /// The index of each client's latest process.
+    current_processes: BTreeMap<usize, usize>,
+    /// The name and the start of each acquisition.
+    wants: BTreeMap<AcquisitionKey, (&'h str, u64)>,
+    /// The acquisitions that ask for a shared lock.
+    readers: BTreeSet<AcquisitionKey>,
+    /// The intervals in which the tool withheld an `ok`.
+    delays: BTreeMap<AcquisitionKey, (u64, u64)>,
+    /// The index of the hold of each successful acquisition.
+    holds: BTreeMap<AcquisitionKey, usize>,
 }
 
 impl<'h> Reader<'h> {
-    fn client(&mut self, at: u64, client: usize, what: &'h ClientEvent) {
-        if let ClientEvent::Started { .. } = what {
-            if let Some(before) = self.current.insert(client, self.indexed.processes.len()) {
-                self.indexed.processes[before].is_replaced = true;
-            }
-            let (acquired, given_up) = (Vec::new(), BTreeMap::new());
-            let process = Process { client, ended_at: None, is_replaced: false, acquired, given_up };
-            self.indexed.processes.push(process);
+    fn read_client_event(&mut self, at: u64, client: usize, event: &'h ClientEvent) {
+        if let ClientEvent::Started { .. } = event {
+            self.start_process(client);
             return;
         }
+
         // The rule in `form` reports the events of a client that has not started.
-        let Some(&process) = self.current.get(&client) else { return };
-        match what {
-            ClientEvent::Started { .. } => {}
-            ClientEvent::Wants { hold, name, shared } => {
-                self.readers.extend(shared.then_some((process, *hold)));
-                self.indexed.names.insert(name);
-                self.wants.insert((process, *hold), (name, at));
+        let Some(&process) = self.current_processes.get(&client) else { return };
+
+        match event {
+            ClientEvent::Started { .. } | ClientEvent::Released { .. } => {}
+            ClientEvent::Starved { from } => {
+                self.indexed.starved.entry(client).or_default().push((*from, at))
             }
-            ClientEvent::GaveUp { hold, why } => {
-                self.indexed.given_up += 1;
-                if let Some((name, _)) = self.wants.get(&(process, *hold)) {
-                    self.indexed.processes[process].given_up.insert(name, why);
-                }
-            }
+            ClientEvent::Ended => self.indexed.processes[process].ended_at = Some(at),
+
+            ClientEvent::Wants { hold, name, shared } => self.add_request(process, *hold, at, name, *shared),
+            ClientEvent::GaveUp { hold, why } => self.add_failure(process, *hold, why),
             ClientEvent::Acquired { hold, token, valid_until } => {
-                let Some(new) = self.new_hold(process, *hold, at) else { return };
-                self.indexed.processes[process].acquired.push((new.name, at));
-                self.holds.insert((process, *hold), self.indexed.holds.len());
-                self.indexed.holds.push(Hold { token: *token, valid_until: *valid_until, ..new });
+                self.add_hold(process, *hold, at, *token, *valid_until)
             }
+
+            ClientEvent::Holds { hold, valid_until } => self.update_hold(process, *hold, |hold| {
+                hold.certain_until = hold.certain_until.max(at);
+                hold.valid_until = hold.valid_until.max(*valid_until);
+            }),
+            ClientEvent::Lost { hold, why, valid_until } => self.update_hold(process, *hold, |hold| {
+                hold.lost = Some(Loss { at, why, valid_until: *valid_until });
+            }),
+            ClientEvent::Added { hold, element, fenced, unfenced } => {
+                let added = Added { at, element, fenced: *fenced, unfenced: *unfenced };
+                self.update_hold(process, *hold, |hold| hold.added.push(added));
+            }
+            ClientEvent::Works { hold } => self.update_hold(process, *hold, |hold| hold.worked_at = Some(at)),
+            ClientEvent::Releases { hold } => {
+                self.update_hold(process, *hold, |hold| hold.released_at = Some(at))
+            }
+
+            // Only programs have the remaining events.
+            ClientEvent::LateWork { hold, from } => self.add_late_work(process, *hold, *from, at),
             ClientEvent::StillHolds { hold, from, is_expired } => {
-                let Some(new) = self.new_hold(process, *hold, *from) else { return };
-                self.indexed.continued.push(Hold {
-                    certain_until: at,
-                    is_continued: true,
-                    is_expired: *is_expired,
-                    ..new
-                });
+                self.add_continued_hold(process, *hold, *from, at, *is_expired)
             }
             ClientEvent::Delayed { hold, from } => {
                 self.delays.insert((process, *hold), (*from, at));
@@ -85,43 +99,76 @@ impl<'h> Reader<'h> {
             ClientEvent::KeptReporting { hold } => {
                 self.indexed.reporting_until.insert((client, *hold), at);
             }
-            ClientEvent::Holds { hold, valid_until } => self.with(process, *hold, |hold| {
-                hold.certain_until = hold.certain_until.max(at);
-                hold.valid_until = hold.valid_until.max(*valid_until);
-            }),
-            ClientEvent::Lost { hold, why, valid_until } => self.with(process, *hold, |hold| {
-                hold.lost = Some(Loss { at, why, valid_until: *valid_until });
-            }),
-            ClientEvent::Works { hold } => self.with(process, *hold, |hold| hold.worked_at = Some(at)),
-            ClientEvent::Releases { hold } => self.with(process, *hold, |hold| hold.released_at = Some(at)),
-            ClientEvent::Released { .. } => {}
-            ClientEvent::LateWork { hold, from } => {
-                let key = (process, *hold);
-                let Some(&(name, _)) = self.wants.get(&key) else { return };
-                self.with(process, *hold, |hold| hold.late_until = Some(at));
-                self.indexed.late_work.push(LateWork {
-                    client,
-                    id: *hold,
-                    name,
-                    shared: self.readers.contains(&key),
-                    from: *from,
-                    to: at,
-                    is_whole_hold: !self.holds.contains_key(&key),
-                    delay: self.delays.get(&key).copied(),
-                });
-            }
-            ClientEvent::Added { hold, element, fenced, unfenced } => self.with(process, *hold, |hold| {
-                hold.added.push(Added { at, element, fenced: *fenced, unfenced: *unfenced });
-            }),
-            ClientEvent::Starved { from } => {
-                self.indexed.starved.entry(client).or_default().push((*from, at));
-            }
-            ClientEvent::Ended => self.indexed.processes[process].ended_at = Some(at),
         }
     }
 
+    fn start_process(&mut self, client: usize) {
+        if let Some(&previous) = self.current_processes.get(&client) {
+            self.indexed.processes[previous].is_replaced = true;
+        }
+
+        self.current_processes.insert(client, self.indexed.processes.len());
+        self.indexed.processes.push(Process {
+            client,
+            ended_at: None,
+            is_replaced: false,
+            acquired: Vec::new(),
+            given_up: BTreeMap::new(),
+        });
+    }
+
+    fn add_request(&mut self, process: usize, id: HoldId, at: u64, name: &'h str, shared: bool) {
+        self.indexed.names.insert(name);
+        self.wants.insert((process, id), (name, at));
+
+        if shared {
+            self.readers.insert((process, id));
+        }
+    }
+
+    fn add_failure(&mut self, process: usize, id: HoldId, error: &'h str) {
+        self.indexed.given_up += 1;
+
+        if let Some((name, _)) = self.wants.get(&(process, id)) {
+            self.indexed.processes[process].given_up.insert(name, error);
+        }
+    }
+
+    fn add_hold(&mut self, process: usize, id: HoldId, at: u64, token: Option<u64>, valid_until: u64) {
+        let Some(hold) = self.new_hold(process, id, at) else { return };
+
+        self.indexed.processes[process].acquired.push((hold.name, at));
+        self.holds.insert((process, id), self.indexed.holds.len());
+        self.indexed.holds.push(Hold { token, valid_until, ..hold });
+    }
+
+    fn add_continued_hold(&mut self, process: usize, id: HoldId, from: u64, to: u64, is_expired: bool) {
+        let Some(hold) = self.new_hold(process, id, from) else { return };
+
+        self.indexed.continued.push(Hold { certain_until: to, is_continued: true, is_expired, ..hold });
+    }
+
+    fn add_late_work(&mut self, process: usize, id: HoldId, from: u64, to: u64) {
+        let key = (process, id);
+        let Some(&(name, _)) = self.wants.get(&key) else { return };
+
+        self.update_hold(process, id, |hold| hold.late_until = Some(to));
+        self.indexed.late_work.push(LateWork {
+            client: self.indexed.processes[process].client,
+            id,
+            name,
+            shared: self.readers.contains(&key),
+            from,
+            to,
+            is_whole_hold: !self.holds.contains_key(&key),
+            delay: self.delays.get(&key).copied(),
+        });
+    }
+
+    /// A hold that begins and ends at `at`. `None` if the history lacks its request.
     fn new_hold(&self, process: usize, id: HoldId, at: u64) -> Option<Hold<'h>> {
         let &(name, wanted_at) = self.wants.get(&(process, id))?;
+
         Some(Hold {
             client: self.indexed.processes[process].client,
             process,
@@ -143,41 +190,48 @@ impl<'h> Reader<'h> {
         })
     }
 
-    fn with(&mut self, process: usize, hold: HoldId, change: impl FnOnce(&mut Hold<'h>)) {
+    fn update_hold(&mut self, process: usize, hold: HoldId, change: impl FnOnce(&mut Hold<'h>)) {
         if let Some(&index) = self.holds.get(&(process, hold)) {
             change(&mut self.indexed.holds[index]);
         }
     }
 
-    fn with_fault(&mut self, id: FaultId, change: impl FnMut(&mut Fault<'h>)) {
-        self.indexed.faults.iter_mut().filter(|fault| fault.id == id).for_each(change);
+    fn update_fault(&mut self, id: FaultId, change: impl Fn(&mut Fault<'h>)) {
+        for fault in &mut self.indexed.faults {
+            if fault.id == id {
+                change(fault);
+            }
+        }
     }
 
-    fn run(&mut self, at: u64, what: &'h RunEvent) {
-        match what {
+    fn read_run_event(&mut self, at: u64, event: &'h RunEvent) {
+        match event {
             RunEvent::Fault { id, kind, target, .. } => {
                 let effect = if self.confirms_faults { Effect::Unseen } else { Effect::Seen };
                 let fault =
                     Fault { id: *id, kind, target: *target, at, healed_at: None, failed: false, effect };
                 self.indexed.faults.push(fault);
             }
-            RunEvent::Healed { id } => self.with_fault(*id, |fault| fault.healed_at = Some(at)),
-            RunEvent::TookEffect { id } => self.with_fault(*id, |fault| {
+            RunEvent::Healed { id } => self.update_fault(*id, |fault| fault.healed_at = Some(at)),
+            RunEvent::TookEffect { id } => self.update_fault(*id, |fault| {
+                // An evaded fault stays evaded.
                 if fault.effect == Effect::Unseen {
                     fault.effect = Effect::Seen;
                 }
             }),
-            RunEvent::Evaded { id, .. } => self.with_fault(*id, |fault| fault.effect = Effect::Evaded),
+            RunEvent::Evaded { id, .. } => self.update_fault(*id, |fault| fault.effect = Effect::Evaded),
             RunEvent::Failed { id, .. } => {
                 self.indexed.faults_failed += 1;
-                self.with_fault(*id, |fault| fault.failed = true);
+                self.update_fault(*id, |fault| fault.failed = true);
             }
+
             RunEvent::Checked { .. } => self.indexed.checks += 1,
             RunEvent::FaultsRepaired => self.indexed.faults_repaired = Some(at),
             RunEvent::LockIdle { lock, since } => self.indexed.idle_locks.push((lock, (*since, at))),
             RunEvent::Sets { fenced, unfenced } => {
-                let set = |elements: &'h Vec<String>| elements.iter().map(String::as_str).collect();
-                self.indexed.sets = Some(Sets { at, fenced: set(fenced), unfenced: set(unfenced) });
+                let fenced = fenced.iter().map(String::as_str).collect();
+                let unfenced = unfenced.iter().map(String::as_str).collect();
+                self.indexed.sets = Some(Sets { at, fenced, unfenced });
             }
             RunEvent::LeftKey { .. } => {}
         }
