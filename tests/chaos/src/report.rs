@@ -1,4 +1,5 @@
-//! Writes a history as one HTML file: the verdict, a timeline, the violations, the configuration and statistics.
+//! Writes a history as one HTML file: the verdict, a timeline, the violations, the configuration and
+//! statistics.
 //!
 //! The file contains its style, picture and script. The picture is complete without the script, which
 //! adds zoom, tooltips and filters.
@@ -29,6 +30,8 @@ pub fn write(
     to: &mut impl io::Write,
 ) -> io::Result<()> {
     let timeline = Timeline::of(history);
-    to.write_all(page::page(&timeline, verdict, explanations).into_string().as_bytes())?;
+    let html = page::page(&timeline, verdict, explanations).into_string();
+
+    to.write_all(html.as_bytes())?;
     to.flush()
 }

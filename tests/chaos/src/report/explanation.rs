@@ -9,7 +9,7 @@ use crate::text::{abbreviate, shorten};
 /// The number of colours for clients.
 const COLOURS: usize = 3;
 /// The most characters of an argument or a reply. The tooltip has the rest.
-const MAX_WORD: usize = 40;
+const MAX_WORD_CHARS: usize = 40;
 
 /// Renders the parts of a sentence between backticks as code.
 pub(super) fn sentence(text: &str) -> Markup {
@@ -34,73 +34,119 @@ pub(super) fn cause(explanation: &Explanation) -> Markup {
     }
 }
 
+/// The observations behind a cause.
 pub(super) fn evidence(explanation: &Explanation) -> Markup {
-    let Explanation { notes, faults, blocking_keys, steps, scripts, .. } = explanation;
     html! {
         dl.explanation {
-            @if !notes.is_empty() { dt { "notes" } dd { @for note in notes { div { (note) } } } }
+            @if !explanation.notes.is_empty() {
+                dt { "notes" }
+                dd { @for note in &explanation.notes { div { (note) } } }
+            }
+
             dt { "faults" }
-            dd { @for fault in faults { div { (fault.describe()) } } @if faults.is_empty() { "none" } }
-            @if !blocking_keys.is_empty() {
+            dd {
+                @for fault in &explanation.faults { div { (fault.describe()) } }
+                @if explanation.faults.is_empty() { "none" }
+            }
+
+            @if !explanation.blocking_keys.is_empty() {
                 dt { "keys" }
-                dd { @for key in blocking_keys { div {
-                    "node " (key.node) ": " code { (key.key) }
-                    @if let Some(value) = &key.value { " = " code title=(value) { (brief(value)) } }
-                    ", " strong { (key.ttl()) }
-                } } }
+                dd { (blocking_keys(explanation)) }
             }
         }
-        @if !steps.is_empty() {
-            details.commands {
-                summary { "Redis commands and replies" }
-                (table(steps, explanation.nodes()))
-                @if steps.iter().any(|step| step.is_evidence) { p.hint { "The cause rests on the highlighted commands." } }
-                dl.scripts { @for script in scripts { dt { code { (script.name) } } dd { code { (script.source) } } } }
+
+        @if !explanation.steps.is_empty() { (commands(explanation)) }
+    }
+}
+
+fn blocking_keys(explanation: &Explanation) -> Markup {
+    html! {
+        @for key in &explanation.blocking_keys {
+            div {
+                "node " (key.node) ": " code { (key.key) }
+                @if let Some(value) = &key.value { " = " code title=(value) { (brief(value)) } }
+                ", " strong { (key.ttl()) }
             }
+        }
+    }
+}
+
+fn commands(explanation: &Explanation) -> Markup {
+    html! {
+        details.commands {
+            summary { "Redis commands and replies" }
+            div.steps { (table(&explanation.steps, explanation.nodes())) }
+
+            @if explanation.steps.iter().any(|step| step.is_evidence) {
+                p.hint { "The cause rests on the highlighted commands." }
+            }
+
+            dl.scripts {
+                @for script in &explanation.scripts {
+                    dt { code { (script.name) } }
+                    dd { code { (script.source) } }
+                }
+            }
+        }
+    }
+}
+
+fn table(steps: &[Step], nodes: usize) -> Markup {
+    html! {
+        table {
+            thead {
+                tr {
+                    @for title in ["seconds", "client", "command"] { th scope="col" { (title) } }
+                    @for node in 0..nodes { th scope="col" { "node " (node) } }
+                }
+            }
+            tbody {
+                @for step in steps { (step_row(step, nodes)) }
+            }
+        }
+    }
+}
+
+fn step_row(step: &Step, nodes: usize) -> Markup {
+    html! {
+        tr.evidence[step.is_evidence] {
+            td.time { (format!("{:.3}", step.at_seconds)) }
+            td { span.badge.{ "c" (step.client % COLOURS) } { "client " (step.client) } }
+
+            @if step.command.is_empty() {
+                td.event colspan=(nodes + 1) { (step.note.as_deref().unwrap_or_default()) }
+            } @else {
+                (command_cell(step))
+                @for node in 0..nodes { (reply_cell(step, node)) }
+            }
+        }
+    }
+}
+
+fn command_cell(step: &Step) -> Markup {
+    html! {
+        td.words {
+            code title=(step.command.join(" ")) {
+                @for word in &step.command { (brief(word)) " " }
+            }
+            @if let Some(note) = &step.note { div.delay { "* " (note) } }
+        }
+    }
+}
+
+fn reply_cell(step: &Step, node: usize) -> Markup {
+    let Some(reply) = step.replies.iter().find(|reply| reply.node == node) else {
+        return html! { td.reply.unasked data-node=(node) { "–" } };
+    };
+
+    html! {
+        td.reply.delay[reply.is_late || reply.reply.is_none()] data-node=(node) {
+            code title=(reply.text()) { (brief(reply.text())) }
+            @if reply.is_late { "*" }
         }
     }
 }
 
 fn brief(word: &str) -> String {
-    shorten(&abbreviate(word), MAX_WORD)
-}
-
-fn table(steps: &[Step], nodes: usize) -> Markup {
-    html! {
-        div.steps { table {
-            thead { tr {
-                th scope="col" { "seconds" } th scope="col" { "client" } th scope="col" { "command" }
-                @for node in 0..nodes { th scope="col" { "node " (node) } }
-            } }
-            tbody { @for step in steps {
-                tr.evidence[step.is_evidence] {
-                    td.time { (format!("{:.3}", step.at_seconds)) }
-                    td { span.badge.{ "c" (step.client % COLOURS) } { "client " (step.client) } }
-                    @if step.command.is_empty() {
-                        td.event colspan=(nodes + 1) { (step.note.as_deref().unwrap_or_default()) }
-                    } @else {
-                        td.words {
-                            code title=(step.command.join(" ")) {
-                                @for word in &step.command { (brief(word)) " " }
-                            }
-                            @if let Some(note) = &step.note { div.delay { "* " (note) } }
-                        }
-                        @for node in 0..nodes { (reply(step, node)) }
-                    }
-                }
-            } }
-        } }
-    }
-}
-
-fn reply(step: &Step, node: usize) -> Markup {
-    html! {
-        @if let Some(reply) = step.replies.iter().find(|reply| reply.node == node) {
-            td.reply.delay[reply.is_late || reply.reply.is_none()] data-node=(node) {
-                code title=(reply.text()) { (brief(reply.text())) } @if reply.is_late { "*" }
-            }
-        } @else {
-            td.reply.unasked data-node=(node) { "–" }
-        }
-    }
+    shorten(&abbreviate(word), MAX_WORD_CHARS)
 }

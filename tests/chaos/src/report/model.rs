@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::units::Scale;
 use crate::history::{
-    ClientEvent, Event, FaultId, History, HoldId, Run, RunEvent, Target, Workload, is_own_lock,
+    ClientEvent, Event, FaultId, History, HoldId, Run, RunEvent, Target, Workload, from_millis, is_own_lock,
 };
 
 pub(super) struct Timeline<'a> {
@@ -25,7 +25,7 @@ pub(super) struct Timeline<'a> {
     pub(super) acquisitions: Vec<Acquisition<'a>>,
     pub(super) faults: Vec<Fault<'a>>,
     /// The node and the name of each leftover key.
-    pub(super) left: Vec<(usize, &'a str)>,
+    pub(super) leftover_keys: Vec<(usize, &'a str)>,
 }
 
 /// The processes and stalls of a client.
@@ -43,21 +43,24 @@ pub(super) struct Process {
     pub(super) from: u64,
     /// The end of the process, or that of the run.
     pub(super) to: u64,
-    open: bool,
+    is_running: bool,
 }
 
 impl<'a> Timeline<'a> {
     pub(super) fn of(history: &'a History) -> Self {
+        // Positions are shares of the length, so even an empty history needs one.
         let (from, to) = history.span();
-        let to = to.max(from.saturating_add(1_000_000));
-        let mut builder = Builder::new(&history.run, Scale { from, to });
+        let scale = Scale { from, to: to.max(from.saturating_add(from_millis(1))) };
+
+        let mut builder = Builder::new(&history.run, scale);
         for event in &history.events {
             match event {
-                Event::Client { at, client, what } => builder.client(*at, *client, what),
-                Event::Run { at, what } => builder.run(*at, what),
+                Event::Client { at, client, what } => builder.add_client_event(*at, *client, what),
+                Event::Run { at, what } => builder.add_run_event(*at, what),
             }
         }
-        builder.end()
+
+        builder.finish()
     }
 
     pub(super) fn is_built_in(&self) -> bool {
@@ -78,7 +81,10 @@ impl<'a> Timeline<'a> {
     }
 
     pub(super) fn node(&self, node: usize) -> String {
-        self.nodes.get(node).map_or_else(|| format!("node {node}"), |name| format!("node {node}, {name}"))
+        match self.nodes.get(node) {
+            Some(name) => format!("node {node}, {name}"),
+            None => format!("node {node}"),
+        }
     }
 
     /// The lock name of an acquisition.
@@ -86,19 +92,26 @@ impl<'a> Timeline<'a> {
         acquisition.name.map_or("?", |name| self.names[name])
     }
 
-    /// The acquisitions of a violation. The id of a hold is unique only within its process.
-    pub(super) fn involved(&self, holds: &[(usize, HoldId)], span: (u64, u64)) -> BTreeSet<usize> {
-        let meets = |one: &Acquisition<'_>| one.begin <= span.1 && one.end >= span.0;
-        let all = self.acquisitions.iter().enumerate();
-        all.filter(|(_, one)| holds.contains(&(one.client, one.hold)) && meets(one))
-            .map(|(at, _)| at)
-            .collect()
+    /// The indices of the acquisitions of a violation.
+    pub(super) fn involved(&self, holds: &[(usize, HoldId)], (from, to): (u64, u64)) -> BTreeSet<usize> {
+        let mut involved = BTreeSet::new();
+
+        for acquisition in &self.acquisitions {
+            // The id of a hold is unique only within its process, so the time must match too.
+            let is_concurrent = acquisition.begin <= to && acquisition.end >= from;
+            if is_concurrent && holds.contains(&(acquisition.client, acquisition.hold)) {
+                involved.insert(acquisition.index);
+            }
+        }
+
+        involved
     }
 }
 
 /// Builds a timeline, event by event.
 struct Builder<'a> {
     timeline: Timeline<'a>,
+    /// The provisional index of each name, in the order of first use.
     names: BTreeMap<&'a str, usize>,
     /// The acquisitions of each client's current process.
     current: BTreeMap<(usize, HoldId), usize>,
@@ -116,91 +129,105 @@ impl<'a> Builder<'a> {
             nodes: run.nodes.clone(),
             acquisitions: Vec::new(),
             faults: Vec::new(),
-            left: Vec::new(),
+            leftover_keys: Vec::new(),
         };
+
         Self { timeline, names: BTreeMap::new(), current: BTreeMap::new(), faults: BTreeMap::new() }
     }
 
-    fn client(&mut self, at: u64, client: usize, what: &'a ClientEvent) {
+    fn add_client_event(&mut self, at: u64, client: usize, event: &'a ClientEvent) {
         self.ensure_client(client);
-        match what {
+
+        match event {
             ClientEvent::Started { pid } => {
                 self.end_process(client, at);
-                let to = self.timeline.scale.to;
-                self.timeline.clients[client].processes.push(Process { pid: *pid, from: at, to, open: true });
+
+                let process = Process { pid: *pid, from: at, to: self.timeline.scale.to, is_running: true };
+                self.timeline.clients[client].processes.push(process);
             }
             ClientEvent::Ended => self.end_process(client, at),
             ClientEvent::Starved { from } => self.timeline.clients[client].starved.push((*from, at)),
             ClientEvent::Wants { hold, name, shared } => {
-                let next = self.names.len();
-                let name = *self.names.entry(name).or_insert(next);
-                let one = self.acquisition(at, client, *hold);
-                one.name = Some(name);
-                one.wants = Some(at);
-                one.shared = *shared;
+                let next_index = self.names.len();
+                let name = *self.names.entry(name).or_insert(next_index);
+
+                let acquisition = self.acquisition(at, client, *hold);
+                acquisition.name = Some(name);
+                acquisition.wanted_at = Some(at);
+                acquisition.shared = *shared;
             }
             _ => {
-                if let Some(hold) = what.hold() {
-                    self.acquisition(at, client, hold).apply(at, what);
+                if let Some(hold) = event.hold() {
+                    self.acquisition(at, client, hold).apply(at, event);
                 }
             }
         }
     }
 
-    fn run(&mut self, at: u64, what: &'a RunEvent) {
-        match what {
+    fn add_run_event(&mut self, at: u64, event: &'a RunEvent) {
+        match event {
             RunEvent::Fault { id, kind, target, detail } => {
+                self.ensure_target(*target);
                 self.faults.insert(*id, self.timeline.faults.len());
                 self.timeline.faults.push(Fault::new(*id, at, kind, *target, detail));
-                match *target {
-                    Target::Client(client) | Target::Way { client, .. } => self.ensure_client(client),
-                    Target::Node(_) => {}
-                }
-                if let Target::Node(node) | Target::Way { node, .. } = *target {
-                    self.ensure_node(node);
-                }
             }
-            RunEvent::Healed { id } => self.fault(*id, |fault| fault.repaired = Some(at)),
-            RunEvent::Failed { id, why } => self.fault(*id, |fault| fault.failed = Some(why)),
+            RunEvent::Healed { id } => self.update_fault(*id, |fault| fault.repaired = Some(at)),
+            RunEvent::Failed { id, why } => self.update_fault(*id, |fault| fault.failed = Some(why)),
             RunEvent::FaultsRepaired => {
-                self.timeline.faults_repaired = self.timeline.faults_repaired.or(Some(at))
+                self.timeline.faults_repaired.get_or_insert(at);
             }
-            RunEvent::TookEffect { .. } | RunEvent::Evaded { .. } => {}
-            RunEvent::Sets { .. } | RunEvent::Checked { .. } | RunEvent::LockIdle { .. } => {}
             RunEvent::LeftKey { node, key } => {
                 self.ensure_node(*node);
-                self.timeline.left.push((*node, key));
+                self.timeline.leftover_keys.push((*node, key));
             }
+
+            RunEvent::TookEffect { .. } | RunEvent::Evaded { .. } => {}
+            RunEvent::Sets { .. } | RunEvent::Checked { .. } | RunEvent::LockIdle { .. } => {}
         }
     }
 
-    fn fault(&mut self, id: FaultId, change: impl FnOnce(&mut Fault<'a>)) {
-        if let Some(&at) = self.faults.get(&id) {
-            change(&mut self.timeline.faults[at]);
+    fn update_fault(&mut self, id: FaultId, change: impl FnOnce(&mut Fault<'a>)) {
+        if let Some(&index) = self.faults.get(&id) {
+            change(&mut self.timeline.faults[index]);
         }
     }
 
-    /// Returns an acquisition of the current process, and creates it if the history lacks its start.
+    /// Returns an acquisition of the current process, and creates it at its first event.
     fn acquisition(&mut self, at: u64, client: usize, hold: HoldId) -> &mut Acquisition<'a> {
-        let all = &mut self.timeline.acquisitions;
-        let index = *self.current.entry((client, hold)).or_insert_with(|| {
-            all.push(Acquisition::new(client, hold, at));
-            all.len() - 1
-        });
-        &mut all[index]
+        let acquisitions = &mut self.timeline.acquisitions;
+        if let Some(&index) = self.current.get(&(client, hold)) {
+            return &mut acquisitions[index];
+        }
+
+        let index = acquisitions.len();
+        acquisitions.push(Acquisition::new(index, client, hold, at));
+        self.current.insert((client, hold), index);
+        &mut acquisitions[index]
     }
 
     /// Ends the current process of a client.
     fn end_process(&mut self, client: usize, at: u64) {
-        if let Some(process) = self.timeline.clients[client].processes.last_mut().filter(|last| last.open) {
+        if let Some(process) = self.timeline.clients[client].processes.last_mut()
+            && process.is_running
+        {
             process.to = at;
-            process.open = false;
+            process.is_running = false;
         }
-        let holds: Vec<_> =
-            self.current.range((client, 0)..=(client, HoldId::MAX)).map(|(&hold, &at)| (hold, at)).collect();
-        for (hold, index) in holds {
+
+        // The next process may use the same ids.
+        while let Some((&key, &index)) = self.current.range((client, 0)..=(client, HoldId::MAX)).next() {
             self.timeline.acquisitions[index].process_ends(at);
-            self.current.remove(&hold);
+            self.current.remove(&key);
+        }
+    }
+
+    /// Adds rows for a target that the configuration of the run lacks.
+    fn ensure_target(&mut self, target: Target) {
+        if let Target::Client(client) | Target::Way { client, .. } = target {
+            self.ensure_client(client);
+        }
+        if let Target::Node(node) | Target::Way { node, .. } = target {
+            self.ensure_node(node);
         }
     }
 
@@ -217,20 +244,22 @@ impl<'a> Builder<'a> {
         }
     }
 
-    fn end(mut self) -> Timeline<'a> {
-        let to = self.timeline.scale.to;
-        for one in &mut self.timeline.acquisitions {
-            one.run_ends(to);
-        }
+    fn finish(mut self) -> Timeline<'a> {
         // Contested locks come first, and `chaos-2` precedes `chaos-10`.
-        let mut order: Vec<_> = self.names.into_iter().collect();
-        order.sort_by_key(|(name, _)| (is_own_lock(name), name.len(), *name));
-        let places: BTreeMap<usize, usize> =
-            order.iter().enumerate().map(|(place, (_, index))| (*index, place)).collect();
-        for one in &mut self.timeline.acquisitions {
-            one.name = one.name.map(|name| places[&name]);
+        let mut names: Vec<_> = self.names.into_iter().collect();
+        names.sort_by_key(|&(name, _)| (is_own_lock(name), name.len(), name));
+
+        let mut final_indices = vec![0; names.len()];
+        for (name, provisional_index) in names {
+            final_indices[provisional_index] = self.timeline.names.len();
+            self.timeline.names.push(name);
         }
-        self.timeline.names = order.into_iter().map(|(name, _)| name).collect();
+
+        for acquisition in &mut self.timeline.acquisitions {
+            acquisition.name = acquisition.name.map(|name| final_indices[name]);
+            acquisition.run_ends(self.timeline.scale.to);
+        }
+
         self.timeline
     }
 }

@@ -4,6 +4,7 @@ use crate::diagnosis::CauseKind;
 
 pub(crate) const fn remedy(kind: CauseKind) -> &'static str {
     use CauseKind::*;
+
     match kind {
         NoAcquire | TooFewGrants => {
             "start work only if more than half of all nodes have granted the same attempt"
@@ -17,10 +18,12 @@ pub(crate) const fn remedy(kind: CauseKind) -> &'static str {
             "read a clock before the acquire, and start work only if enough of the TTL is left"
         }
         SameValue => "use a new random value for each attempt",
+
         DeleteWithoutCheck | IneffectiveOwnerCheck | CheckThenDelete | DeleteAfterFailedAttempt => {
             "release with one script that deletes the key only if it still has your value"
         }
         EarlyRelease => "release only after the work has ended",
+
         TtlShortened | IneffectiveRenewal | RenewalWithoutCheck | RenewalOverwrites => {
             "renew with one script that calls `PEXPIRE` only if the key still has your value"
         }
@@ -33,11 +36,13 @@ pub(crate) const fn remedy(kind: CauseKind) -> &'static str {
             "stop the work before the TTL ends, unless a majority confirms the renewal"
         }
         Reacquired => "stop the work when the lock is lost, and begin it anew after the next acquire",
+
         TokenBeforeLock => "take the token after the acquire, while the lock is valid",
         TokenNotFromRedis | TokenNotIncremented | TokenNotHighest | CountersDiffer => {
             "increment a counter on a majority, take the highest result, and store it on a majority"
         }
         CounterReset => "keep the counter on persistent nodes, without a TTL, and never lower it",
+
         PeriodNotKept => "record each start in a key that stays for the whole period",
         LongTtl => "check the unit of the TTL, or pass your real TTL as `--ttl`",
         KeptAlive => "renew only your own key, and only during the hold",

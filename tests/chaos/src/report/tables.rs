@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use maud::{Markup, html};
 
-use super::model::{Acquisition, Outcome, Timeline};
+use super::model::{Acquisition, Fault, Outcome, Timeline};
 use crate::text::{between, count, loss_reason};
 
 /// The number of waits in the table.
@@ -17,105 +17,144 @@ pub(super) fn tables(timeline: &Timeline<'_>) -> Markup {
         section #tables {
             h2 { "Details" }
             (faults(timeline))
-            @if timeline.is_built_in() { (losses(timeline)) (waits(timeline)) }
+            @if timeline.is_built_in() {
+                (losses(timeline))
+                (waits(timeline))
+            }
         }
     }
 }
 
 fn faults(timeline: &Timeline<'_>) -> Markup {
+    let rows = timeline.faults.iter().map(|fault| fault_row(timeline, fault));
+
     html! {
         details {
             summary { (count(timeline.faults.len(), "fault", "faults")) }
-            div.wide { table {
-                tr { th { "at" } th { "kind" } th { "target" } th { "detail" } th { "duration" } }
-                @for fault in &timeline.faults {
-                    tr {
-                        td { (place(timeline, &format!("fault-{}", fault.id), fault.at, (fault.at, fault.end()))) }
-                        td { (fault.kind) }
-                        td { (timeline.target(fault.target)) }
-                        td {
-                            (fault.detail)
-                            @if let Some(why) = fault.failed { " " span.failed { "✖ failed: " (why) } }
-                        }
-                        td { @if fault.repaired.is_some() { (between(fault.at, fault.end())) } @else { "instant" } }
-                    }
-                }
-            } }
+            (table(&["at", "kind", "target", "detail", "duration"], rows))
+        }
+    }
+}
+
+fn fault_row(timeline: &Timeline<'_>, fault: &Fault<'_>) -> Markup {
+    html! {
+        tr {
+            td { (link(timeline, &format!("fault-{}", fault.id), fault.at, (fault.at, fault.end()))) }
+            td { (fault.kind) }
+            td { (timeline.target(fault.target)) }
+            td {
+                (fault.detail)
+                @if let Some(error) = fault.failed { " " span.failed { "✖ failed: " (error) } }
+            }
+            td { @if fault.repaired.is_some() { (between(fault.at, fault.end())) } @else { "instant" } }
         }
     }
 }
 
 fn losses(timeline: &Timeline<'_>) -> Markup {
-    let lost: Vec<_> =
-        timeline
-            .acquisitions
-            .iter()
-            .enumerate()
-            .filter_map(|(index, one)| {
-                if let Outcome::Lost(at, why) = one.outcome { Some((index, one, at, why)) } else { None }
-            })
-            .collect();
+    let losses = timeline.acquisitions.iter().filter(|hold| hold.is_lost()).count();
+    let rows = timeline.acquisitions.iter().filter_map(|hold| loss_row(timeline, hold)).take(MAX_LOSSES);
+
     html! {
         details {
-            summary { (count(lost.len(), "lock lost", "locks lost")) }
-            div.wide { table {
-                tr { th { "notified at" } th { "client" } th { "lock" } th { "fencing token" } th { "validity ended" } th { "reason" } }
-                @for &(index, one, at, why) in lost.iter().take(MAX_LOSSES) {
-                    tr {
-                        td { (place(timeline, &format!("a{index}"), at, (one.begin, one.drawn_to()))) }
-                        td { (one.client) } td { (timeline.name(one)) } td { (token(one)) }
-                        td {
-                            @if at <= one.valid_until { (between(at, one.valid_until)) " later" }
-                            @else { (between(one.valid_until, at)) " before" }
-                        }
-                        td { (loss_reason(why)) }
-                    }
-                }
-            } }
-            @if lost.len() > MAX_LOSSES { p.hint { "The first " (MAX_LOSSES) " of them." } }
+            summary { (count(losses, "lock lost", "locks lost")) }
+            (table(&["notified at", "client", "lock", "fencing token", "validity ended", "reason"], rows))
+            @if losses > MAX_LOSSES { p.hint { "The first " (MAX_LOSSES) " of them." } }
         }
     }
+}
+
+fn loss_row(timeline: &Timeline<'_>, hold: &Acquisition<'_>) -> Option<Markup> {
+    let Outcome::Lost(notified_at, reason) = hold.outcome else { return None };
+    let validity_ended = if notified_at <= hold.valid_until {
+        format!("{} later", between(notified_at, hold.valid_until))
+    } else {
+        format!("{} before", between(hold.valid_until, notified_at))
+    };
+
+    Some(html! {
+        tr {
+            td { (link_to_acquisition(timeline, hold, notified_at)) }
+            td { (hold.client) }
+            td { (timeline.name(hold)) }
+            td { (token(hold)) }
+            td { (validity_ended) }
+            td { (loss_reason(reason)) }
+        }
+    })
 }
 
 fn waits(timeline: &Timeline<'_>) -> Markup {
-    let length = |one: &Acquisition<'_>| one.wait().map_or(0, |(from, to)| to.saturating_sub(from));
-    let mut longest: Vec<_> =
-        timeline.acquisitions.iter().enumerate().filter(|(_, one)| one.wants.is_some()).collect();
-    longest.sort_by_key(|(_, one)| Reverse(length(one)));
-    longest.truncate(MAX_WAITS);
+    let mut waits: Vec<_> =
+        timeline.acquisitions.iter().filter(|acquisition| acquisition.wanted_at.is_some()).collect();
+    waits.sort_by_key(|acquisition| Reverse(wait_time(acquisition)));
+    let rows = waits.iter().take(MAX_WAITS).map(|acquisition| wait_row(timeline, acquisition));
+
     html! {
         details {
             summary { "Longest waits" }
-            div.wide { table {
-                tr { th { "since" } th { "client" } th { "lock" } th { "waited" } th { "until" } }
-                @for (index, one) in longest {
-                    tr {
-                        td { (place(timeline, &format!("a{index}"), one.begin, (one.begin, one.drawn_to()))) }
-                        td { (one.client) } td { (timeline.name(one)) }
-                        td { (between(0, length(one))) }
-                        td {
-                            @match one.outcome {
-                                Outcome::GaveUp(why) => { "it gave up: " (why) }
-                                _ if one.acquired.is_some() => { "it acquired, with fencing token " (token(one)) }
-                                _ if one.died() => "its process ended",
-                                _ => "the end of the run",
-                            }
-                        }
-                    }
-                }
-            } }
+            (table(&["since", "client", "lock", "waited", "until"], rows))
         }
     }
 }
 
-/// A link to the timeline. The script zooms to the interval.
-fn place(timeline: &Timeline<'_>, id: &str, at: u64, (from, to): (u64, u64)) -> Markup {
+fn wait_row(timeline: &Timeline<'_>, acquisition: &Acquisition<'_>) -> Markup {
+    html! {
+        tr {
+            td { (link_to_acquisition(timeline, acquisition, acquisition.begin)) }
+            td { (acquisition.client) }
+            td { (timeline.name(acquisition)) }
+            td { (between(0, wait_time(acquisition))) }
+            td { (end_of_wait(acquisition)) }
+        }
+    }
+}
+
+fn wait_time(acquisition: &Acquisition<'_>) -> u64 {
+    acquisition.wait().map_or(0, |(from, to)| to.saturating_sub(from))
+}
+
+fn end_of_wait(acquisition: &Acquisition<'_>) -> String {
+    if let Outcome::GaveUp(error) = acquisition.outcome {
+        return format!("it gave up: {error}");
+    }
+    if acquisition.acquired_at.is_some() {
+        return format!("it acquired, with fencing token {}", token(acquisition));
+    }
+    if acquisition.has_died {
+        return "its process ended".to_owned();
+    }
+
+    "the end of the run".to_owned()
+}
+
+fn table(titles: &[&str], rows: impl Iterator<Item = Markup>) -> Markup {
+    html! {
+        div.wide {
+            table {
+                tr { @for title in titles { th { (title) } } }
+                @for row in rows { (row) }
+            }
+        }
+    }
+}
+
+fn link_to_acquisition(timeline: &Timeline<'_>, acquisition: &Acquisition<'_>, at: u64) -> Markup {
+    link(timeline, &format!("a{}", acquisition.index), at, (acquisition.begin, acquisition.drawn_to()))
+}
+
+/// A link to the timeline, with the time `at` as its text. The script zooms to the interval.
+fn link(timeline: &Timeline<'_>, id: &str, at: u64, (from, to): (u64, u64)) -> Markup {
     let scale = timeline.scale;
+
     html! {
         a.place href={ "#" (id) } data-from=(scale.x(from)) data-to=(scale.x(to)) { (scale.time(at)) }
     }
 }
 
-fn token(one: &Acquisition<'_>) -> String {
-    one.token.map_or_else(|| "none".to_owned(), |token| token.to_string())
+fn token(hold: &Acquisition<'_>) -> String {
+    match hold.token {
+        Some(token) => token.to_string(),
+        None => "none".to_owned(),
+    }
 }

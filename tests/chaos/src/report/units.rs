@@ -10,7 +10,14 @@ pub(super) struct Scale {
 
 impl Scale {
     /// The minimum width of the timeline, which decides whether a label fits.
-    const PIXELS: f64 = 820.0;
+    const MIN_PIXELS: f64 = 820.0;
+
+    /// The estimated width of a character, and the space around a label.
+    const CHAR_PIXELS: f64 = 5.8;
+    const PADDING_PIXELS: f64 = 10.0;
+
+    /// The shortest time that the two decimals of a coordinate can express, in nanoseconds.
+    const RESOLUTION: u64 = 10_000;
 
     pub(super) fn time(self, at: u64) -> String {
         format!("{:.3} s", self.since(at) as f64 / 1e9)
@@ -22,8 +29,24 @@ impl Scale {
     }
 
     /// The width of a span in these coordinates.
-    pub(super) fn width(self, from: u64, to: u64) -> String {
-        trimmed(format!("{:.2}", self.since(to).saturating_sub(self.since(from)) as f64 / 1e6))
+    fn width(self, from: u64, to: u64) -> String {
+        trimmed(format!("{:.2}", self.length(from, to) as f64 / 1e6))
+    }
+
+    /// A width at which even an instant is drawn, as a line.
+    pub(super) fn visible_width(self, from: u64, to: u64) -> String {
+        self.width(from, to.max(from + Self::RESOLUTION))
+    }
+
+    /// The SVG path of a horizontal line.
+    pub(super) fn line_path(self, from: u64, to: u64, y: usize) -> String {
+        format!("M{} {y}h{}", self.x(from), self.width(from, to))
+    }
+
+    /// The SVG path of a rectangle.
+    pub(super) fn bar_path(self, from: u64, to: u64, y: usize, height: usize) -> String {
+        let width = self.width(from, to);
+        format!("M{} {y}h{width}v{height}h-{width}z", self.x(from))
     }
 
     /// The `viewBox` of scaled shapes.
@@ -33,26 +56,33 @@ impl Scale {
 
     /// The position of an unscaled shape.
     pub(super) fn percent(self, at: u64) -> String {
-        trimmed(format!("{:.4}", self.share(self.since(at)))) + "%"
+        self.percent_width(self.from, at)
     }
 
     /// The width of an unscaled shape.
     pub(super) fn percent_width(self, from: u64, to: u64) -> String {
-        trimmed(format!("{:.4}", self.share(self.since(to).saturating_sub(self.since(from))))) + "%"
+        let share = self.length(from, to) as f64 / (self.to - self.from) as f64;
+        trimmed(format!("{:.4}", share * 100.0)) + "%"
     }
 
     /// The duration that is as wide as a text.
     pub(super) fn text_width(self, text: &str) -> u64 {
-        let pixels = text.chars().count() as f64 * 5.8 + 10.0;
-        (pixels / Self::PIXELS * (self.to - self.from) as f64) as u64
+        let pixels = text.chars().count() as f64 * Self::CHAR_PIXELS + Self::PADDING_PIXELS;
+        (pixels / Self::MIN_PIXELS * (self.to - self.from) as f64) as u64
+    }
+
+    /// Whether a span has room for a text.
+    pub(super) fn fits(self, text: &str, from: u64, to: u64) -> bool {
+        to - from >= self.text_width(text)
     }
 
     fn since(self, at: u64) -> u64 {
         at.clamp(self.from, self.to) - self.from
     }
 
-    fn share(self, time: u64) -> f64 {
-        time as f64 / (self.to - self.from) as f64 * 100.0
+    /// The part of a span that lies within the timeline.
+    fn length(self, from: u64, to: u64) -> u64 {
+        self.since(to).saturating_sub(self.since(from))
     }
 }
 

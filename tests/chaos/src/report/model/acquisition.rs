@@ -5,12 +5,14 @@ use crate::history::{ClientEvent, HoldId, Write};
 /// One acquisition. All times are of the history's clock.
 #[derive(Debug)]
 pub(in crate::report) struct Acquisition<'a> {
+    /// Its index in the timeline, by which links refer to its shape.
+    pub(in crate::report) index: usize,
     pub(in crate::report) client: usize,
     pub(in crate::report) hold: HoldId,
     /// The index of the name in the timeline. `None` if the history lacks it.
     pub(in crate::report) name: Option<usize>,
-    pub(in crate::report) wants: Option<u64>,
-    pub(in crate::report) acquired: Option<u64>,
+    pub(in crate::report) wanted_at: Option<u64>,
+    pub(in crate::report) acquired_at: Option<u64>,
     pub(in crate::report) shared: bool,
     pub(in crate::report) token: Option<u64>,
     /// The last time at which the lock was certainly held.
@@ -28,8 +30,10 @@ pub(in crate::report) struct Acquisition<'a> {
     pub(in crate::report) delay: Option<(u64, u64)>,
     /// The start of the late work that no pause excuses.
     pub(in crate::report) unexcused_from: Option<u64>,
-    releases: Option<u64>,
-    died: Option<u64>,
+    /// The start of the release.
+    released_at: Option<u64>,
+    /// Whether the process ended during the acquisition.
+    pub(in crate::report) has_died: bool,
 }
 
 /// The outcome of an acquisition.
@@ -43,13 +47,14 @@ pub(in crate::report) enum Outcome<'a> {
 }
 
 impl<'a> Acquisition<'a> {
-    pub(super) const fn new(client: usize, hold: HoldId, at: u64) -> Self {
+    pub(super) const fn new(index: usize, client: usize, hold: HoldId, at: u64) -> Self {
         Self {
+            index,
             client,
             hold,
             name: None,
-            wants: None,
-            acquired: None,
+            wanted_at: None,
+            acquired_at: None,
             shared: false,
             token: None,
             certain_to: at,
@@ -61,22 +66,26 @@ impl<'a> Acquisition<'a> {
             late_work: None,
             delay: None,
             unexcused_from: None,
-            releases: None,
-            died: None,
+            released_at: None,
+            has_died: false,
         }
     }
 
-    pub(super) fn apply(&mut self, at: u64, what: &'a ClientEvent) {
+    pub(super) fn apply(&mut self, at: u64, event: &'a ClientEvent) {
         self.end = self.end.max(at);
-        match what {
+
+        match event {
             ClientEvent::GaveUp { why, .. } => self.outcome = Outcome::GaveUp(why),
             ClientEvent::Acquired { token, valid_until, .. } => {
-                (self.acquired, self.token) = (Some(at), *token);
-                (self.certain_to, self.valid_until) = (at, *valid_until);
+                self.acquired_at = Some(at);
+                self.token = *token;
+                self.certain_to = at;
+                self.valid_until = *valid_until;
             }
             ClientEvent::Holds { valid_until, .. } => {
-                self.acquired.get_or_insert(at);
-                (self.certain_to, self.valid_until) = (at, *valid_until);
+                self.acquired_at.get_or_insert(at);
+                self.certain_to = at;
+                self.valid_until = *valid_until;
             }
             ClientEvent::Lost { why, valid_until, .. } => {
                 self.outcome = Outcome::Lost(at, why);
@@ -85,9 +94,9 @@ impl<'a> Acquisition<'a> {
             ClientEvent::LateWork { from, .. } => self.late_work = Some((*from, at)),
             ClientEvent::Delayed { from, .. } => self.delay = Some((*from, at)),
             ClientEvent::StillHolds { from, .. } => self.unexcused_from = self.unexcused_from.or(Some(*from)),
-            ClientEvent::Releases { .. } => self.releases = Some(at),
+            ClientEvent::Releases { .. } => self.released_at = Some(at),
             // A lost lock is released too, and still counts as lost.
-            ClientEvent::Released { outcome, .. } if !matches!(self.outcome, Outcome::Lost(..)) => {
+            ClientEvent::Released { outcome, .. } if !self.is_lost() => {
                 self.outcome = Outcome::Released(outcome);
             }
             ClientEvent::Added { fenced: Write::Refused, .. } => self.refused += 1,
@@ -97,41 +106,56 @@ impl<'a> Acquisition<'a> {
 
     pub(super) fn process_ends(&mut self, at: u64) {
         if self.is_open() {
-            self.died = Some(at);
+            self.has_died = true;
             self.end = self.end.max(at);
         }
     }
 
     pub(super) fn run_ends(&mut self, at: u64) {
-        if self.is_open() && self.died.is_none() {
+        if self.is_open() && !self.has_died {
             self.end = self.end.max(at);
         }
     }
 
     fn is_open(&self) -> bool {
-        self.outcome == Outcome::Open && self.releases.is_none()
+        self.outcome == Outcome::Open && self.released_at.is_none()
     }
 
-    /// Whether the process ended during the acquisition.
-    pub(in crate::report) const fn died(&self) -> bool {
-        self.died.is_some()
+    pub(in crate::report) const fn is_lost(&self) -> bool {
+        matches!(self.outcome, Outcome::Lost(..))
+    }
+
+    pub(in crate::report) const fn has_failed(&self) -> bool {
+        matches!(self.outcome, Outcome::GaveUp(_))
     }
 
     pub(in crate::report) fn wait(&self) -> Option<(u64, u64)> {
-        Some((self.wants?, self.acquired.unwrap_or(self.end)))
+        Some((self.wanted_at?, self.acquired_at.unwrap_or(self.end)))
     }
 
     /// The interval in which the lock was certainly held.
     pub(in crate::report) fn certain(&self) -> Option<(u64, u64)> {
-        Some((self.acquired?, self.certain_to))
+        Some((self.acquired_at?, self.certain_to))
     }
 
-    /// The remaining validity, up to the release or the loss. It outlasts a dead process, because the lock does too.
+    /// The remaining validity, up to the release or the loss. It outlasts a dead process, because the lock
+    /// does too.
     pub(in crate::report) fn promised(&self) -> Option<(u64, u64)> {
-        self.acquired?;
-        let lost = if let Outcome::Lost(at, _) = self.outcome { Some(at) } else { None };
-        let to = [self.releases, lost].into_iter().flatten().fold(self.valid_until, u64::min);
-        (to > self.certain_to).then_some((self.certain_to, to))
+        let (_, from) = self.certain()?;
+
+        let mut to = self.valid_until;
+        if let Some(released_at) = self.released_at {
+            to = to.min(released_at);
+        }
+        if let Outcome::Lost(lost_at, _) = self.outcome {
+            to = to.min(lost_at);
+        }
+
+        if to <= from {
+            return None;
+        }
+
+        Some((from, to))
     }
 
     /// The end of its last shape.

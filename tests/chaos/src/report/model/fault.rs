@@ -31,8 +31,12 @@ impl<'a> Fault<'a> {
     /// The CSS class of its pattern.
     pub(in crate::report) fn css_class(&self) -> &'static str {
         use FaultKind as Kind;
+
+        if self.failed.is_some() && self.repaired.is_none() {
+            return "undone";
+        }
+
         match FaultKind::from_str(self.kind) {
-            _ if self.failed.is_some() && self.repaired.is_none() => "undone",
             Ok(Kind::Kill | Kind::Amnesia | Kind::Power | Kind::Outage | Kind::ClientKill) => "down",
             Ok(Kind::Pause | Kind::ClientPause | Kind::Stall) => "paused",
             Ok(Kind::Partition | Kind::ReplyLost | Kind::Reset) => "cut",

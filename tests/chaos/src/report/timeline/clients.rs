@@ -1,19 +1,20 @@
 //! A row for each client: its processes, waits and holds, and the faults of its process and network.
 
 use std::collections::BTreeMap;
-use std::fmt::Write as _;
 
 use maud::{Markup, html};
 
-use super::faults::{self, Drawn};
+use super::faults::{self, PlacedFault};
+use super::labels::describe;
 use super::tracks::Tracks;
 use super::{Row, View};
 use crate::history::{Target, is_own_lock};
 use crate::report::model::{Acquisition, Outcome};
-use crate::report::units::Scale;
 use crate::text::between;
 
-const TRACK: usize = 18;
+/// All heights and vertical positions are in pixels.
+const TRACK_HEIGHT: usize = 18;
+const BAR_HEIGHT: usize = 14;
 
 /// The number of colours for lock names.
 pub(super) const COLOURS: usize = 6;
@@ -24,150 +25,189 @@ pub(super) fn rows(view: &View<'_, '_>) -> Vec<Row> {
 
 /// The CSS classes of a lock. Uncontested locks are grey.
 pub(super) fn colour(view: &View<'_, '_>, name: Option<usize>) -> String {
-    let contested = name.filter(|&name| !is_own_lock(view.timeline.names[name]));
-    contested.map_or_else(|| "uncontested".to_owned(), |name| format!("n{} name{name}", name % COLOURS))
+    match name {
+        Some(name) if !is_own_lock(view.timeline.names[name]) => format!("n{} name{name}", name % COLOURS),
+        _ => "uncontested".to_owned(),
+    }
 }
 
 /// The part of a hold that its validity did not cover.
-pub(super) fn late_work(view: &View<'_, '_>, one: &Acquisition<'_>, y: usize, height: usize) -> Markup {
+pub(super) fn late_work(view: &View<'_, '_>, hold: &Acquisition<'_>, y: usize, height: usize) -> Markup {
+    let Some((from, to)) = hold.late_work else { return html! {} };
     let scale = view.timeline.scale;
+
     html! {
-        @if let Some((from, to)) = one.late_work {
-            rect.late-work x=(scale.percent(from)) y=(y) width=(scale.percent_width(from, to)) height=(height) {
-                title { (super::labels::describe(view.timeline, one)) }
-            }
+        rect.late-work x=(scale.percent(from)) y=(y) width=(scale.percent_width(from, to)) height=(height) {
+            title { (describe(view.timeline, hold)) }
         }
     }
 }
 
-/// The width of a hold: one that was seen only once is a line.
-pub(super) fn wide(scale: Scale, from: u64, to: u64) -> String {
-    scale.width(from, to.max(from + 10_000))
-}
-
 /// An acquisition with its position.
+#[derive(Clone, Copy)]
 struct Placed<'a, 'b> {
-    index: usize,
-    one: &'b Acquisition<'a>,
+    acquisition: &'b Acquisition<'a>,
     y: usize,
 }
 
 fn row(view: &View<'_, '_>, client: usize) -> Row {
-    let mut tracks = Tracks::default();
-    let mine = view.timeline.acquisitions.iter().enumerate().filter(|(_, one)| one.client == client);
-    let place = |(index, one): (usize, _)| {
-        let one: &Acquisition<'_> = one;
-        // The remaining validity of a dead process takes no room from the next process's holds.
-        let to = if one.died() { one.end } else { one.drawn_to() };
-        Placed { index, one, y: tracks.put(one.begin, to) * TRACK + 2 }
+    // The faults of the network lie below the holds.
+    let (placed, holds_height) = place_acquisitions(view, client);
+    let network = faults::place(view, holds_height + 1, |target| is_proxy_of(target, client));
+    let height = holds_height + network.height + 2;
+
+    let label = html! {
+        span.name { "client " (client) }
+        @if network.height > 0 { span.ways style={ "top:" (holds_height) "px" } { "network" } }
     };
-    let placed: Vec<_> = mine.map(place).collect();
-    let height = tracks.len().max(1) * TRACK;
-    let is_own_proxy = |target| matches!(target, Target::Way { client: one, .. } if one == client);
-    let ways = faults::place(view, height + 1, is_own_proxy);
-    let own = view.timeline.faults.iter().filter(|fault| fault.target == Target::Client(client));
-    let own: Vec<_> =
-        own.map(|fault| Drawn { fault, y: 1, height: height - 2, is_labelled: false }).collect();
-    let full = height + ways.height + 2;
-    Row {
-        class: "client",
-        label: html! {
-            span.name { "client " (client) }
-            @if ways.height > 0 { span.ways style={ "top:" (height) "px" } { "network" } }
-        },
-        height: full,
-        picture: html! {
-            (processes(view, client, height))
-            svg.stretch viewBox=(view.timeline.scale.view_box(full)) preserveAspectRatio="none" width="100%" height=(full) {
-                @for (name, holds) in by_name(&placed) { (of_name(view, &holds, name)) }
-            }
-            @for fault in &own { (faults::draw(view, fault)) }
-            (starved(view, client, height))
-            (marks(view, &placed))
-            @for fault in &ways.drawn { (faults::draw(view, fault)) }
-        },
-    }
+
+    let view_box = view.timeline.scale.view_box(height);
+    let picture = html! {
+        (processes(view, client, holds_height))
+        svg.stretch viewBox=(view_box) preserveAspectRatio="none" width="100%" height=(height) {
+            @for (name, acquisitions) in by_name(&placed) { (shapes_of_lock(view, &acquisitions, name)) }
+        }
+        (process_faults(view, client, holds_height))
+        (starved(view, client, holds_height))
+        @for &Placed { acquisition, y } in &placed { (marks(view, acquisition, y)) }
+        @for fault in &network.faults { (faults::draw(view, fault)) }
+    };
+
+    Row { class: "client", label, height, picture }
 }
 
-fn by_name<'p, 'a, 'b>(placed: &'p [Placed<'a, 'b>]) -> BTreeMap<Option<usize>, Vec<&'p Placed<'a, 'b>>> {
-    let mut names: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for hold in placed {
-        names.entry(hold.one.name).or_default().push(hold);
+fn is_proxy_of(target: Target, owner: usize) -> bool {
+    matches!(target, Target::Way { client, .. } if client == owner)
+}
+
+/// Puts the acquisitions of a client into tracks. Also returns the height of those tracks.
+fn place_acquisitions<'a, 'b>(view: &View<'a, 'b>, client: usize) -> (Vec<Placed<'a, 'b>>, usize) {
+    let mut tracks = Tracks::default();
+    let mut placed = Vec::new();
+
+    for acquisition in view.timeline.acquisitions.iter().filter(|acquisition| acquisition.client == client) {
+        // The remaining validity of a dead process takes no room from the next process's holds.
+        let end = if acquisition.has_died { acquisition.end } else { acquisition.drawn_to() };
+        let track = tracks.reserve(acquisition.begin, end);
+        placed.push(Placed { acquisition, y: track * TRACK_HEIGHT + 2 });
     }
+
+    (placed, tracks.len().max(1) * TRACK_HEIGHT)
+}
+
+fn by_name<'a, 'b>(placed: &[Placed<'a, 'b>]) -> BTreeMap<Option<usize>, Vec<Placed<'a, 'b>>> {
+    let mut names: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for &entry in placed {
+        names.entry(entry.acquisition.name).or_default().push(entry);
+    }
+
     names
 }
 
-fn of_name(view: &View<'_, '_>, placed: &[&Placed<'_, '_>], name: Option<usize>) -> Markup {
+/// The waits and holds of one lock. Shapes without a tooltip share a path, which keeps the page small.
+fn shapes_of_lock(view: &View<'_, '_>, placed: &[Placed<'_, '_>], name: Option<usize>) -> Markup {
     let scale = view.timeline.scale;
-    let (mut waits, mut promised, mut merged) = (String::new(), String::new(), String::new());
-    for placed in placed {
-        let one = placed.one;
-        if let (Some((from, to)), false) = (one.wait(), matches!(one.outcome, Outcome::GaveUp(_))) {
-            let _ = write!(waits, "M{} {}h{}", scale.x(from), placed.y + 7, scale.width(from, to));
+    let mut waits = String::new();
+    let mut promised = String::new();
+    let mut merged_holds = String::new();
+
+    for &Placed { acquisition, y } in placed {
+        if let Some((from, to)) = acquisition.wait()
+            && !acquisition.has_failed()
+        {
+            waits += &scale.line_path(from, to, y + BAR_HEIGHT / 2);
         }
-        if let Some((from, to)) = one.promised() {
+
+        if let Some((from, to)) = acquisition.promised() {
             // A dead process holds nothing. The row of the lock shows its remaining validity.
-            let width = scale.width(from, if one.died() { to.min(one.end) } else { to });
-            let _ = write!(promised, "M{} {}h{width}v6h-{width}z", scale.x(from), placed.y + 4);
+            let to = if acquisition.has_died { to.min(acquisition.end) } else { to };
+            promised += &scale.bar_path(from, to, y + 4, 6);
         }
-        if let (Some((from, to)), false) = (one.certain(), view.is_single(placed.index)) {
-            let width = scale.width(from, to);
-            let _ = write!(merged, "M{} {}h{width}v14h-{width}z", scale.x(from), placed.y);
+
+        if let Some((from, to)) = acquisition.certain()
+            && !view.has_own_shape(acquisition)
+        {
+            merged_holds += &scale.bar_path(from, to, y, BAR_HEIGHT);
         }
     }
+
     html! {
         g.(colour(view, name)) {
             path.waits d=(waits) {}
             path.promised d=(promised) {}
-            @if !merged.is_empty() { path.certain d=(merged) {} }
-            @for placed in placed {
-                @let one = placed.one;
-                @if let (Some((from, to)), true) = (one.certain(), view.is_single(placed.index)) {
-                    rect.bad[view.bad.contains(&placed.index)] id={ "a" (placed.index) }
-                        data-t=[one.token.map(|token| view.tokens.short(token))]
-                        x=(scale.x(from)) y=(placed.y) width=(wide(scale, from, to)) height="14" {
-                        title { (super::labels::describe(view.timeline, one)) }
-                    }
-                }
-                @if matches!(one.outcome, Outcome::GaveUp(_)) {
-                    @if let Some((from, to)) = one.wait() {
-                        path.failed-attempt id={ "a" (placed.index) } d={ "M" (scale.x(from)) " " (placed.y + 7) "h" (scale.width(from, to)) } {
-                            title { (super::labels::describe(view.timeline, one)) }
-                        }
-                    }
-                }
+            @if !merged_holds.is_empty() { path.certain d=(merged_holds) {} }
+
+            @for &Placed { acquisition, y } in placed {
+                @if view.has_own_shape(acquisition) { (hold_bar(view, acquisition, y)) }
+                @if acquisition.has_failed() { (failed_attempt(view, acquisition, y)) }
             }
         }
     }
 }
 
-/// Losses, and the fencing tokens of holds that are long enough.
-fn marks(view: &View<'_, '_>, placed: &[Placed<'_, '_>]) -> Markup {
+fn hold_bar(view: &View<'_, '_>, hold: &Acquisition<'_>, y: usize) -> Markup {
+    let Some((from, to)) = hold.certain() else { return html! {} };
     let scale = view.timeline.scale;
+    let label = hold.token.map(|token| view.tokens.abbreviate(token));
+
     html! {
-        @for placed in placed.iter().filter(|placed| view.is_single(placed.index)) {
-            @let one = placed.one;
-            @if let (Some((from, to)), Some(token)) = (one.certain(), one.token) {
-                @let label = view.tokens.short(token);
-                @if to - from >= scale.text_width(&label) {
-                    text.(colour(view, one.name)) x=(scale.percent(from)) dx="3" y=(placed.y + 11) { (label) }
-                }
-            }
-            (late_work(view, one, placed.y, 14))
-            @if let Outcome::Lost(at, _) = one.outcome {
-                use.lost href="#mark-lost" x=(scale.percent(at)) y=(placed.y) {
-                    title { (super::labels::describe(view.timeline, one)) }
-                }
+        rect.bad[view.is_violating(hold)] id={ "a" (hold.index) } data-t=[label]
+            x=(scale.x(from)) y=(y) width=(scale.visible_width(from, to)) height=(BAR_HEIGHT)
+        {
+            title { (describe(view.timeline, hold)) }
+        }
+    }
+}
+
+fn failed_attempt(view: &View<'_, '_>, attempt: &Acquisition<'_>, y: usize) -> Markup {
+    let Some((from, to)) = attempt.wait() else { return html! {} };
+    let line = view.timeline.scale.line_path(from, to, y + BAR_HEIGHT / 2);
+
+    html! {
+        path.failed-attempt id={ "a" (attempt.index) } d=(line) {
+            title { (describe(view.timeline, attempt)) }
+        }
+    }
+}
+
+/// The fencing token, the late work and the loss of a hold. A zoom must not stretch their text and patterns.
+fn marks(view: &View<'_, '_>, hold: &Acquisition<'_>, y: usize) -> Markup {
+    if !view.has_own_shape(hold) {
+        return html! {};
+    }
+
+    html! {
+        (token_label(view, hold, y))
+        (late_work(view, hold, y, BAR_HEIGHT))
+
+        @if let Outcome::Lost(at, _) = hold.outcome {
+            use.lost href="#mark-lost" x=(view.timeline.scale.percent(at)) y=(y) {
+                title { (describe(view.timeline, hold)) }
             }
         }
     }
+}
+
+fn token_label(view: &View<'_, '_>, hold: &Acquisition<'_>, y: usize) -> Markup {
+    let Some((from, to)) = hold.certain() else { return html! {} };
+    let Some(token) = hold.token else { return html! {} };
+
+    let scale = view.timeline.scale;
+    let label = view.tokens.abbreviate(token);
+    if !scale.fits(&label, from, to) {
+        return html! {};
+    }
+
+    html! { text.(colour(view, hold.name)) x=(scale.percent(from)) dx="3" y=(y + 11) { (label) } }
 }
 
 fn processes(view: &View<'_, '_>, client: usize, height: usize) -> Markup {
     let scale = view.timeline.scale;
+
     html! {
         @for process in &view.timeline.clients[client].processes {
-            rect.up x=(scale.percent(process.from)) y="0" width=(scale.percent_width(process.from, process.to)) height=(height) {
+            @let width = scale.percent_width(process.from, process.to);
+            rect.up x=(scale.percent(process.from)) y="0" width=(width) height=(height) {
                 title {
                     "client " (client) ", process " (process.pid) "\n"
                     (scale.time(process.from)) " to " (scale.time(process.to))
@@ -177,11 +217,22 @@ fn processes(view: &View<'_, '_>, client: usize, height: usize) -> Markup {
     }
 }
 
+/// The faults of a client's process, which cover all tracks of its holds.
+fn process_faults(view: &View<'_, '_>, client: usize, height: usize) -> Markup {
+    html! {
+        @for fault in view.timeline.faults.iter().filter(|fault| fault.target == Target::Client(client)) {
+            (faults::draw(view, &PlacedFault { fault, y: 1, height: height - 2, is_labelled: false }))
+        }
+    }
+}
+
 fn starved(view: &View<'_, '_>, client: usize, height: usize) -> Markup {
     let scale = view.timeline.scale;
+
     html! {
         @for &(from, to) in &view.timeline.clients[client].starved {
-            rect.starved x=(scale.percent(from)) y=(height - 3) width=(scale.percent_width(from, to)) height="3" {
+            @let width = scale.percent_width(from, to);
+            rect.starved x=(scale.percent(from)) y=(height - 3) width=(width) height="3" {
                 title {
                     "client " (client) " got no CPU time for " (between(from, to)) "\n"
                     (scale.time(from)) " to " (scale.time(to))

@@ -1,83 +1,130 @@
 //! The labels and tooltips of holds.
 
 use crate::report::model::{Acquisition, Outcome, Timeline};
-use crate::text::{between, loss_reason};
+use crate::report::units::Scale;
+use crate::text::{between, count, loss_reason};
+
+/// A shorter prefix is not worth dropping.
+const MIN_PREFIX_DIGITS: usize = 3;
+
+/// The only token of a run keeps the digits after these.
+const MAX_PREFIX_DIGITS: usize = 13;
 
 /// Abbreviates fencing tokens by dropping their common prefix.
 pub(super) struct Tokens {
-    pub(super) common: String,
+    pub(super) prefix: String,
 }
 
 impl Tokens {
     pub(super) fn of(timeline: &Timeline<'_>) -> Self {
-        let mut all = timeline.acquisitions.iter().filter_map(|one| one.token).map(|token| token.to_string());
-        let mut common = all.next().unwrap_or_default();
-        for token in all {
-            let same = common.bytes().zip(token.bytes()).take_while(|(one, other)| one == other).count();
-            common.truncate(same);
+        let mut tokens =
+            timeline.acquisitions.iter().filter_map(|hold| hold.token).map(|token| token.to_string());
+
+        let mut prefix = tokens.next().unwrap_or_default();
+        for token in tokens {
+            while !token.starts_with(&prefix) {
+                prefix.pop();
+            }
         }
-        // A short prefix is not worth dropping. A single token keeps its last digits.
-        let keep = common.len().min(13);
-        common.truncate(if keep < 3 { 0 } else { keep });
-        Self { common }
+
+        prefix.truncate(MAX_PREFIX_DIGITS);
+        if prefix.len() < MIN_PREFIX_DIGITS {
+            prefix.clear();
+        }
+
+        Self { prefix }
     }
 
-    pub(super) fn short(&self, token: u64) -> String {
+    pub(super) fn abbreviate(&self, token: u64) -> String {
         let text = token.to_string();
-        match text.strip_prefix(&self.common) {
-            Some(rest) if !self.common.is_empty() && !rest.is_empty() => format!("…{rest}"),
+        match text.strip_prefix(&self.prefix) {
+            Some(rest) if !self.prefix.is_empty() && !rest.is_empty() => format!("…{rest}"),
             _ => text,
         }
     }
 }
 
 /// The tooltip of an acquisition.
-pub(super) fn describe(timeline: &Timeline<'_>, one: &Acquisition<'_>) -> String {
+pub(super) fn describe(timeline: &Timeline<'_>, acquisition: &Acquisition<'_>) -> String {
     let scale = timeline.scale;
-    let mut text = format!("client {}, {}, hold {}", one.client, timeline.name(one), one.hold);
-    let mut line = |line: String| {
-        text.push('\n');
-        text.push_str(&line);
+    let name = timeline.name(acquisition);
+    let mut lines = vec![format!("client {}, {name}, hold {}", acquisition.client, acquisition.hold)];
+
+    // A program does not report its waits.
+    if timeline.is_built_in() {
+        lines.extend(describe_wait(scale, acquisition));
+    }
+
+    lines.extend(describe_hold(scale, acquisition));
+    lines.extend(describe_late_work(scale, acquisition));
+    lines.extend(describe_outcome(scale, acquisition));
+
+    if acquisition.refused > 0 {
+        let writes = count(acquisition.refused, "write", "writes");
+        lines.push(format!("{writes} refused for the fencing token"));
+    }
+
+    lines.join("\n")
+}
+
+fn describe_wait(scale: Scale, acquisition: &Acquisition<'_>) -> Option<String> {
+    let (from, to) = acquisition.wait()?;
+    let verb = if acquisition.acquired_at.is_some() { "waited" } else { "failed after waiting" };
+
+    Some(format!("{verb} {} since {}", between(from, to), scale.time(from)))
+}
+
+fn describe_hold(scale: Scale, hold: &Acquisition<'_>) -> Vec<String> {
+    let Some((from, to)) = hold.certain() else { return Vec::new() };
+
+    let mut lines = Vec::new();
+    if hold.shared {
+        lines.push("shared: other readers may overlap".to_owned());
+    }
+
+    match hold.token {
+        Some(token) => lines.push(format!("fencing token {token}")),
+        None => lines.push("no fencing token".to_owned()),
+    }
+    lines.push(format!("held from {} to {} ({})", scale.time(from), scale.time(to), between(from, to)));
+
+    // An earlier end can be the tool's own estimate.
+    if hold.valid_until > to {
+        let beyond = if hold.valid_until > scale.to { ", beyond the run's end" } else { "" };
+        lines.push(format!("valid until {}{beyond}", scale.time(hold.valid_until)));
+    }
+
+    lines
+}
+
+fn describe_late_work(scale: Scale, hold: &Acquisition<'_>) -> Vec<String> {
+    let mut lines = Vec::new();
+
+    if let Some((from, to)) = hold.late_work {
+        lines.push(format!("late work for {} from {}", between(from, to), scale.time(from)));
+        lines.push("the validity had ended, or the client was paused within the last TTL".to_owned());
+    }
+    if let Some(from) = hold.unexcused_from {
+        lines.push(format!("no longer excused from {}", scale.time(from)));
+    }
+    if let Some((from, to)) = hold.delay {
+        lines.push(format!("extended by redlock-chaos: `ok` was delayed for {}", between(from, to)));
+    }
+
+    lines
+}
+
+fn describe_outcome(scale: Scale, acquisition: &Acquisition<'_>) -> Option<String> {
+    let text = match acquisition.outcome {
+        Outcome::Open if acquisition.has_died => "the process exited during the hold".to_owned(),
+        Outcome::Open => return None,
+        Outcome::GaveUp(reason) if acquisition.late_work.is_some() => {
+            format!("the whole hold is late work: {reason}")
+        }
+        Outcome::GaveUp(reason) => format!("not held: {reason}"),
+        Outcome::Lost(at, reason) => format!("lost at {}: {}", scale.time(at), loss_reason(reason)),
+        Outcome::Released(outcome) => format!("end: {outcome}"),
     };
-    if let Some((from, to)) = one.wait().filter(|_| timeline.is_built_in()) {
-        let what = if one.acquired.is_some() { "waited" } else { "failed after waiting" };
-        line(format!("{what} {} since {}", between(from, to), scale.time(from)));
-    }
-    if let Some(from) = one.acquired {
-        if one.shared {
-            line("shared: other readers may overlap".to_owned());
-        }
-        line(one.token.map_or("no fencing token".to_owned(), |token| format!("fencing token {token}")));
-        let (to, until) = (scale.time(one.certain_to), scale.time(one.valid_until));
-        line(format!("held from {} to {to} ({})", scale.time(from), between(from, one.certain_to)));
-        let beyond = if one.valid_until > scale.to { ", beyond the run's end" } else { "" };
-        // An earlier end can be the tool's own estimate.
-        if one.valid_until > one.certain_to {
-            line(format!("valid until {until}{beyond}"));
-        }
-    }
-    if let Some((from, to)) = one.late_work {
-        line(format!("late work for {} from {}", between(from, to), scale.time(from)));
-        line("the validity had ended, or the client was paused within the last TTL".to_owned());
-    }
-    if let Some(from) = one.unexcused_from {
-        line(format!("no longer excused from {}", scale.time(from)));
-    }
-    if let Some((from, to)) = one.delay {
-        line(format!("extended by redlock-chaos: `ok` was delayed for {}", between(from, to)));
-    }
-    match one.outcome {
-        Outcome::Open if one.died() => line("the process exited during the hold".to_owned()),
-        Outcome::Open => {}
-        Outcome::GaveUp(why) if one.late_work.is_some() => {
-            line(format!("the whole hold is late work: {why}"))
-        }
-        Outcome::GaveUp(why) => line(format!("not held: {why}")),
-        Outcome::Lost(at, why) => line(format!("lost at {}: {}", scale.time(at), loss_reason(why))),
-        Outcome::Released(outcome) => line(format!("end: {outcome}")),
-    }
-    if one.refused > 0 {
-        line(format!("{} refused for the fencing token", crate::text::count(one.refused, "write", "writes")));
-    }
-    text
+
+    Some(text)
 }

@@ -2,9 +2,15 @@
 
 use maud::{Markup, html};
 
-use super::View;
 use super::clients::{COLOURS, colour};
+use super::{MAX_NAMES, View};
+use crate::report::model::Fault;
 
+/// The CSS class that each switch hides, and its label.
+const SWITCHES: [(&str, &str); 4] =
+    [("lock", "locks"), ("client", "clients"), ("node", "nodes"), ("fault", "faults")];
+
+/// The CSS class of each pattern, and its meaning.
 const FAULTS: [(&str, &str); 6] = [
     ("down", "down"),
     ("paused", "paused"),
@@ -16,39 +22,66 @@ const FAULTS: [(&str, &str); 6] = [
 
 /// Explains the shapes that can occur in this run.
 pub(super) fn legend(view: &View<'_, '_>) -> Markup {
-    let (timeline, common) = (view.timeline, &view.tokens.common);
-    let bar = |class: &str| html! { svg width="34" height="14" { rect.(class) x="1" y="1" width="32" height="12" {} } };
+    let timeline = view.timeline;
+
     html! {
         ul.legend {
-            li { (bar("n0")) "held" }
+            (bar_entry("n0", "held"))
             @if timeline.is_built_in() {
-                li { (bar("uncontested")) "uncontested lock" }
-                li { svg width="34" height="14" { g.n0 { path.promised d="M1 4h32v6h-32z" {} } } "remaining validity" }
-                li { svg width="34" height="14" { g.n0 { path.waits d="M1 7h32" {} } } "waiting" }
-                li { svg width="34" height="14" { g.n0 { path.failed-attempt d="M1 7h32" {} } } "failed attempt" }
-                li { svg.mark width="14" height="14" { use.lost href="#mark-lost" x="7" y="0" {} } "loss notified" }
-                li { (bar("quarantine")) "quarantine (expected)" }
+                (built_in_entries())
             } @else {
-                li { (bar("late-work")) "late work (after the validity or a pause)" }
+                (bar_entry("late-work", "late work (after the validity or a pause)"))
             }
+
             @if timeline.clients.iter().any(|client| !client.starved.is_empty()) {
-                li { svg width="34" height="14" { rect.starved x="1" y="9" width="32" height="4" {} } "no CPU time" }
+                (entry(html! { rect.starved x="1" y="9" width="32" height="4" {} }, "no CPU time"))
             }
-            @for (look, text) in FAULTS {
-                @if timeline.faults.iter().any(|fault| fault.css_class() == look) { li { (swatch(look)) (text) } }
+            (fault_entries(&timeline.faults))
+            (bar_entry("repaired", "after the faults"))
+            (bar_entry("violation", "violation"))
+
+            @if !view.tokens.prefix.is_empty() {
+                li { "fencing tokens begin with " (view.tokens.prefix) ", shown as …" }
             }
-            @if timeline.faults.iter().any(|fault| fault.repaired.is_none()) {
-                li { svg.mark width="14" height="14" { g.fault.other { use href="#mark-moment" x="7" y="1" {} } } "instant fault" }
-            }
-            li { (bar("repaired")) "after the faults" }
-            li { (bar("violation")) "violation" }
-            @if !common.is_empty() { li { "fencing tokens begin with " (common) ", shown as …" } }
         }
     }
 }
 
-fn swatch(look: &str) -> Markup {
-    html! { svg width="34" height="14" { g.fault.(look) { rect x="1" y="1" width="32" height="12" {} } } }
+fn built_in_entries() -> Markup {
+    html! {
+        (bar_entry("uncontested", "uncontested lock"))
+        (entry(html! { g.n0 { path.promised d="M1 4h32v6h-32z" {} } }, "remaining validity"))
+        (entry(html! { g.n0 { path.waits d="M1 7h32" {} } }, "waiting"))
+        (entry(html! { g.n0 { path.failed-attempt d="M1 7h32" {} } }, "failed attempt"))
+        (mark_entry(html! { use.lost href="#mark-lost" x="7" y="0" {} }, "loss notified"))
+        (bar_entry("quarantine", "quarantine (expected)"))
+    }
+}
+
+fn fault_entries(faults: &[Fault<'_>]) -> Markup {
+    html! {
+        @for (class, meaning) in FAULTS {
+            @if faults.iter().any(|fault| fault.css_class() == class) {
+                (entry(html! { g.fault.(class) { rect x="1" y="1" width="32" height="12" {} } }, meaning))
+            }
+        }
+
+        @if faults.iter().any(|fault| fault.repaired.is_none()) {
+            (mark_entry(html! { g.fault.other { use href="#mark-moment" x="7" y="1" {} } }, "instant fault"))
+        }
+    }
+}
+
+fn entry(shape: Markup, meaning: &str) -> Markup {
+    html! { li { svg width="34" height="14" { (shape) } (meaning) } }
+}
+
+fn bar_entry(class: &str, meaning: &str) -> Markup {
+    entry(html! { rect.(class) x="1" y="1" width="32" height="12" {} }, meaning)
+}
+
+fn mark_entry(mark: Markup, meaning: &str) -> Markup {
+    html! { li { svg.mark width="14" height="14" { (mark) } (meaning) } }
 }
 
 /// The controls, with the colour of each lock. Without the script only the colours remain.
@@ -60,18 +93,28 @@ pub(super) fn controls(view: &View<'_, '_>) -> Markup {
                 button type="button" data-zoom="0.5" title="zoom out (−)" { "−" }
                 button type="button" data-zoom="0" title="the whole run (0)" { "whole run" }
             }
-            @for (class, text) in [("lock", "locks"), ("client", "clients"), ("node", "nodes"), ("fault", "faults")] {
+
+            @for (class, text) in SWITCHES {
                 label.needs-script { input type="checkbox" checked data-hides=(class); (text) }
             }
-            @for (place, name) in view.timeline.contested().take(super::MAX_NAMES).map(|place| (place, view.timeline.names[place])) {
-                label.name-switch {
-                    input.needs-script type="checkbox" checked data-hides={ "name" (place) };
-                    svg width="14" height="14" { g.(colour(view, Some(place))) { rect x="1" y="1" width="12" height="12" {} } }
-                    (name)
-                }
+            @for name in view.timeline.contested().take(MAX_NAMES) { (name_switch(view, name)) }
+
+            @if view.timeline.contested().count() > COLOURS {
+                span.hint { "Colours repeat after " (COLOURS) " names." }
             }
-            @if view.timeline.contested().count() > COLOURS { span.hint { "Colours repeat after " (COLOURS) " names." } }
             span.hint.needs-script { "Zoom: Ctrl and wheel, or + − 0. Move: drag, or scroll." }
+        }
+    }
+}
+
+fn name_switch(view: &View<'_, '_>, name: usize) -> Markup {
+    html! {
+        label.name-switch {
+            input.needs-script type="checkbox" checked data-hides={ "name" (name) };
+            svg width="14" height="14" {
+                g.(colour(view, Some(name))) { rect x="1" y="1" width="12" height="12" {} }
+            }
+            (view.timeline.names[name])
         }
     }
 }

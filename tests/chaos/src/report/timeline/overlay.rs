@@ -4,17 +4,23 @@ use maud::{Markup, html};
 
 use crate::oracle::Verdict;
 use crate::report::model::Timeline;
+use crate::report::units::Scale;
 use crate::report::violations::shown;
 
-pub(super) fn behind(timeline: &Timeline<'_>) -> Markup {
+const MAX_TICKS: u64 = 12;
+
+pub(super) fn background(timeline: &Timeline<'_>) -> Markup {
     let scale = timeline.scale;
+
     html! {
         svg.behind aria-hidden="true" {
             @if let Some(faults_repaired) = timeline.faults_repaired {
-                rect.repaired x=(scale.percent(faults_repaired)) y="0" width=(scale.percent_width(faults_repaired, scale.to)) height="100%" {}
+                rect.repaired x=(scale.percent(faults_repaired)) y="0"
+                    width=(scale.percent_width(faults_repaired, scale.to)) height="100%" {}
             }
+
             g.grid {
-                @for at in ticks(timeline) {
+                @for at in ticks(scale) {
                     line x1=(scale.percent(at)) x2=(scale.percent(at)) y1="0" y2="100%" {}
                 }
             }
@@ -22,18 +28,20 @@ pub(super) fn behind(timeline: &Timeline<'_>) -> Markup {
     }
 }
 
-pub(super) fn axis(timeline: &Timeline<'_>) -> Markup {
-    let scale = timeline.scale;
-    let step = step(timeline);
-    let digits = if step >= 1_000_000_000 { 0 } else { 10 - step.to_string().len() };
+pub(super) fn axis(scale: Scale) -> Markup {
+    // A nanosecond needs nine decimals, and each power of ten saves one.
+    let decimals = 9_usize.saturating_sub(tick_step(scale).ilog10() as usize);
+
     html! {
         div.row.axis {
             div.label { "seconds" }
             svg.lane height="20" {
                 g.ticks {
-                    @for at in ticks(timeline) {
-                        @let label = format!("{:.digits$}", (at - scale.from) as f64 / 1e9);
-                        @if scale.to - at >= scale.text_width(&label) { text x=(scale.percent(at)) dx="3" y="14" { (label) } }
+                    @for at in ticks(scale) {
+                        @let label = format!("{:.decimals$}", (at - scale.from) as f64 / 1e9);
+                        @if scale.fits(&label, at, scale.to) {
+                            text x=(scale.percent(at)) dx="3" y="14" { (label) }
+                        }
                     }
                 }
             }
@@ -42,17 +50,20 @@ pub(super) fn axis(timeline: &Timeline<'_>) -> Markup {
 }
 
 /// A mark for each violation, which links to its description.
-pub(super) fn violations_row(timeline: &Timeline<'_>, verdict: &Verdict) -> Markup {
-    let scale = timeline.scale;
+pub(super) fn violations_row(scale: Scale, verdict: &Verdict) -> Markup {
     html! {
         div.row.violations {
             div.label { "violations" }
             svg.lane height="18" {
-                @for (index, one) in shown(verdict).iter().enumerate() {
-                    a href={ "#violation-" (index + 1) } id={ "place-" (index + 1) } {
-                        title { (index + 1) ": " (one.rule.title()) "\n" (one.detail) }
-                        rect x=(scale.percent(one.span.0)) y="2" width=(scale.percent_width(one.span.0, one.span.1)) height="14" {}
-                        line x1=(scale.percent(one.span.0)) x2=(scale.percent(one.span.0)) y1="2" y2="16" {}
+                @for (index, violation) in shown(verdict).iter().enumerate() {
+                    @let number = index + 1;
+                    @let (from, to) = violation.span;
+
+                    a href={ "#violation-" (number) } id={ "place-" (number) } {
+                        title { (number) ": " (violation.rule.title()) "\n" (violation.detail) }
+                        rect x=(scale.percent(from)) y="2"
+                            width=(scale.percent_width(from, to)) height="14" {}
+                        line x1=(scale.percent(from)) x2=(scale.percent(from)) y1="2" y2="16" {}
                     }
                 }
             }
@@ -60,32 +71,37 @@ pub(super) fn violations_row(timeline: &Timeline<'_>, verdict: &Verdict) -> Mark
     }
 }
 
-pub(super) fn before(timeline: &Timeline<'_>, verdict: &Verdict) -> Markup {
-    let scale = timeline.scale;
+/// A band across all rows for each violation. Its line keeps an instant visible.
+pub(super) fn foreground(scale: Scale, verdict: &Verdict) -> Markup {
     html! {
         svg.before aria-hidden="true" {
-            @for one in shown(verdict) {
-                rect x=(scale.percent(one.span.0)) y="0" width=(scale.percent_width(one.span.0, one.span.1)) height="100%" {}
-                line x1=(scale.percent(one.span.0)) x2=(scale.percent(one.span.0)) y1="0" y2="100%" {}
+            @for violation in shown(verdict) {
+                @let (from, to) = violation.span;
+                rect x=(scale.percent(from)) y="0" width=(scale.percent_width(from, to)) height="100%" {}
+                line x1=(scale.percent(from)) x2=(scale.percent(from)) y1="0" y2="100%" {}
             }
         }
     }
 }
 
 /// The time between ticks: 1, 2 or 5 times a power of ten.
-fn step(timeline: &Timeline<'_>) -> u64 {
-    let about = (timeline.scale.to - timeline.scale.from) / 12;
-    let mut step = 1_000;
-    for factor in [2.0, 2.5, 2.0].into_iter().cycle() {
-        if step >= about {
-            break;
+fn tick_step(scale: Scale) -> u64 {
+    let min_step = (scale.to - scale.from) / MAX_TICKS;
+
+    let mut power = 1_000;
+    loop {
+        for step in [power, 2 * power, 5 * power] {
+            if step >= min_step {
+                return step;
+            }
         }
-        step = (step as f64 * factor) as u64;
+        power *= 10;
     }
-    step
 }
 
-fn ticks(timeline: &Timeline<'_>) -> impl Iterator<Item = u64> + use<> {
-    let (from, to, step) = (timeline.scale.from, timeline.scale.to, step(timeline));
-    (0..).map(move |tick| from + tick * step).take_while(move |&at| at < to)
+fn ticks(scale: Scale) -> impl Iterator<Item = u64> {
+    let step = tick_step(scale);
+    let count = (scale.to - scale.from).div_ceil(step);
+
+    (0..count).map(move |tick| scale.from + tick * step)
 }

@@ -11,12 +11,13 @@ impl Tracks {
     const MAX: usize = 12;
 
     /// Reserves the first track that is free for an interval.
-    pub(super) fn put(&mut self, from: u64, to: u64) -> usize {
+    pub(super) fn reserve(&mut self, from: u64, to: u64) -> usize {
         let free = self.ends.iter().position(|&end| end <= from);
         let track = free.unwrap_or(self.ends.len()).min(Self::MAX - 1);
         if track == self.ends.len() {
             self.ends.push(0);
         }
+
         self.ends[track] = self.ends[track].max(to);
         track
     }
