@@ -1,7 +1,8 @@
 //! The events of a run: the acquires, holds and losses of locks, and the faults of the nodes, the network and
 //! the clients.
 //!
-//! All times are of the machine's suspend-aware clock ([`redlock::Instant`]), which all processes of one machine share.
+//! All times are of the machine's suspend-aware clock ([`redlock::Instant`]), which all processes of one
+//! machine share.
 
 mod event;
 mod format;
@@ -16,16 +17,16 @@ pub use journal::{HistoryFile, Journal, Recorder, Sink};
 pub const ELECTION: &str = "chaos-leader";
 
 /// The prefix of the uncontested locks.
-const OWN: &str = "chaos-own-";
+const OWN_LOCK_PREFIX: &str = "chaos-own-";
 
 /// The name of a client's uncontested lock.
 pub fn own_lock(client: usize) -> String {
-    format!("{OWN}{client}")
+    format!("{OWN_LOCK_PREFIX}{client}")
 }
 
 /// Whether a lock is uncontested.
 pub fn is_own_lock(name: &str) -> bool {
-    name.starts_with(OWN)
+    name.starts_with(OWN_LOCK_PREFIX)
 }
 
 /// A duration in the unit of the events' times.
@@ -49,8 +50,11 @@ pub struct History {
 impl History {
     /// The times of the first event and of the end of the run.
     pub fn span(&self) -> (u64, u64) {
+        let first = self.events.first().map_or(0, Event::at);
         let last = self.events.last().map_or(0, Event::at);
-        (self.events.first().map_or(0, Event::at), last.max(self.run.ended_at.unwrap_or(0)))
+        let end = last.max(self.run.ended_at.unwrap_or(0));
+
+        (first, end)
     }
 }
 
@@ -119,7 +123,8 @@ pub struct ProgramRun {
     pub commands: Option<usize>,
     /// Whether a signal ended `--check`.
     pub is_check_interrupted: bool,
-    /// Whether a fault needs [`RunEvent::TookEffect`] to count. Histories of earlier versions lack that event.
+    /// Whether a fault needs [`RunEvent::TookEffect`] to count. Histories of earlier versions lack that
+    /// event.
     pub confirms_faults: bool,
     /// Whether the program has sent `valid`.
     pub reports_validity: bool,

@@ -81,7 +81,8 @@ pub enum ClientEvent {
         hold: HoldId,
         from: u64,
     },
-    /// A program reported its hold from then until the event's time, too long after a pause or an expiry to be excused.
+    /// A program reported its hold from then until the event's time, too long after a pause or an expiry to
+    /// be excused.
     StillHolds {
         hold: HoldId,
         from: u64,

@@ -2,25 +2,26 @@
 
 use std::io::{self, BufRead, Write};
 
+use serde::Serialize;
+
 use super::{Event, History, Run};
 
 impl Event {
     pub fn write_line(&self, to: &mut impl Write) -> io::Result<()> {
-        let mut line = serde_json::to_vec(self)?;
-        line.push(b'\n');
-        to.write_all(&line)
+        write_json_line(self, to)
     }
 
     /// Reads all complete lines. A kill may have truncated the last line, which is then ignored.
     pub fn read_lines(mut from: impl BufRead) -> io::Result<Vec<Self>> {
-        let (mut events, mut line) = (Vec::new(), String::new());
+        let mut events = Vec::new();
+        let mut line = String::new();
+
         loop {
             line.clear();
             from.read_line(&mut line)?;
-            match line.strip_suffix('\n') {
-                Some(whole) => events.push(serde_json::from_str(whole)?),
-                None => return Ok(events),
-            }
+
+            let Some(json) = line.strip_suffix('\n') else { return Ok(events) };
+            events.push(serde_json::from_str(json)?);
         }
     }
 }
@@ -34,15 +35,26 @@ impl History {
 
     /// Writes the configuration in the first line, and then one line for each event.
     pub fn write(&self, to: &mut impl Write) -> io::Result<()> {
-        let mut first = serde_json::to_vec(&self.run)?;
-        first.push(b'\n');
-        to.write_all(&first)?;
-        self.events.iter().try_for_each(|event| event.write_line(to))
+        write_json_line(&self.run, to)?;
+        for event in &self.events {
+            event.write_line(to)?;
+        }
+
+        Ok(())
     }
 
     pub fn read(mut from: impl BufRead) -> io::Result<Self> {
-        let mut first = String::new();
-        from.read_line(&mut first)?;
-        Ok(Self::new(serde_json::from_str(&first)?, Event::read_lines(from)?))
+        let mut first_line = String::new();
+        from.read_line(&mut first_line)?;
+
+        let run = serde_json::from_str(&first_line)?;
+        let events = Event::read_lines(from)?;
+        Ok(Self::new(run, events))
     }
+}
+
+fn write_json_line(value: &impl Serialize, to: &mut impl Write) -> io::Result<()> {
+    let mut line = serde_json::to_vec(value)?;
+    line.push(b'\n');
+    to.write_all(&line)
 }

@@ -9,6 +9,7 @@ use redlock::{Held, Instant};
 
 use super::{ClientEvent, Event, HoldId, RunEvent};
 
+/// The destination of a journal's events.
 pub trait Sink: Send + Sync {
     fn put(&self, event: &Event) -> io::Result<()>;
 }
@@ -40,23 +41,27 @@ impl Journal {
             self.note(ClientEvent::GaveUp { hold, why: "lost as soon as it was acquired".to_owned() })?;
             return Ok(false);
         }
+
         let token = held.fencing_token().map(redlock::FencingToken::get);
         let valid_until = held.valid_until().as_nanos();
         self.note_at(held.acquired_at(), ClientEvent::Acquired { hold, token, valid_until })?;
+
         self.holds(hold, held)?;
         Ok(true)
     }
 
     /// Returns whether a lock is still valid, and records that if so.
     pub fn holds(&self, hold: HoldId, held: &Held) -> io::Result<bool> {
-        // The clock is read before the check. A validity has no gaps, so a valid lock was also valid at that time.
+        // The clock is read before the check. A validity has no gaps, so a valid lock was also valid at that
+        // time.
         let now = Instant::now();
-        let is_valid = held.is_valid();
-        if is_valid {
-            let valid_until = held.valid_until().as_nanos();
-            self.note_at(now, ClientEvent::Holds { hold, valid_until })?;
+        if !held.is_valid() {
+            return Ok(false);
         }
-        Ok(is_valid)
+
+        let valid_until = held.valid_until().as_nanos();
+        self.note_at(now, ClientEvent::Holds { hold, valid_until })?;
+        Ok(true)
     }
 }
 
@@ -65,7 +70,8 @@ pub struct HistoryFile(Mutex<File>);
 
 impl HistoryFile {
     pub fn create(path: &Path) -> io::Result<Self> {
-        OpenOptions::new().append(true).create_new(true).open(path).map(|file| Self(Mutex::new(file)))
+        let file = OpenOptions::new().append(true).create_new(true).open(path)?;
+        Ok(Self(Mutex::new(file)))
     }
 }
 
@@ -73,6 +79,7 @@ impl Sink for HistoryFile {
     fn put(&self, event: &Event) -> io::Result<()> {
         let mut line = Vec::new();
         event.write_line(&mut line)?;
+
         // A single write(2) keeps a kill from splitting the line.
         self.0.lock().unwrap_or_else(PoisonError::into_inner).write_all(&line)
     }
@@ -97,18 +104,30 @@ impl Recorder {
 
     fn add(&self, event: Event) {
         let mut events = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+
         // Clients check their locks often, and only the last of successive checks matters.
-        if let Event::Client { client, what: ClientEvent::Holds { hold, .. }, .. } = &event {
-            let is_of_client =
-                |event: &&mut Event| matches!(event, Event::Client { client: of, .. } if of == client);
-            let is_look = |event: &Event| matches!(event, Event::Client { what: ClientEvent::Holds { hold: of, .. }, .. } if of == hold);
-            if let Some(last) = events.iter_mut().rev().find(is_of_client).filter(|last| is_look(last)) {
-                *last = event;
-                return;
-            }
+        match superseded_check(&events, &event) {
+            Some(index) => events[index] = event,
+            None => events.push(event),
         }
-        events.push(event);
     }
+}
+
+/// The index of the client's last event, if both that and the `new` event are checks of the same hold.
+fn superseded_check(events: &[Event], new: &Event) -> Option<usize> {
+    let Event::Client { client, what: ClientEvent::Holds { hold, .. }, .. } = new else { return None };
+    let index = events.iter().rposition(|event| is_of_client(event, *client))?;
+
+    match &events[index] {
+        Event::Client { what: ClientEvent::Holds { hold: previous, .. }, .. } if previous == hold => {
+            Some(index)
+        }
+        _ => None,
+    }
+}
+
+fn is_of_client(event: &Event, expected: usize) -> bool {
+    matches!(event, Event::Client { client, .. } if *client == expected)
 }
 
 impl Sink for Recorder {
